@@ -2,13 +2,13 @@
 //! versions of its body, and an environment variable selects one. With the variable unset, the tree behaves like the
 //! workspace.
 //!
-//! A patch that changes more than function bodies, such as a type, gets its own tree.
+//! A patch that changes more than function bodies, such as a type, is rejected.
 
 use std::{collections::BTreeMap, fs, ops::Range, path::Path};
 
 use anyhow::{Context as _, Result};
 use syn::{
-    Block, ImplItemFn, ItemFn, ReturnType, Signature, TraitItemFn, Type,
+    Block, ImplItemFn, ItemFn, ReturnType, Signature, TraitItemFn, Type, TypeParamBound,
     visit::{self, Visit},
 };
 
@@ -31,32 +31,43 @@ pub struct Combined {
 struct Function {
     /// The byte range of its body, including the braces.
     body: Range<usize>,
-    /// Whether its body can be selected at run time.
-    is_switchable: bool,
+    /// `None` if its body cannot be selected at run time.
+    returns: Option<Returns>,
+}
+
+/// The return type of a function whose body can be selected at run time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Returns {
+    Concrete,
+    /// `impl Iterator`. Each body has its own type, so its result is boxed.
+    Iterator,
 }
 
 /// The patched bodies, each with its bug's number, by the function's index in the file.
 type Bodies = BTreeMap<usize, Vec<(u32, String)>>;
 
 impl Combined {
-    /// Combines all of these bugs that can share a tree.
+    /// Combines these bugs.
     ///
     /// # Errors
     ///
-    /// A patch does not apply, or a file cannot be read.
+    /// A patch does not apply or changes more than function bodies, or a file cannot be read.
     pub fn of(root: &Path, bugs: &[Bug]) -> Result<Self> {
         let mut numbers = BTreeMap::new();
         let mut changed: BTreeMap<String, (String, Bodies)> = BTreeMap::new();
         for (number, bug) in (1..).zip(bugs) {
             let Kind::Patch(patch, _) = &bug.kind else { continue };
-            let mut bodies = Vec::new();
-            for (name, after) in patch::patched(root, patch)? {
+            let context = || format!("the patch of {}", bug.id);
+            for (name, after) in patch::patched(root, patch).with_context(context)? {
                 let before = fs::read_to_string(root.join(&name)).with_context(|| name.clone())?;
-                let of_file = changed_bodies(&before, &after).with_context(|| name.clone())?;
-                bodies.push(of_file.map(|of_file| (name, before, of_file)));
-            }
-            let Some(bodies) = bodies.into_iter().collect::<Option<Vec<_>>>() else { continue };
-            for (name, before, of_file) in bodies {
+                let of_file = changed_bodies(&before, &after).with_context(context)?;
+                let of_file = of_file.with_context(|| {
+                    format!(
+                        "{}: in {name}, it may change only the bodies of functions that are not \
+                         `const` and return no `impl Trait` but `impl Iterator`",
+                        context()
+                    )
+                })?;
                 let (_, all) = changed.entry(name).or_insert_with(|| (before, Bodies::new()));
                 for (function, body) in of_file {
                     all.entry(function).or_default().push((number, body));
@@ -82,7 +93,7 @@ fn changed_bodies(before: &str, after: &str) -> Result<Option<Vec<(usize, String
     for (index, (old, new)) in old.iter().zip(&new).enumerate() {
         let body = &after[new.body.clone()];
         if before[old.body.clone()] != *body {
-            if !old.is_switchable {
+            if old.returns.is_none() {
                 return Ok(None);
             }
             all.push((index, body.to_string()));
@@ -107,13 +118,17 @@ fn combined(text: &str, bodies: &Bodies) -> Result<String> {
     let functions = functions(text)?;
     let (mut out, mut done) = (String::new(), 0);
     for (index, others) in bodies {
-        let body = &functions[*index].body;
+        let Function { body, returns } = &functions[*index];
+        let arm = |body: &str| match returns {
+            Some(Returns::Iterator) => format!("Box::new({body}) as Box<dyn Iterator<Item = _>>,"),
+            Some(Returns::Concrete) | None => body.to_string(),
+        };
         out += &text[done..body.start];
         out += &format!("{{ match {selector} {{ ");
         for (number, other) in others {
-            out += &format!("{number} => {other} ");
+            out += &format!("{number} => {} ", arm(other));
         }
-        out += &format!("_ => {} }} }}", &text[body.clone()]);
+        out += &format!("_ => {} }} }}", arm(&text[body.clone()]));
         done = body.end;
     }
     Ok(out + &text[done..])
@@ -133,11 +148,23 @@ impl Finder {
     fn add(&mut self, signature: &Signature, block: &Block) {
         let braces = &block.brace_token.span;
         let body = braces.open().byte_range().start..braces.close().byte_range().end;
-        // A `const fn` may run at compile time, and two bodies that return `impl Trait` have different types.
-        let is_concrete =
-            !matches!(&signature.output, ReturnType::Type(_, kind) if has_impl_trait(kind));
-        self.0.push(Function { body, is_switchable: signature.constness.is_none() && is_concrete });
+        let returns = match &signature.output {
+            // It may run at compile time.
+            _ if signature.constness.is_some() => None,
+            ReturnType::Type(_, kind) if is_impl_iterator(kind) => Some(Returns::Iterator),
+            ReturnType::Type(_, kind) if has_impl_trait(kind) => None,
+            _ => Some(Returns::Concrete),
+        };
+        self.0.push(Function { body, returns });
     }
+}
+
+fn is_impl_iterator(kind: &Type) -> bool {
+    let Type::ImplTrait(kind) = kind else { return false };
+    kind.bounds.iter().all(|bound| match bound {
+        TypeParamBound::Trait(bound) => bound.path.segments.iter().all(|it| it.ident == "Iterator"),
+        _ => true,
+    })
 }
 
 fn has_impl_trait(kind: &Type) -> bool {
@@ -193,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn patch_beyond_function_bodies_gets_its_own_tree() {
+    fn patch_beyond_function_bodies_is_rejected() {
         for (from, to) in [
             ("use a::b;", "use a::c;"),
             ("-> u8 {\n", "-> u16 {\n"),

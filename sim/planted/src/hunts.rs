@@ -8,9 +8,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    bug_trees::BugTrees,
-    engine::{self, Engine, MAX_SEEDS},
-    patch::{Bug, Kind},
+    engine::{Engine, MAX_SEEDS},
+    patch::Bug,
+    process,
+    programs::{Program, Programs},
+    search::SEARCH_TIMEOUT,
 };
 
 /// The distance between the first seeds of consecutive trials, so that their ranges do not overlap.
@@ -32,7 +34,7 @@ struct Searches {
 impl Searches {
     /// Runs one more trial. Fails if it finds a violation that is not in `may_fail`.
     fn add(&mut self, mut sim: Command, args: &[&str], may_fail: &[String]) -> Result<()> {
-        let report = engine::json(sim.args(args).arg("--json"))?;
+        let report = process::json(sim.args(args), SEARCH_TIMEOUT)?;
         let failed = report["failed"].get(0).unwrap_or(&report["failed"]);
         if let Some(property) = failed["property"].as_str() {
             // A run may violate several properties.
@@ -40,7 +42,7 @@ impl Searches {
             let may =
                 may_fail.iter().any(|may| may == property || also().any(|other| other == may));
             ensure!(
-                may,
+                may || may_fail.is_empty(),
                 "{property} fails with {}, which the patch does not expect",
                 args.join(" ")
             );
@@ -96,21 +98,18 @@ fn median(all: &[f64]) -> f64 {
 
 /// Runs `times` trials of each strategy on each bug. A trial that misses the bug counts with its full time.
 pub fn compare(
-    trees: &BugTrees<'_>,
-    bugs: &[Bug],
+    programs: &Programs,
+    bugs: &[&Bug],
     times: u32,
     as_json: bool,
     progress: impl Fn(String),
 ) -> Result<()> {
     let mut all = Vec::new();
     for bug in bugs {
-        let Kind::Patch(patch, engines) = &bug.kind else { continue };
-        if !engines.contains(&Engine::Simulation) {
+        if !bug.engines().contains(&Engine::Simulation) {
             continue;
         }
-        let planted = trees.plant(&bug.id, patch)?;
         let report_stage = |stage: &str| progress(format!("{}: {stage}", bug.id));
-        let sim = engine::build(planted, &["sim"], &report_stage)?.join("sim");
         let mut cost = BugCost { id: bug.id.clone(), ..BugCost::default() };
         for time in 0..u64::from(times) {
             report_stage(&format!("{} of {times}", time + 1));
@@ -125,7 +124,7 @@ pub fn compare(
                 (&mut cost.hunt, &hunt),
             ] {
                 searches
-                    .add(planted.program(&sim), args, &bug.may_fail)
+                    .add(programs.command(Program::Sim, Some(bug)), args, &bug.may_fail)
                     .with_context(|| bug.id.clone())?;
             }
         }

@@ -10,15 +10,25 @@
 //!   the simulation cannot replay, while a larger one has one that it can.
 //! - `no replay`: why the simulation cannot replay the model's counterexample, if it cannot.
 //!
+//! A patch of a blind set needs no header: its engine is then `mix`, and any failure counts.
+//!
 //! An `.absent` file has `title`, `source`, and `why` the design rules the bug out.
 
-use std::{fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Component, Path},
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::{engine::Engine, tree};
 
+const HEADERS: [&str; 7] = ["title", "source", "engine", "may fail", "models", "no replay", "why"];
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
 /// A bug to plant.
+#[derive(Clone)]
 pub struct Bug {
     /// The file stem: a number and a few words.
     pub id: String,
@@ -37,7 +47,7 @@ pub struct Bug {
 }
 
 /// Whether a bug can be planted.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Kind {
     /// A patch, and the engines that must each find it.
     Patch(String, Vec<Engine>),
@@ -45,49 +55,89 @@ pub enum Kind {
     Impossible(String),
 }
 
+impl Bug {
+    /// Returns the engines that must find the bug.
+    pub fn engines(&self) -> &[Engine] {
+        match &self.kind {
+            Kind::Patch(_, engines) => engines,
+            Kind::Impossible(_) => &[],
+        }
+    }
+
+    /// Returns the entries of `may_fail` that are tests. Unlike property names, test names contain underscores.
+    pub fn tests(&self) -> Vec<&str> {
+        self.may_fail.iter().map(String::as_str).filter(|name| name.contains('_')).collect()
+    }
+}
+
 /// Reads the `ID.patch` and `ID.absent` files of a directory, sorted by id.
 pub fn read(dir: &Path) -> Result<Vec<Bug>> {
     let mut bugs = Vec::new();
-    for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
+    for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
-        let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        let id = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_string();
-        let line = |name: &str| {
-            let line = text.lines().find_map(|line| line.strip_prefix(&format!("# {name}: ")));
-            line.map(str::to_string)
-        };
-        let header =
-            |name: &str| line(name).with_context(|| format!("{id} lacks the header `# {name}: …`"));
-        let no_replay = line("no replay");
-        let listed = |line: String| line.split(", ").map(str::to_string).collect();
-        let models = line("models").map(listed).unwrap_or_default();
-        let (title, source) = (header("title")?, header("source")?);
-        let mut may_fail = Vec::new();
-        let kind = match path.extension().and_then(|extension| extension.to_str()) {
-            Some("patch") => {
-                may_fail = listed(header("may fail")?);
-                Kind::Patch(body(&text), engines(&header("engine")?, &id)?)
-            }
-            Some("absent") => Kind::Impossible(header("why")?),
-            _ => bail!("{}: neither .patch nor .absent", path.display()),
-        };
-        bugs.push(Bug { id, title, source, kind, may_fail, models, no_replay });
+        let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes()[0] == b'.');
+        if !path.is_dir() && !is_hidden {
+            bugs.push(read_file(&path).with_context(|| path.display().to_string())?);
+        }
     }
+    ensure!(!bugs.is_empty(), "{} has no .patch file", dir.display());
     bugs.sort_by(|a, b| a.id.cmp(&b.id));
     Ok(bugs)
 }
 
-fn body(text: &str) -> String {
-    let lines = text.lines().skip_while(|line| line.starts_with('#'));
-    lines.fold(String::new(), |patch, line| patch + line + "\n")
+fn read_file(path: &Path) -> Result<Bug> {
+    let metadata = path.metadata()?;
+    ensure!(
+        metadata.is_file() && metadata.len() <= MAX_FILE_BYTES,
+        "not a regular file of at most {MAX_FILE_BYTES} bytes"
+    );
+    let id = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+    let text = fs::read_to_string(path)?;
+    let text = text.trim_start_matches('\u{feff}');
+    let mut headers = headers(text)?;
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let kind = match extension.to_str() {
+        Some("patch") => {
+            let listed = headers.get("engine").map_or(Engine::Mix.name(), String::as_str);
+            Kind::Patch(text.into(), engines(listed)?)
+        }
+        Some("absent") => {
+            Kind::Impossible(headers.remove("why").context("the header `# why: …` is missing")?)
+        }
+        _ => bail!("neither .patch nor .absent"),
+    };
+    let list = |line: String| line.split(',').map(|item| item.trim().to_string()).collect();
+    Ok(Bug {
+        id,
+        kind,
+        title: headers.remove("title").unwrap_or_default(),
+        source: headers.remove("source").unwrap_or_default(),
+        may_fail: headers.remove("may fail").map(list).unwrap_or_default(),
+        models: headers.remove("models").map(list).unwrap_or_default(),
+        no_replay: headers.remove("no replay"),
+    })
 }
 
-fn engines(listed: &str, id: &str) -> Result<Vec<Engine>> {
+/// Parses the headers. An unknown one is an error, because a misspelled header would otherwise take its default.
+fn headers(text: &str) -> Result<BTreeMap<String, String>> {
+    let lines = text.lines().take_while(|line| !line.starts_with("--- "));
+    let parse = |(name, value): (&str, &str)| {
+        let name = name.trim().to_lowercase();
+        ensure!(
+            HEADERS.contains(&&*name),
+            "unknown header {name:?}; known headers: {}",
+            HEADERS.join(", ")
+        );
+        Ok((name, value.trim().to_string()))
+    };
+    lines.filter_map(|line| line.strip_prefix('#')?.split_once(':')).map(parse).collect()
+}
+
+fn engines(listed: &str) -> Result<Vec<Engine>> {
     let parsed = |name: &str| {
         let name = name.trim();
-        Engine::from_name(name).with_context(|| {
-            format!("{id}: unknown engine {name:?}; known engines: {}", Engine::names())
-        })
+        Engine::from_name(name)
+            .with_context(|| format!("unknown engine {name:?}; known engines: {}", Engine::names()))
     };
     listed.split(',').map(parsed).collect()
 }
@@ -99,6 +149,12 @@ pub fn patched(root: &Path, patch: &str) -> Result<Vec<(String, String)>> {
         let diff = diffy::Patch::from_str(&part).context("cannot parse the patch")?;
         let name = diff.modified().context("the patch names no file")?;
         let name = name.strip_prefix("b/").unwrap_or(name).to_string();
+        let path = Path::new(&name);
+        ensure!(
+            path.components().all(|part| matches!(part, Component::Normal(_)))
+                && tree::COPIED.iter().any(|copied| path.starts_with(copied)),
+            "{name} is not a source file of the workspace"
+        );
         let before = fs::read_to_string(root.join(&name)).with_context(|| name.clone())?;
         let after = diffy::apply(&before, &diff).with_context(|| format!("{name} has changed"))?;
         files.push((name, after));
@@ -109,7 +165,9 @@ pub fn patched(root: &Path, patch: &str) -> Result<Vec<(String, String)>> {
 
 fn split_by_file(patch: &str) -> Vec<String> {
     let mut parts: Vec<String> = Vec::new();
-    for line in patch.lines() {
+    // `git diff` puts these lines between two files.
+    let is_preamble = |line: &&str| line.starts_with("diff ") || line.starts_with("index ");
+    for line in patch.trim_end_matches(['\r', '\n']).lines().filter(|line| !is_preamble(line)) {
         if line.starts_with("--- ") {
             parts.push(String::new());
         }
@@ -121,7 +179,56 @@ fn split_by_file(patch: &str) -> Vec<String> {
     parts
 }
 
-/// Syncs `tree` with the workspace and applies a patch to it.
-pub fn apply(root: &Path, tree: &Path, patch: &str) -> Result<()> {
-    tree::lay(root, tree, &patched(root, patch)?)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DIFF: &str = "--- a/kv/a.rs\n+++ b/kv/a.rs\n@@ -1 +1 @@\n-one\n+two\n";
+
+    fn parse(text: &str) -> Result<Bug> {
+        let dir = tempfile::tempdir()?;
+        fs::write(dir.path().join("a.patch"), text)?;
+        Ok(read(dir.path())?.remove(0))
+    }
+
+    fn apply(text: &str) -> Result<Vec<(String, String)>> {
+        let root = tempfile::tempdir()?;
+        fs::create_dir(root.path().join("kv"))?;
+        for name in ["kv/a.rs", "kv/b.rs"] {
+            fs::write(root.path().join(name), "one\n")?;
+        }
+        let Kind::Patch(patch, _) = parse(text)?.kind else { bail!("not a patch") };
+        patched(root.path(), &patch)
+    }
+
+    #[test]
+    fn patch_with_bom_crlf_and_blank_lines_reads_like_a_clean_one() {
+        let text = format!("\u{feff}# Engine: Loom\n\n# may fail: P1,a_test\n{DIFF}\n\n");
+        let text = text.replace('\n', "\r\n");
+        let bug = parse(&text).unwrap();
+        assert_eq!((bug.engines(), bug.tests()), (&[Engine::Loom][..], vec!["a_test"]));
+        assert_eq!(apply(&text).unwrap(), [("kv/a.rs".into(), "two\n".into())]);
+    }
+
+    #[test]
+    fn patch_from_git_diff_needs_no_header() {
+        let first = format!("diff --git a/kv/a.rs b/kv/a.rs\nindex 1..2 100644\n{DIFF}");
+        let text = first.replace("a.rs", "b.rs") + &first;
+        assert_eq!(parse(&text).unwrap().engines(), [Engine::Mix]);
+        assert_eq!(apply(&text).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn patch_errors_name_their_cause() {
+        for (text, cause) in [
+            (format!("# engines: loom\n{DIFF}"), "unknown header \"engines\""),
+            (format!("# engine: lom\n{DIFF}"), "unknown engine \"lom\""),
+            (DIFF.replace("kv/a.rs", "kv/../kv/a.rs"), "is not a source file"),
+            (DIFF.replace("-one", "-three"), "kv/a.rs has changed"),
+            (String::new(), "the patch is empty"),
+        ] {
+            let error = format!("{:#}", apply(&text).unwrap_err());
+            assert!(error.contains(cause), "{error}");
+        }
+    }
 }

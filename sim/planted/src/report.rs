@@ -113,7 +113,15 @@ pub fn line(result: &BugResult) -> String {
         Outcome::Searched(all) => {
             let each = all.iter().map(|(engine, found)| match found {
                 Some(found) => {
-                    format!("{}: {} after {}", engine.name(), what(result, found), found.effort)
+                    let replay = replay(found, None);
+                    let is_expected = found.replays(&result.may_fail, result.no_replay.is_some());
+                    let note = if is_expected { "" } else { &replay };
+                    format!(
+                        "{}: {} after {}{note}",
+                        engine.name(),
+                        what(result, found),
+                        found.effort
+                    )
                 }
                 None => format!("{}: NOT FOUND", engine.name()),
             });
@@ -132,8 +140,8 @@ fn what(result: &BugResult, found: &Found) -> String {
     }
 }
 
-/// Formats the terminal table: a row per bug and engine, then a summary per engine.
-pub fn table(results: &[BugResult], is_full_run: bool, width: usize) -> String {
+/// Formats the terminal table: a row per bug and engine.
+pub fn table(results: &[BugResult], width: usize) -> String {
     let is_wide = width >= MIN_WIDE_COLUMNS;
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
@@ -169,11 +177,13 @@ pub fn table(results: &[BugResult], is_full_run: bool, width: usize) -> String {
             }
         }
     }
-    let mut text = table.to_string();
-    for engine in Engine::ALL {
-        text.push_str(&engine_line(results, engine).unwrap_or_default());
-    }
-    text + "\nverdict: " + &verdict(results, is_full_run).1
+    table.to_string()
+}
+
+/// Formats a line per engine, and the verdict.
+pub fn totals(results: &[BugResult], is_full_run: bool) -> String {
+    let lines = Engine::ALL.into_iter().filter_map(|engine| engine_line(results, engine));
+    lines.collect::<String>() + "verdict: " + &verdict(results, is_full_run).1
 }
 
 /// Describes the shrunk scenario, or the replay of the model's counterexample.
@@ -206,17 +216,16 @@ fn engine_line(results: &[BugResult], engine: Engine) -> Option<String> {
         return None;
     }
     let found = findings.iter().flatten().count();
-    let mut line = format!("\n{}: {found} of {} found", engine.name(), findings.len());
+    let mut line = format!("{}: {found} of {} found", engine.name(), findings.len());
     if let (Engine::Simulation, Some(median)) = (engine, median(results)) {
-        line +=
-            &format!("; median seeds {median} (limit {MAX_MEDIAN_SEEDS}, and {MAX_SEEDS} per bug)");
+        line += &format!("; median seeds {median} (limit {MAX_MEDIAN_SEEDS})");
         let shrunk = |number: fn(&Shrunk) -> u64| {
             median_of(results, |found| found.shrunk.as_ref().map(number)).unwrap_or(0)
         };
         let (operations, faults) = (shrunk(|s| s.operations), shrunk(|s| s.faults));
         line += &format!("; median shrunk size {}", sizes(operations, faults));
     }
-    Some(line)
+    Some(line + "\n")
 }
 
 /// Renders `docs/reports/bugs.md`, with a row per bug and engine. Rows of bugs that were not run are copied from

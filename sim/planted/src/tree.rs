@@ -115,7 +115,7 @@ fn write_if_new(path: &Path, bytes: &[u8]) -> Result<()> {
 pub struct Planted<'a> {
     /// The root of the tree.
     pub tree: &'a Path,
-    /// The bug's number in the shared tree. 0 if no bug is enabled, or if the bug has its own tree.
+    /// The bug's number in the shared tree. 0 if no bug is enabled.
     pub number: u32,
 }
 
@@ -147,23 +147,65 @@ pub fn cargo(tree: &Path, subcommand: &str, flags: &str, dir: &str) -> (Command,
     (command, target.join("release"))
 }
 
-/// Checks that the store and the simulation compile in a tree. It shares the target directory of `cargo sim` to reuse
-/// the dependencies; the tree's own packages have different settings, so their artifacts do not collide.
+/// The settings and the build directory of a developer's command.
+pub(crate) struct Build {
+    args: &'static [&'static str],
+    dir: &'static str,
+}
+
+impl Build {
+    /// As for `cargo sim`.
+    pub(crate) const SIMULATION: Self = Self {
+        args: &["--profile=bench", "--config=target.'cfg(all())'.rustflags=['--cfg','madsim']"],
+        dir: "target/sim",
+    };
+    /// As for `cargo loom`.
+    pub(crate) const LOOM: Self = Self {
+        args: &["--profile=loom", "--config=target.'cfg(all())'.rustflags=['--cfg','loom']"],
+        dir: "target/loom",
+    };
+    /// As for `cargo test`. A few tests do not repay any optimization.
+    pub(crate) const UNIT: Self =
+        Self { args: &["--config=profile.dev.package.kv.opt-level=0"], dir: "target" };
+
+    /// Returns a cargo command for a tree. It reuses the dependencies that the developer's command has built, and
+    /// replaces none of that command's artifacts.
+    pub(crate) fn cargo(&self, root: &Path, tree: &Path, subcommand: &str) -> Command {
+        let mut command = cargo_in(tree);
+        command.arg(subcommand).args(self.args).arg("--target-dir").arg(tree.with_file_name("out"));
+        command.env("CARGO_BUILD_BUILD_DIR", root.join(self.dir));
+        // Cargo keeps the members' artifacts apart for each wrapper. This one only runs the compiler.
+        command.env("RUSTC_WORKSPACE_WRAPPER", "env");
+        command
+    }
+}
+
+/// Checks that the store and the simulation compile in a tree, with the build that the other commands then reuse.
 ///
 /// # Errors
 ///
 /// They do not compile.
 pub fn check(root: &Path, tree: &Path) -> Result<()> {
-    let flags = "target.'cfg(all())'.rustflags=['--cfg','madsim']";
-    let mut command = cargo_into(tree, "check", flags, &root.join("target/sim"));
-    let checked = command.args(["--quiet", "-p", "sim", "--lib"]).output();
+    let mut command = Build::SIMULATION.cargo(root, tree, "build");
+    let checked = command.args(["--quiet", "-p", "sim", "--bin", "sim"]).output();
     succeeds(checked.context("cannot run cargo")?).map(drop)
 }
 
+fn cargo_in(tree: &Path) -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.current_dir(tree).stdin(Stdio::null());
+    // Build scripts watch the variables that cargo sets for this program, and the flags would override ours.
+    for (name, _) in std::env::vars_os() {
+        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"];
+        if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 fn cargo_into(tree: &Path, subcommand: &str, flags: &str, target: &Path) -> Command {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.current_dir(tree).env_remove("RUSTFLAGS").stdin(Stdio::null());
+    let mut command = cargo_in(tree);
     // Backtraces of the expected failures would take most of the time.
     command.env("RUST_BACKTRACE", "0");
     // A patch changes a few lines, so incremental builds with many small codegen units rebuild the least.

@@ -75,6 +75,8 @@ fn links_lead_to_existing_files_and_headings() {
 fn every_page_is_reachable_from_the_readme() {
     let absolute = |path: &Path| root().join(path).canonicalize().unwrap();
     let mut unreached: BTreeSet<_> = pages().keys().map(|path| absolute(path)).collect();
+    // Some reports exist only after their command has run.
+    unreached.retain(|path| !path.starts_with(absolute(Path::new("docs/reports"))));
     let mut queue = vec![absolute(Path::new("README.md"))];
     while let Some(path) = queue.pop() {
         if unreached.remove(&path) {

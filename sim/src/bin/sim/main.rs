@@ -73,23 +73,7 @@ enum Command {
         json: bool,
     },
     /// Plant known bugs one at a time, and measure how soon each is found.
-    Bugs {
-        /// Only these bugs: numbers or names, separated by commas.
-        #[arg(long, value_delimiter = ',')]
-        only: Vec<String>,
-        /// Compare focused seeds with plain seeds instead, with this many trials of each.
-        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
-        hunts: Option<u32>,
-        /// Only check that the tree compiles with each bug.
-        #[arg(long, conflicts_with_all = ["hunts", "anew", "json"])]
-        check: bool,
-        /// Ignore cached results for this source tree.
-        #[arg(long = "no-cache", alias = "anew")]
-        anew: bool,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    Bugs(planted::Options),
     /// Measure the traffic of an idle cluster, by cluster size.
     Cost {
         /// Print JSON.
@@ -126,10 +110,7 @@ fn main() -> ExitCode {
             let jobs = jobs_or_cores(jobs);
             hunt::command(Hunt { seed, runs, jobs }, Budget { time: SHRINK_TIMEOUT, jobs }, json)
         }
-        Some(Command::Bugs { only, check: true, .. }) => planted::check(&only),
-        Some(Command::Bugs { only, hunts, anew, json, check: false }) => {
-            planted::command(&only, hunts, anew, json)
-        }
+        Some(Command::Bugs(options)) => options.run(),
         Some(Command::Cost { json }) => traffic::command(json),
         #[cfg(madsim)]
         Some(Command::Bench { json }) => sim::commands::bench::command(json),

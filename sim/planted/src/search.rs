@@ -1,0 +1,139 @@
+//! The search for a planted bug. Each engine runs the same command that a developer would.
+
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result};
+use harness::text::count;
+use serde_json::Value;
+
+use crate::{
+    engine::{Engine, Found, MAX_SEEDS, Replay, Shrunk},
+    patch::Bug,
+    process,
+    programs::{Program, Programs},
+    witness::{Witness, model_violation, violation},
+};
+
+/// The time limit for one sweep or exploration.
+pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// The time budget for shrinking a failing scenario, in seconds.
+const SHRINK_BUDGET_SECS: &str = "3";
+
+/// The flags of a sweep, its first seed and its number of seeds.
+type Stage = (&'static str, u64, u64);
+
+/// Plain and focused seeds alternate, because each kind is quick to find some bugs that the other is slow to find.
+const NODE_STAGES: [Stage; 4] = [
+    ("", 0, 100),
+    ("--focused", 0, 2_000),
+    ("", 100, MAX_SEEDS - 100),
+    ("--focused", 2_000, 18_000),
+];
+const SERVER_STAGES: [Stage; 4] = [
+    ("--world full --focused", 0, 100),
+    ("--world full", 0, 20),
+    ("--world full --focused", 100, 900),
+    ("--world full", 20, 980),
+];
+
+/// The search for one bug.
+pub struct Search<'a> {
+    pub programs: &'a Programs,
+    pub bug: &'a Bug,
+    /// The directory of the stored witnesses.
+    pub witnesses: &'a Path,
+}
+
+impl Search<'_> {
+    /// Returns the first failure, which is confirmed as a witness. It replaces the stored witness if that is stale.
+    pub fn run(&self, engine: Engine) -> Result<Found> {
+        let Self { programs, bug, witnesses } = *self;
+        let scratch = tempfile::tempdir()?;
+        let witness = Witness::of(bug, engine, scratch.path());
+        let (found, file) = match &witness {
+            Witness::Scenario(file) => (self.simulate(engine, file)?, file),
+            Witness::Counterexample(file) => (self.explore(file)?, file),
+            Witness::Tests(..) => return witness.confirm(programs, bug),
+        };
+        witness.confirm(programs, bug).with_context(|| format!("after {}", found.effort))?;
+        let stored = Witness::of(bug, engine, witnesses);
+        if let (Err(_), Some(path)) = (stored.confirm(programs, bug), stored.file()) {
+            // The comments name the commit, which would make equal witnesses differ.
+            let text = fs::read_to_string(file)?;
+            let lines = text.split_inclusive('\n').filter(|line| !line.starts_with("// at "));
+            fs::create_dir_all(witnesses)
+                .and_then(|()| fs::write(path, lines.collect::<String>()))
+                .with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        Ok(found)
+    }
+
+    /// Sweeps until a seed fails, and saves its shrunk scenario.
+    fn simulate(&self, engine: Engine, file: &Path) -> Result<Found> {
+        let flags = |(flags, from, seeds): Stage| format!("{flags} --from {from} --seeds {seeds}");
+        let stages = if engine == Engine::Servers { SERVER_STAGES } else { NODE_STAGES };
+        let sweeps =
+            if engine == Engine::Mix { vec![String::new()] } else { stages.map(flags).into() };
+        let (mut seeds, mut seconds) = (0, 0.0);
+        for flags in sweeps {
+            let mut sweep = self.programs.command(Program::Sim, Some(self.bug));
+            sweep.arg("--stop-at-first").args(flags.split_whitespace());
+            let swept = process::json(&mut sweep, SEARCH_TIMEOUT)?;
+            seeds += number(&swept, "seeds")?;
+            seconds += swept["cpu_seconds"].as_f64().unwrap_or(0.0);
+            let first = &swept["failed"][0];
+            if let Some(found) = violation(first) {
+                let replay = first["replay"].as_str().and_then(|it| it.split_once(" replay "));
+                let shrunk = Some(self.shrink(replay.context("missing replay command")?.1, file)?);
+                let effort = count(seeds, "seed");
+                return Ok(Found { effort, seeds: Some(seeds), seconds, shrunk, ..found });
+            }
+        }
+        anyhow::bail!("{} pass", count(seeds, "seed"))
+    }
+
+    /// Shrinks the scenario that these flags select.
+    fn shrink(&self, flags: &str, file: &Path) -> Result<Shrunk> {
+        let started = Instant::now();
+        let mut command = self.programs.command(Program::Sim, Some(self.bug));
+        command.args(["shrink", "--budget", SHRINK_BUDGET_SECS]).args(flags.split_whitespace());
+        let small = process::json(command.arg("--save").arg(file), SEARCH_TIMEOUT)?;
+        Ok(Shrunk {
+            operations: number(&small, "operations")?,
+            faults: number(&small, "faults")? + number(&small, "changes")?,
+            seconds: started.elapsed().as_secs_f64(),
+        })
+    }
+
+    /// Explores models until one fails, saves its counterexample, and replays that in the simulation.
+    fn explore(&self, file: &Path) -> Result<Found> {
+        let scenarios = file.with_file_name("scenarios");
+        let started = Instant::now();
+        let mut command = self.programs.command(Program::Model, Some(self.bug));
+        command.args(&self.bug.models).args(["--stop-at-first", "--save"]).arg(file);
+        let explored = process::json(command.arg("--write").arg(&scenarios), SEARCH_TIMEOUT)?;
+        let seconds = started.elapsed().as_secs_f64();
+        let mut models = explored["models"].as_array().into_iter().flatten();
+        let failing = models.find_map(|model| Some((model, model_violation(model)?)));
+        let (model, found) = failing.context("the models hold")?;
+        let path = &model["paths"][0];
+        let replay = if let Some(name) = path["file"].as_str() {
+            let found =
+                Witness::Scenario(scenarios.join(name)).run(self.programs, Some(self.bug))?;
+            let first = found.as_ref().and_then(|found| found.properties().next());
+            Replay::As(first.unwrap_or("nothing violated").into())
+        } else {
+            Replay::Impossible(path["no_file"].as_str().context("missing no_file reason")?.into())
+        };
+        let effort = format!("{} states, {} steps", model["states"], path["steps"]);
+        Ok(Found { effort, seconds, replay, ..found })
+    }
+}
+
+fn number(json: &Value, field: &str) -> Result<u64> {
+    json[field].as_u64().with_context(|| format!("missing count of {field}"))
+}
