@@ -28,7 +28,9 @@ const ATTEMPTS: usize = 5;
 pub fn consecutive_ports(count: u16) -> u16 {
     const FIRST: u32 = 10_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    // The stored samples of the releases have these peer ports in their rings.
+    let is_reserved = |port| (28_101..=28_104).contains(&port);
+    let free = |port: u16| !is_reserved(port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
     eventually("free ports", || {
         // Concurrent test binaries start at different offsets.
         let offset = NEXT.fetch_add(u32::from(count), Ordering::Relaxed)

@@ -15,7 +15,7 @@ use redis::Commands as _;
 use tests::{
     cluster::{Cluster, consecutive_ports, local},
     kills::{Written, missing, restart_nodes, write_and_kill},
-    process::refused,
+    process::{TEST_TIMEOUT, refused},
 };
 
 use self::{
@@ -62,9 +62,14 @@ fn value(n: u32) -> String {
 
 /// Writes keys from `n` on until the node exits. Returns the first key that was not acknowledged.
 fn write_until_exit(cluster: &mut Cluster, mut n: u32) -> u32 {
-    let mut connection = cluster.connect(0);
-    while connection.set::<_, _, ()>(format!("key {n}"), value(n)).is_ok() {
-        n += 1;
+    let client = redis::Client::open(format!("redis://{}", cluster.address(0))).expect("a URL");
+    // On an overloaded machine a write may time out before the disk fails.
+    for _attempt in 0..10 {
+        let Ok(mut connection) = client.get_connection_with_timeout(TEST_TIMEOUT) else { break };
+        connection.set_read_timeout(Some(TEST_TIMEOUT)).expect("a socket");
+        while connection.set::<_, _, ()>(format!("key {n}"), value(n)).is_ok() {
+            n += 1;
+        }
     }
     assert_eq!(cluster.nodes[0].wait().code(), Some(1));
     n
