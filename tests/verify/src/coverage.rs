@@ -10,7 +10,10 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{MADSIM, OVERRIDES, log};
+use crate::{
+    cargo::{MADSIM, OVERRIDES},
+    output::{log, print},
+};
 
 /// The source directory that is measured.
 const SOURCES: &str = "kv/src/";
@@ -105,7 +108,7 @@ pub fn run(root: &Path) -> Result<()> {
     }
     let page = page(&all, &rows);
     fs::write(root.join("docs/reports/coverage.md"), &page).context("docs/reports/coverage.md")?;
-    crate::print(&page);
+    print(&page);
     Ok(())
 }
 
@@ -149,7 +152,7 @@ impl InstrumentedBuild<'_> {
         if is_simulated {
             // Favor build time: this run is not a benchmark.
             let fast_build = ["--release", "--config", "profile.release.opt-level=1"];
-            command.args(["--config", MADSIM[1]]).args(fast_build);
+            command.args(["--config", MADSIM]).args(fast_build);
             for package in ["kv", "harness", "sim"] {
                 command.args([
                     "--config",

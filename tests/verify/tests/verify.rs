@@ -16,7 +16,8 @@ fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, St
         .args(["-c", "printf '%s' \"$1\" > \"$0\""])
         .arg(&cargo)
         .arg(format!(
-            "#!/bin/sh\n[ \"$1$EXPLORES\" = loom ] && echo 'x: 1 interleavings in 0 s'\n{script}\n"
+            "#!/bin/sh\n[ \"$1$EXPLORES\" = loom ] && echo 'x: 1 interleavings in 0 s'\n\
+             echo \"test result: ok. ${{TESTS:-10}} passed\"\n{script}\n"
         ))
         .status();
     assert!(made.unwrap().success());
@@ -79,7 +80,7 @@ fn one_step_can_be_run_alone() {
     assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
     let (code, _, stderr) = verify("exit 0", &["--only", "nothing"], &[]);
     assert_eq!(code, Some(2));
-    assert!(stderr.contains("unknown step \"nothing\""), "{stderr}");
+    assert!(stderr.contains("unknown step \"nothing\"; choose from format, "), "{stderr}");
 }
 
 #[test]
@@ -96,38 +97,61 @@ fn json_flag_prints_the_result_as_json() {
 #[test]
 fn skipped_checks_are_reported_and_do_not_fail() {
     let script =
-        r#"case "$*" in *"--test [n-z]*"*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
+        r#"case "$*" in *"--test partition"*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
     let (code, out, _) = verify(script, &[], &[]);
     assert_eq!(code, Some(0));
     assert_eq!(last_line(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
     assert!(out.lines().any(|line| line == "processes: SKIPPED: no network"), "{out}");
     let (code, out, stderr) = verify(script, &["--only", "processes", "--json"], &[]);
-    assert_eq!((code, last_line(&stderr)), (Some(0), "2 passed, 0 failed, 1 skipped"));
+    assert_eq!((code, last_line(&stderr)), (Some(0), "4 passed, 0 failed, 1 skipped"));
     let result: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(result["skipped"], 1);
-    assert_eq!(result["steps"][1]["skipped"][0], "SKIPPED: no network");
+    assert_eq!(result["steps"][0]["skipped"][0], "SKIPPED: no network");
 }
 
-/// A stub for cargo whose ignored tests pass.
-const LONG_STEPS_PASS: &str =
-    r#"case "$*" in *--ignored*) echo 'test result: ok. 1 passed';; esac"#;
-
-#[test]
-fn long_adds_the_upgrade_and_semver_steps_at_the_end() {
-    let (code, out, stderr) = verify(LONG_STEPS_PASS, &["--long"], &[]);
-    assert_eq!((code, last_line(&out)), (Some(0), &*format!("{} passed, 0 failed", steps() + 4)));
-    let last: Vec<&str> = stderr.lines().rev().take(2).collect();
-    assert!(last[1].contains(" upgrade ") && last[0].contains(" semver "), "{stderr}");
-    let (_, short, _) = verify(LONG_STEPS_PASS, &["--verbose"], &[]);
-    assert!(!short.contains("--ignored"), "{short}");
+fn names(tier: &[&str]) -> Vec<String> {
+    let (_, list, _) = verify("exit 1", &[tier, &["--list"]].concat(), &[]);
+    list.lines().map(|line| line.split(' ').next().unwrap().into()).collect()
 }
 
 #[test]
-fn long_step_runs_alone_and_fails_if_no_test_ran() {
-    for step in ["deb", "manifests", "upgrade", "semver"] {
-        let (code, out, _) = verify(LONG_STEPS_PASS, &["--only", step], &[]);
+fn each_tier_extends_the_one_before_and_keeps_the_released_steps() {
+    let (default, all, long) = (names(&[]), names(&["--all"]), names(&["--long"]));
+    assert!(all.starts_with(&default) && long.starts_with(&all));
+    assert_eq!(long[all.len()..], ["deb", "manifests", "upgrade", "semver"]);
+    for name in "format clippy unit doctest processes mix simulation model loom".split(' ') {
+        assert!(default.contains(&name.into()), "{name}");
+    }
+    let in_ci =
+        "clippy-core clippy-sim clippy-loom doc doc-sim sweep hunt patches servers bugs fuzz";
+    for name in in_ci.split(' ') {
+        assert!(all.contains(&name.into()), "{name}");
+    }
+}
+
+#[test]
+fn unknown_tier_lists_the_valid_ones() {
+    for tier in ["--quick", "all", "--lung"] {
+        let (code, _, stderr) = verify("true", &[tier], &[]);
+        assert_eq!(code, Some(2));
+        assert!(stderr.contains("--all | --long"), "{stderr}");
+    }
+}
+
+#[test]
+fn queue_runs_every_test_program_and_names_each_that_fails() {
+    let script = r#"case "$*" in *"--test corpora"* | *"--test tutorial"*) exit 1;; esac"#;
+    let (code, out, _) = verify(script, &[], &[]);
+    assert_eq!(code, Some(1));
+    assert_eq!(out.matches("processes failed; to rerun it").count(), 2, "{out}");
+}
+
+#[test]
+fn filtered_step_fails_if_no_test_ran() {
+    for step in ["model-large", "tools", "commands", "deb", "manifests", "upgrade", "semver"] {
+        let (code, out, _) = verify("true", &["--only", step], &[]);
         assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
-        let (code, _, stderr) = verify("echo 'test result: ok. 0 passed'", &["--only", step], &[]);
+        let (code, _, stderr) = verify("true", &["--only", step], &[("TESTS", "0")]);
         assert_eq!(code, Some(1), "{stderr}");
     }
 }
