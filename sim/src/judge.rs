@@ -1,8 +1,5 @@
 //! Dispatch to the property checkers when a run ends. P2, P14, P17 and slot ownership are also checked after each step,
 //! in [`crate::invariants`].
-//!
-//! To add a property, add a variant to [`Property`] and a checker under `properties/`. The compiler then demands the
-//! call here, and `tests/all/properties.rs` demands one history that passes and one that fails.
 
 use std::sync::Arc;
 

@@ -2,9 +2,6 @@
 //!
 //! `cargo test -p tests --test walkthrough -- --nocapture` prints each command, and how and why it was changed.
 //! Commands that need a program that is not installed are reported as SKIPPED.
-//!
-//! This file's name sorts late on purpose: some commands wait for simulation builds, which `cargo verify` runs in
-//! parallel with these tests.
 
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
@@ -71,12 +68,6 @@ const FEWER: &str = "fewer seeds";
 
 /// The development cluster and the command-line client.
 const DEVELOPMENT: &[Entry] = &[
-    entry(
-        "cargo build --release -p kv",
-        &["cargo check -p kv"],
-        Expect::Exits(0),
-        "only checks that it compiles alone: a release build takes minutes",
-    ),
     entry(
         "target/release/orrery dev --nodes 3",
         &["orrery dev --nodes 3 --port {port}"],
@@ -360,6 +351,12 @@ const STANDALONE: &[Entry] = &[
         Expect::Exits(0),
         "only lists the steps",
     ),
+    entry(
+        "cargo verify --all",
+        &["cargo verify --all --list"],
+        Expect::Exits(0),
+        "only lists the steps",
+    ),
     entry("orrery dev", &[], Expect::Skip, "only the name of a command"),
     entry("orrery backup", &[], Expect::Skip, "only the name of a command"),
     entry("orrery restore", &[], Expect::Skip, "only the name of a command"),
@@ -505,12 +502,9 @@ const SIMULATIONS: &[Entry] = &[
         Expect::Exits(0),
         FEWER,
     ),
-    entry(
-        "cargo sim bugs --check",
-        &["cargo sim bugs --check --help"],
-        Expect::Exits(0),
-        "help only: it is a step of cargo verify",
-    ),
+    entry("cargo sim bugs --quick", &[], Expect::Skip, "it is a step of cargo verify"),
+    entry("cargo sim-long", &[], Expect::Skip, "only the name of a command"),
+    entry("cargo sim-long --mix 100 --fresh", &[], Expect::Skip, "it needs a build of its own"),
     entry(
         "cargo sim --seeds 5000 --fresh",
         &["cargo sim --seeds 20 --fresh"],
@@ -562,13 +556,25 @@ const SIMULATIONS: &[Entry] = &[
         "cargo sim bugs",
         &["cargo sim bugs --help"],
         Expect::Exits(0),
-        "help only: it rebuilds the store for each bug, which takes an hour",
+        "help only: it searches for every bug, and rewrites the report",
     ),
     entry(
-        "cargo sim bugs --hunts 5 --only 06,15,27,30,62,91,96",
-        &["cargo sim bugs --help"],
+        "cargo sim bugs --only 30,62",
+        &["cargo sim bugs --only 30,6200"],
+        Expect::Exits(2),
+        "an unknown bug: a search rewrites the report",
+    ),
+    entry(
+        "cargo sim bugs --with canary -- --seeds 20",
+        &["cargo sim bugs --with canary -- --seeds 20 --json"],
+        Expect::Exits(1),
+        "JSON, so that nothing is shrunk",
+    ),
+    entry(
+        "cargo sim bugs --dir blind",
+        &["cargo sim bugs --dir sim/bugs --only canary"],
         Expect::Exits(0),
-        "help only: it rebuilds the store for each bug",
+        "the planted bugs, which need no other build",
     ),
     entry(
         "cargo run --release -p mutants",
@@ -597,6 +603,18 @@ const SIMULATIONS: &[Entry] = &[
         "a smaller model, and a temporary directory",
     ),
     entry(
+        "cargo model put-get --stop-at-first --save witness.txt",
+        &["cargo model put-get --stop-at-first --save {dir}/witness.txt"],
+        Expect::Exits(0),
+        "a temporary directory",
+    ),
+    entry(
+        "cargo model replay witness.txt",
+        &["cargo model replay sim/bugs/witnesses/01-purged-by-age.model.txt"],
+        Expect::Exits(0),
+        "the witness of a planted bug, which passes without it",
+    ),
+    entry(
         "cargo model explore quorum",
         &["cargo model explore quorum --address {free}"],
         Expect::Prints("serving quorum at"),
@@ -613,6 +631,12 @@ const SIMULATIONS: &[Entry] = &[
 const DEBUG: &str = "scaled down, and reuses the test build";
 
 const BENCHMARKS: &[Entry] = &[
+    entry(
+        "cargo build --release -p kv",
+        &["cargo check -p kv"],
+        Expect::Exits(0),
+        "only checks that it compiles alone: a release build takes minutes",
+    ),
     entry(
         "cargo run --release -p tests --bin kills",
         &["kills --rounds 2"],

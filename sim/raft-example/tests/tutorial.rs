@@ -68,6 +68,7 @@ fn counter_is_linearizable_in_every_order() {
 mod page {
     use super::*;
 
+    const README: &str = include_str!("../../../README.md");
     const PAGE: &str = include_str!("../../../docs/testing/tutorial.md");
 
     #[test]
@@ -77,6 +78,14 @@ mod page {
         let failure = sim.run().unwrap_err();
         println!("{failure}");
         assert_eq!(failure.violation.property, "linearizability");
+        let excerpt = README.split("```text\n").nth(1).unwrap().split("```").next().unwrap();
+        let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        for line in excerpt.lines() {
+            assert!(
+                words(&failure.to_string()).contains(&words(line)),
+                "only in the README: {line}"
+            );
+        }
         let fixed = Sim::<Server<true>>::new().nodes(2..=3).directory(directory.path());
         let summary = fixed.run().unwrap();
         println!("{summary}");
@@ -97,7 +106,8 @@ mod page {
     fn code_blocks_of_the_page_match_the_tested_code() {
         let sources =
             [include_str!("tutorial.rs"), include_str!("raft.rs"), include_str!("../src/lib.rs")];
-        let blocks: Vec<&str> = PAGE.split("```rust\n").skip(1).collect();
+        let blocks: Vec<&str> =
+            [PAGE, README].iter().flat_map(|page| page.split("```rust\n").skip(1)).collect();
         assert!(!blocks.is_empty());
         for block in blocks {
             // The page shows the test before the fix.

@@ -1,5 +1,4 @@
-//! Command generation from the server's command table. The match on its ids is exhaustive, so a new command does not
-//! compile until the oracle knows what to expect of it.
+//! Command generation from the server's command table.
 
 use harness::swarm::pick;
 use kv::{
