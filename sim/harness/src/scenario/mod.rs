@@ -223,6 +223,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     ///
     /// Returns the syntax or validation error, with its position if known.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
+        let text = text.trim_start_matches('\u{feff}');
         let scenario: Self = ron::from_str(text).map_err(|error| ScenarioError::Text {
             line: error.span.end.line,
             column: error.span.end.col,

@@ -24,6 +24,13 @@ fn scenario_round_trips_through_text() {
 }
 
 #[test]
+fn scenario_with_bom_and_crlf_reads_like_a_clean_one() {
+    let scenario = generate::scenario(3, &Fixed::default());
+    let text = format!("\u{feff}{}", scenario.text().replace('\n', "\r\n"));
+    assert_eq!(TunedScenario::parse(&text).unwrap(), scenario);
+}
+
+#[test]
 fn unsupported_file_version_is_rejected_first() {
     let scenario = generate::scenario(3, &Fixed::default());
     let text = scenario.text();
