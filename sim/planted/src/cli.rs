@@ -80,6 +80,11 @@ impl Options {
         let all = patch::read(&dir)?;
         let bugs =
             select(&all, if self.with.is_some() { self.with.as_slice() } else { &self.only })?;
+        if self.quick && engines(&bugs).is_empty() {
+            bail!(
+                "nothing to replay: the design rules out these bugs, as their .absent files explain"
+            );
+        }
         // The tree has every bug, so that another selection needs no new build.
         let mut programs = Programs::new(&root, &all)?;
         if self.check {
@@ -239,9 +244,9 @@ fn write_page(root: &Path, results: &[BugResult], all: &[Bug]) -> Result<()> {
 /// Selects the bugs in `only`, by number or name, or all if it is empty.
 fn select<'a>(bugs: &'a [Bug], only: &[String]) -> Result<Vec<&'a Bug>> {
     let number = |id: &str| id.split('-').next()?.parse::<u32>().ok();
-    let is_match = |bug: &Bug, selector: &String| match selector.parse() {
+    let is_match = |bug: &Bug, selector: &String| match selector.trim().parse() {
         Ok(selector) => number(&bug.id) == Some(selector),
-        Err(_) => bug.id == *selector,
+        Err(_) => bug.id == selector.trim().trim_end_matches(".patch"),
     };
     for selector in only {
         ensure!(
@@ -307,7 +312,7 @@ mod tests {
             anyhow::Ok(select(&all, &only)?.iter().map(|bug| bug.id.clone()).collect::<Vec<_>>())
         };
         let both = ["02-lack-not-heard", "canary"];
-        for only in [["2", "canary"], ["02", "canary"], both] {
+        for only in [["2", "canary"], [" 02", " canary.patch"], both] {
             assert_eq!(ids(&only).unwrap(), both);
         }
         assert!(ids(&["0"]).is_err());

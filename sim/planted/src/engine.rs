@@ -118,7 +118,9 @@ impl Found {
     /// bug of a blind set may name none, and then every failure counts.
     pub fn is_among(&self, may_fail: &[String]) -> bool {
         may_fail.is_empty()
-            || self.properties().any(|checked| may_fail.iter().any(|may| may == checked))
+            || self
+                .properties()
+                .any(|checked| may_fail.iter().any(|may| may.eq_ignore_ascii_case(checked)))
     }
 
     /// Returns the violated properties. One model invariant may cover several.
@@ -154,7 +156,7 @@ mod tests {
         let found = Found { failed, model, effort, seeds, seconds, shrunk, replay };
         assert_eq!(found.describe(), "P3, P4 in quorum");
         let may_fail = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
-        assert!(found.is_among(&may_fail(&["P0", "P4"])));
+        assert!(found.is_among(&may_fail(&["P0", "p4"])));
         assert!(!found.is_among(&may_fail(&["P0", "P", "quorum", "a_test"])));
         assert!(found.replays(&may_fail(&["P3"]), false));
         let replayed = Found { replay: Replay::As("P1".into()), ..found };

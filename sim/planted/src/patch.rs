@@ -3,7 +3,7 @@
 //! A `.patch` file starts with header lines of the form `# name: …`:
 //!
 //! - `title`, `source`: what the bug does, and where it was seen.
-//! - `engine`: the engines that must each find it.
+//! - `engine`: the engines that must each find it: `simulation`, `mix`, `servers`, `model`, `loom`, `trace` or `unit`.
 //! - `may fail`: the properties, model invariants and tests that it may break, as the engines name them. Any other
 //!   failure may be unrelated, and does not count as finding the bug. The `unit` engine runs only the tests named here.
 //! - `models`: the models to explore, if not all. The smallest model that finds the bug may have a counterexample that
@@ -76,7 +76,8 @@ pub fn read(dir: &Path) -> Result<Vec<Bug>> {
     for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes()[0] == b'.');
-        if !path.is_dir() && !is_hidden {
+        let is_page = path.extension().is_some_and(|extension| extension == "md");
+        if !path.is_dir() && !is_hidden && !is_page {
             bugs.push(read_file(&path).with_context(|| path.display().to_string())?);
         }
     }
@@ -128,6 +129,7 @@ fn headers(text: &str) -> Result<BTreeMap<String, String>> {
             "unknown header {name:?}; known headers: {}",
             HEADERS.join(", ")
         );
+        ensure!(!value.trim().is_empty(), "the header {name:?} is empty");
         Ok((name, value.trim().to_string()))
     };
     lines.filter_map(|line| line.strip_prefix('#')?.split_once(':')).map(parse).collect()
@@ -156,7 +158,9 @@ pub fn patched(root: &Path, patch: &str) -> Result<Vec<(String, String)>> {
             "{name} is not a source file of the workspace"
         );
         let before = fs::read_to_string(root.join(&name)).with_context(|| name.clone())?;
-        let after = diffy::apply(&before, &diff).with_context(|| format!("{name} has changed"))?;
+        let after = diffy::apply(&before, &diff).with_context(|| {
+            format!("{name} has changed; update the patch, since all bugs share one build")
+        })?;
         files.push((name, after));
     }
     ensure!(!files.is_empty(), "the patch is empty");
@@ -188,6 +192,7 @@ mod tests {
     fn parse(text: &str) -> Result<Bug> {
         let dir = tempfile::tempdir()?;
         fs::write(dir.path().join("a.patch"), text)?;
+        fs::write(dir.path().join("README.md"), "")?;
         Ok(read(dir.path())?.remove(0))
     }
 
@@ -225,6 +230,7 @@ mod tests {
             (format!("# engine: lom\n{DIFF}"), "unknown engine \"lom\""),
             (DIFF.replace("kv/a.rs", "kv/../kv/a.rs"), "is not a source file"),
             (DIFF.replace("-one", "-three"), "kv/a.rs has changed"),
+            (format!("# may fail:\n{DIFF}"), "\"may fail\" is empty"),
             (String::new(), "the patch is empty"),
         ] {
             let error = format!("{:#}", apply(&text).unwrap_err());

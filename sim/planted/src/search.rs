@@ -55,7 +55,7 @@ impl Search<'_> {
         let scratch = tempfile::tempdir()?;
         let witness = Witness::of(bug, engine, scratch.path());
         let (found, file) = match &witness {
-            Witness::Scenario(file) => (self.simulate(engine, file)?, file),
+            Witness::Scenario(file, _) => (self.simulate(engine, file)?, file),
             Witness::Counterexample(file) => (self.explore(file)?, file),
             Witness::Tests(..) => return witness.confirm(programs, bug),
         };
@@ -123,7 +123,7 @@ impl Search<'_> {
         let path = &model["paths"][0];
         let replay = if let Some(name) = path["file"].as_str() {
             let found =
-                Witness::Scenario(scenarios.join(name)).run(self.programs, Some(self.bug))?;
+                Witness::Scenario(scenarios.join(name), None).run(self.programs, Some(self.bug))?;
             let first = found.as_ref().and_then(|found| found.properties().next());
             Replay::As(first.unwrap_or("nothing violated").into())
         } else {

@@ -22,8 +22,8 @@ pub const WITNESS_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The witness of one bug for one engine.
 pub enum Witness<'a> {
-    /// A file for `cargo sim replay`.
-    Scenario(PathBuf),
+    /// A file for `cargo sim replay`, and the world in which it must fail. Without one, the file decides.
+    Scenario(PathBuf, Option<&'static str>),
     /// A file for `cargo model replay`.
     Counterexample(PathBuf),
     /// These tests of a program, or all of them if none is named.
@@ -35,7 +35,9 @@ impl<'a> Witness<'a> {
     pub fn of(bug: &'a Bug, engine: Engine, dir: &Path) -> Self {
         let file = |extension| dir.join(format!("{}.{}.{extension}", bug.id, engine.name()));
         match engine {
-            Engine::Simulation | Engine::Mix | Engine::Servers => Self::Scenario(file("ron")),
+            Engine::Simulation => Self::Scenario(file("ron"), Some("node")),
+            Engine::Servers => Self::Scenario(file("ron"), Some("full")),
+            Engine::Mix => Self::Scenario(file("ron"), None),
             Engine::Model => Self::Counterexample(file("txt")),
             Engine::Loom | Engine::Trace | Engine::Unit => {
                 Self::Tests(Program::of(engine), bug.tests())
@@ -46,7 +48,7 @@ impl<'a> Witness<'a> {
     /// Returns the witness's file.
     pub fn file(&self) -> Option<&Path> {
         match self {
-            Self::Scenario(file) | Self::Counterexample(file) => Some(file),
+            Self::Scenario(file, _) | Self::Counterexample(file) => Some(file),
             Self::Tests(..) => None,
         }
     }
@@ -61,12 +63,16 @@ impl<'a> Witness<'a> {
 
     /// Runs the witness once, and returns its failure.
     pub fn run(&self, programs: &Programs, bug: Option<&Bug>) -> Result<Option<Found>> {
-        let replay = |program, file| {
-            process::json(programs.command(program, bug).arg("replay").arg(file), WITNESS_TIMEOUT)
+        let replay = |program, file, world: Option<&str>| {
+            let mut command = programs.command(program, bug);
+            command.arg("replay").arg(file).args(world.map(|world| format!("--world={world}")));
+            process::json(&mut command, WITNESS_TIMEOUT)
         };
         match self {
-            Self::Scenario(file) => Ok(violation(&replay(Program::Sim, file)?["violation"])),
-            Self::Counterexample(file) => Ok(model_violation(&replay(Program::Model, file)?)),
+            Self::Scenario(file, world) => {
+                Ok(violation(&replay(Program::Sim, file, *world)?["violation"]))
+            }
+            Self::Counterexample(file) => Ok(model_violation(&replay(Program::Model, file, None)?)),
             Self::Tests(program, names) => {
                 libtest::run(programs.command(*program, bug), names, WITNESS_TIMEOUT)
             }
