@@ -694,8 +694,9 @@ fn every_property_has_passing_and_violating_case() {
 fn every_property_has_a_planted_bug() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("bugs");
     let mut covered = BTreeSet::new();
-    for entry in fs::read_dir(dir).unwrap() {
-        let text = fs::read_to_string(entry.unwrap().path()).unwrap();
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    for path in paths.filter(|path| path.is_file()) {
+        let text = fs::read_to_string(path).unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("# may fail: ")).unwrap_or("");
         covered.extend(line.split(',').map(|name| name.trim().to_string()));
     }
