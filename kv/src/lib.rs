@@ -87,25 +87,32 @@ mod aliases;
 pub mod knobs;
 
 #[cfg(all(feature = "server", not(madsim)))]
-#[allow(clippy::disallowed_types)]
+#[allow(clippy::disallowed_methods)]
 pub mod cli;
 #[cfg(all(feature = "server", not(madsim)))]
-#[allow(clippy::disallowed_types)]
+#[allow(clippy::disallowed_methods)]
 pub mod client;
 pub mod core;
 pub mod journal;
 #[cfg(feature = "server")]
-#[allow(clippy::disallowed_types)]
+#[allow(clippy::disallowed_methods)]
 pub mod log;
 pub mod node;
 pub mod resp;
 #[cfg(feature = "server")]
 mod secrets;
 #[cfg(feature = "server")]
-#[allow(clippy::disallowed_types)]
+#[allow(clippy::disallowed_methods)]
 pub mod server;
+/// The part of the server that loom explores.
+#[cfg(all(loom, not(feature = "server")))]
+#[allow(clippy::disallowed_methods, missing_docs)]
+pub mod server {
+    pub mod shared;
+}
 #[cfg(all(feature = "server", madsim))]
-#[allow(clippy::disallowed_types)]
+#[allow(clippy::disallowed_types, reason = "the simulation has one thread")]
+#[allow(clippy::disallowed_methods)]
 pub mod simnet;
 #[cfg(all(feature = "server", not(madsim)))]
 mod tls;

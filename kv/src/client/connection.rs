@@ -4,10 +4,7 @@
 use std::{
     collections::VecDeque,
     io,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -20,7 +17,11 @@ use tokio::{
 };
 
 use super::{error::RequestError, handshake::Handshake};
-use crate::{resp::codec::reply_parser::RespValue, tls::Stream};
+use crate::{
+    node::sync::atomic::{Ordering, Statistic},
+    resp::codec::reply_parser::RespValue,
+    tls::Stream,
+};
 
 /// Time for which a connection without handles waits for outstanding replies before it closes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,7 +47,7 @@ pub struct Link {
 struct Activity {
     opened: Instant,
     /// Milliseconds since `opened`.
-    at_ms: AtomicU64,
+    at_ms: Statistic,
 }
 
 impl Activity {
@@ -103,7 +104,7 @@ impl Link {
     /// Starts to connect in the background. Commands queue until the handshake completes.
     pub fn open(address: String, handshake: Handshake) -> Self {
         let (link, queue) = mpsc::channel(MAX_QUEUED);
-        let activity = Arc::new(Activity { opened: Instant::now(), at_ms: AtomicU64::new(0) });
+        let activity = Arc::new(Activity { opened: Instant::now(), at_ms: Statistic::new(0) });
         let reset = Arc::new(Notify::new());
         let abandoned = Arc::new(Notify::new());
         let (task_reset, task_activity, task_abandoned) =

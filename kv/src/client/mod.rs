@@ -75,7 +75,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
 
 use self::{
     connection::Link,
@@ -92,7 +95,7 @@ use crate::{
         ring::{RING_SIZE, slot_of},
         types::Slot,
     },
-    node::sync::locks::Mutex,
+    node::sync::ordered::OrderedMutex,
     resp::codec::{reply, reply_parser::RespValue},
 };
 
@@ -141,12 +144,14 @@ struct Inner {
     credentials: AssertUnwindSafe<Credentials>,
     /// The addresses given to `connect`.
     seeds: Vec<String>,
-    nodes: Mutex<Arc<SlotMap>>,
+    nodes: OrderedMutex<Arc<SlotMap>>,
+    /// The one permit to refresh the slot map, so that an older map cannot replace a newer one.
+    refresh: Arc<Semaphore>,
     /// The id of the first cluster found. The client never talks to another one.
     cluster: OnceLock<String>,
-    links: Mutex<BTreeMap<String, Link>>,
+    links: OrderedMutex<BTreeMap<String, Link>>,
     /// Nodes that failed to reply, and when.
-    avoided: Mutex<BTreeMap<String, Instant>>,
+    avoided: OrderedMutex<BTreeMap<String, Instant>>,
 }
 
 impl Client {
@@ -190,10 +195,11 @@ impl Client {
             config,
             credentials: AssertUnwindSafe(options.load(&seeds).map_err(refused)?),
             seeds: seeds.into_iter().map(|seed| seed.address).collect(),
-            nodes: Mutex::default(),
+            nodes: OrderedMutex::default(),
+            refresh: Arc::new(Semaphore::new(1)),
             cluster: OnceLock::new(),
-            links: Mutex::default(),
-            avoided: Mutex::default(),
+            links: OrderedMutex::default(),
+            avoided: OrderedMutex::default(),
         }));
         let slots = client.request(None, &[b"CLUSTER", b"SLOTS"], RequestKind::Read).await?;
         client.update_slot_map(&slots);
@@ -419,12 +425,10 @@ impl Client {
 
     /// Refreshes the slot map in the background, unless a refresh is running. The old map stays in use meanwhile.
     fn refresh_slot_map(&self) {
-        if !self.0.nodes.lock().begin_refresh() {
-            return;
-        }
-        let guard = RefreshGuard(self.clone());
+        let Ok(permit) = self.0.refresh.clone().try_acquire_owned() else { return };
+        let client = self.clone();
         tokio::spawn(async move {
-            let client = &guard.0;
+            let _permit = permit;
             if let Ok(slots) =
                 client.request(None, &[b"CLUSTER", b"SLOTS"], RequestKind::Read).await
             {
@@ -439,16 +443,6 @@ impl Client {
         {
             *self.0.nodes.lock() = Arc::new(known);
         }
-    }
-}
-
-/// Marks a refresh of the slot map as running. It is dropped even if the runtime shuts down, which allows another
-/// refresh.
-struct RefreshGuard(Client);
-
-impl Drop for RefreshGuard {
-    fn drop(&mut self) {
-        self.0.0.nodes.lock().end_refresh();
     }
 }
 

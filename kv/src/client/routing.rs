@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
@@ -19,8 +18,6 @@ pub struct SlotMap {
     pub cluster: String,
     /// The time of the report, or `None` before the first one.
     fetched_at: Option<Instant>,
-    /// A refresh is running.
-    is_refreshing: AtomicBool,
 }
 
 impl SlotMap {
@@ -33,13 +30,7 @@ impl SlotMap {
         let all: BTreeSet<&String> = ranges.iter().map(|(_, address)| address).collect();
         let all: Vec<String> = all.into_iter().cloned().collect();
         let fetched_at = Some(Instant::now()).filter(|_| !all.is_empty());
-        fetched_at.map(|_| Self {
-            all,
-            ranges,
-            cluster,
-            fetched_at,
-            is_refreshing: AtomicBool::new(false),
-        })
+        fetched_at.map(|_| Self { all, ranges, cluster, fetched_at })
     }
 
     /// Returns the address of the node that serves a slot.
@@ -56,16 +47,6 @@ impl SlotMap {
     /// Returns whether the map is older than `age`, or has never been fetched.
     pub fn is_older_than(&self, age: Duration) -> bool {
         self.fetched_at.is_none_or(|fetched_at| fetched_at.elapsed() > age)
-    }
-
-    /// Marks a refresh as running. Returns false if one is already running.
-    pub fn begin_refresh(&self) -> bool {
-        !self.is_refreshing.swap(true, Ordering::AcqRel)
-    }
-
-    /// Marks the refresh as finished.
-    pub fn end_refresh(&self) {
-        self.is_refreshing.store(false, Ordering::Release);
     }
 }
 
@@ -116,13 +97,5 @@ mod tests {
         assert_eq!(nodes.cluster, "00000000000000aa");
         assert!(SlotMap::parse(&RespValue::All(Vec::new())).is_none());
         assert!(SlotMap::parse(&RespValue::Nothing).is_none());
-    }
-
-    #[test]
-    fn only_one_refresh_runs_at_a_time() {
-        let nodes = SlotMap::default();
-        assert!(nodes.begin_refresh() && !nodes.begin_refresh());
-        nodes.end_refresh();
-        assert!(nodes.begin_refresh());
     }
 }

@@ -4,6 +4,11 @@
 //! The cause is the event's `cause` field, which is not printed. Without that field, it is the text of the message and
 //! the other fields.
 
+#![allow(
+    clippy::disallowed_types,
+    reason = "statistics, which are taken under any lock and during a panic"
+)]
+
 use std::{
     collections::BTreeMap,
     fmt::{self, Debug},

@@ -3,6 +3,11 @@
 //! Lines that overflow the bounded queue or cannot be written are dropped and counted. The count is reported as soon as
 //! the output accepts a line again.
 
+#![allow(
+    clippy::disallowed_types,
+    reason = "counters beside a channel of std; an error only drops a line"
+)]
+
 use std::{
     io::{ErrorKind, Write},
     sync::{

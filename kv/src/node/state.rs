@@ -6,9 +6,9 @@ use super::{
     durability::barrier::DurabilityBarrier,
     io::ports::{Ports, Position},
     pause::era::Pauses,
-    sync::locks::{
-        Lock as _,
-        atomic::{AtomicU64, Ordering},
+    sync::{
+        atomic::{AtomicBool, AtomicU64, Ordering},
+        ordered::OrderedLock,
     },
 };
 use crate::core::{
@@ -43,6 +43,8 @@ impl JournalPositions {
     }
 }
 
+pub(super) type NodeLock<P, T> = OrderedLock<<P as Ports>::Lock<T>>;
+
 /// A node of the cluster.
 pub struct Node<P: Ports> {
     pub(super) ports: P,
@@ -50,16 +52,16 @@ pub struct Node<P: Ports> {
     pub(super) ring_size: u16,
     /// The epoch of the topology's ring, for detecting newer epochs without taking its lock.
     pub(super) epoch: AtomicU64,
-    pub(super) shards: Vec<P::Lock<Guarded<Shard>>>,
-    pub(super) topology: P::Lock<Guarded<Topology>>,
+    pub(super) shards: Vec<NodeLock<P, Guarded<Shard>>>,
+    pub(super) topology: NodeLock<P, Guarded<Topology>>,
     /// The newest ring that is durable in the journal.
-    pub(super) ring: P::Lock<Arc<Ring>>,
-    pub(super) detector: P::Lock<Guarded<Detector>>,
-    pub(super) registers: P::Lock<Guarded<Registers>>,
-    /// Whether the register machine is in use. No guarantee depends on it, so it is hidden from loom.
-    pub(super) has_conditional_writes: std::sync::atomic::AtomicBool,
-    /// The shards whose open batches wait for [`Alarm::BATCHES`](super::Alarm). No lock is taken while this one is held.
-    pub(super) deferred: P::Lock<Vec<u16>>,
+    pub(super) ring: NodeLock<P, Arc<Ring>>,
+    pub(super) detector: NodeLock<P, Guarded<Detector>>,
+    pub(super) registers: NodeLock<P, Guarded<Registers>>,
+    /// Whether the register machine has a ring with conditional writes.
+    pub(super) has_conditional_writes: AtomicBool,
+    /// The shards whose open batches wait for [`Alarm::BATCHES`](super::Alarm).
+    pub(super) deferred: NodeLock<P, Vec<u16>>,
     pub(super) barrier: DurabilityBarrier,
     pub(super) pauses: Pauses,
 }
@@ -172,7 +174,7 @@ impl<P: Ports> Node<P> {
 
     /// Calls `read` on a shard, under its lock.
     pub fn inspect<T>(&self, shard: usize, read: impl FnOnce(&Shard) -> T) -> T {
-        read(&self.shards[shard].lock().machine)
+        read(&self.shards[shard].lock().unranked().machine)
     }
 
     /// Calls `read` on the shard of a key, under its lock.

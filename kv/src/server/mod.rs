@@ -16,6 +16,7 @@ mod lifecycle;
 mod net;
 mod platform;
 mod session;
+mod shared;
 mod state;
 mod stats;
 mod storage;
@@ -39,7 +40,7 @@ pub use self::{
         serve::{serve, serve_with},
         socketless::SocketlessNode,
     },
-    state::duplicates::DuplicateMember,
+    shared::peers::duplicates::DuplicateMember,
     storage::{
         data_dir::{count_journal_files, is_in_use, member_dirs},
         salvage::sole_replica_slots,

@@ -4,9 +4,14 @@
 use std::{
     fmt,
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard},
+    sync::Arc,
     task::{Poll, Waker},
 };
+
+#[cfg(loom)]
+use loom::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+#[cfg(not(loom))]
+use std::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 #[derive(Debug)]
 struct Shared<T> {

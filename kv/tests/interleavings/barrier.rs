@@ -1,9 +1,9 @@
-//! The durability barrier: no output is sent before its entries are durable ([`super::Log::check`] checks each one),
+//! The durability barrier: no output is sent before its entries are durable ([`super::support::log::Log`] checks each one),
 //! and none is held forever.
 
 use loom::thread;
 
-use super::{EVERYTHING, Setup, explore, get, put};
+use super::{EVERYTHING, Setup, explore, explore_large, get, put};
 use kv::core::{
     message::{Body, KeyRequest, TopologyBody},
     quorum::Level,
@@ -28,7 +28,7 @@ fn loom_a_reply_leaves_with_the_journal_or_after_it_but_leaves() {
 #[test]
 fn loom_a_read_never_shows_a_write_that_a_crash_takes_back() {
     let setup = Setup::new(1, 1);
-    explore("barrier, a read behind a write", move || {
+    explore_large("barrier, a read behind a write", move || {
         let (node, key) = (setup.slow_node(), setup.key(0));
         let (writer, request) = (node.clone(), put(&key, Level::One));
         let writer = thread::spawn(move || writer.submit_request(1, request));
@@ -60,7 +60,7 @@ fn loom_fast_path_never_exposes_non_durable_writes() {
 #[test]
 fn loom_concurrent_releases_send_each_output_exactly_once() {
     let setup = Setup::new(1, 1);
-    explore("barrier, two releasing threads", move || {
+    explore_large("barrier, two releasing threads", move || {
         let (node, key) = (setup.slow_node(), setup.key(0));
         node.submit_request(1, put(&key, Level::One));
         let syncer = node.clone();
@@ -87,6 +87,7 @@ fn loom_a_write_goes_to_its_owners_before_its_record_is_durable() {
         writer.join().unwrap();
         node.make_all_durable();
         node.submit_request(2, put(&setup.key(0), Level::One));
+        node.fire_timers();
         let sent = node.log(|log| log.messages.len());
         assert_eq!((sent, node.answered()), (2, vec![1]), "the second write is in flight");
         node.advance_durable(EVERYTHING);
@@ -97,7 +98,7 @@ fn loom_a_write_goes_to_its_owners_before_its_record_is_durable() {
 #[test]
 fn loom_replica_acknowledges_only_durable_writes() {
     let (from, to) = (Setup::new(2, 1), Setup::new(2, 1));
-    explore("barrier, a delivery and its journal", move || {
+    explore_large("barrier, a delivery and its journal", move || {
         let node = to.slow_node();
         // Capture the write that a peer's coordinator sends.
         let peer = from.node();
@@ -117,7 +118,7 @@ fn loom_replica_acknowledges_only_durable_writes() {
 
 /// Explores installing a ring with a slow journal while a peer's message arrives.
 fn explore_ring_install(name: &str, setup: Setup, body: Body) {
-    explore(name, move || {
+    explore_large(name, move || {
         let node = setup.slow_node();
         let (installer, ring) = (node.clone(), setup.next_ring());
         let installer = thread::spawn(move || installer.install(ring));

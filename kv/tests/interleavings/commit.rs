@@ -1,7 +1,11 @@
 //! Group commit: an entry is reported durable only after its fsync, no thread waits forever, and a failed fsync
 //! releases nothing.
 
-use std::{future::poll_fn, sync::Arc};
+use std::{
+    future::poll_fn,
+    sync::Arc,
+    task::{Context, Waker},
+};
 
 use loom::{future::block_on, thread};
 
@@ -133,4 +137,42 @@ fn loom_gatherer_wakes_a_waiting_writer() {
         commit.close();
         gatherer.join().unwrap();
     });
+}
+
+fn check_commit_buffer<const HAS_GATHERER: bool>() {
+    linearizable!(
+        "commit buffer",
+        {
+            let commit = Commit::default();
+            commit.append(&Entry::Member(crate::ME));
+            take_due(&commit);
+            if HAS_GATHERER {
+                let _ = commit.poll_appended(&mut Context::from_waker(Waker::noop()));
+                commit.append(&entry(0));
+            }
+            commit
+        },
+        |commit, _| [
+            commit.vital(),
+            commit.is_closed(),
+            poll_fn(|cx| commit.poll_due(cx)).await,
+            poll_fn(|cx| commit.poll_appended(cx)).await,
+            {
+                let mut pending = Pending::default();
+                (commit.take(&mut pending, Wait::Not), pending.len())
+            },
+            commit.take(&mut Pending::default(), Wait::TakeAll),
+            commit.append(&entry(1)),
+            commit.append(&Entry::Member(crate::ME)),
+            commit.gathered(),
+            commit.vital_synced(Position(1)),
+            commit.close(),
+        ]
+    );
+}
+
+#[test]
+fn loom_commit_buffer_is_atomic() {
+    check_commit_buffer::<false>();
+    check_commit_buffer::<true>();
 }

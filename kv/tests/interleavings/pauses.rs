@@ -1,5 +1,7 @@
 //! Pauses: one thread is stopped while it holds a request, and the others resume first.
 
+use std::sync::Arc;
+
 use loom::thread;
 
 use super::{PEER, Setup, explore, put};
@@ -9,10 +11,13 @@ use kv::{
         message::KeyRequest,
         quorum::Level,
         record::{Record, Version},
-        time::Timestamp,
+        time::{Micros, Timestamp},
         types::{RequestId, Value},
     },
-    node::sync::locks::atomic::Ordering::AcqRel,
+    node::{
+        pause::detector::PauseDetector,
+        sync::locks::atomic::{AtomicU64, Ordering::AcqRel},
+    },
 };
 
 /// Longer than the request timeout.
@@ -55,5 +60,24 @@ fn loom_a_request_of_before_a_pause_never_beats_what_came_after_it() {
         }
         let held = node.inspect_key(&key, |shard| shard.version(key.as_bytes()));
         assert_eq!(held, Some(version));
+    });
+}
+
+#[test]
+fn loom_clock_readings_agree_although_a_thread_stalls_between_them() {
+    explore("pause, a stall between two clock reads", || {
+        let detector = PauseDetector::new(Micros(PAUSE_US), (Timestamp(0), Micros(0)));
+        let shared = Arc::new((detector, AtomicU64::new(0)));
+        let check = |(detector, clock): &(PauseDetector, AtomicU64)| {
+            let now = || clock.fetch_add(0, AcqRel);
+            let read = || (Timestamp::from_micros(now()), Micros(now()));
+            let (wall, uptime) = detector.check(read, |_| panic!("not a pause"));
+            assert_eq!(wall.micros(), uptime.0, "the wall clock seems to have jumped");
+        };
+        let other = shared.clone();
+        let other = thread::spawn(move || check(&other));
+        shared.1.fetch_add(PAUSE_US / 2, AcqRel);
+        check(&shared);
+        other.join().unwrap();
     });
 }

@@ -223,3 +223,46 @@ fn loom_peer_adopted_while_being_forgotten_keeps_a_sender() {
         assert_eq!(directory.peers()[&NodeId(2)].address, "h2:1");
     });
 }
+
+#[test]
+fn loom_queue_is_atomic() {
+    linearizable!("queue", Queue::weighed(2, 5_000, |weight: &usize| *weight), |queue, me| [
+        queue.dropped(),
+        queue.push_all([me.into(), 9]),
+        queue.push_all([3_000]),
+        {
+            let mut taken = Vec::new();
+            (poll_fn(|cx| queue.poll_take(cx, &mut taken)).await, taken)
+        },
+        queue.close(),
+        queue.clear(),
+    ]);
+}
+
+#[test]
+fn loom_session_table_is_atomic() {
+    linearizable!(
+        "sessions",
+        {
+            let sessions = Sessions::default();
+            (sessions.open(8), sessions)
+        },
+        |((first, answers), sessions), me| [
+            sessions.counts(),
+            {
+                let mut taken = Vec::new();
+                (poll_fn(|cx| answers.poll_take(cx, &mut taken)).await, taken)
+            },
+            sessions.open(8).0,
+            {
+                let (_, answers) = sessions.open(8);
+                poll_fn(|cx| answers.poll_take(cx, &mut Vec::new())).await
+            },
+            sessions.answer(vec![answer(*first, me.into())]),
+            sessions.end_all(),
+            sessions.drain(),
+            sessions.resume(),
+            sessions.close(*first),
+        ]
+    );
+}

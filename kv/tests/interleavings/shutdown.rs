@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use loom::thread;
 
-use super::{EVERYTHING, ME, Session, Setup, TestNode, explore, put};
+use super::{EVERYTHING, ME, Session, Setup, TestNode, explore_large, put};
 use kv::core::{message::KeyAnswer, quorum::Level};
 
 fn drain(node: &Arc<TestNode>) -> thread::JoinHandle<()> {
@@ -15,7 +15,7 @@ fn drain(node: &Arc<TestNode>) -> thread::JoinHandle<()> {
 #[test]
 fn loom_request_racing_with_shutdown_gets_its_reply() {
     let setup = Setup::new(1, 1).serving();
-    explore("shutdown, a request", move || {
+    explore_large("shutdown, a request", move || {
         let node = setup.slow_node();
         let drainer = drain(&node);
         let syncer = node.clone();
@@ -32,7 +32,7 @@ fn loom_request_racing_with_shutdown_gets_its_reply() {
 #[test]
 fn loom_ack_racing_with_shutdown_reaches_its_session() {
     let setup = Setup::new(2, 1).serving();
-    explore("shutdown, a delivery", move || {
+    explore_large("shutdown, a delivery", move || {
         let (node, op) = (setup.node(), setup.first_op(0));
         let session = Session::open(&node);
         session.submit_request(&node, 1, put(&setup.key(0), Level::All));
@@ -56,7 +56,7 @@ fn loom_ring_change_during_shutdown_completes_waiting_request() {
     let alone: BTreeMap<_, _> =
         setup.ring.members().clone().into_iter().filter(|(id, _)| *id == ME).collect();
     let alone = Arc::new(setup.ring.next(alone).expect("a good ring"));
-    explore("shutdown, a ring change", move || {
+    explore_large("shutdown, a ring change", move || {
         let node = setup.node();
         let session = Session::open(&node);
         session.submit_request(&node, 1, put(&setup.key(0), Level::All));

@@ -183,7 +183,7 @@ const HOST_ACCESS: [&str; 22] = [
 const UNCHECKED: [&str; 7] = ["server/platform", "simnet", "bin", "cli", "client", "log", "tls"];
 
 /// The uses of [`HOST_ACCESS`] that cannot influence a run, in order.
-const HARMLESS: [(&str, &str); 5] = [
+const HARMLESS: [(&str, &str); 7] = [
     // A constant table.
     ("core/ring/slot.rs", " static "),
     // These two only compare for equality.
@@ -191,6 +191,10 @@ const HARMLESS: [(&str, &str); 5] = [
     ("journal/directory.rs", ".ino()"),
     // Thread-local, and set by each run.
     ("knobs.rs", " static "),
+    // Built only under loom.
+    ("node/sync/lock_sites.rs", " static "),
+    // Thread-local, and empty between steps.
+    ("node/sync/ordered.rs", " static "),
     // Read only for the cgroups that the platform reports.
     ("server/stats/process.rs", "\"/sys"),
 ];

@@ -48,7 +48,7 @@ const LAYERS: [(&str, &str, &str); 7] = [
     (
         "kv/src",
         "server",
-        "config < platform < host net stats < storage < state < cluster < admin < http session < lifecycle",
+        "config < platform < shared < host net stats < storage < state < cluster < admin < http session < lifecycle",
     ),
     ("kv/src", "cli", "args signals < client < backup manual node ring transfer"),
     (

@@ -111,6 +111,9 @@ const TOOL_TESTS: [&str; 4] = ["monitoring::", "packaging::lints::", "chromium_"
 /// The tests that build and run the benchmarks, examples and engines.
 const ENGINE_TESTS: &str = "engine_";
 
+/// The simulation's tests that run hundreds of seeds, or the commands for distributed sweeps.
+const SWEEP_TESTS: [&str; 2] = ["sweep::", "unusual_membership_changes_pass"];
+
 /// Returns the steps of all tiers.
 pub fn all() -> Result<Vec<Step>> {
     let sim = format!("--profile bench --config {MADSIM} --target-dir target/sim");
@@ -145,7 +148,11 @@ fn default_tier(sim: &str, lints: &str) -> Result<Vec<Step>> {
         Step::tests("doctest", Store, "--doc"),
         processes,
         Step::new("mix", Harness, "sim"),
-        Step::tests("simulation", Harness, &format!("{sim} -p sim -p pipes")),
+        Step::tests(
+            "simulation",
+            Harness,
+            &format!("{sim} -p sim -p pipes -- --skip {}", SWEEP_TESTS.join(" --skip ")),
+        ),
         Step::tests("model", Harness, &format!("{sim} -p model -- --skip large_models")),
         Step { evidence: Evidence::Interleavings, ..Step::new("loom", Loom, "loom") },
     ])
@@ -175,6 +182,12 @@ fn ci_tier(sim: &str, lints: &str) -> Vec<Step> {
         )
         .env("RUSTDOCFLAGS", "-D warnings"),
         fuzz("fuzz", Store, "--target-dir target"),
+        Step::tests(
+            "sweep-tests",
+            Harness,
+            &format!("{sim} -p sim -p pipes -- {}", SWEEP_TESTS.join(" ")),
+        )
+        .part_of("simulation"),
         Step::tests("model-large", Harness, &format!("{sim} -p model large_models"))
             .part_of("model"),
         Step::new("sweep", Harness, "sim --seeds 1000"),
@@ -187,6 +200,8 @@ fn ci_tier(sim: &str, lints: &str) -> Vec<Step> {
             .part_of("fuzz"),
         Step::new("patches", Harness, "sim bugs --check"),
         Step::new("bugs", Harness, "sim bugs --quick"),
+        Step { evidence: Evidence::Interleavings, ..Step::new("loom-deep", Loom, "loom") }
+            .env("LOOM_DEEP", "1"),
         clippy("clippy-loom", Loom, LOOM),
         // loom has a step of its own.
         processes("commands", Last, format!("--test * -- {ENGINE_TESTS} --skip engine_loom")),

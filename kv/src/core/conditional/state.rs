@@ -35,7 +35,7 @@ pub(super) const REQUEST_PREFIX: u32 = 0xCA5C_A5CA;
 pub struct Registers {
     pub(super) config: RegisterConfig,
     pub(super) ring: Arc<Ring>,
-    pub(super) silent: Arc<BTreeSet<NodeId>>,
+    pub(crate) silent: Arc<BTreeSet<NodeId>>,
     pub(super) is_tick_armed: bool,
     /// The coordinator's commands, by slot.
     pub(super) submissions: BTreeMap<Slot, Submission>,

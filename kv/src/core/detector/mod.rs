@@ -119,7 +119,7 @@ type SwimTimers = BTreeMap<(Micros, u64), foca::Timer<SwimIdentity>>;
 /// The failure detector's state machine.
 pub struct Detector {
     config: DetectorConfig,
-    ring: Arc<Ring>,
+    pub(crate) ring: Arc<Ring>,
     swim: Swim,
     suspects: SuspectIndex,
     due: SwimTimers,
@@ -135,13 +135,13 @@ pub struct Detector {
     /// The members whose links are down.
     cut: BTreeSet<NodeId>,
     /// The unresponsive members, as last reported to the shards.
-    silent: BTreeSet<NodeId>,
+    pub(crate) silent: BTreeSet<NodeId>,
     /// The members to evict, as last reported to the topology.
-    gone: BTreeSet<NodeId>,
+    pub(crate) gone: BTreeSet<NodeId>,
     /// For how many ticks each joiner has been failing.
     failing_joiners: BTreeMap<NodeId, u64>,
     /// The joiners that were last reported as dead.
-    dead_joiners: BTreeSet<NodeId>,
+    pub(crate) dead_joiners: BTreeSet<NodeId>,
     /// The tick count, which selects the down members to announce to.
     tick_count: usize,
 }

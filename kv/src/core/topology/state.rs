@@ -23,9 +23,9 @@ pub struct Topology {
     /// The pending changes requested at this node, each with the epoch at which it was requested.
     pub(super) pending: BTreeMap<Change, Epoch>,
     /// The members that the failure detector considers permanently down.
-    pub(super) gone: BTreeSet<NodeId>,
+    pub(crate) gone: BTreeSet<NodeId>,
     /// The joiners that the failure detector considers dead. A joiner that has since become active is not evicted.
-    pub(super) dead_joiners: BTreeSet<NodeId>,
+    pub(crate) dead_joiners: BTreeSet<NodeId>,
     /// The new peer addresses of members, to be proposed for the next ring.
     pub(super) moved: BTreeMap<NodeId, String>,
     /// Whether to propose conditional writes for the next ring.

@@ -1,7 +1,5 @@
 //! The durability barrier: holds outputs until the journal entries behind them are durable.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use crate::{
     core::{
         env::{Failure, Reply},
@@ -13,7 +11,10 @@ use crate::{
             outbox::Outbox,
             ports::{Ports, Position},
         },
-        sync::locks::Mutex,
+        sync::{
+            atomic::{AtomicU64, Ordering::Relaxed},
+            ordered::{OrderedMutex, Rank},
+        },
     },
 };
 
@@ -21,10 +22,9 @@ use crate::{
 pub(crate) struct DurabilityBarrier {
     /// Two threads that step the same machine may arrive here out of order. That is safe, because each outbox waits for
     /// everything that its machine has written.
-    waiting: Mutex<Waiting>,
-    /// [`DurabilityBarrier::waits_since`] plus one, or zero if nothing waits. No guarantee depends on it, so it is
-    /// hidden from loom.
-    since: std::sync::atomic::AtomicU64,
+    waiting: OrderedMutex<Waiting>,
+    /// [`DurabilityBarrier::waits_since`] plus one, or zero if nothing waits. Written under the lock.
+    since: AtomicU64,
     /// The disk counts as stalled after making no progress for this long.
     pub(crate) stall_timeout: Micros,
     /// The position of this incarnation's `Opened` entry.
@@ -53,7 +53,8 @@ impl DurabilityBarrier {
     /// Creates an empty barrier. `opened` is the position of this incarnation's `Opened` entry.
     pub(crate) fn new(request_timeout: Micros, opened: Position) -> Self {
         let stall_timeout = Micros(request_timeout.0.saturating_mul(2)).max(MIN_STALL_TIMEOUT);
-        Self { waiting: Mutex::default(), since: Default::default(), stall_timeout, opened }
+        let waiting = OrderedMutex::with_rank(Rank::Barrier, Waiting::default());
+        Self { waiting, since: AtomicU64::new(0), stall_timeout, opened }
     }
 
     /// Returns the monotonic time since which outputs have waited without journal progress, or `None` if none wait.
@@ -86,10 +87,16 @@ impl DurabilityBarrier {
         None
     }
 
-    /// Removes the held client replies and turns the successful ones into timeouts: their requests may still take
-    /// effect.
-    pub(crate) fn time_out_replies(&self) -> Vec<(RequestId, Reply)> {
+    /// If the disk is stalled, removes the held client replies and turns the successful ones into timeouts: their requests
+    /// may still take effect.
+    pub(crate) fn time_out_replies(
+        &self,
+        is_stalled: impl FnOnce() -> bool,
+    ) -> Vec<(RequestId, Reply)> {
         let mut waiting = self.waiting.lock();
+        if !is_stalled() {
+            return Vec::new();
+        }
         let replies = waiting.outboxes.iter_mut().flat_map(|(_, outbox)| outbox.replies.drain(..));
         let into_timeout = |reply| match reply {
             Reply::Failed(_) => reply,
@@ -100,13 +107,27 @@ impl DurabilityBarrier {
         replies.map(|(id, reply)| (id, into_timeout(reply))).collect()
     }
 
-    /// Releases the outboxes that waited for positions up to `upto`, which is now durable.
-    pub(crate) fn release(&self, upto: Position, now: Micros) -> Vec<Outbox> {
+    /// Releases the outboxes whose entries are durable.
+    pub(crate) fn release(&self, ports: &impl Ports) -> Vec<Outbox> {
         let mut waiting = self.waiting.lock();
+        if waiting.outboxes.is_empty() {
+            return Vec::new();
+        }
+        // Under the lock, because the position does not cover the entries of an outbox that arrives after it is read.
+        let (upto, now) = (ports.durable(), ports.uptime());
         let ready = waiting.outboxes.extract_if(.., |(at, _)| *at <= upto);
         let ready: Vec<Outbox> = ready.map(|(_, outbox)| outbox).collect();
         waiting.bytes -= ready.iter().map(bytes).sum::<usize>();
         self.since.store(if waiting.outboxes.is_empty() { 0 } else { now.0 + 1 }, Relaxed);
         ready
+    }
+
+    /// Checks the barrier while no thread uses it.
+    #[cfg(loom)]
+    pub(crate) fn assert_at_rest(&self, durable: Position) {
+        let Waiting { outboxes, bytes: counted } = &*self.waiting.lock();
+        assert!(outboxes.iter().all(|(at, _)| *at > durable), "a stranded output");
+        assert_eq!(self.waits_since().is_none(), outboxes.is_empty(), "the start of the wait");
+        assert_eq!(*counted, outboxes.iter().map(|(_, outbox)| bytes(outbox)).sum::<usize>());
     }
 }

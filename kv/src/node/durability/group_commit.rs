@@ -17,9 +17,10 @@ use crate::{
     journal::format::Pending,
     node::{
         io::ports::Position,
-        sync::locks::{
-            Condvar, Mutex, MutexGuard,
+        sync::{
             atomic::{AtomicU64, Ordering},
+            locks::{Condvar, MutexGuard},
+            ordered::{OrderedGuard, OrderedMutex},
         },
     },
 };
@@ -27,7 +28,7 @@ use crate::{
 /// The commit buffer between the state machines, which append, and the writer.
 #[derive(Debug, Default)]
 pub struct Commit {
-    shared: Mutex<Shared>,
+    shared: OrderedMutex<Shared>,
     wake: Condvar,
     /// The number of durable entries. It advances after the fsync and before any output is released.
     durable: AtomicU64,
@@ -151,7 +152,7 @@ impl Commit {
     }
 
     /// Marks the pending entries as due and wakes the writer.
-    fn make_due(&self, mut shared: MutexGuard<'_, Shared>) {
+    fn make_due(&self, mut shared: OrderedGuard<MutexGuard<'_, Shared>>) {
         shared.is_due = true;
         let (was_idle, writer) = (std::mem::take(&mut shared.is_idle), shared.writer.take());
         drop(shared);
@@ -192,11 +193,11 @@ impl Commit {
             shared.is_idle = matches!(wait, Wait::ForEver | Wait::AtMost(_));
             shared = match wait {
                 Wait::Not | Wait::TakeAll => return Taken::Nothing,
-                Wait::ForEver => self.wake.wait(shared),
+                Wait::ForEver => shared.wait(&self.wake, None),
                 Wait::AtMost(timeout) => {
                     // A spurious wake-up only ends the wait early: the writer calls again.
                     wait = Wait::TakeAll;
-                    self.wake.wait_for(shared, timeout)
+                    shared.wait(&self.wake, Some(timeout))
                 }
             };
         }

@@ -21,7 +21,7 @@ use crate::{
             era::{Era, Pause},
         },
         state::Node,
-        sync::locks::atomic::Ordering,
+        sync::atomic::Ordering,
     },
 };
 
@@ -69,9 +69,7 @@ impl<P: Ports> Node<P> {
             let name = ShardTag(shard);
             self.step(name, times, machine, &mut outputs, |s, env| s.handle(Input::Paused, env));
         }
-        if self.has_conditional_writes() {
-            self.run_registers(&mut vec![RegisterInput::Paused], era, times, &mut outputs);
-        }
+        self.run_registers(&mut vec![RegisterInput::Paused], era, times, &mut outputs);
         self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {
             topology.handle(TopologyInput::Paused(era.0), env);
         });

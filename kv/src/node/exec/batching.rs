@@ -15,7 +15,6 @@ use crate::{
         io::ports::{Alarm, Ports},
         pause::detector::Times,
         state::Node,
-        sync::locks::Lock as _,
     },
 };
 

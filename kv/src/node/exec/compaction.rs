@@ -14,7 +14,6 @@ use crate::{
     node::{
         io::ports::Ports,
         state::{HINT_OVERHEAD_BYTES, Node, RECORD_OVERHEAD_BYTES},
-        sync::locks::Lock as _,
     },
 };
 

@@ -1,8 +1,6 @@
 //! The node's part of conditional commands: runs the register machine, and connects it to the shards.
-//!
-//! The register machine's lock is taken before a shard's, never after.
 
-use std::{collections::VecDeque, mem, sync::atomic::Ordering::Relaxed};
+use std::{collections::VecDeque, mem};
 
 use super::{
     env::{ShardTag, StepEnv},
@@ -22,7 +20,7 @@ use crate::{
         },
         pause::{detector::Times, era::Era},
         state::Node,
-        sync::locks::Lock as _,
+        sync::atomic::Ordering,
     },
 };
 
@@ -48,7 +46,7 @@ impl<P: Ports> Node<P> {
     /// Returns whether this node has adopted a ring with conditional writes. Takes no lock.
     #[inline]
     pub fn has_conditional_writes(&self) -> bool {
-        self.has_conditional_writes.load(Relaxed)
+        self.has_conditional_writes.load(Ordering::Acquire)
     }
 
     /// Adds a conditional command to a batch. It is not ordered with the batch's plain requests.

@@ -27,9 +27,9 @@ use crate::{
         },
         pause::era::{Era, Pauses},
         state::{Guarded, JournalPositions, Node},
-        sync::locks::{
-            Lock,
-            atomic::{AtomicU64, Ordering},
+        sync::{
+            atomic::{AtomicBool, AtomicU64, Ordering},
+            ordered::{OrderedLock, Rank},
         },
     },
 };
@@ -52,7 +52,7 @@ impl<P: Ports> Node<P> {
         // reuse.
         let opened = ports.append(Entry::Opened(incarnation));
         let positions = JournalPositions::upto(opened);
-        let guard = |machine| Lock::new(Guarded { machine, positions });
+        let guard = |machine| OrderedLock::new(Rank::Machine, Guarded { machine, positions });
         let topology = recovered.topology(config.topology(id), ring.clone());
         let detector = Detector::new(config.detector(id), ring.clone(), incarnation);
         let registers = recovered.registers(config.registers(id, incarnation), ring.clone());
@@ -62,12 +62,12 @@ impl<P: Ports> Node<P> {
             ring_size: ring.size(),
             epoch: AtomicU64::new(ring.epoch().0),
             shards: machines.into_iter().map(guard).collect(),
-            topology: Lock::new(Guarded { machine: topology, positions }),
-            ring: Lock::new(ring.clone()),
-            detector: Lock::new(Guarded { machine: detector, positions }),
-            registers: Lock::new(Guarded { machine: registers, positions }),
-            has_conditional_writes: ring.has_conditional_writes().into(),
-            deferred: Lock::new(Vec::new()),
+            topology: OrderedLock::new(Rank::Machine, Guarded { machine: topology, positions }),
+            ring: OrderedLock::new(Rank::Leaf, ring.clone()),
+            detector: OrderedLock::new(Rank::Detector, Guarded { machine: detector, positions }),
+            registers: OrderedLock::new(Rank::Registers, Guarded { machine: registers, positions }),
+            has_conditional_writes: AtomicBool::new(ring.has_conditional_writes()),
+            deferred: OrderedLock::new(Rank::Leaf, Vec::new()),
             barrier: DurabilityBarrier::new(config.request_timeout, opened),
             pauses: Pauses::new(config.pause_after, incarnation, times),
             ports,

@@ -109,16 +109,16 @@ impl<P> Progress for StepEnv<'_, P, ShardTag> {
 }
 
 impl<P> Advise for StepEnv<'_, P, DetectorTag> {
-    fn silent(&mut self, members: BTreeSet<NodeId>) {
-        self.outbox.internal().silent = Some(members);
+    fn silent(&mut self, _: BTreeSet<NodeId>) {
+        self.outbox.internal().changed.silent = true;
     }
 
-    fn gone(&mut self, members: BTreeSet<NodeId>) {
-        self.outbox.internal().gone = Some(members);
+    fn gone(&mut self, _: BTreeSet<NodeId>) {
+        self.outbox.internal().changed.gone = true;
     }
 
-    fn dead_joiners(&mut self, joiners: BTreeSet<NodeId>) {
-        self.outbox.internal().dead_joiners = Some(joiners);
+    fn dead_joiners(&mut self, _: BTreeSet<NodeId>) {
+        self.outbox.internal().changed.dead_joiners = true;
     }
 }
 

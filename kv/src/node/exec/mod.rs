@@ -1,6 +1,8 @@
 //! Execution of inputs under the state machines' locks.
 
 pub(super) mod after_pause;
+#[cfg(loom)]
+mod audit;
 mod batching;
 pub(super) mod compaction;
 pub(super) mod conditional;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::env::{StepEnv, TopologyTag};
+use super::env::{ShardTag, StepEnv, TopologyTag};
 use crate::{
     core::{
         conditional::RegisterInput,
@@ -16,11 +16,11 @@ use crate::{
     },
     node::{
         io::{
-            outbox::{InternalEvents, Outbox},
+            outbox::{ChangedSets, InternalEvents, Outbox},
             ports::{Ports, Position},
         },
-        state::{Guarded, Node},
-        sync::locks::{Lock as _, atomic::Ordering},
+        state::{Guarded, Node, NodeLock},
+        sync::atomic::Ordering,
     },
 };
 
@@ -28,9 +28,8 @@ impl<P: Ports> Node<P> {
     /// Sends the outputs that waited for the journal, after its durable position has advanced. They are sent together,
     /// so that a session waiting for many replies is woken once.
     pub fn durable(&self) {
-        let upto = self.ports.durable();
         let mut ready = Outbox::default();
-        for mut outbox in self.barrier.release(upto, self.ports.uptime()) {
+        for mut outbox in self.barrier.release(&self.ports) {
             self.deliver_internal(&mut outbox);
             match ready.is_empty() {
                 true => ready = outbox,
@@ -59,40 +58,55 @@ impl<P: Ports> Node<P> {
     #[cold]
     fn deliver_internal_events(
         &self,
-        InternalEvents {
-            rings,
-            synced,
-            registers,
-            requests,
-            silent,
-            gone,
-            dead_joiners,
-            confirmed,
-        }: InternalEvents,
+        InternalEvents { rings, synced, registers, requests, changed, confirmed }: InternalEvents,
     ) {
         for ring in rings {
             self.publish(&ring);
         }
         self.deliver_to_registers(registers, requests);
-        let mut batch = self.batch();
-        if let Some(silent) = silent.map(Arc::new) {
-            batch.shards.iter_mut().for_each(|inputs| inputs.push(Input::Silent(silent.clone())));
-            batch
-                .registers
-                .extend(self.has_conditional_writes().then_some(RegisterInput::Silent(silent)));
+        if !synced.is_empty() {
+            self.step_topology(|topology, env| {
+                for (shard, epoch) in synced {
+                    topology.handle(TopologyInput::Synced(shard, epoch), env);
+                }
+            });
         }
-        let synced = synced.into_iter().map(|(shard, epoch)| TopologyInput::Synced(shard, epoch));
-        batch.topology.extend(synced);
-        batch.topology.extend(gone.map(TopologyInput::Gone));
-        if !batch.is_empty() {
-            self.run_and_flush(&mut batch);
-        }
-        if let Some(joiners) = dead_joiners {
-            self.step_topology(|topology, env| topology.set_dead_joiners(joiners, env));
+        if changed.any() {
+            self.copy_detector_sets(changed);
         }
         if let Some((era, epoch)) = confirmed {
             self.confirm(era, epoch);
         }
+    }
+
+    /// Copies the detector's current sets to the machines that use them. The detector stays locked meanwhile, so that an
+    /// older set cannot replace a newer one.
+    fn copy_detector_sets(&self, changed: ChangedSets) {
+        let (times, mut outbox) = (self.times(), Outbox::default());
+        let mut outputs = StepOutputs::new(&mut outbox);
+        let detector = self.detector.lock();
+        if changed.silent {
+            let silent = Arc::new(detector.machine.silent.clone());
+            for (index, shard) in (0..).zip(&self.shards) {
+                self.step(ShardTag(index), times, shard, &mut outputs, |shard, env| {
+                    shard.handle(Input::Silent(silent.clone()), env);
+                });
+            }
+            // Also before conditional writes are enabled, because the set is not sent again then.
+            let mut inputs = vec![RegisterInput::Silent(silent)];
+            self.run_registers(&mut inputs, self.era(), times, &mut outputs);
+        }
+        self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {
+            if changed.gone {
+                topology.handle(TopologyInput::Gone(detector.machine.gone.clone()), env);
+            }
+            if changed.dead_joiners {
+                topology.set_dead_joiners(detector.machine.dead_joiners.clone(), env);
+            }
+        });
+        drop(detector);
+        self.submit(outputs);
+        self.flush(&mut outbox);
     }
 
     /// Proposes new peer addresses for members.
@@ -133,17 +147,19 @@ impl<P: Ports> Node<P> {
             .registers
             .extend(ring.has_conditional_writes().then(|| RegisterInput::Ring(ring.clone())));
         self.run_and_flush(&mut batch);
-        self.has_conditional_writes
-            .fetch_or(ring.has_conditional_writes(), std::sync::atomic::Ordering::Relaxed);
+        if ring.has_conditional_writes() {
+            self.has_conditional_writes.store(true, Ordering::Release);
+        }
         self.epoch.fetch_max(ring.epoch().0, Ordering::AcqRel);
     }
 
     /// Runs `action` on a state machine under its lock. The caller must then hand `outputs` to [`Self::submit`].
+    #[cfg_attr(loom, track_caller)]
     pub(crate) fn step<T, N>(
         &self,
         name: N,
         (now, uptime): (Timestamp, Micros),
-        machine: &P::Lock<Guarded<T>>,
+        machine: &NodeLock<P, Guarded<T>>,
         outputs: &mut StepOutputs<'_>,
         action: impl FnOnce(&mut T, &mut StepEnv<'_, P, N>),
     ) {
@@ -195,10 +211,8 @@ impl<P: Ports> Node<P> {
 
     /// Times out the clients that wait for a stalled disk. Must be called periodically.
     pub fn time_out_if_stalled(&self) {
-        if self.is_disk_stalled(self.ports.uptime()) {
-            let replies = self.barrier.time_out_replies();
-            self.flush(&mut Outbox { replies, ..Outbox::default() });
-        }
+        let replies = self.barrier.time_out_replies(|| self.is_disk_stalled(self.ports.uptime()));
+        self.flush(&mut Outbox { replies, ..Outbox::default() });
     }
 
     /// Returns whether the disk is stalled. The node then accepts no work that would wait for it, which bounds memory;

@@ -19,13 +19,7 @@ use crate::{
     },
     node::{
         Outbox,
-        sync::{
-            locks::{
-                Mutex,
-                atomic::{AtomicU64, Ordering},
-            },
-            queue::Queue,
-        },
+        sync::{ordered::OrderedMutex, queue::Queue},
     },
 };
 
@@ -89,7 +83,7 @@ pub struct Directory {
     me: NodeId,
     /// The capacity of each peer's queue.
     bound: usize,
-    inner: Mutex<Entries>,
+    inner: OrderedMutex<Entries>,
 }
 
 #[derive(Debug, Default)]
@@ -117,7 +111,7 @@ impl Entries {
 impl Directory {
     /// Creates an empty directory. Each peer's queue will hold `bound` messages.
     pub fn new(me: NodeId, bound: usize) -> Self {
-        Self { me, bound, inner: Mutex::default() }
+        Self { me, bound, inner: OrderedMutex::default() }
     }
 
     /// Returns a snapshot of the peers.
@@ -239,13 +233,14 @@ const FIRST_SESSION: u64 = 1;
 /// The reply queues of the open sessions.
 #[derive(Debug, Default)]
 pub struct Sessions {
-    open: Mutex<Open>,
-    opened: AtomicU64,
+    open: OrderedMutex<Open>,
 }
 
 #[derive(Debug, Default)]
 struct Open {
     queues: BTreeMap<u32, Arc<Answers>>,
+    /// The number of sessions ever opened.
+    opened: u64,
     /// Whether all sessions are signaled to finish, including those that open later.
     draining: bool,
 }
@@ -257,7 +252,8 @@ impl Sessions {
         let mut open = self.open.lock();
         // After a wraparound, skip the numbers of sessions that are still open.
         let session = loop {
-            let opened = self.opened.fetch_add(1, Ordering::Relaxed) + knob!(FIRST_SESSION);
+            let opened = open.opened + knob!(FIRST_SESSION);
+            open.opened += 1;
             let session = u32::try_from(opened & u64::from(u32::MAX)).expect("32 bits");
             let is_reserved = Registers::is_own(SessionRequest { session, sequence: 0 }.id());
             if !is_reserved && !open.queues.contains_key(&session) {
@@ -302,7 +298,8 @@ impl Sessions {
 
     /// Returns the number of open sessions, and the number ever opened.
     pub fn counts(&self) -> (usize, u64) {
-        (self.open.lock().queues.len(), self.opened.load(Ordering::Relaxed))
+        let open = self.open.lock();
+        (open.queues.len(), open.opened)
     }
 
     /// Delivers replies to their sessions. Replies to a closed session are dropped.
@@ -386,7 +383,7 @@ mod tests {
     fn session_numbers_skip_open_sessions_after_wraparound() {
         let sessions = Sessions::default();
         let (first, _) = sessions.open(1);
-        sessions.opened.store(u64::from(u32::MAX), Ordering::Relaxed);
+        sessions.open.lock().opened = u64::from(u32::MAX);
         let next = [sessions.open(1).0, sessions.open(1).0];
         assert!(first == 1 && next == [0, 2], "{next:?}");
     }

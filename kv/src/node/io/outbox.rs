@@ -1,6 +1,6 @@
 //! Batches of inputs to a node, and outboxes of its outputs.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     core::{
@@ -38,14 +38,24 @@ pub(crate) struct InternalEvents {
     pub(crate) registers: Vec<RegisterInput>,
     /// The register machine's requests, for the shards.
     pub(crate) requests: Vec<(RequestId, Request)>,
-    /// The detector's latest set of unresponsive members, for the shards.
-    pub(crate) silent: Option<BTreeSet<NodeId>>,
-    /// The detector's latest set of members presumed dead, for the topology.
-    pub(crate) gone: Option<BTreeSet<NodeId>>,
-    /// The joiners that the detector last reported as dead, for the topology.
-    pub(crate) dead_joiners: Option<BTreeSet<NodeId>>,
+    pub(crate) changed: ChangedSets,
     /// The era in which a majority confirmed the ring, and that ring's epoch.
     pub(crate) confirmed: Option<(Era, Epoch)>,
+}
+
+/// Which of the detector's sets have changed. The sets themselves stay in the detector, because threads deliver events in
+/// any order.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ChangedSets {
+    pub(crate) silent: bool,
+    pub(crate) gone: bool,
+    pub(crate) dead_joiners: bool,
+}
+
+impl ChangedSets {
+    pub(crate) fn any(self) -> bool {
+        self.silent || self.gone || self.dead_joiners
+    }
 }
 
 impl InternalEvents {
@@ -55,9 +65,8 @@ impl InternalEvents {
 
     pub(crate) fn is_empty(&self) -> bool {
         let is_about_rings = !self.rings.is_empty() || !self.synced.is_empty();
-        let is_advice = self.silent.is_some() || self.gone.is_some() || self.dead_joiners.is_some();
         let is_about_registers = !self.registers.is_empty() || !self.requests.is_empty();
-        !is_about_rings && !is_advice && !is_about_registers && self.confirmed.is_none()
+        !is_about_rings && !self.changed.any() && !is_about_registers && self.confirmed.is_none()
     }
 }
 
@@ -127,10 +136,10 @@ impl Outbox {
         internal.synced.append(&mut other.synced);
         internal.registers.append(&mut other.registers);
         internal.requests.append(&mut other.requests);
-        internal.silent = other.silent.or(internal.silent.take());
-        internal.gone = other.gone.or(internal.gone.take());
-        internal.dead_joiners = other.dead_joiners.or(internal.dead_joiners.take());
-        internal.confirmed = other.confirmed.or(internal.confirmed.take());
+        internal.changed.silent |= other.changed.silent;
+        internal.changed.gone |= other.changed.gone;
+        internal.changed.dead_joiners |= other.changed.dead_joiners;
+        internal.confirmed = other.confirmed.max(internal.confirmed);
     }
 }
 

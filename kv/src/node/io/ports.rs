@@ -87,7 +87,8 @@ pub trait Ports {
         self.append(Entry::from(record))
     }
     /// Returns the position up to which the journal is durable. The environment must call
-    /// [`crate::node::Node::durable`] whenever it advances.
+    /// [`crate::node::Node::durable`] whenever it advances. The position covers only the entries that were appended before
+    /// the call: it may lie beyond the last entry, and fall when another is appended.
     fn durable(&self) -> Position;
     /// Counts a rare event.
     fn note(&self, note: Counter);

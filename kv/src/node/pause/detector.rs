@@ -6,9 +6,9 @@
 
 use crate::{
     core::time::{Micros, Timestamp},
-    node::sync::locks::{
-        Mutex,
+    node::sync::{
         atomic::{AtomicU64, Ordering},
+        ordered::{OrderedMutex, Rank},
     },
 };
 
@@ -33,7 +33,7 @@ pub struct PauseDetector {
     /// The monotonic time at which the process last resumed after a stall.
     resumed: AtomicU64,
     /// Held by the thread that records a check.
-    recording: Mutex<()>,
+    recording: OrderedMutex<()>,
 }
 
 /// Returns the wall clock minus the monotonic clock, which is constant unless the wall clock jumps.
@@ -54,7 +54,7 @@ impl PauseDetector {
             last_check: AtomicU64::new(times.1.0),
             wall_offset: AtomicU64::new(wall_offset(times)),
             resumed: AtomicU64::new(0),
-            recording: Mutex::new(()),
+            recording: OrderedMutex::with_rank(Rank::Pause, ()),
         }
     }
 
@@ -63,7 +63,7 @@ impl PauseDetector {
     /// threshold.
     pub fn check(&self, read: impl Fn() -> Times, on_pause: impl FnOnce(Micros)) -> Times {
         let times = read();
-        if self.gap(times) >= RECORD_INTERVAL {
+        if self.is_due(times) {
             let _guard = self.recording.lock();
             let times = read_together(&read);
             let length = self.gap(times);
@@ -88,8 +88,16 @@ impl PauseDetector {
         Micros(self.resumed.load(Ordering::Acquire))
     }
 
-    /// Returns the time since the last recorded check, by whichever clock shows more.
+    /// Returns whether a reading differs enough from the recorded one to be repeated and recorded. A wall clock that seems
+    /// to have fallen behind counts too: this thread may have been stopped between its two reads, while others ran.
     #[inline]
+    fn is_due(&self, times: Times) -> bool {
+        let since = times.1.0.saturating_sub(self.last_check.load(Ordering::Acquire));
+        let jump = wall_offset(times).wrapping_sub(self.wall_offset.load(Ordering::Acquire));
+        since.max(jump.cast_signed().unsigned_abs()) >= RECORD_INTERVAL.0
+    }
+
+    /// Returns the time since the last recorded check, by whichever clock shows more.
     fn gap(&self, times: Times) -> Micros {
         let since = times.1.0.saturating_sub(self.last_check.load(Ordering::Acquire));
         let jump = growth(self.wall_offset.load(Ordering::Acquire), wall_offset(times));

@@ -6,7 +6,7 @@ use crate::{
         time::Micros,
         types::{Epoch, Incarnation},
     },
-    node::sync::locks::atomic::{AtomicU64, Ordering},
+    node::sync::atomic::{AtomicU64, Ordering},
 };
 
 /// A pause generation: the period between two pauses of a node. Unique across the node's incarnations.

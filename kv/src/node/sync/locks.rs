@@ -1,5 +1,7 @@
-//! Lock types: the standard library's, or loom's when interleavings are explored. This is the library's only file with
-//! `cfg(loom)`.
+//! Lock types: the standard library's, or loom's when interleavings are explored. This crate uses them only
+//! through wrappers that check the lock order.
+
+#![allow(clippy::disallowed_types, reason = "this is the facade")]
 
 use std::{cell::RefCell, ops::DerefMut};
 
@@ -47,7 +49,7 @@ impl<T> Mutex<T> {
 
     /// Blocks until the lock is acquired.
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().expect("a thread panicked while it held this lock")
+        imp::Mutex::lock(&self.0).expect("a thread panicked while it held this lock")
     }
 }
 

@@ -1,12 +1,12 @@
 //! A bounded multi-producer, single-consumer queue, from the threads that run steps to the task that writes to a
-//! socket. It is built on this crate's [`Mutex`], so that loom can explore its interleavings.
+//! socket. It is built on this crate's locks, so that loom can explore its interleavings.
 
 use std::{
     collections::VecDeque,
     task::{Context, Poll, Waker},
 };
 
-use super::locks::Mutex;
+use super::ordered::OrderedMutex;
 
 /// Items above this weight are dequeued a few at a time, and lighter ones overtake them, so that a small message on a
 /// peer link does not wait behind megabytes.
@@ -17,7 +17,7 @@ const HEAVY_WEIGHT_PER_POLL: usize = 64 * 1024;
 /// A bounded queue that drops items when it is full, and wakes its consumer.
 #[derive(Debug)]
 pub struct Queue<T> {
-    inner: Mutex<Inner<T>>,
+    inner: OrderedMutex<Inner<T>>,
     bound: usize,
     /// The limit on the total weight, and the function that weighs an item.
     max_weight: usize,
@@ -55,7 +55,7 @@ impl<T> Queue<T> {
         let (items, heavy) = (VecDeque::new(), VecDeque::new());
         let closing = Closing::Open;
         let inner = Inner { items, heavy, weight: 0, waker: None, closing, dropped: 0 };
-        Self { inner: Mutex::new(inner), bound, max_weight, weigh }
+        Self { inner: OrderedMutex::new(inner), bound, max_weight, weigh }
     }
 
     /// Adds items; those beyond the bound are dropped and counted.
@@ -136,17 +136,12 @@ impl<T> Queue<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        sync::{
-            Arc,
-            atomic::{AtomicUsize, Ordering},
-        },
-        task::Wake,
-    };
+    use std::{sync::Arc, task::Wake};
 
     use super::*;
+    use crate::node::sync::atomic::{AtomicU64, Ordering};
 
-    struct Count(AtomicUsize);
+    struct Count(AtomicU64);
 
     impl Wake for Count {
         fn wake(self: Arc<Self>) {
@@ -157,7 +152,7 @@ mod tests {
     #[test]
     fn full_queue_counts_drops_and_wakes_consumer_once() {
         let queue = Queue::new(2);
-        let count = Arc::new(Count(AtomicUsize::new(0)));
+        let count = Arc::new(Count(AtomicU64::new(0)));
         let waker = Waker::from(count.clone());
         let mut taken = Vec::new();
         assert!(queue.poll_take(&mut Context::from_waker(&waker), &mut taken).is_pending());

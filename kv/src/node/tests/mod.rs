@@ -236,10 +236,9 @@ fn detector_report_of_unresponsive_members_reaches_every_shard() {
     };
     let asked = || &asked_in_batches_of(1) | &asked_in_batches_of(100);
     assert_eq!(asked(), BTreeSet::from([2, 3]));
-    let mut outbox = Outbox::default();
-    outbox.internal().silent = Some(BTreeSet::from([NodeId(2)]));
-    node.flush(&mut outbox);
+    node.set_link_down(NodeId(2), true);
     assert_eq!(asked(), BTreeSet::from([3]));
+    node.set_link_down(NodeId(2), false);
     node.set_link_down(NodeId(3), true);
     assert_eq!(asked(), BTreeSet::from([2]), "the latest report wins");
     node.set_link_down(NodeId(3), false);

@@ -9,10 +9,12 @@ use crate::{
         codec::reply::{self, Dialect},
         command::cluster::ClusterCommand,
     },
-    server::state::{
-        Server,
-        slot_map::{Reach, SlotMap, id_of, masters},
-        status::Condition,
+    server::{
+        shared::status::Condition,
+        state::{
+            Server,
+            slot_map::{Reach, SlotMap, id_of, masters},
+        },
     },
 };
 

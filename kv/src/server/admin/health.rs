@@ -10,7 +10,7 @@ use crate::{
         ring::{Owners, Ring},
         types::{NodeId, Slot},
     },
-    server::state::{Server, status::Condition},
+    server::{shared::status::Condition, state::Server},
 };
 
 /// The error for commands that need a node while none serves.
@@ -107,7 +107,7 @@ fn can_meet(level: Level, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
 /// Keeps the status that peers receive up to date.
 pub async fn monitor(server: Arc<Server>) {
     loop {
-        server.set_condition(condition(&server));
+        server.serving.set_condition(condition(&server));
         server.count_memory();
         tokio::time::sleep(POLL_INTERVAL).await;
     }

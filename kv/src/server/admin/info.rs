@@ -15,12 +15,11 @@ use crate::{
     server::{
         cluster::clock_skew,
         platform,
-        state::{
-            ProcessState, Server,
+        shared::{
             memory_limit::dataset_bytes,
-            security::denial_log::Reason,
             status::{Condition, Pressure},
         },
+        state::{ProcessState, Server, security::denial_log::Reason},
         stats::{
             commands::{CommandLabel, Outcome},
             histogram::Histogram,

@@ -5,8 +5,11 @@ use std::fmt;
 use super::health;
 use crate::{
     core::{ring::MemberState, types::NodeId},
-    node::sync::locks::atomic::Ordering,
-    server::state::{ProcessState, RECONNECT_WINDOW, status::Condition},
+    node::sync::atomic::Ordering,
+    server::{
+        shared::status::Condition,
+        state::{ProcessState, RECONNECT_WINDOW},
+    },
 };
 
 /// The reason why a node is not ready.

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use super::readiness;
-use crate::server::state::{Server, memory_limit::dataset_bytes, status::Vitals};
+use crate::server::{
+    shared::{memory_limit::dataset_bytes, status::Vitals},
+    state::Server,
+};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -26,7 +26,7 @@ pub async fn announce(server: Arc<Server>) {
         }
         for change in changes {
             // A node that is moving to another cluster advertises its address there.
-            let _ = server.propose_unless_moving(&change);
+            server.events.unless_moving(|| server.node.change(change));
         }
     }
 }

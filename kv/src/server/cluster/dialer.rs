@@ -2,7 +2,7 @@
 //!
 //! Delivery is not guaranteed: a full queue drops messages, and a broken connection loses those in flight.
 
-use std::{collections::BTreeMap, future::poll_fn, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::poll_fn, io, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow};
 use bytes::BytesMut;
@@ -23,7 +23,8 @@ use crate::{
             framing::{self, HANDSHAKE_TIMEOUT, read_frame},
         },
         platform::{Stream, Tls},
-        state::{Server, status::Status},
+        shared::status::Status,
+        state::Server,
     },
     wire::{self, Greeting, PROTOCOL, Purpose, Refusal, Welcome},
 };
@@ -86,24 +87,25 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
                 info!(peer = %id, %address, protocol = link.version, "connected to peer");
                 server.links.connected(id, link.version, link.status);
                 server.node.set_link_down(id, false);
-                server.set_rejected(id, false);
+                server.events.set_rejected(id, false);
                 probe_clock(&server, id);
                 let ended = send_all(&server, id, link, &peer.queue).await;
                 set_down(&server, id);
                 info!(peer = %id, error = format!("{ended:#}"), "disconnected from peer");
             }
-            Err(DialError::Fenced) => return server.fenced(id),
+            Err(DialError::Fenced) => return server.events.fenced(id),
             Err(DialError::Rejected) => {
                 let error = format!("rejected by the peer: {}", Refusal::Restarted);
                 if error != last_error {
                     error!(peer = %id, error = error, "peer rejected this process");
                 }
                 last_error = error;
-                server.set_rejected(id, true);
+                server.events.set_rejected(id, true);
             }
             Err(DialError::Other(error)) => {
-                server.set_rejected(id, false);
-                server.links.dial_failed(id, &error);
+                server.events.set_rejected(id, false);
+                let kind = error.downcast_ref().map(io::Error::kind);
+                server.links.dial_failed(id, kind == Some(io::ErrorKind::ConnectionRefused));
                 let error = format!("{error:#}");
                 // Log each error once: a peer that is down is dialed for a long time.
                 if error != last_error {
@@ -248,7 +250,7 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
     if !links.admit(&server.node.ring(), peer, instance) {
         return Err(anyhow!("{}", Refusal::Restarted).into());
     }
-    links.save_instances().await;
+    server.save_instances().await;
     if links.answered(peer, instance, lineage.as_ref(), claims).is_err() {
         return Err(anyhow!("the peer runs on an outdated copy of its data directory").into());
     }

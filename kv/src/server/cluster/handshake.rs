@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     core::{canonical, ring::Ring},
     server::{
-        config::ring_settings::RingSettings, state::status::Status, storage::lineage::Lineage,
+        config::ring_settings::RingSettings,
+        shared::{peers::lineage::Lineage, status::Status},
     },
     wire::{self, Greeting, Hello, Join, PROTOCOL, Purpose, Refusal},
 };
@@ -122,7 +123,7 @@ mod tests {
     use super::*;
     use crate::{
         core::types::NodeId,
-        server::state::status::{Condition, Pressure, Vitals},
+        server::shared::status::{Condition, Pressure, Vitals},
         wire::{MAX_ADDRESS, MAX_GREETING, Welcome},
     };
 

@@ -25,7 +25,8 @@ use crate::{
             framing::{HANDSHAKE_TIMEOUT, is_tls_rejection, read_frame, send},
         },
         platform::{JoinSet, Tls},
-        state::{ProcessState, Server, pending_joins::CANCELLATION_TTL},
+        shared::peers::pending_joins::CANCELLATION_TTL,
+        state::{ProcessState, Server},
     },
     wire::{self, Join, Refusal, Welcome},
 };
@@ -58,9 +59,8 @@ impl<'a> JoinRequest<'a> {
 
 impl Drop for JoinRequest<'_> {
     fn drop(&mut self) {
-        if self.server.pending_joins.end(self.instance) {
-            self.server.node.withdraw(self.change.clone());
-        }
+        let withdraw = || self.server.node.withdraw(self.change.clone());
+        self.server.pending_joins.end(self.instance, withdraw);
     }
 }
 
@@ -129,7 +129,8 @@ async fn await_decision(server: &Server, request: &JoinRequest<'_>) -> Welcome {
             .is_none_or(|(at, epoch)| at.elapsed() >= RETRY_INTERVAL || epoch != ring.epoch())
         {
             proposed = Some((Instant::now(), ring.epoch()));
-            if !server.propose_unless_moving(&request.change) {
+            if server.events.unless_moving(|| server.node.change(request.change.clone())).is_none()
+            {
                 return Welcome::Wait;
             }
         }

@@ -1,7 +1,7 @@
 //! Peer address changes: a member that has moved finds the others, and the ring records the new addresses.
 //!
 //! A member that has moved dials the addresses in its ring as usual. Since the others may have moved too, it also greets
-//! the addresses in `--initial-cluster` or `--join`. `state/moves.rs` describes how a node follows a move.
+//! the addresses in `--initial-cluster` or `--join`. `shared/peers/moves.rs` describes how a node follows a move.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -32,11 +32,11 @@ use crate::{
             framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
         },
         platform::{TcpListener, watch},
-        state::{
-            Server,
+        shared::{
+            peers::lineage::Lineage,
             status::{Status, Vitals},
         },
-        storage::lineage::Lineage,
+        state::Server,
     },
     wire::{self, Hello, Join, Purpose, Refusal, Welcome},
 };
@@ -150,9 +150,9 @@ async fn receive(
     {
         return answer_move(server, io, &hello, lineage).await;
     }
-    let mut status = server.status.subscribe();
+    let mut status = server.serving.subscribe();
     let reply = reply_to(server, &hello, (version, lineage.as_ref()), &mut status);
-    server.links.save_instances().await;
+    server.save_instances().await;
     write_frame(&mut io, &reply).await?;
     match reply {
         LinkReply::Refused(refusal) => bail!("handshake refused: {refusal}"),
@@ -215,7 +215,8 @@ fn reply_to(
     status: &mut watch::Receiver<Status>,
 ) -> LinkReply {
     let (links, instance) = (&server.links, server.links.instance());
-    match (links.check_hello(&server.node, hello), lineage) {
+    match (links.check_hello(&server.node.ring(), server.node.ports().directory(), hello), lineage)
+    {
         (Err(refusal), _) => {
             if refusal == Refusal::Identity {
                 exchange_rings(server, hello);

@@ -13,7 +13,7 @@ use crate::{
     core::{
         env::{Counter, Entry},
         record::RecordRef,
-        ring::{Member, MemberState, Ring},
+        ring::Ring,
         time::{Micros, Seconds, Timestamp},
         types::{Epoch, NodeId},
     },
@@ -21,29 +21,23 @@ use crate::{
         Alarm, Era, Node, Outbox, Pause, Ports, Position,
         durability::group_commit::Commit,
         io::delivery::{Delivery, Directory, Sessions},
-        sync::locks::{
-            Mutex,
-            atomic::{AtomicU64, Ordering},
+        sync::{
+            atomic::{Ordering, Statistic},
+            ordered::OrderedMutex,
         },
     },
     server::{
         config::settings::Durability,
         platform::{self, watch},
+        shared::{
+            journal::ReleasePolicy,
+            membership::{Membership, MembershipSender},
+        },
     },
 };
 
 /// Capacity of each peer's send queue, in messages. The excess is dropped; every protocol tolerates loss.
 const PEER_QUEUE: usize = 16_384;
-
-/// The newest ring, and this node's state in it.
-#[derive(Clone, Debug)]
-pub struct Membership {
-    pub ring: Arc<Ring>,
-    /// The node's state in the last ring that contained it. A joiner that missed the ring just before its removal may
-    /// have been active in that ring, so it counts as evicted.
-    pub last: MemberState,
-    pub is_member: bool,
-}
 
 /// Reads the wall clock, and the monotonic time since `started`.
 pub fn clocks(started: Instant) -> (Timestamp, Micros) {
@@ -74,18 +68,15 @@ pub type ServerNode = Node<ServerPorts>;
 /// The environment of a node in a server.
 pub struct ServerPorts {
     me: NodeId,
-    membership: watch::Sender<Membership>,
+    membership: MembershipSender,
     started: Instant,
     timers: Arc<Timers>,
     delivery: Delivery,
-    /// `None` if the node has no journal.
-    commit: Option<Arc<Commit>>,
-    /// Whether all outputs wait for the journal's fsync.
-    waits_for_fsync: bool,
+    journal: ReleasePolicy,
     /// Milliseconds added to the wall clock, to test clock skew.
     clock_offset_ms: i64,
-    pauses: Mutex<Pauses>,
-    notes: [AtomicU64; Counter::VARIANTS.len()],
+    pauses: OrderedMutex<Pauses>,
+    notes: [Statistic; Counter::VARIANTS.len()],
 }
 
 impl ServerPorts {
@@ -98,27 +89,23 @@ impl ServerPorts {
         journal: Option<(Arc<Commit>, Durability)>,
         was_evicted: bool,
     ) -> Self {
-        let waits_for_fsync =
-            journal.as_ref().is_some_and(|(_, durability)| *durability == Durability::Always);
-        let is_member = ring.members().contains_key(&me);
-        let last = match is_member {
-            true => MemberState::Joining,
-            // A former member that restarts must first hand over its records.
-            false if was_evicted => MemberState::Evicted,
-            false => MemberState::Leaving,
+        let journal = match journal {
+            None => ReleasePolicy::InMemory,
+            Some((commit, Durability::Always)) => ReleasePolicy::AllEntries(commit),
+            Some((commit, Durability::Interval | Durability::None)) => {
+                ReleasePolicy::VitalEntries(commit)
+            }
         };
-        let membership = Membership { ring, last, is_member };
         Self {
             me,
-            membership: watch::Sender::new(membership),
+            membership: MembershipSender::new(me, ring, was_evicted),
             started: Instant::now(),
             timers,
             delivery: Delivery::new(me, knob!(PEER_QUEUE)),
-            commit: journal.map(|(commit, _)| commit),
-            waits_for_fsync,
+            journal,
             clock_offset_ms,
-            pauses: Mutex::default(),
-            notes: std::array::from_fn(|_| AtomicU64::new(0)),
+            pauses: OrderedMutex::default(),
+            notes: std::array::from_fn(|_| Statistic::new(0)),
         }
     }
 
@@ -139,7 +126,7 @@ impl ServerPorts {
 
     /// Returns whether the node has a journal.
     pub(crate) fn has_journal(&self) -> bool {
-        self.commit.is_some()
+        self.journal.commit().is_some()
     }
 
     /// Returns the pause statistics.
@@ -180,20 +167,16 @@ impl Ports for ServerPorts {
         if let Entry::Record(key, record) = &entry {
             platform::on_append(&RecordRef::of(key.as_bytes(), record));
         }
-        self.commit.as_ref().map_or(Position(0), |commit| commit.append(&entry))
+        self.journal.commit().map_or(Position(0), |commit| commit.append(&entry))
     }
 
     fn append_record(&self, record: &RecordRef<'_>) -> Position {
         platform::on_append(record);
-        self.commit.as_ref().map_or(Position(0), |commit| commit.append(&Entry::from(record)))
+        self.journal.commit().map_or(Position(0), |commit| commit.append(&Entry::from(record)))
     }
 
     fn durable(&self) -> Position {
-        match &self.commit {
-            Some(commit) if self.waits_for_fsync => commit.durable(),
-            Some(commit) => commit.vital(),
-            None => Position(u64::MAX),
-        }
+        self.journal.durable()
     }
 
     fn note(&self, note: Counter) {
@@ -206,28 +189,7 @@ impl Ports for ServerPorts {
 
     fn adopted(&self, ring: &Arc<Ring>) {
         self.delivery.directory.adopt(ring);
-        self.membership.send_if_modified(|membership| {
-            let is_older = ring.epoch() < membership.ring.epoch();
-            if !is_older {
-                let member = ring.members().get(&self.me);
-                let is_next = ring.epoch().0 <= membership.ring.epoch().0 + 1;
-                membership.last = match (member, membership.last) {
-                    // A leaving node still exits, even if the others evicted it instead of waiting.
-                    (Some(Member { state: MemberState::Evicted, .. }), MemberState::Leaving) => {
-                        MemberState::Leaving
-                    }
-                    (Some(member), _) => member.state,
-                    // Only removal in the very next ring proves that the join was cancelled.
-                    (None, MemberState::Joining) if membership.is_member && !is_next => {
-                        MemberState::Evicted
-                    }
-                    (None, last) => last,
-                };
-                membership.is_member = member.is_some();
-                membership.ring = ring.clone();
-            }
-            !is_older
-        });
+        self.membership.adopt(ring);
     }
 
     fn send(&self, outbox: &mut Outbox) {
@@ -260,58 +222,5 @@ impl Ports for ServerPorts {
             elapsed = %Seconds(micros),
             "ring confirmed after the pause; accepting requests"
         );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use crate::core::ring::{Change, Joiner, RING_SIZE};
-
-    const ME: NodeId = NodeId(2);
-
-    /// Returns the rings of a one-member cluster through the join and the eviction of a second node.
-    fn rings() -> Vec<Arc<Ring>> {
-        let nothing = BTreeSet::new();
-        let join = Change::Join(Joiner::new("h2:1", 7));
-        let mut rings = vec![Ring::form(&["h1:1".into()], 1, RING_SIZE).unwrap()];
-        for (changes, is_synced) in [
-            (BTreeSet::from([join]), false),
-            (nothing.clone(), true),
-            (BTreeSet::from([Change::Evict(ME)]), false),
-            (nothing, true),
-        ] {
-            rings.push(rings.last().unwrap().after(&changes, is_synced).unwrap());
-        }
-        rings.into_iter().map(Arc::new).collect()
-    }
-
-    fn membership(first: &Arc<Ring>, then: &[&Arc<Ring>]) -> (MemberState, bool) {
-        let ports = ServerPorts::new(ME, first.clone(), Arc::default(), 0, None, false);
-        for ring in [first].into_iter().chain(then.iter().copied()) {
-            ports.adopted(ring);
-        }
-        let membership = ports.membership().borrow().clone();
-        (membership.last, membership.is_member)
-    }
-
-    #[test]
-    fn join_counts_as_cancelled_only_in_the_next_ring() {
-        let rings = rings();
-        let [_, joint, joined, evicting, evicted] = &rings[..] else { unreachable!() };
-        let cancel = BTreeSet::from([Change::Cancel(joint.epoch())]);
-        let cancelled = Arc::new(joint.after(&cancel, false).unwrap());
-        assert_eq!(membership(joint, &[]), (MemberState::Joining, true));
-        assert_eq!(membership(joint, &[&cancelled]), (MemberState::Joining, false));
-        assert_eq!(membership(joint, &[evicted]), (MemberState::Evicted, false));
-        assert_eq!(membership(joint, &[joined, evicted]), (MemberState::Active, false));
-        let all = membership(joint, &[joined, evicting, evicted]);
-        assert_eq!(all, (MemberState::Evicted, false));
-        // Later rings do not change the outcome.
-        let later = Arc::new(evicted.next(evicted.members().clone()).unwrap());
-        let later = Arc::new(later.next(later.members().clone()).unwrap());
-        assert_eq!(membership(joint, &[&cancelled, &later]), (MemberState::Joining, false));
     }
 }

@@ -14,7 +14,8 @@ use crate::{
     server::{
         admin::{health, info::snake_case, readiness, ring::blocker, vitals},
         cluster::clock_skew,
-        state::{ProcessState, Server, security::denial_log::Reason, status::Condition},
+        shared::status::Condition,
+        state::{ProcessState, Server, security::denial_log::Reason},
         stats::{
             histogram::{BOUNDS_US, Histogram},
             process,
@@ -120,7 +121,7 @@ fn process_metrics(process: &ProcessState, metrics: &mut Metrics) {
         family.add(&[("condition", &condition.to_string())], (*condition == current).into());
     }
     metrics.gauge("orrery_ready", "1 if /readyz succeeds.").set(readiness::check(process).is_ok());
-    metrics.counter("orrery_pauses_total", "Detected process pauses.").set(process.pauses());
+    metrics.counter("orrery_pauses_total", "Detected process pauses.").set(process.pauses.count());
     metrics
         .gauge("orrery_memory_limit_bytes", "The limit on the dataset; 0 means none.")
         .set(process.max_memory);

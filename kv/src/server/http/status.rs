@@ -12,10 +12,8 @@ use crate::{
     },
     server::{
         admin::{health, readiness, ring},
-        state::{
-            ProcessState, Server,
-            status::{Condition, Vitals},
-        },
+        shared::status::{Condition, Vitals},
+        state::{ProcessState, Server},
     },
 };
 

@@ -3,21 +3,22 @@
 //! It accepts connections up to the limit, and keeps them open while no node is serving: during bootstrap, a join or a
 //! rejoin. They are served as soon as a node is ready.
 
-use std::{future::pending, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use tracing::warn;
 
 use super::watchdog::PauseFilter;
 use crate::{
-    node::sync::locks::atomic::Ordering,
+    node::sync::atomic::Ordering,
     resp::error::MAX_CLIENTS_REACHED,
     server::{
         net::accept::{Acceptor, refuse},
         platform::{Stream, TcpListener, TcpStream, set_client_keepalive},
         session::{Session, admission::Admission},
+        shared::clients::limit::Permit,
         state::{
             ProcessState,
-            security::lobby::{Incoming, Ticket},
+            security::{Incoming, Ticket},
         },
     },
 };
@@ -25,15 +26,6 @@ use crate::{
 /// A connection that has not authenticated after this time gives way to a new client, even while an operator's connection
 /// is free.
 const LOBBY_GRACE: Duration = Duration::from_secs(1);
-
-/// Counts a connection as open until dropped.
-struct ConnectionGuard(Arc<ProcessState>);
-
-impl Drop for ConnectionGuard {
-    fn drop(&mut self) {
-        self.0.open.fetch_sub(1, Ordering::Relaxed);
-    }
-}
 
 /// A connection with its session.
 struct Opened {
@@ -56,7 +48,7 @@ impl ProcessState {
             tokio::select! {
                 biased;
                 _ = is_closed.wait_for(|is_closed| *is_closed) => return,
-                () = self.paused.notified() => pause_filter.close_stale(&self),
+                () = self.pauses.paused() => pause_filter.close_stale(&self),
                 (stream, client) = acceptor.next() => match pause_filter.pauses_before(&self) {
                     Some(pauses) => self.admit(Incoming { socket: stream, client, pauses }),
                     // Close without a reply: its requests may predate the pause, and its client may be gone.
@@ -70,30 +62,33 @@ impl ProcessState {
         // The connection also works without these options.
         let _ = incoming.socket.set_nodelay(true);
         let _ = set_client_keepalive(&incoming.socket);
-        let guard = ConnectionGuard(self.clone());
-        let already_open = self.open.fetch_add(1, Ordering::Relaxed);
-        let free = self.operators.available_permits();
-        let operators = self.settings.places.operators.saturating_sub(free);
-        if already_open.saturating_sub(operators) < self.settings.places.clients {
-            let first = self.open_session(Admission::Client, incoming, None);
-            tokio::spawn(async move { guard.0.run_connections(first).await });
-            return;
+        if let Some(permit) = self.clients.try_acquire() {
+            return self.spawn_connection(Admission::Client, permit, incoming);
         }
-        let min_age = if free > 0 { LOBBY_GRACE } else { Duration::ZERO };
+        let min_age = if self.operators.is_reached() { Duration::ZERO } else { LOBBY_GRACE };
         let Some(incoming) = self.security.lobby.replace_oldest(incoming, min_age) else { return };
         self.rejected.fetch_add(1, Ordering::Relaxed);
         warn!(
             cause = "too many clients",
-            open = already_open,
+            open = self.counts().0,
             limit = self.settings.places.clients,
             "rejected a client; --max-clients reached"
         );
-        let Ok(permit) = self.operators.clone().try_acquire_owned() else {
-            return refuse(&incoming.socket, MAX_CLIENTS_REACHED);
-        };
-        let first = self.open_session(Admission::Operator, incoming, None);
+        match self.operators.try_acquire() {
+            Some(permit) => self.spawn_connection(Admission::Operator, permit, incoming),
+            None => refuse(&incoming.socket, MAX_CLIENTS_REACHED),
+        }
+    }
+
+    fn spawn_connection(
+        self: &Arc<Self>,
+        admission: Admission,
+        permit: Permit,
+        incoming: Incoming,
+    ) {
+        let (process, first) = (self.clone(), self.open_session(admission, incoming, None));
         tokio::spawn(async move {
-            guard.0.run_connections(first).await;
+            process.run_connections(first).await;
             drop(permit);
         });
     }
@@ -106,7 +101,7 @@ impl ProcessState {
     ) -> Opened {
         let Incoming { socket, client, pauses } = incoming;
         let session =
-            Session::new(self.clone(), admission).with_address(client).accepted_after(pauses);
+            Session::with_address(self.clone(), admission, Some(client)).accepted_after(pauses);
         let mut session = Box::new(session);
         Opened { ticket: session.enter_lobby(ticket), session, socket, admission }
     }
@@ -115,17 +110,16 @@ impl ProcessState {
     async fn run_connections(self: &Arc<Self>, mut opened: Opened) {
         loop {
             let Opened { mut session, socket, ticket, admission } = opened;
-            let replacement = async {
-                match ticket {
-                    Some(ticket) => ticket.replacement.await.ok(),
-                    None => pending().await,
-                }
-            };
-            opened = tokio::select! {
+            let replacement = tokio::select! {
                 biased;
-                Some((incoming, ticket)) = replacement => self.open_session(admission, incoming, Some(ticket)),
-                () = self.run_connection(&mut session, socket) => return,
+                Some(next) = async { ticket.as_ref()?.replacement().await } => Some(next),
+                () = self.run_connection(&mut session, socket) => None,
             };
+            // A connection that has ended can still be replaced, until its session leaves the lobby.
+            drop(session);
+            let replacement = replacement.or_else(|| ticket?.take_replacement());
+            let Some((incoming, ticket)) = replacement else { return };
+            opened = self.open_session(admission, incoming, Some(ticket));
         }
     }
 

@@ -30,9 +30,11 @@ use crate::{
             identity::{Identity, identity},
             settings::Ended,
         },
-        host::ports::Membership,
         platform::watch,
-        state::{FIRST_RING, MemberEvents, RECONNECT_WINDOW, Server, duplicates::DuplicateMember},
+        shared::{
+            member_events::MemberEvents, membership::Membership, peers::duplicates::DuplicateMember,
+        },
+        state::{FIRST_RING, RECONNECT_WINDOW, Server},
     },
 };
 
@@ -147,7 +149,7 @@ pub async fn run<R: FnMut(SocketAddr, NodeId)>(
         ring,
     };
     let exit = loop {
-        let MemberEvents { refused_by, fenced_by, join } = events.borrow_and_update().clone();
+        let MemberEvents { refused_by, fenced_by, join, .. } = events.borrow_and_update().clone();
         if let Some(fenced_by) = fenced_by {
             // Without draining: this process must not complete any more requests.
             return Err(DuplicateMember { member: server.node.id(), fenced_by }.into());
@@ -376,8 +378,7 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
     /// Records a failed join, and resumes serving in the current cluster.
     fn abort_join(&mut self, member: &str, error: &anyhow::Error) {
         error!(member = %member, error = format!("{error:#}"), "failed to join another cluster");
-        *self.server.join_error.lock() = Some(format!("cannot join through {member}: {error:#}"));
-        self.server.events.send_modify(|news| news.join = None);
+        self.server.events.abort_join(format!("cannot join through {member}: {error:#}"));
         self.server.node.ports().sessions().resume();
     }
 }

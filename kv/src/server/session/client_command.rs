@@ -6,7 +6,7 @@ use crate::{
         codec::reply,
         command::client::{ClientCommand, Filter, Library, ReplyMode},
     },
-    server::state::connections::{Buffers, Connection},
+    server::shared::clients::connections::{Buffers, Connection},
 };
 
 /// Maximum length of a connection name, library name or library version, in bytes.
@@ -119,11 +119,9 @@ impl Session {
         let found = self.process.connections.matching(filter, self.process.client_address);
         let found = found.iter().map(|connection| connection.id);
         let found = found.filter(|number| !skips_me || *number != me);
-        // Of two concurrent kills, only the one that removes a connection counts it.
-        let found: Vec<u64> =
-            found.filter(|number| self.process.connections.unregister(*number)).collect();
-        found.iter().for_each(|number| self.process.memory.request_close(*number));
-        self.reply_with(|out, _| match (is_old, found.len()) {
+        let killed =
+            found.filter(|id| self.process.connections.kill(*id, &self.process.memory)).count();
+        self.reply_with(|out, _| match (is_old, killed) {
             (true, 0) => reply::error(out, "ERR No such client"),
             (true, _) => reply::simple(out, "OK"),
             (false, count) => reply::integer(out, count),

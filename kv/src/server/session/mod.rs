@@ -42,7 +42,8 @@ use self::{
     timing::CommandTimer,
 };
 use super::{
-    state::{ProcessState, Server, client_memory::MemoryShare, connections::Connection},
+    shared::clients::{connections::Connection, memory::MemoryShare},
+    state::{ProcessState, Server},
     stats::{meter::CommandMeter, requests::RequestCounters},
 };
 use crate::{
@@ -138,17 +139,26 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Creates the session of a new connection. Data commands work as soon as a node serves.
+    /// Creates the session of a connection without an address.
     pub fn new(process: Arc<ProcessState>, admission: Admission) -> Self {
+        Self::with_address(process, admission, None)
+    }
+
+    /// Creates the session of a new connection. Data commands work as soon as a node serves.
+    pub fn with_address(
+        process: Arc<ProcessState>,
+        admission: Admission,
+        client: Option<SocketAddr>,
+    ) -> Self {
         let (read, write) = (process.settings.default_read, process.settings.default_write);
-        let (number, max_bytes) =
-            (process.next_connection_id(), process.memory.max_command_bytes());
+        let memory = process.memory.open(process.next_connection_id());
+        let max_bytes = process.memory.max_command_bytes();
         Self {
-            connection: process.connections.register(number, None),
+            connection: process.connections.register(&memory, client),
             admission,
             auth: Auth::new(&process.security),
-            memory: process.memory.open(number),
-            pause_count: process.pauses(),
+            memory,
+            pause_count: process.pauses.count(),
             handle: process.serving().map(NodeHandle::open),
             outbox: Outbox::default(),
             received: Vec::new(),
@@ -178,12 +188,6 @@ impl Session {
             read_size: FIRST_READ,
             process,
         }
-    }
-
-    /// Sets the client's address.
-    pub fn with_address(mut self, client: SocketAddr) -> Self {
-        self.connection = self.process.connections.register(self.connection.id, Some(client));
-        self
     }
 
     /// Sets the process's pause count at the time when the connection was accepted.

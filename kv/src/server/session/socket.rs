@@ -15,7 +15,7 @@ use tokio::{
 use crate::{
     core::{env::Reply, record::Record},
     node::io::delivery::Answers,
-    server::state::client_memory::MemoryShare,
+    server::shared::clients::memory::MemoryShare,
 };
 
 /// Size of the first read, in bytes. It is tiny, because there may be many nearly idle connections.

@@ -8,7 +8,7 @@ use std::fmt;
 use crate::{
     core::types::{Key, NodeId},
     resp::command::Command,
-    server::state::{Server, status::Pressure},
+    server::{shared::status::Pressure, state::Server},
 };
 
 /// The error for a write that a member has no memory for. It starts with the text that Redis sends.

@@ -1,40 +1,19 @@
 //! Shared server state: [`ProcessState`] lives as long as the process, and [`Server`] for one membership.
 
-pub(super) mod client_memory;
-pub(super) mod connections;
-pub(super) mod duplicates;
-pub(super) mod memory_limit;
-mod moves;
-pub(super) mod peer_links;
-pub(super) mod pending_joins;
 pub(super) mod scripts;
 pub(super) mod security;
 pub(super) mod slot_map;
-pub(super) mod status;
 
 use std::{
-    collections::BTreeSet,
-    mem::replace,
     net::SocketAddr,
+    path::{Path, PathBuf},
     sync::{Arc, Weak},
     time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::Result;
-use tokio::sync::{Notify, Semaphore};
-use tracing::{info, warn};
 
-use self::{
-    client_memory::ClientMemory,
-    connections::Connections,
-    memory_limit::MemoryLimit,
-    peer_links::Links,
-    pending_joins::PendingJoins,
-    scripts::Scripts,
-    security::Security,
-    slot_map::SlotMap,
-    status::{Condition, Pressure, Status, Vitals},
-};
+use self::{scripts::Scripts, security::Security, slot_map::SlotMap};
 use super::{
     config::{
         identity::{Identity, random},
@@ -46,7 +25,18 @@ use super::{
         ports::{self, ServerNode, ServerPorts},
         timers::Timers,
     },
-    platform::{wall_clock, watch},
+    platform::{blocking, wall_clock, watch},
+    shared::{
+        clients::{
+            connections::Connections, limit::ConnectionLimit, memory::ClientMemory,
+            pause_counter::PauseCounter,
+        },
+        member_events::{EventSender, MemberEvents},
+        memory_limit::{self, dataset_bytes},
+        peers::{lineage::Lineage, links::Links, pending_joins::PendingJoins},
+        serving::ServingState,
+        status::{Pressure, Vitals},
+    },
     stats::{
         commands::CommandStats, histogram::Histogram, ops_per_sec::Rate, process, requests::Totals,
         slowlog::SlowLog,
@@ -54,20 +44,17 @@ use super::{
     storage::{
         data_dir::{DirLock, OpenJournal},
         journal_writer::Writer,
+        peer_instances,
     },
 };
 use crate::{
-    core::{
-        ring::Change,
-        types::{Epoch, NodeId},
-    },
+    core::types::Epoch,
     node::{
         Node,
         durability::{group_commit::Commit, recovery::Recovered},
-        pause::detector::PauseDetector,
-        sync::locks::{
-            Mutex,
-            atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        sync::{
+            atomic::{AtomicBool, Ordering, Statistic},
+            ordered::OrderedMutex,
         },
     },
     wire::Hello,
@@ -93,7 +80,7 @@ pub struct ProcessState {
     pub outcomes: Totals,
     pub commands: CommandStats,
     /// The durations of the journal's fsyncs.
-    pub fsyncs: Arc<Mutex<Histogram>>,
+    pub fsyncs: Arc<OrderedMutex<Histogram>>,
     /// The settings that a cluster must have for this process to join it.
     pub expected: RingSettings,
     /// Whether a MULTI block may name several keys.
@@ -110,18 +97,14 @@ pub struct ProcessState {
     #[allow(dead_code, reason = "only the HTTP endpoint reads it, and the simulation builds none")]
     pub started_at: SystemTime,
     /// The current membership, which may not be serving yet. Weak, because the server holds this state.
-    pub(super) node: Mutex<Weak<Server>>,
-    pub(super) open: AtomicUsize,
-    pub(super) opened: AtomicU64,
-    pub(super) rejected: AtomicU64,
-    /// Permits for operators' connections beyond the client limit.
-    pub(super) operators: Arc<Semaphore>,
+    pub(super) node: OrderedMutex<Weak<Server>>,
+    pub(super) opened: Statistic,
+    pub(super) rejected: Statistic,
+    pub(super) clients: ConnectionLimit,
+    /// The operators' connections, beyond the client limit.
+    pub(super) operators: ConnectionLimit,
     pub(super) is_closed: watch::Sender<bool>,
-    /// Detects process pauses, even between memberships.
-    pub(super) pause_detector: PauseDetector,
-    pub(super) pauses: AtomicU64,
-    /// Notified of each pause.
-    pub(super) paused: Notify,
+    pub(super) pauses: PauseCounter,
 }
 
 impl ProcessState {
@@ -132,12 +115,11 @@ impl ProcessState {
         security: Security,
         [client_address, peer_address]: [SocketAddr; 2],
     ) -> Self {
-        let operators = Arc::new(Semaphore::new(settings.places.operators));
         let started = Instant::now();
         Self {
-            pause_detector: PauseDetector::new(settings.node.pause_after, ports::clocks(started)),
-            pauses: AtomicU64::new(0),
-            paused: Notify::new(),
+            pauses: PauseCounter::new(settings.node.pause_after, ports::clocks(started)),
+            clients: ConnectionLimit::new(settings.places.clients),
+            operators: ConnectionLimit::new(settings.places.operators),
             memory: ClientMemory::new(settings.most_client_memory),
             connections: Connections::default(),
             slowlog: SlowLog::default(),
@@ -156,11 +138,9 @@ impl ProcessState {
             rate: Rate::default(),
             started,
             started_at: wall_clock(),
-            node: Mutex::default(),
-            open: AtomicUsize::new(0),
-            opened: AtomicU64::new(0),
-            rejected: AtomicU64::new(0),
-            operators,
+            node: OrderedMutex::default(),
+            opened: Statistic::new(0),
+            rejected: Statistic::new(0),
             is_closed: watch::Sender::new(false),
         }
     }
@@ -193,25 +173,15 @@ impl ProcessState {
     /// Returns the numbers of connections: currently open, opened in total, and rejected at the client limit.
     pub fn counts(&self) -> (usize, u64, u64) {
         let [opened, rejected] = [&self.opened, &self.rejected].map(|c| c.load(Ordering::Relaxed));
-        (self.open.load(Ordering::Relaxed), opened, rejected)
-    }
-
-    /// Returns the number of pauses detected so far.
-    pub fn pauses(&self) -> u64 {
-        self.pauses.load(Ordering::Acquire)
+        (self.clients.open() + self.operators.open(), opened, rejected)
     }
 
     /// Checks the clocks for a new pause, and returns the number of pauses detected so far.
     pub fn poll_pauses(&self) -> u64 {
-        self.pause_detector.check(
+        self.pauses.poll(
             || ports::clocks(self.started),
-            |length| {
-                self.slowlog.event("pause", length.duration());
-                self.pauses.fetch_add(1, Ordering::AcqRel);
-                self.paused.notify_one();
-            },
-        );
-        self.pauses()
+            |length| self.slowlog.event("pause", length.duration()),
+        )
     }
 
     /// Allocates a connection id that is unique within this process.
@@ -230,45 +200,30 @@ impl ProcessState {
 pub struct Server {
     pub(super) node: Arc<ServerNode>,
     /// The journal writer, unless the node is in-memory.
-    writer: Mutex<Option<Writer>>,
+    writer: OrderedMutex<Option<Writer>>,
     pub(super) settings: Settings,
     pub(super) process: Arc<ProcessState>,
-    pub(super) serves: AtomicBool,
+    pub(super) serving: ServingState,
     /// The advertised client address.
     pub(super) client: String,
-    pub(super) links: Links,
+    pub(super) links: Arc<Links>,
+    /// The directory in which the peers' instance ids are persisted, unless the node is in-memory.
+    member_dir: Option<PathBuf>,
     pub(super) scripts: Scripts,
     /// Weak, so that a task that outlives this server does not keep the directory locked.
     directory: Weak<DirLock>,
-    /// The status that peers receive.
-    pub(super) status: watch::Sender<Status>,
     /// The load and lag that peers receive.
     pub(super) vitals: watch::Sender<Vitals>,
     /// Whether the node has been ready. It does not have to catch up again.
     pub(super) has_caught_up: AtomicBool,
-    memory: MemoryLimit,
-    /// Whether the dataset is above its limit. Every write reads this, so it is kept beside `status`.
-    is_full: AtomicBool,
     /// The cached slot map for cluster clients.
-    pub(super) slot_map: Mutex<Option<Arc<SlotMap>>>,
+    pub(super) slot_map: OrderedMutex<Option<Arc<SlotMap>>>,
     pub(super) started: Instant,
     pub(super) pending_joins: PendingJoins,
-    /// The error of the last `RING JOIN`.
-    pub(super) join_error: Mutex<Option<String>>,
     /// Signals the result of each dial, fencing, and `RING JOIN`.
-    pub(super) events: watch::Sender<MemberEvents>,
+    pub(super) events: EventSender,
     /// Set to stop all tasks of this membership.
     pub(super) is_stopped: watch::Sender<bool>,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct MemberEvents {
-    /// The reachable peers that know another process as this member.
-    pub(super) refused_by: BTreeSet<NodeId>,
-    /// A peer that has seen another process run from a copy of this data directory.
-    pub(super) fenced_by: Option<NodeId>,
-    /// The peer address through which to join another cluster.
-    pub(super) join: Option<String>,
 }
 
 impl Server {
@@ -292,7 +247,8 @@ impl Server {
         let (cluster, from, to, address) =
             (ring.cluster(), me, me, settings.advertise_peer.clone());
         let hello = Hello { cluster, from, to, instance, address, client: client.clone() };
-        let links = Links::new(hello, open_journal.as_ref().map(|journal| journal.dir.clone()));
+        let member_dir = open_journal.as_ref().map(|journal| journal.dir.clone());
+        let links = load_links(hello, member_dir.as_deref());
         let (recovered, writer_parts) = match open_journal {
             Some(OpenJournal { recovered, log, pending, lock, .. }) => {
                 (recovered, Some((log, pending, lock)))
@@ -305,26 +261,23 @@ impl Server {
             let fsyncs = process.fsyncs.clone();
             Writer::start(log, pending, lock, commit, &node, settings.durability, fsyncs)
         });
-        let (events, receiver) = watch::channel(MemberEvents::default());
+        let (events, receiver) = EventSender::new();
         let server = Self {
             node,
-            writer: Mutex::new(writer.transpose()?),
+            writer: OrderedMutex::new(writer.transpose()?),
             settings,
-            status: watch::Sender::new(Status::LOADING),
+            serving: ServingState::new(process.max_memory),
             vitals: watch::Sender::new(Vitals::default()),
             has_caught_up: AtomicBool::new(false),
-            memory: MemoryLimit::new(process.max_memory),
-            is_full: AtomicBool::new(false),
             process,
-            serves: AtomicBool::new(false),
             client,
             links,
+            member_dir,
             scripts: Scripts::new(),
             directory,
-            slot_map: Mutex::default(),
+            slot_map: OrderedMutex::default(),
             started: Instant::now(),
             pending_joins: PendingJoins::default(),
-            join_error: Mutex::default(),
             events,
             is_stopped: watch::Sender::new(false),
         };
@@ -343,50 +296,29 @@ impl Server {
 
     /// Returns whether the node is serving clients.
     pub(super) fn serves(&self) -> bool {
-        self.serves.load(Ordering::Acquire)
+        self.serving.serves()
     }
 
     pub(super) fn set_serves(&self, serves: bool) {
         self.count_memory();
-        self.serves.store(serves, Ordering::Release);
-        self.set_condition(if serves { Condition::Ok } else { Condition::Loading });
-    }
-
-    /// Reports this node's condition to its peers.
-    pub(super) fn set_condition(&self, condition: Condition) {
-        self.status
-            .send_if_modified(|status| replace(&mut status.condition, condition) != condition);
+        self.serving.set_serves(serves);
     }
 
     /// Accounts for input that may have grown the dataset.
     #[inline]
     pub(super) fn charge_memory(&self, bytes: usize) {
-        if self.memory.charge(bytes) {
-            self.count_memory();
-        }
+        self.serving.charge_memory(bytes, || dataset_bytes(&self.node));
     }
 
     /// Compares the dataset with its limit, and reports a change to the peers and to the log.
     pub(super) fn count_memory(&self) -> Pressure {
-        let (used, max) = (memory_limit::dataset_bytes(&self.node), self.process.max_memory);
-        let pressure = self.memory.counted(used);
-        let (is_full, mut was_full) = (pressure >= Pressure::Full, false);
-        self.status.send_if_modified(|status| {
-            was_full = self.is_full.swap(is_full, Ordering::Relaxed);
-            replace(&mut status.memory, pressure) != pressure
-        });
-        match (was_full, is_full) {
-            (false, true) => warn!(used, max, "dataset is above --max-memory; rejecting writes"),
-            (true, false) => info!(used, max, "dataset is below --max-memory; accepting writes"),
-            (false, false) | (true, true) => {}
-        }
-        pressure
+        self.serving.count_memory(|| dataset_bytes(&self.node))
     }
 
     /// Returns whether the dataset was above its limit at the last count.
     #[inline]
     pub(super) fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
+        self.serving.is_full()
     }
 
     /// Returns whether this node or a connected peer is above its memory limit.
@@ -429,9 +361,13 @@ impl Server {
         self.directory.upgrade().is_some_and(|lock| lock.check().is_err())
     }
 
-    /// Records that a peer has fenced this process as a duplicate.
-    pub(super) fn fenced(&self, by: NodeId) {
-        self.events.send_modify(|events| events.fenced_by = Some(by));
+    /// Persists the instances that [`Links::admit`] has seen for the first time. Call it before a link is used.
+    pub(super) async fn save_instances(&self) {
+        if let Some(dir) = self.member_dir.clone().filter(|_| self.links.has_unsaved()) {
+            let links = self.links.clone();
+            let save = move |peer, instance| peer_instances::save(&dir, peer, instance);
+            blocking(move || links.save_instances(save)).await;
+        }
     }
 
     /// Spawns a task that stops when this membership ends.
@@ -446,16 +382,6 @@ impl Server {
         });
     }
 
-    /// Records whether a peer knows another process as this member.
-    pub(super) fn set_rejected(&self, by: NodeId, is_refused: bool) {
-        self.events.send_modify(|events| {
-            match is_refused {
-                true => events.refused_by.insert(by),
-                false => events.refused_by.remove(&by),
-            };
-        });
-    }
-
     /// Returns whether the cluster may have grown without this process knowing.
     ///
     /// A sole initial member that restarts without its data has no peer to dial, and would serve as a member that it no
@@ -466,22 +392,10 @@ impl Server {
         let has_peers = || !self.node.ports().directory().peers().is_empty();
         is_first && (self.started.elapsed() < RECONNECT_WINDOW || has_peers())
     }
+}
 
-    /// Proposes a change, and returns true, unless this node is about to move to another cluster. A node that joined
-    /// here would be left in a dead ring.
-    pub(super) fn propose_unless_moving(&self, change: &Change) -> bool {
-        // Hold the borrow during the proposal, so that a `RING JOIN` either precedes it or sees its effect.
-        let events = self.events.borrow();
-        let stays = events.join.is_none();
-        if stays {
-            self.node.change(change.clone());
-        }
-        stays
-    }
-
-    /// Makes this node abandon its single-member ring, and join the cluster of `member`.
-    pub(super) fn join_other_cluster(&self, member: String) {
-        *self.join_error.lock() = None;
-        self.events.send_modify(|events| events.join = Some(member));
-    }
+/// With a member directory, loads the peers' instance ids from it, and records this start in its lineage.
+fn load_links(hello: Hello, member_dir: Option<&Path>) -> Arc<Links> {
+    let lineage = member_dir.map_or_else(Lineage::first, Lineage::record_start);
+    Arc::new(Links::new(hello, lineage, member_dir.map(peer_instances::read).unwrap_or_default()))
 }

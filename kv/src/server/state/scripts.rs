@@ -1,7 +1,6 @@
 //! The script cache, its exchange with peers, and the scripts that wait for a key.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -14,29 +13,30 @@ use tokio::{sync::Semaphore, time::timeout};
 use crate::{
     core::{
         message::{Body, Extension, Message},
-        types::{Key, NodeId, RequestId},
+        types::{NodeId, RequestId},
     },
-    node::{Era, Outbox, sync::locks::Mutex},
+    node::{Era, Outbox},
     resp::{
         acl::User,
         codec::{args::OwnedArgs, reply::Dialect},
     },
-    server::{host::ports::ServerNode, platform::watch},
+    server::{
+        host::ports::ServerNode,
+        shared::{keyed_queue::KeyedQueue, script_cache::ScriptCache},
+    },
 };
 
 /// Maximum size of a script's source, in bytes.
 pub const MAX_SCRIPT_BYTES: usize = 256 * 1024;
-/// Maximum size of the cache, in bytes. The oldest scripts are dropped first.
+/// Maximum size of the cache, in bytes.
 const MAX_CACHE_BYTES: usize = 8 * 1024 * 1024;
-/// The bytes that a cached script takes besides its source.
-const ENTRY_OVERHEAD_BYTES: usize = 128;
 /// Maximum number of scripts that run at a time.
 const MAX_RUNNING_SCRIPTS: usize = 8;
 /// The time for which peers may take to supply a script.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The SHA-1 digest that names a script.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ScriptId([u8; 20]);
 
 impl ScriptId {
@@ -76,62 +76,36 @@ pub struct ScriptCall {
 
 /// The scripts of a node.
 pub struct Scripts {
-    cache: Mutex<Cache>,
-    /// For each script that is being fetched, the number of peers that have not answered.
-    fetches: watch::Sender<BTreeMap<ScriptId, usize>>,
-    /// The calls that wait for each key. A key is listed for as long as a task works on it.
-    pub waiting: Mutex<BTreeMap<Key, VecDeque<ScriptCall>>>,
+    cache: ScriptCache<ScriptId>,
+    /// The calls that wait for each key.
+    pub waiting: KeyedQueue<ScriptCall>,
     /// Permits to run a script.
     pub threads: Semaphore,
-}
-
-#[derive(Default)]
-struct Cache {
-    sources: BTreeMap<ScriptId, Arc<[u8]>>,
-    /// Oldest first.
-    order: VecDeque<ScriptId>,
-    bytes: usize,
-}
-
-impl Cache {
-    fn remove(&mut self, id: ScriptId) {
-        self.bytes -=
-            self.sources.remove(&id).map_or(0, |source| source.len() + ENTRY_OVERHEAD_BYTES);
-    }
 }
 
 impl Scripts {
     pub fn new() -> Self {
         Self {
-            cache: Mutex::default(),
-            fetches: watch::Sender::new(BTreeMap::new()),
-            waiting: Mutex::default(),
+            cache: ScriptCache::new(MAX_CACHE_BYTES),
+            waiting: KeyedQueue::default(),
             threads: Semaphore::new(MAX_RUNNING_SCRIPTS),
         }
     }
 
     pub fn get(&self, id: ScriptId) -> Option<Arc<[u8]>> {
-        self.cache.lock().sources.get(&id).cloned()
+        self.cache.get(id)
     }
 
     /// Caches a script.
     pub fn insert(&self, source: &Arc<[u8]>) -> ScriptId {
-        let (id, mut cache) = (ScriptId::of(source), self.cache.lock());
-        if cache.sources.insert(id, source.clone()).is_none() {
-            cache.order.push_back(id);
-            cache.bytes += source.len() + ENTRY_OVERHEAD_BYTES;
-        }
-        while cache.bytes > MAX_CACHE_BYTES
-            && let Some(oldest) = cache.order.pop_front()
-        {
-            cache.remove(oldest);
-        }
+        let id = ScriptId::of(source);
+        self.cache.insert(id, source);
         id
     }
 
     /// Empties the caches of this node and of these peers.
     pub fn flush(&self, node: &ServerNode, peers: &[NodeId]) {
-        *self.cache.lock() = Cache::default();
+        self.cache.clear();
         send(node, peers, &ScriptMessage::Flush);
     }
 
@@ -145,12 +119,9 @@ impl Scripts {
         if peers.is_empty() {
             return None;
         }
-        self.fetches.send_modify(|fetches| *fetches.entry(id).or_default() += peers.len());
-        send(node, peers, &ScriptMessage::Request(id));
-        let mut fetches = self.fetches.subscribe();
-        let ended = async { fetches.wait_for(|fetches| !fetches.contains_key(&id)).await.is_ok() };
-        if timeout(FETCH_TIMEOUT, ended).await.is_err() {
-            self.fetches.send_modify(|fetches| _ = fetches.remove(&id));
+        let request = || send(node, peers, &ScriptMessage::Request(id));
+        if timeout(FETCH_TIMEOUT, self.cache.fetch(id, peers.len(), request)).await.is_err() {
+            self.cache.cancel_fetch(id);
         }
         self.get(id)
     }
@@ -161,13 +132,9 @@ impl Scripts {
             ScriptMessage::Request(id) => {
                 send(node, &[from], &ScriptMessage::Response(id, self.get(id)))
             }
-            ScriptMessage::Response(id, source) => self.fetches.send_modify(|fetches| {
-                let Some(silent) = fetches.get_mut(&id) else { return };
-                *silent -= 1;
-                if source.is_some_and(|source| self.insert(&source) == id) || *silent == 0 {
-                    fetches.remove(&id);
-                }
-            }),
+            ScriptMessage::Response(id, source) => {
+                self.cache.answered(id, source.filter(|source| ScriptId::of(source) == id));
+            }
             ScriptMessage::Flush => self.flush(node, &[]),
         }
     }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::histogram::Histogram;
-use crate::{core::quorum::Level, node::sync::locks::Mutex};
+use crate::{core::quorum::Level, node::sync::ordered::OrderedMutex};
 
 /// Connections share this many tables, so that workers rarely wait for each other.
 const STRIPES: usize = 16;
@@ -72,7 +72,7 @@ pub struct CommandTable {
 
 /// The statistics of a process.
 #[derive(Default)]
-pub struct CommandStats([Mutex<CommandTable>; STRIPES]);
+pub struct CommandStats([OrderedMutex<CommandTable>; STRIPES]);
 
 impl CommandStats {
     /// Updates the table of a connection.

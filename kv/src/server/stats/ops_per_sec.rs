@@ -5,11 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::node::sync::locks::Mutex;
+use crate::node::sync::ordered::OrderedMutex;
 
 /// A sliding window of samples of the total command count.
 #[derive(Debug, Default)]
-pub struct Rate(Mutex<VecDeque<(Instant, u64)>>);
+pub struct Rate(OrderedMutex<VecDeque<(Instant, u64)>>);
 
 /// The interval between samples, and the number of samples kept. Both are as in Redis.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);

@@ -2,7 +2,7 @@
 
 use crate::{
     core::env::{Failure, Reply},
-    node::sync::locks::atomic::{AtomicU64, Ordering},
+    node::sync::atomic::{Ordering, Statistic},
 };
 
 /// One session's counts since it last added them to the totals.
@@ -93,7 +93,7 @@ impl RequestCounters {
 
 /// The totals over all sessions.
 #[derive(Debug, Default)]
-pub struct Totals([AtomicU64; COUNTS]);
+pub struct Totals([Statistic; COUNTS]);
 
 impl Totals {
     /// Adds a session's counts, and resets them.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    node::sync::locks::Mutex,
+    node::sync::ordered::OrderedMutex,
     resp::{codec::reply, command::slowlog::SlowCommand},
     server::platform::wall_clock,
 };
@@ -20,7 +20,7 @@ const MAX_SAMPLES: usize = 160;
 
 /// The slow log and the latency history.
 #[derive(Debug, Default)]
-pub struct SlowLog(Mutex<Inner>);
+pub struct SlowLog(OrderedMutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {

@@ -15,13 +15,15 @@ use crate::{
     core::{env::Entry, record::Version},
     journal::{COMPACTION_STEP_BYTES, Error, MaintenanceStep, format::Pending, log::Log},
     node::{
+        Position,
         durability::group_commit::{Commit, Taken, Wait},
-        sync::locks::Mutex,
+        sync::ordered::OrderedMutex,
     },
     server::{
         config::settings::Durability,
         host::ports::ServerNode,
         platform::{self, BackgroundThread, Directory},
+        shared::journal::complete_write,
         stats::histogram::Histogram,
     },
 };
@@ -62,7 +64,7 @@ struct WriterThread {
     commit: Arc<Commit>,
     node: Weak<ServerNode>,
     durability: Durability,
-    fsyncs: Arc<Mutex<Histogram>>,
+    fsyncs: Arc<OrderedMutex<Histogram>>,
     pending: Pending,
     /// The time of the first write since the last fsync.
     unsynced_since: Option<Instant>,
@@ -103,7 +105,7 @@ impl Writer {
         commit: Arc<Commit>,
         node: &Arc<ServerNode>,
         durability: Durability,
-        fsyncs: Arc<Mutex<Histogram>>,
+        fsyncs: Arc<OrderedMutex<Histogram>>,
     ) -> Result<Self> {
         let last_busy_batch = log.last();
         let writer = WriterThread {
@@ -195,15 +197,7 @@ impl WriterThread {
                     self.log.write(&mut self.pending)?;
                     platform::disk_latency().await;
                     self.unsynced_since.get_or_insert_with(Instant::now);
-                    if self.commit.vital() < position {
-                        self.sync()?;
-                        self.commit.vital_synced(position);
-                    }
-                    self.sync_if_due()?;
-                    self.commit.synced(position);
-                    if let Some(node) = self.node.upgrade() {
-                        node.durable();
-                    }
+                    self.complete_write(position)?;
                     if position.0 > self.expected_position {
                         self.busy_at = Some(Instant::now());
                     }
@@ -217,7 +211,9 @@ impl WriterThread {
                     if !has_maintenance {
                         self.log.write(&mut self.pending)?;
                     }
-                    self.sync_if_due()?;
+                    if self.is_fsync_due() {
+                        self.sync()?;
+                    }
                 }
                 Taken::Closed => break,
             }
@@ -305,14 +301,23 @@ impl WriterThread {
         }
     }
 
-    fn sync_if_due(&mut self) -> Result<(), Error> {
-        let is_due = self.unsynced_since.is_some_and(|since| match self.durability {
+    fn complete_write(&mut self, position: Position) -> Result<(), Error> {
+        let (commit, node) = (self.commit.clone(), self.node.clone());
+        let release = || {
+            if let Some(node) = node.upgrade() {
+                node.durable();
+            }
+        };
+        complete_write(&commit, position, self.is_fsync_due(), || self.sync(), release)
+    }
+
+    fn is_fsync_due(&self) -> bool {
+        self.unsynced_since.is_some_and(|since| match self.durability {
             Durability::Always => true,
             Durability::Interval => since.elapsed() >= FSYNC_INTERVAL,
             // In data that was never fsynced, corruption cannot be distinguished from a torn write.
             Durability::None => self.unsynced >= knob!(MAX_UNSYNCED_BYTES),
-        });
-        if is_due { self.sync() } else { Ok(()) }
+        })
     }
 
     fn sync(&mut self) -> Result<(), Error> {

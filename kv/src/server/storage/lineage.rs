@@ -1,7 +1,4 @@
-//! The lineage of a data directory: a random id for each of the last starts from it.
-//!
-//! A copy of a directory has the member's id and instance, but once both the copy and the original have started, neither
-//! lineage contains the other's latest start. Peers use that to tell a restart from a copy (`duplicates.rs`).
+//! The file in which a data directory keeps its [`Lineage`].
 
 use std::{
     fs::{File, OpenOptions},
@@ -10,66 +7,27 @@ use std::{
     path::Path,
 };
 
-use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use crate::{core::canonical, server::config::identity::random};
+use crate::{
+    core::canonical,
+    server::{config::identity::random, shared::peers::lineage::Lineage},
+};
 
 /// The file in a member's directory.
 const FILE: &str = "lineage";
 /// The file has a fixed size and is overwritten in place, so a start on a full disk needs no new block.
 const FILE_BYTES: usize = 256;
-/// Maximum number of earlier starts remembered.
-const MAX_STARTS: usize = 16;
-
-/// Identifies one start of a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BootId(u64);
-
-/// The starts that led to a running process. Part of peer protocol 17.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lineage {
-    /// The first start. Lineages with different origins cannot be compared.
-    origin: BootId,
-    /// The number of starts before this one.
-    generation: u64,
-    boot: BootId,
-    /// The starts before this one, newest first.
-    ancestors: Vec<BootId>,
-}
 
 impl Lineage {
     /// Returns the lineage of a first start.
     pub fn first() -> Self {
-        let boot = BootId(random());
-        Self { origin: boot, generation: 0, boot, ancestors: Vec::new() }
+        Self::starting_with(random())
     }
 
     /// Returns the lineage of the next start from the same directory.
     pub fn next(&self) -> Self {
-        let ancestors = [&self.boot].into_iter().chain(&self.ancestors);
-        Self {
-            origin: self.origin,
-            generation: self.generation.saturating_add(1),
-            boot: BootId(random()),
-            ancestors: ancestors.copied().take(MAX_STARTS).collect(),
-        }
-    }
-
-    /// Returns the id of the latest start.
-    pub fn boot(&self) -> BootId {
-        self.boot
-    }
-
-    /// Returns whether this directory certainly lacks the latest start of `other`, and with it whatever that process
-    /// acknowledged. False if the lineages cannot be compared, or that start is too long ago.
-    pub fn lacks(&self, other: &Self) -> bool {
-        if self.origin != other.origin {
-            return false;
-        }
-        let Some(back) = self.generation.checked_sub(other.generation) else { return true };
-        let mut starts = [&self.boot].into_iter().chain(&self.ancestors);
-        starts.nth(back.try_into().unwrap_or(usize::MAX)).is_some_and(|boot| *boot != other.boot)
+        self.followed_by(random())
     }
 
     /// Records a start from a member's directory, durably, before any peer learns of it.
@@ -109,18 +67,11 @@ fn write(directory: &Path, lineage: &Lineage) -> io::Result<()> {
 }
 
 #[cfg(test)]
-impl Lineage {
-    /// A lineage with fixed ids, for golden bytes.
-    pub fn sample() -> Self {
-        Self { origin: BootId(1), generation: 2, boot: BootId(3), ancestors: vec![BootId(4)] }
-    }
-}
-
-#[cfg(test)]
 mod tests {
     use std::fs;
 
     use super::*;
+    use crate::server::shared::peers::lineage::MAX_STARTS;
 
     fn after(starts: usize, lineage: &Lineage) -> Lineage {
         (0..starts).fold(lineage.clone(), |lineage, _| lineage.next())

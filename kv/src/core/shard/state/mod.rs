@@ -119,7 +119,7 @@ pub struct Shard {
     pub(super) clock: HybridClock,
     pub(super) guard: ClockGuard,
     /// Members that are currently unresponsive. They are queried only if the others are too few.
-    pub(super) silent: Arc<BTreeSet<NodeId>>,
+    pub(crate) silent: Arc<BTreeSet<NodeId>>,
     /// The smoothed round-trip time to the peers, in microseconds, or zero if not yet measured.
     pub(super) round_trip: u64,
     pub(super) next_op: OpId,

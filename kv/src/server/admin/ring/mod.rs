@@ -310,7 +310,7 @@ fn join(server: &Server, member: &str) -> Result<String, RingError> {
     }
     check_can_join(server)
         .map_err(|why| RingError::WouldLose { why, member: member.to_string() })?;
-    server.join_other_cluster(member.to_string());
+    server.events.join_other_cluster(member.to_string());
     Ok("OK".into())
 }
 
@@ -400,6 +400,6 @@ pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
         "records_behind": behind.records_behind,
         "hints_waiting": server.node.hints().0,
         "blocked": blocker(server, ring).as_ref().map(Blocker::to_json),
-        "join_error": *server.join_error.lock(),
+        "join_error": server.events.join_error(),
     })
 }

@@ -73,7 +73,7 @@ impl Session {
     /// Changes the connection's user, or replies with an error and keeps it. Returns whether the login succeeded.
     fn log_in(&mut self, name: &[u8], password: &[u8]) -> bool {
         let security = &self.process.security;
-        let (generation, users) = (security.generation(), security.users());
+        let (generation, users) = security.users.snapshot();
         let Some(user) = users.authenticate(name, password) else {
             security.throttle.fail(self.connection.ip(), Instant::now());
             // An unknown name may be a password in the wrong place.

@@ -24,7 +24,7 @@ use crate::{
     },
     server::{
         config::tls_options::TlsMode,
-        state::security::{denial_log::Reason, lobby::Ticket},
+        state::security::{Ticket, denial_log::Reason},
     },
 };
 
@@ -73,16 +73,16 @@ impl Session {
     /// gone or disabled.
     #[inline]
     pub(super) fn refresh_user(&mut self) {
-        let generation = self.process.security.generation();
-        if generation == self.auth.generation {
+        if self.process.security.users.generation() == self.auth.generation {
             return;
         }
         if !self.pipeline.is_empty() {
             self.is_exclusive = true;
             return;
         }
+        let (generation, users) = self.process.security.users.snapshot();
         self.auth.generation = generation;
-        let (Some(old), users) = (&self.auth.user, self.process.security.users()) else { return };
+        let Some(old) = &self.auth.user else { return };
         let new = match self.auth.is_anonymous {
             true => users.anonymous(),
             false => users.get(old.name().as_bytes()).filter(|user| user.is_enabled()),

@@ -30,8 +30,8 @@ pub struct Auth {
 impl Auth {
     /// Returns the state of a new connection.
     pub fn new(security: &Security) -> Self {
-        // In this order, so that a concurrent reload is noticed later.
-        let (generation, user) = (security.generation(), security.users().anonymous().cloned());
+        let (generation, users) = security.users.snapshot();
+        let user = users.anonymous().cloned();
         let deadline = user.is_none().then(|| Instant::now() + AUTH_TIMEOUT);
         Self { user, is_anonymous: true, generation, deadline, delay: None, ticket: None }
     }

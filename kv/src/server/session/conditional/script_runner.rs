@@ -4,7 +4,7 @@
 //! A conflict comes with the current record. The loser thus skips the read that the winner needs next, and coordinators
 //! take turns on a hot key.
 
-use std::{collections::btree_map::Entry, future::poll_fn, sync::Arc, time::Instant};
+use std::{future::poll_fn, sync::Arc, time::Instant};
 
 use crate::{
     core::{
@@ -73,18 +73,10 @@ pub(super) async fn submit(server: &Arc<Server>, key: Option<Key>, call: ScriptC
         let outcome = on_thread(server, move || run(&owner, &call, None, &mut Values::new())).await;
         return answer(server, request, outcome.flatten(), NO_VERSION);
     };
-    match server.scripts.waiting.lock().entry(key.clone()) {
-        Entry::Occupied(mut waiting) => return waiting.get_mut().push_back(call),
-        Entry::Vacant(waiting) => waiting.insert([call].into()),
-    };
-    loop {
-        let group: Vec<ScriptCall> = {
-            let mut all = server.scripts.waiting.lock();
-            match all.get_mut(&key).filter(|waiting| !waiting.is_empty()) {
-                Some(waiting) => waiting.drain(..waiting.len().min(MAX_GROUP)).collect(),
-                None => return drop(all.remove(&key)),
-            }
-        };
+    if !server.scripts.waiting.push(&key, call) {
+        return;
+    }
+    while let Some(group) = server.scripts.waiting.take(&key, MAX_GROUP) {
         run_group(NodeHandle::open(server.clone()), &key, group).await;
     }
 }
@@ -170,9 +162,7 @@ async fn run_all(
         .await
         .unwrap_or_else(|error| (vec![Err(error); shared.len()], value));
     *calls = Arc::into_inner(shared).expect("the work has ended, and dropped what it held");
-    if let Some(waiting) = server.scripts.waiting.lock().get_mut(key) {
-        calls.drain(outcomes.len()..).rev().for_each(|call| waiting.push_front(call));
-    }
+    server.scripts.waiting.put_back(key, calls.split_off(outcomes.len()));
     (outcomes, value)
 }
 

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::node::sync::locks::Mutex;
+use crate::node::sync::ordered::OrderedMutex;
 
 /// Maximum number of entries, as in Redis.
 const MAX_DENIALS: usize = 128;
@@ -36,7 +36,7 @@ pub struct Entry {
 
 /// The entries, newest first, and the totals by reason.
 #[derive(Default)]
-pub struct DenialLog(Mutex<(VecDeque<Entry>, [u64; 3])>);
+pub struct DenialLog(OrderedMutex<(VecDeque<Entry>, [u64; 3])>);
 
 impl DenialLog {
     pub fn record(&self, reason: Reason, object: String, user: String, client: String) {

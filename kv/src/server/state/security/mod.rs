@@ -1,50 +1,56 @@
 //! The users and certificates of a process. A reload replaces them, and a file that is invalid changes nothing.
 
 pub mod denial_log;
-pub mod lobby;
-pub mod throttle;
 
 use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
 use tracing::{error, info, warn};
 
-use self::{denial_log::DenialLog, lobby::Lobby, throttle::Throttle};
+use self::denial_log::DenialLog;
 use crate::{
-    node::sync::locks::{
-        Mutex,
-        atomic::{AtomicU64, Ordering},
-    },
     resp::acl::Users,
     secrets::{Password, read_text},
     server::{
         config::{options::Options, settings::Settings, tls_options::TlsMode},
-        platform::{Tls, reported_path},
+        platform::{TcpStream, Tls, reported_path},
+        shared::{
+            clients::{
+                lobby::{self, Lobby},
+                throttle::Throttle,
+            },
+            reloadable::Reloadable,
+        },
     },
 };
+
+/// An accepted connection.
+pub struct Incoming {
+    pub socket: TcpStream,
+    pub client: SocketAddr,
+    /// The process's pause count when it was accepted.
+    pub pauses: u64,
+}
+
+/// A connection's place in the lobby.
+pub type Ticket = lobby::Ticket<Incoming>;
 
 /// The state of access control and TLS.
 pub struct Security {
     options: Options,
-    users: Mutex<Arc<Users>>,
-    /// The number of times that the users were replaced.
-    generation: AtomicU64,
-    tls: Mutex<Arc<Tls>>,
-    /// The error of the last reload of the users, and of the certificates.
-    reload_errors: Mutex<[Option<String>; 2]>,
+    pub users: Reloadable<Users>,
+    tls: Reloadable<Tls>,
     pub denials: DenialLog,
     pub throttle: Throttle,
-    pub lobby: Lobby,
+    pub lobby: Lobby<Incoming>,
 }
 
 impl Security {
     /// Loads the files that `options` name.
     pub fn load(options: &Options, settings: &Settings) -> Result<Self> {
         Ok(Self {
-            users: Mutex::new(load_users(options)?),
-            generation: AtomicU64::new(0),
-            tls: Mutex::new(load_tls(options, settings)?),
-            reload_errors: Mutex::default(),
+            users: Reloadable::new(load_users(options)?),
+            tls: Reloadable::new(load_tls(options, settings)?),
             options: options.clone(),
             denials: DenialLog::default(),
             throttle: Throttle::default(),
@@ -52,18 +58,12 @@ impl Security {
         })
     }
 
-    /// Returns a number that changes after the users have.
-    #[inline]
-    pub fn generation(&self) -> u64 {
-        self.generation.load(Ordering::Acquire)
-    }
-
     pub fn users(&self) -> Arc<Users> {
-        self.users.lock().clone()
+        self.users.snapshot().1
     }
 
     pub fn tls(&self) -> Arc<Tls> {
-        self.tls.lock().clone()
+        self.tls.snapshot().1
     }
 
     /// Returns the modes of the client port and of peer links.
@@ -81,19 +81,15 @@ impl Security {
     /// Reads the ACL file and the password file again.
     pub fn reload_users(&self) -> Result<()> {
         ensure!(self.has_user_files(), "this node has no ACL file; start it with --acl-file");
-        let reloaded = load_users(&self.options).map(|users| {
-            *self.users.lock() = users;
-            self.generation.fetch_add(1, Ordering::AcqRel);
-        });
-        self.report_reload(0, "users", &reloaded);
+        let reloaded = self.users.reload(|| load_users(&self.options));
+        log_reload("users", &reloaded);
         reloaded
     }
 
     /// Reads all files again. Open connections and peer links keep the certificates of their handshakes.
     pub fn reload(&self, settings: &Settings) {
         if self.options.tls.is_some() {
-            let reloaded = load_tls(&self.options, settings).map(|tls| *self.tls.lock() = tls);
-            self.report_reload(1, "certificates", &reloaded);
+            log_reload("certificates", &self.tls.reload(|| load_tls(&self.options, settings)));
         } else if !self.has_user_files() {
             info!("received SIGHUP; nothing to reload");
         }
@@ -101,20 +97,9 @@ impl Security {
         let _ = self.reload_users();
     }
 
-    fn report_reload(&self, index: usize, files: &str, result: &Result<()>) {
-        let error = result.as_ref().err().map(|error| format!("{error:#}"));
-        match &error {
-            None => info!(files, "reloaded"),
-            Some(error) => {
-                error!(files, error, "failed to reload; the previous ones stay in force")
-            }
-        }
-        self.reload_errors.lock()[index] = error;
-    }
-
     /// Returns the errors of the last reloads that failed.
     pub fn reload_error(&self) -> Option<String> {
-        joined(self.reload_errors.lock().iter().flatten().map(String::as_str))
+        joined([self.users.error(), self.tls.error()].iter().flatten().map(String::as_str))
     }
 
     /// Describes the protection that a node lacks, if it listens beyond loopback at these addresses.
@@ -132,6 +117,13 @@ impl Security {
             (peer && !has_peer_tls, "anyone who reaches the peer port can join (see --tls-ca)"),
         ];
         joined(gaps.into_iter().filter_map(|(applies, gap)| applies.then_some(gap)))
+    }
+}
+
+fn log_reload(files: &str, result: &Result<()>) {
+    match result.as_ref().map_err(|error| format!("{error:#}")) {
+        Ok(()) => info!(files, "reloaded"),
+        Err(error) => error!(files, error, "failed to reload; the previous ones stay in force"),
     }
 }
 

@@ -17,7 +17,7 @@ use tracing::warn;
 
 use crate::{
     journal::directory::is_at,
-    node::sync::locks::Mutex,
+    node::sync::ordered::OrderedMutex,
     server::platform::{list_proc, read_proc, watch},
 };
 
@@ -41,7 +41,7 @@ pub fn is_in_use(path: &Path) -> bool {
 pub struct DirLock {
     path: PathBuf,
     _directory: File,
-    file: Mutex<File>,
+    file: OrderedMutex<File>,
     loss: watch::Sender<Option<Loss>>,
 }
 
@@ -73,7 +73,7 @@ impl DirLock {
         if !path.join(LOCK).exists() && removed_lock_is_held(path) {
             return Err(ErrorKind::WouldBlock.into());
         }
-        let (file, loss) = (Mutex::new(lock_file(path)?), watch::Sender::new(None));
+        let (file, loss) = (OrderedMutex::new(lock_file(path)?), watch::Sender::new(None));
         Ok(Self { path: path.to_path_buf(), _directory: directory, file, loss })
     }
 

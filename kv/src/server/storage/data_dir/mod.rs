@@ -9,10 +9,7 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -113,7 +110,8 @@ pub struct DataDir {
     /// Shared with the thread that writes the journal.
     pub lock: Arc<DirLock>,
     /// The number of the current member directory. Higher numbers are left over from joins that failed.
-    current: Arc<AtomicU32>,
+    #[allow(clippy::disallowed_types, reason = "one task uses it, on one thread after another")]
+    current: Arc<std::sync::atomic::AtomicU32>,
 }
 
 /// A journal staged for a join. It holds the salvaged records, but no member id yet.

@@ -8,8 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::memory::{ClientMemory, MemoryShare};
 use crate::{
-    node::sync::locks::Mutex,
+    node::sync::ordered::OrderedMutex,
     resp::{
         codec::reply::Dialect,
         command::client::{Filter, USER},
@@ -18,7 +19,7 @@ use crate::{
 
 /// All client connections, by id.
 #[derive(Debug, Default)]
-pub struct Connections(Mutex<BTreeMap<u64, Arc<Connection>>>);
+pub struct Connections(OrderedMutex<BTreeMap<u64, Arc<Connection>>>);
 
 /// The registry's entry for one connection.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ pub struct Connection {
     /// The client's address, or `None` for an in-process connection.
     address: Option<SocketAddr>,
     since: Instant,
-    info: Mutex<ClientInfo>,
+    info: OrderedMutex<ClientInfo>,
 }
 
 /// The attributes that a client has set, and its recent activity.
@@ -71,13 +72,21 @@ pub struct Buffers {
 }
 
 impl Connections {
-    /// Registers a connection. The caller must call [`Self::unregister`] when it closes.
-    pub fn register(&self, id: u64, address: Option<SocketAddr>) -> Arc<Connection> {
-        let since = Instant::now();
+    /// Registers a connection. The caller must call [`Self::unregister`] when it closes. It has its share already,
+    /// because it can be killed as soon as it is listed.
+    pub fn register(&self, share: &MemoryShare, address: Option<SocketAddr>) -> Arc<Connection> {
+        let (id, since) = (share.id(), Instant::now());
         let (name, user, library, dialect, buffers) = Default::default();
         let last = ("NULL", since);
-        let info =
-            Mutex::new(ClientInfo { name, user, library, last, dialect, buffers, output_peak: 0 });
+        let info = OrderedMutex::new(ClientInfo {
+            name,
+            user,
+            library,
+            last,
+            dialect,
+            buffers,
+            output_peak: 0,
+        });
         let connection = Arc::new(Connection { id, address, since, info });
         self.0.lock().insert(id, connection.clone());
         connection
@@ -86,6 +95,15 @@ impl Connections {
     /// Removes a connection that accepts no more commands. Returns whether it was still listed.
     pub fn unregister(&self, id: u64) -> bool {
         self.0.lock().remove(&id).is_some()
+    }
+
+    /// Makes a connection close after its commands in flight. Of concurrent calls, only one returns true.
+    pub fn kill(&self, id: u64, memory: &ClientMemory) -> bool {
+        let was_listed = self.unregister(id);
+        if was_listed {
+            memory.request_close(id);
+        }
+        was_listed
     }
 
     /// Returns the connections that match a filter, ordered by id, or in the filter's order if it lists ids.
@@ -193,7 +211,9 @@ mod tests {
         let local: SocketAddr = "127.0.0.1:7001".parse().unwrap();
         let address = |port: u16| Some(SocketAddr::from(([10, 0, 0, 1], port)));
         for (id, port) in [(1, 5), (2, 6), (3, 7)] {
-            connections.register(id, address(port)).with_info(|info| info.name = format!("c{id}"));
+            connections
+                .register(&ClientMemory::new(0).open(id), address(port))
+                .with_info(|info| info.name = format!("c{id}"));
         }
         let matching = |filter: Filter<'_>| {
             let matching = connections.matching(&filter, local);

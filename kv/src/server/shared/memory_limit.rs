@@ -4,10 +4,14 @@
 //! host program of an embedded node. Counting locks every shard, so it is repeated only when enough input has arrived
 //! to use up a part of the remaining headroom.
 
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-
 use super::status::Pressure;
-use crate::server::host::ports::ServerNode;
+use crate::node::{
+    Node, Ports,
+    sync::{
+        atomic::{AtomicI64, Ordering},
+        ordered::{OrderedMutex, Rank},
+    },
+};
 
 const MIB: u64 = 1 << 20;
 /// Memory that the default limit leaves for client buffers, peer queues and the journal's buffers.
@@ -25,7 +29,7 @@ pub fn default_limit(available: u64) -> u64 {
 }
 
 /// Returns the bytes used by records, their index, and hints.
-pub fn dataset_bytes(node: &ServerNode) -> u64 {
+pub fn dataset_bytes(node: &Node<impl Ports>) -> u64 {
     let of_shard = |index| {
         node.inspect(index, |shard| {
             shard.record_bytes() + INDEX_BYTES * shard.counts().0 + shard.hint_bytes()
@@ -40,32 +44,48 @@ pub struct MemoryLimit {
     /// Zero: no limit.
     max: u64,
     budget: AtomicI64,
+    /// Held from a count until it is published, so that an older count cannot replace a newer one.
+    counting: OrderedMutex<()>,
 }
 
 impl MemoryLimit {
     /// A limit of `max` bytes, or none if `max` is zero.
     pub fn new(max: u64) -> Self {
-        Self { max, budget: AtomicI64::new(0) }
+        Self { max, budget: AtomicI64::new(0), counting: OrderedMutex::with_rank(Rank::Server, ()) }
+    }
+
+    pub fn max(&self) -> u64 {
+        self.max
     }
 
     /// Accounts for input from a client or a peer. Returns whether the dataset has to be counted again.
     #[inline]
     pub fn charge(&self, bytes: usize) -> bool {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        self.max > 0 && bytes > 0 && self.budget.fetch_sub(bytes, Relaxed) <= bytes
+        self.max > 0 && bytes > 0 && self.budget.fetch_sub(bytes, Ordering::Release) <= bytes
     }
 
-    /// Records a new count of the dataset, and returns the resulting pressure.
-    pub fn counted(&self, used: u64) -> Pressure {
+    /// Counts the dataset, and passes its size and the resulting pressure to `publish`.
+    pub fn recount(
+        &self,
+        count: impl FnOnce() -> u64,
+        publish: impl FnOnce(u64, Pressure),
+    ) -> Pressure {
+        let _counting = self.counting.lock();
+        let before = self.budget.load(Ordering::Acquire);
+        let used = count();
         // Above the limit writes are rejected, so the dataset grows slowly.
         let distance = self.max.checked_sub(used).unwrap_or(self.max / 64);
         let budget = (distance / MAX_EXPANSION).max(MIN_BUDGET);
-        self.budget.store(i64::try_from(budget).unwrap_or(i64::MAX), Relaxed);
-        match used {
+        // Added rather than stored: the count may have missed the input that was charged meanwhile.
+        self.budget.fetch_add(budget.cast_signed() - before, Ordering::Relaxed);
+        let pressure = match used {
             _ if self.max == 0 || used <= self.max => Pressure::Normal,
             _ if used - self.max <= self.max / 8 => Pressure::Full,
             _ => Pressure::Exhausted,
-        }
+        };
+        publish(used, pressure);
+        pressure
     }
 }
 
@@ -83,7 +103,7 @@ mod tests {
     #[test]
     fn dataset_is_recounted_before_input_can_fill_the_headroom() {
         let limit = MemoryLimit::new(9 * MIB);
-        assert_eq!(limit.counted(MIB), Pressure::Normal);
+        assert_eq!(limit.recount(|| MIB, |_, _| ()), Pressure::Normal);
         assert!(!limit.charge(2 * MIB as usize - 1));
         assert!(limit.charge(1));
     }
@@ -91,7 +111,7 @@ mod tests {
     #[test]
     fn pressure_rises_above_the_limit_and_again_an_eighth_later() {
         let limit = MemoryLimit::new(800);
-        let found = [800, 801, 900, 901].map(|used| limit.counted(used));
+        let found = [800, 801, 900, 901].map(|used| limit.recount(|| used, |_, _| ()));
         assert_eq!(found, [Pressure::Normal, Pressure::Full, Pressure::Full, Pressure::Exhausted]);
     }
 
@@ -99,6 +119,6 @@ mod tests {
     fn zero_limit_never_counts_or_rejects() {
         let limit = MemoryLimit::new(0);
         assert!(!limit.charge(usize::MAX));
-        assert_eq!(limit.counted(u64::MAX), Pressure::Normal);
+        assert_eq!(limit.recount(|| u64::MAX, |_, _| ()), Pressure::Normal);
     }
 }

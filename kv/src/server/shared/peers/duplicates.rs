@@ -11,10 +11,8 @@
 
 use std::fmt;
 
-use crate::{
-    core::types::NodeId,
-    server::storage::lineage::{BootId, Lineage},
-};
+use super::lineage::{BootId, Lineage};
+use crate::core::types::NodeId;
 
 /// Maximum number of unverified processes, and of superseded ones, remembered for each member.
 const MAX_REMEMBERED: usize = 8;

@@ -1,5 +1,5 @@
 //! Throttling of failed logins, by client address. Reconnecting gains a client nothing, and other addresses are not
-//! slowed down.
+//! slowed down. Attempts that run at the same moment on several workers may exceed the burst, but each one counts.
 //!
 //! Source: the generic cell rate algorithm (ITU-T I.371).
 
@@ -10,7 +10,7 @@ use std::{
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::node::sync::locks::Mutex;
+use crate::node::sync::ordered::OrderedMutex;
 
 /// An address may fail once in this time, after a burst.
 const FAILURE_INTERVAL: Duration = Duration::from_millis(100);
@@ -19,11 +19,11 @@ const FAILURE_BURST: u32 = 10;
 const THROTTLE_BUCKETS: usize = 1_024;
 
 /// For each bucket, the time at which its failures are forgotten.
-pub struct Throttle(Mutex<Vec<Option<Instant>>>);
+pub struct Throttle(OrderedMutex<Vec<Option<Instant>>>);
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self(Mutex::new(vec![None; THROTTLE_BUCKETS]))
+        Self(OrderedMutex::new(vec![None; THROTTLE_BUCKETS]))
     }
 }
 

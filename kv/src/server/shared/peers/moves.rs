@@ -23,10 +23,13 @@ impl Moves {
         followed.map_or(in_ring, |(_, to)| to)
     }
 
-    /// Records a claim, and drops the state of former members.
-    pub fn claim(&mut self, ring: &Ring, member: NodeId, address: &str) {
+    /// Drops the state of former members.
+    pub fn prune(&mut self, ring: &Ring) {
         self.claimed.retain(|id, _| ring.members().contains_key(id));
         self.followed.retain(|id, _| ring.members().contains_key(id));
+    }
+
+    pub fn claim(&mut self, member: NodeId, address: &str) {
         self.claimed.insert(member, address.into());
     }
 
@@ -50,9 +53,8 @@ mod tests {
 
     #[test]
     fn move_applies_once_followed_and_until_the_ring_changes() {
-        let ring = Ring::form(&["a:1".into()], 1, 16).unwrap();
         let (mut moves, member) = (Moves::default(), NodeId(1));
-        moves.claim(&ring, member, "b:1");
+        moves.claim(member, "b:1");
         assert_eq!(moves.address(member, "a:1"), "a:1");
         assert_eq!(moves.follow_claim(member, "a:1").as_deref(), Some("b:1"));
         assert_eq!(moves.address(member, "a:1"), "b:1");

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::node::sync::locks::Mutex;
+use crate::node::sync::ordered::{OrderedMutex, Rank};
 
 /// How long a process stays rejected after its undecided join was cancelled. It exits at the first rejection, and its
 /// requests to other members are at most seconds late.
@@ -14,8 +14,14 @@ pub const CANCELLATION_TTL: Duration = Duration::from_secs(300);
 const MAX_CANCELLED: usize = 256;
 
 /// The pending and the cancelled joins.
-#[derive(Debug, Default)]
-pub struct PendingJoins(Mutex<Inner>);
+#[derive(Debug)]
+pub struct PendingJoins(OrderedMutex<Inner>);
+
+impl Default for PendingJoins {
+    fn default() -> Self {
+        Self(OrderedMutex::with_rank(Rank::Server, Inner::default()))
+    }
+}
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -33,16 +39,17 @@ impl PendingJoins {
         requests.1 += 1;
     }
 
-    /// Unregisters a request that was answered or abandoned. Returns whether it was the process's last one.
-    pub fn end(&self, instance: u64) -> bool {
+    /// Unregisters a request that was answered or abandoned. If it was the process's last one, calls `withdraw` before
+    /// another request can begin, whose proposal must stand.
+    pub fn end<T>(&self, instance: u64, withdraw: impl FnOnce() -> T) -> Option<T> {
         let mut inner = self.0.lock();
-        let Some((_, connections)) = inner.requests.get_mut(&instance) else { return true };
+        let (_, connections) = inner.requests.get_mut(&instance)?;
         *connections -= 1;
-        let is_last = *connections == 0;
-        if is_last {
-            inner.requests.remove(&instance);
+        if *connections > 0 {
+            return None;
         }
-        is_last
+        inner.requests.remove(&instance);
+        Some(withdraw())
     }
 
     /// Returns the number of processes waiting to join.
@@ -84,13 +91,13 @@ mod tests {
         waiting.begin(1, "h1:1");
         waiting.begin(2, "h2:1");
         waiting.begin(3, "h3:1");
-        assert!(!waiting.end(1), "another request is still open");
-        assert!(waiting.end(2));
+        assert!(waiting.end(1, || ()).is_none(), "another request is still open");
+        assert!(waiting.end(2, || ()).is_some());
         assert_eq!(waiting.cancel_all(|instance| instance == 3, now), [(1, "h1:1".to_string())]);
         let cancelled = |at| [1, 2, 3, 4].map(|instance| waiting.is_cancelled(instance, at));
         assert_eq!(cancelled(now), [true, false, false, false]);
         assert_eq!(cancelled(now + CANCELLATION_TTL), [false; 4]);
-        assert!(waiting.end(1));
+        assert!(waiting.end(1, || ()).is_some());
         assert!(waiting.cancel_all(|_| false, now).contains(&(3, "h3:1".to_string())));
     }
 
@@ -101,7 +108,7 @@ mod tests {
         for instance in 0..count {
             waiting.begin(instance, "h:1");
             waiting.cancel_all(|_| false, now + Duration::from_millis(instance));
-            waiting.end(instance);
+            waiting.end(instance, || ());
         }
         assert!(!waiting.is_cancelled(0, now), "the oldest is dropped");
         assert!((1..count).all(|instance| waiting.is_cancelled(instance, now)));

@@ -2,31 +2,32 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::Arc,
 };
-
-use tokio::sync::Notify;
 
 use super::{
     duplicates::{Claimants, Claims, Fenced},
+    lineage::Lineage,
     moves::Moves,
-    status::{Pressure, Status, Vitals},
 };
 use crate::{
     core::{
         ring::{ClusterId, Ring},
-        types::NodeId,
+        types::{Epoch, NodeId},
     },
-    node::sync::locks::Mutex,
-    server::{
-        host::ports::ServerNode,
-        platform::blocking,
-        storage::{lineage::Lineage, peer_instances},
+    node::{
+        io::delivery::Directory,
+        sync::{
+            atomic::{
+                AtomicBool,
+                Ordering::{Acquire, Release},
+            },
+            ordered::{OrderedMutex, Rank},
+        },
+    },
+    server::shared::{
+        signal::Signal,
+        status::{Pressure, Status, Vitals},
     },
     wire::{Hello, Refusal},
 };
@@ -37,9 +38,9 @@ pub struct Links {
     /// This node's handshake.
     hello: Hello,
     lineage: Lineage,
-    inner: Mutex<Inner>,
-    /// The member directory in which peers' instance ids are persisted, unless the node is in-memory.
-    member_dir: Option<PathBuf>,
+    inner: OrderedMutex<Inner>,
+    /// Held while instances are written to the disk.
+    saving: OrderedMutex<()>,
     /// Whether a connected peer is above its memory limit. Every write reads this, so it is outside the lock.
     is_any_full: AtomicBool,
     /// Whether a connected peer has another grace period of tombstones. Every conditional command reads this.
@@ -62,6 +63,8 @@ struct Inner {
     /// The client addresses that the peers advertise.
     clients: BTreeMap<NodeId, String>,
     moves: Moves,
+    /// The epoch of the newest ring that a caller has passed.
+    epoch: Epoch,
 }
 
 #[derive(Debug)]
@@ -78,10 +81,22 @@ struct Processes {
     instance: u64,
     claimants: Claimants,
     /// Wakes the peer's dialer when there is a claim to verify.
-    claimed: Arc<Notify>,
+    claimed: Arc<Signal>,
 }
 
 impl Inner {
+    /// Drops the addresses of former members. Returns false, and drops nothing, if the ring is outdated: callers read it
+    /// before they take the lock, so it may lack a new member.
+    fn prune(&mut self, ring: &Ring) -> bool {
+        if ring.epoch() < self.epoch {
+            return false;
+        }
+        self.epoch = ring.epoch();
+        self.clients.retain(|id, _| ring.has(*id));
+        self.moves.prune(ring);
+        true
+    }
+
     /// Only starts of the same instance are compared: another instance has another data directory.
     fn processes_of(&mut self, peer: NodeId, instance: u64) -> &mut Processes {
         let processes = self.processes.entry(peer).or_default();
@@ -93,17 +108,14 @@ impl Inner {
 }
 
 impl Links {
-    /// Creates the state of a process without links. With a member directory, loads the peers' instance ids from it,
-    /// and records this start in its lineage.
-    pub fn new(hello: Hello, member_dir: Option<PathBuf>) -> Self {
-        let lineage = member_dir.as_deref().map_or_else(Lineage::first, Lineage::record_start);
-        let instances = member_dir.as_deref().map(peer_instances::read).unwrap_or_default();
-        let inner = Mutex::new(Inner { instances, ..Inner::default() });
+    /// Creates the state of a process without links. `instances` are those that earlier starts have saved.
+    pub fn new(hello: Hello, lineage: Lineage, instances: BTreeMap<NodeId, u64>) -> Self {
+        let inner = OrderedMutex::new(Inner { instances, ..Inner::default() });
         Self {
             hello,
             lineage,
             inner,
-            member_dir,
+            saving: OrderedMutex::with_rank(Rank::Server, ()),
             is_any_full: AtomicBool::new(false),
             has_other_gc_grace: AtomicBool::new(false),
         }
@@ -211,24 +223,25 @@ impl Links {
         let mut inner = self.inner.lock();
         change(&mut inner);
         let is_any_full = inner.connected.values().any(|link| link.status.memory >= Pressure::Full);
-        self.is_any_full.store(is_any_full, Relaxed);
+        self.is_any_full.store(is_any_full, Release);
         self.has_other_gc_grace
-            .store(inner.connected.values().any(|link| link.has_other_gc_grace), Relaxed);
+            .store(inner.connected.values().any(|link| link.has_other_gc_grace), Release);
     }
 
-    /// Records why a dial failed.
-    pub fn dial_failed(&self, peer: NodeId, error: &anyhow::Error) {
+    /// Records a failed dial, and whether the peer's machine refused the connection.
+    pub fn dial_failed(&self, peer: NodeId, is_refused: bool) {
         let stopped = &mut self.inner.lock().stopped;
-        match error.downcast_ref().map(io::Error::kind) {
-            Some(io::ErrorKind::ConnectionRefused) => stopped.insert(peer),
-            _ => stopped.remove(&peer),
-        };
+        if is_refused {
+            stopped.insert(peer);
+        } else {
+            stopped.remove(&peer);
+        }
     }
 
     /// Drops the state of a peer that is no longer dialed, unless it is a member at another address.
     pub fn forget(&self, peer: NodeId, ring: &Ring) {
-        if !ring.members().contains_key(&peer) {
-            let mut inner = self.inner.lock();
+        let mut inner = self.inner.lock();
+        if inner.prune(ring) && !ring.has(peer) {
             inner.stopped.remove(&peer);
             inner.processes.remove(&peer);
         }
@@ -261,9 +274,10 @@ impl Links {
 
     /// Records that a member claims to have moved. Fails if the process is a duplicate.
     pub fn claim_move(&self, ring: &Ring, hello: &Hello, lineage: &Lineage) -> Result<(), Fenced> {
-        self.claim(hello, lineage)?;
-        self.inner.lock().moves.claim(ring, hello.from, &hello.address);
-        Ok(())
+        self.claim_with(hello, lineage, |inner| {
+            inner.prune(ring);
+            inner.moves.claim(hello.from, &hello.address);
+        })
     }
 
     /// See [`Moves::follow_claim`].
@@ -289,13 +303,13 @@ impl Links {
     /// Returns whether a connected peer is above its memory limit.
     #[inline]
     pub fn is_any_full(&self) -> bool {
-        self.is_any_full.load(Relaxed)
+        self.is_any_full.load(Acquire)
     }
 
     /// Returns whether a connected peer has another grace period of tombstones than this node.
     #[inline]
     pub fn has_other_gc_grace(&self) -> bool {
-        self.has_other_gc_grace.load(Relaxed)
+        self.has_other_gc_grace.load(Acquire)
     }
 
     /// Returns the peers to which a link is up.
@@ -312,10 +326,23 @@ impl Links {
 
     /// Records that a process connected to us as a peer. See [`Claimants::claim`].
     pub fn claim(&self, hello: &Hello, lineage: &Lineage) -> Result<(), Fenced> {
+        self.claim_with(hello, lineage, |_| {})
+    }
+
+    /// Records a claim, and whatever the dialer must see with it, before it wakes the dialer.
+    fn claim_with(
+        &self,
+        hello: &Hello,
+        lineage: &Lineage,
+        record: impl FnOnce(&mut Inner),
+    ) -> Result<(), Fenced> {
         let mut inner = self.inner.lock();
         let processes = inner.processes_of(hello.from, hello.instance);
         processes.claimants.claim(lineage)?;
-        processes.claimed.notify_one();
+        let claimed = processes.claimed.clone();
+        record(&mut inner);
+        drop(inner);
+        claimed.raise();
         Ok(())
     }
 
@@ -340,7 +367,7 @@ impl Links {
                 }
                 processes.claimed.clone()
             };
-            claimed.notified().await;
+            claimed.wait().await;
         }
     }
 
@@ -366,7 +393,7 @@ impl Links {
         if !is_verified || !ring.members().contains_key(&hello.from) {
             return false;
         }
-        inner.clients.retain(|id, _| ring.members().contains_key(id));
+        inner.prune(ring);
         inner.clients.insert(hello.from, hello.client.clone());
         true
     }
@@ -391,19 +418,24 @@ impl Links {
         let before = inner.instances.get(&peer).copied();
         inner.instances.entry(peer).or_insert(instance);
         // Non-members come and go, and are not persisted.
-        if before.is_none() && member.is_some() && self.member_dir.is_some() {
+        if before.is_none() && member.is_some() {
             inner.unsaved.push((peer, instance));
         }
         before.is_none_or(|known| known == instance)
     }
 
-    /// Persists the instances that [`Links::admit`] has seen for the first time. Call it before a link is used.
-    pub async fn save_instances(&self) {
-        let unsaved = std::mem::take(&mut self.inner.lock().unsaved);
-        if let Some(member_dir) = self.member_dir.clone().filter(|_| !unsaved.is_empty()) {
-            let save = move |(peer, instance)| peer_instances::save(&member_dir, peer, instance);
-            blocking(|| unsaved.into_iter().for_each(save)).await;
-        }
+    /// Returns whether an instance that [`Links::admit`] has seen for the first time is not on the disk yet.
+    pub fn has_unsaved(&self) -> bool {
+        !self.inner.lock().unsaved.is_empty()
+    }
+
+    /// Passes the unsaved instances to `save`, which may block. They stay listed until it returns, because a peer's two
+    /// links come up together, and both must wait for the disk.
+    pub fn save_instances(&self, save: impl Fn(NodeId, u64)) {
+        let _saving = self.saving.lock();
+        let unsaved = self.inner.lock().unsaved.clone();
+        unsaved.iter().for_each(|(peer, instance)| save(*peer, *instance));
+        self.inner.lock().unsaved.drain(..unsaved.len());
     }
 
     /// Returns whether another instance is known under this id.
@@ -419,12 +451,16 @@ impl Links {
     /// Non-members are accepted too: the sender may be in a newer ring, or need to learn that it was removed. A
     /// restarted process gets [`Refusal::Restarted`] before any address mismatch, because its initial member list may
     /// mistake this node for an earlier member at this address.
-    pub fn check_hello(&self, node: &ServerNode, hello: &Hello) -> Result<(), Refusal> {
-        let ring = node.ring();
+    pub fn check_hello(
+        &self,
+        ring: &Ring,
+        directory: &Directory,
+        hello: &Hello,
+    ) -> Result<(), Refusal> {
         let at = |in_ring: &str| self.address_of(hello.from, in_ring) == hello.address;
         let is_address_valid =
             ring.members().get(&hello.from).is_none_or(|member| at(&member.address));
-        let is_another = || self.is_another(&ring, hello.from, hello.instance);
+        let is_another = || self.is_another(ring, hello.from, hello.instance);
         self.check_cluster(hello.cluster)?;
         if hello.from != self.hello.from && is_address_valid && is_another() {
             self.inner.lock().restarted.insert(hello.from);
@@ -432,9 +468,10 @@ impl Links {
         } else if hello.to != self.hello.from || hello.from == self.hello.from || !is_address_valid
         {
             Err(Refusal::Identity)
-        } else if !node.ports().directory().add_contact(hello.from, &hello.address) {
+        } else if !directory.add_contact(hello.from, &hello.address) {
             Err(Refusal::Full("too many non-members are connected to this node".into()))
-        } else if !self.admit(&ring, hello.from, hello.instance) {
+        } else if !self.admit(ring, hello.from, hello.instance) {
+            self.inner.lock().restarted.insert(hello.from);
             Err(Refusal::Restarted)
         } else {
             Ok(())

@@ -3,45 +3,57 @@
 //! Above the limit, no connection executes commands until usage falls again. The largest connections are closed,
 //! starting with those that do not read their replies. Redis calls this client eviction.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, future::poll_fn, pin::pin, sync::Arc, task::Poll};
 
-use tokio::sync::Notify;
 use tracing::warn;
 
 use crate::{
-    node::sync::locks::{
-        Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+    node::sync::{
+        atomic::{AtomicBool, Ordering},
+        ordered::{OrderedMutex, Rank},
     },
-    server::platform::watch,
+    server::shared::{signal::Signal, watch},
 };
 
 /// Usage is rounded up to this size, so that most turns of a connection leave the shared total unchanged.
 const GRANULE: usize = 4 * 1024;
 
-/// Flags for closing a connection: immediately, or after its commands in flight.
-const CLOSE_NOW: usize = 1;
-const CLOSE_AFTER_DRAIN: usize = 2;
-
 /// The memory usage of all connections, and its limit.
 #[derive(Debug)]
 pub struct ClientMemory {
     limit: usize,
-    total: AtomicUsize,
-    accounts: Mutex<BTreeMap<u64, Arc<Account>>>,
+    ledger: OrderedMutex<Ledger>,
+    /// Written under the ledger's lock.
     is_over_limit: watch::Sender<bool>,
-    closed: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Ledger {
+    accounts: BTreeMap<u64, Account>,
+    total: usize,
+    /// The part of the total that evicted connections are about to release.
+    releasing: usize,
+    /// The number of connections ever evicted.
+    evictions: u64,
 }
 
 /// The memory usage of one connection.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Account {
-    held: AtomicUsize,
-    /// 1 while the connection has output that the client has not read.
-    is_sending: AtomicUsize,
-    /// A combination of [`CLOSE_NOW`] and [`CLOSE_AFTER_DRAIN`], or 0.
-    must_close: AtomicUsize,
-    close_requested: Notify,
+    held: usize,
+    flags: Arc<Flags>,
+}
+
+/// The part of an account that its connection uses on every turn, without the ledger's lock.
+#[derive(Debug, Default)]
+struct Flags {
+    /// Whether the connection has output that the client has not read.
+    is_sending: AtomicBool,
+    /// Whether it must close immediately. Written under the ledger's lock.
+    is_evicted: AtomicBool,
+    /// Whether it must close after its commands in flight.
+    is_killed: AtomicBool,
+    close_requested: Signal,
 }
 
 /// A connection's handle on the budget. Dropping it releases the connection's bytes.
@@ -49,7 +61,9 @@ struct Account {
 pub struct MemoryShare {
     memory: Arc<ClientMemory>,
     id: u64,
-    account: Arc<Account>,
+    /// A copy of [`Account::held`].
+    held: usize,
+    flags: Arc<Flags>,
     is_over_limit: watch::Receiver<bool>,
 }
 
@@ -58,10 +72,8 @@ impl ClientMemory {
     pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self {
             limit,
-            total: AtomicUsize::new(0),
-            accounts: Mutex::default(),
+            ledger: OrderedMutex::with_rank(Rank::Server, Ledger::default()),
             is_over_limit: watch::Sender::new(false),
-            closed: AtomicU64::new(0),
         })
     }
 
@@ -73,80 +85,47 @@ impl ClientMemory {
 
     /// Returns the bytes in use, and the limit.
     pub fn held(&self) -> (usize, usize) {
-        (self.total.load(Ordering::Relaxed), self.limit)
+        (self.ledger.lock().total, self.limit)
     }
 
     /// Returns the number of connections closed to free memory.
     pub fn closed(&self) -> u64 {
-        self.closed.load(Ordering::Relaxed)
+        self.ledger.lock().evictions
     }
 
     /// Returns the bytes that a connection uses.
     pub fn held_by(&self, id: u64) -> usize {
-        self.accounts.lock().get(&id).map_or(0, |account| account.held.load(Ordering::Relaxed))
+        self.ledger.lock().accounts.get(&id).map_or(0, |account| account.held)
     }
 
     /// Makes a connection close once its commands in flight have their replies.
     pub fn request_close(&self, id: u64) {
-        if let Some(account) = self.accounts.lock().get(&id) {
-            account.must_close.fetch_or(CLOSE_AFTER_DRAIN, Ordering::SeqCst);
-            account.close_requested.notify_one();
+        if let Some(account) = self.ledger.lock().accounts.get(&id) {
+            account.flags.is_killed.store(true, Ordering::Release);
+            account.flags.close_requested.raise();
         }
     }
 
     /// Registers a new connection.
     pub fn open(self: &Arc<Self>, id: u64) -> MemoryShare {
-        let account = Arc::new(Account::default());
-        self.accounts.lock().insert(id, account.clone());
-        MemoryShare {
-            memory: self.clone(),
-            id,
-            account,
-            is_over_limit: self.is_over_limit.subscribe(),
-        }
+        let flags = Arc::new(Flags::default());
+        self.ledger.lock().accounts.insert(id, Account { held: 0, flags: flags.clone() });
+        let is_over_limit = self.is_over_limit.subscribe();
+        MemoryShare { memory: self.clone(), id, held: 0, flags, is_over_limit }
     }
 
-    /// Notifies the connections if usage has crossed the limit in either direction.
-    fn publish_state(&self) {
-        let is_over_limit = || self.total.load(Ordering::SeqCst) > self.limit;
-        if is_over_limit() != *self.is_over_limit.borrow() {
-            // Check again under the channel's lock, so that the last caller publishes the current state.
-            self.is_over_limit.send_if_modified(|published| {
-                std::mem::replace(published, is_over_limit()) != *published
-            });
+    /// Records a connection's usage, evicts connections if needed, and notifies all of them if the total has crossed the
+    /// limit in either direction.
+    fn update(&self, id: u64, bytes: usize) {
+        let mut ledger = self.ledger.lock();
+        let was_over_limit = ledger.total > self.limit;
+        ledger.set_held(id, bytes);
+        let closed = ledger.evict(self.limit);
+        if was_over_limit != (ledger.total > self.limit) {
+            self.is_over_limit.send_replace(!was_over_limit);
         }
-    }
-
-    /// Closes as many connections as it takes to get back within the limit.
-    fn evict(&self) {
-        if self.total.load(Ordering::SeqCst) <= self.limit {
-            return;
-        }
-        let accounts = self.accounts.lock();
-        let mut others: Vec<_> =
-            accounts.values().filter(|account| !account.must_close()).collect();
-        let held = |account: &Arc<Account>| account.held.load(Ordering::SeqCst);
-        // Exclude connections that are closing or have just closed, whose bytes may still be in the total.
-        let mut remaining: usize = others.iter().map(|account| held(account)).sum();
-        // Only large senders count as stuck. Closing a small one frees little, and it may just be in the middle of a
-        // write.
-        let average = remaining / others.len().max(1);
-        others.sort_by_key(|account| {
-            let held = held(account);
-            let is_stuck = account.is_sending.load(Ordering::Relaxed) == 1 && held >= average;
-            (is_stuck, held)
-        });
-        let mut closed = 0;
-        while remaining > self.limit
-            && let Some(account) = others.pop()
-        {
-            remaining = remaining.saturating_sub(held(account));
-            account.must_close.fetch_or(CLOSE_NOW, Ordering::SeqCst);
-            account.close_requested.notify_one();
-            closed += 1;
-        }
+        drop(ledger);
         if closed > 0 {
-            self.closed.fetch_add(closed, Ordering::Relaxed);
             warn!(
                 cause = "client memory",
                 closed,
@@ -157,34 +136,67 @@ impl ClientMemory {
     }
 }
 
-impl Account {
-    fn must_close(&self) -> bool {
-        self.must_close.load(Ordering::SeqCst) & CLOSE_NOW != 0
+impl Ledger {
+    fn set_held(&mut self, id: u64, bytes: usize) {
+        let account = self.accounts.get_mut(&id).expect("an account lives as long as its share");
+        let before = std::mem::replace(&mut account.held, bytes);
+        self.total = self.total - before + bytes;
+        if account.flags.is_evicted() {
+            self.releasing = self.releasing - before + bytes;
+        }
+    }
+
+    /// Evicts as many connections as it takes to get back within the limit, and returns their number.
+    fn evict(&mut self, limit: usize) -> u64 {
+        if self.total - self.releasing <= limit {
+            return 0;
+        }
+        let mut others: Vec<_> =
+            self.accounts.values().filter(|it| !it.flags.is_evicted()).collect();
+        // Only large senders count as stuck. Closing a small one frees little, and it may just be in the middle of a
+        // write.
+        let average = (self.total - self.releasing) / others.len();
+        // The keys are cached, because the flags change meanwhile, and a sort panics if its order does.
+        others.sort_by_cached_key(|Account { held, flags }| {
+            (*held >= average && flags.is_sending.load(Ordering::Relaxed), *held)
+        });
+        let mut closed = 0;
+        while self.total - self.releasing > limit
+            && let Some(Account { held, flags }) = others.pop()
+        {
+            self.releasing += held;
+            flags.is_evicted.store(true, Ordering::Release);
+            flags.close_requested.raise();
+            closed += 1;
+        }
+        self.evictions += closed;
+        closed
+    }
+}
+
+impl Flags {
+    fn is_evicted(&self) -> bool {
+        self.is_evicted.load(Ordering::Acquire)
     }
 }
 
 impl MemoryShare {
+    /// Returns the connection's id.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
     /// Sets the connection's usage to `bytes`.
-    pub fn set_usage(&self, bytes: usize) {
+    pub fn set_usage(&mut self, bytes: usize) {
         let bytes = bytes.next_multiple_of(GRANULE);
-        // Only this connection writes the value.
-        let before = self.account.held.load(Ordering::Relaxed);
-        if bytes == before {
-            return;
+        if std::mem::replace(&mut self.held, bytes) != bytes {
+            self.memory.update(self.id, bytes);
         }
-        self.account.held.store(bytes, Ordering::SeqCst);
-        if bytes > before {
-            self.memory.total.fetch_add(bytes - before, Ordering::SeqCst);
-        } else {
-            self.memory.total.fetch_sub(before - bytes, Ordering::SeqCst);
-        }
-        self.memory.evict();
-        self.memory.publish_state();
     }
 
     /// Records whether the connection has output that the client has not read.
     pub fn set_sending(&self, is_sending: bool) {
-        self.account.is_sending.store(is_sending.into(), Ordering::Relaxed);
+        self.flags.is_sending.store(is_sending, Ordering::Relaxed);
     }
 
     /// Returns whether usage is above the limit, in which case no command may start.
@@ -194,14 +206,18 @@ impl MemoryShare {
 
     /// Waits until usage is within the limit, or the connection must close.
     pub async fn wait_for_capacity(&mut self) {
-        let (close_requested, is_over_limit) =
-            (&self.account.close_requested, &mut self.is_over_limit);
-        tokio::select! {
-            biased;
-            () = close_requested.notified() => close_requested.notify_one(),
-            // Cannot fail: this share keeps the sender alive.
-            _ = is_over_limit.wait_for(|is_over_limit| !is_over_limit) => {}
-        }
+        let close_requested = &self.flags.close_requested;
+        // Cannot fail: this share keeps the sender alive.
+        let mut has_capacity = pin!(self.is_over_limit.wait_for(|is_over_limit| !is_over_limit));
+        poll_fn(|cx| match pin!(close_requested.wait()).poll(cx) {
+            Poll::Ready(()) => {
+                // For the next wait.
+                close_requested.raise();
+                Poll::Ready(())
+            }
+            Poll::Pending => has_capacity.as_mut().poll(cx).map(drop),
+        })
+        .await;
     }
 
     /// Waits until the connection must close or, if `is_over_limit`, until usage is within the limit. Returns
@@ -215,39 +231,39 @@ impl MemoryShare {
 
     /// Waits until the connection must close, immediately or after draining.
     pub async fn close_requested(&self) {
-        self.account.close_requested.notified().await;
+        self.flags.close_requested.wait().await;
         if self.must_close() {
-            // Restore the permit for the next caller.
-            self.account.close_requested.notify_one();
+            // For the next wait.
+            self.flags.close_requested.raise();
         }
     }
 
     /// Returns whether the connection must close immediately.
     pub fn must_close(&self) -> bool {
-        self.account.must_close()
+        self.flags.is_evicted()
     }
 
     /// Returns whether the connection must close, immediately or after draining.
     pub fn is_closing(&self) -> bool {
-        self.account.must_close.load(Ordering::SeqCst) != 0
+        self.must_close() || self.must_drain()
     }
 
     /// Returns whether the connection must stop executing commands, and close after those in flight.
     pub fn must_drain(&self) -> bool {
-        self.account.must_close.load(Ordering::SeqCst) & CLOSE_AFTER_DRAIN != 0
+        self.flags.is_killed.load(Ordering::Acquire)
     }
 }
 
 impl Drop for MemoryShare {
     fn drop(&mut self) {
-        self.memory.accounts.lock().remove(&self.id);
         self.set_usage(0);
+        self.memory.ledger.lock().accounts.remove(&self.id);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Poll, Waker};
+    use std::task::{Context, Waker};
 
     use super::*;
 
@@ -260,7 +276,7 @@ mod tests {
     fn eviction_prefers_large_connections_that_do_not_read() {
         let memory = ClientMemory::new(100 * GRANULE);
         let mut shares: Vec<MemoryShare> = (0..4).map(|id| memory.open(id)).collect();
-        for (share, granules) in shares.iter().zip([30, 10, 28, 32]) {
+        for (share, granules) in shares.iter_mut().zip([30, 10, 28, 32]) {
             share.set_usage(granules * GRANULE);
         }
         assert!(!shares[0].is_over_limit() && !has_to_wait(&mut shares[0]));
@@ -288,7 +304,7 @@ mod tests {
     #[test]
     fn small_sending_connection_is_not_evicted() {
         let memory = ClientMemory::new(10 * GRANULE);
-        let shares: Vec<MemoryShare> = (0..2).map(|id| memory.open(id)).collect();
+        let mut shares: Vec<MemoryShare> = (0..2).map(|id| memory.open(id)).collect();
         shares[0].set_sending(true);
         shares[0].set_usage(GRANULE);
         shares[1].set_usage(10 * GRANULE);
@@ -298,7 +314,7 @@ mod tests {
     #[test]
     fn connection_above_the_entire_limit_is_evicted() {
         let memory = ClientMemory::new(GRANULE);
-        let share = memory.open(1);
+        let mut share = memory.open(1);
         share.set_usage(1);
         assert!(!share.must_close());
         share.set_usage(GRANULE + 1);

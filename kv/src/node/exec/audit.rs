@@ -1,0 +1,68 @@
+//! The loom tests' access to a node's private state and entry points.
+
+use crate::{
+    core::{
+        conditional::{Command, Register},
+        env::Reply,
+        types::{Epoch, Slot},
+    },
+    node::{
+        io::{
+            outbox::Outbox,
+            ports::{Alarm, Ports},
+        },
+        pause::era::Era,
+        state::Node,
+    },
+};
+
+impl<P: Ports> Node<P> {
+    /// Checks a node in which no thread runs: the copies of each fact agree, and nothing waits for an event that is past.
+    pub fn assert_at_rest(&self, is_armed: impl Fn(Alarm) -> bool) {
+        let (ring, deferred) = (self.ring(), self.deferred.lock().clone());
+        assert_eq!(self.epoch(), ring.epoch(), "the node's epoch");
+        assert_eq!(self.has_conditional_writes(), ring.has_conditional_writes());
+        assert!(deferred.is_empty() || is_armed(Alarm::BATCHES), "deferred batches have no timer");
+        self.barrier.assert_at_rest(self.ports.durable());
+
+        let detector = &self.detector.lock().machine;
+        let registers = &self.registers.lock().machine;
+        assert_eq!(detector.ring.epoch(), ring.epoch(), "the detector's epoch");
+        assert_eq!(*registers.silent, detector.silent, "the registers' silent members");
+        assert!(!ring.has_conditional_writes() || registers.epoch() == ring.epoch());
+        for (index, shard) in (0..).zip(&self.shards) {
+            let shard = &shard.lock().machine;
+            assert_eq!(shard.epoch(), ring.epoch(), "a shard's epoch");
+            assert_eq!(*shard.silent, detector.silent, "a shard's silent members");
+            assert!(!shard.has_open_batches() || deferred.contains(&index), "a stranded batch");
+        }
+        let topology = self.topology.lock();
+        if topology.positions.last_entry <= self.ports.durable() {
+            let topology = &topology.machine;
+            assert_eq!(topology.ring().epoch(), ring.epoch(), "the topology's epoch");
+            assert!(topology.gone.iter().filter(|node| ring.has(**node)).eq(&detector.gone));
+            assert_eq!(topology.dead_joiners, detector.dead_joiners);
+        }
+    }
+
+    /// Returns the register of a slot.
+    pub fn register(&self, slot: Slot) -> Option<Register> {
+        self.registers.lock().machine.register(slot).cloned()
+    }
+
+    /// Runs commands on the fast path of a node without a journal. Returns the replies of those that it executed.
+    pub fn run_commands_in_memory(&self, era: Era, commands: &[(Slot, Command)]) -> Vec<Reply> {
+        let (mut outbox, mut replies) = (Outbox::default(), Vec::new());
+        self.run_direct_in_memory((era, commands), &mut outbox, |reply| {
+            replies.push(reply);
+            true
+        });
+        self.flush(&mut outbox);
+        replies
+    }
+
+    /// Returns the epoch of the register machine's ring.
+    pub fn register_epoch(&self) -> Epoch {
+        self.registers.lock().machine.epoch()
+    }
+}

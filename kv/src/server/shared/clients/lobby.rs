@@ -1,0 +1,89 @@
+//! The lobby: connections that have not completed their handshake or login. At the client limit, a new connection
+//! replaces the oldest of them, so they cannot lock out clients or operators.
+
+use std::{
+    collections::BTreeMap,
+    future::poll_fn,
+    sync::Arc,
+    task::{Context, Waker},
+    time::{Duration, Instant},
+};
+
+use crate::node::sync::{
+    ordered::{OrderedMutex, Rank},
+    queue::Queue,
+};
+
+/// The channel on which a connection receives its replacement.
+type Channel<C> = Arc<Queue<(C, Ticket<C>)>>;
+
+/// A place in the lobby.
+pub struct Ticket<C> {
+    pub number: u64,
+    channel: Channel<C>,
+}
+
+impl<C> Ticket<C> {
+    /// Waits until the connection leaves the lobby or is replaced. Its task must then serve the replacement instead.
+    pub async fn replacement(&self) -> Option<(C, Self)> {
+        let mut received = Vec::new();
+        poll_fn(|cx| self.channel.poll_take(cx, &mut received)).await;
+        received.pop()
+    }
+
+    /// Returns a replacement that has arrived. None arrives after [`Lobby::leave`].
+    pub fn take_replacement(&self) -> Option<(C, Self)> {
+        let mut received = Vec::new();
+        let _ = self.channel.poll_take(&mut Context::from_waker(Waker::noop()), &mut received);
+        received.pop()
+    }
+}
+
+/// The connections in the lobby, of type `C`.
+pub struct Lobby<C>(OrderedMutex<Tickets<C>>);
+
+struct Tickets<C> {
+    /// The number of the last ticket.
+    issued: u64,
+    /// By ticket number: when it was issued, and its channel.
+    waiting: BTreeMap<u64, (Instant, Channel<C>)>,
+}
+
+impl<C> Tickets<C> {
+    fn issue(&mut self) -> Ticket<C> {
+        let channel = Arc::new(Queue::new(1));
+        self.issued += 1;
+        self.waiting.insert(self.issued, (Instant::now(), channel.clone()));
+        Ticket { number: self.issued, channel }
+    }
+}
+
+impl<C> Default for Lobby<C> {
+    fn default() -> Self {
+        Self(OrderedMutex::with_rank(Rank::Server, Tickets { issued: 0, waiting: BTreeMap::new() }))
+    }
+}
+
+impl<C> Lobby<C> {
+    pub fn enter(&self) -> Ticket<C> {
+        self.0.lock().issue()
+    }
+
+    /// Removes a connection. Returns false if it has been replaced.
+    pub fn leave(&self, ticket: u64) -> bool {
+        let Some((_, channel)) = self.0.lock().waiting.remove(&ticket) else { return false };
+        channel.close();
+        true
+    }
+
+    /// Replaces the oldest connection, if it has waited for `min_age`. Otherwise returns `incoming`.
+    pub fn replace_oldest(&self, incoming: C, min_age: Duration) -> Option<C> {
+        let mut tickets = self.0.lock();
+        let oldest =
+            tickets.waiting.first_entry().filter(|oldest| oldest.get().0.elapsed() >= min_age);
+        let Some((_, channel)) = oldest.map(|it| it.remove()) else { return Some(incoming) };
+        // The new connection enters at once. If its task had to do that, a burst could find the lobby empty.
+        channel.push_all([(incoming, tickets.issue())]);
+        None
+    }
+}

@@ -1,0 +1,123 @@
+//! The newest ring that a node has adopted, for the task that runs its membership.
+
+use std::sync::Arc;
+
+use super::watch;
+use crate::core::{
+    ring::{Member, MemberState, Ring},
+    types::NodeId,
+};
+
+/// The newest ring, and this node's state in it.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    pub ring: Arc<Ring>,
+    /// The node's state in the last ring that contained it. A joiner that missed the ring just before its removal may
+    /// have been active in that ring, so it counts as evicted.
+    pub last: MemberState,
+    pub is_member: bool,
+}
+
+/// The sending side of a node's [`Membership`].
+pub struct MembershipSender {
+    me: NodeId,
+    membership: watch::Sender<Membership>,
+}
+
+impl MembershipSender {
+    /// Starts on `ring`. `was_evicted` matters only if the node is not in that ring.
+    pub fn new(me: NodeId, ring: Arc<Ring>, was_evicted: bool) -> Self {
+        let is_member = ring.members().contains_key(&me);
+        let last = match is_member {
+            true => MemberState::Joining,
+            // A former member that restarts must first hand over its records.
+            false if was_evicted => MemberState::Evicted,
+            false => MemberState::Leaving,
+        };
+        let membership = Membership { ring, last, is_member };
+        Self { me, membership: watch::Sender::new(membership) }
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Membership> {
+        self.membership.subscribe()
+    }
+
+    /// Publishes a ring, unless another thread has published a newer one.
+    pub fn adopt(&self, ring: &Arc<Ring>) {
+        self.membership.send_if_modified(|membership| {
+            let is_older = ring.epoch() < membership.ring.epoch();
+            if !is_older {
+                let member = ring.members().get(&self.me);
+                let is_next = ring.epoch().0 <= membership.ring.epoch().0 + 1;
+                membership.last = match (member, membership.last) {
+                    // A leaving node still exits, even if the others evicted it instead of waiting.
+                    (Some(Member { state: MemberState::Evicted, .. }), MemberState::Leaving) => {
+                        MemberState::Leaving
+                    }
+                    (Some(member), _) => member.state,
+                    // Only removal in the very next ring proves that the join was cancelled.
+                    (None, MemberState::Joining) if membership.is_member && !is_next => {
+                        MemberState::Evicted
+                    }
+                    (None, last) => last,
+                };
+                membership.is_member = member.is_some();
+                membership.ring = ring.clone();
+            }
+            !is_older
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::core::ring::{Change, Joiner, RING_SIZE};
+
+    const ME: NodeId = NodeId(2);
+
+    /// Returns the rings of a one-member cluster through the join and the eviction of a second node.
+    fn rings() -> Vec<Arc<Ring>> {
+        let nothing = BTreeSet::new();
+        let join = Change::Join(Joiner::new("h2:1", 7));
+        let mut rings = vec![Ring::form(&["h1:1".into()], 1, RING_SIZE).unwrap()];
+        for (changes, is_synced) in [
+            (BTreeSet::from([join]), false),
+            (nothing.clone(), true),
+            (BTreeSet::from([Change::Evict(ME)]), false),
+            (nothing, true),
+        ] {
+            rings.push(rings.last().unwrap().after(&changes, is_synced).unwrap());
+        }
+        rings.into_iter().map(Arc::new).collect()
+    }
+
+    fn membership(first: &Arc<Ring>, then: &[&Arc<Ring>]) -> (MemberState, bool) {
+        let sender = MembershipSender::new(ME, first.clone(), false);
+        for ring in [first].into_iter().chain(then.iter().copied()) {
+            sender.adopt(ring);
+        }
+        let membership = sender.subscribe().borrow().clone();
+        (membership.last, membership.is_member)
+    }
+
+    #[test]
+    fn join_counts_as_cancelled_only_in_the_next_ring() {
+        let rings = rings();
+        let [_, joint, joined, evicting, evicted] = &rings[..] else { unreachable!() };
+        let cancel = BTreeSet::from([Change::Cancel(joint.epoch())]);
+        let cancelled = Arc::new(joint.after(&cancel, false).unwrap());
+        assert_eq!(membership(joint, &[]), (MemberState::Joining, true));
+        assert_eq!(membership(joint, &[&cancelled]), (MemberState::Joining, false));
+        assert_eq!(membership(joint, &[evicted]), (MemberState::Evicted, false));
+        assert_eq!(membership(joint, &[joined, evicted]), (MemberState::Active, false));
+        let all = membership(joint, &[joined, evicting, evicted]);
+        assert_eq!(all, (MemberState::Evicted, false));
+        // Later rings do not change the outcome.
+        let later = Arc::new(evicted.next(evicted.members().clone()).unwrap());
+        let later = Arc::new(later.next(later.members().clone()).unwrap());
+        assert_eq!(membership(joint, &[&cancelled, &later]), (MemberState::Joining, false));
+    }
+}
