@@ -3,7 +3,8 @@
 use std::{
     fs::File,
     io::{BufRead as _, BufReader},
-    os::unix::fs::FileExt as _,
+    net::SocketAddr,
+    os::unix::{fs::FileExt as _, process::ExitStatusExt as _},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{OnceLock, mpsc},
@@ -16,6 +17,10 @@ use rustix::process::{Pid, Signal, kill_process};
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Worker threads of a node, unless its test sets them. A node's own default is one on a small machine, which hides races.
+/// Each worker adds two shards.
+const WORKERS: &str = "4";
 
 /// Polls until `poll` returns a value. Panics with `what` after [`TEST_TIMEOUT`].
 pub fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
@@ -90,12 +95,34 @@ fn default_to_in_memory(args: &[String]) -> Vec<String> {
     args.iter().cloned().chain(extra_arg).collect()
 }
 
+/// Gives four workers to the nodes that a command starts or embeds, unless it sets their number by a flag or a variable.
+/// The nodes of `orrery dev` are out of reach, because it passes no such setting on.
+pub fn default_to_several_workers(command: &mut Command) {
+    default_variable(command, "ORRERY_WORKERS", WORKERS);
+    default_variable(command, "TOKIO_WORKER_THREADS", WORKERS);
+}
+
+fn default_variable(command: &mut Command, name: &str, value: &str) {
+    if command.get_envs().all(|(other, _)| other != name) {
+        command.env(name, value);
+    }
+}
+
+/// Fails the test if a process, or a child that shares its log, has panicked. A node aborts after a panic, so its exit
+/// status shows one that it could not log.
+pub fn assert_no_panic(name: &str, status: Option<ExitStatus>, log: &str) {
+    let has_aborted = status.and_then(|status| status.signal()) == Some(Signal::ABORT.as_raw());
+    assert!(!has_aborted && !log.contains("panicked at "), "{name} panicked or aborted:\n{log}");
+}
+
 /// Runs `orrery` to completion. Returns its exit code, standard output and standard error.
 pub fn orrery(args: &[&str]) -> (Option<i32>, String, String) {
     let args: Vec<String> = args.iter().map(ToString::to_string).collect();
     let args = default_to_in_memory(&args);
-    let output = Command::new(binary()).args(args).stdin(Stdio::null()).output();
-    let output = output.expect("orrery starts");
+    let mut command = Command::new(binary());
+    default_to_several_workers(&mut command);
+    let output = command.args(args).stdin(Stdio::null()).output().expect("orrery starts");
+    assert_no_panic("orrery", Some(output.status), &String::from_utf8_lossy(&output.stderr));
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("the output is UTF-8");
     (output.status.code(), text(output.stdout), text(output.stderr))
 }
@@ -107,7 +134,8 @@ pub fn refused(args: &[&str]) -> String {
     stderr
 }
 
-/// A running `orrery` process. Dropping it kills the process, and prints its log if the test is failing.
+/// A running `orrery` process. Dropping it kills the process, fails the test if the process has panicked, and prints its
+/// log if the test is failing.
 pub struct Process {
     name: String,
     child: Child,
@@ -126,6 +154,11 @@ impl Process {
     pub fn start_program(name: &str, program: &Path, args: &[String]) -> Self {
         let mut command = Command::new(program);
         command.args(default_to_in_memory(args));
+        // Release 0.1.0 takes no settings from variables.
+        let sets_workers = args.iter().any(|arg| arg.starts_with("--workers"));
+        if args.first().is_some_and(|first| first == "serve") && !sets_workers {
+            command.args(["--workers", WORKERS]);
+        }
         Self::run(name, command)
     }
 
@@ -141,35 +174,39 @@ impl Process {
     pub fn start_with_errors_to(name: &str, args: &[String], errors: Stdio) -> Self {
         let mut command = Command::new(binary());
         command.args(default_to_in_memory(args));
-        Self::run_to(name, command, tempfile::tempfile().expect("a temporary file"), errors)
+        Self::run_to(name, command, Stdio::piped(), Some(errors))
+    }
+
+    /// Starts `orrery` with its standard output redirected to `output`. [`Process::all_printed`] stays empty.
+    pub fn start_with_output_to(name: &str, args: &[String], output: Stdio) -> Self {
+        let mut command = Command::new(binary());
+        command.args(default_to_in_memory(args));
+        Self::run_to(name, command, output, None)
     }
 
     /// Starts a command without adding arguments.
     pub fn run(name: &str, command: Command) -> Self {
-        let log = tempfile::tempfile().expect("a temporary file");
-        let errors = log.try_clone().expect("a file can be shared").into();
-        Self::run_to(name, command, log, errors)
+        Self::run_to(name, command, Stdio::piped(), None)
     }
 
-    fn run_to(name: &str, mut command: Command, log: File, errors: Stdio) -> Self {
-        if command.get_envs().all(|(name, _)| name != "ORRERY_LOG") {
-            command.env("ORRERY_LOG", "info");
-        }
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(errors)
-            .spawn()
-            .expect("orrery starts");
-        let output = child.stdout.take().expect("an output");
+    fn run_to(name: &str, mut command: Command, output: Stdio, errors: Option<Stdio>) -> Self {
+        default_variable(&mut command, "ORRERY_LOG", "info");
+        default_to_several_workers(&mut command);
+        let log = tempfile::tempfile().expect("a temporary file");
+        let errors =
+            errors.unwrap_or_else(|| log.try_clone().expect("a file can be shared").into());
+        command.stdin(Stdio::null()).stdout(output).stderr(errors);
+        let mut child = command.spawn().expect("orrery starts");
         let (sender, lines) = mpsc::channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(output).lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
+        if let Some(output) = child.stdout.take() {
+            std::thread::spawn(move || {
+                for line in BufReader::new(output).lines().map_while(Result::ok) {
+                    if sender.send(line).is_err() {
+                        return;
+                    }
                 }
-            }
-        });
+            });
+        }
         Self { name: name.to_string(), child, log, lines, printed: Vec::new() }
     }
 
@@ -226,6 +263,13 @@ impl Process {
     pub fn logs(&self, text: &str) {
         let what = format!("{} logs {text:?}", self.name);
         eventually(&what, || self.log().contains(text).then_some(()));
+    }
+
+    /// Returns the address at which a node started with `--http 127.0.0.1:0` listens.
+    pub fn http_address(&self) -> SocketAddr {
+        eventually("the HTTP address", || {
+            self.log().split_once("serving HTTP address=")?.1.split_once('\n')?.0.parse().ok()
+        })
     }
 
     /// Sends a signal.
@@ -285,6 +329,8 @@ impl Drop for Process {
         self.kill();
         if std::thread::panicking() {
             eprintln!("--- log of {}\n{}", self.name, self.log());
+        } else {
+            assert_no_panic(&self.name, self.child.wait().ok(), &self.log());
         }
     }
 }

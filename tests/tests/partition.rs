@@ -2,10 +2,10 @@
 
 use std::{
     io::Write as _,
-    process::{Child, Command, Output, Stdio},
+    process::{Command, Output, Stdio},
 };
 
-use tests::process::{binary, eventually};
+use tests::process::{Process, binary, eventually};
 
 const NODES: usize = 3;
 
@@ -21,15 +21,12 @@ fn ip(args: &[&str]) -> Result<(), String> {
 /// One network namespace per node, and one for the bridge between them. Dropping this deletes them.
 struct Net {
     name: String,
-    nodes: Vec<Child>,
+    nodes: Vec<Process>,
 }
 
 impl Drop for Net {
     fn drop(&mut self) {
-        for node in &mut self.nodes {
-            let _ = node.kill();
-            let _ = node.wait();
-        }
+        self.nodes.iter_mut().for_each(Process::kill);
         for namespace in (0..NODES).map(|n| self.namespace_of(n)).chain([self.hub()]) {
             let _ = ip(&["netns", "del", &namespace]);
         }
@@ -82,9 +79,7 @@ impl Net {
         for node in 0..NODES {
             let peer = Self::peer(node);
             let args = ["serve", "--in-memory", "--peer", &peer, "--initial-cluster", &members];
-            let mut command = self.orrery(node, &args);
-            let quiet = command.env("ORRERY_LOG", "error").stdout(Stdio::null());
-            self.nodes.push(quiet.spawn().expect("ip starts"));
+            self.nodes.push(Process::run(&peer, self.orrery(node, &args)));
         }
     }
 

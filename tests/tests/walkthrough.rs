@@ -7,14 +7,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{BufRead as _, BufReader},
     net::TcpListener,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::OnceLock,
     thread,
     time::{Duration, Instant},
 };
@@ -24,7 +20,7 @@ use tests::process::cargo;
 use tests::{
     cluster::{consecutive_ports, local},
     documents::commands,
-    process::{Process, TEST_TIMEOUT, binary},
+    process::{Process, TEST_TIMEOUT, assert_no_panic, binary, default_to_several_workers},
 };
 
 /// A documented command, and the commands that run in its place. Braces mark placeholders for addresses, ports and
@@ -931,20 +927,33 @@ struct Scene {
     background: Vec<Running>,
 }
 
-/// A background command. Dropping it sends SIGINT.
-struct Running(std::process::Child);
+/// A background command. Dropping it sends SIGINT, and fails the test if the command or one of its nodes has panicked.
+struct Running {
+    child: std::process::Child,
+    /// Standard output and standard error.
+    output: tempfile::NamedTempFile,
+}
+
+impl Running {
+    fn output(&self) -> String {
+        String::from_utf8_lossy(&std::fs::read(&self.output).unwrap()).into_owned()
+    }
+}
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = kill_process(Pid::from_child(&self.0), Signal::INT);
+        let _ = kill_process(Pid::from_child(&self.child), Signal::INT);
         // Fall back to SIGKILL: a shell that runs these tests in the background makes them and their children ignore
         // SIGINT.
         let deadline = Instant::now() + TEST_TIMEOUT;
-        while matches!(self.0.try_wait(), Ok(None)) && Instant::now() < deadline {
+        while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
             thread::sleep(POLL_INTERVAL);
         }
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.child.kill();
+        let status = self.child.wait().ok();
+        if !thread::panicking() {
+            assert_no_panic("a background command", status, &self.output());
+        }
     }
 }
 
@@ -1033,6 +1042,10 @@ impl Scene {
                     }
                     thread::sleep(POLL_INTERVAL);
                 };
+                // An embedded node has no panic hook, so its program can succeed after a task has panicked.
+                if words[0] == "example" {
+                    assert_no_panic(&command_line, Some(output.status), &stderr);
+                }
                 assert_eq!(output.status.code(), Some(code), "{command_line}\n{out}\n{stderr}");
                 assert!(!(out.is_empty() && stderr.is_empty()), "{command_line} printed nothing");
             }
@@ -1121,30 +1134,20 @@ fn command(words: &[String]) -> Command {
     }
     // A benchmark alias runs cargo. Selecting the entire workspace makes cargo reuse the test build.
     command.env("ORRERY_BENCH_MANIFEST", tests::documents::root().join("Cargo.toml"));
+    default_to_several_workers(&mut command);
     command.env("ORRERY_BIN", binary()).stdin(Stdio::null());
     command
 }
 
 /// Starts a command, and waits until it prints `text`.
 fn start(words: &[String], text: &'static str) -> Running {
-    let (reader, writer) = std::io::pipe().unwrap();
-    let mut command = command(words);
-    let child = command.stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
-    // `command` holds the write end of the pipe.
-    drop(command);
-    let mut running = Running(child);
-    let is_printed = Arc::new(AtomicBool::new(false));
-    let found = is_printed.clone();
-    thread::spawn(move || {
-        for line in BufReader::new(reader).lines().map_while(Result::ok) {
-            if line.contains(text) {
-                found.store(true, Ordering::Release);
-            }
-        }
-    });
+    let output = tempfile::NamedTempFile::new().unwrap();
+    let file = || output.as_file().try_clone().unwrap();
+    let child = command(words).stdout(file()).stderr(file()).spawn().unwrap();
+    let mut running = Running { child, output };
     // No timeout: the command may have to build first.
-    while !is_printed.load(Ordering::Acquire) {
-        let ended = running.0.try_wait().unwrap();
+    while !running.output().contains(text) {
+        let ended = running.child.try_wait().unwrap();
         assert!(ended.is_none(), "{} exited without printing {text:?}", words.join(" "));
         thread::sleep(POLL_INTERVAL);
     }

@@ -8,14 +8,14 @@ use tests::{
     process::{Process, eventually, orrery},
 };
 
-use crate::{free_addresses, get, get_with, http_address, send, strings};
+use crate::{free_addresses, get, get_with, send, strings};
 
 const HTTP: [&str; 2] = ["--http", "127.0.0.1:0"];
 
 #[test]
 fn commands_are_counted_by_name_level_and_outcome_without_keys() {
     let mut cluster = Cluster::start_with_data(2, &[HTTP, ["--request-timeout", "100ms"]].concat());
-    let (http, client) = (http_address(&cluster.nodes[0]), cluster.stream(0));
+    let (http, client) = (cluster.nodes[0].http_address(), cluster.stream(0));
     let commands = "SET secret 1\r\nGET secret\r\nCONSISTENCY READ one\r\nGET secret\r\nGET\r\nsecret\r\nCLIENT ID\r\n";
     eventually("a write at both replicas", || {
         (ask(&cluster.stream(1), "SET warm 1\r\n") == ["+OK"]).then_some(())
@@ -63,7 +63,7 @@ fn node_outside_a_ring_is_alive_and_not_ready() {
     let args =
         ["serve", "--client", &client, "--peer", &peer, "--join", &nowhere, HTTP[0], HTTP[1]];
     let node = Process::start("joiner", &strings(&args));
-    let http = http_address(&node);
+    let http = node.http_address();
     assert_eq!(get(http, "/healthz").0, 200);
     let (code, reason) = get(http, "/readyz");
     assert!(code == 503 && reason.ends_with("\r\n\r\nnot serving: loading\n"), "{reason}");
@@ -76,7 +76,7 @@ fn node_outside_a_ring_is_alive_and_not_ready() {
 #[test]
 fn bad_requests_are_rejected_and_idle_connections_block_no_probe() {
     let cluster = Cluster::start(1, &HTTP);
-    let http = http_address(&cluster.nodes[0]);
+    let http = cluster.nodes[0].http_address();
     let post = "POST /metrics HTTP/1.1\r\nHost: test\r\nConnection: close\r\nContent-Length: 999999999999\r\n\r\n";
     assert_eq!(send(http, post).unwrap().0, 405);
     assert_eq!(send(http, "SET a b\r\n\r\n").unwrap().0, 400);
@@ -96,7 +96,7 @@ fn users_guard_everything_but_the_probes() {
     fs::write(&acl, "user default off\nuser scraper on >pw +info\nuser admin on >pw +@all\n")
         .unwrap();
     let cluster = Cluster::start(1, &[HTTP, ["--acl-file", acl.to_str().unwrap()]].concat());
-    let http = http_address(&cluster.nodes[0]);
+    let http = cluster.nodes[0].http_address();
     let codes = |token: &str| {
         let header = if token.is_empty() {
             String::new()
@@ -123,7 +123,7 @@ fn endpoint_of_a_node_with_tls_accepts_no_plaintext() {
     let [ca, cert, key] = ["ca.crt", "localhost.crt", "localhost.key"].map(path);
     let tls = ["--tls-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
     let cluster = Cluster::start(1, &[&HTTP[..], &tls].concat());
-    let http = http_address(&cluster.nodes[0]);
+    let http = cluster.nodes[0].http_address();
     assert!(!get_with(http, "/metrics", "").is_ok_and(|(code, _)| code == 200));
     let url = format!("https://{http}/metrics");
     let curl =

@@ -15,7 +15,7 @@ use std::{
 
 use tests::{
     cluster::{consecutive_ports, local},
-    process::{Process, TEST_TIMEOUT, eventually},
+    process::{TEST_TIMEOUT, eventually},
 };
 
 /// Sends an HTTP request. Returns the status code, and the entire response.
@@ -43,13 +43,6 @@ fn get_with(address: SocketAddr, path: &str, headers: &str) -> io::Result<(u16, 
 
 fn get(address: SocketAddr, path: &str) -> (u16, String) {
     eventually("an HTTP response", || get_with(address, path, "").ok())
-}
-
-/// Returns the address at which a process started with `--http 127.0.0.1:0` listens.
-fn http_address(process: &Process) -> SocketAddr {
-    eventually("the HTTP address", || {
-        process.log().split_once("serving HTTP address=")?.1.split_once('\n')?.0.parse().ok()
-    })
 }
 
 /// Returns a free client address and a free peer address.

@@ -16,12 +16,12 @@ use tests::{
     rings::fill,
 };
 
-use crate::{get, http_address};
+use crate::get;
 
 const RECORDS: usize = 5_000;
 
 fn await_ready(node: &Process) {
-    let http = http_address(node);
+    let http = node.http_address();
     eventually("/readyz", || (get(http, "/readyz").0 == 200).then_some(()));
 }
 
@@ -71,7 +71,7 @@ fn rolling_restart_gated_by_readyz_fails_no_quorum_request() {
             eventually("requests without the node", || {
                 (requests.load(Relaxed) > goal).then_some(())
             });
-            let other = http_address(&cluster.nodes[(node + 1) % 3]);
+            let other = cluster.nodes[(node + 1) % 3].http_address();
             assert_eq!(get(other, "/readyz").0, 200, "a node stays ready while another is down");
             cluster.nodes[node] = cluster.process(node as u16);
             await_ready(&cluster.nodes[node]);

@@ -140,14 +140,9 @@ fn serve_survives_a_full_closed_or_blocked_stdout() {
     let (reader, writer) = full_pipe();
     for output in [Stdio::from(full_disk()), closed_pipe().into(), writer.into()] {
         let port = consecutive_ports(1);
-        let mut node = Command::new(binary())
-            .args(["serve", "--in-memory", "--client", &local(port).to_string()])
-            .args(["--peer", &local(port + 10_000).to_string()])
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
+        let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+        let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
+        let node = Process::start_with_output_to("a node without an output", &args, output);
         eventually("the node serves", || {
             let mut stream = TcpStream::connect(local(port)).ok()?;
             stream.write_all(b"SET a b\r\n").ok()?;
@@ -155,10 +150,7 @@ fn serve_survives_a_full_closed_or_blocked_stdout() {
             stream.read_exact(&mut reply).ok()?;
             (&reply == b"+OK\r\n").then_some(())
         });
-        let id = rustix::process::Pid::from_child(&node);
-        rustix::process::kill_process(id, Signal::TERM).unwrap();
-        let code = eventually("the process exits", || node.try_wait().unwrap()).code();
-        assert_eq!(code, Some(0));
+        assert_clean_shutdown(node);
     }
     drop(reader);
 }
@@ -168,13 +160,8 @@ fn dev_survives_a_full_closed_or_blocked_stdout() {
     let (reader, writer) = full_pipe();
     for output in [Stdio::from(full_disk()), closed_pipe().into(), writer.into()] {
         let port = consecutive_ports(2);
-        let mut dev = Command::new(binary())
-            .args(["dev", "--nodes", "2", "--port", &port.to_string()])
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
+        let args = ["dev", "--nodes", "2", "--port", &port.to_string()].map(String::from);
+        let mut dev = Process::start_with_output_to("dev", &args, output);
         eventually("the node serves", || {
             let mut stream = TcpStream::connect(local(port + 1)).ok()?;
             stream.write_all(b"SET a b\r\n").ok()?;
@@ -183,10 +170,8 @@ fn dev_survives_a_full_closed_or_blocked_stdout() {
             (&reply == b"+OK\r\n").then_some(())
         });
         // By the time `dev` handles signals, it has tried to print its addresses.
-        let id = rustix::process::Pid::from_child(&dev);
-        rustix::process::kill_process(id, Signal::INT).unwrap();
-        let code = eventually("the process exits", || dev.try_wait().unwrap()).code();
-        assert_eq!(code, Some(0));
+        dev.signal(Signal::INT);
+        assert_eq!(dev.wait().code(), Some(0));
     }
     drop(reader);
 }

@@ -8,4 +8,5 @@ mod log;
 mod protocol;
 mod serve;
 mod sizes;
+mod test_support;
 mod version;
