@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::{
     process::{Process, TEST_TIMEOUT, binary, eventually},
+    relay::Relay,
     session::Session,
 };
 
@@ -51,6 +52,8 @@ pub struct Cluster {
     extra_args: Vec<String>,
     /// The parent of the nodes' data directories, or `None` if the nodes run in memory.
     data: Option<TempDir>,
+    /// The relay in front of each initial node's peer port. Empty if peers connect directly.
+    relays: Vec<Relay>,
 }
 
 /// Number of ports reserved for joining nodes.
@@ -90,6 +93,26 @@ impl Cluster {
         started.expect("every attempt lost a port to another program")
     }
 
+    /// Starts nodes that reach each other through relays, for [`Cluster::cut_links_to`]. Each has a data directory, unless
+    /// the arguments include `--in-memory`.
+    pub fn start_with_relays(size: u16, extra_args: &[&str]) -> Self {
+        let started = (0..ATTEMPTS).find_map(|_| {
+            let has_data = !extra_args.contains(&"--in-memory");
+            let data = has_data.then(|| tempfile::tempdir().expect("a temporary directory"));
+            let mut cluster = Self::new(binary(), size, extra_args, data);
+            cluster.relays =
+                (0..size).map(|node| Relay::start(cluster.peer_address(node))).collect();
+            cluster.start_nodes()
+        });
+        started.expect("every attempt lost a port to another program")
+    }
+
+    /// Closes the connections that peers have opened to a node behind a relay, and returns their number. The peers may
+    /// reconnect at once.
+    pub fn cut_links_to(&self, node: u16) -> usize {
+        self.relays[usize::from(node)].cut()
+    }
+
     /// Sets the build that its processes run from their next start.
     pub fn use_program(&mut self, program: &Path) {
         self.program = program.to_path_buf();
@@ -108,21 +131,28 @@ impl Cluster {
         extra_args: &[&str],
         data: Option<TempDir>,
     ) -> Option<Self> {
+        Self::new(program, size, extra_args, data).start_nodes()
+    }
+
+    fn new(program: &Path, size: u16, extra_args: &[&str], data: Option<TempDir>) -> Self {
         let extra_args = extra_args.iter().map(ToString::to_string).collect();
         let first_port = consecutive_ports(size + SPARE_PORTS);
         let program = program.to_path_buf();
-        let mut cluster = Self { nodes: Vec::new(), size, first_port, program, extra_args, data };
-        cluster.nodes = (0..cluster.size).map(|node| cluster.process(node)).collect();
+        Self { nodes: Vec::new(), size, first_port, program, extra_args, data, relays: Vec::new() }
+    }
+
+    fn start_nodes(mut self) -> Option<Self> {
+        self.nodes = (0..self.size).map(|node| self.process(node)).collect();
         let all_ready = eventually("all nodes are ready", || {
-            let exited = cluster.nodes.iter_mut().any(Process::has_ended);
-            let all = cluster.nodes.iter_mut().all(|node| node.printed("ready ").is_some());
+            let exited = self.nodes.iter_mut().any(Process::has_ended);
+            let all = self.nodes.iter_mut().all(|node| node.printed("ready ").is_some());
             (exited || all).then_some(all && !exited)
         });
         if !all_ready {
-            let lost_port = cluster.nodes.iter().any(|node| node.log().contains("cannot listen"));
+            let lost_port = self.nodes.iter().any(|node| node.log().contains("cannot listen"));
             assert!(lost_port, "a node exited during startup");
         }
-        all_ready.then_some(cluster)
+        all_ready.then_some(self)
     }
 
     /// Replaces the extra arguments of processes that start from now on.
@@ -137,9 +167,12 @@ impl Cluster {
 
     /// Like [`Cluster::process`], with `members` as the initial cluster.
     pub fn process_of(&self, members: Range<u16>, node: u16) -> Process {
-        let peers: Vec<String> = members.map(|n| self.peer_address(n).to_string()).collect();
+        let relay = |node: u16| self.relays.get(usize::from(node)).map(Relay::address);
+        let advertised = |node| relay(node).unwrap_or(self.peer_address(node)).to_string();
+        let peers: Vec<String> = members.map(advertised).collect();
         let mut args = vec!["serve".into(), "--client".into(), self.address(node).to_string()];
         args.extend(["--peer".into(), self.peer_address(node).to_string()]);
+        args.extend(relay(node).map(|address| format!("--advertise-peer={address}")));
         args.extend(["--initial-cluster".into(), peers.join(",")]);
         args.extend(self.extra_args.iter().cloned());
         if self.data.is_some() {

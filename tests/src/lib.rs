@@ -19,6 +19,7 @@ pub mod kills;
 pub mod load;
 pub mod mock_peer;
 pub mod process;
+mod relay;
 pub mod rings;
 pub mod rolling;
 pub mod session;

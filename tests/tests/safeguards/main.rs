@@ -4,6 +4,7 @@ mod duplicates;
 mod health;
 mod max_memory;
 mod scripts;
+mod stress;
 mod transactions;
 
 use redis::Connection;

@@ -7,7 +7,7 @@ use tests::{
     session::{Session, is_like},
 };
 
-const TIME: &str = "ERR script exceeded its time limit of 1 s; nothing was written";
+pub const TIME: &str = "ERR script exceeded its time limit of 1 s; nothing was written";
 const MEMORY: &str = "ERR script exceeded its memory limit of 16 MiB; nothing was written";
 const ANY_ERROR: &str = "ERR …";
 
