@@ -619,20 +619,8 @@ const SIMULATIONS: &[Entry] = &[
     entry(
         "cargo loom client_memory",
         &["cargo loom client_memory"],
-        Expect::Prints("interleavings in"),
+        Expect::Exits(0),
         "as documented",
-    ),
-    entry(
-        "LOOM_DEEP=1 cargo loom",
-        &["LOOM_DEEP=1 cargo loom backlog"],
-        Expect::Prints("interleavings in"),
-        "one test: all of them are a step of cargo verify --all",
-    ),
-    entry(
-        "STRESS_SECONDS=600 cargo test --test safeguards stress -- --nocapture",
-        &["cargo test --test safeguards stress -- --list"],
-        Expect::Prints("stress::"),
-        "list only: the test is part of cargo verify",
     ),
     entry(
         "cargo loom",

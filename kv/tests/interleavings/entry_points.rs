@@ -32,13 +32,15 @@ type Action = Box<dyn FnOnce(&Cluster)>;
 type Prepare = fn(&Cluster) -> Option<Action>;
 
 /// Those of a pair are prepared in this order, so the ones that let the cluster settle come first.
-const ENTRY_POINTS: [(&str, Prepare); 22] = [
+const ENTRY_POINTS: [(&str, Prepare); 24] = [
     ("purge", purge),
     ("compaction", compaction),
     ("confirmation", confirmation),
+    ("peer's increment, second step", |cluster| peer_increment(cluster, 1)),
+    ("peer's increment, third step", |cluster| peer_increment(cluster, 2)),
     ("acknowledgement", acknowledgement),
     ("peer's write", peer_write),
-    ("peer's increment", peer_increment),
+    ("peer's increment", |cluster| peer_increment(cluster, 0)),
     ("Paxos prepare", paxos_prepare),
     ("fsync", fsync),
     ("vital fsync", vital_fsync),
@@ -124,6 +126,11 @@ fn peer_messages(cluster: &Cluster) -> Option<Action> {
     action(|cluster| _ = cluster.receive(messages))
 }
 
+fn round_trip(cluster: &Cluster) {
+    cluster.receive(cluster.exchange());
+    while cluster.node.fire_timers() | cluster.write_journal() {}
+}
+
 fn acknowledgement(cluster: &Cluster) -> Option<Action> {
     write(cluster, Level::All);
     while cluster.node.fire_timers() | cluster.write_journal() {}
@@ -135,9 +142,10 @@ fn peer_write(cluster: &Cluster) -> Option<Action> {
     peer_messages(cluster)
 }
 
-fn peer_increment(cluster: &Cluster) -> Option<Action> {
+fn peer_increment(cluster: &Cluster, round_trips: usize) -> Option<Action> {
     let peer = cluster.peer.as_ref().filter(|peer| peer.has_conditional_writes())?;
     peer.submit(|batch| peer.command(batch, RequestId(2), counter()));
+    (0..round_trips).for_each(|_| round_trip(cluster));
     peer_messages(cluster)
 }
 
@@ -353,10 +361,7 @@ fn loom_membership_change_completes() {
             let cluster = Rc::new(Cluster::start(REPLICATED));
             cluster.is_disrupted.set(true);
             cluster.node.change(Change::Evict(PEER));
-            for _ in 0..round_trips {
-                cluster.receive(cluster.exchange());
-                while cluster.node.fire_timers() | cluster.write_journal() {}
-            }
+            (0..round_trips).for_each(|_| round_trip(&cluster));
             race(&cluster, peer_messages(&cluster).unwrap(), fsync(&cluster).unwrap());
             for _ in (0..8).take_while(|_| cluster.node.ring().has(PEER)) {
                 cluster.tick();

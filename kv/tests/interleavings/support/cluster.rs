@@ -164,8 +164,9 @@ impl Cluster {
     pub fn check(&self) {
         let node = &self.node;
         let is_armed = |alarm| node.log(|log| log.timers.iter().any(|(_, it)| *it == alarm));
-        // Also before settling, because later inputs would pick up what is stranded.
+        // Also before settling, because later inputs would pick up what is stranded, and supersede a wrong entry.
         node.assert_at_rest(is_armed);
+        self.check_recovery();
         self.settle();
         let requests: Vec<u64> = (1..=self.requests.get()).collect();
         let is_done = || node.answered() == requests && node.is_confirmed();
