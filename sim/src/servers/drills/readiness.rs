@@ -40,7 +40,8 @@ impl Run<'_> {
         let via = node % self.scenario.cluster.nodes + 1;
         let keys: Vec<String> =
             (0..MISSED_WRITES).map(|number| format!("missed {number}")).collect();
-        for keys in keys.chunks(10) {
+        // A shard rejects the keys beyond its limit of requests in flight, at every retry.
+        for keys in keys.chunks(settings.node.max_in_flight.clamp(1, 10)) {
             let pairs = keys.iter().flat_map(|key| [key.as_str(), "v"]);
             self.write(via, &Vec::from_iter(["MSET"].into_iter().chain(pairs))).await?;
         }
