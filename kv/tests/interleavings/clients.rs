@@ -61,6 +61,15 @@ impl Budget {
     }
 }
 
+#[test]
+fn loom_client_requests_in_flight_add_up() {
+    linearizable!("requests in flight", Budget::new(160, [0; 4]), |budget, me| [
+        budget.with(me, async |share| share.set_in_flight(3 * PAGE)).await,
+        budget.with(me, async |share| share.set_in_flight(PAGE)).await,
+        budget.with(me, async |share| (me > 2).then(|| share.in_flight_allowance())).await,
+    ]);
+}
+
 fn check_client_memory<const PAGES: usize>() {
     linearizable!("client memory", Budget::new(10, [0, PAGES, 4, 1]), |budget, me| [
         budget.evicted(me).await,

@@ -170,7 +170,9 @@ impl Session {
     /// Sends a command's requests, or only the first wave if there are too many.
     pub(super) fn send_requests(&mut self, count: usize, first: u32, requests: Requests) {
         let mut unsent = UnsentRequests { next: first, requests, pages: VecDeque::new() };
-        if count > self.max_in_flight() {
+        // A follow-up may find the window smaller than its command did, with other commands in flight. It is never a read.
+        let is_read = matches!(unsent.requests, Requests::Reads(_));
+        if count > if is_read { self.window } else { self.max_in_flight() } {
             // Nothing else is in flight: the command waited for an empty pipeline, or continues an exclusive DEL.
             self.is_exclusive = true;
             self.unsent = unsent;
@@ -192,8 +194,8 @@ impl Session {
         }
         let limit = match unsent.requests {
             Requests::Slots(_, limit) => limit.min(self.max_in_flight()),
-            Requests::Reads(_)
-            | Requests::Writes(_)
+            Requests::Reads(_) => self.window,
+            Requests::Writes(_)
             | Requests::Tombstones(_)
             | Requests::Updates(_)
             | Requests::Repairs(_) => self.max_in_flight(),

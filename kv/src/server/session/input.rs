@@ -90,8 +90,20 @@ impl Session {
         (knob!(MAX_IN_FLIGHT_BYTES) / self.limits().value.max(1)).clamp(1, knob!(MAX_IN_FLIGHT))
     }
 
+    /// Sets the window. One request is always allowed, so no connection waits for another.
+    pub(super) fn update_window(&mut self) {
+        let allowed = self.memory.in_flight_allowance() / self.limits().value.max(1);
+        self.window = allowed.clamp(1, self.max_in_flight());
+    }
+
+    /// Counts each request whose reply has yet to arrive as a value of the maximum size.
+    pub(super) fn report_in_flight(&mut self) {
+        let requests = self.pipeline.awaited().saturating_sub(self.received.len());
+        self.memory.set_in_flight(requests * self.limits().value);
+    }
+
     pub(super) fn is_full(&self) -> bool {
-        self.pipeline.expected().max(self.pipeline.len()) >= self.max_in_flight()
+        self.pipeline.expected().max(self.pipeline.len()) >= self.window
             || self.output.len() + self.pipeline.held_bytes() >= knob!(MAX_OUTPUT)
     }
 
@@ -132,7 +144,7 @@ impl Session {
                 Ok(Parsed::Command(size)) => {
                     let args = parser.args(&input[*used..]);
                     // Check first, so that a large command is not parsed again after each wait.
-                    if args.len() > self.max_in_flight() && !self.pipeline.is_empty() {
+                    if args.len() > self.window && !self.pipeline.is_empty() {
                         self.blocked = Some(size);
                         break Stop::NeedsReplies;
                     }
@@ -165,6 +177,7 @@ impl Session {
     pub(super) fn measured_work(&mut self) -> Stop {
         let (start, unparsed) = (Instant::now(), self.input.len());
         let stop = self.work();
+        self.report_in_flight();
         self.pipeline.errors.drain(..).for_each(|(number, error)| self.meter.fail(number, error));
         let (turn, pending) =
             (start..Instant::now(), self.pipeline.first_number..self.pipeline.next_number());

@@ -85,6 +85,8 @@ pub struct Session {
     pub(super) pipeline: Pipeline,
     timer: CommandTimer,
     meter: CommandMeter,
+    /// This turn's limit on requests in flight. It falls while other connections use the node's budget.
+    window: usize,
     /// Requests of a large command that are not sent yet.
     pub(super) unsent: UnsentRequests,
     /// A command with many requests is in flight, and no other command starts until it completes.
@@ -166,6 +168,7 @@ impl Session {
             pipeline: Pipeline::new(max_bytes),
             timer: CommandTimer::default(),
             meter: CommandMeter::default(),
+            window: 1,
             unsent: UnsentRequests::default(),
             is_exclusive: false,
             did_bulk_work: false,
@@ -349,6 +352,7 @@ impl Session {
     /// Processes the replies that have arrived, then starts as many commands as the limits allow.
     fn work(&mut self) -> Stop {
         self.did_bulk_work = false;
+        self.update_window();
         if self.pipeline.due().is_some_and(|due| due <= Instant::now()) {
             self.poll_replies();
         }

@@ -87,6 +87,7 @@ impl Session {
                 open = replies, if !self.is_closing => {
                     self.is_closing |= !open;
                     self.received.append(&mut arrived);
+                    self.report_in_flight();
                     self.memory.set_usage(self.memory_usage());
                     continue;
                 }

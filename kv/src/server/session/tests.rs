@@ -259,7 +259,25 @@ async fn large_value_limit_lowers_requests_in_flight() {
     let mut session = session_at(&server);
     session.input.extend_from_slice(b"MGET a b c d e f g h i j k l\r\n");
     session.work();
-    assert_eq!(session.pipeline.in_flight(), MAX_IN_FLIGHT_BYTES / limits.value);
+    assert_eq!(session.max_in_flight(), MAX_IN_FLIGHT_BYTES / limits.value);
+    assert!((2..=session.max_in_flight()).contains(&session.pipeline.in_flight()));
+}
+
+#[tokio::test]
+async fn requests_in_flight_share_one_budget() {
+    let config = NodeConfig { limits: Limits::MAX, ..NodeConfig::default() };
+    let (server, _) = socketless::first_of(3, 3, config).unwrap();
+    let budget = server.process.memory.held().1 / 16 / Limits::MAX.value;
+    // The second round finds the budget that the first has released.
+    for input in ["GET a\r\n".repeat(12), "MGET a b c d e f g h\r\n".into()] {
+        let sessions = [(); 3].map(|()| {
+            let mut session = session_at(&server);
+            session.input.extend_from_slice(input.as_bytes());
+            session.measured_work();
+            session
+        });
+        assert_eq!(sessions.each_ref().map(|it| it.pipeline.in_flight()), [budget, 1, 1]);
+    }
 }
 
 /// Starts a node whose peers never respond, with the clock-skew guard disabled.

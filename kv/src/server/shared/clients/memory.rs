@@ -2,6 +2,8 @@
 //!
 //! Above the limit, no connection executes commands until usage falls again. The largest connections are closed,
 //! starting with those that do not read their replies. Redis calls this client eviction.
+//!
+//! Eviction cannot free values that peers are about to return, so requests in flight have a budget of their own.
 
 use std::{collections::BTreeMap, future::poll_fn, pin::pin, sync::Arc, task::Poll};
 
@@ -9,7 +11,7 @@ use tracing::warn;
 
 use crate::{
     node::sync::{
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
         ordered::{OrderedMutex, Rank},
     },
     server::shared::{signal::Signal, watch},
@@ -25,6 +27,8 @@ pub struct ClientMemory {
     ledger: OrderedMutex<Ledger>,
     /// Written under the ledger's lock.
     is_over_limit: watch::Sender<bool>,
+    /// The sum of every [`MemoryShare::in_flight`].
+    in_flight: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +67,8 @@ pub struct MemoryShare {
     id: u64,
     /// A copy of [`Account::held`].
     held: usize,
+    /// The bytes that the connection's requests in flight may carry.
+    in_flight: usize,
     flags: Arc<Flags>,
     is_over_limit: watch::Receiver<bool>,
 }
@@ -74,6 +80,7 @@ impl ClientMemory {
             limit,
             ledger: OrderedMutex::with_rank(Rank::Server, Ledger::default()),
             is_over_limit: watch::Sender::new(false),
+            in_flight: AtomicU64::new(0),
         })
     }
 
@@ -111,7 +118,7 @@ impl ClientMemory {
         let flags = Arc::new(Flags::default());
         self.ledger.lock().accounts.insert(id, Account { held: 0, flags: flags.clone() });
         let is_over_limit = self.is_over_limit.subscribe();
-        MemoryShare { memory: self.clone(), id, held: 0, flags, is_over_limit }
+        MemoryShare { memory: self.clone(), id, held: 0, in_flight: 0, flags, is_over_limit }
     }
 
     /// Records a connection's usage, evicts connections if needed, and notifies all of them if the total has crossed the
@@ -194,6 +201,25 @@ impl MemoryShare {
         }
     }
 
+    /// Sets the bytes that the connection's requests in flight may carry. They are rounded down, so that short pipelines do
+    /// not write to the shared total.
+    pub fn set_in_flight(&mut self, bytes: usize) {
+        let bytes = bytes - bytes % GRANULE;
+        let before = std::mem::replace(&mut self.in_flight, bytes);
+        if before != bytes {
+            let change = (bytes as u64).wrapping_sub(before as u64);
+            self.memory.in_flight.fetch_add(change, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the bytes that the other connections leave for this one's requests in flight. Connections on different workers
+    /// may be offered the same bytes, so each worker can exceed the budget by one connection's limit.
+    pub fn in_flight_allowance(&self) -> usize {
+        let others = self.memory.in_flight.load(Ordering::Relaxed) as usize - self.in_flight;
+        // By default this is half of a peer's send queue, so the awaited responses fit in it.
+        (self.memory.limit / 16).saturating_sub(others)
+    }
+
     /// Records whether the connection has output that the client has not read.
     pub fn set_sending(&self, is_sending: bool) {
         self.flags.is_sending.store(is_sending, Ordering::Relaxed);
@@ -257,6 +283,7 @@ impl MemoryShare {
 impl Drop for MemoryShare {
     fn drop(&mut self) {
         self.set_usage(0);
+        self.set_in_flight(0);
         self.memory.ledger.lock().accounts.remove(&self.id);
     }
 }
