@@ -1,14 +1,19 @@
-//! Released names of modules that have been renamed. Programs that use them keep compiling.
+//! Released paths that differ from the layout of the source. Programs that use them keep compiling.
 //!
-//! The aliases are hidden from the documentation. A module that has any expands `released_names!` with its own path.
+//! A module that has any expands `released_names!` with its own path.
 
 // Without `deprecated`, cargo-semver-checks reports a hidden path as removed.
 macro_rules! released_names {
+    (node) => {
+        #[cfg(feature = "model")]
+        pub use crate::model::{Exploration, Model};
+        pub use crate::sim::{Sim, Summary};
+    };
     (scenario) => {
         #[doc(hidden)]
         #[deprecated(note = "renamed to `location`")]
         pub mod place {
-            pub use crate::scenario::location::*;
+            pub use crate::input::scenario::location::*;
         }
     };
 }

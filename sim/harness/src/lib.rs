@@ -39,37 +39,56 @@ mod aliases;
 
 mod check;
 pub mod disk;
+mod events;
 mod explore;
-pub mod fault;
-pub mod journal;
+mod input;
+mod interface;
+#[cfg(feature = "model")]
+mod model;
 pub mod node;
-pub mod operator;
 mod record;
 pub mod register;
 pub mod run;
-pub mod scenario;
+mod sim;
 pub mod specs;
 pub mod story;
-pub mod system;
 mod util;
 pub mod world;
 
-pub use self::check::{linearizability, order, property, spec, violation, watch};
-pub use self::explore::{breed, hunt, novelty, report, search, shard, shrink, swarm, sweep};
 #[cfg(feature = "model")]
-pub use self::node::Model;
-pub use self::record::{annotation, history, log, tally, trace};
-pub use self::util::{panics, random, text};
+pub use self::model::Model;
 pub use self::{
-    check::spec::Spec,
-    node::{Failure, Input, Io, Node, NodeId, RequestId, Sim},
+    check::{linearizability, order, spec, spec::Spec, violation},
+    events::{annotation, log, trace},
+    explore::{breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
+    input::{fault, scenario},
+    interface::{journal, system},
+    node::{Failure, Input, Io, Node, NodeId, RequestId},
+    record::{history, tally},
+    sim::Sim,
+    util::{panics, random, text},
 };
+
+/// The simulated operator: sends administrative requests, starts more processes, and detects convergence.
+pub mod operator {
+    pub use crate::run::operator::{Idle, Operated, Operator};
+}
+
+/// Properties: checkers of a finished run.
+pub mod property {
+    pub use crate::run::property::{Judged, Property, judge};
+}
+
+/// Step invariants: checks that run after every step, and fail the run immediately.
+pub mod watch {
+    pub use crate::world::watch::{Scene, Watch, Watched};
+}
 
 /// The imports needed to test a register.
 pub mod prelude {
     pub use crate::{
         explore::search::search,
+        interface::system::Io,
         register::{self, Action, Protocol, Register},
-        system::Io,
     };
 }

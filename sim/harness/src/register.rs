@@ -11,20 +11,21 @@ use strum::{IntoStaticStr, VariantArray};
 use crate::{
     check::{
         order::{Begun, overtaken},
-        property::{Judged, Property},
         violation::Violation,
-        watch::Watched,
     },
     explore::{shrink::Simpler, swarm},
-    operator::{Idle, Operated},
+    input::scenario::{self, Plain, Scenario},
+    interface::system::{DoneOf, Input, Io, ScenarioOf, System},
     record::{
         history::{Done, Outcome},
         tally::Tally,
     },
-    scenario::{self, Plain, Scenario},
+    run::{
+        operator::{Idle, Operated},
+        property::{Judged, Property},
+    },
     story::narrator::{self, Narrated},
-    system::{DoneOf, Input, Io, ScenarioOf, System},
-    world::World,
+    world::{World, watch::Watched},
 };
 
 /// A node of a replicated register.

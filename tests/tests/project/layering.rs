@@ -32,7 +32,7 @@ const KV_MODULES: [(&str, &[&str]); 13] = [
     ("cli", &["core", "journal", "node", "resp", "log", "secrets", "tls", "server", "client"]),
 ];
 /// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
-const LAYERS: [(&str, &str, &str); 7] = [
+const LAYERS: [(&str, &str, &str); 8] = [
     (
         "kv/src",
         "core",
@@ -55,6 +55,11 @@ const LAYERS: [(&str, &str, &str); 7] = [
         "sim/src",
         "",
         "adapter coverage < scenario < text < system < generate properties < invariants operator servers < judge runner < commands story < bin",
+    ),
+    (
+        "sim/harness/src",
+        "",
+        "util < check disk input < record specs < interface < events < world < run < story < explore < node register < model sim",
     ),
 ];
 /// The packages of the workspace.
@@ -322,6 +327,17 @@ fn directories_import_only_from_lower_layers() {
                 let is_downward = importer.0 == imported.0 || imported.1 < importer.1;
                 assert!(is_downward, "{source}: {} imports {}", from.join("/"), to.join("/"));
             }
+        }
+    }
+}
+
+/// The crate root re-exports modules of every layer, so an import through it would escape the other tests.
+#[test]
+fn harness_imports_bypass_the_crate_root() {
+    let files = package("sim/harness/src");
+    for (path, source_file) in files.values() {
+        for import in source_file.imported.iter().filter(|import| !import.is_empty()) {
+            assert!(files.contains_key(&import[..1]), "{path:?} imports {}", import.join("::"));
         }
     }
 }

@@ -3,7 +3,7 @@
 //! No search of the harness uses it, because it finds bugs no sooner than fresh scenarios do.
 
 use super::shrink::Simpler;
-use crate::{scenario::Operation, system::ScenarioOf, util::random::Random};
+use crate::{input::scenario::Operation, interface::system::ScenarioOf, util::random::Random};
 
 /// The number of attempts at a valid child, before falling back to the parent with a new seed.
 const MAX_ATTEMPTS: usize = 20;

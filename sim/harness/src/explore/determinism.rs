@@ -1,9 +1,9 @@
 //! The determinism check: a seed that runs twice must produce the same event log.
 
 use crate::{
-    check::{property::Judged, violation::Violation},
-    record::log::first_difference,
-    run::Verdict,
+    check::violation::Violation,
+    events::log::first_difference,
+    run::{Verdict, property::Judged},
 };
 
 /// The property that is violated if two runs of one seed differ.

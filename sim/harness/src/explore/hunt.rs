@@ -11,10 +11,10 @@ use std::{
 
 use super::sweep::{caught, thread_cpu};
 use crate::{
-    check::{property::Judged, violation::Violation},
+    check::violation::Violation,
+    interface::system::ScenarioOf,
     record::tally::Tally,
-    run::Verdict,
-    system::ScenarioOf,
+    run::{Verdict, property::Judged},
     util::random::Random,
 };
 

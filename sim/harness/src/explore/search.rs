@@ -4,9 +4,9 @@ use std::{io, ops::Range};
 
 use super::sweep::{Sweep, caught, is_nondeterministic, sweep};
 use crate::{
+    interface::system::ScenarioOf,
     run::run,
     story::{narrator::Narrated, story},
-    system::ScenarioOf,
     util::text::{print, width},
 };
 

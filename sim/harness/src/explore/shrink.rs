@@ -17,14 +17,14 @@ use std::{
 
 use super::sweep::caught;
 use crate::{
-    check::{property::Judged, violation::Violation},
-    run::{Verdict, clients::AUDITOR},
-    scenario::{Action as _, Operation, Scenario},
-    system::{DoneOf, ScenarioOf, System},
-    world::{
-        INVARIANT,
+    check::violation::Violation,
+    input::{
         network::{Fate, Sent},
+        scenario::{Action as _, Operation, Scenario},
     },
+    interface::system::{DoneOf, ScenarioOf, System},
+    run::{Verdict, clients::AUDITOR, property::Judged},
+    world::INVARIANT,
 };
 
 /// The number of leading words that distinguish one invariant violation from another.

@@ -8,10 +8,12 @@ use std::ops::Range;
 use strum::VariantArray as _;
 
 use crate::{
-    fault::{Fault, FaultKind, FaultName},
-    scenario::{Operation, Plain, Scenario, version::FileVersion},
+    input::{
+        fault::{Fault, FaultKind, FaultName},
+        network::{Link, Network},
+        scenario::{Operation, Plain, Scenario, version::FileVersion},
+    },
     util::random::Random,
-    world::network::{Link, Network},
 };
 
 /// The range of a slow disk's extra fsync latency, in microseconds. Some values exceed the client timeout.

@@ -20,9 +20,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub use super::determinism::{DETERMINISM, is_nondeterministic};
 use super::{determinism::recheck, novelty::Novelty};
 use crate::{
-    check::{property::Judged, violation::Violation},
+    check::violation::Violation,
     record::tally::Tally,
-    run::Verdict,
+    run::{Verdict, property::Judged},
     util::panics::panic_text,
     world::INVARIANT,
 };

@@ -20,39 +20,39 @@ use super::{
     workload::{Call, Cluster},
 };
 use crate::{
-    check::{
-        linearizability::Entry,
-        property::{Judged, Property},
-        spec::Spec,
-        violation::Violation,
-        watch::{Scene, Watch, Watched},
-    },
+    check::{linearizability::Entry, spec::Spec, violation::Violation},
+    events::annotation::Annotation,
     explore::shrink::Simpler,
-    operator::{Operated, Operator},
+    interface::system::{DoneOf, Input, Io, ScenarioOf, System},
     record::{
-        annotation::Annotation,
         history::Outcome,
         tally::{Tally, Topic},
     },
-    run::Verdict,
+    run::{
+        Verdict,
+        operator::{Operated, Operator},
+        property::{Judged, Property},
+    },
     story::narrator::{self, Narrated, Narrator},
-    system::{DoneOf, Input, Io, ScenarioOf, System},
     util::{panics::panic_text, random::Random},
-    world::{MISUSE, World},
+    world::{
+        MISUSE, World,
+        watch::{Scene, Watch, Watched},
+    },
 };
 
 /// The prefix under which a tally counts the evaluations of a "sometimes" assertion.
-pub(super) const SOMETIMES: &str = "sometimes ";
+pub(crate) const SOMETIMES: &str = "sometimes ";
 
 /// The prefix under which a tally counts the steps that read a flag.
-pub(super) const FLAG: &str = "flag ";
+pub(crate) const FLAG: &str = "flag ";
 
 /// The [`System`] whose nodes are `N`.
-pub(super) struct Adapter<N>(PhantomData<N>);
+pub(crate) struct Adapter<N>(PhantomData<N>);
 
 /// A message that is hashed by its `Debug` output, so that `N::Message` need not implement `Hash`.
 #[derive(Clone)]
-pub(super) struct Hashed<M>(M);
+pub(crate) struct Hashed<M>(M);
 
 impl<M: Debug> Debug for Hashed<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -75,7 +75,7 @@ impl<M: Debug> Hash for Hashed<M> {
 
 /// A timer of a process.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Timer {
+pub(crate) enum Timer {
     /// One of the node's own.
     Tag(u64),
     /// The end of an fsync in a model's counterexample. A script's journal is durable at once, so records wait outside it.
@@ -84,14 +84,14 @@ pub(super) enum Timer {
 
 /// What the processes of a run share.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(crate) struct Shared {
     seed: u64,
     /// One more than the highest request id so far.
     issued: Rc<Cell<u64>>,
 }
 
 /// A process with its environment.
-pub(super) struct Host<N: Node> {
+pub(crate) struct Host<N: Node> {
     /// `None` if the node panicked at its start.
     process: Option<Process<N>>,
     io: interface::Io<N>,
@@ -248,7 +248,7 @@ impl<N: Node> System for Adapter<N> {
 
 /// The observer of each step: it checks the invariants, and records notes, statuses and assertions.
 #[derive(Default)]
-pub(super) struct Observer {
+pub(crate) struct Observer {
     steps: u64,
     statuses: BTreeMap<u32, String>,
 }
@@ -319,7 +319,7 @@ impl<N: Node> Watch<Adapter<N>> for Observer {
 }
 
 /// The operator, which only sends the final requests.
-pub(super) struct Auditor<N: Node> {
+pub(crate) struct Auditor<N: Node> {
     seed: u64,
     cluster: Cluster<N>,
     operations: u64,
@@ -369,13 +369,13 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
 
 /// The only property of a finished run.
 #[derive(Clone, Copy, VariantArray)]
-pub(super) enum HistoryProperty {
+pub(crate) enum HistoryProperty {
     Linearizability,
 }
 
 /// A finished run's history, with the checks to apply.
 #[derive_where(Clone)]
-pub(super) struct Evidence<N: Node>(Vec<DoneOf<Adapter<N>>>, Checks<N>);
+pub(crate) struct Evidence<N: Node>(Vec<DoneOf<Adapter<N>>>, Checks<N>);
 
 impl<N: Node> Judged for Adapter<N> {
     type Evidence = Evidence<N>;
@@ -426,7 +426,7 @@ impl<N: Node> Simpler for Adapter<N> {
 }
 
 /// The narrator, which describes messages in the node's own words.
-pub(super) struct NodeNarrator;
+pub(crate) struct NodeNarrator;
 
 impl<N: Node> Narrated for Adapter<N> {
     type Narrator = NodeNarrator;

@@ -11,28 +11,28 @@ use crate::check::{
 };
 
 /// The property that a history violates if the specification cannot explain it.
-pub(super) const LINEARIZABILITY: &str = "linearizability";
+pub(crate) const LINEARIZABILITY: &str = "linearizability";
 /// Reported if the checker ran out of its budget, so that an unchecked history never counts as a pass.
 const UNDECIDED: &str = "linearizability undecided";
 
 /// A named predicate of the running nodes.
-pub(super) type Predicate<N> = (&'static str, Arc<dyn Fn(&[&N]) -> bool + Send + Sync>);
+pub(crate) type Predicate<N> = (&'static str, Arc<dyn Fn(&[&N]) -> bool + Send + Sync>);
 
 /// The configured checks, with the other options that belong to the test and not to a scenario file.
 #[derive_where(Clone)]
-pub(super) struct Checks<N> {
-    pub(super) always: Vec<Predicate<N>>,
-    pub(super) sometimes: Vec<Predicate<N>>,
+pub(crate) struct Checks<N> {
+    pub(crate) always: Vec<Predicate<N>>,
+    pub(crate) sometimes: Vec<Predicate<N>>,
     /// The checker's budget. `None` turns the check off.
-    pub(super) linearizability: Option<u64>,
+    pub(crate) linearizability: Option<u64>,
     /// The time limit for each final request, in microseconds. `None` turns the check off.
-    pub(super) liveness_us: Option<u64>,
-    pub(super) every_node_serves: bool,
-    pub(super) max_steps: u64,
+    pub(crate) liveness_us: Option<u64>,
+    pub(crate) every_node_serves: bool,
+    pub(crate) max_steps: u64,
     /// The smallest cluster that shrinking may try.
-    pub(super) min_nodes: u32,
+    pub(crate) min_nodes: u32,
     /// The flags that the nodes can read.
-    pub(super) flags: Vec<&'static str>,
+    pub(crate) flags: Vec<&'static str>,
 }
 
 impl<N> Default for Checks<N> {
@@ -52,12 +52,12 @@ impl<N> Default for Checks<N> {
 
 impl<N: Node> Checks<N> {
     /// Returns the name of the first invariant that the running nodes violate.
-    pub(super) fn violated_invariant(&self, nodes: &[&N]) -> Option<&'static str> {
+    pub(crate) fn violated_invariant(&self, nodes: &[&N]) -> Option<&'static str> {
         self.always.iter().find(|(_, holds)| !holds(nodes)).map(|(name, _)| *name)
     }
 
     /// Checks a history. `numbers` holds each entry's operation number, by which the violation refers to it.
-    pub(super) fn check_history(
+    pub(crate) fn check_history(
         &self,
         history: &[Entry<'_, N::Spec>],
         numbers: &[usize],

@@ -19,9 +19,9 @@ use crate::{
 };
 
 /// The environment variable that names a scenario file to replay instead of a search.
-pub(super) const SCENARIO_VARIABLE: &str = "HARNESS_SCENARIO";
+pub(crate) const SCENARIO_VARIABLE: &str = "HARNESS_SCENARIO";
 /// The property of a [`Failure`] that is a mistake in the options or an unusable file, and not a finding.
-pub(super) const CONFIGURATION: &str = "configuration";
+pub(crate) const CONFIGURATION: &str = "configuration";
 /// The maximum size of a scenario file, in bytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
@@ -46,7 +46,7 @@ pub struct Failure {
 
 impl Failure {
     /// Creates a failure that has no run to show.
-    pub(super) fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
+    pub(crate) fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
         Violation::new(property, message).into()
     }
 }
@@ -89,17 +89,17 @@ impl std::error::Error for Failure {}
 
 /// Where a test's files go, and how its failures are replayed.
 #[derive(Clone, Debug)]
-pub(super) struct Output {
+pub(crate) struct Output {
     /// The name of the test, or `None` outside a test.
     test: Option<String>,
-    pub(super) directory: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
     /// Whether the failure is replayed by the `replay` subcommand of this program.
-    pub(super) is_command_line: bool,
+    pub(crate) is_command_line: bool,
 }
 
 impl Output {
     /// Returns the output of the calling test, whose thread the test runner names after it.
-    pub(super) fn of_current_test() -> Self {
+    pub(crate) fn of_current_test() -> Self {
         let test = std::thread::current().name().filter(|name| *name != "main").map(String::from);
         Self { test, directory: None, is_command_line: false }
     }
@@ -109,7 +109,7 @@ impl Output {
     }
 
     /// Returns the directory of the scenarios that every run replays.
-    pub(super) fn regressions(&self) -> PathBuf {
+    pub(crate) fn regressions(&self) -> PathBuf {
         let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
         self.directory
             .clone()
@@ -117,7 +117,7 @@ impl Output {
     }
 
     /// Returns the directory for files that are not kept: under the target directory that holds this program, if any.
-    pub(super) fn scratch(&self) -> PathBuf {
+    pub(crate) fn scratch(&self) -> PathBuf {
         let program = env::current_exe().unwrap_or_default();
         let target = program.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
         let default = || target.unwrap_or(Path::new("target")).join("harness").join(self.name());
@@ -125,7 +125,7 @@ impl Output {
     }
 
     /// Returns the command that runs this test or program with an environment variable, or with `arguments`.
-    pub(super) fn command(&self, variable: &str, value: &str, arguments: &str) -> String {
+    pub(crate) fn command(&self, variable: &str, value: &str, arguments: &str) -> String {
         let program = quoted(&env::args().next().unwrap_or_default());
         let package =
             env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}")).unwrap_or_default();
@@ -140,7 +140,7 @@ impl Output {
     }
 
     /// Saves a failing scenario in `directory`, under a name that its text determines, and returns the path.
-    pub(super) fn save<N: Node>(
+    pub(crate) fn save<N: Node>(
         &self,
         scenario: &Scenario<N>,
         violation: &Violation,
@@ -163,7 +163,7 @@ impl Output {
     }
 
     /// Runs the scenario of the file `path`, and returns its story. If it fails, also writes its report.
-    pub(super) fn replay<N: Node>(
+    pub(crate) fn replay<N: Node>(
         &self,
         scenario: &Scenario<N>,
         path: &Path,
@@ -190,7 +190,7 @@ impl Output {
 }
 
 /// Runs a scenario for its story, and fails if a second run differs.
-pub(super) fn run_repeatably<N: Node>(
+pub(crate) fn run_repeatably<N: Node>(
     scenario: &Scenario<N>,
 ) -> Result<Verdict<Adapter<N>>, Box<Failure>> {
     let run = |keep_text| caught(|| run::<Adapter<N>>(scenario, keep_text));
@@ -206,7 +206,7 @@ pub(super) fn run_repeatably<N: Node>(
 }
 
 /// Formats the story of a run, whose scenario may come from a file.
-pub(super) fn story_of<N: Node>(
+pub(crate) fn story_of<N: Node>(
     scenario: &Scenario<N>,
     verdict: &Verdict<Adapter<N>>,
     file: Option<&Path>,
@@ -226,7 +226,7 @@ fn quoted(word: &str) -> String {
 }
 
 /// Writes a file, creating its directory.
-pub(super) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
     let written =
         path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
     written.map_err(|error| {
@@ -235,7 +235,7 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
 }
 
 /// Reads a scenario file, and gives it the test's checks.
-pub(super) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Scenario<N>, Box<Failure>> {
+pub(crate) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Scenario<N>, Box<Failure>> {
     let invalid = |error: &dyn fmt::Display| {
         Failure::new(CONFIGURATION, format!("{}: {error}", path.display()))
     };

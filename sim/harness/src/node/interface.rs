@@ -23,7 +23,7 @@ pub type Response<N> = <<N as Node>::Spec as Spec>::Response;
 /// One node of the system under test: a state machine that takes one input at a time.
 ///
 /// A node must act only through its [`Io`]. Threads, the system clock, `thread_rng` and the iteration order of std's
-/// `HashMap` all make runs irreproducible, which [`Sim`](super::Sim) reports as a failure. A panic is a failure too, so
+/// `HashMap` all make runs irreproducible, which [`Sim`](crate::Sim) reports as a failure. A panic is a failure too, so
 /// assertions inside the node are checked.
 pub trait Node: Sized + 'static {
     /// A message between nodes. Its `Debug` output goes into the event log, so it must be deterministic.
@@ -69,7 +69,7 @@ pub enum Input<N: Node> {
 /// A message or a reply that leaves a node.
 #[derive_where(Clone)]
 #[derive_where(PartialEq, Eq, Hash; N::Message)]
-pub(super) enum Outgoing<N: Node> {
+pub(crate) enum Outgoing<N: Node> {
     Message(NodeId, N::Message),
     /// `None` is a rejection.
     Reply(RequestId, Option<Response<N>>),
@@ -77,15 +77,15 @@ pub(super) enum Outgoing<N: Node> {
 
 /// The effects of one step.
 #[derive_where(Default)]
-pub(super) struct Effects<N: Node> {
-    pub(super) outgoing: Vec<Outgoing<N>>,
+pub(crate) struct Effects<N: Node> {
+    pub(crate) outgoing: Vec<Outgoing<N>>,
     /// Outputs that wait for a log position to be durable.
-    pub(super) held: Vec<(u64, Outgoing<N>)>,
-    pub(super) records: Vec<N::Record>,
+    pub(crate) held: Vec<(u64, Outgoing<N>)>,
+    pub(crate) records: Vec<N::Record>,
     /// Tags, with their delays in microseconds.
-    pub(super) timers: Vec<(u64, u64)>,
-    pub(super) notes: Vec<String>,
-    pub(super) assertions: Vec<(&'static str, bool)>,
+    pub(crate) timers: Vec<(u64, u64)>,
+    pub(crate) notes: Vec<String>,
+    pub(crate) assertions: Vec<(&'static str, bool)>,
 }
 
 /// A node's access to its environment: the network, clients, its log, clocks, timers and random numbers.
@@ -94,19 +94,19 @@ pub struct Io<N: Node> {
     nodes: u32,
     seed: u64,
     /// The flags that are set, each with whether the node has read it since the last report.
-    pub(super) flags: Vec<(&'static str, Cell<bool>)>,
-    pub(super) now_us: u64,
-    pub(super) uptime_us: u64,
+    pub(crate) flags: Vec<(&'static str, Cell<bool>)>,
+    pub(crate) now_us: u64,
+    pub(crate) uptime_us: u64,
     /// The generator, from its first use on.
-    pub(super) random: Option<Random>,
-    pub(super) appended: u64,
-    pub(super) synced: u64,
-    pub(super) keeps_notes: bool,
-    pub(super) effects: Effects<N>,
+    pub(crate) random: Option<Random>,
+    pub(crate) appended: u64,
+    pub(crate) synced: u64,
+    pub(crate) keeps_notes: bool,
+    pub(crate) effects: Effects<N>,
 }
 
 impl<N: Node> Io<N> {
-    pub(super) fn new(id: NodeId, nodes: u32, seed: u64, flags: &[&'static str]) -> Self {
+    pub(crate) fn new(id: NodeId, nodes: u32, seed: u64, flags: &[&'static str]) -> Self {
         Self {
             id,
             nodes,
@@ -137,7 +137,7 @@ impl<N: Node> Io<N> {
         self.nodes as usize / 2 + 1
     }
 
-    /// Returns whether the test has set this flag with [`Sim::flag`](super::Sim::flag). Use flags to select a configuration of
+    /// Returns whether the test has set this flag with [`Sim::flag`](crate::Sim::flag). Use flags to select a configuration of
     /// the node, or a planted bug.
     pub fn has_flag(&self, name: &str) -> bool {
         self.flags
@@ -203,7 +203,7 @@ impl<N: Node> Io<N> {
     }
 
     /// Returns the wall clock, as the time since the Unix epoch. It jumps under
-    /// [`Sim::clock_jumps`](super::Sim::clock_jumps), and is always zero under `Model`.
+    /// [`Sim::clock_jumps`](crate::Sim::clock_jumps), and is always zero under `Model`.
     pub fn now(&self) -> Duration {
         Duration::from_micros(self.now_us)
     }

@@ -13,11 +13,11 @@ const MAX_LOOPBACK: usize = 10_000;
 /// A running node.
 #[derive_where(Clone; N: Clone)]
 #[derive_where(PartialEq, Eq, Hash; N, N::Message)]
-pub(super) struct Process<N: Node> {
-    pub(super) node: N,
+pub(crate) struct Process<N: Node> {
+    pub(crate) node: N,
     /// The positions of the last appended record and the last durable one.
-    pub(super) appended: u64,
-    pub(super) synced: u64,
+    pub(crate) appended: u64,
+    pub(crate) synced: u64,
     /// Outputs that wait for a position to be durable.
     held: Vec<(u64, Outgoing<N>)>,
     /// The requests whose clients are connected to this process and have no answer yet.
@@ -26,7 +26,7 @@ pub(super) struct Process<N: Node> {
 
 impl<N: Node> Process<N> {
     /// Starts a node, and leaves its effects in `io`. Also returns a description of any misuse of `io`.
-    pub(super) fn start(
+    pub(crate) fn start(
         io: &mut Io<N>,
         recovered: Vec<N::Record>,
         issued: u64,
@@ -45,7 +45,7 @@ impl<N: Node> Process<N> {
     /// # Errors
     ///
     /// Returns a description of any misuse of `io`.
-    pub(super) fn step(
+    pub(crate) fn step(
         &mut self,
         input: Input<N>,
         io: &mut Io<N>,

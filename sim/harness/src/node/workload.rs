@@ -9,14 +9,17 @@ use super::{checks::Checks, interface::Node};
 use crate::{
     check::spec::Spec,
     explore::swarm,
-    fault::{Fault, FaultKind, FaultName},
-    scenario::{
-        self, Operation, Setup,
-        sense::{MAX_US, Sense, within},
-        version::FileVersion,
+    input::{
+        clock::ClockSpec,
+        fault::{Fault, FaultKind, FaultName},
+        network::Network,
+        scenario::{
+            self, Operation, Setup,
+            sense::{MAX_US, Sense, within},
+            version::FileVersion,
+        },
     },
     util::random::Random,
-    world::{clock::ClockSpec, network::Network},
 };
 
 /// The ranges of fsync latency that seeds choose from, in microseconds. Slow disks widen the window in which a crash loses
@@ -24,13 +27,13 @@ use crate::{
 const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
 
 /// A scenario of the node `N`.
-pub(super) type Scenario<N> = scenario::Scenario<Cluster<N>, Call<<N as Node>::Spec>, ()>;
+pub(crate) type Scenario<N> = scenario::Scenario<Cluster<N>, Call<<N as Node>::Spec>, ()>;
 
 /// A request, as a scenario's action.
 #[derive(Serialize, Deserialize)]
 #[derive_where(Clone, PartialEq, Hash)]
 #[serde(transparent, bound = "")]
-pub(super) struct Call<S: Spec>(pub(super) S::Request);
+pub(crate) struct Call<S: Spec>(pub(crate) S::Request);
 
 impl<S: Spec> fmt::Debug for Call<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -52,18 +55,18 @@ impl<S: Spec> scenario::Action for Call<S> {
 #[derive(Serialize, Deserialize)]
 #[derive_where(Clone, Debug, PartialEq)]
 #[serde(deny_unknown_fields, bound = "")]
-pub(super) struct Cluster<N> {
-    pub(super) nodes: u32,
+pub(crate) struct Cluster<N> {
+    pub(crate) nodes: u32,
     /// The minimum and maximum fsync latency, in microseconds.
-    pub(super) sync_us: (u64, u64),
-    pub(super) client_timeout_us: u64,
+    pub(crate) sync_us: (u64, u64),
+    pub(crate) client_timeout_us: u64,
     /// Whether the scenario is a model's counterexample, whose nodes must see the model's clocks and random numbers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) counterexample: bool,
+    pub(crate) counterexample: bool,
     /// The checks are code, so the test supplies them and the file does not.
     #[serde(skip)]
     #[derive_where(skip)]
-    pub(super) checks: Checks<N>,
+    pub(crate) checks: Checks<N>,
 }
 
 impl<N> Setup for Cluster<N> {
@@ -87,17 +90,17 @@ impl<N> Setup for Cluster<N> {
 
 /// The settings from which each seed's scenario is generated.
 #[derive(Clone, Debug)]
-pub(super) struct Workload {
-    pub(super) nodes: RangeInclusive<u32>,
-    pub(super) clients: u32,
-    pub(super) operations: u32,
-    pub(super) load_ms: u64,
-    pub(super) client_timeout_us: u64,
-    pub(super) max_latency_us: u64,
-    pub(super) disabled_faults: Vec<FaultName>,
-    pub(super) clock_jumps: bool,
-    pub(super) message_loss: bool,
-    pub(super) message_duplication: bool,
+pub(crate) struct Workload {
+    pub(crate) nodes: RangeInclusive<u32>,
+    pub(crate) clients: u32,
+    pub(crate) operations: u32,
+    pub(crate) load_ms: u64,
+    pub(crate) client_timeout_us: u64,
+    pub(crate) max_latency_us: u64,
+    pub(crate) disabled_faults: Vec<FaultName>,
+    pub(crate) clock_jumps: bool,
+    pub(crate) message_loss: bool,
+    pub(crate) message_duplication: bool,
 }
 
 impl Default for Workload {
@@ -119,7 +122,7 @@ impl Default for Workload {
 
 impl Workload {
     /// Generates the scenario of a seed.
-    pub(super) fn scenario<N: Node>(&self, seed: u64, checks: &Checks<N>) -> Scenario<N> {
+    pub(crate) fn scenario<N: Node>(&self, seed: u64, checks: &Checks<N>) -> Scenario<N> {
         let mut random = Random::new(seed, "cluster");
         let nodes = random.random_range(self.nodes.clone());
         let cluster = Cluster {

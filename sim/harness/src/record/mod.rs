@@ -1,7 +1,4 @@
-//! Records of a run: its history, event log, counters and step trace.
+//! The results of a run that do not depend on the system: its history and its counters.
 
-pub mod annotation;
 pub mod history;
-pub mod log;
 pub mod tally;
-pub mod trace;

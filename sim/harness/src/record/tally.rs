@@ -8,7 +8,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::{fault::FaultName, world::network::Counted};
+use crate::input::{fault::FaultName, network::Counted};
 
 /// A category of counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

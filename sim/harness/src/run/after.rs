@@ -2,10 +2,10 @@
 
 use super::{LIVENESS, Phase, Run, clients::AUDITOR};
 use crate::{
-    check::{property::Judged, violation::Violation},
-    operator::Operator as _,
+    check::violation::Violation,
+    input::scenario::{Action as _, Setup as _},
     record::{history::Outcome, tally::Sometimes},
-    scenario::{Action as _, Setup as _},
+    run::{operator::Operator as _, property::Judged},
     util::text::length,
     world::Wake,
 };

@@ -2,15 +2,13 @@
 
 use super::{Phase, Run};
 use crate::{
-    check::{property::Judged, violation::Violation, watch::Watch as _},
-    operator::Operator as _,
-    record::{
-        history::{Done, Outcome, TIMEOUT},
-        log::{Event, Happened},
-    },
-    scenario::Action as _,
-    system::DoneOf,
-    world::{INVARIANT, MISUSE, Wake},
+    check::violation::Violation,
+    events::log::{Event, Happened},
+    input::scenario::Action as _,
+    interface::system::DoneOf,
+    record::history::{Done, Outcome, TIMEOUT},
+    run::{operator::Operator as _, property::Judged},
+    world::{INVARIANT, MISUSE, Wake, watch::Watch as _},
 };
 
 /// The client number of the auditor, which sends the final requests after convergence.

@@ -2,10 +2,10 @@
 
 use super::{Phase, Run};
 use crate::{
-    check::property::Judged,
-    fault::FaultKind,
-    operator::Operator as _,
-    record::{history::Outcome, log::Event, tally::Topic},
+    events::log::Event,
+    input::fault::FaultKind,
+    record::{history::Outcome, tally::Topic},
+    run::{operator::Operator as _, property::Judged},
     world::{CrashKind, Wake, host::CrashPoint},
 };
 

@@ -3,6 +3,8 @@
 mod after;
 pub mod clients;
 mod faults;
+pub(crate) mod operator;
+pub(crate) mod property;
 mod script;
 
 use std::{collections::VecDeque, time::Duration};
@@ -10,18 +12,16 @@ use std::{collections::VecDeque, time::Duration};
 use derive_where::derive_where;
 
 use crate::{
-    check::{
-        property::{self, Judged},
-        violation::Violation,
-    },
-    operator::Operator as _,
-    record::{
+    check::violation::Violation,
+    events::{
         log::{Event, Log, Told},
-        tally::{Tally, Topic},
         trace::RecordedStep,
     },
-    system::{DoneOf, ScenarioOf},
-    world::{MISUSE, Turn, Wake, World, network::Sent},
+    input::network::Sent,
+    interface::system::{DoneOf, ScenarioOf},
+    record::tally::{Tally, Topic},
+    run::{operator::Operator as _, property::Judged},
+    world::{MISUSE, Turn, Wake, World},
 };
 
 /// The property that is violated if a converged cluster does not serve requests.

@@ -2,9 +2,10 @@
 
 use super::{Phase, Run};
 use crate::{
-    check::{property::Judged, violation::Violation},
-    record::log::Event,
-    scenario::{Operation, script::ScriptStep},
+    check::violation::Violation,
+    events::log::Event,
+    input::scenario::{Operation, script::ScriptStep},
+    run::property::Judged,
     world::{CrashKind, Wake},
 };
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    record::{annotation::Annotation, log::Told},
-    system::System,
+    events::{annotation::Annotation, log::Told},
+    interface::system::System,
 };
 
 /// The maximum number of positions that one line lists.

@@ -7,13 +7,16 @@ use super::{
     narrator::{Message, Narrated, Narrator as _, is_about},
 };
 use crate::{
-    fault::{Fault, FaultKind, FaultName},
-    record::{annotation::Annotation, history::Outcome, log::Happened},
+    events::{annotation::Annotation, log::Happened},
+    input::{
+        fault::{Fault, FaultKind, FaultName},
+        network::Fate,
+        scenario::script::ScriptStep,
+    },
+    interface::system::ScenarioOf,
+    record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
-    scenario::script::ScriptStep,
-    system::ScenarioOf,
     util::text::{length, ms, truncated},
-    world::network::Fate,
 };
 
 /// The maximum number of operations in a story, besides those that show the violation.

@@ -15,10 +15,10 @@ use self::{
     narrator::{Narrated, Narrator as _},
 };
 use crate::{
+    input::scenario::Setup as _,
+    interface::system::ScenarioOf,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
-    scenario::Setup as _,
-    system::ScenarioOf,
     util::text::{TIED, ms, nodes, wrapped},
 };
 

@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::{check::property::Judged, run::Verdict, scenario::Action as _, system::DoneOf};
+use crate::{
+    input::scenario::Action as _,
+    interface::system::DoneOf,
+    run::{Verdict, property::Judged},
+};
 
 /// A system whose runs can be printed as stories.
 pub trait Narrated: Judged {

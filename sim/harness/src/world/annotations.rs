@@ -1,9 +1,8 @@
 //! The annotations that the world adds for stories and reports: journal activity, and messages with a scheduled fate.
 
 use crate::{
-    check::watch::Watched,
-    record::{annotation::Annotation, log::Happened},
-    world::cluster::World,
+    events::{annotation::Annotation, log::Happened},
+    world::{cluster::World, watch::Watched},
 };
 
 impl<S: Watched> World<S> {

@@ -8,26 +8,27 @@ use std::{
 use strum::VariantArray as _;
 
 use crate::{
-    check::{
-        violation::Violation,
-        watch::{Scene, Watch as _, Watched},
-    },
-    record::{
+    check::violation::Violation,
+    events::{
         annotation::Annotation,
         log::{Event, Log},
-        tally::{HotCounters, Sometimes, Tally, Topic},
         trace::{Given, RecordedStep},
     },
-    scenario::Setup as _,
-    system::{Effects, Input, ScenarioOf, System},
+    input::{
+        clock::NodeClock,
+        network::{Counted, Fate},
+        scenario::Setup as _,
+    },
+    interface::system::{Effects, Input, ScenarioOf, System},
+    record::tally::{HotCounters, Sometimes, Tally, Topic},
     util::{panics::panic_text, random::Random},
     world::{
-        clock::NodeClock,
         host::{CrashPoint, Host, Hosts},
-        network::{Counted, Fate, SimNetwork},
+        network::SimNetwork,
         own_disk::{CrashKind, DiskFaults, Storage},
         queue::{Queue, QueuedEvent, Wake},
         waiting::Pending,
+        watch::{Scene, Watch as _, Watched},
     },
 };
 

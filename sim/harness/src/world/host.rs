@@ -3,9 +3,9 @@
 use std::cell::Ref;
 
 use crate::{
-    journal::Disks,
-    system::{Io, System},
-    world::{clock::NodeClock, own_disk::Storage, queue::QueuedEvent},
+    input::{clock::NodeClock, disks::Disks},
+    interface::system::{Io, System},
+    world::{own_disk::Storage, queue::QueuedEvent},
 };
 
 /// The point within a future step at which a node loses power. The node need not have started yet.

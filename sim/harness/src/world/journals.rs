@@ -1,16 +1,15 @@
 //! The driver of a system's own journal: recovery, writes, fsyncs, compaction, and process exit on disk errors.
 
 use crate::{
-    check::{
-        violation::Violation,
-        watch::{Watch as _, Watched},
-    },
-    journal::{Failed, Opened, Sometimes, Unopened},
-    record::{annotation::Annotation, log::Event, tally::Tally},
+    check::violation::Violation,
+    events::{annotation::Annotation, log::Event},
+    interface::journal::{Failed, Opened, Sometimes, Unopened},
+    record::tally::Tally,
     world::{
         cluster::World,
         own_disk::{CrashKind, DiskFaults, Storage},
         queue::QueuedEvent,
+        watch::{Watch as _, Watched},
     },
 };
 

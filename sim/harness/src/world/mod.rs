@@ -1,9 +1,7 @@
 //! The simulated environment: skewed clocks, a lossy network, disks and power failures.
 
 mod annotations;
-pub mod clock;
 mod cluster;
-pub mod disk;
 pub mod host;
 mod journals;
 pub mod network;
@@ -13,6 +11,7 @@ mod queue;
 mod schedule;
 mod script;
 mod waiting;
+pub(crate) mod watch;
 mod wheel;
 
 pub(crate) use self::own_disk::CrashKind;
@@ -20,3 +19,4 @@ pub use self::{
     cluster::{INVARIANT, MISUSE, Turn, World},
     queue::Wake,
 };
+pub use crate::{input::clock, interface::ideal_journal as disk};

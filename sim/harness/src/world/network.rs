@@ -5,84 +5,15 @@
 use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
-use serde::{Deserialize, Serialize};
-use strum::{IntoStaticStr, VariantArray};
 
 use super::schedule::Schedule;
-pub use super::schedule::{Fate, Sent};
+pub use crate::input::network::{Counted, Fate, Link, Network, Sent};
 use crate::util::random::Random;
 
 /// The maximum factor by which a long tail multiplies a latency.
 const MAX_TAIL_FACTOR: u64 = 1_024;
 /// The maximum delay that a long tail adds, in microseconds.
 const MAX_TAIL_US: u64 = 5_000_000;
-
-/// The network configuration: its baseline behavior without faults.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Network {
-    /// The default link, used for every pair of nodes that `links` does not list.
-    pub usual: Link,
-    /// Per-link overrides: sender, receiver and link.
-    pub links: Vec<(u32, u32, Link)>,
-    /// Explicit fates of individual messages. Unlisted messages get the minimum latency. With `None`, fates are random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub schedule: Option<Vec<Sent>>,
-}
-
-impl Network {
-    /// Creates a network in which all links are equal.
-    pub fn of(usual: Link) -> Self {
-        Self { usual, links: Vec::new(), schedule: None }
-    }
-}
-
-/// The behavior of a link, in one direction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Link {
-    /// The minimum and maximum latency, in microseconds.
-    pub latency_us: (u64, u64),
-    /// The loss rate, in thousandths.
-    pub loss: u32,
-    /// The duplication rate, in thousandths.
-    pub duplicate: u32,
-    /// The reordering rate, in thousandths: the share of messages that are delayed so that later ones overtake them.
-    pub reorder: u32,
-}
-
-/// The message counters, by outcome.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
-pub enum Counted {
-    /// Delivered to a running node.
-    #[strum(serialize = "delivered")]
-    Delivered,
-    /// Duplicated.
-    #[strum(serialize = "doubled")]
-    Doubled,
-    /// Delayed, so that later messages overtake it.
-    #[strum(serialize = "held back")]
-    HeldBack,
-    /// Dropped by random loss.
-    #[strum(serialize = "lost")]
-    Lost,
-    /// Dropped by a partition.
-    #[strum(serialize = "cut")]
-    Cut,
-    /// Dropped because the receiver is down.
-    #[strum(serialize = "to a node that is down")]
-    Nowhere,
-    /// Withheld from the stale node.
-    #[strum(serialize = "withheld")]
-    Withheld,
-}
-
-impl Counted {
-    /// Returns the name used in tables.
-    pub fn name(self) -> &'static str {
-        self.into()
-    }
-}
 
 /// The state of the simulated network, including its active faults.
 #[derive(Debug)]

@@ -3,7 +3,8 @@
 use super::disk::Journal;
 use crate::{
     disk::Disk,
-    journal::{Disks, Failed, Opened, OwnJournal, Sometimes},
+    input::disks::Disks,
+    interface::journal::{Failed, Opened, OwnJournal, Sometimes},
     record::tally::Tally,
     util::random::Random,
 };

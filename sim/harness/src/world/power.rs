@@ -1,15 +1,15 @@
 //! Node lifecycle: starts, crashes, pauses and clock jumps.
 
 use crate::{
-    check::watch::{Watch as _, Watched},
-    record::{log::Event, tally::Sometimes, trace::Given},
-    scenario::Setup as _,
-    system::Effects,
+    events::{log::Event, trace::Given},
+    input::{clock::NodeClock, scenario::Setup as _},
+    interface::system::Effects,
+    record::tally::Sometimes,
     world::{
-        clock::NodeClock,
         cluster::World,
         host::{CrashPoint, Host},
         own_disk::CrashKind,
+        watch::{Watch as _, Watched},
     },
 };
 

@@ -1,6 +1,6 @@
 //! The simulation's event queue.
 
-use crate::{system::System, world::wheel::Wheel};
+use crate::{interface::system::System, world::wheel::Wheel};
 
 /// A scheduled wake-up of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,59 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-use crate::scenario::sense::{MAX_US, Sense, no_sense, within};
-
-/// The fate of a message: whether and when it is delivered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Fate {
-    /// Delivered after this many microseconds.
-    Arrives(u64),
-    /// Duplicated: delivered after each of these delays, in microseconds.
-    Twice(u64, u64),
-    /// Reordered: delivered after this many microseconds, long enough for later messages to overtake it.
-    HeldBack(u64),
-    /// Dropped by random loss.
-    Lost,
-    /// Dropped by a partition.
-    Cut,
-    /// Pending until the script delivers or drops it.
-    Waits,
-}
-
-impl Fate {
-    /// Checks that this fate is valid in a schedule.
-    pub(crate) fn check(self) -> Sense {
-        match self {
-            Fate::Arrives(after) | Fate::HeldBack(after) => {
-                within("a scheduled message's delay", after, 0..=MAX_US)
-            }
-            Fate::Twice(first, second) => {
-                within("a scheduled message's delay", first.max(second), 0..=MAX_US)
-            }
-            Fate::Lost => Ok(()),
-            Fate::Cut => no_sense(
-                "a scheduled message cannot be Cut, because only faults cut links; use Lost",
-            ),
-            Fate::Waits => no_sense("Waits is not allowed in a schedule; use a script"),
-        }
-    }
-}
-
-/// An item of a network schedule: a message and its fate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Sent {
-    /// The sender.
-    pub from: u32,
-    /// The receiver.
-    pub to: u32,
-    /// The message's sequence number: the number of earlier messages on the same link.
-    pub after: u64,
-    /// The message's fate.
-    pub fate: Fate,
-}
+use crate::input::network::{Fate, Sent};
 
 /// The state of replaying or recording a schedule.
 #[derive(Debug, Default)]

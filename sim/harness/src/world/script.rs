@@ -1,10 +1,9 @@
 //! Scripted scheduling: the script decides which message is delivered and which timer fires.
 
 use crate::{
-    check::watch::Watched,
-    record::log::Event,
-    scenario::script::{ScriptStep, Unfit},
-    world::{cluster::World, queue::QueuedEvent, waiting::Pending},
+    events::log::Event,
+    input::scenario::script::{ScriptStep, Unfit},
+    world::{cluster::World, queue::QueuedEvent, waiting::Pending, watch::Watched},
 };
 
 impl<S: Watched> World<S> {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use derive_where::derive_where;
 
 use crate::{
-    scenario::script::{Unfit, Wire},
-    system::System,
+    input::scenario::script::{Unfit, Wire},
+    interface::system::System,
 };
 
 /// A pending message: id, sender, receiver and message.

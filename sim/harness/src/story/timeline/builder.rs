@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::item::{Item, Kind, Point, Relevance, State, clipped};
 use crate::{
-    fault::FaultKind,
-    record::{annotation::Annotation, history::Outcome, log::Happened},
+    events::{annotation::Annotation, log::Happened},
+    input::{
+        fault::FaultKind,
+        network::Fate,
+        scenario::{Action as _, script::ScriptStep},
+    },
+    record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
-    scenario::{Action as _, script::ScriptStep},
     story::{
         journal::Journals,
         narrator::{Message, Narrated, Narrator as _},
     },
     util::text::length,
-    world::network::Fate,
 };
 
 /// A message that was sent.

@@ -12,7 +12,7 @@ use super::{
     narrator::{Narrated, Narrator as _},
     story,
 };
-use crate::{run::Verdict, system::ScenarioOf};
+use crate::{interface::system::ScenarioOf, run::Verdict};
 
 /// The maximum number of items on a page: operations, messages, faults, journal entries, statuses and notes. A page of
 /// a longer run keeps those nearest to the violation, and says how many it omits.

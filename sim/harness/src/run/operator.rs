@@ -1,10 +1,9 @@
 //! The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 
 use crate::{
-    check::watch::Watched,
-    fault::FaultKind,
-    system::{DoneOf, ScenarioOf, System},
-    world::World,
+    input::fault::FaultKind,
+    interface::system::{DoneOf, ScenarioOf, System},
+    world::{World, watch::Watched},
 };
 
 /// A system that has an operator.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 
 use crate::{
-    scenario::sense::{MAX_MS, MAX_US, Sense, thousandths, within},
+    input::scenario::sense::{MAX_MS, MAX_US, Sense, thousandths, within},
     util::text::{TIED, count, length, nodes},
 };
 

@@ -10,13 +10,15 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     disk::Disk,
-    journal::{Opened, Unopened},
+    input::scenario::{Action, Scenario, Setup},
+    interface::{
+        ideal_journal::Journal,
+        journal::{Opened, Unopened},
+    },
     record::{
         history::{Done, Outcome},
         tally::Tally,
     },
-    scenario::{Action, Scenario, Setup},
-    world::disk::Journal,
 };
 
 /// The system under test. Nodes are numbered from 1, and displayed as n1, n2, …
@@ -52,7 +54,12 @@ pub trait System: Sized + 'static {
     /// The session state that a client keeps between operations.
     type Client;
     /// An administrative operation, as stored in scenarios.
-    type Wish: crate::scenario::Wish + Clone + Debug + PartialEq + Serialize + DeserializeOwned;
+    type Wish: crate::input::scenario::Wish
+        + Clone
+        + Debug
+        + PartialEq
+        + Serialize
+        + DeserializeOwned;
     /// An administrative request, as a node receives it from the operator.
     type Change: Clone + Debug + Hash;
 

@@ -1,5 +1,7 @@
 //! The simulation builder.
 
+mod cli;
+
 use std::{
     env, fmt, fs,
     ops::RangeInclusive,
@@ -8,23 +10,25 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    adapter::{Adapter, FLAG, SOMETIMES},
-    checks::Checks,
-    failure::{self, CONFIGURATION, Failure, Output, SCENARIO_VARIABLE},
-    interface::Node,
-    workload::{Scenario, Workload},
-};
 use crate::{
     check::violation::Violation,
     explore::{
         shrink::{Budget, shrink},
         sweep::{self, DETERMINISM, Sweep, Swept, caught, is_nondeterministic},
     },
-    fault::FaultName,
+    input::{
+        fault::FaultName,
+        scenario::sense::{Sense, within},
+    },
+    node::{
+        adapter::{Adapter, FLAG, SOMETIMES},
+        checks::Checks,
+        failure::{self, CONFIGURATION, Failure, Output, SCENARIO_VARIABLE},
+        interface::Node,
+        workload::{Scenario, Workload},
+    },
     record::tally::Topic,
     run::run,
-    scenario::sense::{Sense, within},
     util::{panics::quiet_this_thread, text},
 };
 
@@ -54,11 +58,11 @@ const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
 /// | `HARNESS_SCENARIO` | Replays only this scenario file |
 #[must_use = "a simulation does nothing until `check`, `run` or `main` is called"]
 pub struct Sim<N: Node> {
-    pub(super) workload: Workload,
-    pub(super) checks: Checks<N>,
-    pub(super) output: Output,
-    pub(super) seeds: u64,
-    pub(super) shrink_for: Duration,
+    workload: Workload,
+    checks: Checks<N>,
+    output: Output,
+    seeds: u64,
+    shrink_for: Duration,
 }
 
 /// The result of a sweep that passed.
@@ -195,7 +199,7 @@ impl<N: Node> Sim<N> {
         self
     }
 
-    /// Sets a flag, which nodes read with [`Io::has_flag`](super::Io::has_flag). A sweep fails if no node reads it, which catches a
+    /// Sets a flag, which nodes read with [`Io::has_flag`](crate::Io::has_flag). A sweep fails if no node reads it, which catches a
     /// misspelling. Scenario files do not record flags. By default there is none.
     pub fn flag(mut self, name: &'static str) -> Self {
         self.checks.flags.push(name);
@@ -318,7 +322,7 @@ impl<N: Node> Sim<N> {
     }
 
     /// Checks that the options are within their limits.
-    pub(super) fn validate(&self) -> Result<(), Box<Failure>> {
+    fn validate(&self) -> Result<(), Box<Failure>> {
         let Workload { nodes, clients, operations, load_ms, client_timeout_us, .. } =
             &self.workload;
         let check = || -> Sense {
@@ -333,7 +337,7 @@ impl<N: Node> Sim<N> {
         check().map_err(|error| Failure::new(CONFIGURATION, error.to_string()))
     }
 
-    pub(super) fn replay_regressions(&self) -> Result<usize, Box<Failure>> {
+    fn replay_regressions(&self) -> Result<usize, Box<Failure>> {
         let directory = self.output.regressions();
         let entries = match fs::read_dir(&directory) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),
@@ -350,15 +354,11 @@ impl<N: Node> Sim<N> {
         Ok(paths.len())
     }
 
-    pub(super) fn scenario(&self, seed: u64) -> Scenario<N> {
+    fn scenario(&self, seed: u64) -> Scenario<N> {
         self.workload.scenario(seed, &self.checks)
     }
 
-    pub(super) fn sweep(
-        &self,
-        sweep: &Sweep,
-        progress: impl Fn(u64) + Sync,
-    ) -> Result<Swept, Box<Failure>> {
+    fn sweep(&self, sweep: &Sweep, progress: impl Fn(u64) + Sync) -> Result<Swept, Box<Failure>> {
         let run_seed = |seed, keep_text| {
             quiet_this_thread();
             run::<Adapter<N>>(&self.scenario(seed), keep_text)
@@ -368,7 +368,7 @@ impl<N: Node> Sim<N> {
     }
 
     /// Fails if a "sometimes" assertion was evaluated and never true, or a flag was never read.
-    pub(super) fn check_coverage(&self, swept: &Swept) -> Result<(), Box<Failure>> {
+    fn check_coverage(&self, swept: &Swept) -> Result<(), Box<Failure>> {
         let is_read = |flag: &&&str| {
             swept.tally.checks().any(|(name, _)| name.strip_prefix(FLAG) == Some(flag))
         };
@@ -391,7 +391,7 @@ impl<N: Node> Sim<N> {
     }
 
     /// Fails if a seed has failed. It shrinks the first one, and saves the result in `directory`.
-    pub(super) fn judge(&self, swept: &Swept, directory: &Path) -> Result<(), Box<Failure>> {
+    fn judge(&self, swept: &Swept, directory: &Path) -> Result<(), Box<Failure>> {
         let Some(failed) = swept.failed.first() else {
             return if swept.seeds == 0 {
                 Err(Failure::new(
@@ -414,7 +414,7 @@ impl<N: Node> Sim<N> {
     }
 
     /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
-    pub(super) fn minimize(
+    fn minimize(
         &self,
         scenario: &Scenario<N>,
         violation: &Violation,
@@ -447,7 +447,7 @@ impl<N: Node> Sim<N> {
     }
 }
 
-pub(super) fn cores() -> usize {
+fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 

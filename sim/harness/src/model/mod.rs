@@ -7,22 +7,24 @@ use std::{env, fmt, hash::Hash, path::PathBuf, sync::Arc, time::Instant};
 use stateright::{Checker as _, HasDiscoveries, Model as _};
 
 use self::state::{ALL_ANSWERED, Budget, SAFETY, Space};
-use super::{
-    checks::Checks,
-    failure::{self, CONFIGURATION, Failure, Output, SCENARIO_VARIABLE},
-    interface::{Node, NodeId, Request},
-    workload::{Call, Cluster, Scenario},
-};
 use crate::{
     check::violation::Violation,
-    run::LIVENESS,
-    scenario::{
-        Operation,
-        script::ScriptStep,
-        sense::{Sense, within},
-        version::FileVersion,
+    input::{
+        network::{Link, Network},
+        scenario::{
+            Operation,
+            script::ScriptStep,
+            sense::{Sense, within},
+            version::FileVersion,
+        },
     },
-    world::network::{Link, Network},
+    node::{
+        checks::Checks,
+        failure::{self, CONFIGURATION, Failure, Output, SCENARIO_VARIABLE},
+        interface::{Node, NodeId, Request},
+        workload::{Call, Cluster, Scenario},
+    },
+    run::LIVENESS,
 };
 
 /// An exhaustive exploration of a small cluster of `N`, with stateright. It needs the cargo feature `model`.
@@ -125,7 +127,7 @@ impl<N: Node> Model<N> {
         self
     }
 
-    /// Sets a flag, which nodes read with [`Io::has_flag`](super::Io::has_flag). By default there is none.
+    /// Sets a flag, which nodes read with [`Io::has_flag`](crate::Io::has_flag). By default there is none.
     pub fn flag(mut self, name: &'static str) -> Self {
         self.space.checks.flags.push(name);
         self

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::log::{Happened, Log};
-use crate::system::System;
+use crate::interface::system::System;
 
 /// The label under which an annotation is stored as a [`Happened::Said`], with JSON as its text.
 const LABEL: &str = "annotation";

@@ -3,7 +3,7 @@
 
 use derive_where::derive_where;
 
-use crate::system::{Effects, Input, System};
+use crate::interface::system::{Effects, Input, System};
 
 /// The cause of a recorded step.
 #[derive_where(Clone, Debug)]

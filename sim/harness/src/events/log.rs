@@ -11,7 +11,10 @@ use std::{
 use derive_where::derive_where;
 use rustc_hash::FxHasher;
 
-use crate::{fault::FaultKind, scenario::script::ScriptStep, system::System, world::network::Fate};
+use crate::{
+    input::{fault::FaultKind, network::Fate, scenario::script::ScriptStep},
+    interface::system::System,
+};
 
 /// An event in the log.
 #[derive_where(Hash)]

@@ -18,13 +18,11 @@ use self::{
     sense::{MAX_MS, MAX_US, NoSense, Sense, no_sense, no_sense_of, range_us, thousandths, within},
     version::FileVersion,
 };
-use crate::{
+use crate::input::{
+    clock::ClockSpec,
+    disks::Disks,
     fault::Fault,
-    journal::Disks,
-    world::{
-        clock::ClockSpec,
-        network::{Link, Network},
-    },
+    network::{Link, Network},
 };
 
 /// The maximum number of administrative operations in a run.

@@ -13,13 +13,13 @@ use stateright::Property;
 
 use crate::{
     check::{linearizability::Entry, violation::Violation},
+    input::scenario::script::{ScriptStep, Wire},
     node::{
         adapter::Timer,
         checks::Checks,
         interface::{Input, Io, Node, NodeId, Outgoing, Request, Response},
         process::Process,
     },
-    scenario::script::{ScriptStep, Wire},
     util::panics::panic_text,
     world::{INVARIANT, MISUSE},
 };

@@ -2,11 +2,11 @@
 
 use strum::VariantArray;
 
-use super::violation::Violation;
 use crate::{
-    operator::Operated,
+    check::violation::Violation,
+    interface::system::{DoneOf, ScenarioOf},
     record::tally::Tally,
-    system::{DoneOf, ScenarioOf},
+    run::operator::Operated,
     world::World,
 };
 

@@ -6,18 +6,18 @@ use clap::{ArgGroup, Args, Parser, Subcommand};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::{
-    adapter::Adapter,
-    failure::{self, CONFIGURATION, Failure, run_repeatably},
-    interface::Node,
-    sim::{Sim, Summary, cores},
-    workload::Scenario,
-};
+use super::{Sim, Summary, cores};
 use crate::{
     explore::{
         report,
         shard::{self, Identity, Shard},
         sweep::{Sweep, Swept},
+    },
+    node::{
+        adapter::Adapter,
+        failure::{self, CONFIGURATION, Failure, run_repeatably},
+        interface::Node,
+        workload::Scenario,
     },
     story::{self, timeline},
     util::text,

@@ -1,9 +1,10 @@
 //! Step invariants: checks that run after every step, and fail the run immediately.
 
-use super::violation::Violation;
 use crate::{
-    record::{log::Log, tally::Tally},
-    system::{DoneOf, System},
+    check::violation::Violation,
+    events::log::Log,
+    interface::system::{DoneOf, System},
+    record::tally::Tally,
     world::host::Hosts,
 };
 

@@ -1,0 +1,7 @@
+//! The input of a run, as plain data.
+
+pub mod clock;
+pub(crate) mod disks;
+pub mod fault;
+pub(crate) mod network;
+pub mod scenario;

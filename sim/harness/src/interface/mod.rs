@@ -1,0 +1,5 @@
+//! The low-level interface between a system under test and the simulator.
+
+pub mod ideal_journal;
+pub mod journal;
+pub mod system;
