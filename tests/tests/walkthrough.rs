@@ -481,6 +481,12 @@ const SIMULATIONS: &[Entry] = &[
         FEWER,
     ),
     entry(
+        "cargo sim --seeds 400 --aimed",
+        &["cargo sim --seeds 20 --aimed"],
+        Expect::Exits(0),
+        FEWER,
+    ),
+    entry(
         "cargo sim --seeds 2000 --level linearizable",
         &["cargo sim --seeds 20 --level linearizable"],
         Expect::Exits(0),

@@ -7,7 +7,7 @@ macro_rules! released_names {
     (node) => {
         #[cfg(feature = "model")]
         pub use crate::model::{Exploration, Model};
-        pub use crate::sim::{Sim, Summary};
+        pub use crate::sim::{Sim, summary::Summary};
     };
     (scenario) => {
         #[doc(hidden)]

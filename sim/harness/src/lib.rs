@@ -60,8 +60,8 @@ pub use self::model::Model;
 pub use self::{
     check::{linearizability, order, spec, spec::Spec, violation},
     events::{annotation, log, trace},
-    explore::{breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
-    input::{fault, scenario},
+    explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
+    input::{fault, plan, scenario},
     interface::{journal, system},
     node::{Failure, Input, Io, Node, NodeId, RequestId},
     record::{history, tally},

@@ -154,7 +154,7 @@ fn model_passes_only_after_a_complete_exploration() {
     }
     assert_fails(&model().max_transitions(50).run().unwrap_err(), "incomplete exploration", "50");
     assert_fails(
-        &Model::<Single>::new().flag(SILENT).request(1, Read).run().unwrap_err(),
+        &Model::<Single>::new().flag(REJECTS_ALL).request(1, Read).run().unwrap_err(),
         "liveness",
         "every request",
     );

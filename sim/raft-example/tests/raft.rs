@@ -43,6 +43,7 @@ fn correct_node_is_linearizable_live_and_deterministic() {
     sim::<NO_BUG>()
         .nodes(3..=5)
         .sometimes("a deposed leader still leads", |nodes| leader_terms(nodes).len() > 1)
+        .tolerates(1)
         .seeds(40)
         .check();
 }

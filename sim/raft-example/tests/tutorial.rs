@@ -90,6 +90,11 @@ mod page {
         let summary = fixed.run().unwrap();
         println!("{summary}");
         assert_eq!(summary.regressions, 1);
+        for line in summary.to_string().lines().skip(1) {
+            assert!(words(PAGE).contains(&words(line)), "not on the page: {line}");
+        }
+        let failure = fixed.nodes(3..=3).tolerates(1).run().unwrap_err();
+        assert!(failure.violation.what.contains("all but n1"), "{failure}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::shrink;
 use crate::{
     generate::from_bytes,
     runner::{World, nodes::run_caught},
-    scenario::TunedScenario,
+    scenario::Plan,
 };
 
 /// The body of a fuzz target.
@@ -44,7 +44,7 @@ pub fn cluster(input: &[u8]) {
 /// If the round trip changes the scenario.
 pub fn scenario(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
-    let Ok(scenario) = TunedScenario::parse(text) else { return };
-    let reparsed = TunedScenario::parse(&scenario.text()).expect("a serialized scenario parses");
+    let Ok(scenario) = Plan::parse(text) else { return };
+    let reparsed = Plan::parse(&scenario.text()).expect("a serialized scenario parses");
     assert_eq!(reparsed, scenario);
 }

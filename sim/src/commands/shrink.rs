@@ -17,9 +17,9 @@ use rustc_hash::FxBuildHasher;
 
 use super::failed_seeds;
 use crate::{
-    generate::explore::shrink,
+    generate::explore::shrink_plan,
     runner::World,
-    scenario::{TunedScenario, file, untuned},
+    scenario::{Plan, TunedScenario, file, untuned},
     system::Store,
 };
 
@@ -38,6 +38,22 @@ pub fn command(
     save: Option<PathBuf>,
     json: bool,
 ) -> Result<bool> {
+    plan_command(world, &scenario.clone().into(), budget, save, json)
+}
+
+/// Like [`command`], for a plan.
+///
+/// # Errors
+///
+/// The file cannot be written.
+pub fn plan_command(
+    world: World,
+    scenario: &Plan,
+    budget: Budget,
+    save: Option<PathBuf>,
+    json: bool,
+) -> Result<bool> {
+    let scenario = &world.pinned(scenario);
     let save = save.map_or_else(|| failed_seeds::file(&file_name(scenario)), Ok)?;
     let bar = if json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
     let style = ProgressStyle::with_template("{elapsed_precise} {spinner} shrinking: {wide_msg}");
@@ -45,10 +61,10 @@ pub fn command(
     bar.enable_steady_tick(TICK);
     let commit =
         failed_seeds::commit().map(|commit| format!("// at {commit}\n")).unwrap_or_default();
-    let shrunk = shrink(
+    let shrunk = shrink_plan(
         scenario,
         budget,
-        |candidate, keep| world.run_tuned(candidate, keep),
+        |candidate, keep| world.run_plan(candidate, keep),
         |shrunk| {
             // Save the best result so far, in case the process is interrupted.
             let _ = file::replace(&save, &file(shrunk, &commit));
@@ -65,7 +81,7 @@ pub fn command(
         return Ok(true);
     };
     file::replace(&save, &file(&shrunk, &commit))?;
-    let verdict = world.run_tuned(&shrunk.scenario, true);
+    let verdict = world.run_plan(&shrunk.scenario, true);
     let (base, report) = (untuned(&shrunk.scenario), report_path(&save));
     if let Some(path) = &report {
         file::replace(path, &story::timeline::html::<Store>(&base, &verdict))?;
@@ -75,7 +91,7 @@ pub fn command(
         json["runs"] = shrunk.runs.into();
         json["is_done"] = shrunk.is_done.into();
         json["operations"] = shrunk.scenario.operations.len().into();
-        json["faults"] = shrunk.scenario.faults.len().into();
+        json["faults"] = faults(&shrunk.scenario).into();
         json["changes"] = shrunk.scenario.changes.len().into();
         json["file"] = save.display().to_string().into();
         json["report"] = report.map(|path| path.display().to_string()).into();
@@ -111,17 +127,12 @@ fn report_path(scenario: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the file contents for a shrunk scenario, with its violation and commit as comments.
-fn file(shrunk: &Shrunk<TunedScenario>, commit: &str) -> String {
+fn file(shrunk: &Shrunk<Plan>, commit: &str) -> String {
     let violation = shrunk.violation.to_string().replace(['\n', '\r'], " ");
     format!("// {violation}\n{commit}{}\n", shrunk.scenario.text())
 }
 
-fn summary(
-    world: World,
-    scenario: &TunedScenario,
-    shrunk: &Shrunk<TunedScenario>,
-    save: &Path,
-) -> String {
+fn summary(world: World, scenario: &Plan, shrunk: &Shrunk<Plan>, save: &Path) -> String {
     format!(
         "shrunk from {}\n  to {}, in {}: {}\n  cargo sim replay{} {}",
         size(scenario),
@@ -134,20 +145,24 @@ fn summary(
 }
 
 /// Returns a file name that includes a digest, because focus and sweep flags give one seed many scenarios.
-fn file_name(scenario: &TunedScenario) -> String {
+fn file_name(scenario: &Plan) -> String {
     let digest = FxBuildHasher.hash_one(scenario.text()) >> 40;
     format!("seed-{}-{digest:06x}.ron", scenario.seed)
 }
 
 /// Describes the size of a scenario.
-fn size(scenario: &TunedScenario) -> String {
+fn size(scenario: &Plan) -> String {
     let parts = [
         count(scenario.operations.len(), "operation"),
-        count(scenario.faults.len(), "fault"),
+        count(faults(scenario), "fault"),
         count(scenario.changes.len(), "ring change"),
         count(scenario.cluster.nodes as usize, "node"),
     ];
     parts.join(", ")
+}
+
+fn faults(plan: &Plan) -> usize {
+    plan.faults.len() + plan.planned_faults().len()
 }
 
 #[cfg(test)]
@@ -168,6 +183,6 @@ mod tests {
     #[test]
     fn plain_and_focused_scenarios_get_different_file_names() {
         let plain = generate::scenario(7, &Fixed::default());
-        assert_ne!(file_name(&plain), file_name(&focus::scenario(7)));
+        assert_ne!(file_name(&plain.into()), file_name(&focus::scenario(7).into()));
     }
 }

@@ -20,7 +20,8 @@ use harness::{
 use super::fault_budget::is_fair;
 use crate::{
     scenario::{
-        Action, ChangeKind, Drill, Operation, Scheduling, ServerSpec, TunedCluster, TunedScenario,
+        Action, ChangeKind, Drill, Operation, Plan, Scheduling, ServerSpec, TunedCluster,
+        TunedScenario,
     },
     system::{Answer, Done, Store, Verdict},
 };
@@ -33,6 +34,21 @@ pub fn shrink(
     progress: impl Fn(&Shrunk<TunedScenario>) + Sync,
 ) -> Option<Shrunk<TunedScenario>> {
     harness::shrink::shrink(scenario, budget, |it, keep_text| proxied(run(it, keep_text)), progress)
+}
+
+/// Like [`shrink`], for a plan.
+pub(crate) fn shrink_plan(
+    plan: &Plan,
+    budget: Budget,
+    run: impl Fn(&Plan, bool) -> Verdict + Sync,
+    progress: impl Fn(&Shrunk<Plan>) + Sync,
+) -> Option<Shrunk<Plan>> {
+    harness::shrink::shrink_plan(
+        plan,
+        budget,
+        |it, keep_text| proxied(run(it, keep_text)),
+        progress,
+    )
 }
 
 /// Does what [`harness::hunt::hunt`] does. A mutated scenario inherits the tuning along with the cluster.

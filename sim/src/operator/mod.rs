@@ -446,6 +446,14 @@ impl Operator<Store> for StoreOperator {
         }
     }
 
+    fn planned_fault_began(&mut self, fault: &harness::plan::PlannedFault) {
+        self.verdicts.iter_mut().for_each(|verdicts| verdicts.disturb(fault));
+    }
+
+    fn compares_replicas(&self) -> bool {
+        true
+    }
+
     fn phase_began(&mut self) {
         self.seen_alive.clear();
     }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use harness::{run::LIVENESS, violation::Violation, world::World};
+use harness::{plan::PlannedFault, run::LIVENESS, violation::Violation, world::World};
 use kv::{
     core::{detector::Health, ring::Ring, types::Epoch},
     node::Ports as _,
@@ -49,6 +49,11 @@ impl Verdicts {
         disturbances.extend(is_lossy.then_some(0..heal_us));
         disturbances.extend((!scenario.cut_off.is_empty()).then_some(heal_us..u64::MAX));
         Some(Self { period_us, disturbances, ring: (Epoch(0), 0), next_check_us: 0 })
+    }
+
+    /// Allows for a fault that the scenario does not list.
+    pub(super) fn disturb(&mut self, fault: &PlannedFault) {
+        self.disturbances.push(fault.at_us..fault.at_us + fault.for_us);
     }
 
     /// Checks the verdicts of all members, a few times per period.

@@ -8,7 +8,7 @@ use kv::core::quorum::Level;
 pub use crate::scenario::World;
 use crate::{
     coverage,
-    scenario::{Scenario, TunedScenario, tuned, untuned},
+    scenario::{Plan, Scenario, TunedScenario, tuned, untuned},
     servers,
     system::Verdict,
 };
@@ -48,6 +48,19 @@ impl World {
             Self::Node => nodes::run_caught(scenario, keep_text),
             Self::Full => servers::run_caught(scenario, keep_text),
         }
+    }
+
+    /// Like [`World::run_tuned`], for a plan. Full servers run only its scenario.
+    pub fn run_plan(self, plan: &Plan, keep_text: bool) -> Verdict {
+        match self {
+            Self::Node => nodes::run_plan(plan, keep_text),
+            Self::Full => servers::run_caught(plan, keep_text),
+        }
+    }
+
+    /// Returns a plan that lists the faults that `plan` aims, and so can be saved and shrunk.
+    pub fn pinned(self, plan: &Plan) -> Plan {
+        harness::run::pinned(plan, || self.run_plan(plan, true))
     }
 
     /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.

@@ -6,7 +6,7 @@ use kv::core::message::Message;
 
 use crate::{
     properties::{catalog::counted, consistency::conditional},
-    scenario::{Scenario, TunedScenario, untuned},
+    scenario::{Plan, Scenario, TunedScenario, untuned},
     system::{
         Store, Verdict,
         trace::{TraceStep, trace_steps},
@@ -22,6 +22,13 @@ pub fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
 /// Like [`run`], but reports a panic as an invariant violation.
 pub fn run_caught(scenario: &TunedScenario, keep_text: bool) -> Verdict {
     caught(|| run(scenario, keep_text))
+}
+
+/// Like [`run_caught`], for a plan.
+pub(super) fn run_plan(plan: &Plan, keep_text: bool) -> Verdict {
+    let base = &plan.with_scenario(untuned(plan));
+    let run = || counted(|| drive(base, Run::of_plan(base, keep_text)));
+    caught(|| plan.cluster.tuning.applied_to(run))
 }
 
 /// Runs a scenario without its tuning, so that each step has one input, and records each node's inputs and effects.

@@ -3,14 +3,14 @@
 use std::{fs, io::Read as _, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use harness::scenario::{Scenario, Setup};
+use harness::scenario::{Scenario, ScenarioError, Setup};
 
-use super::{Action, ChangeKind, TunedScenario};
+use super::{Action, ChangeKind, Plan, TunedScenario};
 
 /// The maximum size of a scenario file, in bytes.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Reads a scenario.
+/// Reads a scenario of format 1.
 ///
 /// # Errors
 ///
@@ -19,8 +19,21 @@ pub fn read(path: &Path) -> Result<TunedScenario> {
     read_as(path)
 }
 
+/// Like [`read`], for any format.
+///
+/// # Errors
+///
+/// As for [`read`].
+pub fn read_plan(path: &Path) -> Result<Plan> {
+    read_with(path, Plan::parse)
+}
+
 /// Like [`read`], for a cluster of any type.
 pub(crate) fn read_as<C: Setup>(path: &Path) -> Result<Scenario<C, Action, ChangeKind>> {
+    read_with(path, Scenario::parse)
+}
+
+fn read_with<T>(path: &Path, parse: fn(&str) -> Result<T, ScenarioError>) -> Result<T> {
     let mut text = String::new();
     let read = fs::File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text));
@@ -30,7 +43,7 @@ pub(crate) fn read_as<C: Setup>(path: &Path) -> Result<Scenario<C, Action, Chang
         "{} is too large for a scenario (limit: {MAX_FILE_BYTES} bytes)",
         path.display()
     );
-    Scenario::parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
+    parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
 }
 
 /// Writes text to a file.

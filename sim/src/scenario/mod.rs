@@ -21,6 +21,8 @@ pub use self::{
 pub type Scenario = scenario::Scenario<Cluster, Action, ChangeKind>;
 /// The complete input of a run, as generators draw it and files store it.
 pub type TunedScenario = scenario::Scenario<TunedCluster, Action, ChangeKind>;
+/// A tuned scenario, with the gray failures and aimed faults that the node simulation can add to it.
+pub type Plan = harness::plan::Plan<TunedCluster, Action, ChangeKind>;
 /// A scheduled client operation.
 pub type Operation = scenario::Operation<Action>;
 /// A scheduled ring change.

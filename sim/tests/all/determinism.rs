@@ -123,6 +123,7 @@ fn compare_sweeps(world: &str) -> Vec<String> {
 #[test]
 fn node_sweeps_are_identical_across_processes() {
     compare_sweeps("node");
+    compare_processes("--aimed --seeds 4 --jobs JOBS --logs .", &["seed-3.log".into()]);
 }
 
 #[cfg(madsim)]

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use harness::story::story;
 use sim::{
-    scenario::{TunedScenario, World, untuned},
+    scenario::{Plan, World, untuned},
     system::Store,
 };
 
@@ -14,13 +14,13 @@ fn regression_scenarios_pass() {
     let mut count = 0;
     for entry in fs::read_dir(&dir).unwrap() {
         let path = entry.unwrap().path();
-        let scenario = TunedScenario::parse(&fs::read_to_string(&path).unwrap())
+        let scenario = Plan::parse(&fs::read_to_string(&path).unwrap())
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if cfg!(not(madsim)) && scenario.cluster.world == World::Full {
             println!("SKIPPED: {} needs --cfg madsim", path.display());
             continue;
         }
-        let verdict = scenario.cluster.world.run_tuned(&scenario, true);
+        let verdict = scenario.cluster.world.run_plan(&scenario, true);
         assert!(
             verdict.violation.is_none(),
             "{}\n{}",

@@ -44,3 +44,13 @@ pub trait Spec: Clone + Debug + Default + Eq + Hash + Send + Sync + 'static {
         Vec::new()
     }
 }
+
+/// The specification of a system without clients, such as a gossip or membership protocol. It gets no requests.
+impl Spec for () {
+    type Request = ();
+    type Response = ();
+
+    fn apply(&mut self, (): &()) {}
+
+    fn generate(_: &mut Random, _: u64) {}
+}

@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::log::{Happened, Log};
-use crate::interface::system::System;
+use crate::{
+    input::plan::{PlannedFault, PlannedKind},
+    interface::system::System,
+};
 
 /// The label under which an annotation is stored as a [`Happened::Said`], with JSON as its text.
 const LABEL: &str = "annotation";
@@ -53,6 +56,19 @@ pub enum Annotation {
     Necessary {
         /// The id of the message, whose [`Happened::Sent`] precedes this annotation.
         message: u64,
+    },
+    /// The start of a planned or aimed fault. If its kind is basic, a [`Happened::FaultBegan`] follows.
+    FaultBegan(PlannedFault),
+    /// The end of a fault whose kind is not basic.
+    FaultEnded(PlannedKind),
+    /// The operator has compared the replicas, and they agree.
+    Converged,
+    /// A node's state when the run ends.
+    FinalState {
+        /// The node.
+        node: u32,
+        /// Its status, and what it waits for.
+        text: String,
     },
 }
 

@@ -201,12 +201,23 @@ impl<S: System> Log<S> {
         }
     }
 
+    /// Records an event that has no variant in [`Event`].
+    pub(crate) fn record_line(&mut self, at: u64, line: &str) {
+        self.events += 1;
+        (at, line).hash(&mut self.hash);
+        self.write_line(at, &line);
+    }
+
     #[cold]
     fn write(&mut self, at: u64, event: &Event<'_, S>) {
+        self.write_line(at, event);
+        self.story_events.extend(Happened::of(event).map(|happened| (at, happened)));
+    }
+
+    fn write_line(&mut self, at: u64, event: &dyn fmt::Display) {
         if let Some(text) = &mut self.text {
             writeln!(text, "{:>10}.{:03} {event}", at / 1_000, at % 1_000)
                 .expect("writing to a String cannot fail");
-            self.story_events.extend(Happened::of(event).map(|happened| (at, happened)));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Exploration: generates scenarios, runs many of them, and shrinks those that fail.
 
+pub mod aimed;
 pub mod breed;
 pub(crate) mod determinism;
 pub mod hunt;

@@ -44,7 +44,7 @@ pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
     texts.push(match swept.slowest {
         Some((seed, micros)) => {
             let took_s = micros as f64 / 1e6;
-            wrapped(&format!("converged within {took_s:.1} s (seed {seed})"))
+            wrapped(&format!("settled within {took_s:.1} s (seed {seed})"))
         }
         None => "-".into(),
     });

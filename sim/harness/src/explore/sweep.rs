@@ -107,6 +107,16 @@ pub fn sweep<S: Judged>(
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
 ) -> std::io::Result<Swept> {
+    abandonable_sweep(config, run, progress, &AtomicBool::new(false))
+}
+
+/// Like [`sweep`]. Once the caller has reported a hung seed and set `is_abandoned`, no seed starts, and the process goes on.
+pub(crate) fn abandonable_sweep<S: Judged>(
+    config: &Sweep,
+    run: impl Fn(u64, bool) -> Verdict<S> + Sync,
+    progress: impl Fn(u64) + Sync,
+    is_abandoned: &AtomicBool,
+) -> std::io::Result<Swept> {
     if let Some(dir) = &config.logs {
         std::fs::create_dir_all(dir)?;
     }
@@ -117,11 +127,11 @@ pub fn sweep<S: Judged>(
     let failure: Mutex<Option<std::io::Error>> = Mutex::new(None);
     let watchdog = Watchdog::default();
     std::thread::scope(|scope| {
-        let watcher = scope.spawn(|| watchdog.watch());
+        let watcher = scope.spawn(|| watchdog.watch(is_abandoned));
         let mut workers = Vec::new();
         for _ in 0..config.jobs.max(1) {
             workers.push(scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) {
+                while !stop.load(Ordering::Relaxed) && !is_abandoned.load(Ordering::Relaxed) {
                     let offset = next.fetch_add(1, Ordering::Relaxed);
                     if offset >= config.seeds {
                         return;
@@ -189,9 +199,9 @@ impl Watchdog {
     }
 
     /// Reports slow seeds. An infinite loop cannot be interrupted, so a hung seed makes the process exit.
-    fn watch(&self) {
+    fn watch(&self, is_abandoned: &AtomicBool) {
         let mut reported = BTreeSet::new();
-        while !self.is_over.load(Ordering::Relaxed) {
+        while !self.is_over.load(Ordering::Relaxed) && !is_abandoned.load(Ordering::Relaxed) {
             std::thread::park_timeout(Duration::from_secs(5));
             for (seed, since) in self.seeds.lock().expect("lock is not poisoned").iter() {
                 let took = since.elapsed();

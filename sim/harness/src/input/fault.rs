@@ -1,7 +1,6 @@
 //! Faults that a scenario can inject.
 //!
-//! To add a fault, declare it here, apply it in `run/faults.rs`, and generate it in `explore/swarm.rs`. The compiler
-//! enforces all three, and a sweep that never injects it fails.
+//! These types cannot grow. A new kind of fault is a variant of [`PlannedKind`](crate::plan::PlannedKind).
 
 use serde::{Deserialize, Serialize};
 use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};

@@ -4,4 +4,5 @@ pub mod clock;
 pub(crate) mod disks;
 pub mod fault;
 pub(crate) mod network;
+pub mod plan;
 pub mod scenario;

@@ -10,7 +10,10 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     disk::Disk,
-    input::scenario::{Action, Scenario, Setup},
+    input::{
+        plan::Plan,
+        scenario::{Action, Scenario, Setup},
+    },
     interface::{
         ideal_journal::Journal,
         journal::{Opened, Unopened},
@@ -108,6 +111,12 @@ pub trait System: Sized + 'static {
 
     /// Handles one input. A panic counts as an invariant violation.
     fn step(node: &mut Self::Node, input: Input<Self>, io: &Io<Self>);
+
+    /// Handles the reset of the connection to `peer`, under [`Plan::with_ordered_links`]. Messages that either end sent
+    /// before this call may be lost.
+    fn disconnected(node: &mut Self::Node, peer: u32, io: &Io<Self>) {
+        let _ = (node, peer, io);
+    }
 
     /// Handles a periodic tick, on which a node can read its clocks even while it is idle.
     fn look(node: &mut Self::Node) {
@@ -210,6 +219,9 @@ pub trait System: Sized + 'static {
 
 /// The scenario type of the system `S`.
 pub type ScenarioOf<S> = Scenario<<S as System>::Setup, <S as System>::Action, <S as System>::Wish>;
+
+/// The plan type of the system `S`.
+pub type PlanOf<S> = Plan<<S as System>::Setup, <S as System>::Action, <S as System>::Wish>;
 
 /// An operation in a history of the system `S`.
 pub type DoneOf<S> = Done<<S as System>::Action, <S as System>::Answer>;

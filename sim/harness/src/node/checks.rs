@@ -1,26 +1,56 @@
 //! The checks that both engines apply to a node: the user's invariants, and linearizability.
 
-use std::sync::Arc;
+use std::{any::TypeId, fmt::Debug, sync::Arc, time::Duration};
 
 use derive_where::derive_where;
 
-use super::interface::Node;
-use crate::check::{
-    linearizability::{self, DEFAULT_BUDGET, Entry, Verdict},
-    violation::Violation,
+use super::{
+    interface::{Io, Node, NodeId, Request},
+    limits::{MAX_EFFECTS, MAX_STEPS, Progress},
+};
+use crate::{
+    check::{
+        linearizability::{self, DEFAULT_BUDGET, Entry, Verdict},
+        violation::Violation,
+    },
+    input::scenario::sense::within,
+    util::text::{abridged, count},
 };
 
 /// The property that a history violates if the specification cannot explain it.
 pub(crate) const LINEARIZABILITY: &str = "linearizability";
 /// Reported if the checker ran out of its budget, so that an unchecked history never counts as a pass.
-const UNDECIDED: &str = "linearizability undecided";
+pub(crate) const UNDECIDED: &str = "linearizability undecided";
 
 /// A named predicate of the running nodes.
 pub(crate) type Predicate<N> = (&'static str, Arc<dyn Fn(&[&N]) -> bool + Send + Sync>);
 
+/// A condition that the nodes must reach after healing. It takes their numbers too, and describes what is missing.
+type Goal<N> = Arc<dyn Fn(&[NodeId], &[&N]) -> Option<String> + Send + Sync>;
+
+/// A predicate of a node and the requests that have succeeded.
+type Durability<N> = Arc<dyn Fn(&N, &[&Request<N>]) -> bool + Send + Sync>;
+
+/// The name of the goal that compares the replicas.
+pub(crate) const REPLICAS_AGREE: &str = "the replicas agree";
+/// The time for which the goals must keep holding, in microseconds.
+pub(crate) const STABLE_US: u64 = 3_000_000;
+/// The default time limit for a final request, and for the goals, in microseconds.
+const LIVENESS_US: u64 = 30_000_000;
+
+/// Returns whether the system serves requests.
+pub(crate) fn has_clients<N: Node>() -> bool {
+    TypeId::of::<N::Spec>() != TypeId::of::<()>()
+}
+
+/// Converts a duration to microseconds, saturating.
+pub(crate) fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
 /// The configured checks, with the other options that belong to the test and not to a scenario file.
 #[derive_where(Clone)]
-pub(crate) struct Checks<N> {
+pub(crate) struct Checks<N: Node> {
     pub(crate) always: Vec<Predicate<N>>,
     pub(crate) sometimes: Vec<Predicate<N>>,
     /// The checker's budget. `None` turns the check off.
@@ -28,22 +58,42 @@ pub(crate) struct Checks<N> {
     /// The time limit for each final request, in microseconds. `None` turns the check off.
     pub(crate) liveness_us: Option<u64>,
     pub(crate) every_node_serves: bool,
+    pub(crate) goals: Vec<(&'static str, Goal<N>)>,
+    /// The time without messages that an idle cluster must reach, in microseconds.
+    pub(crate) quiet_us: Option<u64>,
+    /// The number of nodes without which the rest must serve.
+    pub(crate) tolerated: u32,
+    /// The kinds of request that need not succeed.
+    pub(crate) rejected: Vec<&'static str>,
+    pub(crate) keeps_writes: Option<Durability<N>>,
+    pub(crate) consistent_replies: bool,
     pub(crate) max_steps: u64,
+    pub(crate) step_timeout: Duration,
+    /// Each run replaces this with its own.
+    pub(crate) progress: Arc<Progress>,
     /// The smallest cluster that shrinking may try.
     pub(crate) min_nodes: u32,
     /// The flags that the nodes can read.
     pub(crate) flags: Vec<&'static str>,
 }
 
-impl<N> Default for Checks<N> {
+impl<N: Node> Default for Checks<N> {
     fn default() -> Self {
         Self {
             always: Vec::new(),
             sometimes: Vec::new(),
             linearizability: Some(DEFAULT_BUDGET),
-            liveness_us: Some(30_000_000),
+            liveness_us: Some(LIVENESS_US),
             every_node_serves: false,
-            max_steps: 500_000,
+            goals: Vec::new(),
+            quiet_us: None,
+            tolerated: 0,
+            rejected: Vec::new(),
+            keeps_writes: None,
+            consistent_replies: false,
+            max_steps: MAX_STEPS,
+            step_timeout: Duration::from_secs(5),
+            progress: Arc::default(),
             min_nodes: 3,
             flags: Vec::new(),
         }
@@ -51,6 +101,128 @@ impl<N> Default for Checks<N> {
 }
 
 impl<N: Node> Checks<N> {
+    /// Creates the environment of a node.
+    pub(crate) fn io(&self, id: NodeId, nodes: u32) -> Io<N> {
+        Io::new(id, nodes, &self.flags, self.scaled(MAX_EFFECTS), self.progress.clone())
+    }
+
+    /// Raises a limit by as much as the test has raised `max_steps`.
+    pub(super) fn scaled(&self, limit: u64) -> u64 {
+        limit.max(limit.saturating_mul(self.max_steps) / MAX_STEPS)
+    }
+
+    pub(crate) fn eventually(
+        &mut self,
+        name: &'static str,
+        holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
+    ) {
+        let goal =
+            move |_: &[NodeId], nodes: &[&N]| (!holds(nodes)).then(|| format!("{name:?} is false"));
+        self.goals.push((name, Arc::new(goal)));
+    }
+
+    pub(crate) fn converges<V: PartialEq + Debug>(
+        &mut self,
+        view: impl Fn(&N) -> V + Send + Sync + 'static,
+    ) {
+        let goal = move |ids: &[NodeId], nodes: &[&N]| {
+            let mut views = ids.iter().zip(nodes.iter().map(|node| view(node)));
+            let first = views.next()?;
+            let other = views.find(|other| other.1 != first.1)?;
+            let [first, other] =
+                [first, other].map(|(id, view)| format!("n{id} has {}", abridged(&view, 200)));
+            Some(format!("the replicas differ: {first}, and {other}"))
+        };
+        self.goals.push((REPLICAS_AGREE, Arc::new(goal)));
+    }
+
+    pub(crate) fn compares_replicas(&self) -> bool {
+        self.goals.iter().any(|(name, _)| *name == REPLICAS_AGREE)
+    }
+
+    /// Describes the first goal that these nodes have not reached.
+    pub(crate) fn unmet_goal<'a>(
+        &self,
+        nodes: impl Iterator<Item = (NodeId, &'a N)>,
+    ) -> Option<String> {
+        let (ids, nodes): (Vec<_>, Vec<_>) = nodes.unzip();
+        self.goals.iter().find_map(|(_, goal)| goal(&ids, &nodes))
+    }
+
+    /// Returns the time in which the cluster must reach its goals, hold them and go quiet, if the test asks for any of it.
+    pub(crate) fn convergence_us(&self) -> Option<u64> {
+        (!self.goals.is_empty() || self.quiet_us.is_some()).then(|| {
+            self.liveness_us.unwrap_or(LIVENESS_US) + self.quiet_us.unwrap_or(0).max(STABLE_US)
+        })
+    }
+
+    /// Returns whether the healed cluster gets final requests.
+    pub(crate) fn is_audited(&self) -> bool {
+        has_clients::<N>() && self.liveness_us.is_some()
+    }
+
+    /// Checks the options, for a cluster of `nodes` nodes whose network may or may not partition.
+    pub(crate) fn validate(&self, nodes: u32, has_partitions: bool) -> Result<(), String> {
+        for (name, us) in
+            [("liveness, in ms,", self.liveness_us), ("goes_quiet, in ms,", self.quiet_us)]
+        {
+            within(name, us.unwrap_or(0) / 1_000, 0..=3_600_000)
+                .map_err(|error| error.to_string())?;
+        }
+        let (tolerated, cluster) = (self.tolerated, count(nodes, "node"));
+        let needs_majority = has_partitions && self.is_audited() && self.linearizability.is_some();
+        Err(if self.quiet_us == Some(0) {
+            "goes_quiet needs a period above zero".into()
+        } else if self.keeps_writes.is_some() && self.goals.is_empty() {
+            "keeps_writes needs `converges` or `eventually`, which decide when it is checked".into()
+        } else if tolerated >= nodes {
+            format!("tolerates({tolerated}) leaves no node in a cluster of {cluster}")
+        } else if needs_majority && 2 * tolerated >= nodes {
+            format!(
+                "tolerates({tolerated}) leaves no majority in a cluster of {cluster}; a linearizable system needs {}",
+                2 * tolerated + 1
+            )
+        } else if tolerated > 0 && !self.is_audited() && self.goals.is_empty() {
+            "tolerates has nothing to check; it needs clients and `liveness`, or `eventually` or `converges`".into()
+        } else {
+            return Ok(());
+        })
+    }
+
+    /// Describes the properties that are off, each with its option.
+    pub(crate) fn gaps(&self) -> [Option<&'static str>; 5] {
+        let has_clients = has_clients::<N>();
+        [
+            (
+                has_clients && self.linearizability.is_none(),
+                "linearizability (`linearizability_budget`)",
+            ),
+            (has_clients && self.liveness_us.is_none(), "liveness (`liveness`)"),
+            (self.tolerated == 0, "no progress was required while a node was down (`tolerates`)"),
+            (!self.compares_replicas(), "nothing compared the replicas (`converges`)"),
+            (self.quiet_us.is_none(), "whether an idle cluster stops sending (`goes_quiet`)"),
+        ]
+        .map(|(is_off, gap)| is_off.then_some(gap))
+    }
+
+    /// Describes the checks, so that the shards of a sweep can be compared.
+    pub(crate) fn identity(&self) -> String {
+        let predicates = self.always.iter().chain(&self.sometimes).map(|it| it.0);
+        let names: Vec<_> = predicates.chain(self.goals.iter().map(|it| it.0)).collect();
+        let limits = [self.linearizability, self.liveness_us, self.quiet_us];
+        let switches =
+            [self.every_node_serves, self.consistent_replies, self.keeps_writes.is_some()];
+        format!("{:?}", (names, limits, switches, self.tolerated, &self.rejected))
+    }
+
+    /// Fails if a flag has not been read, which catches a misspelling.
+    pub(crate) fn check_flags(&self, is_read: impl Fn(&str) -> bool) -> Result<(), String> {
+        let unread = self.flags.iter().find(|flag| !is_read(flag));
+        unread.map_or(Ok(()), |flag| {
+            Err(format!("the flag {flag:?} is set, but no node has read it"))
+        })
+    }
+
     /// Returns the name of the first invariant that the running nodes violate.
     pub(crate) fn violated_invariant(&self, nodes: &[&N]) -> Option<&'static str> {
         self.always.iter().find(|(_, holds)| !holds(nodes)).map(|(name, _)| *name)

@@ -6,16 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{adapter::Adapter, checks::Checks, interface::Node, workload::Scenario};
+use super::{adapter::Adapter, checks::Checks, interface::Node, workload::Plan};
 use crate::{
     check::violation::Violation,
-    explore::{
-        determinism::recheck,
-        sweep::{caught, is_nondeterministic},
-    },
-    run::{Verdict, run},
+    run::Verdict,
     story::{story, story_of_file, timeline},
-    util::{panics::quiet_this_thread, text},
+    util::text,
 };
 
 /// The environment variable that names a scenario file to replay instead of a search.
@@ -30,7 +26,7 @@ const MAX_FILE_BYTES: u64 = 16 << 20;
 #[non_exhaustive]
 pub struct Failure {
     /// The violated property. It is `linearizability`, `liveness`, `determinism`, `invariant` (a panic), `misuse`,
-    /// `coverage`, `configuration`, a limit that was exceeded, or the name of one of your invariants.
+    /// `convergence`, `vacuity`, `coverage`, `runaway`, `configuration`, a limit that was exceeded, or the name of one of your invariants.
     pub violation: Violation,
     /// The seed that failed, if a sweep found the failure. The story is that of its shrunk scenario.
     pub seed: Option<u64>,
@@ -49,6 +45,11 @@ impl Failure {
     pub(crate) fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
         Violation::new(property, message).into()
     }
+}
+
+/// Returns the failure for a mistake in the options.
+pub(crate) fn invalid(error: impl ToString) -> Box<Failure> {
+    Failure::new(CONFIGURATION, error.to_string())
 }
 
 impl From<Violation> for Box<Failure> {
@@ -142,7 +143,7 @@ impl Output {
     /// Saves a failing scenario in `directory`, under a name that its text determines, and returns the path.
     pub(crate) fn save<N: Node>(
         &self,
-        scenario: &Scenario<N>,
+        scenario: &Plan<N>,
         violation: &Violation,
         directory: &Path,
     ) -> Result<PathBuf, Box<Failure>> {
@@ -162,18 +163,18 @@ impl Output {
         Ok(path)
     }
 
-    /// Runs the scenario of the file `path`, and returns its story. If it fails, also writes its report.
-    pub(crate) fn replay<N: Node>(
+    /// Returns the story of a run of the file `path`. If the run has failed, also writes its report.
+    pub(super) fn report<N: Node>(
         &self,
-        scenario: &Scenario<N>,
+        scenario: &Plan<N>,
+        verdict: &Verdict<Adapter<N>>,
         path: &Path,
     ) -> Result<String, Box<Failure>> {
-        let verdict = run_repeatably(scenario)?;
-        let story = story_of(scenario, &verdict, Some(path));
+        let story = story_of(scenario, verdict, Some(path));
         let Some(violation) = verdict.violation.clone() else { return Ok(story) };
         let report =
             self.scratch().join(path.file_name().unwrap_or_default()).with_extension("html");
-        let report = write(&report, &timeline::html::<Adapter<N>>(scenario, &verdict))
+        let report = write(&report, &timeline::html::<Adapter<N>>(scenario, verdict))
             .is_ok()
             .then_some(report);
         let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
@@ -189,25 +190,9 @@ impl Output {
     }
 }
 
-/// Runs a scenario for its story, and fails if a second run differs.
-pub(crate) fn run_repeatably<N: Node>(
-    scenario: &Scenario<N>,
-) -> Result<Verdict<Adapter<N>>, Box<Failure>> {
-    let run = |keep_text| caught(|| run::<Adapter<N>>(scenario, keep_text));
-    let verdict = run(true);
-    let rerun = |keep_text| {
-        quiet_this_thread();
-        run(keep_text)
-    };
-    match recheck(verdict.hash, verdict.violation.clone(), rerun) {
-        Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
-        _ => Ok(verdict),
-    }
-}
-
 /// Formats the story of a run, whose scenario may come from a file.
 pub(crate) fn story_of<N: Node>(
-    scenario: &Scenario<N>,
+    scenario: &Plan<N>,
     verdict: &Verdict<Adapter<N>>,
     file: Option<&Path>,
 ) -> String {
@@ -235,7 +220,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
 }
 
 /// Reads a scenario file, and gives it the test's checks.
-pub(crate) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Scenario<N>, Box<Failure>> {
+pub(crate) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Plan<N>, Box<Failure>> {
     let invalid = |error: &dyn fmt::Display| {
         Failure::new(CONFIGURATION, format!("{}: {error}", path.display()))
     };
@@ -245,8 +230,8 @@ pub(crate) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Scenario<
     if text.len() as u64 > MAX_FILE_BYTES {
         return Err(invalid(&format_args!("a scenario file has at most {MAX_FILE_BYTES} bytes")));
     }
-    let mut scenario = Scenario::<N>::parse(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| invalid(&error))?;
+    let mut scenario =
+        Plan::<N>::parse(text.trim_start_matches('\u{feff}')).map_err(|error| invalid(&error))?;
     scenario.cluster.checks = checks.clone();
     Ok(scenario)
 }

@@ -4,12 +4,19 @@ use std::{
     cell::Cell,
     fmt::{Debug, Display},
     ops::RangeInclusive,
+    panic::resume_unwind,
+    sync::Arc,
     time::Duration,
 };
 
 use derive_where::derive_where;
+use rustc_hash::FxHashMap;
 
-use crate::{check::spec::Spec, util::random::Random};
+use super::limits::Progress;
+use crate::{
+    check::spec::Spec,
+    util::{random::Random, text::abridged},
+};
 
 /// The number of a node. Nodes are numbered from 1.
 pub type NodeId = u32;
@@ -30,7 +37,8 @@ pub trait Node: Sized + 'static {
     type Message: Clone + Debug;
     /// A record of the node's write-ahead log. Use `()` if the node persists nothing.
     type Record: Clone + Debug;
-    /// The sequential specification that the system implements, such as [`specs::Kv`](crate::specs::Kv).
+    /// The sequential specification that the system implements, such as [`specs::Kv`](crate::specs::Kv). Use `()` if it
+    /// has no clients.
     type Spec: Spec;
 
     /// Starts the node, initially and after each crash. `recovered` holds the records that were durable, oldest first.
@@ -38,6 +46,12 @@ pub trait Node: Sized + 'static {
 
     /// Handles one input.
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>);
+
+    /// Handles the reset of the connection to `peer`, under [`Sim::ordered_links`](crate::Sim::ordered_links). Messages that
+    /// either end sent before this call may be lost. The next one reconnects. By default it does nothing.
+    fn disconnected(&mut self, peer: NodeId, io: &mut Io<Self>) {
+        let _ = (peer, io);
+    }
 
     /// Returns a few words on the node's state, such as its role and term. Stories and reports show each change. By
     /// default there is none.
@@ -86,13 +100,21 @@ pub(crate) struct Effects<N: Node> {
     pub(crate) timers: Vec<(u64, u64)>,
     pub(crate) notes: Vec<String>,
     pub(crate) assertions: Vec<(&'static str, bool)>,
+    pub(crate) hints: Vec<&'static str>,
+    /// The requests that got a second, different answer.
+    pub(crate) conflicts: Vec<RequestId>,
+    /// The number of calls that had an effect.
+    count: u64,
 }
+
+/// The payload that unwinds a step with too many effects.
+pub(super) struct TooManyEffects;
 
 /// A node's access to its environment: the network, clients, its log, clocks, timers and random numbers.
 pub struct Io<N: Node> {
     id: NodeId,
     nodes: u32,
-    seed: u64,
+    pub(crate) seed: u64,
     /// The flags that are set, each with whether the node has read it since the last report.
     pub(crate) flags: Vec<(&'static str, Cell<bool>)>,
     pub(crate) now_us: u64,
@@ -103,14 +125,24 @@ pub struct Io<N: Node> {
     pub(crate) synced: u64,
     pub(crate) keeps_notes: bool,
     pub(crate) effects: Effects<N>,
+    pub(super) max_effects: u64,
+    pub(super) progress: Arc<Progress>,
+    /// The first answer to each request. It is not part of a model's state.
+    pub(super) answers: FxHashMap<RequestId, Option<Response<N>>>,
 }
 
 impl<N: Node> Io<N> {
-    pub(crate) fn new(id: NodeId, nodes: u32, seed: u64, flags: &[&'static str]) -> Self {
+    pub(super) fn new(
+        id: NodeId,
+        nodes: u32,
+        flags: &[&'static str],
+        max_effects: u64,
+        progress: Arc<Progress>,
+    ) -> Self {
         Self {
             id,
             nodes,
-            seed,
+            seed: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
             now_us: 0,
             uptime_us: 0,
@@ -119,7 +151,31 @@ impl<N: Node> Io<N> {
             synced: 0,
             keeps_notes: true,
             effects: Effects::default(),
+            max_effects,
+            progress,
+            answers: FxHashMap::default(),
         }
+    }
+
+    /// Counts one more effect. Beyond the limit it unwinds, which is the only way out of a loop in the node.
+    fn effect(&mut self) -> &mut Effects<N> {
+        self.effects.count += 1;
+        if self.effects.count > self.max_effects {
+            resume_unwind(Box::new(TooManyEffects));
+        }
+        &mut self.effects
+    }
+
+    /// Counts a sample of a long step's messages by their size, so that the default limit allows about 256 MiB.
+    fn weigh(&mut self, message: &N::Message) {
+        if (self.effects.outgoing.len() + self.effects.held.len()) % 64 == 63 {
+            self.effects.count += abridged(message, 64 << 20).len() as u64 / 42;
+        }
+    }
+
+    fn hold(&mut self, output: Outgoing<N>) {
+        let position = self.appended;
+        self.effect().held.push((position, output));
     }
 
     /// Returns this node's number.
@@ -150,7 +206,8 @@ impl<N: Node> Io<N> {
     /// Sends a message, which the network may lose, duplicate, delay or reorder. A message to the node itself is delivered
     /// reliably, right after this step.
     pub fn send(&mut self, to: NodeId, message: N::Message) {
-        self.effects.outgoing.push(Outgoing::Message(to, message));
+        self.weigh(&message);
+        self.effect().outgoing.push(Outgoing::Message(to, message));
     }
 
     /// Sends a message to every node, including this one.
@@ -160,7 +217,8 @@ impl<N: Node> Io<N> {
 
     /// Sends a message once all records appended so far are durable. A crash before that discards it.
     pub fn send_after_sync(&mut self, to: NodeId, message: N::Message) {
-        self.effects.held.push((self.appended, Outgoing::Message(to, message)));
+        self.weigh(&message);
+        self.hold(Outgoing::Message(to, message));
     }
 
     /// Answers a request.
@@ -169,23 +227,23 @@ impl<N: Node> Io<N> {
     /// to no other. So every replica of a log may call this when it applies an entry. An id that no client has used is a
     /// failure.
     pub fn reply(&mut self, request: RequestId, response: Response<N>) {
-        self.effects.outgoing.push(Outgoing::Reply(request, Some(response)));
+        self.effect().outgoing.push(Outgoing::Reply(request, Some(response)));
     }
 
     /// Answers a request once all records appended so far are durable.
     pub fn reply_after_sync(&mut self, request: RequestId, response: Response<N>) {
-        self.effects.held.push((self.appended, Outgoing::Reply(request, Some(response))));
+        self.hold(Outgoing::Reply(request, Some(response)));
     }
 
     /// Rejects a request, which promises that it has not taken effect and never will.
     pub fn reject(&mut self, request: RequestId) {
-        self.effects.outgoing.push(Outgoing::Reply(request, None));
+        self.effect().outgoing.push(Outgoing::Reply(request, None));
     }
 
     /// Appends a record to the log, and returns its position, which counts from 1 across restarts. An fsync starts by
     /// itself, and ends with [`Input::Synced`]. Until then a crash loses the record.
     pub fn append(&mut self, record: N::Record) -> u64 {
-        self.effects.records.push(record);
+        self.effect().records.push(record);
         self.appended += 1;
         self.appended
     }
@@ -199,7 +257,7 @@ impl<N: Node> Io<N> {
     /// it, so use the tag to recognize a timer that is obsolete.
     pub fn set_timer(&mut self, tag: u64, after: Duration) {
         const YEAR_US: u128 = 365 * 86_400 * 1_000_000;
-        self.effects.timers.push((tag, after.as_micros().clamp(1, YEAR_US) as u64));
+        self.effect().timers.push((tag, after.as_micros().clamp(1, YEAR_US) as u64));
     }
 
     /// Returns the wall clock, as the time since the Unix epoch. It jumps under
@@ -221,14 +279,22 @@ impl<N: Node> Io<N> {
 
     /// Adds a line to the story of the run. Pass `format_args!(...)`, and it is formatted only if a story is written.
     pub fn note(&mut self, text: impl Display) {
+        self.effect();
         if self.keeps_notes {
             self.effects.notes.push(text.to_string());
         }
     }
 
+    /// Names what this step has done, such as `"commit"`, so that faults can be aimed at it. A hint is needed only if the
+    /// variant names of the step's input, messages and records do not set it apart. `Model` ignores it.
+    pub fn hint(&mut self, name: &'static str) {
+        self.effect().hints.push(name);
+    }
+
     /// Asserts that `condition` is true at least once in a sweep, which shows that the test reaches this case. A sweep fails
-    /// if it evaluates the assertion and never finds it true. `Model` ignores it.
+    /// if it evaluates the assertion and never finds it true. To also fail if it is never evaluated, name it in
+    /// [`Sim::reaches`](crate::Sim::reaches). `Model` ignores it.
     pub fn sometimes(&mut self, name: &'static str, condition: bool) {
-        self.effects.assertions.push((name, condition));
+        self.effect().assertions.push((name, condition));
     }
 }

@@ -4,10 +4,17 @@
 //! for systems that need membership changes, stateful clients or a journal on a simulated disk.
 
 pub(crate) mod adapter;
+pub(crate) mod auditor;
 pub(crate) mod checks;
 pub(crate) mod failure;
 pub(crate) mod interface;
+pub(crate) mod limits;
+pub(crate) mod observer;
 pub(crate) mod process;
+pub(crate) mod requests;
+pub(crate) mod runner;
+pub(crate) mod stats;
+pub(crate) mod verdict;
 pub(crate) mod workload;
 
 pub use self::{

@@ -5,14 +5,21 @@ use std::{fmt, ops::RangeInclusive};
 use derive_where::derive_where;
 use serde::{Deserialize, Serialize};
 
-use super::{checks::Checks, interface::Node};
+use super::{
+    checks::{Checks, has_clients},
+    interface::Node,
+};
 use crate::{
     check::spec::Spec,
-    explore::swarm,
+    explore::{
+        aimed::{self, Profile},
+        swarm,
+    },
     input::{
         clock::ClockSpec,
         fault::{Fault, FaultKind, FaultName},
-        network::Network,
+        network::{Link, Network},
+        plan::{self, PlannedKind},
         scenario::{
             self, Operation, Setup,
             sense::{MAX_US, Sense, within},
@@ -28,6 +35,9 @@ const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
 
 /// A scenario of the node `N`.
 pub(crate) type Scenario<N> = scenario::Scenario<Cluster<N>, Call<<N as Node>::Spec>, ()>;
+
+/// A plan of the node `N`.
+pub(crate) type Plan<N> = plan::Plan<Cluster<N>, Call<<N as Node>::Spec>, ()>;
 
 /// A request, as a scenario's action.
 #[derive(Serialize, Deserialize)]
@@ -55,7 +65,7 @@ impl<S: Spec> scenario::Action for Call<S> {
 #[derive(Serialize, Deserialize)]
 #[derive_where(Clone, Debug, PartialEq)]
 #[serde(deny_unknown_fields, bound = "")]
-pub(crate) struct Cluster<N> {
+pub(crate) struct Cluster<N: Node> {
     pub(crate) nodes: u32,
     /// The minimum and maximum fsync latency, in microseconds.
     pub(crate) sync_us: (u64, u64),
@@ -63,19 +73,51 @@ pub(crate) struct Cluster<N> {
     /// Whether the scenario is a model's counterexample, whose nodes must see the model's clocks and random numbers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) counterexample: bool,
+    /// The number of a counterexample's steps before its fair schedule, in which the random numbers vary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fair_from: Option<u64>,
+    /// Whether every request needs an answer, as in the counterexample of a deadlock.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) requires_answers: bool,
+    /// If the final requests include writes, as in an aimed run, the highest unique value that they must avoid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) final_writes_above: Option<u32>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) clocks: Vec<ClockSpec>,
     /// The checks are code, so the test supplies them and the file does not.
     #[serde(skip)]
     #[derive_where(skip)]
     pub(crate) checks: Checks<N>,
 }
 
-impl<N> Setup for Cluster<N> {
+impl<N: Node> Cluster<N> {
+    pub(crate) fn new(
+        nodes: u32,
+        sync_us: (u64, u64),
+        client_timeout_us: u64,
+        checks: &Checks<N>,
+    ) -> Self {
+        Self {
+            nodes,
+            sync_us,
+            client_timeout_us,
+            counterexample: false,
+            fair_from: None,
+            requires_answers: false,
+            final_writes_above: None,
+            clocks: Vec::new(),
+            checks: checks.clone(),
+        }
+    }
+}
+
+impl<N: Node> Setup for Cluster<N> {
     fn nodes(&self) -> u32 {
         self.nodes
     }
 
     fn clocks(&self) -> &[ClockSpec] {
-        &[]
+        &self.clocks
     }
 
     fn sync_us(&self) -> (u64, u64) {
@@ -97,7 +139,9 @@ pub(crate) struct Workload {
     pub(crate) load_ms: u64,
     pub(crate) client_timeout_us: u64,
     pub(crate) max_latency_us: u64,
-    pub(crate) disabled_faults: Vec<FaultName>,
+    pub(crate) disabled_faults: Vec<&'static str>,
+    pub(crate) drift_ppm: u32,
+    pub(crate) ordered_links: bool,
     pub(crate) clock_jumps: bool,
     pub(crate) message_loss: bool,
     pub(crate) message_duplication: bool,
@@ -113,6 +157,8 @@ impl Default for Workload {
             client_timeout_us: 500_000,
             max_latency_us: 50_000,
             disabled_faults: Vec::new(),
+            drift_ppm: 0,
+            ordered_links: false,
             clock_jumps: false,
             message_loss: true,
             message_duplication: true,
@@ -121,17 +167,77 @@ impl Default for Workload {
 }
 
 impl Workload {
-    /// Generates the scenario of a seed.
-    pub(crate) fn scenario<N: Node>(&self, seed: u64, checks: &Checks<N>) -> Scenario<N> {
+    /// Generates one run of a seed. Round 0 has faults at random times, and later rounds aim them.
+    pub(crate) fn plan<N: Node>(&self, seed: u64, round: u32, checks: &Checks<N>) -> Plan<N> {
+        let mut plan = if round == 0 {
+            self.scenario(seed, checks).into()
+        } else {
+            self.aimed(seed ^ (u64::from(round) << 40), checks)
+        };
+        if self.drift_ppm > 0 {
+            let (mut random, max) = (Random::new(plan.seed, "drift"), i64::from(self.drift_ppm));
+            let clock = |_| ClockSpec {
+                drift_ppm: swarm::pick(&[-max, 0, max], &mut random),
+                ..ClockSpec::default()
+            };
+            plan.cluster.clocks = (0..plan.cluster.nodes).map(clock).collect();
+        }
+        plan.extension.ordered_links = self.ordered_links;
+        plan
+    }
+
+    fn aimed<N: Node>(&self, seed: u64, checks: &Checks<N>) -> Plan<N> {
+        let (mut random, profile) = (Random::new(seed, "aimed run"), Profile::of(seed));
+        // Each new request repairs some of what an isolation has left half done, so such a run has fewer.
+        let operations =
+            self.operations.div_ceil(if profile == Profile::Isolations { 2 } else { 1 });
+        let mut plan = aimed::plan(Self { operations, ..self.clone() }.scenario(seed, checks));
+        if profile != Profile::Mixed || random.random_bool(0.5) {
+            plan.faults.clear();
+        }
+        if profile != Profile::Mixed {
+            // The cluster must be quick enough to get from one rare step to the next.
+            let latency_us = (self.max_latency_us.min(100), self.max_latency_us.min(10_000));
+            plan.network.usual = Link { latency_us, loss: 0, ..plan.network.usual };
+            plan.network.links.clear();
+            plan.cluster.sync_us = swarm::pick(&SYNC_US[..2], &mut random);
+        }
+        // A test with one client may assume that requests do not overlap before they time out.
+        plan.extension.pipeline_after_us =
+            Some(self.client_timeout_us / u64::from(self.clients.min(2)));
+        plan.cluster.final_writes_above = Some(self.operations);
+        plan.extension.faults.retain(|fault| self.allows(fault.kind.name()));
+        plan.extension.aimed.faults.retain(|fault| self.allows(fault.name()));
+        if checks.tolerated > 0 {
+            let mut nodes: Vec<u32> = (1..=plan.cluster.nodes).collect();
+            let count = random.random_range(1..=2 * checks.tolerated).min(checks.tolerated);
+            while nodes.len() > count as usize {
+                nodes.remove(random.random_range(0..nodes.len()));
+            }
+            plan.cut_off = nodes;
+            plan.extension.cut_off_is_down = self.allows(FaultName::Crash.name())
+                && (random.random_bool(0.5) || !self.allows(FaultName::Partition.name()));
+        }
+        plan
+    }
+
+    /// Returns whether a kind of fault is on. A test that turns off a delay assumes a bound, which similar faults would break.
+    pub(crate) fn allows(&self, name: &str) -> bool {
+        let is_on = |fault: FaultName| self.allows(fault.name());
+        !self.disabled_faults.iter().any(|disabled| disabled.eq_ignore_ascii_case(name))
+            && match name {
+                PlannedKind::CLOG => is_on(FaultName::Slow) && is_on(FaultName::LongTail),
+                PlannedKind::STALLED_FSYNC => is_on(FaultName::SlowDisk),
+                _ if name == FaultName::SlowDisk.name() => is_on(FaultName::Pause),
+                _ => self.clock_jumps || name != FaultName::ClockJump.name(),
+            }
+    }
+
+    fn scenario<N: Node>(&self, seed: u64, checks: &Checks<N>) -> Scenario<N> {
         let mut random = Random::new(seed, "cluster");
         let nodes = random.random_range(self.nodes.clone());
-        let cluster = Cluster {
-            nodes,
-            sync_us: swarm::pick(&SYNC_US, &mut random),
-            client_timeout_us: self.client_timeout_us,
-            counterexample: false,
-            checks: checks.clone(),
-        };
+        let cluster =
+            Cluster::new(nodes, swarm::pick(&SYNC_US, &mut random), self.client_timeout_us, checks);
         // On average, half of a client's time goes to thinking, and the rest is left for the requests.
         let max_think_us =
             self.load_ms * 1_000 * u64::from(self.clients) / u64::from(self.operations);
@@ -150,7 +256,7 @@ impl Workload {
             changes: Vec::new(),
             stale: None,
             cut_off: Vec::new(),
-            operations: operations.collect(),
+            operations: if has_clients::<N>() { operations.collect() } else { Vec::new() },
             faults: self.faults(seed, nodes),
             script: Vec::new(),
             heal_at_ms: self.load_ms,
@@ -164,7 +270,9 @@ impl Workload {
         for link in links.chain([&mut network.usual]) {
             let (min, max) = link.latency_us;
             link.latency_us = (min.min(self.max_latency_us), max.min(self.max_latency_us));
-            link.loss *= u32::from(self.message_loss);
+            // On an ordered link, each loss takes all messages in flight with it.
+            link.loss =
+                link.loss * u32::from(self.message_loss) / if self.ordered_links { 10 } else { 1 };
             link.duplicate *= u32::from(self.message_duplication);
         }
         network
@@ -177,11 +285,7 @@ impl Workload {
         faults.extend(swarm::restarts(nodes, load_ms, &mut random("restarts")));
         faults.extend(swarm::stall(nodes, load_ms, self.client_timeout_us, &mut random("stall")));
         faults.extend(swarm::crash_point_and_long_tail(nodes, load_ms, &mut random("crash point")));
-        faults.retain(|fault| {
-            let name = FaultName::from(&fault.kind);
-            !self.disabled_faults.contains(&name)
-                && (self.clock_jumps || name != FaultName::ClockJump)
-        });
+        faults.retain(|fault| self.allows(fault.kind.name()));
         for fault in &mut faults {
             if let FaultKind::Storm { loss, duplicate, .. } = &mut fault.kind {
                 *loss *= u32::from(self.message_loss);

@@ -3,10 +3,11 @@
 use super::{LIVENESS, Phase, Run, clients::AUDITOR};
 use crate::{
     check::violation::Violation,
+    events::annotation::Annotation,
     input::scenario::{Action as _, Setup as _},
     record::{history::Outcome, tally::Sometimes},
     run::{operator::Operator as _, property::Judged},
-    util::text::length,
+    util::text::{length, nodes},
     world::Wake,
 };
 
@@ -24,7 +25,12 @@ impl<S: Judged> Run<'_, S> {
             true => self.enter(Phase::Converge, "heal"),
             false => self.enter(Phase::ConvergeWithout, "heal all but those who stay cut off"),
         }
-        for index in 0..self.active_faults.len() {
+        self.world.aim = None;
+        self.agenda.clear();
+        if self.cut_off_is_down {
+            self.crash_or_restart(cut_off, true);
+        }
+        for index in 0..self.faults.len() {
             self.fault_ends(index);
         }
         self.world.heal();
@@ -38,6 +44,9 @@ impl<S: Judged> Run<'_, S> {
     fn heal_cut_off_nodes(&mut self) {
         self.enter(Phase::Converge, "heal");
         self.world.network.isolate(&self.scenario.cut_off, false);
+        if self.cut_off_is_down {
+            self.crash_or_restart(&self.scenario.cut_off, false);
+        }
         self.healed_at = self.world.at();
         self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
     }
@@ -152,11 +161,16 @@ impl<S: Judged> Run<'_, S> {
     fn next_node(&self, node: u32) -> Option<u32> {
         let nodes =
             self.world.hosts.that_go_on().filter(|node| self.operator.may_be_audited(*node));
-        nodes.min_by_key(|other| (*other <= node, *other))
+        let is_reachable =
+            |node: &u32| self.phase != Phase::ServeWithout || !self.scenario.cut_off.contains(node);
+        nodes.filter(is_reachable).min_by_key(|other| (*other <= node, *other))
     }
 
     /// Starts the auditor on the operator's list of requests.
     fn begin_audit(&mut self, phase: Phase, name: &'static str, audit: Vec<(u32, S::Action)>) {
+        if self.operator.compares_replicas() {
+            self.world.log.annotate(self.world.at(), || Annotation::Converged);
+        }
         self.enter(phase, name);
         self.world.network.begin_audit();
         self.audit_since = self.world.at();
@@ -184,10 +198,45 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
+    fn next_audit_request(&mut self) {
+        self.audit.pop_front();
+        self.audit_since = self.world.at();
+        self.world.wake(self.world.at() + 1, Wake::Phase);
+    }
+
+    /// Returns the violation of an audit request whose last attempt has failed.
+    fn unserved(&self, index: usize, reason: &str, tries_all_nodes: bool) -> Violation {
+        let op = &self.history[index];
+        let (node, action, cluster) = (op.node, &op.action, &self.scenario.cluster);
+        let twice = if self.operator.repeats(action) { " twice in a row" } else { "" };
+        let failed = if tries_all_nodes {
+            "no node served".into()
+        } else {
+            format!("n{node} failed to serve")
+        };
+        let except = match self.phase {
+            Phase::ServeWithout => format!(" all but {}", nodes(&self.scenario.cut_off)),
+            _ => String::new(),
+        };
+        let message = format!(
+            "after healing{except}, {failed} {action:?}{twice} within {}: {reason}. The healed network has a one-way latency of up to \
+                 {}, an fsync takes up to {}, and clients time out after {}",
+            length(self.deadline() - self.audit_since),
+            length(self.world.network.max_latency_us()),
+            length(cluster.sync_us().1),
+            length(S::patience_us(cluster)),
+        );
+        Violation::new(LIVENESS, message)
+    }
+
     /// Advances the audit after a success, or retries the request until its deadline.
     pub(super) fn on_audit_result(&mut self, index: usize) {
         let op = &self.history[index];
+        let tries_all_nodes = self.is_probing || self.operator.may_redirect(&op.action);
+        let is_repeat = std::mem::take(&mut self.is_repeating);
+        let repeats = self.operator.repeats(&op.action);
         let reason = match op.outcome {
+            _ if is_repeat && self.answered[index] => return self.next_audit_request(),
             // A probe may be a request that the system is right to reject, so any reply will do.
             Outcome::Failed(reason) | Outcome::Unknown(reason)
                 if !(self.is_probing && self.answered[index]) =>
@@ -198,29 +247,14 @@ impl<S: Judged> Run<'_, S> {
             _ if self.operator.audit_limit_us().is_some() && self.world.at() > self.deadline() => {
                 "answered too late"
             }
-            _ => {
-                self.audit.pop_front();
-                self.audit_since = self.world.at();
+            _ if repeats => {
+                self.is_repeating = true;
                 return self.world.wake(self.world.at() + 1, Wake::Phase);
             }
+            _ => return self.next_audit_request(),
         };
-        let tries_all_nodes = self.is_probing || self.operator.any_node_may_serve();
         if self.world.at() >= self.deadline() {
-            let (node, action, cluster) = (op.node, &op.action, &self.scenario.cluster);
-            let failed = if tries_all_nodes {
-                "no node served".into()
-            } else {
-                format!("n{node} failed to serve")
-            };
-            let message = format!(
-                "after healing, {failed} {action:?} within {}: {reason}. The healed network has a one-way latency of up to \
-                 {}, an fsync takes up to {}, and clients time out after {}",
-                length(self.deadline() - self.audit_since),
-                length(self.world.network.max_latency_us()),
-                length(cluster.sync_us().1),
-                length(S::patience_us(cluster)),
-            );
-            return self.fail(Violation::new(LIVENESS, message));
+            return self.fail(self.unserved(index, reason, tries_all_nodes));
         }
         let next = self.next_node(op.node).filter(|_| tries_all_nodes);
         if let Some((node, action)) = self.audit.front_mut() {

@@ -1,4 +1,4 @@
-//! Simulated clients. Each runs its operations sequentially.
+//! Simulated clients. Each runs its operations sequentially, unless the plan pipelines them.
 
 use super::{Phase, Run};
 use crate::{
@@ -62,7 +62,9 @@ impl<S: Judged> Run<'_, S> {
         match ask {
             Some(ask) => {
                 self.world.ask(node, index as u64, ask);
-                let timeout_us = S::patience_us(&self.scenario.cluster);
+                let pipeline_us = self.pipeline_after_us.filter(|_| client != AUDITOR);
+                let timeout_us =
+                    pipeline_us.unwrap_or_else(|| S::patience_us(&self.scenario.cluster));
                 self.world.wake(at + timeout_us, Wake::GiveUp(index));
             }
             None => self.end(index, Outcome::Failed("node down")),
@@ -106,7 +108,16 @@ impl<S: Judged> Run<'_, S> {
     }
 
     pub(super) fn time_out(&mut self, index: usize) {
-        if self.pending.contains(&index) {
+        if !self.pending.contains(&index) {
+            return;
+        }
+        let client = self.history[index].client;
+        if self.pipeline_after_us.is_some() && client != AUDITOR && self.pipelined.insert(index) {
+            self.schedule(client as usize);
+            let deadline =
+                self.scenario.heal_at_ms * 1_000 + S::patience_us(&self.scenario.cluster);
+            self.world.wake(deadline.max(self.world.at()), Wake::GiveUp(index));
+        } else {
             self.end(index, Outcome::Unknown(NO_ANSWER));
         }
     }
@@ -160,6 +171,7 @@ impl<S: Judged> Run<'_, S> {
         }
         match op.client {
             AUDITOR => self.on_audit_result(index),
+            _ if self.pipelined.remove(&index) => {}
             client => self.schedule(client as usize),
         }
     }

@@ -1,70 +1,101 @@
 //! Fault injection. Each fault ends after its duration, or when the run heals.
 
-use super::{Phase, Run};
+use super::{FaultState, Phase, Run};
 use crate::{
-    events::log::Event,
-    input::fault::FaultKind,
+    events::{annotation::Annotation, log::Event},
+    input::{
+        fault::FaultKind,
+        plan::{MAX_FAULTS, PlannedFault},
+    },
     record::{history::Outcome, tally::Topic},
     run::{operator::Operator as _, property::Judged},
     world::{CrashKind, Wake, host::CrashPoint},
 };
 
 impl<S: Judged> Run<'_, S> {
-    pub(super) fn fault_begins(&mut self, index: usize) {
-        let fault = &self.scenario.faults[index];
-        if self.phase != Phase::Load {
-            return;
-        }
-        self.active_faults[index] = true;
-        self.world.tally.add(Topic::Fault, fault.kind.name());
-        self.world.record(&Event::FaultBegan(&fault.kind));
-        self.apply(index, true);
-        self.operator.fault_began(&mut self.world, &fault.kind);
-        if let FaultKind::Flapping(_, period_ms) = fault.kind {
-            self.world.wake(self.world.at() + period_ms * 1_000, Wake::Flap(index, false));
-        }
-        let end = self.world.at() + fault.for_ms * 1_000;
-        self.world.wake(end, Wake::FaultEnds(index));
-    }
-
-    pub(super) fn fault_ends(&mut self, index: usize) {
-        let kind = &self.scenario.faults[index].kind;
-        if std::mem::replace(&mut self.active_faults[index], false) {
-            self.world.record(&Event::FaultEnded(kind));
-            if !self.flapped_off[index] {
-                self.apply(index, false);
+    /// Puts the faults that the latest steps attracted on the agenda.
+    #[inline]
+    pub(super) fn schedule_aimed_faults(&mut self) {
+        while let Some(fault) = self.world.aim.as_mut().and_then(|aim| aim.chosen.pop()) {
+            // A plan must be able to store the fault, and cannot name a node that the operator has started on its own.
+            let is_known = |node| self.scenario.check_node_exists(node, "a fault").is_ok();
+            if fault.kind.nodes().into_iter().all(is_known)
+                && self.faults.len() + self.agenda.len() < MAX_FAULTS
+            {
+                let index = self.agenda.partition_point(|other| other.at_us <= fault.at_us);
+                self.agenda.insert(index, fault);
+                self.world.tally.add(Topic::Event, super::AIMED_FAULT);
             }
         }
     }
 
-    pub(super) fn flap(&mut self, index: usize, on: bool) {
-        if !self.active_faults[index] {
+    pub(super) fn planned_fault_begins(&mut self, fault: PlannedFault) {
+        self.world.skip_to(fault.at_us);
+        self.world.log.annotate(fault.at_us, || Annotation::FaultBegan(fault.clone()));
+        self.operator.planned_fault_began(&fault);
+        self.faults.push(FaultState::new(fault.kind, fault.for_us));
+        self.fault_begins(self.faults.len() - 1);
+    }
+
+    pub(super) fn fault_begins(&mut self, index: usize) {
+        if self.phase != Phase::Load {
             return;
         }
-        if let FaultKind::Flapping(side, period_ms) = &self.scenario.faults[index].kind {
+        let (kind, at) = (self.faults[index].kind.clone(), self.world.at());
+        self.faults[index].is_active = true;
+        self.world.tally.add(Topic::Fault, kind.name());
+        if let Some(basic) = kind.basic() {
+            self.world.record(&Event::FaultBegan(basic));
+            self.apply(index, basic, true);
+            self.operator.fault_began(&mut self.world, basic);
+            if let FaultKind::Flapping(_, period_ms) = basic {
+                self.world.wake(at + period_ms * 1_000, Wake::Flap(index, false));
+            }
+        } else {
+            self.world.log.record_line(at, &format!("fault begins: {kind:?}"));
+            self.world.stall(&kind, true);
+        }
+        self.world.wake(at + self.faults[index].for_us, Wake::FaultEnds(index));
+    }
+
+    pub(super) fn fault_ends(&mut self, index: usize) {
+        if !std::mem::replace(&mut self.faults[index].is_active, false) {
+            return;
+        }
+        let (kind, at) = (self.faults[index].kind.clone(), self.world.at());
+        if let Some(basic) = kind.basic() {
+            self.world.record(&Event::FaultEnded(basic));
+            if !self.faults[index].is_off {
+                self.apply(index, basic, false);
+            }
+        } else {
+            self.world.log.record_line(at, &format!("fault ends: {kind:?}"));
+            self.world.log.annotate(at, || Annotation::FaultEnded(kind.clone()));
+            self.world.stall(&kind, false);
+        }
+    }
+
+    pub(super) fn flap(&mut self, index: usize, on: bool) {
+        let fault = &mut self.faults[index];
+        if fault.is_active
+            && let Some(FaultKind::Flapping(side, period_ms)) = fault.kind.basic()
+        {
             self.world.network.isolate(side, on);
-            self.flapped_off[index] = !on;
-            self.flapped[index] |= !on;
+            fault.is_off = !on;
+            fault.has_flapped |= !on;
             self.world.wake(self.world.at() + period_ms * 1_000, Wake::Flap(index, !on));
         }
     }
 
-    fn apply(&mut self, index: usize, on: bool) {
+    fn apply(&mut self, index: usize, kind: &FaultKind, on: bool) {
         let sign = if on { 1 } else { -1 };
-        match &self.scenario.faults[index].kind {
+        match kind {
             FaultKind::Crash(nodes) => self.crash_or_restart(nodes, on),
             FaultKind::CrashAll => {
                 if on {
-                    let all: Vec<u32> = self.world.hosts.nodes().collect();
-                    self.all_crashed.push((index, all));
+                    self.faults[index].crashed = self.world.hosts.nodes().collect();
                 }
-                let is_this_fault = |(other, _): &(usize, Vec<u32>)| *other == index;
-                let nodes = self
-                    .all_crashed
-                    .iter()
-                    .find(|all| is_this_fault(all))
-                    .map(|(_, all)| all.clone());
-                self.crash_or_restart(&nodes.unwrap_or_default(), on);
+                self.crash_or_restart(&self.faults[index].crashed.clone(), on);
             }
             &FaultKind::CrashPoint { node, steps, outputs } if on => {
                 let point = CrashPoint { node, steps: Some(steps), outputs };
@@ -116,7 +147,7 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    fn crash_or_restart(&mut self, nodes: &[u32], crash: bool) {
+    pub(super) fn crash_or_restart(&mut self, nodes: &[u32], crash: bool) {
         for node in nodes.iter().copied() {
             match crash {
                 true => self.crash(node, CrashKind::Power),
@@ -140,8 +171,8 @@ impl<S: Judged> Run<'_, S> {
 
     /// Returns whether any partition is active.
     pub(super) fn is_partitioned(&self) -> bool {
-        let active = self.scenario.faults.iter().zip(&self.active_faults);
-        active.filter(|(_, active)| **active).any(|(fault, _)| fault.kind.is_partition())
+        let active = self.faults.iter().filter(|fault| fault.is_active);
+        active.filter_map(|fault| fault.kind.basic()).any(FaultKind::is_partition)
     }
 
     /// Fails a node permanently, with the loss of its disk.

@@ -7,18 +7,25 @@ pub(crate) mod operator;
 pub(crate) mod property;
 mod script;
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::Duration,
+};
 
 use derive_where::derive_where;
 
 use crate::{
     check::violation::Violation,
     events::{
+        annotation::Annotation,
         log::{Event, Log, Told},
         trace::RecordedStep,
     },
-    input::network::Sent,
-    interface::system::{DoneOf, ScenarioOf},
+    input::{
+        network::Sent,
+        plan::{Extension, Plan, PlannedFault, PlannedKind},
+    },
+    interface::system::{DoneOf, PlanOf, ScenarioOf},
     record::tally::{Tally, Topic},
     run::{operator::Operator as _, property::Judged},
     world::{MISUSE, Turn, Wake, World},
@@ -26,6 +33,14 @@ use crate::{
 
 /// The property that is violated if a converged cluster does not serve requests.
 pub const LIVENESS: &str = "liveness";
+/// The property that is violated if a node's step, messages or timers exceed a limit.
+pub(crate) const RUNAWAY: &str = "runaway";
+/// The property that is violated if a run takes too many steps.
+pub(crate) const STEP_LIMIT: &str = "step limit";
+/// The property that is violated if a converged node lacks an acknowledged write.
+pub(crate) const LOST_WRITE: &str = "lost write";
+/// The event that counts aimed faults.
+pub(crate) const AIMED_FAULT: &str = "aimed fault";
 
 /// The result of a run.
 #[derive_where(Default)]
@@ -54,17 +69,71 @@ pub struct Verdict<S: Judged> {
     pub cpu_beside: Duration,
     /// Each node's inputs and effects, if [`Run::record_steps`] was called.
     pub trace: Vec<RecordedStep<S>>,
-    /// The fate of each message, if the run had `keep_text`.
+    /// The fate of each message that no partition dropped, if the run had `keep_text`.
     pub sent: Vec<Sent>,
 }
 
 /// Runs a scenario to completion. With `keep_text`, the verdict includes the log's text and the story events.
 pub fn run<S: Judged>(scenario: &ScenarioOf<S>, keep_text: bool) -> Verdict<S> {
-    let mut run = Run::new(scenario, keep_text);
-    while let Some(at) = run.next_at() {
-        run.advance(at);
+    Run::new(scenario, keep_text).complete()
+}
+
+/// Like [`run`], for a plan.
+pub fn run_plan<S: Judged>(plan: &PlanOf<S>, keep_text: bool) -> Verdict<S> {
+    Run::of_plan(plan, keep_text).complete()
+}
+
+/// Returns a plan that lists the faults that a run aimed, and so repeats that run without aiming. It can be saved and
+/// shrunk. `run` is called only if the plan aims, and must run it with `keep_text`.
+pub fn pinned<S: Judged, C: Clone>(
+    plan: &Plan<C, S::Action, S::Wish>,
+    run: impl FnOnce() -> Verdict<S>,
+) -> Plan<C, S::Action, S::Wish> {
+    let mut plan = plan.clone();
+    if !plan.extension.aimed.faults.is_empty() {
+        let verdict = run();
+        // A run that panicked outside a step has no events to read.
+        if !verdict.told.is_empty() {
+            plan.extension.aimed = Default::default();
+            plan.extension.faults = verdict.planned_faults().collect();
+        }
     }
-    run.close()
+    plan
+}
+
+impl<S: Judged> Verdict<S> {
+    /// Iterates over the planned and aimed faults that began, if the run had `keep_text`.
+    pub(crate) fn planned_faults(&self) -> impl Iterator<Item = PlannedFault> {
+        self.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
+            Annotation::FaultBegan(fault) => Some(fault),
+            _ => None,
+        })
+    }
+}
+
+/// The state of a fault of the scenario, or of a planned one that has begun.
+struct FaultState {
+    kind: PlannedKind,
+    for_us: u64,
+    is_active: bool,
+    /// Whether it is a flapping partition that is off, and whether it has ever been.
+    is_off: bool,
+    has_flapped: bool,
+    /// The nodes that a `CrashAll` stopped.
+    crashed: Vec<u32>,
+}
+
+impl FaultState {
+    fn new(kind: PlannedKind, for_us: u64) -> Self {
+        Self {
+            kind,
+            for_us,
+            is_active: false,
+            is_off: false,
+            has_flapped: false,
+            crashed: Vec::new(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +162,8 @@ pub struct Run<'a, S: Judged> {
     /// The auditor's remaining requests. `audit_since` is when it first tried the front one.
     audit: VecDeque<(u32, S::Action)>,
     audit_since: u64,
+    /// Whether the front request has just succeeded, and is being repeated.
+    is_repeating: bool,
     history: Vec<DoneOf<S>>,
     /// Operation counts by action name and outcome. The name is empty unless the operation succeeded or timed out.
     outcome_counts: Vec<((&'static str, &'static str), u64)>,
@@ -100,17 +171,18 @@ pub struct Run<'a, S: Judged> {
     incarnations: Vec<u32>,
     /// The operations that await a reply, as indices into the history.
     pending: Vec<usize>,
-    active_faults: Vec<bool>,
-    /// The nodes that each `CrashAll` fault stopped, by fault index.
-    all_crashed: Vec<(usize, Vec<u32>)>,
+    faults: Vec<FaultState>,
+    /// The planned and aimed faults that have yet to begin, in time order. They bypass the event queue, where their order
+    /// among simultaneous events would depend on when they were chosen.
+    agenda: VecDeque<PlannedFault>,
+    cut_off_is_down: bool,
+    pipeline_after_us: Option<u64>,
+    /// The pending operations whose clients have moved on.
+    pipelined: BTreeSet<usize>,
     /// For each client, the stalled node that gets its next request, overriding the scenario.
     diverted: Vec<Option<u32>>,
     /// For each operation, whether the node has replied, even late.
     answered: Vec<bool>,
-    /// For each fault, whether it is a flapping partition that is currently off.
-    flapped_off: Vec<bool>,
-    /// For each fault, whether it is a flapping partition that has ever been off.
-    flapped: Vec<bool>,
     /// Whether the properties have been checked, and only the liveness probe remains.
     is_probing: bool,
     logical_time: u64,
@@ -124,8 +196,22 @@ pub struct Run<'a, S: Judged> {
 impl<'a, S: Judged> Run<'a, S> {
     /// Creates a run, which starts at the first call to [`Run::next_at`].
     pub fn new(scenario: &'a ScenarioOf<S>, keep_text: bool) -> Self {
+        Self::extended(scenario, &Extension::default(), keep_text)
+    }
+
+    /// Like [`Run::new`], for a plan.
+    pub fn of_plan(plan: &'a PlanOf<S>, keep_text: bool) -> Self {
+        Self::extended(plan, &plan.extension, keep_text)
+    }
+
+    fn extended(scenario: &'a ScenarioOf<S>, extension: &Extension, keep_text: bool) -> Self {
         let operator = S::Operator::new(scenario);
-        let mut world = World::new(scenario, &operator.birth(), Log::new(keep_text));
+        let mut agenda = extension.faults.clone();
+        agenda.sort_by_key(|fault| fault.at_us);
+        let faults = scenario.faults.iter().map(|fault| {
+            FaultState::new(fault.kind.clone().into(), fault.for_ms.saturating_mul(1_000))
+        });
+        let mut world = World::new(scenario, extension, &operator.birth(), Log::new(keep_text));
         world.has_fixed_nodes = !S::Operator::ADDS_NODES;
         if keep_text {
             world.network.record_fates();
@@ -143,16 +229,18 @@ impl<'a, S: Judged> Run<'a, S> {
             clients,
             audit: VecDeque::new(),
             audit_since: 0,
+            is_repeating: false,
             history: Vec::with_capacity(scenario.operations.len()),
             outcome_counts: Vec::new(),
             incarnations: Vec::new(),
             pending: Vec::new(),
-            active_faults: vec![false; scenario.faults.len()],
-            all_crashed: Vec::new(),
+            faults: faults.collect(),
+            agenda: agenda.into(),
+            cut_off_is_down: extension.cut_off_is_down,
+            pipeline_after_us: extension.pipeline_after_us,
+            pipelined: BTreeSet::new(),
             diverted: vec![None; count],
             answered: Vec::new(),
-            flapped_off: vec![false; scenario.faults.len()],
-            flapped: vec![false; scenario.faults.len()],
             is_probing: false,
             logical_time: 0,
             phase: Phase::Ready,
@@ -177,15 +265,31 @@ impl<'a, S: Judged> Run<'a, S> {
         if self.phase == Phase::Ready {
             self.begin();
         }
-        self.world.next_at().filter(|_| self.phase != Phase::Over)
+        let at = self.world.next_at().filter(|_| self.phase != Phase::Over)?;
+        Some(self.agenda.front().map_or(at, |fault| fault.at_us.min(at)))
+    }
+
+    fn complete(mut self) -> Verdict<S> {
+        while let Some(at) = self.next_at() {
+            self.advance(at);
+        }
+        self.close()
+    }
+
+    /// Returns the number of messages, timers and other events that are pending.
+    pub(crate) fn pending_events(&self) -> usize {
+        self.world.pending_events()
     }
 
     /// Processes all events that are scheduled for the time `at`.
     pub fn advance(&mut self, at: u64) {
-        while self.phase != Phase::Over && self.world.next_at() == Some(at) {
-            match self.world.process_next() {
-                Some(Turn::Wake(wake)) => self.handle_wake(wake),
-                Some(Turn::Moved) | None => {}
+        while self.phase != Phase::Over {
+            if let Some(fault) = self.agenda.pop_front_if(|fault| fault.at_us == at) {
+                self.planned_fault_begins(fault);
+            } else if self.world.next_at() != Some(at) {
+                return;
+            } else if let Some(Turn::Wake(wake)) = self.world.process_next() {
+                self.handle_wake(wake);
             }
             if !self.world.answers.is_empty() {
                 self.handle_replies();
@@ -193,6 +297,7 @@ impl<'a, S: Judged> Run<'a, S> {
             if !self.world.exited.is_empty() || !self.world.damaged.is_empty() {
                 self.handle_exits();
             }
+            self.schedule_aimed_faults();
             if let Some(violation) = &self.world.violated {
                 self.fail(violation.clone());
             }
@@ -215,8 +320,12 @@ impl<'a, S: Judged> Run<'a, S> {
             return Some("the scenario has no nodes".into());
         }
         let operations = self.scenario.operations.iter().map(|operation| operation.node);
-        let mut named =
-            operations.chain(self.scenario.faults.iter().flat_map(|fault| fault.kind.nodes()));
+        let kinds = self
+            .faults
+            .iter()
+            .map(|fault| &fault.kind)
+            .chain(self.agenda.iter().map(|fault| &fault.kind));
+        let mut named = operations.chain(kinds.flat_map(PlannedKind::nodes));
         let is_missing = |node: &u32| self.world.hosts.get(*node).is_none();
         let node = self.world.has_fixed_nodes.then(|| named.find(is_missing))??;
         Some(format!("the scenario refers to n{node}, which does not exist"))
@@ -280,16 +389,15 @@ impl<'a, S: Judged> Run<'a, S> {
         self.world.record(&Event::Phase(name));
     }
 
-    fn fail(&mut self, violation: Violation) {
+    pub(crate) fn fail(&mut self, violation: Violation) {
         self.violation.get_or_insert(violation);
         self.phase = Phase::Over;
     }
 
     /// Checks the properties of the run so far, unless it has already failed.
     fn check_properties(&mut self) {
-        let faults = self.scenario.faults.iter().zip(&self.flapped);
-        let flapped: Vec<_> =
-            faults.filter(|(_, flapped)| **flapped).map(|(fault, _)| &fault.kind).collect();
+        let flapped = self.faults.iter().filter(|fault| fault.has_flapped);
+        let flapped: Vec<_> = flapped.filter_map(|fault| fault.kind.basic()).collect();
         self.operator.over(&mut self.world, &flapped);
         if self.violation.is_none() {
             let evidence = S::evidence(self.scenario, &self.world, &self.operator, &self.history);

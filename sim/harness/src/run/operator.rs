@@ -1,7 +1,7 @@
 //! The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 
 use crate::{
-    input::fault::FaultKind,
+    input::{fault::FaultKind, plan::PlannedFault},
     interface::system::{DoneOf, ScenarioOf, System},
     world::{World, watch::Watched},
 };
@@ -68,6 +68,16 @@ pub trait Operator<S: Watched>: Sized {
         let _ = (world, kind);
     }
 
+    /// Called when a fault begins that the scenario does not list. If its kind is basic, [`Operator::fault_began`] follows.
+    fn planned_fault_began(&mut self, fault: &PlannedFault) {
+        let _ = fault;
+    }
+
+    /// Returns whether [`Operator::unsettled`] compares the replicas. Only then does a story say that they converged.
+    fn compares_replicas(&self) -> bool {
+        false
+    }
+
     /// Called when the run enters a new phase.
     fn phase_began(&mut self) {}
 
@@ -106,6 +116,19 @@ pub trait Operator<S: Watched>: Sized {
     /// Returns whether a failed audit request is retried at the next node, as a client would to find a leader. By default
     /// it is retried at the same node.
     fn any_node_may_serve(&self) -> bool {
+        false
+    }
+
+    /// Like [`Operator::any_node_may_serve`], which is the default, for one request.
+    fn may_redirect(&self, action: &S::Action) -> bool {
+        let _ = action;
+        self.any_node_may_serve()
+    }
+
+    /// Returns whether an audit request must be answered twice in a row. Otherwise its retries may hide that a request
+    /// completes only when others follow it.
+    fn repeats(&self, action: &S::Action) -> bool {
+        let _ = action;
         false
     }
 

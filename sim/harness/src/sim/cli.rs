@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Parser, Subcommand};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::{Sim, Summary, cores};
+use super::{Sim, search::cores};
 use crate::{
     explore::{
         report,
@@ -15,9 +15,10 @@ use crate::{
     },
     node::{
         adapter::Adapter,
-        failure::{self, CONFIGURATION, Failure, run_repeatably},
+        failure::{self, CONFIGURATION, Failure, invalid},
         interface::Node,
-        workload::Scenario,
+        runner::Runner,
+        workload::Plan,
     },
     story::{self, timeline},
     util::text,
@@ -88,7 +89,7 @@ struct SweepArgs {
 #[derive(Args)]
 #[command(group(ArgGroup::new("source").required(true).args(["seed", "file"])))]
 struct Source {
-    /// The seed.
+    /// The seed. If only one of its aimed runs fails, that run is taken.
     #[arg(long)]
     seed: Option<u64>,
     /// A scenario file.
@@ -100,10 +101,6 @@ struct Printed {
     text: String,
     json: Value,
     passed: bool,
-}
-
-fn invalid(error: impl ToString) -> Box<Failure> {
-    Failure::new(CONFIGURATION, error.to_string())
 }
 
 /// The command line.
@@ -125,7 +122,9 @@ impl<N: Node> Sim<N> {
     ) -> ExitCode {
         let cli = Cli::parse_from(arguments);
         self.output.is_command_line = true;
-        let printed = match self.validate().and_then(|()| self.execute(&cli)) {
+        let is_json = cli.json;
+        let execute = |()| self.guard(move |sim, runner| sim.execute(runner, &cli));
+        let printed = match self.validate().and_then(execute) {
             Ok(printed) => printed,
             Err(failure) if failure.violation.property == CONFIGURATION => {
                 text::tell(&format!("error: {}", failure.violation.what));
@@ -135,25 +134,25 @@ impl<N: Node> Sim<N> {
                 Printed { text: failure.to_string(), json: failure_json(&failure), passed: false }
             }
         };
-        match text::print(&if cli.json { format!("{:#}", printed.json) } else { printed.text }) {
+        match text::print(&if is_json { format!("{:#}", printed.json) } else { printed.text }) {
             Ok(()) => ExitCode::from(u8::from(!printed.passed)),
             Err(_) => ExitCode::from(2),
         }
     }
 
-    fn execute(&self, cli: &Cli) -> Result<Printed, Box<Failure>> {
+    fn execute(&self, runner: &Runner<N>, cli: &Cli) -> Result<Printed, Box<Failure>> {
         let swept = match &cli.command {
-            None => self.sweep_command(&cli.sweep, cli.json)?,
-            Some(Command::Sweep(args)) => self.sweep_command(args, cli.json)?,
+            None => self.sweep_command(runner, &cli.sweep, cli.json)?,
+            Some(Command::Sweep(args)) => self.sweep_command(runner, args, cli.json)?,
             Some(Command::Replay { source, html, log }) => {
-                return self.replay_command(source, html.as_ref(), log.as_ref());
+                return self.replay_command(runner, source, html.as_ref(), log.as_ref());
             }
             Some(Command::Shrink(source)) => {
-                let scenario = self.load(source)?;
-                let violation = run_repeatably(&scenario)?.violation;
+                let scenario = self.load(runner, source)?;
+                let violation = runner.run_repeatably(&scenario)?.violation;
                 let violation = violation
                     .ok_or_else(|| invalid("the scenario passes, so there is nothing to shrink"))?;
-                return Err(self.minimize(&scenario, &violation, &self.output.scratch()));
+                return Err(self.minimize(runner, &scenario, &violation, &self.output.scratch()));
             }
             Some(Command::Merge { files }) => {
                 let merged = shard::merge(files).map_err(invalid)?;
@@ -169,22 +168,20 @@ impl<N: Node> Sim<N> {
                         files[0].display()
                     )));
                 }
-                self.judge(&merged.swept, &self.output.scratch())?;
+                self.check_seeds(runner, &merged.swept, &self.output.scratch())?;
                 self.check_coverage(&merged.swept)?;
                 merged.swept
             }
         };
-        let json = report::json(&swept, &[], "all properties held");
+        let mut json = report::json(&swept, &[], "all properties held");
         let table = if cli.verbose {
             report::table(&swept, &[], text::width()) + "\n"
         } else {
             String::new()
         };
-        Ok(Printed {
-            text: format!("{table}{}", Summary { regressions: 0, swept }),
-            json,
-            passed: true,
-        })
+        let summary = self.summary(0, swept);
+        json["not_checked"] = json!(summary.not_checked);
+        Ok(Printed { text: format!("{table}{summary}"), json, passed: true })
     }
 
     fn identity(&self) -> Identity {
@@ -192,6 +189,8 @@ impl<N: Node> Sim<N> {
             ("node", std::any::type_name::<N>().to_string()),
             ("flags", format!("{:?}", self.checks.flags)),
             ("workload", format!("{:?}", self.workload)),
+            ("aimed runs", format!("{:?}", self.aimed_runs)),
+            ("checks", self.checks.identity()),
         ];
         Identity {
             build: shard::build_id(),
@@ -199,7 +198,12 @@ impl<N: Node> Sim<N> {
         }
     }
 
-    fn sweep_command(&self, args: &SweepArgs, is_quiet: bool) -> Result<Swept, Box<Failure>> {
+    fn sweep_command(
+        &self,
+        runner: &Runner<N>,
+        args: &SweepArgs,
+        is_quiet: bool,
+    ) -> Result<Swept, Box<Failure>> {
         let (seeds, jobs) =
             (args.seeds.unwrap_or(self.seeds), args.jobs.map_or_else(cores, usize::from));
         // A shard runs all of its seeds, so that the merged counts are complete.
@@ -210,8 +214,8 @@ impl<N: Node> Sim<N> {
         if args.shard.is_none() {
             self.replay_regressions()?;
         }
-        let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::new(sweep.seeds) };
-        let swept = self.sweep(&sweep, |done| bar.set_position(done))?;
+        let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::new(2 * sweep.seeds) };
+        let swept = self.sweep(runner, &sweep, |done| bar.set_position(done))?;
         bar.finish_and_clear();
         if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {
             shard::write(out, shard, &all, &self.identity(), &swept).map_err(invalid)?;
@@ -224,20 +228,21 @@ impl<N: Node> Sim<N> {
                 None => Ok(swept),
             };
         }
-        self.judge(&swept, &self.output.scratch())?;
+        self.check_seeds(runner, &swept, &self.output.scratch())?;
         self.check_coverage(&swept)?;
         Ok(swept)
     }
 
-    fn load(&self, source: &Source) -> Result<Scenario<N>, Box<Failure>> {
+    fn load(&self, runner: &Runner<N>, source: &Source) -> Result<Plan<N>, Box<Failure>> {
         match &source.file {
             Some(path) => failure::read(path, &self.checks),
-            None => Ok(self.scenario(source.seed.unwrap_or_default())),
+            None => Ok(self.plan_of(runner, source.seed.unwrap_or_default())),
         }
     }
 
     fn replay_command(
         &self,
+        runner: &Runner<N>,
         source: &Source,
         html: Option<&PathBuf>,
         log: Option<&PathBuf>,
@@ -249,8 +254,8 @@ impl<N: Node> Sim<N> {
         if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
             return Err(invalid("the scenario, --html and --log each need their own file"));
         }
-        let scenario = self.load(source)?;
-        let verdict = run_repeatably(&scenario)?;
+        let scenario = self.load(runner, source)?;
+        let verdict = runner.run_repeatably(&scenario)?;
         html.iter().try_for_each(|path| {
             failure::write(path, &timeline::html::<Adapter<N>>(&scenario, &verdict))
         })?;

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    abridge::{
+        COMPLETION_PREFIX, FAULT, JOURNAL, Line, Lines, NECESSARY, NOTE, PHASE, STATUS, folded,
+        keep_latest, merged,
+    },
     journal::Journals,
     narrator::{Message, Narrated, Narrator as _, is_about},
 };
@@ -15,8 +19,8 @@ use crate::{
     },
     interface::system::ScenarioOf,
     record::history::Outcome,
-    run::{Verdict, clients::AUDITOR},
-    util::text::{length, ms, truncated},
+    run::{LIVENESS, LOST_WRITE, RUNAWAY, STEP_LIMIT, Verdict, clients::AUDITOR},
+    util::text::{length, ms, one_line, truncated},
 };
 
 /// The maximum number of operations in a story, besides those that show the violation.
@@ -30,42 +34,18 @@ const MAX_NOTES: usize = 16;
 /// The maximum number of appends, fsyncs and compactions.
 const MAX_JOURNAL_LINES: usize = 24;
 
-/// The label of a message whose fate the scenario's schedule decides.
-pub const NECESSARY: &str = "network";
-const JOURNAL: &str = "journal";
-const NOTE: &str = "note";
-const STATUS: &str = "status";
-
-/// A line of a story.
-pub struct Line {
-    /// The time, in microseconds since the run began.
-    pub at_us: u64,
-    /// Whether the line shows the violation.
-    pub is_marked: bool,
-    /// The label column, such as `op 3`, `fault` or `ring`.
-    pub label: String,
-    /// The description of the event.
-    pub text: String,
-}
-
-/// The lines of a story, and the numbers of omitted operations and messages.
-pub struct Lines {
-    /// The lines, in time order.
-    pub lines: Vec<Line>,
-    /// The number of earlier operations omitted.
-    pub omitted_operations: usize,
-    /// The number of earlier messages omitted.
-    pub omitted_messages: usize,
-    /// The numbers of other earlier lines omitted, by label.
-    pub omitted_lines: BTreeMap<String, usize>,
-}
-
 struct LineBuilder<'a, S: Narrated> {
     scenario: &'a ScenarioOf<S>,
     verdict: &'a Verdict<S>,
     narrator: &'a mut S::Narrator,
-    /// Whether the story covers a single key.
-    is_single_key: bool,
+    /// The key that the story covers, if it is only one.
+    key: Option<&'a str>,
+    /// Whether repeated lines are folded, for which each operation needs a single line.
+    is_folded: bool,
+    /// Whether the operator has compared the replicas.
+    has_converged: bool,
+    /// The duration of the planned fault that is about to begin.
+    planned_us: Option<u64>,
     /// The operations to show. `marked` has those that show the violation.
     shown: BTreeSet<usize>,
     marked: BTreeSet<usize>,
@@ -104,7 +84,8 @@ pub fn lines<S: Narrated>(
     let key = violation.and_then(|violation| violation.key.as_deref());
     let marked: BTreeSet<usize> =
         violation.iter().flat_map(|violation| violation.operations.iter().copied()).collect();
-    let (shown, omitted_operations) = select_operations(verdict, narrator, key, &marked);
+    let is_folded = is_about_progress(verdict);
+    let (shown, omitted_operations) = select_operations(scenario, verdict, narrator, key, &marked);
     // Events after the last marked operation matter only if the violation concerns the final state.
     let cutoff_us =
         marked.iter().filter_map(|index| verdict.history.get(*index)?.returned_us).max();
@@ -114,7 +95,10 @@ pub fn lines<S: Narrated>(
         scenario,
         verdict,
         narrator,
-        is_single_key: key.is_some(),
+        key,
+        is_folded,
+        has_converged: false,
+        planned_us: None,
         shown,
         marked,
         in_flight: BTreeMap::new(),
@@ -134,17 +118,52 @@ pub fn lines<S: Narrated>(
     for (at, happened) in &verdict.told {
         builder.add_event(*at, happened);
     }
-    let mut lines = builder.lines;
+    let mut lines = if is_folded { folded(merged(builder.lines)) } else { builder.lines };
     lines.retain(|line| line.label == NECESSARY || cutoff_us.is_none_or(|us| line.at_us <= us));
     let mut omitted_lines = keep_latest(&mut lines, |label| match label {
         "" => Some(MAX_MESSAGES),
         NECESSARY => Some(MAX_NECESSARY),
         NOTE | STATUS => Some(MAX_NOTES),
         JOURNAL => Some(MAX_JOURNAL_LINES),
+        FAULT | "node" => Some(MAX_NECESSARY),
         label => narrator.max_lines(label),
     });
     let omitted_messages = omitted_lines.remove("").unwrap_or(0);
     Lines { lines: merged(lines), omitted_operations, omitted_messages, omitted_lines }
+}
+
+/// Returns whether a run failed to make progress or to end. Its story repeats itself, and no operation shows the violation.
+pub fn is_about_progress<S: Narrated>(verdict: &Verdict<S>) -> bool {
+    verdict.violation.as_ref().is_some_and(|violation| {
+        let properties = [LIVENESS, S::CONVERGENCE, LOST_WRITE, RUNAWAY, STEP_LIMIT];
+        violation.key.is_none() && properties.contains(&violation.property)
+    })
+}
+
+/// Returns whether an operation is one of a scenario so small that, if it was shrunk, the failure needs them all.
+fn is_necessary<S: Narrated>(scenario: &ScenarioOf<S>, client: u32) -> bool {
+    client != AUDITOR && scenario.operations.len() <= MAX_OPERATIONS
+}
+
+/// Describes the start of a phase, if it is worth a line. `has_converged` is true if the replicas were compared.
+pub fn phase_text(name: &str, has_converged: bool) -> Option<&str> {
+    Some(match name {
+        "load" => return None,
+        "heal" => "all faults are healed",
+        "serve" if has_converged => "the cluster has converged; final audit begins",
+        "serve" => "final audit begins",
+        "settle" => "final audit complete",
+        "heal all but those who stay cut off" => {
+            "all faults are healed, but some nodes stay partitioned"
+        }
+        "serve without them" if has_converged => {
+            "the reachable nodes have converged; their audit begins"
+        }
+        "serve without them" => "the audit of the reachable nodes begins",
+        "the script is over" => "end of script",
+        "over" => "end of run",
+        other => other,
+    })
 }
 
 fn necessary_id<S: Narrated>(event: &Happened<S>) -> Option<u64> {
@@ -157,28 +176,9 @@ fn arrival_id<S: Narrated>(event: &Happened<S>) -> Option<u64> {
     Some(*id)
 }
 
-/// Removes the earliest lines of each label that has more than its `limit`. Returns the numbers removed, by label.
-fn keep_latest(
-    lines: &mut Vec<Line>,
-    limit: impl Fn(&str) -> Option<usize>,
-) -> BTreeMap<String, usize> {
-    let (mut seen, mut omitted) = (BTreeMap::new(), BTreeMap::new());
-    lines.reverse();
-    lines.retain(|line| {
-        let Some(limit) = limit(&line.label) else { return true };
-        let seen: &mut usize = seen.entry(line.label.clone()).or_default();
-        *seen += 1;
-        if *seen > limit {
-            omitted.insert(line.label.clone(), *seen - limit);
-        }
-        *seen <= limit
-    });
-    lines.reverse();
-    omitted
-}
-
 /// Selects the most recent operations up to the last marked one, plus related ones. Also returns the number omitted.
 fn select_operations<S: Narrated>(
+    scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
     narrator: &S::Narrator,
     key: Option<&str>,
@@ -190,6 +190,9 @@ fn select_operations<S: Narrated>(
     let of_key: Vec<usize> = (0..history.len()).filter(is_of_key).collect();
     let from = of_key.len().saturating_sub(MAX_OPERATIONS);
     let mut shown: BTreeSet<usize> = of_key[from..].iter().copied().chain(marked.clone()).collect();
+    let is_folded = is_about_progress(verdict);
+    let is_kept = |client| is_necessary::<S>(scenario, client) || is_folded && client == AUDITOR;
+    shown.extend((0..history.len()).filter(|index| is_kept(history[*index].client)));
     let related = narrator.related(verdict, marked);
     shown.extend(of_key.iter().copied().filter(|index| related.contains(index)));
     let omitted_operations =
@@ -197,33 +200,15 @@ fn select_operations<S: Narrated>(
     (shown, omitted_operations)
 }
 
-/// Merges the invocation and the completion of an operation into one line if they are adjacent.
-fn merged(lines: Vec<Line>) -> Vec<Line> {
-    let mut merged: Vec<Line> = Vec::new();
-    for line in lines {
-        match merged.last_mut() {
-            Some(before)
-                if before.label == line.label && line.text.starts_with(COMPLETION_PREFIX) =>
-            {
-                before.text = format!("{}: {}", before.text, &line.text[COMPLETION_PREFIX.len()..]);
-            }
-            Some(_) | None => merged.push(line),
-        }
-    }
-    merged
-}
-
-/// The prefix of a line that reports an operation's completion.
-const COMPLETION_PREFIX: &str = "… ";
-
 impl<'a, S: Narrated> LineBuilder<'a, S> {
     fn push_line(&mut self, at_us: u64, label: impl Into<String>, text: impl Into<String>) {
-        self.lines.push(Line { at_us, is_marked: false, label: label.into(), text: text.into() });
+        self.lines.push(Line::new(at_us, label, text));
     }
 
     fn add_event(&mut self, at: u64, happened: &'a Happened<S>) {
         match happened {
             Happened::Invoked(index) => self.begin(at, *index),
+            Happened::Ended(_) if self.is_folded => {}
             Happened::Ended(index) => self.end(at, *index),
             Happened::Sent(id, from, to, message, fate) => {
                 self.in_flight.insert(*id, (*from, *to, message, at));
@@ -233,13 +218,17 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Happened::Arrived(id) => self.message(at, *id, ""),
             Happened::ArrivedNowhere(id) => self.message(at, *id, "DROPPED (receiver down)"),
             Happened::LostByScript(id) => self.message(at, *id, "DROPPED (by script)"),
-            Happened::FaultBegan(kind) if !self.has_effect(kind) => self.ineffective.push(kind),
+            Happened::FaultBegan(kind) if !self.has_effect(kind) => {
+                self.planned_us = None;
+                self.ineffective.push(kind);
+            }
             Happened::FaultBegan(kind) => {
                 let is_match = |fault: &&Fault| fault.kind == *kind && fault.at_ms * 1_000 == at;
                 let fault = self.scenario.faults.iter().find(is_match);
-                let lasts = fault.map(|fault| length(fault.for_ms * 1_000));
+                let lasts =
+                    self.planned_us.take().or(fault.map(|fault| fault.for_ms * 1_000)).map(length);
                 let lasts = lasts.map(|length| format!(", for {length}")).unwrap_or_default();
-                self.push_line(at, "fault", kind.beginning() + &lasts);
+                self.push_line(at, FAULT, kind.beginning() + &lasts);
                 self.active.push(kind);
             }
             Happened::FaultEnded(kind) => self.fault_ends(at, kind),
@@ -295,8 +284,16 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Annotation::Compacted { node, text } => {
                 (JOURNAL, self.entry(&text).map(|text| format!("n{node} compacts away {text}")))
             }
-            // The message's own lines show this.
-            Annotation::Necessary { .. } => return,
+            Annotation::FaultBegan(fault) if fault.kind.basic().is_some() => {
+                return self.planned_us = Some(fault.for_us);
+            }
+            Annotation::FaultBegan(fault) => {
+                (FAULT, Some(format!("{}, for {}", fault.kind.beginning(), length(fault.for_us))))
+            }
+            Annotation::FaultEnded(kind) => (FAULT, Some(kind.ending())),
+            Annotation::Converged => return self.has_converged = true,
+            // The message's own lines, and the end of the story, show these.
+            Annotation::Necessary { .. } | Annotation::FinalState { .. } => return,
         };
         if let Some(text) = text {
             self.push_line(at, label, one_line(&text));
@@ -328,7 +325,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             true => format!("end of \"{}\"; an overlapping fault continues", kind.beginning()),
             false => kind.ending(),
         };
-        self.push_line(at, "fault", text);
+        self.push_line(at, FAULT, text);
     }
 
     /// Returns whether a fault has any effect. Process faults do not affect a node that has never started.
@@ -344,20 +341,9 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
 
     fn phase(&mut self, at: u64, name: &str) {
         self.step = None;
-        let text = match name {
-            "load" => return,
-            "heal" => "all faults are healed",
-            "serve" => "the cluster has converged; final audit begins",
-            "settle" => "final audit complete",
-            "heal all but those who stay cut off" => {
-                "all faults are healed, but some nodes stay partitioned"
-            }
-            "serve without them" => "the reachable nodes have converged; their audit begins",
-            "the script is over" => "end of script",
-            "over" => "end of run",
-            other => other,
-        };
-        self.push_line(at, "phase", text);
+        if let Some(text) = phase_text(name, self.has_converged) {
+            self.push_line(at, PHASE, text);
+        }
     }
 
     fn step(&mut self, at: u64, number: usize, step: &ScriptStep) {
@@ -385,10 +371,23 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             AUDITOR => "auditor".to_string(),
             client => format!("c{client}"),
         };
-        let action = self.narrator.action(&op.action, !self.is_single_key);
+        let action =
+            self.narrator.action(&op.action, !is_about::<S>(op, self.key) || self.key.is_none());
         let text = format!("{client} -> n{}: {action}", op.node);
-        let is_marked = self.marked.contains(&index);
-        self.lines.push(Line { at_us: at, is_marked, label: format!("op {index}"), text });
+        self.push_operation(at, index, text);
+        if self.is_folded
+            && let Some(end) = op.returned_us
+        {
+            self.end(end, index);
+        }
+    }
+
+    fn push_operation(&mut self, at: u64, index: usize, text: String) {
+        self.lines.push(Line {
+            is_marked: self.marked.contains(&index),
+            is_necessary: is_necessary::<S>(self.scenario, self.verdict.history[index].client),
+            ..Line::new(at, format!("op {index}"), text)
+        });
     }
 
     fn end(&mut self, at: u64, index: usize) {
@@ -405,9 +404,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             0 => String::new(),
             took => format!(", after {}", length(took)),
         };
-        let is_marked = self.marked.contains(&index);
-        let text = format!("{COMPLETION_PREFIX}{answer}{took}");
-        self.lines.push(Line { at_us: at, is_marked, label: format!("op {index}"), text });
+        self.push_operation(at, index, format!("{COMPLETION_PREFIX}{answer}{took}"));
     }
 
     /// Adds a line for a delivered or dropped message, if it is necessary or the narrator considers it relevant.
@@ -440,15 +437,6 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         };
         self.push_line(at, label, format!("n{from} -> n{to}  {what}{sent}{fate}"));
     }
-}
-
-/// Escapes control characters, so that a node's text can neither forge a line nor control the terminal.
-fn one_line(text: &str) -> String {
-    let escaped = |c: char| match c.is_control() {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
-    };
-    text.chars().map(escaped).collect()
 }
 
 /// Whether two faults have the same effect on some node, so that the end of one does not end the effect.

@@ -1,6 +1,7 @@
 //! Stories: readable failure traces. A story lists client operations, faults, administrative changes, and the relevant
 //! messages and journal activity in time order, followed by each node's final state and the violation.
 
+mod abridge;
 mod journal;
 mod lines;
 pub mod narrator;
@@ -11,19 +12,23 @@ use std::{fmt::Write as _, path::Path};
 use serde_json::{Value, json};
 
 use self::{
-    lines::{Lines, NECESSARY, lines},
+    abridge::{Lines, NECESSARY},
+    lines::{is_about_progress, lines},
     narrator::{Narrated, Narrator as _},
 };
 use crate::{
+    events::annotation::Annotation,
     input::scenario::Setup as _,
     interface::system::ScenarioOf,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
-    util::text::{TIED, ms, nodes, wrapped},
+    util::text::{TIED, ms, nodes, one_line, wrapped},
 };
 
 /// The column at which the text of a line starts.
 const INDENT: usize = 22;
+/// The length to which the story of a run without progress is cut, in lines. A failure prints four more.
+const MAX_PROGRESS_LINES: usize = 56;
 
 /// Formats the story of a run, wrapped to `width` characters.
 ///
@@ -54,20 +59,58 @@ fn format_story<S: Narrated>(
     width: usize,
 ) -> String {
     let mut narrator = S::Narrator::new(verdict);
-    let lines = lines(scenario, verdict, &mut narrator);
+    let mut lines = lines(scenario, verdict, &mut narrator);
+    let (header, states) = (header(origin, scenario, verdict), final_states(verdict));
+    let is_cut = is_about_progress(verdict);
+    while is_cut && lines.lines.len() > MAX_PROGRESS_LINES && lines.omit_one() {}
+    loop {
+        let text = layout(&header, &lines, &states, verdict, &narrator, width);
+        // The states of a large cluster must not displace the events.
+        let limit = MAX_PROGRESS_LINES + states.len().saturating_sub(7);
+        if !is_cut || text.lines().count() <= limit || !lines.omit_one() {
+            return text;
+        }
+    }
+}
+
+/// Returns each node's final state, if a violation has no operations to show it.
+fn final_states<S: Narrated>(verdict: &Verdict<S>) -> Vec<String> {
+    let is_wanted = verdict.violation.as_ref().is_some_and(|it| it.operations.is_empty());
+    let last = verdict.told.iter().rev().map_while(|(_, event)| match Annotation::of(event)? {
+        Annotation::FinalState { node, text } if is_wanted => {
+            Some(format!("n{node}, {}", one_line(&text)))
+        }
+        _ => None,
+    });
+    let mut states: Vec<String> = last.collect();
+    states.reverse();
+    states
+}
+
+fn layout<S: Narrated>(
+    header: &str,
+    lines: &Lines,
+    states: &[String],
+    verdict: &Verdict<S>,
+    narrator: &S::Narrator,
+    width: usize,
+) -> String {
     let mut text = String::new();
     let mut push_line = |line: &str, indent: usize| text.push_str(&wrapped(line, width, indent));
-    push_line(&header(origin, scenario, verdict), 2);
+    push_line(header, 2);
     let key = verdict.violation.as_ref().and_then(|violation| violation.key.as_deref());
     if let Some(legend) = key.and_then(|key| narrator.legend(key)) {
         push_line(&legend, 2);
     }
-    remarks(&lines).iter().for_each(|remark| push_line(remark, 2));
+    remarks(lines).iter().for_each(|remark| push_line(remark, 2));
     push_line(&format!("{:>12}", "ms"), 0);
     for line in &lines.lines {
         let mark = if line.is_marked { ">" } else { " " };
         let (ms, label) = (ms(line.at_us), &line.label);
         push_line(&format!("{mark}{ms:>11}  {label:<8}{}", line.text), INDENT);
+    }
+    for state in states {
+        push_line(&format!("{:>12}  {state}", "final state"), INDENT);
     }
     match &verdict.violation {
         Some(violation) => {
@@ -128,7 +171,7 @@ fn header<S: Narrated>(origin: &str, scenario: &ScenarioOf<S>, verdict: &Verdict
         let _ = write!(text, " ({invoked} started before healing)");
     }
     for (number, what) in [
-        (scenario.faults.len(), "fault"),
+        (scenario.faults.len() + verdict.planned_faults().count(), "fault"),
         (scenario.changes.len(), S::CHANGE),
         (scenario.script.len(), "scripted step"),
     ] {

@@ -3,3 +3,4 @@
 pub mod panics;
 pub mod random;
 pub mod text;
+pub(crate) mod variants;

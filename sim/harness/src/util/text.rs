@@ -118,6 +118,15 @@ fn fill_lines(
     text + line.trim_end() + "\n"
 }
 
+/// Escapes control characters, so that a node's text can neither forge a line nor control the terminal.
+pub(crate) fn one_line(text: &str) -> String {
+    let escaped = |c: char| match c.is_control() {
+        true => c.escape_default().to_string(),
+        false => c.to_string(),
+    };
+    text.chars().map(escaped).collect()
+}
+
 /// The maximum number of characters that [`truncated`] keeps.
 const MAX_CHARS: usize = 160;
 
@@ -128,6 +137,24 @@ pub(crate) fn truncated(mut text: String) -> String {
         text.push('…');
     }
     text
+}
+
+/// Returns the `Debug` output of a value, cut after about `max_bytes`. The rest is never formatted.
+pub(crate) fn abridged(value: &dyn std::fmt::Debug, max_bytes: usize) -> String {
+    use std::fmt::{Error, Result, Write};
+    struct Prefix(String, usize);
+    impl Write for Prefix {
+        fn write_str(&mut self, text: &str) -> Result {
+            let end = text.floor_char_boundary(self.1 - self.0.len());
+            self.0 += &text[..end];
+            if end < text.len() { Err(Error) } else { Ok(()) }
+        }
+    }
+    let mut prefix = Prefix(String::new(), max_bytes);
+    if write!(prefix, "{value:?}").is_err() {
+        prefix.0.push('…');
+    }
+    prefix.0
 }
 
 #[cfg(test)]

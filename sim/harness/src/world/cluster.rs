@@ -12,22 +12,23 @@ use crate::{
     events::{
         annotation::Annotation,
         log::{Event, Log},
-        trace::{Given, RecordedStep},
+        trace::RecordedStep,
     },
     input::{
         clock::NodeClock,
         network::{Counted, Fate},
+        plan::{Extension, PlannedKind},
         scenario::Setup as _,
     },
     interface::system::{Effects, Input, ScenarioOf, System},
     record::tally::{HotCounters, Sometimes, Tally, Topic},
     util::{panics::panic_text, random::Random},
     world::{
+        aim::Aim,
         host::{CrashPoint, Host, Hosts},
-        network::SimNetwork,
+        network::{Endpoint, SimNetwork},
         own_disk::{CrashKind, DiskFaults, Storage},
-        queue::{Queue, QueuedEvent, Wake},
-        waiting::Pending,
+        queue::{Queue, QueuedEvent, Wake, waiting::Pending},
         watch::{Scene, Watch as _, Watched},
     },
 };
@@ -57,7 +58,7 @@ pub struct World<S: Watched> {
     pub(super) setup: S::Setup,
     /// The network between nodes.
     pub(crate) network: SimNetwork,
-    disks: Random,
+    pub(super) disks: Random,
     /// The fault injector for the disks, if the system has its own journal.
     pub(super) disk_faults: Option<DiskFaults>,
     /// Processes that exited on their own. The run stops them and schedules their restarts.
@@ -71,11 +72,12 @@ pub struct World<S: Watched> {
     /// The run's counters.
     pub tally: Tally,
     counted: [u64; Counted::VARIANTS.len()],
-    notes: HotCounters,
-    events: HotCounters,
-    sent: u64,
+    pub(super) notes: HotCounters,
+    pub(super) events: HotCounters,
+    /// The number of messages sent.
+    pub(crate) sent: u64,
     /// An empty buffer, kept to reuse the previous step's allocations.
-    spare: Option<Box<Effects<S>>>,
+    pub(super) spare: Option<Box<Effects<S>>>,
     /// Replies to clients, which the run drains after each event.
     pub(crate) answers: Vec<(u64, S::Reply)>,
     /// The invariant checker.
@@ -92,11 +94,23 @@ pub struct World<S: Watched> {
     pub(crate) trace: Option<Vec<RecordedStep<S>>>,
     /// The callback for sent messages, if any.
     pub(crate) meter: Option<Meter<S>>,
+    /// The source of aimed faults, until the run heals.
+    pub(crate) aim: Option<Aim>,
+    /// Each node's end of each connection, if links are ordered.
+    pub(super) connections: Option<BTreeMap<(u32, u32), Endpoint>>,
+    /// The active faults that hold events back, and those events.
+    stalls: Vec<PlannedKind>,
+    stalled: Vec<QueuedEvent<S>>,
 }
 
 impl<S: Watched> World<S> {
     /// Creates the hosts of a scenario without starting their nodes.
-    pub(crate) fn new(scenario: &ScenarioOf<S>, birth: &S::Birth, log: Log<S>) -> Self {
+    pub(crate) fn new(
+        scenario: &ScenarioOf<S>,
+        extension: &Extension,
+        birth: &S::Birth,
+        log: Log<S>,
+    ) -> Self {
         let setup = &scenario.cluster;
         let host = |number: u32| {
             let mut host = Host::new(NodeClock::new(setup.clock(number)), setup.disks());
@@ -130,6 +144,10 @@ impl<S: Watched> World<S> {
             pending: None,
             trace: None,
             meter: None,
+            aim: Aim::new(scenario.seed, &extension.aimed),
+            connections: extension.ordered_links.then(BTreeMap::new),
+            stalls: Vec::new(),
+            stalled: Vec::new(),
         }
     }
 
@@ -153,9 +171,44 @@ impl<S: Watched> World<S> {
         self.at = self.queue.next_at()?;
         match self.queue.take() {
             QueuedEvent::Wake(wake) => return Some(Turn::Wake(wake)),
+            due if self.is_stalled(&due) => self.stalled.push(due),
             due => self.dispatch(due),
         }
         Some(Turn::Moved)
+    }
+
+    /// Advances the time to `at`, which must not be after the next event.
+    pub(crate) fn skip_to(&mut self, at: u64) {
+        self.at = at;
+    }
+
+    /// Returns the number of messages, timers and other events that are pending.
+    pub(crate) fn pending_events(&self) -> usize {
+        self.queue.len() + self.stalled.len()
+    }
+
+    #[inline]
+    fn is_stalled(&self, event: &QueuedEvent<S>) -> bool {
+        self.stalls.iter().any(|stall| match (stall, event) {
+            (PlannedKind::Clog(senders, receivers), QueuedEvent::Arrive { from, to, .. }) => {
+                senders.contains(from) && receivers.contains(to)
+            }
+            (PlannedKind::StalledFsync(stalled), QueuedEvent::Synced { node, .. }) => {
+                stalled == node
+            }
+            _ => false,
+        })
+    }
+
+    /// Begins (`on`) or ends a fault that holds events back. At its end, they are delivered in order.
+    pub(crate) fn stall(&mut self, kind: &PlannedKind, on: bool) {
+        if on {
+            return self.stalls.push(kind.clone());
+        }
+        self.stalls.extract_if(.., |other| other == kind).next();
+        for event in std::mem::take(&mut self.stalled) {
+            if self.is_stalled(&event) { self.stalled.push(event) } else { self.dispatch(event) }
+        }
     }
 
     /// Ends all network and disk faults.
@@ -225,13 +278,21 @@ impl<S: Watched> World<S> {
             QueuedEvent::Timer { node, .. }
             | QueuedEvent::Synced { node, .. }
             | QueuedEvent::JournalIdle { node, .. }
+            | QueuedEvent::Disconnected { node, .. }
             | QueuedEvent::Change { node, .. } => *node,
             QueuedEvent::Wake(_) => unreachable!("wake-ups are not delivered to nodes"),
         };
         let Some(host) = self.host(node) else {
             // The receiver is a member whose process has not started yet.
-            if let QueuedEvent::Arrive { .. } = due {
-                self.count(Counted::Nowhere);
+            match due {
+                QueuedEvent::Arrive { from, to, .. } => {
+                    self.count(Counted::Nowhere);
+                    self.reset(from, to);
+                }
+                QueuedEvent::Disconnected { peer, resets, .. } => {
+                    self.disconnected(node, peer, resets)
+                }
+                _ => {}
             }
             return;
         };
@@ -240,8 +301,21 @@ impl<S: Watched> World<S> {
             host.backlog.push(due);
             return;
         }
+        self.deliver(due, starts, is_running);
+    }
+
+    /// Delivers an event to a host whose current incarnation is `starts`.
+    #[inline]
+    fn deliver(&mut self, due: QueuedEvent<S>, starts: u32, is_running: bool) {
         match due {
-            QueuedEvent::Arrive { to, id, .. } if !is_running => {
+            QueuedEvent::Disconnected { node, peer, resets } => {
+                self.disconnected(node, peer, resets)
+            }
+            QueuedEvent::Arrive { from, to, id, .. } if self.is_reset(from, to, id) => {
+                self.count(Counted::Cut)
+            }
+            QueuedEvent::Arrive { from, to, id, .. } if !is_running => {
+                self.reset(from, to);
                 self.count(Counted::Nowhere);
                 self.record(&Event::ArrivedNowhere(id, to));
             }
@@ -249,12 +323,12 @@ impl<S: Watched> World<S> {
             QueuedEvent::Arrive { to, from, id, message } => {
                 self.count(Counted::Delivered);
                 self.record(&Event::Arrived(id, to));
-                self.step(to, Some(Input::Message(from, message)));
+                self.step(to, Input::Message(from, message));
             }
-            QueuedEvent::Ask { to, ticket, ask } => self.step(to, Some(Input::Ask(ticket, ask))),
+            QueuedEvent::Ask { to, ticket, ask } => self.step(to, Input::Ask(ticket, ask)),
             QueuedEvent::Timer { node, starts: event_starts, timer } if event_starts == starts => {
                 self.record(&Event::Fired(node, &timer));
-                self.step(node, Some(Input::Timer(timer)));
+                self.step(node, Input::Timer(timer));
             }
             QueuedEvent::Synced { node, starts: event_starts } if event_starts == starts => {
                 self.synced(node)
@@ -266,7 +340,7 @@ impl<S: Watched> World<S> {
             }
             QueuedEvent::Change { node, change } => {
                 self.record(&Event::Changed(node, &*change));
-                self.step(node, Some(Input::Change(*change)));
+                self.step(node, Input::Change(*change));
             }
             // The event belongs to an earlier incarnation.
             QueuedEvent::Timer { .. }
@@ -291,150 +365,8 @@ impl<S: Watched> World<S> {
         self.look(|watch, scene| watch.synced(scene, node, to_index(before), to_index(durable)));
         self.record(&Event::Synced(node, durable));
         self.log.annotate(self.at, || Annotation::Fsync { node, upto: durable });
-        self.step(node, Some(Input::Durable(durable)));
+        self.step(node, Input::Durable(durable));
         self.schedule_idle_check(node);
-    }
-
-    /// Runs one step of a node and applies its effects. Without an input, the node only catches up on its ticks.
-    pub(super) fn step(&mut self, id: u32, mut input: Option<Input<S>>) {
-        let at = self.at;
-        let due_ticks = self.due_ticks(id);
-        let given = self
-            .trace
-            .as_ref()
-            .and(input.as_ref())
-            .map(|input| Box::new(Given::Input(input.clone())));
-        let Some(host) = self.host(id) else { return };
-        let Some(node) = &mut host.node else { return };
-        let entries_before = host.io.0.borrow().journal.len();
-        let (clock, io) = (host.clock, &host.io);
-        let set_clocks = |at: u64| {
-            let mut shared = io.0.borrow_mut();
-            (shared.now_us, shared.uptime_us) = (clock.wall_us(at), clock.uptime_us(at));
-        };
-        let stepped = catch_unwind(AssertUnwindSafe(|| {
-            for look in due_ticks {
-                set_clocks(look);
-                S::look(node);
-            }
-            set_clocks(at);
-            if let Some(input) = input.take() {
-                S::step(node, input, io);
-            }
-        }));
-        if let Err(panic) = stepped {
-            let what = format!("n{id} panicked: {}", panic_text(&*panic));
-            self.violated.get_or_insert(Violation::new(INVARIANT, what));
-            return;
-        }
-        self.look(|watch, scene| watch.stepped(scene, id, entries_before));
-        self.take_effects(id, entries_before, given);
-    }
-
-    /// Refreshes a node's clock readings, so that queries see the current time rather than that of its last step.
-    pub(crate) fn refresh_clocks(&mut self, node: u32) {
-        let at = self.at;
-        if let Some(host) = self.host(node) {
-            let mut shared = host.io.0.borrow_mut();
-            (shared.now_us, shared.uptime_us) = (host.clock.wall_us(at), host.clock.uptime_us(at));
-        }
-    }
-
-    /// Returns the times of the ticks that a node is due. Ticks are not queued, but replayed before the next step.
-    fn due_ticks(&mut self, id: u32) -> impl Iterator<Item = u64> + use<S> {
-        let (at, every) = (self.at, S::look_every_us(&self.setup));
-        let before = self.host(id).map_or(at, |host| host.last_tick_at);
-        let every = every.unwrap_or(u64::MAX).max(1);
-        let mut due_ticks = 0;
-        if at - before >= every
-            && let Some(host) = self.host(id)
-        {
-            due_ticks = (at - before) / every;
-            host.last_tick_at = before + due_ticks * every;
-        }
-        (1..=due_ticks).map(move |look| before + look * every)
-    }
-
-    pub(super) fn take_effects(
-        &mut self,
-        id: u32,
-        entries_before: usize,
-        given: Option<Box<Given<S>>>,
-    ) {
-        let Some(host) = self.hosts.get_mut(id) else { return };
-        let starts = host.starts;
-        let spare = self.spare.take().unwrap_or_default();
-        let mut effects = std::mem::replace(&mut host.io.0.borrow_mut().effects, spare);
-        if let Some(given) = given {
-            self.trace_step(id, *given, &effects, entries_before);
-        }
-        self.annotate_appends(id, entries_before);
-        let begins_sync = self.begins_sync(id);
-        let crashes =
-            !self.crash_points.is_empty() && self.pass_crash_point(id, &mut effects, begins_sync);
-        let begins_sync = begins_sync && !crashes;
-        for note in &effects.notes {
-            self.notes.add(note);
-            self.record(&Event::Noted(id, note));
-        }
-        effects.notes.clear();
-        for (timer, after_us) in effects.timers.drain(..) {
-            if let Some(pending) = &mut self.pending {
-                pending.timer(id, timer);
-                continue;
-            }
-            self.queue.push(self.at + after_us, QueuedEvent::Timer { node: id, starts, timer });
-        }
-        if begins_sync {
-            if effects.messages.is_empty() && effects.replies.is_empty() {
-                self.events.add(Sometimes::Waited.into());
-            }
-            let (min, max) = self.setup.sync_us();
-            let latency_us = self.disks.random_range(min..=max) + self.extra_sync_latency_us(id);
-            if self.pending.is_none() {
-                self.queue.push(self.at + latency_us, QueuedEvent::Synced { node: id, starts });
-            }
-        }
-        for (to, message) in effects.messages.drain(..) {
-            self.send(id, to, message);
-        }
-        if !effects.replies.is_empty() {
-            self.answers.append(&mut effects.replies);
-        }
-        self.spare = Some(effects);
-        if begins_sync && self.pending.is_some() {
-            self.dispatch(QueuedEvent::Synced { node: id, starts });
-        }
-    }
-
-    /// Begins an fsync of a node's journal if one is needed, and returns whether it did.
-    fn begins_sync(&mut self, id: u32) -> bool {
-        let Some(host) = self.host(id) else { return false };
-        match host.storage.is_some() {
-            true => self.write_journal(id),
-            false => host.io.0.borrow_mut().journal.begin_sync(),
-        }
-    }
-
-    pub(super) fn trace_step(
-        &mut self,
-        node: u32,
-        given: Given<S>,
-        effects: &Effects<S>,
-        entries_before: usize,
-    ) {
-        // No other engine models administrative requests.
-        let (Some(trace), false) =
-            (&mut self.trace, matches!(given, Given::Input(Input::Change(_))))
-        else {
-            return;
-        };
-        let Some(host) = self.hosts.get(node) else { return };
-        let shared = host.io.0.borrow();
-        let entries = shared.journal.since(entries_before).to_vec();
-        let effects = Effects { entries, ..effects.clone() };
-        let (now_us, uptime_us) = (shared.now_us, shared.uptime_us);
-        trace.push(RecordedStep { node, now_us, uptime_us, given, effects });
     }
 
     pub(super) fn send(&mut self, from: u32, to: u32, message: S::Message) {
@@ -454,6 +386,7 @@ impl<S: Watched> World<S> {
         }
         let withheld = self.stale == Some(to) && S::is_news(&message);
         let fate = if withheld { Fate::Cut } else { self.network.fate(from, to) };
+        let fate = self.fate_in_order(from, to, fate);
         self.record(&Event::Sent(id, from, to, &message, fate));
         self.annotate_fate(id, from, to, &message);
         let at = self.at;

@@ -45,6 +45,8 @@ pub(crate) struct Host<S: System> {
     pub(crate) paused: u32,
     /// The events that arrived while the node was paused.
     pub(crate) backlog: Vec<QueuedEvent<S>>,
+    /// The fsync latency that faults add to an ideal journal, in microseconds.
+    pub(crate) extra_sync_us: u64,
     /// The time of the last tick.
     pub(crate) last_tick_at: u64,
 }
@@ -63,6 +65,7 @@ impl<S: System> Host<S> {
             down: 0,
             paused: 0,
             backlog: Vec::new(),
+            extra_sync_us: 0,
             last_tick_at: 0,
         }
     }

@@ -82,12 +82,16 @@ impl<S: Watched> World<S> {
         if let Some((storage, _)) = self.storage(id) {
             let now = storage.disk.latency_us();
             storage.disk.set_latency_us(if on { now + by_us } else { now.saturating_sub(by_us) });
+        } else if let Some(host) = self.host(id) {
+            let now = host.extra_sync_us;
+            host.extra_sync_us = if on { now + by_us } else { now.saturating_sub(by_us) };
         }
     }
 
     /// Returns the extra fsync latency of a node's disk.
     pub(super) fn extra_sync_latency_us(&mut self, id: u32) -> u64 {
-        self.storage(id).map_or(0, |(storage, _)| storage.disk.latency_us())
+        let ideal_us = self.host(id).map_or(0, |host| host.extra_sync_us);
+        self.storage(id).map_or(ideal_us, |(storage, _)| storage.disk.latency_us())
     }
 
     /// Sets the salvaged entries that a node gets at its first start.

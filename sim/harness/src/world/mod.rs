@@ -1,7 +1,9 @@
 //! The simulated environment: skewed clocks, a lossy network, disks and power failures.
 
+pub(crate) mod aim;
 mod annotations;
 mod cluster;
+mod connections;
 pub mod host;
 mod journals;
 pub mod network;
@@ -10,9 +12,8 @@ mod power;
 mod queue;
 mod schedule;
 mod script;
-mod waiting;
+mod step;
 pub(crate) mod watch;
-mod wheel;
 
 pub(crate) use self::own_disk::CrashKind;
 pub use self::{

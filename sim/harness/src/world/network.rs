@@ -1,6 +1,6 @@
 //! The simulated network: each message may be lost, duplicated, reordered, or dropped by a partition.
 //!
-//! Links are memoryless, and do not preserve order.
+//! Links do not preserve order, unless the plan asks for that.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,18 @@ use crate::util::random::Random;
 const MAX_TAIL_FACTOR: u64 = 1_024;
 /// The maximum delay that a long tail adds, in microseconds.
 const MAX_TAIL_US: u64 = 5_000_000;
+
+/// A node's end of its connection to a peer, if links are ordered.
+#[derive(Default)]
+pub(super) struct Endpoint {
+    /// The number of resets, and the number of which the node has been notified.
+    pub(super) resets: u64,
+    pub(super) notified: u64,
+    /// The id of the last message before the latest reset.
+    pub(super) dropped_upto: u64,
+    /// The time at which the node's latest message arrives.
+    pub(super) last_arrival_us: u64,
+}
 
 /// The state of the simulated network, including its active faults.
 #[derive(Debug)]

@@ -1,10 +1,12 @@
 //! A host's storage: its disk, the system's own journal on it, and the bookkeeping needed to check recovery.
 
-use super::disk::Journal;
 use crate::{
     disk::Disk,
     input::disks::Disks,
-    interface::journal::{Failed, Opened, OwnJournal, Sometimes},
+    interface::{
+        ideal_journal::Journal,
+        journal::{Failed, Opened, OwnJournal, Sometimes},
+    },
     record::tally::Tally,
     util::random::Random,
 };

@@ -9,6 +9,7 @@ use crate::{
         cluster::World,
         host::{CrashPoint, Host},
         own_disk::CrashKind,
+        step::Cause,
         watch::{Watch as _, Watched},
     },
 };
@@ -92,6 +93,9 @@ impl<S: Watched> World<S> {
         if lost > 0 {
             self.tally.sometimes(Sometimes::CrashLost);
         }
+        for peer in self.hosts.nodes().filter(|peer| *peer != id) {
+            self.reset(id, peer);
+        }
     }
 
     /// Applies a node's crash points to a step, discarding the outputs after the crash. Returns whether the node
@@ -134,7 +138,7 @@ impl<S: Watched> World<S> {
         let at = self.at;
         if on && self.host(id).is_some_and(|host| host.paused == 0) {
             // Deliver the ticks that are due so far. The node gets none during the pause.
-            self.step(id, None);
+            self.run_step(id, Cause::Ticks);
         }
         let Some(host) = self.host(id) else { return };
         host.paused = if on { host.paused + 1 } else { host.paused.saturating_sub(1) };

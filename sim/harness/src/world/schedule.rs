@@ -50,9 +50,8 @@ impl Schedule {
             Some(replayed) => replayed.get(&(from, to, after)).copied(),
             None => Some(draw()),
         };
-        if let (Some(recorded), Some(fate)) = (&mut self.recorded, fate) {
-            // Record a loss, so that the schedule does not depend on the fault that cut the link.
-            let fate = if is_cut { Fate::Lost } else { fate };
+        // A cut is not recorded, so that shrinking keeps the partition that a failure needs.
+        if let (Some(recorded), Some(fate), false) = (&mut self.recorded, fate, is_cut) {
             recorded.push(Sent { from, to, after, fate });
         }
         fate

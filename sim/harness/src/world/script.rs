@@ -3,7 +3,11 @@
 use crate::{
     events::log::Event,
     input::scenario::script::{ScriptStep, Unfit},
-    world::{cluster::World, queue::QueuedEvent, waiting::Pending, watch::Watched},
+    world::{
+        cluster::World,
+        queue::{QueuedEvent, waiting::Pending},
+        watch::Watched,
+    },
 };
 
 impl<S: Watched> World<S> {
@@ -27,8 +31,9 @@ impl<S: Watched> World<S> {
                 self.dispatch(QueuedEvent::Arrive { to, from, id, message });
             }
             ScriptStep::Lose(wire) => {
-                let (id, _, to, _) = pending.take(wire)?;
+                let (id, from, to, _) = pending.take(wire)?;
                 self.record(&Event::LostByScript(id, to));
+                self.reset(from, to);
             }
             ScriptStep::Fire(node, timer) => {
                 let (node, timer) = (*node, pending.take_timer(*node, timer)?);

@@ -17,7 +17,7 @@ use kv::core::quorum::Level;
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::{TunedScenario, file},
+    scenario::{Plan, TunedScenario, file},
     servers,
 };
 
@@ -48,9 +48,16 @@ struct FixedArgs {
     /// Generate small scenarios that each stress one or two mechanisms.
     #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level"])]
     focused: bool,
+    /// Add gray failures, and faults right after steps of rare kinds. Only in the node simulation.
+    #[arg(long)]
+    aimed: bool,
 }
 
 impl FixedArgs {
+    fn plan(&self, scenario: TunedScenario) -> Plan {
+        if self.aimed { harness::aimed::plan(scenario) } else { scenario.into() }
+    }
+
     fn fixed(&self) -> Fixed {
         Fixed {
             nodes: self.nodes,
@@ -80,14 +87,20 @@ impl Settings {
         self.fixed.fixed()
     }
 
+    /// Checks that the options can be combined.
+    pub fn check(&self) -> Result<()> {
+        ensure!(!self.fixed.aimed || self.world() == World::Node, "--aimed needs --world node");
+        Ok(())
+    }
+
     /// Returns the scenario of a seed.
-    pub fn scenario(&self, seed: u64) -> TunedScenario {
-        self.world().fit_tuned(generate::scenario(seed, &self.fixed()))
+    pub fn scenario(&self, seed: u64) -> Plan {
+        self.fixed.plan(self.world().fit_tuned(generate::scenario(seed, &self.fixed())))
     }
 
     /// Iterates over the name and value of each option that differs from its default.
     fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let FixedArgs { nodes, replication, ops, level, focused } = self.fixed;
+        let FixedArgs { nodes, replication, ops, level, focused, aimed } = self.fixed;
         let world = Some(self.world()).filter(|world| *world != World::default());
         let options = [
             ("nodes", nodes.map(|nodes| nodes.to_string())),
@@ -95,6 +108,7 @@ impl Settings {
             ("ops", ops.map(|ops| ops.to_string())),
             ("level", level.map(|level| level.to_string())),
             ("focused", focused.then(|| SWITCH_ON.to_string())),
+            ("aimed", aimed.then(|| SWITCH_ON.to_string())),
             ("world", world.and_then(|world| Some(world.to_possible_value()?.get_name().into()))),
         ];
         options.into_iter().filter_map(|(name, value)| Some((name, value?)))
@@ -143,7 +157,7 @@ pub struct WhichArgs {
     #[arg(long, allow_negative_numbers = true)]
     seed: Option<u64>,
     /// A scenario file.
-    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused"])]
+    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "aimed"])]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     world: WorldArgs,
@@ -153,10 +167,10 @@ pub struct WhichArgs {
 
 impl WhichArgs {
     /// Returns the scenario and its runtime environment.
-    pub fn scenario(&self) -> Result<(World, TunedScenario)> {
+    pub fn scenario(&self) -> Result<(World, Plan)> {
         let scenario = match (self.seed, &self.file) {
-            (Some(seed), _) => generate::scenario(seed, &self.fixed.fixed()),
-            (None, Some(path)) => file::read(path)?,
+            (Some(seed), _) => self.fixed.plan(generate::scenario(seed, &self.fixed.fixed())),
+            (None, Some(path)) => file::read_plan(path)?,
             (None, None) => anyhow::bail!("give a seed or a scenario file"),
         };
         let world = self.world.world.unwrap_or(scenario.cluster.world);
@@ -165,6 +179,10 @@ impl WhichArgs {
             "a script needs --world node: full servers cannot be stepped"
         );
         if world == World::Full {
+            ensure!(
+                !scenario.is_extended(),
+                "--aimed and the faults of scenario format 2 need --world node"
+            );
             servers::check_commands(&scenario)?;
         }
         let parts = |scenario: &TunedScenario| {
@@ -173,14 +191,14 @@ impl WhichArgs {
                 + scenario.cut_off.len()
                 + usize::from(scenario.stale.is_some())
         };
-        let (all, fitted) = (parts(&scenario), world.fit_tuned(scenario));
+        let (all, fitted) = (parts(&scenario), world.fit_tuned((*scenario).clone()));
         if self.file.is_some() && parts(&fitted) < all {
             let count = all - parts(&fitted);
             text::tell(&format!(
                 "full servers do not support {count} of this file's faults and changes; skipping them"
             ));
         }
-        Ok((world, fitted))
+        Ok((world, scenario.with_scenario(fitted)))
     }
 }
 

@@ -23,8 +23,8 @@ use self::{
 
 /// Simulates Orrery clusters under faults, one for each seed, and checks the store's guarantees.
 ///
-/// Without options that select seeds or scenarios, it runs a mix: plain, focused and full-server seeds, and a few large
-/// clusters.
+/// Without options that select seeds or scenarios, it runs a mix: plain, focused, aimed and full-server seeds, and a few
+/// large clusters.
 #[derive(Parser)]
 #[command(name = "cargo sim", version, args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -103,7 +103,7 @@ fn main() -> ExitCode {
                         "this scenario exceeds the fault budget, so no guarantee applies: {reason}"
                     );
                 }
-                shrink::command(world, &scenario, budget, save, json)
+                shrink::plan_command(world, &scenario, budget, save, json)
             })
         }
         Some(Command::Hunt { seed, runs, jobs, json }) => {

@@ -8,9 +8,11 @@ use crate::args::Settings;
 
 /// The flags and the number of seeds of each part. The first part has the coverage assertions. Together they take about
 /// a minute on two cores.
-const PARTS: [(&str, u64); 5] = [
+const PARTS: [(&str, u64); 7] = [
     ("", 400),
     ("--focused", 2_000),
+    ("--aimed", 40),
+    ("--focused --aimed", 500),
     ("--world full --focused", 100),
     ("--world full", 12),
     ("--nodes 40 --replication 9", 4),

@@ -37,9 +37,9 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
     check_distinct(&[&which.file, log, save, html].map(Option::as_deref))?;
     let (world, scenario) = which.scenario()?;
     if let Some(path) = save {
-        file::write(path, &scenario.text())?;
+        file::write(path, &world.pinned(&scenario).text())?;
     }
-    let verdict = world.run_tuned(&scenario, true);
+    let verdict = world.run_plan(&scenario, true);
     if let (Some(path), Some(text)) = (log, &verdict.text) {
         file::write(path, text)?;
     }

@@ -120,7 +120,13 @@ impl Report<'_> {
             }
             text::tell(&format!("added the failing seeds to {}", list.display()));
             let budget = Budget { time: SHRINK_TIMEOUT, jobs: sweep.jobs };
-            shrink::command(settings.world(), &settings.scenario(first.seed), budget, None, false)?;
+            shrink::plan_command(
+                settings.world(),
+                &settings.scenario(first.seed),
+                budget,
+                None,
+                false,
+            )?;
         }
         for (index, (part, Failed { seed, violation })) in
             self.failures().take(MAX_LISTED).enumerate()

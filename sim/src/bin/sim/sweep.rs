@@ -35,7 +35,7 @@ pub struct SweepArgs {
     seeds: Option<u64>,
     /// Run the mix with this many times its seeds. Combines with --from and --fresh.
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u64).range(1..=100_000))]
-    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused"])]
+    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused", "aimed"])]
     mix: Option<u64>,
     /// The first seed [default: 0].
     #[arg(long)]
@@ -110,6 +110,7 @@ pub struct MergeArgs {
 /// Runs a sweep or one of its shards, and returns whether it passed.
 pub fn run(args: &SweepArgs) -> Result<bool> {
     let (whole, settings) = (args.whole()?, &args.settings);
+    settings.check()?;
     if let Some(scale) = args.mix_scale() {
         let parts = mix::run(&whole, scale, |settings, sweep| run_seeds(args, settings, sweep))?;
         return Report { parts: &parts, scope: Scope::Whole }.print(&args.format);
@@ -164,7 +165,7 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
     // A sweep reruns seeds to check their determinism.
     let reported = Mutex::new(BTreeSet::new());
     let run_seed = |seed, keep_text| {
-        let verdict = settings.world().run_tuned(&settings.scenario(seed), keep_text);
+        let verdict = settings.world().run_plan(&settings.scenario(seed), keep_text);
         if let Some(violation) = &verdict.violation
             && reported.lock().expect("lock is not poisoned").insert(seed)
         {

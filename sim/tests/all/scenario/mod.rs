@@ -331,3 +331,15 @@ fn replay_reports_unsupported_parts_of_a_file() {
     let (_, stderr) = replay("node", &|edited| edited.changes = [1, 2, 3].map(kill).into());
     assert!(stderr.contains("exceeds the fault budget"), "{stderr}");
 }
+
+#[test]
+fn saved_plan_repeats_its_aimed_run() {
+    let (world, mut aimed) = (sim::runner::World::Node, 0);
+    for seed in 0..30 {
+        let plan = harness::aimed::plan(generate::focus::scenario(seed));
+        let saved = sim::scenario::Plan::parse(&world.pinned(&plan).text()).unwrap();
+        assert_eq!(world.run_plan(&saved, false).hash, world.run_plan(&plan, false).hash, "{seed}");
+        aimed += usize::from(saved.planned_faults().len() > plan.planned_faults().len());
+    }
+    assert!(aimed > 15, "{aimed} runs aimed a fault");
+}

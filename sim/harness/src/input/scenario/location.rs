@@ -12,6 +12,18 @@ pub enum Step {
 /// Returns the 1-based line and column at which the value at `path` starts in the RON `text`, or `None` if there is no
 /// such value.
 pub fn place(text: &str, path: &[Step]) -> Option<(usize, usize)> {
+    let at = offset(text, path)?;
+    let line = text[..at].rsplit('\n').next().unwrap_or_default();
+    Some((text[..at].matches('\n').count() + 1, line.chars().count() + 1))
+}
+
+/// Returns the number in a top-level field of the RON `text`, without parsing the rest.
+pub(crate) fn number(text: &str, field: &str) -> Option<u32> {
+    let value = &text[offset(text, &[Step::Field(field.into())])?..];
+    value.split(|ch: char| !ch.is_ascii_digit()).next()?.parse().ok()
+}
+
+fn offset(text: &str, path: &[Step]) -> Option<usize> {
     let mut at = 0;
     for step in path {
         let children = children(text, at);
@@ -23,8 +35,7 @@ pub fn place(text: &str, path: &[Step]) -> Option<(usize, usize)> {
             })?,
         };
     }
-    let line = text[..at].rsplit('\n').next().unwrap_or_default();
-    Some((text[..at].matches('\n').count() + 1, line.chars().count() + 1))
+    Some(at)
 }
 
 /// Returns the start offsets of the children of the value at offset `from`.

@@ -221,19 +221,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     ///
     /// Returns the syntax or validation error, with its position if known.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let text = text.trim_start_matches('\u{feff}');
-        let scenario: Self = ron::from_str(text).map_err(|error| ScenarioError::Text {
-            line: error.span.end.line,
-            column: error.span.end.col,
-            why: error.code.to_string(),
-        })?;
-        scenario.check().map_err(|invalid| match location::place(text, &invalid.path) {
-            Some((line, column)) if !invalid.path.is_empty() => {
-                ScenarioError::Text { line, column, why: invalid.what }
-            }
-            _ => ScenarioError::Sense(invalid),
-        })?;
-        Ok(scenario)
+        parse_checked(text, Self::check)
     }
 
     /// Serializes the scenario in the format that [`Scenario::parse`] reads.
@@ -293,7 +281,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     }
 
     /// Checks that a node exists. Each administrative operation may add one node.
-    fn check_node_exists(&self, node: u32, what: &str) -> Sense {
+    pub(crate) fn check_node_exists(&self, node: u32, what: &str) -> Sense {
         let changes = u32::try_from(self.changes.len()).unwrap_or(u32::MAX);
         let first = self.cluster.nodes();
         let nodes = first.saturating_add(changes);
@@ -370,8 +358,32 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     }
 }
 
+/// Parses RON and validates the result. An error has its position, if that is known.
+pub(super) fn parse_checked<T: DeserializeOwned>(
+    text: &str,
+    check: fn(&T) -> Sense,
+) -> Result<T, ScenarioError> {
+    let text = text.trim_start_matches('\u{feff}');
+    let value = ron::from_str(text).map_err(|error| ScenarioError::Text {
+        line: error.span.end.line,
+        column: error.span.end.col,
+        why: error.code.to_string(),
+    })?;
+    check(&value).map_err(|invalid| match location::place(text, &invalid.path) {
+        Some((line, column)) if !invalid.path.is_empty() => {
+            ScenarioError::Text { line, column, why: invalid.what }
+        }
+        _ => ScenarioError::Sense(invalid),
+    })?;
+    Ok(value)
+}
+
 /// Validates each item of the field `list`, and adds the item's path to any error.
-fn check_each<'a, T>(list: &str, items: &'a [T], mut check: impl FnMut(&'a T) -> Sense) -> Sense {
+pub(super) fn check_each<'a, T>(
+    list: &str,
+    items: &'a [T],
+    mut check: impl FnMut(&'a T) -> Sense,
+) -> Sense {
     let mut items = items.iter().enumerate();
     items.try_for_each(|(at, item)| check(item).map_err(|error| error.in_item(list, at)))
 }

@@ -6,14 +6,15 @@ use super::item::{Item, Kind, Point, Relevance, State, clipped};
 use crate::{
     events::{annotation::Annotation, log::Happened},
     input::{
-        fault::FaultKind,
         network::Fate,
+        plan::PlannedKind,
         scenario::{Action as _, script::ScriptStep},
     },
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
     story::{
         journal::Journals,
+        lines::phase_text,
         narrator::{Message, Narrated, Narrator as _},
     },
     util::text::length,
@@ -42,7 +43,7 @@ struct Builder<'a, S: Narrated> {
     necessary: BTreeSet<u64>,
     /// The operations, by history index.
     operations: BTreeMap<usize, usize>,
-    faults: Vec<(&'a FaultKind, usize)>,
+    faults: Vec<(PlannedKind, usize)>,
     /// The journal entries that await an fsync: node, position and item.
     unsynced: Vec<(u32, u64, usize)>,
     /// Each node's current status or downtime.
@@ -52,6 +53,7 @@ struct Builder<'a, S: Narrated> {
     journals: Journals,
     changes: BTreeSet<String>,
     is_scripted: bool,
+    has_converged: bool,
 }
 
 /// Builds the items of a run.
@@ -76,6 +78,7 @@ pub(super) fn items<S: Narrated>(verdict: &Verdict<S>, narrator: &mut S::Narrato
         journals: Journals::new(&verdict.told, key),
         changes: BTreeSet::new(),
         is_scripted: false,
+        has_converged: false,
     };
     for (order, (at, event)) in verdict.told.iter().enumerate() {
         builder.now = (order, *at);
@@ -136,16 +139,8 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 self.deliver(*id, State::Lost, "DROPPED (receiver down)")
             }
             Happened::LostByScript(id) => self.deliver(*id, State::Lost, "DROPPED (by script)"),
-            Happened::FaultBegan(kind) => {
-                let item = self.begin(Kind::Fault, &kind.nodes(), kind.name(), &kind.beginning());
-                self.faults.push((kind, item));
-            }
-            Happened::FaultEnded(kind) => {
-                if let Some(index) = self.faults.iter().position(|(other, _)| *other == kind) {
-                    let (_, item) = self.faults.remove(index);
-                    self.end(item, State::Ok, &kind.ending());
-                }
-            }
+            Happened::FaultBegan(kind) => self.fault_begins(kind.clone().into()),
+            Happened::FaultEnded(kind) => self.fault_ends(&kind.clone().into()),
             Happened::Stopped(node, lost) => self.stop(*node, *lost),
             Happened::Started(node) => self.start(*node),
             Happened::Asked(node, change) => {
@@ -205,7 +200,26 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 let item = self.begin(Kind::Note, &[node], "compaction", &line);
                 self.items[item].relevance = relevance;
             }
-            Annotation::Necessary { .. } => {}
+            Annotation::FaultBegan(fault) if fault.kind.basic().is_none() => {
+                self.fault_begins(fault.kind)
+            }
+            Annotation::FaultEnded(kind) => self.fault_ends(&kind),
+            Annotation::Converged => self.has_converged = true,
+            Annotation::Necessary { .. }
+            | Annotation::FaultBegan(_)
+            | Annotation::FinalState { .. } => {}
+        }
+    }
+
+    fn fault_begins(&mut self, kind: PlannedKind) {
+        let item = self.begin(Kind::Fault, &kind.nodes(), kind.name(), &kind.beginning());
+        self.faults.push((kind, item));
+    }
+
+    fn fault_ends(&mut self, kind: &PlannedKind) {
+        if let Some(index) = self.faults.iter().position(|(other, _)| other == kind) {
+            let (_, item) = self.faults.remove(index);
+            self.end(item, State::Ok, &kind.ending());
         }
     }
 
@@ -259,15 +273,9 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 self.end(item, State::Ok, "");
             }
         }
-        let text = match name {
-            "load" => return,
-            "heal" => "all faults are healed",
-            "serve" => "the cluster has converged; final audit begins",
-            "settle" => "final audit complete",
-            "over" => "end of run",
-            other => other,
-        };
-        self.begin(Kind::Phase, &[], name, text);
+        if let Some(text) = phase_text(name, self.has_converged) {
+            self.begin(Kind::Phase, &[], name, text);
+        }
     }
 
     fn invoke(&mut self, index: usize) {

@@ -6,6 +6,8 @@
 //! Candidates run in parallel, but the first failing one in list order wins, so the result does not depend on the
 //! number of jobs unless time runs out.
 
+mod candidates;
+
 use std::{
     ops::Range,
     sync::{
@@ -15,14 +17,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub use self::candidates::Simpler;
+use self::candidates::{has_few_operations, renumbered, simpler};
 use super::sweep::caught;
 use crate::{
     check::violation::Violation,
     input::{
-        network::{Fate, Sent},
-        scenario::{Action as _, Operation, Scenario},
+        network::Fate,
+        plan::Plan,
+        scenario::{Action as _, Operation},
     },
-    interface::system::{DoneOf, ScenarioOf, System},
+    interface::system::{DoneOf, PlanOf, ScenarioOf, System},
     run::{Verdict, clients::AUDITOR, property::Judged},
     world::INVARIANT,
 };
@@ -52,33 +57,10 @@ pub struct Shrunk<S> {
     pub is_done: bool,
 }
 
-/// A system whose scenarios can be shrunk.
-pub trait Simpler: System {
-    /// Returns whether a scenario is within the system's fault budget, so that its guarantees apply. A violation
-    /// outside the budget, such as after losing a majority, does not indicate a bug.
-    fn is_fair(scenario: &ScenarioOf<Self>) -> bool {
-        let _ = scenario;
-        true
-    }
-
-    /// Returns simpler cluster configurations, simplest first. `named` is the highest node that the scenario refers to.
-    fn simpler_clusters(setup: &Self::Setup, named: u32) -> Vec<Self::Setup> {
-        let _ = (setup, named);
-        Vec::new()
-    }
-
-    /// Returns variants of the operations with simpler keys or values. Each must be strictly simpler by some measure,
-    /// or shrinking does not terminate.
-    fn simpler_operations(all: &[Operation<Self::Action>]) -> Vec<Vec<Operation<Self::Action>>> {
-        let _ = all;
-        Vec::new()
-    }
-}
-
 /// Accessors for one of a scenario's lists, from which items can be removed.
 struct ListAccess<C, A, W> {
-    count: fn(&Scenario<C, A, W>) -> usize,
-    take: fn(&mut Scenario<C, A, W>, Range<usize>),
+    count: fn(&Plan<C, A, W>) -> usize,
+    take: fn(&mut Plan<C, A, W>, Range<usize>),
 }
 
 /// The first failing scenario in a list of candidates.
@@ -90,7 +72,7 @@ struct Found<S> {
 
 /// Returns the number of seeds to try a candidate with. Short scenarios are cheap to run, and a scripted or scheduled
 /// one hardly depends on its seed.
-fn seeds_to_try<C, A, W>(scenario: &Scenario<C, A, W>) -> u64 {
+fn seeds_to_try<C, A, W>(scenario: &Plan<C, A, W>) -> u64 {
     match scenario.operations.len() {
         _ if scenario.network.schedule.is_some() || !scenario.script.is_empty() => 1,
         0..=20 => 20,
@@ -101,7 +83,7 @@ fn seeds_to_try<C, A, W>(scenario: &Scenario<C, A, W>) -> u64 {
 struct Shrinker<'a, S: Judged, R, P> {
     run: &'a R,
     progress: &'a P,
-    best: Shrunk<ScenarioOf<S>>,
+    best: Shrunk<PlanOf<S>>,
     deadline: Instant,
     jobs: usize,
     /// The current limit on the number of seeds per candidate.
@@ -118,6 +100,24 @@ pub fn shrink<S: Judged + Simpler>(
 ) -> Option<Shrunk<ScenarioOf<S>>>
 where
     ScenarioOf<S>: Sync + Send,
+{
+    let unwrapped = |Shrunk { scenario: plan, violation, runs, is_done }: Shrunk<PlanOf<S>>| {
+        Shrunk { scenario: plan.scenario, violation, runs, is_done }
+    };
+    let run = |plan: &PlanOf<S>, keep_text| run(plan, keep_text);
+    let progress = |shrunk: &Shrunk<_>| progress(&unwrapped(shrunk.clone()));
+    shrink_plan(&scenario.clone().into(), budget, run, progress).map(unwrapped)
+}
+
+/// Like [`shrink`], for a plan. If it aims faults, first call [`pinned`](crate::run::pinned).
+pub fn shrink_plan<S: Judged + Simpler>(
+    scenario: &PlanOf<S>,
+    budget: Budget,
+    run: impl Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    progress: impl Fn(&Shrunk<PlanOf<S>>) + Sync,
+) -> Option<Shrunk<PlanOf<S>>>
+where
+    PlanOf<S>: Sync + Send,
 {
     let first = caught(|| run(scenario, true));
     let violation = first.violation?;
@@ -138,7 +138,7 @@ where
         shrinker.try_candidates(vec![independent]);
         // Operations on other keys are usually irrelevant.
         if let Some(key) = &shrinker.best.violation.key.clone() {
-            let only_this_key = |from: &ScenarioOf<S>| {
+            let only_this_key = |from: &PlanOf<S>| {
                 let mut scenario = from.clone();
                 scenario.operations.retain(|operation| operation.action.key() == key);
                 scenario
@@ -174,9 +174,9 @@ fn to_independent_operation<S: System>(
 
 impl<S: Judged + Simpler, R, P> Shrinker<'_, S, R, P>
 where
-    ScenarioOf<S>: Sync + Send,
-    R: Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
-    P: Fn(&Shrunk<ScenarioOf<S>>) + Sync,
+    PlanOf<S>: Sync + Send,
+    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    P: Fn(&Shrunk<PlanOf<S>>) + Sync,
 {
     /// Shrinks to a fixed point. Coarse cuts of all lists come before fine cuts of any, because they need few runs and
     /// shorten all later ones.
@@ -220,6 +220,11 @@ where
         let faults =
             ListAccess { count: |s| s.faults.len(), take: |s, range| drop(s.faults.drain(range)) };
         self.remove_chunks(&faults, pieces);
+        let planned = ListAccess {
+            count: |s| s.extension.faults.len(),
+            take: |s, range| drop(s.extension.faults.drain(range)),
+        };
+        self.remove_chunks(&planned, pieces);
         self.shrink_schedule(pieces);
     }
 
@@ -322,9 +327,9 @@ where
 
     /// Runs candidates in parallel. The first one that still violates the property becomes the best scenario; returns
     /// its index.
-    fn try_candidates(&mut self, scenarios: Vec<ScenarioOf<S>>) -> Option<usize> {
+    fn try_candidates(&mut self, scenarios: Vec<PlanOf<S>>) -> Option<usize> {
         let (next, runs) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        let found = Mutex::new(None::<Found<ScenarioOf<S>>>);
+        let found = Mutex::new(None::<Found<PlanOf<S>>>);
         let worker = || {
             loop {
                 let index = next.fetch_add(1, Ordering::Relaxed);
@@ -361,11 +366,7 @@ where
     }
 
     /// Returns the scenario and its violation if it still violates the property, possibly under another seed.
-    fn fails(
-        &self,
-        scenario: &ScenarioOf<S>,
-        runs: &AtomicUsize,
-    ) -> Option<(ScenarioOf<S>, Violation)> {
+    fn fails(&self, scenario: &PlanOf<S>, runs: &AtomicUsize) -> Option<(PlanOf<S>, Violation)> {
         if scenario.check().is_err() || !S::is_fair(scenario) {
             return None;
         }
@@ -401,81 +402,4 @@ fn is_same_failure(first: &Violation, other: &Violation) -> bool {
         true => first.property != INVARIANT || words(first) == words(other),
         false => first.property != INVARIANT && other.also.contains(&first.property),
     }
-}
-
-/// Returns whether the scenario is small enough to shrink one operation at a time.
-fn has_few_operations<C, A, W>(scenario: &Scenario<C, A, W>) -> bool {
-    scenario.operations.len() <= 20 && scenario.script.is_empty()
-}
-
-/// Returns the variants of a small scenario that lack one operation, with every plausible renumbering of the schedule.
-/// Messages are numbered per link, and the removed operation may have sent one or two before a scheduled one.
-fn renumbered<C: Clone, A: Clone, W: Clone>(
-    scenario: &Scenario<C, A, W>,
-) -> Vec<Scenario<C, A, W>> {
-    let is_small = has_few_operations(scenario);
-    let schedule = scenario.network.schedule.as_ref().filter(|fates| is_small && fates.len() <= 5);
-    let Some(schedule) = schedule else { return Vec::new() };
-    let mut schedules = vec![Vec::new()];
-    for sent in schedule {
-        let numbers = (sent.after.saturating_sub(2)..=sent.after).rev();
-        let longer = |after| {
-            schedules.iter().map(move |before| [&before[..], &[Sent { after, ..*sent }]].concat())
-        };
-        schedules = numbers.flat_map(longer).collect();
-    }
-    let mut all = Vec::new();
-    for schedule in schedules {
-        for index in 0..scenario.operations.len() {
-            let mut smaller = scenario.clone();
-            smaller.operations.remove(index);
-            smaller.network.schedule = Some(schedule.clone());
-            all.push(smaller);
-        }
-    }
-    all
-}
-
-/// Returns simplifications of a scenario, the most aggressive first.
-fn simpler<S: Simpler>(scenario: &ScenarioOf<S>) -> Vec<ScenarioOf<S>> {
-    let mut all = Vec::new();
-    let mut add_variant = |change: &dyn Fn(&mut ScenarioOf<S>)| {
-        let mut simpler = scenario.clone();
-        change(&mut simpler);
-        if simpler != *scenario {
-            all.push(simpler);
-        }
-    };
-    let operations = scenario.operations.iter().map(|operation| operation.node);
-    let faults = scenario.faults.iter().flat_map(|fault| fault.kind.nodes());
-    let cut_off = scenario.cut_off.iter().copied();
-    let named = operations.chain(faults).chain(cut_off).max().unwrap_or(1);
-    for cluster in S::simpler_clusters(&scenario.cluster, named) {
-        add_variant(&|s| s.cluster = cluster.clone());
-    }
-    add_variant(&|s| s.stale = None);
-    add_variant(&|s| s.cut_off.clear());
-    add_variant(&|s| s.network.links.clear());
-    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us = 0));
-    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us /= 2));
-    for index in 0..scenario.faults.len() {
-        add_variant(&|s| s.faults[index].at_ms = 0);
-        add_variant(&|s| s.faults[index].at_ms /= 2);
-        add_variant(&|s| s.faults[index].for_ms /= 2);
-    }
-    for index in 0..scenario.changes.len() {
-        add_variant(&|s| s.changes[index].at_ms /= 2);
-    }
-    // Simplify individual operations only when few remain.
-    if has_few_operations(scenario) {
-        for operations in S::simpler_operations(&scenario.operations) {
-            add_variant(&|s| s.operations.clone_from(&operations));
-        }
-        for index in 0..scenario.operations.len() {
-            add_variant(&|s| s.operations[index].node = 1);
-            add_variant(&|s| s.operations[index].after_us = 0);
-            add_variant(&|s| s.operations[index].after_us /= 2);
-        }
-    }
-    all
 }

@@ -1,4 +1,4 @@
-//! A priority queue keyed by time: a timing wheel, with a sorted list for the current tick and a heap for the far
+//! A priority queue keyed by time: a timing wheel, with one heap for the current tick and one for the far
 //! future.
 //!
 //! Most simulation events are due within seconds. Such an event stays unsorted in the bucket of its tick, and is sorted
@@ -38,8 +38,8 @@ pub(crate) struct Wheel<T> {
     order: u64,
     /// The current tick.
     tick: u64,
-    /// All items due by the end of the current tick, in descending order.
-    near: Vec<SortKey>,
+    /// All items due by the end of the current tick. A message storm makes them many.
+    near: BinaryHeap<Reverse<SortKey>>,
     /// A bitmap of the non-empty buckets. `last` has the index of each bucket's last item.
     filled: [u64; BUCKETS / 64],
     last: Box<[u32; BUCKETS]>,
@@ -54,7 +54,7 @@ impl<T> Default for Wheel<T> {
             free: Vec::new(),
             order: 0,
             tick: 0,
-            near: Vec::new(),
+            near: BinaryHeap::new(),
             filled: [0; BUCKETS / 64],
             last: Box::new([0; BUCKETS]),
             far: BinaryHeap::new(),
@@ -104,12 +104,16 @@ impl<T> Wheel<T> {
         if key.at / TICK_US > self.tick {
             return self.far.push(Reverse(key));
         }
-        let later = self.near.partition_point(|other| other.at > key.at);
-        self.near.insert(later, key);
+        self.near.push(Reverse(key));
     }
 
     fn last_in(&self, bucket: usize) -> Option<u32> {
         (self.filled[bucket / 64] >> (bucket % 64) & 1 == 1).then_some(self.last[bucket])
+    }
+
+    /// Returns the number of queued items.
+    pub(crate) fn len(&self) -> usize {
+        self.items.len() - self.free.len()
     }
 
     /// Returns the due time of the next item.
@@ -118,13 +122,13 @@ impl<T> Wheel<T> {
         if self.near.is_empty() {
             self.advance();
         }
-        self.near.last().map(|key| key.at)
+        self.near.peek().map(|Reverse(key)| key.at)
     }
 
     /// Removes the item whose time [`Self::next_at`] returned.
     #[inline(always)]
     pub(crate) fn take(&mut self) -> T {
-        let index = self.near.pop().expect("there is a next item").index;
+        let index = self.near.pop().expect("there is a next item").0.index;
         self.free.push(index);
         self.items[index as usize].item.take().expect("a queued slot holds an item")
     }
@@ -139,13 +143,12 @@ impl<T> Wheel<T> {
         self.filled[bucket / 64] &= !(1 << (bucket % 64));
         while let Some(index) = next {
             let Queued { at, order, prev, .. } = self.items[index as usize];
-            self.near.push(SortKey { at, order, index });
+            self.near.push(Reverse(SortKey { at, order, index }));
             next = prev;
         }
         while self.far.peek().is_some_and(|Reverse(key)| key.at / TICK_US == tick) {
-            self.near.extend(self.far.pop().map(|Reverse(key)| key));
+            self.near.extend(self.far.pop());
         }
-        self.near.sort_unstable_by_key(|key| Reverse(*key));
     }
 
     /// Returns the next tick whose bucket is not empty.

@@ -36,6 +36,12 @@ impl<S: System> Pending<S> {
         self.timers.retain(|(owner, _)| *owner != node);
     }
 
+    /// Drops the messages between two nodes.
+    pub(crate) fn drop_between(&mut self, one: u32, other: u32) {
+        self.messages
+            .retain(|(_, from, to, _)| ![(one, other), (other, one)].contains(&(*from, *to)));
+    }
+
     pub(crate) fn take(&mut self, wire: &Wire) -> Result<InFlight<S>, Unfit> {
         let is_match = |(_, from, to, message): &InFlight<S>| {
             (*from, *to) == (wire.from, wire.to) && S::message_name(message) == wire.says

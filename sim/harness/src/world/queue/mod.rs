@@ -1,6 +1,10 @@
 //! The simulation's event queue.
 
-use crate::{interface::system::System, world::wheel::Wheel};
+pub(super) mod waiting;
+mod wheel;
+
+use self::wheel::Wheel;
+use crate::interface::system::System;
 
 /// A scheduled wake-up of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +62,12 @@ pub(crate) enum QueuedEvent<S: System> {
     Change {
         node: u32,
         change: Box<S::Change>,
+    },
+    /// The notification of the first `resets` resets of the connection to `peer`.
+    Disconnected {
+        node: u32,
+        peer: u32,
+        resets: u64,
     },
     Wake(Wake),
 }

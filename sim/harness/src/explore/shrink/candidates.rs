@@ -1,0 +1,120 @@
+//! The simpler variants of a plan that shrinking tries.
+
+use crate::{
+    input::{network::Sent, plan::Plan, scenario::Operation},
+    interface::system::{PlanOf, ScenarioOf, System},
+};
+
+/// A system whose scenarios can be shrunk.
+pub trait Simpler: System {
+    /// Returns whether a scenario is within the system's fault budget, so that its guarantees apply. A violation
+    /// outside the budget, such as after losing a majority, does not indicate a bug.
+    fn is_fair(scenario: &ScenarioOf<Self>) -> bool {
+        let _ = scenario;
+        true
+    }
+
+    /// Returns simpler cluster configurations, simplest first. `named` is the highest node that the scenario refers to.
+    fn simpler_clusters(setup: &Self::Setup, named: u32) -> Vec<Self::Setup> {
+        let _ = (setup, named);
+        Vec::new()
+    }
+
+    /// Returns variants of the operations with simpler keys or values. Each must be strictly simpler by some measure,
+    /// or shrinking does not terminate.
+    fn simpler_operations(all: &[Operation<Self::Action>]) -> Vec<Vec<Operation<Self::Action>>> {
+        let _ = all;
+        Vec::new()
+    }
+}
+
+/// Returns whether the scenario is small enough to shrink one operation at a time.
+pub(super) fn has_few_operations<C, A, W>(scenario: &Plan<C, A, W>) -> bool {
+    scenario.operations.len() <= 20 && scenario.script.is_empty()
+}
+
+/// Returns the variants of a small scenario that lack one operation, with every plausible renumbering of the schedule.
+/// Messages are numbered per link, and the removed operation may have sent one or two before a scheduled one.
+pub(super) fn renumbered<C: Clone, A: Clone, W: Clone>(
+    scenario: &Plan<C, A, W>,
+) -> Vec<Plan<C, A, W>> {
+    let is_small = has_few_operations(scenario);
+    let schedule = scenario.network.schedule.as_ref().filter(|fates| is_small && fates.len() <= 5);
+    let Some(schedule) = schedule else { return Vec::new() };
+    let mut schedules = vec![Vec::new()];
+    for sent in schedule {
+        let numbers = (sent.after.saturating_sub(2)..=sent.after).rev();
+        let longer = |after| {
+            schedules.iter().map(move |before| [&before[..], &[Sent { after, ..*sent }]].concat())
+        };
+        schedules = numbers.flat_map(longer).collect();
+    }
+    let mut all = Vec::new();
+    for schedule in schedules {
+        for index in 0..scenario.operations.len() {
+            let mut smaller = scenario.clone();
+            smaller.operations.remove(index);
+            smaller.network.schedule = Some(schedule.clone());
+            all.push(smaller);
+        }
+    }
+    all
+}
+
+/// Returns simplifications of a scenario, the most aggressive first.
+pub(super) fn simpler<S: Simpler>(scenario: &PlanOf<S>) -> Vec<PlanOf<S>> {
+    let mut all = Vec::new();
+    let mut add_variant = |change: &dyn Fn(&mut PlanOf<S>)| {
+        let mut simpler = scenario.clone();
+        change(&mut simpler);
+        if simpler != *scenario {
+            all.push(simpler);
+        }
+    };
+    let operations = scenario.operations.iter().map(|operation| operation.node);
+    let faults = scenario.faults.iter().flat_map(|fault| fault.kind.nodes());
+    let planned = scenario.planned_faults().iter().flat_map(|fault| fault.kind.nodes());
+    let cut_off = scenario.cut_off.iter().copied();
+    let named = operations.chain(faults).chain(planned).chain(cut_off).max().unwrap_or(1);
+    for cluster in S::simpler_clusters(&scenario.cluster, named) {
+        add_variant(&|s| s.cluster = cluster.clone());
+    }
+    add_variant(&|s| s.stale = None);
+    add_variant(&|s| s.cut_off.clear());
+    add_variant(&|s| s.extension.cut_off_is_down &= !s.cut_off.is_empty());
+    add_variant(&|s| s.extension.pipeline_after_us = None);
+    add_variant(&|s| s.network.links.clear());
+    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us = 0));
+    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us /= 2));
+    for index in 0..scenario.faults.len() {
+        add_variant(&|s| s.faults[index].at_ms = 0);
+        add_variant(&|s| s.faults[index].at_ms /= 2);
+        add_variant(&|s| s.faults[index].for_ms /= 2);
+    }
+    for index in 0..scenario.planned_faults().len() {
+        add_variant(&|s| s.extension.faults[index].at_us = halved(s.extension.faults[index].at_us));
+        add_variant(&|s| {
+            s.extension.faults[index].for_us = halved(s.extension.faults[index].for_us)
+        });
+    }
+    for index in 0..scenario.changes.len() {
+        add_variant(&|s| s.changes[index].at_ms /= 2);
+    }
+    // Simplify individual operations only when few remain.
+    if has_few_operations(scenario) {
+        for operations in S::simpler_operations(&scenario.operations) {
+            add_variant(&|s| s.operations.clone_from(&operations));
+        }
+        for index in 0..scenario.operations.len() {
+            add_variant(&|s| s.operations[index].node = 1);
+            add_variant(&|s| s.operations[index].after_us = 0);
+            add_variant(&|s| s.operations[index].after_us /= 2);
+        }
+    }
+    all
+}
+
+/// Halves a time in microseconds, and rounds it down to a millisecond.
+fn halved(us: u64) -> u64 {
+    us / 2_000 * 1_000
+}

@@ -1,0 +1,171 @@
+//! Plans: scenarios with gray failures, aimed faults and ordered links. Scenario format 2 stores them.
+
+mod fault;
+
+use std::ops::{Deref, DerefMut};
+
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+pub use self::fault::{PlannedFault, PlannedKind};
+use super::{
+    fault::FaultName,
+    scenario::{
+        Action, Scenario, ScenarioError, Setup, Wish, check_each, location, parse_checked,
+        sense::{MAX_US, Sense, no_sense_of, within},
+    },
+};
+
+/// The version of the file format.
+const VERSION: u32 = 2;
+/// The maximum number of planned faults.
+pub(crate) const MAX_FAULTS: usize = 100_000;
+
+/// The complete input of a run: a [`Scenario`], to which it dereferences, and what a scenario cannot express.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan<C, A, W> {
+    version: u32,
+    pub(crate) scenario: Scenario<C, A, W>,
+    #[serde(default)]
+    pub(crate) extension: Extension,
+}
+
+/// What a plan adds to its scenario.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Extension {
+    pub(crate) faults: Vec<PlannedFault>,
+    /// Whether links behave like TCP connections.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ordered_links: bool,
+    /// Whether the scenario's `cut_off` nodes are also down.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) cut_off_is_down: bool,
+    /// If set, a client sends its next request after this many microseconds without a reply, and its timeouts count from
+    /// healing. A late reply is often the only evidence of what a node did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pipeline_after_us: Option<u64>,
+    /// A file stores the faults that the run chose instead.
+    #[serde(skip)]
+    pub(crate) aimed: Aiming,
+}
+
+/// How a run aims faults at rare steps. The default aims none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Aiming {
+    pub(crate) faults: Vec<FaultName>,
+    /// The chance that a kind of step is a target, and that a rare step of such a kind is hit.
+    pub(crate) target_percent: u32,
+    pub(crate) hit_percent: u32,
+}
+
+impl<C, A, W> From<Scenario<C, A, W>> for Plan<C, A, W> {
+    fn from(scenario: Scenario<C, A, W>) -> Self {
+        Self { version: VERSION, scenario, extension: Extension::default() }
+    }
+}
+
+impl<C, A, W> Deref for Plan<C, A, W> {
+    type Target = Scenario<C, A, W>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.scenario
+    }
+}
+
+impl<C, A, W> DerefMut for Plan<C, A, W> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.scenario
+    }
+}
+
+impl<C, A, W> Plan<C, A, W> {
+    /// Adds a fault.
+    #[must_use]
+    pub fn with_fault(mut self, fault: PlannedFault) -> Self {
+        self.extension.faults.push(fault);
+        self
+    }
+
+    /// Makes links deliver in order and at most once. A message is then lost only with its connection, which both ends
+    /// learn through [`System::disconnected`](crate::system::System::disconnected).
+    #[must_use]
+    pub fn with_ordered_links(mut self) -> Self {
+        self.extension.ordered_links = true;
+        self
+    }
+
+    /// Returns this plan with another scenario.
+    pub fn with_scenario<D>(&self, scenario: Scenario<D, A, W>) -> Plan<D, A, W> {
+        Plan { extension: self.extension.clone(), ..scenario.into() }
+    }
+
+    /// Returns the faults beyond those of the scenario.
+    pub fn planned_faults(&self) -> &[PlannedFault] {
+        &self.extension.faults
+    }
+
+    /// Returns whether the plan adds anything to its scenario.
+    pub fn is_extended(&self) -> bool {
+        self.extension != Extension::default()
+    }
+}
+
+impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Plan<C, A, W> {
+    /// Parses and validates a scenario file of format 1 or 2.
+    ///
+    /// # Errors
+    ///
+    /// Returns the syntax or validation error, with its position if known.
+    pub fn parse(text: &str) -> Result<Self, ScenarioError> {
+        match location::number(text, "version") {
+            None | Some(1) => Scenario::parse(text).map(Self::from),
+            Some(version) => {
+                check_version(version)?;
+                parse_checked(text, Self::check)
+            }
+        }
+    }
+
+    /// Serializes the plan, in format 1 if its scenario is all there is. To include the faults that a run aims, first
+    /// call [`pinned`](crate::run::pinned).
+    pub fn text(&self) -> String {
+        if !self.is_extended() {
+            return self.scenario.text();
+        }
+        let config = ron::ser::PrettyConfig::new().depth_limit(3);
+        ron::ser::to_string_pretty(self, config).expect("a plan is plain data")
+    }
+
+    /// Validates the plan: the nodes that it refers to must exist, and its numbers must be in range.
+    ///
+    /// # Errors
+    ///
+    /// Returns a description of the first invalid value.
+    pub fn check(&self) -> Sense {
+        check_version(self.version)?;
+        self.scenario.check().map_err(|error| error.in_field("scenario"))?;
+        within(
+            "extension.pipeline_after_us",
+            self.extension.pipeline_after_us.unwrap_or(1),
+            1..=MAX_US,
+        )?;
+        within("the number of faults", self.extension.faults.len(), 0..=MAX_FAULTS)?;
+        check_each("extension.faults", &self.extension.faults, |fault| {
+            for node in fault.kind.nodes() {
+                self.check_node_exists(node, "a fault")?;
+            }
+            fault.check()
+        })
+    }
+}
+
+fn check_version(version: u32) -> Sense {
+    if version == VERSION {
+        return Ok(());
+    }
+    let message = format!(
+        "the file has version {version}, but this program reads versions 1 to {VERSION}: replay it with the program that wrote it"
+    );
+    no_sense_of("version", message)
+}

@@ -1,0 +1,172 @@
+//! Fair schedules, which decide whether a state can recover: every message is delivered, and timers fire on time.
+//!
+//! An exploration has a budget of timers, so its last states need not have converged. Each state is therefore continued by one
+//! such schedule, as in MaceMC (Killian et al., "Life, Death, and the Critical Transition", 2007).
+
+use std::hash::Hash;
+
+use super::{
+    state::{Event, NodeSet},
+    transition::Transition,
+};
+use crate::{
+    check::violation::Violation,
+    node::{
+        adapter::Adapter,
+        auditor::not_quiet,
+        checks::STABLE_US,
+        interface::{Input, Node, NodeId, Request},
+        requests::{always_changes, final_reads, final_writes},
+    },
+    run::{LIVENESS, operator::Operated as _},
+};
+
+/// The time that a message or an fsync takes, and that a client waits for an answer, in microseconds.
+const HOP_US: u64 = 1_000;
+pub(super) const CLIENT_TIMEOUT_US: u64 = 500_000;
+/// The maximum number of steps of one schedule.
+const MAX_STEPS: u64 = 20_000;
+/// The property that an exploration violates if a limit cuts it short.
+pub(super) const INCOMPLETE: &str = "incomplete exploration";
+/// The unique values that final writes leave to the model's own requests.
+pub(super) const USED_VALUES: u32 = 100;
+
+/// A fair schedule of the nodes outside `down`.
+struct Schedule<'a, 'b, N: Node> {
+    transition: &'a mut Transition<'b, N>,
+    down: NodeSet,
+    last_message_us: u64,
+}
+
+/// Checks that the nodes outside `down` reach the goals and, if any are down, serve.
+pub(super) fn settle<N: Node<Message: Hash> + Clone>(
+    transition: &mut Transition<'_, N>,
+    down: NodeSet,
+) -> Result<(), Violation> {
+    transition.fair_steps = Some(0);
+    let (space, checks) = (transition.space, &transition.space.checks);
+    let mut schedule = Schedule { transition, down, last_message_us: 0 };
+    if let Some(limit_us) = checks.convergence_us() {
+        schedule.converge(limit_us)?;
+    }
+    let Some(limit_us) = checks.liveness_us.filter(|_| down.0 != 0 && checks.is_audited()) else {
+        return Ok(());
+    };
+    // In a replay, the simulation sends the final requests itself.
+    schedule.transition.script = None;
+    let read = final_reads::<N::Spec>(0, USED_VALUES.into(), &[]).into_iter().next();
+    let write = final_writes::<N::Spec>(0, USED_VALUES.into(), &[])
+        .into_iter()
+        .find(|write| always_changes::<N::Spec>(write, space.requests.iter().map(|it| &it.1)));
+    read.into_iter().chain(write).try_for_each(|request| schedule.serve(&request, limit_us))
+}
+
+impl<N: Node<Message: Hash> + Clone> Schedule<'_, '_, N> {
+    fn nodes(&self) -> impl Iterator<Item = NodeId> + Clone + use<N> {
+        let down = self.down;
+        (1..=self.transition.space.nodes).filter(move |node| !down.contains(*node))
+    }
+
+    /// Returns the timers, each with its due time and its node.
+    fn timers(&self) -> impl Iterator<Item = (u64, NodeId, u64)> {
+        self.nodes().flat_map(|node| {
+            let timers = &self.transition.state.machines[node as usize - 1].timers;
+            timers.iter().map(move |(tag, due_us)| (*due_us, node, *tag))
+        })
+    }
+
+    fn is_over(&self, deadline_us: u64) -> bool {
+        self.transition.now_us >= deadline_us || self.transition.fair_steps >= Some(MAX_STEPS)
+    }
+
+    fn is_idle(&self) -> bool {
+        let state = &self.transition.state;
+        state.network.is_empty() && state.unsynced().all(|node| self.down.contains(node))
+    }
+
+    /// Advances by one hop or, if the cluster is idle, to the next timer or to `until_us`.
+    fn advance(&mut self, until_us: u64) -> Result<(), Violation> {
+        let down = self.down;
+        self.transition
+            .state
+            .network
+            .retain(|(from, to, _)| !down.contains(*from) && !down.contains(*to));
+        self.transition.now_us += HOP_US;
+        if self.is_idle() {
+            let next_us = self.timers().map(|timer| timer.0).fold(until_us, u64::min);
+            self.transition.now_us = self.transition.now_us.max(next_us);
+        }
+        let (state, now_us) = (&self.transition.state, self.transition.now_us);
+        let mut events = vec![Event::Deliver(0); state.network.len().min(MAX_STEPS as usize)];
+        events.extend(state.unsynced().filter(|node| !down.contains(*node)).map(Event::Sync));
+        events.extend(
+            self.timers()
+                .filter(|timer| timer.0 <= now_us)
+                .map(|(_, node, tag)| Event::Fire(node, tag)),
+        );
+        events.into_iter().try_for_each(|event| self.transition.handle(event))?;
+        if !self.transition.state.network.is_empty() {
+            self.last_message_us = now_us;
+        }
+        Ok(())
+    }
+
+    fn converge(&mut self, limit_us: u64) -> Result<(), Violation> {
+        let checks = &self.transition.space.checks;
+        let quiet_us = checks.quiet_us.filter(|_| self.down.0 == 0).unwrap_or(0);
+        let (mut stable_at, mut unmet) = (None, String::new());
+        loop {
+            let (machines, now_us) = (&self.transition.state.machines, self.transition.now_us);
+            let nodes = self.nodes().map(|id| (id, &machines[id as usize - 1].process.node));
+            let mut until_us = limit_us;
+            if let Some(goal) = checks.unmet_goal(nodes) {
+                (stable_at, unmet) = (None, goal);
+            } else {
+                // The goals must outlast the timers that are set, and a few hops of their messages.
+                let last_timer_us = || self.timers().map(|timer| timer.0).fold(now_us, u64::max);
+                let stable_us = *stable_at
+                    .get_or_insert_with(|| (last_timer_us() + 8 * HOP_US).min(now_us + STABLE_US));
+                until_us = stable_us.max(self.last_message_us + quiet_us);
+                if now_us >= until_us {
+                    return Ok(());
+                } else if self.is_over(u64::MAX) && self.last_message_us < now_us / 2 {
+                    let message = format!(
+                        "a fair schedule took {MAX_STEPS} steps without a verdict; shorten the period of `goes_quiet`, or lengthen the timers"
+                    );
+                    return Err(Violation::new(INCOMPLETE, message));
+                } else if now_us >= stable_us {
+                    unmet = not_quiet(quiet_us);
+                }
+            }
+            if self.is_over(limit_us) {
+                let message = format!("after a fair schedule without faults, {unmet}");
+                return Err(Violation::new(Adapter::<N>::CONVERGENCE, message));
+            }
+            self.advance(until_us)?;
+        }
+    }
+
+    /// Sends a request to the nodes in turn, until it succeeds.
+    fn serve(&mut self, request: &Request<N>, limit_us: u64) -> Result<(), Violation> {
+        let (deadline_us, last) = (self.transition.now_us + limit_us, self.nodes().last());
+        for node in self.nodes().cycle() {
+            let (id, timeout_us) =
+                (self.transition.state.answers.len(), self.transition.now_us + CLIENT_TIMEOUT_US);
+            self.transition.state.answers.push(None);
+            self.transition.step(node, Input::Request(id as u64, request.clone()))?;
+            loop {
+                match self.transition.state.answers[id] {
+                    Some((_, Some(_))) => return Ok(()),
+                    // The client pauses only after every node has rejected it.
+                    Some((_, None)) if Some(node) != last => break,
+                    _ if self.is_over(timeout_us) => break,
+                    _ => self.advance(timeout_us)?,
+                }
+            }
+            if self.is_over(deadline_us) {
+                break;
+            }
+        }
+        Err(Violation::new(LIVENESS, format!("no node served {request:?} while another was down")))
+    }
+}

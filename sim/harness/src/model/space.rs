@@ -1,0 +1,141 @@
+//! The state space as stateright sees it: the events of each state, and the properties.
+
+use std::{
+    hash::Hash,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use stateright::Property;
+
+use super::{
+    fair,
+    state::{Budget, Event, NodeSet, Space, State},
+    transition::Transition,
+};
+use crate::{
+    check::violation::Violation, input::scenario::script::ScriptStep, node::interface::Node,
+    util::panics::panic_text, world::INVARIANT,
+};
+
+/// The property that no state has a violation.
+pub(super) const SAFETY: &str = "safety";
+/// The property that some state has a successful answer to every request.
+pub(super) const ALL_ANSWERED: &str = "all answered";
+
+/// A path to a violation.
+pub(super) struct Counterexample {
+    pub(super) script: Vec<ScriptStep>,
+    /// If it ends with a fair schedule, the number of steps before that, and the nodes that are down.
+    pub(super) fair: Option<(u64, NodeSet)>,
+    pub(super) violation: Violation,
+}
+
+impl<N: Node + Clone> Space<N>
+where
+    N::Message: Hash,
+{
+    /// Returns the state after an event, or the initial state, with its violation if it has one.
+    fn next(
+        &self,
+        from: Option<(&State<N>, Event)>,
+        script: Option<&mut Vec<ScriptStep>>,
+    ) -> (State<N>, Option<Violation>) {
+        let state = from.map_or_else(
+            || State {
+                machines: Vec::new(),
+                network: Vec::new(),
+                answers: Vec::new(),
+                budget: self.budget,
+                is_violated: false,
+            },
+            |(state, _)| state.clone(),
+        );
+        let mut transition = Transition { space: self, state, script, fair_steps: None, now_us: 0 };
+        let result = catch_unwind(AssertUnwindSafe(|| match from.map(|(_, event)| event) {
+            Some(Event::Settle(down)) => fair::settle(&mut transition, down),
+            event => transition.run(event),
+        }));
+        let violation = result
+            .map_or_else(|panic| Some(Violation::new(INVARIANT, panic_text(&*panic))), Result::err);
+        transition.state.is_violated = violation.is_some();
+        (transition.state, violation)
+    }
+
+    /// Converts a path that ends in a violation into a script.
+    pub(super) fn script(&self, path: &[Event]) -> Counterexample {
+        let (mut script, mut fair) = (Vec::new(), None);
+        let (mut state, mut violation) = self.next(None, Some(&mut script));
+        for event in path {
+            if let Event::Settle(down) = event {
+                fair = Some((script.len() as u64, *down));
+            }
+            (state, violation) = self.next(Some((&state, *event)), Some(&mut script));
+        }
+        let vanished = || {
+            Violation::new(
+                crate::explore::sweep::DETERMINISM,
+                "a violation vanished when its path was repeated",
+            )
+        };
+        Counterexample { script, fair, violation: violation.unwrap_or_else(vanished) }
+    }
+}
+
+impl<N> stateright::Model for Space<N>
+where
+    N: Node + Clone + Eq + Hash,
+    N::Message: Eq + Hash,
+    N::Record: Eq + Hash,
+{
+    type State = State<N>;
+    type Action = Event;
+
+    fn init_states(&self) -> Vec<State<N>> {
+        vec![self.next(None, None).0]
+    }
+
+    fn actions(&self, state: &State<N>, events: &mut Vec<Event>) {
+        if state.is_violated {
+            return;
+        }
+        let Budget { losses, duplicates, crashes, timeouts } = state.budget;
+        events.extend((state.answers.len() < self.requests.len()).then_some(Event::Request));
+        if self.settles() && state.answers.len() == self.requests.len() {
+            let sets =
+                (0..1_u16 << self.nodes).filter(|set| set.count_ones() <= self.checks.tolerated);
+            events.extend(sets.map(|set| Event::Settle(NodeSet(set))));
+        }
+        let link = |index: usize| (state.network[index].0, state.network[index].1);
+        for index in 0..state.network.len() {
+            if self.ordered_links && index > 0 && link(index - 1) == link(index) {
+                continue;
+            }
+            events.push(Event::Deliver(index));
+            events.extend((duplicates > 0).then_some(Event::Duplicate(index)));
+            events.extend((losses > 0).then_some(Event::Lose(index)));
+        }
+        events.extend(state.unsynced().map(Event::Sync));
+        for (node, machine) in (1..).zip(&state.machines) {
+            events.extend(
+                machine.timers.keys().filter(|_| timeouts > 0).map(|tag| Event::Fire(node, *tag)),
+            );
+            events.extend((crashes > 0).then_some(Event::Crash(node)));
+        }
+    }
+
+    fn next_state(&self, state: &State<N>, event: Event) -> Option<State<N>> {
+        let (next, _) = self.next(Some((state, event)), None);
+        (next.is_violated || !matches!(event, Event::Settle(_))).then_some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(SAFETY, |_, state: &State<N>| !state.is_violated),
+            Property::sometimes(ALL_ANSWERED, |space: &Self, state: &State<N>| {
+                let succeeded =
+                    state.answers.iter().flatten().filter(|(_, response)| response.is_some());
+                succeeded.count() == space.requests.len()
+            }),
+        ]
+    }
+}

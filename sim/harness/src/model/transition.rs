@@ -1,0 +1,286 @@
+//! The effect of one event on a state.
+
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher as _, Hash, Hasher},
+    sync::Arc,
+};
+
+use rustc_hash::FxBuildHasher;
+
+use super::state::{Event, Machine, Space, State};
+use crate::{
+    check::{linearizability::Entry, violation::Violation},
+    input::scenario::script::{ScriptStep, Wire},
+    node::{
+        adapter::Timer,
+        interface::{Input, Io, Node, NodeId, Outgoing},
+        process::Process,
+        verdict::deadlock,
+    },
+    run::RUNAWAY,
+    util::text::abridged,
+    world::MISUSE,
+};
+
+/// The maximum number of consecutive immediate fsyncs of a node.
+const MAX_SYNCS: usize = 1_000;
+/// The maximum size of a message, in hashed bytes, and the maximum number in flight. Every state holds a copy of each.
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
+const MAX_IN_FLIGHT: usize = 10_000;
+
+/// A hasher that only measures its input.
+struct Size(usize);
+
+impl Hasher for Size {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 += bytes.len();
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 as u64
+    }
+}
+
+/// A state that an event is changing, and the script steps that reproduce the change.
+pub(super) struct Transition<'a, N: Node> {
+    pub(super) space: &'a Space<N>,
+    pub(super) state: State<N>,
+    pub(super) script: Option<&'a mut Vec<ScriptStep>>,
+    /// The steps of a fair schedule so far, which seed its random numbers.
+    pub(super) fair_steps: Option<u64>,
+    /// The time of a fair schedule, in microseconds.
+    pub(super) now_us: u64,
+}
+
+impl<N: Node + Clone> Transition<'_, N>
+where
+    N::Message: Hash,
+{
+    fn record(&mut self, step: impl FnOnce(&State<N>) -> ScriptStep) {
+        self.fair_steps = self.fair_steps.map(|steps| steps + 1);
+        if let Some(script) = &mut self.script {
+            script.push(step(&self.state));
+        }
+    }
+
+    fn io(&self, node: NodeId) -> Io<N> {
+        let mut io = self.space.checks.io(node, self.space.nodes);
+        io.seed = self.fair_steps.unwrap_or(0);
+        io.keeps_notes = false;
+        io
+    }
+
+    fn machine(&mut self, node: NodeId) -> &mut Machine<N> {
+        Arc::make_mut(&mut self.state.machines[node as usize - 1])
+    }
+
+    /// Starts or restarts a node with the durable part of its log.
+    fn start(&mut self, node: NodeId) -> Result<(), Violation> {
+        let (index, mut io) = (node as usize - 1, self.io(node));
+        let durable = |old: &Arc<Machine<N>>| old.log[..old.process.synced as usize].to_vec();
+        let log = self.state.machines.get(index).map(durable).unwrap_or_default();
+        let process = Process::start(&mut io, log.clone(), self.state.answers.len() as u64)?;
+        let machine = Arc::new(Machine { process, log, timers: BTreeMap::new() });
+        match self.state.machines.get_mut(index) {
+            Some(old) => *old = machine,
+            None => self.state.machines.push(machine),
+        }
+        self.apply(io)
+    }
+
+    pub(super) fn step(&mut self, node: NodeId, input: Input<N>) -> Result<(), Violation> {
+        let (mut io, issued) = (self.io(node), self.state.answers.len() as u64);
+        self.machine(node).process.step(input, &mut io, issued)?;
+        self.apply(io)
+    }
+
+    /// Resets the connection between two nodes, if links are ordered, and notifies the first `ends` of them.
+    fn reset(&mut self, one: NodeId, other: NodeId, ends: usize) -> Result<(), Violation> {
+        if !self.space.ordered_links {
+            return Ok(());
+        }
+        let links = [(one, other), (other, one)];
+        self.state.network.retain(|(from, to, _)| !links.contains(&(*from, *to)));
+        links[..ends].iter().try_for_each(|&(node, peer)| {
+            let (mut io, issued) = (self.io(node), self.state.answers.len() as u64);
+            self.machine(node).process.disconnected(peer, &mut io, issued)?;
+            self.apply(io)
+        })
+    }
+
+    /// Applies the effects of a step, and checks the resulting state.
+    fn apply(&mut self, io: Io<N>) -> Result<(), Violation> {
+        for (flag, _) in io.flags.iter().filter(|(_, is_read)| is_read.get()) {
+            self.space.read_flags.lock().expect("lock is not poisoned").insert(flag);
+        }
+        let now_us = self.space.settles().then_some(self.now_us);
+        let (node, effects, mut has_answered) = (io.id(), io.effects, false);
+        let machine = self.machine(node);
+        machine.log.extend(effects.records);
+        for (tag, after_us) in effects.timers {
+            machine.timers.entry(tag).or_insert(now_us.map_or(0, |now_us| now_us + after_us));
+        }
+        for output in effects.outgoing {
+            match output {
+                Outgoing::Message(to, message) => self.send(node, to, message)?,
+                Outgoing::Reply(request, response) => {
+                    let started = self.state.answers.len();
+                    self.state.answers[request as usize] = Some((started, response));
+                    has_answered = true;
+                }
+            }
+        }
+        let nodes: Vec<&N> =
+            self.state.machines.iter().map(|machine| &machine.process.node).collect();
+        if let Some(name) = self.space.checks.violated_invariant(&nodes) {
+            return Err(Violation::new(
+                name,
+                format!("the invariant is false after a step of n{node}"),
+            ));
+        }
+        // The final requests of a fair schedule are not part of the history.
+        if has_answered && self.state.answers.len() <= self.space.requests.len() {
+            self.check_history()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn send(&mut self, from: NodeId, to: NodeId, message: N::Message) -> Result<(), Violation> {
+        let mut size = Size(0);
+        message.hash(&mut size);
+        let limit = if size.0 > MAX_MESSAGE_BYTES {
+            format!("{MAX_MESSAGE_BYTES} bytes in a message")
+        } else if self.state.network.len() >= MAX_IN_FLIGHT {
+            format!("{MAX_IN_FLIGHT} messages in flight")
+        } else {
+            self.state.network.push((from, to, message));
+            return Ok(());
+        };
+        Err(Violation::new(
+            RUNAWAY,
+            format!("n{from} exceeded {limit} with {}", abridged(&message, 160)),
+        ))
+    }
+
+    fn check_history(&self) -> Result<(), Violation> {
+        // Logical times: request i starts at 64 (i + 1), and the answers lie between these, in the order of their requests.
+        let (mut entries, mut numbers) = (Vec::new(), Vec::new());
+        for (number, (answer, (_, request))) in
+            self.state.answers.iter().zip(&self.space.requests).enumerate()
+        {
+            let completion = match answer {
+                Some((_, None)) => continue,
+                Some((started, Some(response))) => {
+                    Some(((64 * started + number + 1) as u64, response))
+                }
+                None => None,
+            };
+            entries.push(Entry { request, invoked: 64 * (number as u64 + 1), completion });
+            numbers.push(number);
+        }
+        self.space.checks.check_history(&entries, &numbers)
+    }
+
+    fn sync(&mut self, node: NodeId) -> Result<(), Violation> {
+        self.record(|_| ScriptStep::Fire(node, format!("{:?}", Timer::Fsync)));
+        let position = self.machine(node).process.appended;
+        self.step(node, Input::Synced(position))
+    }
+
+    /// Runs an event, or the initial start of all nodes.
+    pub(super) fn run(&mut self, event: Option<Event>) -> Result<(), Violation> {
+        match event {
+            None => (1..=self.space.nodes).try_for_each(|node| self.start(node))?,
+            Some(event) => self.handle(event)?,
+        }
+        if self.space.budget.crashes == 0 {
+            for count in 0.. {
+                let Some(node) = self.state.unsynced().next() else { break };
+                if count > MAX_SYNCS {
+                    return Err(Violation::new(
+                        MISUSE,
+                        format!("n{node} appends a record after every fsync"),
+                    ));
+                }
+                self.sync(node)?;
+            }
+        }
+        if self.space.ordered_links {
+            self.state.network.sort_by_key(|(from, to, _)| (*from, *to));
+        } else {
+            self.state.network.sort_by_cached_key(|message| FxBuildHasher.hash_one(message));
+        }
+        self.check_deadlock()
+    }
+
+    /// Fails if a request is unanswered although nothing more can happen, and no loss, crash or timeout explains it.
+    fn check_deadlock(&self) -> Result<(), Violation> {
+        let (Self { space, state, .. }, left) = (self, self.state.budget);
+        let is_terminal = state.answers.len() == space.requests.len()
+            && state.network.is_empty()
+            && state.unsynced().next().is_none();
+        let is_explained = (left.losses, left.crashes, left.timeouts)
+            != (space.budget.losses, space.budget.crashes, space.budget.timeouts);
+        match state.answers.iter().position(Option::is_none) {
+            Some(number) if is_terminal && !is_explained && space.checks.is_audited() => {
+                if state.machines.iter().any(|machine| !machine.timers.is_empty()) {
+                    space.may_deadlock.get_or_init(|| ());
+                    return Ok(());
+                }
+                Err(deadlock(number, space.requests[number].0, &space.requests[number].1))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn handle(&mut self, event: Event) -> Result<(), Violation> {
+        let wire = |state: &State<N>, index: usize| {
+            let (from, to, message) = &state.network[index];
+            Wire { from: *from, to: *to, says: format!("{message:?}"), after: 0 }
+        };
+        match event {
+            Event::Request => {
+                let number = self.state.answers.len();
+                self.record(|_| ScriptStep::Ask(number));
+                self.state.answers.push(None);
+                let (node, request) = self.space.requests[number].clone();
+                self.step(node, Input::Request(number as u64, request))
+            }
+            Event::Deliver(index) => {
+                self.record(|state| ScriptStep::Deliver(wire(state, index)));
+                let (from, to, message) = self.state.network.remove(index);
+                self.step(to, Input::Message(from, message))
+            }
+            Event::Duplicate(index) => {
+                self.record(|state| ScriptStep::Double(wire(state, index)));
+                self.state.budget.duplicates -= 1;
+                let (from, to, message) = self.state.network[index].clone();
+                self.step(to, Input::Message(from, message))
+            }
+            Event::Lose(index) => {
+                self.record(|state| ScriptStep::Lose(wire(state, index)));
+                self.state.budget.losses -= 1;
+                let (from, to, _) = self.state.network.remove(index);
+                self.reset(from, to, 2)
+            }
+            Event::Fire(node, tag) => {
+                self.record(|_| ScriptStep::Fire(node, format!("{:?}", Timer::Tag(tag))));
+                self.state.budget.timeouts -= u8::from(self.fair_steps.is_none());
+                self.machine(node).timers.remove(&tag);
+                self.step(node, Input::Timer(tag))
+            }
+            Event::Sync(node) => self.sync(node),
+            Event::Crash(node) => {
+                self.record(|_| ScriptStep::Crash(node));
+                self.state.budget.crashes -= 1;
+                for peer in (1..=self.space.nodes).filter(|peer| *peer != node) {
+                    self.reset(peer, node, 1)?;
+                }
+                self.start(node)
+            }
+            Event::Settle(_) => unreachable!("a fair schedule consists of other events"),
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! The operator of a cluster of [`Node`]s: it waits for the test's goals, and sends the final requests.
+
+use std::rc::Rc;
+
+use super::{
+    adapter::{Adapter, Shared},
+    checks::STABLE_US,
+    interface::{Node, Request},
+    process::Process,
+    requests::{always_changes, final_reads, final_writes},
+    workload::{Call, Cluster},
+};
+use crate::{
+    events::annotation::Annotation,
+    input::fault::FaultKind,
+    interface::system::{DoneOf, ScenarioOf},
+    record::history::Outcome,
+    run::operator::{Operated, Operator},
+    util::text::{count, length},
+    world::World,
+};
+
+/// The event of a run in which a node has set a timer.
+pub(crate) const TIMERS: &str = "a node set a timer";
+
+pub(crate) struct Auditor<N: Node> {
+    seed: u64,
+    cluster: Cluster<N>,
+    operations: u64,
+    writes: Vec<Request<N>>,
+    /// The time since which the goals have held at every poll of this phase.
+    met_since: Option<u64>,
+    /// The goal that was last found unmet.
+    last_unmet: String,
+    has_relapsed: bool,
+    /// The number of messages sent, and the time of the poll that first saw it.
+    traffic: (u64, u64),
+}
+
+impl<N: Node> Operated for Adapter<N> {
+    type Operator = Auditor<N>;
+}
+
+impl<N: Node> Auditor<N> {
+    /// Returns the final requests for the nodes outside `cut_off`. Reads come first, because a write may hide a lost one.
+    fn requests(
+        &self,
+        history: &[DoneOf<Adapter<N>>],
+        cut_off: &[u32],
+    ) -> Vec<(u32, Call<N::Spec>)> {
+        let Cluster { nodes, checks, .. } = &self.cluster;
+        let mut nodes: Vec<u32> = (1..=*nodes).filter(|node| !cut_off.contains(node)).collect();
+        let Some(&first) = nodes.first().filter(|_| checks.is_audited()) else { return Vec::new() };
+        if !checks.every_node_serves {
+            nodes.truncate(1);
+        }
+        let reads = final_reads::<N::Spec>(self.seed, self.operations, &checks.rejected);
+        let reads =
+            nodes.iter().flat_map(|node| reads.iter().map(|read| (*node, Call(read.clone()))));
+        let mut requests: Vec<_> = reads.collect();
+        for write in &self.writes {
+            // The run may have reached a state that the sample has not, such as a full queue.
+            let earlier = history
+                .iter()
+                .filter(|op| !matches!(op.outcome, Outcome::Failed(_)))
+                .map(|op| &op.action);
+            let earlier = earlier.chain(requests.iter().map(|(_, call)| call));
+            if always_changes::<N::Spec>(write, earlier.map(|call| &call.0)) {
+                requests.push((first, Call(write.clone())));
+            }
+        }
+        requests
+    }
+}
+
+impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
+    const ADDS_NODES: bool = false;
+    const PROBES: bool = false;
+
+    fn new(scenario: &ScenarioOf<Adapter<N>>) -> Self {
+        let (seed, cluster) = (scenario.seed, scenario.cluster.clone());
+        let used = cluster.final_writes_above.filter(|_| cluster.checks.is_audited());
+        let writes =
+            used.map(|used| final_writes::<N::Spec>(seed, used.into(), &cluster.checks.rejected));
+        Self {
+            seed,
+            cluster,
+            operations: scenario.operations.len() as u64,
+            writes: writes.unwrap_or_default(),
+            met_since: None,
+            last_unmet: String::new(),
+            has_relapsed: false,
+            traffic: (0, 0),
+        }
+    }
+
+    fn birth(&self) -> Shared {
+        Shared { seed: self.seed, issued: Rc::default() }
+    }
+
+    fn compares_replicas(&self) -> bool {
+        self.cluster.checks.compares_replicas()
+    }
+
+    fn phase_began(&mut self) {
+        (self.met_since, self.has_relapsed) = (None, false);
+    }
+
+    fn unsettled(&mut self, world: &World<Adapter<N>>) -> Option<String> {
+        if self.traffic.0 != world.sent {
+            self.traffic = (world.sent, world.at());
+        }
+        let missed = self.cluster.checks.quiet_us.filter(|us| world.at() - self.traffic.1 < *us);
+        self.unsettled_without(world, &[]).or_else(|| missed.map(not_quiet))
+    }
+
+    fn unsettled_without(&mut self, world: &World<Adapter<N>>, cut_off: &[u32]) -> Option<String> {
+        if self.cluster.checks.goals.is_empty() {
+            return None;
+        }
+        let ids = world.hosts.nodes().filter(|id| !cut_off.contains(id));
+        let nodes = ids.filter_map(|id| Some((id, &world.hosts.node(id)?.process.as_ref()?.node)));
+        if let Some(unmet) = self.cluster.checks.unmet_goal(nodes) {
+            self.has_relapsed |= self.met_since.take().is_some();
+            self.last_unmet = unmet;
+        } else if world.at() - *self.met_since.get_or_insert(world.at()) >= STABLE_US {
+            return None;
+        }
+        Some(if self.has_relapsed || self.met_since.is_some() {
+            format!(
+                "the cluster is never stable for {}: at times {}",
+                length(STABLE_US),
+                self.last_unmet
+            )
+        } else {
+            self.last_unmet.clone()
+        })
+    }
+
+    fn audit_without(
+        &self,
+        history: &[DoneOf<Adapter<N>>],
+        cut_off: &[u32],
+    ) -> Vec<(u32, Call<N::Spec>)> {
+        if cut_off.len() > self.cluster.checks.tolerated as usize {
+            return Vec::new();
+        }
+        self.requests(history, cut_off)
+    }
+
+    fn audit(
+        &self,
+        _: &World<Adapter<N>>,
+        history: &[DoneOf<Adapter<N>>],
+    ) -> Vec<(u32, Call<N::Spec>)> {
+        if self.cluster.counterexample {
+            return Vec::new();
+        }
+        self.requests(history, &[])
+    }
+
+    fn audit_limit_us(&self) -> Option<u64> {
+        self.cluster.checks.liveness_us
+    }
+
+    fn may_redirect(&self, Call(request): &Call<N::Spec>) -> bool {
+        !self.cluster.checks.every_node_serves || self.writes.contains(request)
+    }
+
+    fn repeats(&self, Call(request): &Call<N::Spec>) -> bool {
+        self.writes.contains(request)
+    }
+
+    fn over(&mut self, world: &mut World<Adapter<N>>, _: &[&FaultKind]) {
+        let checks = &self.cluster.checks;
+        let quiet = checks.quiet_us.map(|_| "the cluster goes quiet");
+        for name in checks.goals.iter().map(|(name, _)| *name).chain(quiet) {
+            world.tally.add_checks(format!("eventually {name}"), 1);
+        }
+        if world.hosts.nodes().any(|id| world.hosts.node(id).is_some_and(|host| host.has_timers)) {
+            world.tally.sometimes(TIMERS);
+        }
+        let at = world.at();
+        for node in world.hosts.nodes() {
+            let process = world.hosts.node(node).and_then(|host| host.process.as_ref());
+            let text = || process.map_or_else(|| "down".into(), final_state);
+            world.log.annotate(at, || Annotation::FinalState { node, text: text() });
+        }
+    }
+}
+
+/// Describes a cluster that has not been without messages for `period_us`.
+pub(crate) fn not_quiet(period_us: u64) -> String {
+    format!("the idle cluster still sends messages, and is never quiet for {}", length(period_us))
+}
+
+/// Describes a node's status, and what it waits for.
+fn final_state<N: Node>(process: &Process<N>) -> String {
+    // A node that has panicked may be in no state to report.
+    let status = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| process.node.status()));
+    let mut parts = vec![status.ok().flatten().unwrap_or_else(|| "running".into())];
+    if let Some(oldest) = process.open.first() {
+        parts
+            .push(format!("{} unanswered, from op {oldest}", count(process.open.len(), "request")));
+    }
+    if !process.held.is_empty() {
+        parts.push(format!("{} waiting for an fsync", count(process.held.len(), "output")));
+    }
+    parts.join("; ")
+}

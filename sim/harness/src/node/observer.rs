@@ -1,0 +1,141 @@
+//! The checks and records that follow each step of a [`Node`].
+
+use std::collections::BTreeMap;
+
+use super::{
+    adapter::{Adapter, Shared, StepReport},
+    interface::{Node, RequestId},
+    workload::Cluster,
+};
+use crate::{
+    check::violation::Violation,
+    events::annotation::Annotation,
+    record::tally::Topic,
+    run::STEP_LIMIT,
+    world::watch::{Scene, Watch, Watched},
+};
+
+/// The prefix under which a tally counts the evaluations of a "sometimes" assertion.
+pub(crate) const SOMETIMES: &str = "sometimes ";
+
+/// The prefix under which a tally counts the steps that read a flag.
+pub(crate) const FLAG: &str = "flag ";
+
+/// The event, and the optional property, of a second and different reply to a request.
+pub(crate) const CONFLICTING_REPLY: &str = "conflicting reply";
+
+/// The observer of each step: it checks the invariants, and records notes, statuses and assertions.
+#[derive(Default)]
+pub(crate) struct Observer {
+    steps: u64,
+    statuses: BTreeMap<u32, String>,
+    /// For each node that has started, the time of its first restart.
+    restarts: BTreeMap<u32, Restart>,
+}
+
+#[derive(Default)]
+struct Restart {
+    first_us: Option<u64>,
+    /// A node that recovers no record cannot tell that it has restarted.
+    with_records_us: Option<u64>,
+}
+
+impl Observer {
+    /// Returns the time by which every node had restarted, with records if it has any.
+    pub(super) fn restarted_us(&self, has_records: impl Fn(u32) -> bool) -> Option<u64> {
+        self.restarts.iter().try_fold(0, |latest, (node, restart)| {
+            Some(latest.max(if has_records(*node) {
+                restart.with_records_us?
+            } else {
+                restart.first_us?
+            }))
+        })
+    }
+}
+
+impl<N: Node> Watched for Adapter<N> {
+    type Watch = Observer;
+}
+
+impl<N: Node> Watch<Adapter<N>> for Observer {
+    fn new(_: &Cluster<N>, _: &Shared) -> (Self, Option<Violation>) {
+        (Self::default(), None)
+    }
+
+    fn started(&mut self, scene: &mut Scene<'_, Adapter<N>>, node: u32) -> Result<(), Violation> {
+        self.statuses.remove(&node);
+        let record = |restart: &mut Restart| {
+            restart.first_us.get_or_insert(scene.at_us);
+            if scene.hosts.node(node).is_some_and(|host| host.io.synced > 0) {
+                restart.with_records_us.get_or_insert(scene.at_us);
+            }
+        };
+        self.restarts.entry(node).and_modify(record).or_default();
+        self.stepped(scene, node, 0)
+    }
+
+    fn stepped(
+        &mut self,
+        scene: &mut Scene<'_, Adapter<N>>,
+        node: u32,
+        _: usize,
+    ) -> Result<(), Violation> {
+        let (hosts, checks) = (scene.hosts, &scene.setup.checks);
+        let Some(host) = hosts.node(node) else { return Ok(()) };
+        let StepReport { notes, mut assertions, conflicts, violation } = host.report.take();
+        host.keeps_notes.set(scene.log.keeps_text());
+        for (flag, _) in host.io.flags.iter().filter(|(_, is_read)| is_read.take()) {
+            scene.tally.add_checks(format!("{FLAG}{flag}"), 1);
+        }
+        for text in notes {
+            scene.log.annotate(scene.at_us, || Annotation::Note { node, text });
+        }
+        if scene.log.keeps_text()
+            && let Some(text) = host.process.as_ref().and_then(|process| process.node.status())
+            && self.statuses.insert(node, text.clone()).as_ref() != Some(&text)
+        {
+            scene.log.annotate(scene.at_us, || Annotation::Status { node, text });
+        }
+        violation.map_or(Ok(()), Err)?;
+        check_replies(scene, node, &conflicts)?;
+        self.steps += 1;
+        if self.steps > checks.max_steps {
+            let message = format!(
+                "the run exceeded {} steps; look for a storm of messages or timers, or raise `max_steps`",
+                checks.max_steps
+            );
+            return Err(Violation::new(STEP_LIMIT, message));
+        }
+        if !(checks.always.is_empty() && checks.sometimes.is_empty()) {
+            let running = hosts.nodes().filter_map(|id| hosts.node(id)?.process.as_ref());
+            let nodes: Vec<&N> = running.map(|process| &process.node).collect();
+            if let Some(name) = checks.violated_invariant(&nodes) {
+                return Err(Violation::new(
+                    name,
+                    format!("the invariant is false after a step of n{node}"),
+                ));
+            }
+            checks.always.iter().for_each(|(name, _)| scene.tally.add_checks(*name, 1));
+            assertions.extend(checks.sometimes.iter().map(|(name, holds)| (*name, holds(&nodes))));
+        }
+        for (name, is_true) in assertions {
+            scene.tally.add_checks(format!("{SOMETIMES}{name}"), 1);
+            scene.tally.add_many(Topic::Event, name, u64::from(is_true));
+        }
+        Ok(())
+    }
+}
+
+fn check_replies<N: Node>(
+    scene: &mut Scene<'_, Adapter<N>>,
+    node: u32,
+    conflicts: &[RequestId],
+) -> Result<(), Violation> {
+    let Some(request) = conflicts.first() else { return Ok(()) };
+    scene.tally.add_many(Topic::Event, CONFLICTING_REPLY, conflicts.len() as u64);
+    if scene.setup.checks.consistent_replies {
+        let message = format!("n{node} gave operation {request} a second, different reply");
+        return Err(Violation::new(CONFLICTING_REPLY, message));
+    }
+    Ok(())
+}

@@ -1,0 +1,161 @@
+//! Runs the plans of a [`Node`] under the limits that stop a runaway.
+
+use std::{path::Path, sync::Arc};
+
+use super::{
+    adapter::Adapter,
+    checks::Checks,
+    failure::{Failure, Output},
+    interface::Node,
+    limits::{Hung, LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, Progress, TRAFFIC, Watchdog, hang},
+    workload::Plan,
+};
+use crate::{
+    check::violation::Violation,
+    explore::{
+        determinism::recheck,
+        sweep::{caught, is_nondeterministic},
+    },
+    record::history::Outcome,
+    run::{LIVENESS, RUNAWAY, Run, STEP_LIMIT, Verdict, clients::AUDITOR, pinned},
+    util::panics::quiet_this_thread,
+};
+
+/// The plan of a run, and the seed that generated it, if any.
+type Origin<N> = (Plan<N>, Option<u64>);
+
+/// The means to run plans while a watchdog looks for a step that does not return.
+pub(crate) struct Runner<N: Node> {
+    pub(crate) watchdog: Arc<Watchdog<Origin<N>>>,
+    /// The step before which every run stops, because it hangs.
+    hangs_at: Option<u64>,
+}
+
+impl<N: Node> Runner<N> {
+    /// Runs `job`. If one of its steps hangs, returns that failure instead.
+    pub(crate) fn guard<R: Send + 'static>(
+        checks: &Checks<N>,
+        output: &Output,
+        job: impl FnOnce(&Self) -> Result<R, Box<Failure>> + Send + 'static,
+    ) -> Result<R, Box<Failure>> {
+        let runner =
+            |watchdog: &Arc<Watchdog<_>>, hangs_at| Self { watchdog: watchdog.clone(), hangs_at };
+        let guarded = Watchdog::guard(checks.step_timeout, move |it| job(&runner(it, None)));
+        guarded.unwrap_or_else(|Hung { input, at }| {
+            let (seed, output) = (input.1, output.clone());
+            let rerun = Watchdog::guard(checks.step_timeout, move |watchdog| {
+                let runner = runner(watchdog, Some(at));
+                let plan = runner.pinned(&input.0);
+                runner.replay(&plan, &output.save(&plan, &hang(), &output.scratch())?, &output)
+            });
+            // The rerun of a nondeterministic node may pass, or hang elsewhere.
+            let failure = rerun.ok().and_then(Result::err).unwrap_or_else(|| hang().into());
+            Err(Box::new(Failure { seed, ..*failure }))
+        })
+    }
+
+    /// Runs a plan, which may be that of a `seed`.
+    pub(crate) fn run(
+        &self,
+        mut plan: Plan<N>,
+        seed: Option<u64>,
+        keep_text: bool,
+    ) -> Verdict<Adapter<N>> {
+        let progress = Progress::new(keep_text, self.hangs_at);
+        plan.cluster.checks.progress = progress.clone();
+        // The limit belongs to the test, which may have gained goals since the scenario was saved.
+        if let Some(limit_us) = plan.cluster.checks.convergence_us() {
+            plan.converge_within_ms = (limit_us + plan.cluster.client_timeout_us) / 1_000;
+        }
+        let origin = Arc::new((plan, seed));
+        self.watchdog.watch(&progress, &origin);
+        let mut verdict = caught(|| run_limited(&origin.0, keep_text));
+        if let Some(violation) = &mut verdict.violation
+            && [RUNAWAY, STEP_LIMIT].contains(&violation.property)
+        {
+            progress.explain(violation);
+        }
+        if let Some((violation, last)) = verdict.violation.as_mut().zip(verdict.history.last())
+            && violation.property == LIVENESS
+            && verdict
+                .history
+                .iter()
+                .filter(|op| op.client == AUDITOR && op.action == last.action)
+                .all(|op| matches!(op.outcome, Outcome::Failed(_)))
+            && last.client == AUDITOR
+        {
+            violation.what += ". If the rejection is intended, see `expects_rejection`";
+        }
+        verdict
+    }
+
+    /// Returns a plan that lists the faults that `plan` aims.
+    pub(crate) fn pinned(&self, plan: &Plan<N>) -> Plan<N> {
+        pinned(plan, || self.run(plan.clone(), None, true))
+    }
+
+    /// Runs a plan for its story, and fails if a second run differs.
+    pub(crate) fn run_repeatably(
+        &self,
+        plan: &Plan<N>,
+    ) -> Result<Verdict<Adapter<N>>, Box<Failure>> {
+        let verdict = self.run(plan.clone(), None, true);
+        let rerun = |keep_text| {
+            quiet_this_thread();
+            self.run(plan.clone(), None, keep_text)
+        };
+        match recheck(verdict.hash, verdict.violation.clone(), rerun) {
+            Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
+            _ => Ok(verdict),
+        }
+    }
+
+    /// Runs the plan of the file `path`, and returns its story. If it fails, also writes its report.
+    pub(crate) fn replay(
+        &self,
+        plan: &Plan<N>,
+        path: &Path,
+        output: &Output,
+    ) -> Result<String, Box<Failure>> {
+        output.report(plan, &self.run_repeatably(plan)?, path)
+    }
+}
+
+/// Like [`Runner::replay`], with a watchdog of its own.
+pub(crate) fn replay<N: Node>(
+    plan: Plan<N>,
+    path: &Path,
+    output: &Output,
+) -> Result<String, Box<Failure>> {
+    let (checks, path, copy) = (plan.cluster.checks.clone(), path.to_owned(), output.clone());
+    Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
+}
+
+fn run_limited<N: Node>(plan: &Plan<N>, keep_text: bool) -> Verdict<Adapter<N>> {
+    let (checks, nodes) = (&plan.cluster.checks, u64::from(plan.cluster.nodes));
+    let (max_pending, max_traffic) =
+        (checks.scaled(MAX_EFFECTS + 100 * nodes * nodes), checks.scaled(MAX_TRAFFIC * nodes));
+    let (mut run, mut second) = (Run::of_plan(plan, keep_text), 0);
+    TRAFFIC.set(0);
+    LARGEST_MESSAGE.set(0);
+    while let Some(at) = run.next_at() {
+        if std::mem::replace(&mut second, at / 1_000_000) != second {
+            TRAFFIC.set(0);
+        }
+        run.advance(at);
+        let exceeded = if TRAFFIC.get() > max_traffic {
+            format!(
+                "the nodes sent more than {} MiB of `Debug` output in a second; look for a message that grows",
+                max_traffic >> 20
+            )
+        } else if run.pending_events() as u64 > max_pending {
+            format!(
+                "more than {max_pending} messages and timers are pending; look for traffic that multiplies"
+            )
+        } else {
+            continue;
+        };
+        run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or raise `max_steps`")));
+    }
+    run.close()
+}

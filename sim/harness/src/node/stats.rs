@@ -1,0 +1,105 @@
+//! Request statistics, from which a sweep learns whether the system did anything. Jepsen's `stats` checker is the model.
+
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use super::{
+    requests::{SAMPLES, changes, kind},
+    workload::Call,
+};
+use crate::{
+    check::spec::Spec,
+    record::{
+        history::{Done, Outcome},
+        tally::Tally,
+    },
+};
+
+/// The prefixes under which a tally counts the runs that could have shown a case, and those that did.
+const TRIED: &str = "runs that tried: ";
+const SHOWN: &str = "runs that showed: ";
+/// The case in which a response differs from that of the initial state.
+pub(crate) const OBSERVED_WRITE: &str = "a read observes a write";
+
+/// Returns the case in which a kind of request succeeds.
+pub(crate) fn success(kind: &str, is_after_restart: bool) -> String {
+    let when = if is_after_restart { " after every node has restarted" } else { "" };
+    format!("{kind} succeeds{when}")
+}
+
+/// Counts the cases of one run. `restarted_us` is the time by which every node had restarted.
+pub(super) fn count<S: Spec>(
+    history: &[Done<Call<S>, S::Response>],
+    restarted_us: Option<u64>,
+    tally: &mut Tally,
+) {
+    // A placeholder specification may panic.
+    let _ = catch_unwind(AssertUnwindSafe(|| count_cases(history, restarted_us, tally)));
+}
+
+fn count_cases<S: Spec>(
+    history: &[Done<Call<S>, S::Response>],
+    restarted_us: Option<u64>,
+    tally: &mut Tally,
+) {
+    let (mut cases, mut state) = (BTreeMap::<_, bool>::new(), S::default());
+    let kinds: Vec<String> = history.iter().map(|op| kind::<S>(&op.action.0)).collect();
+    let all = || history.iter().zip(&kinds);
+    for (op, kind) in all().filter(|(op, _)| op.outcome != Outcome::Failed("node down")) {
+        let request = &op.action.0;
+        // By then a kind may be rightly refused for good, like the write of a write-once register.
+        let mut similar = all().filter(|other| other.1 == kind).take(SAMPLES as usize);
+        let is_after_restart = restarted_us.is_some_and(|at| at < op.invoked_us)
+            && (op.outcome.answer().is_some()
+                || S::is_read_only(request)
+                || similar.any(|(other, _)| changes(&state, &other.action.0)));
+        if !matches!(op.outcome, Outcome::Failed(_)) {
+            state.apply(request);
+        }
+        for phase in [false].into_iter().chain(is_after_restart.then_some(true)) {
+            *cases.entry((kind.clone(), phase)).or_default() |= op.outcome.answer().is_some();
+        }
+    }
+    let cases = cases.iter().map(|((kind, phase), is_shown)| (success(kind, *phase), *is_shown));
+    let observed = observes_write(history);
+    for (case, is_shown) in cases.chain(observed.map(|it| (OBSERVED_WRITE.into(), it))) {
+        tally.add_checks(format!("{TRIED}{case}"), 1);
+        tally.add_checks(format!("{SHOWN}{case}"), u64::from(is_shown));
+    }
+}
+
+/// Returns whether a response depends on a write, or `None` if none would in a sequential run.
+fn observes_write<S: Spec>(history: &[Done<Call<S>, S::Response>]) -> Option<bool> {
+    let (initial, mut sequential, mut result) = (S::default(), S::default(), None);
+    for op in history {
+        let Some(response) = op.outcome.answer() else { continue };
+        let mut state = initial.clone();
+        let (first, expected) = (state.apply(&op.action.0), sequential.apply(&op.action.0));
+        if state == initial && *response != first {
+            return Some(true);
+        } else if state == initial && expected != first {
+            result = Some(false);
+        }
+    }
+    result
+}
+
+/// Returns each case of a sweep, with the number of runs that tried it and of those that showed it.
+pub(crate) fn cases(tally: &Tally) -> BTreeMap<&str, (u64, u64)> {
+    let mut cases = BTreeMap::<_, (u64, u64)>::new();
+    for (name, count) in tally.checks() {
+        if let Some(case) = name.strip_prefix(TRIED) {
+            cases.entry(case).or_default().0 = count;
+        } else if let Some(case) = name.strip_prefix(SHOWN) {
+            cases.entry(case).or_default().1 = count;
+        }
+    }
+    cases
+}
+
+/// Returns whether a tally's check is one of these statistics.
+pub(crate) fn is_statistic(name: &str) -> bool {
+    name.starts_with(TRIED) || name.starts_with(SHOWN)
+}

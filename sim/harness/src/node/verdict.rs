@@ -1,0 +1,160 @@
+//! The checks of a finished run of a [`Node`], and the wording of its story.
+
+use derive_where::derive_where;
+use strum::VariantArray;
+
+use super::{
+    adapter::{Adapter, describe},
+    auditor::Auditor,
+    checks::{LINEARIZABILITY, UNDECIDED, has_clients},
+    interface::Node,
+    limits::Hashed,
+    stats,
+    workload::Cluster,
+};
+use crate::{
+    check::{linearizability::Entry, violation::Violation},
+    interface::system::{DoneOf, ScenarioOf},
+    record::{
+        history::Outcome,
+        tally::{Tally, Topic},
+    },
+    run::{
+        LIVENESS, LOST_WRITE, Verdict,
+        property::{Judged, Property},
+    },
+    story::narrator::{self, Narrated, Narrator},
+    world::World,
+};
+
+/// An aimed run gets a fraction of the checker's budget, so that a few hard histories do not dominate a sweep.
+const AIMED_BUDGET_DIVISOR: u64 = 20;
+
+/// Returns the violation of a request that a fault-free cluster leaves unanswered.
+pub(crate) fn deadlock(number: usize, node: u32, request: &dyn std::fmt::Debug) -> Violation {
+    let message = format!(
+        "deadlock: n{node} never answers operation {number}, {request:?}, although no message is lost and no node crashes"
+    );
+    Violation::new(LIVENESS, message)
+}
+
+/// The only property of a finished run.
+#[derive(Clone, Copy, VariantArray)]
+pub(crate) enum HistoryProperty {
+    Linearizability,
+}
+
+/// A finished run's history, with the checks to apply.
+#[derive_where(Clone)]
+pub(crate) struct Evidence<N: Node> {
+    history: Vec<DoneOf<Adapter<N>>>,
+    cluster: Cluster<N>,
+    /// The time by which every node had restarted.
+    restarted_us: Option<u64>,
+    /// A node that lacks an acknowledged write.
+    lost_at: Option<u32>,
+}
+
+impl<N: Node> Judged for Adapter<N> {
+    type Evidence = Evidence<N>;
+    type Property = HistoryProperty;
+    type Held = ();
+
+    fn evidence(
+        scenario: &ScenarioOf<Self>,
+        world: &World<Self>,
+        _: &Auditor<N>,
+        history: &[DoneOf<Self>],
+    ) -> Evidence<N> {
+        let has_records = |node| world.hosts.node(node).is_some_and(|host| host.io.synced > 0);
+        let restarted_us = world.watch.restarted_us(has_records);
+        let lost_at = scenario.cluster.checks.keeps_writes.as_ref().and_then(|reflects| {
+            let succeeded = history.iter().filter(|op| op.outcome.answer().is_some());
+            let requests: Vec<_> = succeeded.map(|op| &op.action.0).collect();
+            let process = |id| world.hosts.node(id)?.process.as_ref();
+            world
+                .hosts
+                .nodes()
+                .find(|id| process(*id).is_some_and(|it| !reflects(&it.node, &requests)))
+        });
+        Evidence {
+            history: history.to_vec(),
+            cluster: scenario.cluster.clone(),
+            restarted_us,
+            lost_at,
+        }
+    }
+}
+
+impl<N: Node> Property<Evidence<N>> for HistoryProperty {
+    fn judge(
+        self,
+        Evidence { history, cluster, restarted_us, lost_at }: &Evidence<N>,
+        tally: &mut Tally,
+    ) -> Result<(), Violation> {
+        let unanswered = history.iter().position(|op| matches!(op.outcome, Outcome::Unknown(_)));
+        if let Some(number) = unanswered.filter(|_| cluster.requires_answers) {
+            return Err(deadlock(number, history[number].node, &history[number].action));
+        }
+        if let Some(node) = lost_at {
+            return Err(Violation::new(
+                LOST_WRITE,
+                format!("the final state of n{node} lacks an acknowledged request"),
+            ));
+        }
+        if cluster.checks.keeps_writes.is_some() {
+            tally.add_checks("acknowledged writes survive", 1);
+        }
+        stats::count(history, *restarted_us, tally);
+        let possible =
+            history.iter().enumerate().filter(|(_, op)| !matches!(op.outcome, Outcome::Failed(_)));
+        let (numbers, entries): (Vec<usize>, Vec<Entry<'_, N::Spec>>) = possible
+            .map(|(number, op)| {
+                let completion = op.returned.zip(op.outcome.answer());
+                (number, Entry { request: &op.action.0, invoked: op.invoked, completion })
+            })
+            .unzip();
+        let (mut checks, is_aimed) = (cluster.checks.clone(), cluster.final_writes_above.is_some());
+        if is_aimed {
+            checks.linearizability =
+                checks.linearizability.map(|steps| steps / AIMED_BUDGET_DIVISOR);
+        }
+        let result = checks.check_history(&entries, &numbers);
+        // Aimed faults leave more outcomes unknown than the test has budgeted for. The summary counts these runs.
+        if is_aimed && result.as_ref().is_err_and(|it| it.property == UNDECIDED) {
+            tally.add(Topic::Event, UNDECIDED);
+            return Ok(());
+        }
+        if cluster.checks.linearizability.is_some() && has_clients::<N>() {
+            let completed = entries.iter().filter(|entry| entry.completion.is_some());
+            tally.add_checks(LINEARIZABILITY, completed.count() as u64);
+        }
+        result
+    }
+}
+
+/// The narrator, which describes messages in the node's own words.
+pub(crate) struct NodeNarrator;
+
+impl<N: Node> Narrated for Adapter<N> {
+    type Narrator = NodeNarrator;
+}
+
+impl<N: Node> Narrator<Adapter<N>> for NodeNarrator {
+    fn new(_: &Verdict<Adapter<N>>) -> Self {
+        Self
+    }
+
+    fn legend(&self, key: &str) -> Option<String> {
+        let key = if key.is_empty() { String::new() } else { format!("The key is {key:?}. ") };
+        Some(format!("{key}> marks the operations that show the violation."))
+    }
+
+    fn message(
+        &mut self,
+        _: &Verdict<Adapter<N>>,
+        message: &narrator::Message<'_, Hashed<N::Message>>,
+    ) -> Option<String> {
+        describe::<N>(&message.message.0)
+    }
+}

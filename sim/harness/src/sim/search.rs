@@ -1,0 +1,323 @@
+//! The search of a simulation: its regressions, its seeds, and the shrinking of a failure.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+use strum::VariantArray as _;
+
+use super::{
+    Sim,
+    summary::{AIMED_RUN, Summary, fault_names},
+};
+use crate::{
+    check::violation::Violation,
+    explore::{
+        shrink::{Budget, shrink_plan},
+        sweep::{DETERMINISM, Sweep, Swept, abandonable_sweep, is_nondeterministic},
+    },
+    input::{
+        fault::FaultName,
+        scenario::sense::{Sense, within},
+    },
+    node::{
+        adapter::Adapter,
+        auditor::TIMERS,
+        failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, invalid},
+        interface::Node,
+        runner::{self, Runner},
+        workload::{Plan, Workload},
+    },
+    record::tally::{Tally, Topic},
+    run::{RUNAWAY, Verdict},
+    util::panics::quiet_this_thread,
+};
+
+/// The environment variable that selects one seed.
+const SEED_VARIABLE: &str = "HARNESS_SEED";
+/// The environment variable that overrides the number of seeds.
+const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
+/// The default number of aimed runs for nodes that set timers. Elections and retries give faults more to hit.
+const AIMED_RUNS_WITH_TIMERS: u32 = 6;
+
+/// Running.
+impl<N: Node> Sim<N> {
+    /// Runs the simulation as a test. See [`run`](Self::run).
+    ///
+    /// # Panics
+    ///
+    /// Panics on a failure, with its story and the command that replays it.
+    #[track_caller]
+    #[allow(clippy::print_stdout, reason = "the test runner captures only this macro")]
+    pub fn check(&self) {
+        match self.run() {
+            Ok(summary) => println!("{summary}"),
+            Err(failure) => panic!("\n{failure}\n"),
+        }
+    }
+
+    /// Replays the saved regressions, and then runs the seeds on all cores.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first failure. A failing seed is shrunk, and saved as a regression with an HTML report.
+    pub fn run(&self) -> Result<Summary, Box<Failure>> {
+        self.validate()?;
+        if let Some(path) = env::var_os(SCENARIO_VARIABLE) {
+            self.replay(path)?;
+            return Ok(Summary {
+                regressions: 1,
+                swept: Swept::default(),
+                not_checked: Vec::new(),
+            });
+        }
+        let (seed, seeds) = (number_from(SEED_VARIABLE)?, number_from(SEEDS_VARIABLE)?);
+        let regressions = if seed.is_none() { self.replay_regressions()? } else { 0 };
+        let seeds = if seed.is_some() { 1 } else { seeds.unwrap_or(self.seeds) };
+        let sweep = Sweep {
+            from: seed.unwrap_or(0),
+            seeds,
+            jobs: cores(),
+            stop_at_first: true,
+            logs: None,
+        };
+        self.guard(move |sim, runner| {
+            let swept = sim.sweep(runner, &sweep, |_| {})?;
+            sim.check_seeds(runner, &swept, &sim.output.regressions())?;
+            if seed.is_none() {
+                sim.check_coverage(&swept)?;
+            }
+            Ok(sim.summary(regressions, swept))
+        })
+    }
+
+    /// Runs `job` with a watchdog for endless steps.
+    pub(super) fn guard<R: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Self, &Runner<N>) -> Result<R, Box<Failure>> + Send + 'static,
+    ) -> Result<R, Box<Failure>> {
+        let sim = self.clone();
+        Runner::guard(&self.checks, &self.output, move |runner| job(&sim, runner))
+    }
+
+    /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file is invalid or the run violates a property.
+    pub fn replay(&self, path: impl AsRef<Path>) -> Result<String, Box<Failure>> {
+        runner::replay(failure::read(path.as_ref(), &self.checks)?, path.as_ref(), &self.output)
+    }
+
+    /// Checks that the options are within their limits.
+    pub(super) fn validate(&self) -> Result<(), Box<Failure>> {
+        let Workload { nodes, clients, operations, load_ms, client_timeout_us, .. } =
+            &self.workload;
+        let check = || -> Sense {
+            within("the smallest cluster size", *nodes.start(), 1..=100)?;
+            within("the largest cluster size", *nodes.end(), *nodes.start()..=100)?;
+            within("clients", *clients, 1..=100)?;
+            within("requests", *operations, 1..=10_000)?;
+            within("duration, in ms,", *load_ms, 100..=600_000)?;
+            within("client_timeout, in ms,", client_timeout_us / 1_000, 1..=60_000)?;
+            within("clock_drift, in ppm,", self.workload.drift_ppm, 0..=100_000)?;
+            within("aimed_runs", self.aimed_runs.unwrap_or(0), 0..=1_000)
+        };
+        check().map_err(invalid)?;
+        let all = || fault_names().chain(FaultName::VARIANTS.iter().map(|fault| fault.name()));
+        let is_unknown = |name: &&&str| !all().any(|known| known.eq_ignore_ascii_case(name));
+        if let Some(name) = self.workload.disabled_faults.iter().find(is_unknown) {
+            let known = fault_names().collect::<Vec<_>>().join(", ");
+            return Err(invalid(format!(
+                "there is no fault named {name:?}; the faults are: {known}"
+            )));
+        }
+        if self.checks.tolerated > 0 && self.aimed_runs == Some(0) {
+            return Err(invalid("tolerates applies to aimed runs, but aimed_runs is 0"));
+        }
+        self.checks
+            .validate(*nodes.start(), self.workload.allows(FaultName::Partition.name()))
+            .map_err(invalid)
+    }
+
+    pub(super) fn replay_regressions(&self) -> Result<usize, Box<Failure>> {
+        let directory = self.output.regressions();
+        let entries = match fs::read_dir(&directory) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),
+            entries => entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()),
+        };
+        let mut paths: Vec<PathBuf> = entries.map_err(|error| {
+            Failure::new(CONFIGURATION, format!("{}: {error}", directory.display()))
+        })?;
+        paths.retain(|path| {
+            path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("ron"))
+        });
+        paths.sort();
+        paths.iter().try_for_each(|path| self.replay(path).map(drop))?;
+        Ok(paths.len())
+    }
+
+    /// Runs the aimed runs of a seed until one fails. Returns the round and the verdict of the last, with the counters of all.
+    fn run_aimed(
+        &self,
+        runner: &Runner<N>,
+        seed: u64,
+        keep_text: bool,
+    ) -> (u32, Verdict<Adapter<N>>) {
+        let (mut round, mut total) = (0, Verdict::<Adapter<N>>::default());
+        let default = |tally: &Tally| {
+            if tally.count(Topic::Event, TIMERS) > 0 { AIMED_RUNS_WITH_TIMERS } else { 1 }
+        };
+        while total.violation.is_none() && round < self.aimed_runs.unwrap_or(default(&total.tally))
+        {
+            round += 1;
+            let mut next =
+                runner.run(self.workload.plan(seed, round, &self.checks), Some(seed), keep_text);
+            next.tally.add(Topic::Event, AIMED_RUN);
+            next.tally.merge(&total.tally);
+            next.hash ^= total.hash.rotate_left(1);
+            next.events += total.events;
+            next.simulated_us += total.simulated_us;
+            next.text = next.text.map(|text| total.text.unwrap_or_default() + &text);
+            total = next;
+        }
+        (round, total)
+    }
+
+    /// Returns the plan of a seed's first failing run, or else that of its first run.
+    pub(super) fn plan_of(&self, runner: &Runner<N>, seed: u64) -> Plan<N> {
+        let find = || {
+            quiet_this_thread();
+            let first = self.workload.plan(seed, 0, &self.checks);
+            if runner.run(first.clone(), Some(seed), false).violation.is_none()
+                && let (round, Verdict { violation: Some(_), .. }) =
+                    self.run_aimed(runner, seed, false)
+            {
+                return runner.pinned(&self.workload.plan(seed, round, &self.checks));
+            }
+            first
+        };
+        // A fresh thread, as in the sweep.
+        let found = std::thread::scope(|scope| scope.spawn(find).join());
+        found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    /// Runs all seeds without aiming first, because their failures are simpler. `progress` counts up to twice the seeds.
+    pub(super) fn sweep(
+        &self,
+        runner: &Runner<N>,
+        sweep: &Sweep,
+        progress: impl Fn(u64) + Sync,
+    ) -> Result<Swept, Box<Failure>> {
+        let pass = |is_aimed: bool| {
+            let run = |seed, keep_text| {
+                quiet_this_thread();
+                if is_aimed {
+                    return self.run_aimed(runner, seed, keep_text).1;
+                }
+                runner.run(self.workload.plan(seed, 0, &self.checks), Some(seed), keep_text)
+            };
+            let progress = |done| progress(done + sweep.seeds * u64::from(is_aimed));
+            abandonable_sweep(sweep, run, progress, &runner.watchdog.is_abandoned).map_err(invalid)
+        };
+        let mut swept = pass(false)?;
+        if self.aimed_runs != Some(0) && (swept.failed.is_empty() || !sweep.stop_at_first) {
+            let aimed = pass(true)?;
+            swept.failed.extend(aimed.failed);
+            swept.failed.sort_by_key(|failed| failed.seed);
+            swept.failed.dedup_by_key(|failed| failed.seed);
+            swept.tally.merge(&aimed.tally);
+            swept.hash = swept.hash.wrapping_add(aimed.hash);
+            swept.events += aimed.events;
+            swept.simulated_us += aimed.simulated_us;
+            swept.cpu += aimed.cpu;
+            swept.wall += aimed.wall;
+        }
+        Ok(swept)
+    }
+
+    /// Fails if a seed has failed. It shrinks the first one, and saves the result in `directory`.
+    pub(super) fn check_seeds(
+        &self,
+        runner: &Runner<N>,
+        swept: &Swept,
+        directory: &Path,
+    ) -> Result<(), Box<Failure>> {
+        let Some(failed) = swept.failed.first() else {
+            return if swept.seeds == 0 {
+                Err(Failure::new(
+                    CONFIGURATION,
+                    format!("no seed was run; `seeds` and {SEEDS_VARIABLE} must be at least 1"),
+                ))
+            } else {
+                Ok(())
+            };
+        };
+        let mut failure = match is_nondeterministic(&failed.violation) {
+            true => failed.violation.clone().into(),
+            false => self.minimize(
+                runner,
+                &self.plan_of(runner, failed.seed),
+                &failed.violation,
+                directory,
+            ),
+        };
+        let by_seed =
+            || self.output.command(SEED_VARIABLE, &failed.seed.to_string(), "replay --seed");
+        failure.replay.get_or_insert_with(by_seed);
+        failure.seed = Some(failed.seed);
+        Err(failure)
+    }
+
+    /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
+    pub(super) fn minimize(
+        &self,
+        runner: &Runner<N>,
+        scenario: &Plan<N>,
+        violation: &Violation,
+        directory: &Path,
+    ) -> Box<Failure> {
+        let budget = Budget { time: self.shrink_for, jobs: cores() };
+        let caller = std::thread::current().id();
+        let run_candidate = |scenario: &Plan<N>, keep_text| {
+            if std::thread::current().id() != caller {
+                quiet_this_thread();
+            }
+            runner.run(scenario.clone(), None, keep_text)
+        };
+        // Every run of a runaway takes as long as its limit allows.
+        let shrunk = if violation.property == RUNAWAY {
+            Some(scenario.clone())
+        } else {
+            shrink_plan(scenario, budget, run_candidate, |_| {}).map(|shrunk| shrunk.scenario)
+        };
+        let replayed = shrunk.map(|plan| {
+            runner.replay(&plan, &self.output.save(&plan, violation, directory)?, &self.output)
+        });
+        match replayed {
+            Some(Err(failure)) => failure,
+            // The violation stands, even if a rerun passes.
+            Some(Ok(_)) | None => {
+                let what = format!(
+                    "{}\nA rerun passed, so the system is nondeterministic.",
+                    violation.what
+                );
+                Violation { what, also: vec![DETERMINISM], ..violation.clone() }.into()
+            }
+        }
+    }
+}
+
+pub(super) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Reads a number from an environment variable. An empty variable counts as unset.
+fn number_from(variable: &str) -> Result<Option<u64>, Box<Failure>> {
+    let value = env::var_os(variable).unwrap_or_default();
+    let text = value.to_string_lossy();
+    let invalid =
+        |_| Failure::new(CONFIGURATION, format!("{variable} must be a number, but is {text:?}"));
+    (!text.is_empty()).then(|| text.trim().parse().map_err(invalid)).transpose()
+}

@@ -1,0 +1,181 @@
+//! The verdict on a sweep whose runs all passed: whether it showed anything, and what it left unchecked.
+
+use std::fmt;
+
+use strum::VariantArray as _;
+
+use super::Sim;
+use crate::{
+    explore::sweep::Swept,
+    input::{fault::FaultName, plan::PlannedKind},
+    node::{
+        checks::{UNDECIDED, has_clients},
+        failure::{Failure, invalid},
+        interface::Node,
+        observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
+        stats,
+    },
+    record::tally::{Tally, Topic},
+    util::text::{self, count},
+};
+
+/// The event that counts aimed runs.
+pub(super) const AIMED_RUN: &str = "aimed run";
+/// The number of runs that must try a case before its absence is a failure, and not chance.
+const MIN_RUNS: u64 = 20;
+
+/// The result of a sweep that passed.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The number of regression scenarios replayed.
+    pub regressions: usize,
+    /// The counters of the seeds, their aimed runs included.
+    pub swept: Swept,
+    /// What the pass says nothing about, in words for people.
+    pub not_checked: Vec<String>,
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Swept { seeds, tally, simulated_us, wall, .. } = &self.swept;
+        write!(f, "{} passed in {:.1} s", count(*seeds, "seed"), wall.as_secs_f64())?;
+        if self.regressions > 0 {
+            write!(f, ", and {}", count(self.regressions, "regression"))?;
+        }
+        let (requests, answered) =
+            (tally.total(Topic::Operation), tally.count(Topic::Operation, "request ok"));
+        let (seconds, faults) = (simulated_us / 1_000_000, tally.total(Topic::Fault));
+        write!(
+            f,
+            "\n{seconds} s simulated, {faults} faults, {requests} requests, of which {answered} succeeded"
+        )?;
+        if let aimed @ 1.. = tally.count(Topic::Event, AIMED_RUN) {
+            write!(f, "\n  aimed runs: {aimed}")?;
+        }
+        for (name, checks) in tally.checks() {
+            if let Some(event) = name.strip_prefix(SOMETIMES) {
+                write!(f, "\n  {name}: true {} times", tally.count(Topic::Event, event))?;
+            } else if !name.starts_with(FLAG) && !stats::is_statistic(name) {
+                write!(f, "\n  {name}: {checks} checks")?;
+            }
+        }
+        if !self.not_checked.is_empty() {
+            write!(f, "\nnot checked:")?;
+        }
+        self.not_checked.iter().try_for_each(|gap| {
+            write!(f, "\n{}", text::wrapped(&format!("  {gap}"), text::width(), 4).trim_end())
+        })
+    }
+}
+
+/// Returns the names of the faults that a simulation can inject.
+pub(super) fn fault_names() -> impl Iterator<Item = &'static str> {
+    let basic = FaultName::VARIANTS
+        .iter()
+        .filter(|fault| !matches!(fault, FaultName::Rot | FaultName::FullDisk));
+    basic.map(|fault| fault.name()).chain([PlannedKind::CLOG, PlannedKind::STALLED_FSYNC])
+}
+
+impl<N: Node> Sim<N> {
+    /// Fails if a name in the options is unknown, if the system did nothing, or if a "sometimes" assertion was never true.
+    pub(super) fn check_coverage(&self, swept: &Swept) -> Result<(), Box<Failure>> {
+        let (tally, cases) = (&swept.tally, stats::cases(&swept.tally));
+        let is_read =
+            |flag: &str| tally.checks().any(|(name, _)| name.strip_prefix(FLAG) == Some(flag));
+        self.checks.check_flags(is_read).map_err(invalid)?;
+        let kinds: Vec<&str> =
+            cases.keys().filter_map(|case| case.strip_suffix(&stats::success("", false))).collect();
+        if let Some(kind) = self.checks.rejected.iter().find(|kind| !kinds.contains(kind)) {
+            return Err(invalid(format!(
+                "expects_rejection names {kind:?}, but the kinds of request are {kinds:?}"
+            )));
+        }
+        // A test that checks nothing about requests may have a placeholder for a specification.
+        let checks_requests =
+            self.checks.is_audited() || tally.count(Topic::Operation, "request ok") > 0;
+        if let Some((case, runs)) = self.unseen(tally).find(|(_, runs)| *runs >= MIN_RUNS)
+            && (checks_requests
+                || self.checks.linearizability.is_some() && self.checks.always.is_empty())
+        {
+            let advice = if case == stats::OBSERVED_WRITE {
+                "Every read returned the initial state, although the specification would not"
+            } else {
+                "If that is intended, name the request in `expects_rejection`"
+            };
+            let message = format!("never true in {runs} runs: {case}. {advice}");
+            return Err(Failure::new("vacuity", message));
+        }
+        let evaluated = tally.checks().filter_map(|(name, _)| name.strip_prefix(SOMETIMES));
+        let mut never: Vec<&str> = evaluated.chain(self.reached.iter().copied()).collect();
+        never.retain(|name| tally.count(Topic::Event, name) == 0);
+        never.sort_unstable();
+        never.dedup();
+        if never.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new("coverage", format!("never true in {} seeds: {never:?}", swept.seeds)))
+    }
+
+    /// Returns the cases that the test expects and no run has shown, each with the number of runs that tried it.
+    fn unseen<'a>(&self, tally: &'a Tally) -> impl Iterator<Item = (&'a str, u64)> {
+        let mut cases = stats::cases(tally);
+        for kind in &self.checks.rejected {
+            cases.remove(&*stats::success(kind, false));
+            cases.remove(&*stats::success(kind, true));
+        }
+        cases.into_iter().filter_map(|(case, (tried, shown))| (shown == 0).then_some((case, tried)))
+    }
+
+    pub(super) fn summary(&self, regressions: usize, swept: Swept) -> Summary {
+        let (tally, workload) = (&swept.tally, &self.workload);
+        let mut gaps: Vec<String> =
+            self.checks.gaps().into_iter().flatten().map(String::from).collect();
+        if has_clients::<N>()
+            && self.checks.linearizability.is_none()
+            && self.checks.keeps_writes.is_none()
+        {
+            gaps.push("whether acknowledged writes survive (`keeps_writes`)".into());
+        }
+        if let runs @ 1.. = tally.count(Topic::Event, UNDECIDED) {
+            gaps.push(format!(
+                "linearizability of {}: undecided (`linearizability_budget`)",
+                count(runs, "aimed run")
+            ));
+        }
+        if has_clients::<N>() && self.aimed_runs == Some(0) {
+            gaps.push("whether writes succeed after healing (`aimed_runs`)".into());
+        }
+        gaps.extend(
+            self.checks
+                .rejected
+                .iter()
+                .map(|kind| format!("whether {kind} succeeds (`expects_rejection`)")),
+        );
+        gaps.extend(
+            self.unseen(tally)
+                .map(|(case, runs)| format!("whether {case}: not seen in {}", count(runs, "run"))),
+        );
+        if let replies @ 1.. = tally.count(Topic::Event, CONFLICTING_REPLY) {
+            gaps.push(format!(
+                "a second, different reply to {} (`consistent_replies`)",
+                count(replies, "request")
+            ));
+        }
+        if self.reached.is_empty() {
+            gaps.push("any `io.sometimes` in code that never ran (`reaches`)".into());
+        }
+        let is_off = [
+            ("clock drift", workload.drift_ppm == 0),
+            ("message loss", !workload.message_loss),
+            ("duplication", !workload.message_duplication || workload.ordered_links),
+            ("reordering", workload.ordered_links),
+            ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
+            ("disk corruption", true),
+        ];
+        let unused = fault_names().filter(|name| tally.count(Topic::Fault, name) == 0);
+        let unused: Vec<_> = unused.chain(is_off.iter().filter(|it| it.1).map(|it| it.0)).collect();
+        gaps.push(format!("faults never injected: {}", unused.join(", ")));
+        Summary { regressions, swept, not_checked: gaps }
+    }
+}

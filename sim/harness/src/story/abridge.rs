@@ -1,0 +1,163 @@
+//! The lines of a story, and the ways to make them fewer: merging, folding of cycles, and omission.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::util::text::{count, ms};
+
+/// The label of a message whose fate the scenario's schedule decides.
+pub const NECESSARY: &str = "network";
+pub const JOURNAL: &str = "journal";
+pub const NOTE: &str = "note";
+pub const STATUS: &str = "status";
+pub const PHASE: &str = "phase";
+pub const FAULT: &str = "fault";
+const REPEAT: &str = "repeat";
+
+/// A line of a story.
+pub struct Line {
+    /// The time, in microseconds since the run began.
+    pub at_us: u64,
+    /// Whether the line shows the violation.
+    pub is_marked: bool,
+    /// Whether the line is a client's request that shrinking has kept.
+    pub is_necessary: bool,
+    /// The label column, such as `op 3`, `fault` or `ring`.
+    pub label: String,
+    /// The description of the event.
+    pub text: String,
+}
+
+/// The lines of a story, and the numbers of omitted operations and messages.
+pub struct Lines {
+    /// The lines, in time order.
+    pub lines: Vec<Line>,
+    /// The number of earlier operations omitted.
+    pub omitted_operations: usize,
+    /// The number of earlier messages omitted.
+    pub omitted_messages: usize,
+    /// The numbers of other earlier lines omitted, by label.
+    pub omitted_lines: BTreeMap<String, usize>,
+}
+
+impl Line {
+    pub fn new(at_us: u64, label: impl Into<String>, text: impl Into<String>) -> Self {
+        Self {
+            at_us,
+            is_marked: false,
+            is_necessary: false,
+            label: label.into(),
+            text: text.into(),
+        }
+    }
+
+    /// Returns the label without its number.
+    fn category(&self) -> &str {
+        self.label.split(' ').next().unwrap_or_default()
+    }
+
+    /// Returns the text without the numbers that change from one cycle to the next. Those of nodes stay.
+    fn shape(&self) -> String {
+        let words = self.text.split(|ch: char| !ch.is_alphanumeric());
+        words.filter(|word| word.starts_with(char::is_alphabetic)).take(SHAPE_WORDS).collect()
+    }
+
+    /// Returns how much the line adds to a story that is too long. The lowest are omitted first.
+    fn importance(&self) -> u8 {
+        match self.category() {
+            _ if self.is_necessary => 6,
+            PHASE | REPEAT => 7,
+            FAULT => 5,
+            NECESSARY => 4,
+            "op" | "step" => 3,
+            "" => 1,
+            JOURNAL => 0,
+            _ => 2,
+        }
+    }
+}
+
+/// The number of leading words by which lines are compared.
+const SHAPE_WORDS: usize = 5;
+
+/// Folds cycles. Within a phase, and between faults, only the first line of each shape stays.
+pub fn folded(lines: Vec<Line>) -> Vec<Line> {
+    let (mut kept, mut seen, mut repeats) = (Vec::<Line>::new(), BTreeSet::new(), None);
+    let summary = |(number, last_us): (usize, u64), kept: &[Line]| {
+        let at_us = kept.last().map_or(0, |line| line.at_us);
+        let text = format!(
+            "{} like those above, until {}",
+            count(number, "more line"),
+            ms(last_us.max(at_us))
+        );
+        Line::new(at_us, REPEAT, text)
+    };
+    for line in lines {
+        if line.label == PHASE {
+            kept.extend(repeats.take().map(|repeats| summary(repeats, &kept)));
+        }
+        if line.is_necessary || [PHASE, FAULT].contains(&line.category()) {
+            seen.clear();
+        }
+        if seen.insert(line.shape()) || line.label == NECESSARY {
+            kept.push(line);
+        } else {
+            repeats = Some((repeats.map_or(1, |(number, _)| number + 1), line.at_us));
+        }
+    }
+    kept.extend(repeats.map(|repeats| summary(repeats, &kept)));
+    kept
+}
+
+impl Lines {
+    /// Omits the earliest of the least important lines. Returns false if only necessary requests and phases remain.
+    pub fn omit_one(&mut self) -> bool {
+        let least = self.lines.iter().enumerate().min_by_key(|(_, line)| line.importance());
+        let Some((index, _)) = least.filter(|(_, line)| line.importance() < 6) else {
+            return false;
+        };
+        match self.lines.remove(index).category() {
+            "" => self.omitted_messages += 1,
+            category => *self.omitted_lines.entry(category.into()).or_default() += 1,
+        }
+        true
+    }
+}
+
+/// Removes the earliest lines of each label that has more than its `limit`. Returns the numbers removed, by label.
+pub fn keep_latest(
+    lines: &mut Vec<Line>,
+    limit: impl Fn(&str) -> Option<usize>,
+) -> BTreeMap<String, usize> {
+    let (mut seen, mut omitted) = (BTreeMap::new(), BTreeMap::new());
+    lines.reverse();
+    lines.retain(|line| {
+        let Some(limit) = limit(&line.label) else { return true };
+        let seen: &mut usize = seen.entry(line.label.clone()).or_default();
+        *seen += 1;
+        if *seen > limit {
+            omitted.insert(line.label.clone(), *seen - limit);
+        }
+        *seen <= limit
+    });
+    lines.reverse();
+    omitted
+}
+
+/// Merges the invocation and the completion of an operation into one line if they are adjacent.
+pub fn merged(lines: Vec<Line>) -> Vec<Line> {
+    let mut merged: Vec<Line> = Vec::new();
+    for line in lines {
+        match merged.last_mut() {
+            Some(before)
+                if before.label == line.label && line.text.starts_with(COMPLETION_PREFIX) =>
+            {
+                before.text = format!("{}: {}", before.text, &line.text[COMPLETION_PREFIX.len()..]);
+            }
+            Some(_) | None => merged.push(line),
+        }
+    }
+    merged
+}
+
+/// The prefix of a line that reports an operation's completion.
+pub const COMPLETION_PREFIX: &str = "… ";

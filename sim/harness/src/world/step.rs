@@ -1,0 +1,207 @@
+//! A step of a node, and the application of its effects.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use crate::{
+    check::violation::Violation,
+    events::{
+        log::Event,
+        trace::{Given, RecordedStep},
+    },
+    input::scenario::Setup as _,
+    interface::system::{Effects, Input, System},
+    record::tally::Sometimes,
+    util::panics::panic_text,
+    world::{
+        cluster::{INVARIANT, World},
+        queue::QueuedEvent,
+        watch::{Watch as _, Watched},
+    },
+};
+
+/// The cause of a step.
+pub(super) enum Cause<S: System> {
+    Input(Input<S>),
+    /// The reset of the connection to this peer.
+    Disconnect(u32),
+    /// The node only catches up on its ticks.
+    Ticks,
+}
+
+impl<S: Watched> World<S> {
+    /// Runs a node on one input, and applies the effects.
+    #[inline]
+    pub(super) fn step(&mut self, id: u32, input: Input<S>) {
+        if let Some(aim) = &mut self.aim {
+            match &input {
+                Input::Message(_, message) => aim.observe("received", message),
+                Input::Timer(timer) => aim.observe("fired", timer),
+                Input::Change(change) => aim.observe("change", change),
+                Input::Ask(..) => aim.mark("request"),
+                Input::Durable(_) => aim.mark("fsync"),
+            }
+        }
+        self.run_step(id, Cause::Input(input));
+    }
+
+    pub(super) fn run_step(&mut self, id: u32, cause: Cause<S>) {
+        let at = self.at;
+        let due_ticks = self.due_ticks(id);
+        let given = match (&self.trace, &cause) {
+            (Some(_), Cause::Input(input)) => Some(Box::new(Given::Input(input.clone()))),
+            _ => None,
+        };
+        let Some(host) = self.host(id) else { return };
+        let Some(node) = &mut host.node else { return };
+        let entries_before = host.io.0.borrow().journal.len();
+        let (clock, io) = (host.clock, &host.io);
+        let set_clocks = |at: u64| {
+            let mut shared = io.0.borrow_mut();
+            (shared.now_us, shared.uptime_us) = (clock.wall_us(at), clock.uptime_us(at));
+        };
+        let stepped = catch_unwind(AssertUnwindSafe(|| {
+            for look in due_ticks {
+                set_clocks(look);
+                S::look(node);
+            }
+            set_clocks(at);
+            match cause {
+                Cause::Input(input) => S::step(node, input, io),
+                Cause::Disconnect(peer) => S::disconnected(node, peer, io),
+                Cause::Ticks => {}
+            }
+        }));
+        if let Err(panic) = stepped {
+            let what = format!("n{id} panicked: {}", panic_text(&*panic));
+            self.violated.get_or_insert(Violation::new(INVARIANT, what));
+            return;
+        }
+        self.look(|watch, scene| watch.stepped(scene, id, entries_before));
+        self.aim_at_step(id, entries_before);
+        self.take_effects(id, entries_before, given);
+    }
+
+    /// Classifies the step that a node has just taken, and may aim a fault at it.
+    fn aim_at_step(&mut self, id: u32, entries_before: usize) {
+        let Some(aim) = &mut self.aim else { return };
+        let Some(host) = self.hosts.get(id) else { return };
+        let shared = host.io.0.borrow();
+        let (Effects { messages, replies, notes, .. }, journal) =
+            (&*shared.effects, &shared.journal);
+        let entries = journal.since(entries_before);
+        messages.iter().for_each(|(_, message)| aim.observe("sent", message));
+        entries.iter().for_each(|entry| aim.observe("appended", entry));
+        notes.iter().for_each(|note| aim.mark(note));
+        if !replies.is_empty() {
+            aim.mark("reply");
+        }
+        let has_effect = messages.len() + entries.len() + notes.len() + replies.len() > 0;
+        aim.end_step(self.at, id, has_effect, journal.durable() < journal.len() as u64);
+    }
+
+    /// Refreshes a node's clock readings, so that queries see the current time rather than that of its last step.
+    pub(crate) fn refresh_clocks(&mut self, node: u32) {
+        let at = self.at;
+        if let Some(host) = self.host(node) {
+            let mut shared = host.io.0.borrow_mut();
+            (shared.now_us, shared.uptime_us) = (host.clock.wall_us(at), host.clock.uptime_us(at));
+        }
+    }
+
+    /// Returns the times of the ticks that a node is due. Ticks are not queued, but replayed before the next step.
+    fn due_ticks(&mut self, id: u32) -> impl Iterator<Item = u64> + use<S> {
+        let (at, every) = (self.at, S::look_every_us(&self.setup));
+        let before = self.host(id).map_or(at, |host| host.last_tick_at);
+        let every = every.unwrap_or(u64::MAX).max(1);
+        let mut due_ticks = 0;
+        if at - before >= every
+            && let Some(host) = self.host(id)
+        {
+            due_ticks = (at - before) / every;
+            host.last_tick_at = before + due_ticks * every;
+        }
+        (1..=due_ticks).map(move |look| before + look * every)
+    }
+
+    pub(super) fn take_effects(
+        &mut self,
+        id: u32,
+        entries_before: usize,
+        given: Option<Box<Given<S>>>,
+    ) {
+        let Some(host) = self.hosts.get_mut(id) else { return };
+        let starts = host.starts;
+        let spare = self.spare.take().unwrap_or_default();
+        let mut effects = std::mem::replace(&mut host.io.0.borrow_mut().effects, spare);
+        if let Some(given) = given {
+            self.trace_step(id, *given, &effects, entries_before);
+        }
+        self.annotate_appends(id, entries_before);
+        let begins_sync = self.begins_sync(id);
+        let crashes =
+            !self.crash_points.is_empty() && self.pass_crash_point(id, &mut effects, begins_sync);
+        let begins_sync = begins_sync && !crashes;
+        for note in &effects.notes {
+            self.notes.add(note);
+            self.record(&Event::Noted(id, note));
+        }
+        effects.notes.clear();
+        for (timer, after_us) in effects.timers.drain(..) {
+            if let Some(pending) = &mut self.pending {
+                pending.timer(id, timer);
+                continue;
+            }
+            self.queue.push(self.at + after_us, QueuedEvent::Timer { node: id, starts, timer });
+        }
+        if begins_sync {
+            if effects.messages.is_empty() && effects.replies.is_empty() {
+                self.events.add(Sometimes::Waited.into());
+            }
+            let (min, max) = self.setup.sync_us();
+            let latency_us = self.disks.random_range(min..=max) + self.extra_sync_latency_us(id);
+            if self.pending.is_none() {
+                self.queue.push(self.at + latency_us, QueuedEvent::Synced { node: id, starts });
+            }
+        }
+        for (to, message) in effects.messages.drain(..) {
+            self.send(id, to, message);
+        }
+        if !effects.replies.is_empty() {
+            self.answers.append(&mut effects.replies);
+        }
+        self.spare = Some(effects);
+        if begins_sync && self.pending.is_some() {
+            self.dispatch(QueuedEvent::Synced { node: id, starts });
+        }
+    }
+
+    /// Begins an fsync of a node's journal if one is needed, and returns whether it did.
+    fn begins_sync(&mut self, id: u32) -> bool {
+        let Some(host) = self.host(id) else { return false };
+        match host.storage.is_some() {
+            true => self.write_journal(id),
+            false => host.io.0.borrow_mut().journal.begin_sync(),
+        }
+    }
+
+    pub(super) fn trace_step(
+        &mut self,
+        node: u32,
+        given: Given<S>,
+        effects: &Effects<S>,
+        entries_before: usize,
+    ) {
+        // No other engine models administrative requests.
+        let (Some(trace), false) =
+            (&mut self.trace, matches!(given, Given::Input(Input::Change(_))))
+        else {
+            return;
+        };
+        let Some(host) = self.hosts.get(node) else { return };
+        let shared = host.io.0.borrow();
+        let entries = shared.journal.since(entries_before).to_vec();
+        let effects = Effects { entries, ..effects.clone() };
+        let (now_us, uptime_us) = (shared.now_us, shared.uptime_us);
+        trace.push(RecordedStep { node, now_us, uptime_us, given, effects });
+    }
+}
