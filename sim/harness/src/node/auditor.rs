@@ -1,6 +1,6 @@
 //! The operator of a cluster of [`Node`]s: it waits for the test's goals, and sends the final requests.
 
-use std::rc::Rc;
+use std::{cell::Cell, rc::Rc};
 
 use super::{
     adapter::{Adapter, Shared},
@@ -27,7 +27,12 @@ pub(crate) struct Auditor<N: Node> {
     seed: u64,
     cluster: Cluster<N>,
     operations: u64,
-    writes: Vec<Request<N>>,
+    /// The final writes while nodes are cut off, and those for the entire cluster.
+    writes: [Vec<Request<N>>; 2],
+    /// Whether the final writes have yet to be read back. Linearizability makes that needless, and a clock jump unsound.
+    reads_back: bool,
+    /// The index of the first operation of the entire cluster's audit.
+    pub(super) audit_from: Cell<usize>,
     /// The time since which the goals have held at every poll of this phase.
     met_since: Option<u64>,
     /// The goal that was last found unmet.
@@ -58,7 +63,7 @@ impl<N: Node> Auditor<N> {
         let reads =
             nodes.iter().flat_map(|node| reads.iter().map(|read| (*node, Call(read.clone()))));
         let mut requests: Vec<_> = reads.collect();
-        for write in &self.writes {
+        for write in &self.writes[usize::from(cut_off.is_empty())] {
             // The run may have reached a state that the sample has not, such as a full queue.
             let earlier = history
                 .iter()
@@ -80,13 +85,26 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
     fn new(scenario: &ScenarioOf<Adapter<N>>) -> Self {
         let (seed, cluster) = (scenario.seed, scenario.cluster.clone());
         let used = cluster.final_writes_above.filter(|_| cluster.checks.is_audited());
-        let writes =
-            used.map(|used| final_writes::<N::Spec>(seed, used.into(), &cluster.checks.rejected));
+        let checks = &cluster.checks;
+        let writes = used.map(|used| {
+            let first = final_writes::<N::Spec>(seed, used.into(), &checks.rejected);
+            if scenario.cut_off.is_empty() {
+                return [Vec::new(), first];
+            }
+            [first, final_writes::<N::Spec>(seed, u64::from(used) + 1, &checks.rejected)]
+        });
+        let reads_back = used.is_some()
+            && checks.linearizability.is_none()
+            && checks.compares_replicas()
+            && !cluster.counterexample
+            && !scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::ClockJump(..)));
         Self {
             seed,
             cluster,
             operations: scenario.operations.len() as u64,
             writes: writes.unwrap_or_default(),
+            reads_back,
+            audit_from: Cell::new(0),
             met_since: None,
             last_unmet: String::new(),
             has_relapsed: false,
@@ -156,7 +174,17 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
         if self.cluster.counterexample {
             return Vec::new();
         }
+        self.audit_from.set(history.len());
         self.requests(history, &[])
+    }
+
+    fn follow_up(&mut self, history: &[DoneOf<Adapter<N>>]) -> Vec<(u32, Call<N::Spec>)> {
+        let Some(last) = history.last().filter(|_| std::mem::take(&mut self.reads_back)) else {
+            return Vec::new();
+        };
+        let mut requests = self.requests(history, &[]);
+        requests.retain(|(node, call)| *node == 1 && !self.repeats(call));
+        requests.into_iter().map(|(_, read)| (last.node, read)).collect()
     }
 
     fn audit_limit_us(&self) -> Option<u64> {
@@ -164,11 +192,12 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
     }
 
     fn may_redirect(&self, Call(request): &Call<N::Spec>) -> bool {
-        !self.cluster.checks.every_node_serves || self.writes.contains(request)
+        !self.cluster.checks.every_node_serves
+            || self.writes.iter().any(|writes| writes.contains(request))
     }
 
     fn repeats(&self, Call(request): &Call<N::Spec>) -> bool {
-        self.writes.contains(request)
+        self.writes.iter().any(|writes| writes.contains(request))
     }
 
     fn over(&mut self, world: &mut World<Adapter<N>>, _: &[&FaultKind]) {

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     check::violation::Violation,
+    events::log::{Happened, Told},
     explore::{
         determinism::recheck,
         sweep::{caught, is_nondeterministic},
@@ -74,6 +75,7 @@ impl<N: Node> Runner<N> {
             && [RUNAWAY, STEP_LIMIT].contains(&violation.property)
         {
             progress.explain(violation);
+            omit_late_messages(&mut verdict.told);
         }
         if let Some((violation, last)) = verdict.violation.as_mut().zip(verdict.history.last())
             && violation.property == LIVENESS
@@ -129,6 +131,16 @@ pub(crate) fn replay<N: Node>(
 ) -> Result<String, Box<Failure>> {
     let (checks, path, copy) = (plan.cluster.checks.clone(), path.to_owned(), output.clone());
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
+}
+
+/// Keeps only the first messages of a storm, because its story and report would otherwise take longer than its run.
+fn omit_late_messages<N: Node>(told: &mut Told<Adapter<N>>) {
+    const MAX_EVENTS: usize = 10_000;
+    let Some((at, _)) = told.get(MAX_EVENTS) else { return };
+    let remark = (*at, Happened::Said("phase", "later messages are omitted".into()));
+    let mut late = told.split_off(MAX_EVENTS);
+    late.retain(|(_, event)| !matches!(event, Happened::Sent(..) | Happened::Arrived(..)));
+    told.extend([remark].into_iter().chain(late));
 }
 
 fn run_limited<N: Node>(plan: &Plan<N>, keep_text: bool) -> Verdict<Adapter<N>> {

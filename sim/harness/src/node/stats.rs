@@ -23,6 +23,9 @@ const SHOWN: &str = "runs that showed: ";
 /// The case in which a response differs from that of the initial state.
 pub(crate) const OBSERVED_WRITE: &str = "a read observes a write";
 
+/// The suffix of a case whose absence is only listed, because such a request may be rejected, or wait as on an empty queue.
+pub(crate) const WITHOUT_EFFECT: &str = " gets a reply if it has no effect";
+
 /// Returns the case in which a kind of request succeeds.
 pub(crate) fn success(kind: &str, is_after_restart: bool) -> String {
     let when = if is_after_restart { " after every node has restarted" } else { "" };
@@ -46,6 +49,7 @@ fn count_cases<S: Spec>(
 ) {
     let (mut cases, mut state) = (BTreeMap::<_, bool>::new(), S::default());
     let kinds: Vec<String> = history.iter().map(|op| kind::<S>(&op.action.0)).collect();
+    let mut ignored = BTreeMap::<_, bool>::new();
     let all = || history.iter().zip(&kinds);
     for (op, kind) in all().filter(|(op, _)| op.outcome != Outcome::Failed("node down")) {
         let request = &op.action.0;
@@ -56,13 +60,21 @@ fn count_cases<S: Spec>(
                 || S::is_read_only(request)
                 || similar.any(|(other, _)| changes(&state, &other.action.0)));
         if !matches!(op.outcome, Outcome::Failed(_)) {
-            state.apply(request);
+            let before = (!S::is_read_only(request) && !ignored.get(kind).is_some_and(|it| *it))
+                .then(|| state.clone());
+            let expected = state.apply(request);
+            if before.is_some_and(|before| before == state) {
+                ignored.insert(kind, op.outcome.answer() == Some(&expected));
+            }
         }
         for phase in [false].into_iter().chain(is_after_restart.then_some(true)) {
             *cases.entry((kind.clone(), phase)).or_default() |= op.outcome.answer().is_some();
         }
     }
     let cases = cases.iter().map(|((kind, phase), is_shown)| (success(kind, *phase), *is_shown));
+    let cases = cases.chain(
+        ignored.iter().map(|(kind, is_shown)| (format!("{kind}{WITHOUT_EFFECT}"), *is_shown)),
+    );
     let observed = observes_write(history);
     for (case, is_shown) in cases.chain(observed.map(|it| (OBSERVED_WRITE.into(), it))) {
         tally.add_checks(format!("{TRIED}{case}"), 1);

@@ -13,7 +13,7 @@ use super::{
     workload::Cluster,
 };
 use crate::{
-    check::{linearizability::Entry, violation::Violation},
+    check::{linearizability::Entry, spec::Spec as _, violation::Violation},
     interface::system::{DoneOf, ScenarioOf},
     record::{
         history::Outcome,
@@ -38,6 +38,35 @@ pub(crate) fn deadlock(number: usize, node: u32, request: &dyn std::fmt::Debug) 
     Violation::new(LIVENESS, message)
 }
 
+/// Checks that the final writes, which a converged cluster has acknowledged, have changed each final read that they should.
+fn check_read_back<N: Node>(
+    history: &[DoneOf<Adapter<N>>],
+    audit_from: usize,
+) -> Result<(), Violation> {
+    let (reads, audit) = (N::Spec::final_reads(), &history[audit_from..]);
+    if reads.is_empty() || audit.iter().any(|op| matches!(op.outcome, Outcome::Unknown(_))) {
+        return Ok(());
+    }
+    let (mut state, mut first) = (N::Spec::default(), vec![None; reads.len()]);
+    for (index, op) in history.iter().enumerate() {
+        let Some(response) = op.outcome.answer() else { continue };
+        let expected = state.apply(&op.action.0);
+        let Some(read) = reads.iter().position(|read| *read == op.action.0 && index >= audit_from)
+        else {
+            continue;
+        };
+        let before = first[read].get_or_insert_with(|| (response, expected.clone()));
+        if before.0 == response && before.1 != expected && *response != expected {
+            let message = format!(
+                "{:?} still returns {response:?} after a write to the healed and converged cluster",
+                op.action
+            );
+            return Err(Violation::new(LOST_WRITE, message));
+        }
+    }
+    Ok(())
+}
+
 /// The only property of a finished run.
 #[derive(Clone, Copy, VariantArray)]
 pub(crate) enum HistoryProperty {
@@ -53,6 +82,8 @@ pub(crate) struct Evidence<N: Node> {
     restarted_us: Option<u64>,
     /// A node that lacks an acknowledged write.
     lost_at: Option<u32>,
+    /// The index of the first final request to the entire cluster.
+    audit_from: usize,
 }
 
 impl<N: Node> Judged for Adapter<N> {
@@ -63,10 +94,11 @@ impl<N: Node> Judged for Adapter<N> {
     fn evidence(
         scenario: &ScenarioOf<Self>,
         world: &World<Self>,
-        _: &Auditor<N>,
+        auditor: &Auditor<N>,
         history: &[DoneOf<Self>],
     ) -> Evidence<N> {
         let has_records = |node| world.hosts.node(node).is_some_and(|host| host.io.synced > 0);
+        let audit_from = auditor.audit_from.get();
         let restarted_us = world.watch.restarted_us(has_records);
         let lost_at = scenario.cluster.checks.keeps_writes.as_ref().and_then(|reflects| {
             let succeeded = history.iter().filter(|op| op.outcome.answer().is_some());
@@ -82,6 +114,7 @@ impl<N: Node> Judged for Adapter<N> {
             cluster: scenario.cluster.clone(),
             restarted_us,
             lost_at,
+            audit_from,
         }
     }
 }
@@ -89,7 +122,7 @@ impl<N: Node> Judged for Adapter<N> {
 impl<N: Node> Property<Evidence<N>> for HistoryProperty {
     fn judge(
         self,
-        Evidence { history, cluster, restarted_us, lost_at }: &Evidence<N>,
+        Evidence { history, cluster, restarted_us, lost_at, audit_from }: &Evidence<N>,
         tally: &mut Tally,
     ) -> Result<(), Violation> {
         let unanswered = history.iter().position(|op| matches!(op.outcome, Outcome::Unknown(_)));
@@ -104,6 +137,12 @@ impl<N: Node> Property<Evidence<N>> for HistoryProperty {
         }
         if cluster.checks.keeps_writes.is_some() {
             tally.add_checks("acknowledged writes survive", 1);
+        }
+        if cluster.checks.linearizability.is_none()
+            && cluster.checks.compares_replicas()
+            && !cluster.counterexample
+        {
+            check_read_back::<N>(history, *audit_from)?;
         }
         stats::count(history, *restarted_us, tally);
         let possible =

@@ -137,6 +137,10 @@ impl<S: Judged> Run<'_, S> {
     /// Ends the run, unless the audit was empty: a system that never replies must not pass, so it gets a probe. The
     /// properties are checked first, because they do not expect a repeated operation.
     fn probe_or_end(&mut self) {
+        let follow_up = self.operator.follow_up(&self.history);
+        if !follow_up.is_empty() {
+            return self.begin_audit(Phase::Serve, "read back", follow_up);
+        }
         let was_audited = self.history.iter().any(|op| op.client == AUDITOR);
         let operations = self.scenario.operations.iter();
         let repeatable = operations.min_by_key(|operation| operation.action.unique().is_some());

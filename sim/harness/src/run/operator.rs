@@ -107,6 +107,12 @@ pub trait Operator<S: Watched>: Sized {
         Vec::new()
     }
 
+    /// Returns further requests to send once the audit has settled. It is called again after those, until it has none.
+    fn follow_up(&mut self, history: &[DoneOf<S>]) -> Vec<(u32, S::Action)> {
+        let _ = history;
+        Vec::new()
+    }
+
     /// Returns whether the auditor may still send requests to this node.
     fn may_be_audited(&self, node: u32) -> bool {
         let _ = node;

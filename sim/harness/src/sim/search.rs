@@ -30,7 +30,7 @@ use crate::{
         workload::{Plan, Workload},
     },
     record::tally::{Tally, Topic},
-    run::{RUNAWAY, Verdict},
+    run::{RUNAWAY, STEP_LIMIT, Verdict},
     util::panics::quiet_this_thread,
 };
 
@@ -287,7 +287,7 @@ impl<N: Node> Sim<N> {
             runner.run(scenario.clone(), None, keep_text)
         };
         // Every run of a runaway takes as long as its limit allows.
-        let shrunk = if violation.property == RUNAWAY {
+        let shrunk = if [RUNAWAY, STEP_LIMIT].contains(&violation.property) {
             Some(scenario.clone())
         } else {
             shrink_plan(scenario, budget, run_candidate, |_| {}).map(|shrunk| shrunk.scenario)

@@ -94,7 +94,9 @@ impl<N: Node> Sim<N> {
         // A test that checks nothing about requests may have a placeholder for a specification.
         let checks_requests =
             self.checks.is_audited() || tally.count(Topic::Operation, "request ok") > 0;
-        if let Some((case, runs)) = self.unseen(tally).find(|(_, runs)| *runs >= MIN_RUNS)
+        if let Some((case, runs)) = self
+            .unseen(tally)
+            .find(|(case, runs)| *runs >= MIN_RUNS && !case.ends_with(stats::WITHOUT_EFFECT))
             && (checks_requests
                 || self.checks.linearizability.is_some() && self.checks.always.is_empty())
         {

@@ -31,7 +31,12 @@ impl Node for Lww {
         match input {
             Input::Request(id, request) => {
                 if let Write(value) = request {
-                    self.0 = (self.0.0 + 1, value);
+                    let time = if io.has_flag("counts only its own writes") {
+                        io.synced()
+                    } else {
+                        self.0.0
+                    };
+                    self.0 = self.0.max((time + 1, value));
                     io.append(self.0);
                 }
                 io.reply_after_sync(id, self.0.1);
@@ -78,6 +83,11 @@ fn replicas_must_not_converge_on_a_loss() {
     };
     sim(durable).unwrap();
     assert_story(sim(|sim| durable(sim).flag("forgets")), "lost write", "n1");
+    assert_story(
+        sim(|sim| durable(sim).flag("counts only its own writes")),
+        "lost write",
+        "still returns",
+    );
 }
 
 #[test]

@@ -41,6 +41,9 @@ impl Node for Store {
         if matches!(response, KvResponse::Mismatch(_)) && io.has_flag("rejects a mismatch") {
             return io.reject(id);
         }
+        if matches!(response, KvResponse::Mismatch(_)) && io.has_flag("ignores a mismatch") {
+            return;
+        }
         if io.has_flag("discards writes") {
             self.map = before;
         } else if self.map != before {
@@ -102,11 +105,17 @@ fn verdict_lists_what_is_not_checked() {
     let default = gaps(|sim| sim);
     let lax = gaps(|sim| {
         let sim = sim.linearizability_budget(None).liveness(None).flag("contradicts");
-        sim.without_crashes().without_fault("Clogged Link")
+        sim.flag("ignores a mismatch").without_crashes().without_fault("Clogged Link")
     });
-    for gap in
-        ["linearizability", "liveness", "keeps_writes", "crash", "clogged link", "different reply"]
-    {
+    for gap in [
+        "linearizability",
+        "liveness",
+        "keeps_writes",
+        "Cas gets a reply",
+        "crash",
+        "clogged link",
+        "different reply",
+    ] {
         assert!(lax.contains(gap) && !default.contains(gap), "{gap}\n{default}\n{lax}");
     }
 }
