@@ -8,7 +8,7 @@ mod refusals;
 mod runaway;
 mod vacuity;
 
-use std::{fmt::Debug, hash::Hash};
+use std::{fmt::Debug, hash::Hash, time::Duration};
 
 use harness::{
     Failure, Model, Node, Sim,
@@ -16,9 +16,12 @@ use harness::{
 };
 use tempfile::tempdir;
 
+/// On a busy machine the default may expire before the limit that a test is about.
+const STEP_TIMEOUT: Duration = Duration::from_secs(600);
+
 fn sim<N: Node>(configure: impl FnOnce(Sim<N>) -> Sim<N>) -> Result<Summary, Box<Failure>> {
     let dir = tempdir().unwrap();
-    configure(Sim::new().directory(dir.path())).run()
+    configure(Sim::new().directory(dir.path()).step_timeout(STEP_TIMEOUT)).run()
 }
 
 fn model<N>(configure: impl FnOnce(Model<N>) -> Model<N>) -> Result<Exploration, Box<Failure>>
@@ -28,7 +31,7 @@ where
     N::Record: Eq + Hash + Send + Sync,
 {
     let dir = tempdir().unwrap();
-    configure(Model::new().directory(dir.path())).run()
+    configure(Model::new().directory(dir.path()).step_timeout(STEP_TIMEOUT)).run()
 }
 
 #[track_caller]
