@@ -44,6 +44,14 @@ impl fmt::Debug for Password {
     }
 }
 
+/// Removes what [`Password::read`] ignores around a password, so that a file means the same when it is put in a variable.
+pub(crate) fn without_line_ends(bytes: &[u8]) -> &[u8] {
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let mut lines =
+        text.split(|byte| b"\r\n".contains(byte)).filter(|line| !line.trim_ascii().is_empty());
+    lines.next().filter(|_| lines.next().is_none()).unwrap_or(bytes)
+}
+
 /// Reads a small text file, without its byte order mark. The caller adds the path to an error.
 pub(crate) fn read_text(path: &Path) -> Result<String> {
     // Opening a pipe would block, and it could not be read again for a reload.
@@ -60,6 +68,18 @@ pub(crate) fn read_text(path: &Path) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn password_is_the_same_in_a_file_and_in_a_variable() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for text in ["secret", "secret\n", "\u{feff}\r\n secret \r\n \r\n"] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(
+                Password::read(file.path()).unwrap().as_bytes(),
+                without_line_ends(text.as_bytes())
+            );
+        }
+    }
 
     fn read(bytes: &[u8]) -> Result<Password, String> {
         let file = tempfile::NamedTempFile::new().unwrap();

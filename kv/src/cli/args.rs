@@ -16,7 +16,8 @@ pub const PASSWORD_VARIABLE: &str = "ORRERY_PASSWORD";
 
 /// Returns the password in the environment, if the variable is set.
 pub fn password_from_environment() -> Option<Vec<u8>> {
-    std::env::var_os(PASSWORD_VARIABLE).map(|password| password.into_vec())
+    std::env::var_os(PASSWORD_VARIABLE)
+        .map(|password| crate::secrets::without_line_ends(&password.into_vec()).into())
 }
 
 /// The node to connect to, and how.

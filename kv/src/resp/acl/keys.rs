@@ -67,6 +67,15 @@ impl KeyPattern {
         Ok(Self { access, text: text.into(), matcher })
     }
 
+    /// Adds the pattern to a list. As in Redis, `%R~k %W~k` is the same as `~k`.
+    pub(super) fn merge_into(self, patterns: &mut Vec<Self>) {
+        let Some(same) = patterns.iter_mut().find(|other| other.text == self.text) else {
+            return patterns.push(self);
+        };
+        same.access.reads |= self.access.reads;
+        same.access.writes |= self.access.writes;
+    }
+
     #[inline]
     pub(super) fn allows(&self, key: &[u8], access: KeyAccess) -> bool {
         self.access.includes(access)

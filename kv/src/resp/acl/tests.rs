@@ -172,3 +172,37 @@ fn invalid_line_is_reported_without_quoting_a_password() {
         assert!(!error.contains("hunter"), "{error}");
     }
 }
+
+#[test]
+fn removing_a_category_denies_every_command_with_its_flag() {
+    for (flag, category) in [
+        ("write", "write"),
+        ("readonly", "read"),
+        ("admin", "admin"),
+        ("admin", "dangerous"),
+        ("fast", "fast"),
+    ] {
+        let user = user(&format!("~* +@all -@{category}"));
+        // A script's own calls are checked.
+        let flagged =
+            CommandSpec::all().filter(|it| it.flags.contains(&flag) && it.group != "scripting");
+        let allowed: Vec<_> = flagged.map(|it| it.name).filter(|name| user.may_run(name)).collect();
+        assert!(allowed.is_empty(), "-@{category} leaves {allowed:?}");
+    }
+}
+
+#[test]
+fn equal_key_patterns_merge_their_access() {
+    assert_allows("+@all %R~a* %W~a* %R~b* %W~b?", &["INCR a1"], &["INCR b1"]);
+    assert_eq!(lines("user u %R~a %W~a ~a"), lines("user u ~a"));
+}
+
+#[test]
+fn database_rules_must_allow_database_0() {
+    assert_eq!(lines("user u alldbs db=3,0 ~a"), lines("user u ~a"));
+    for rule in ["db=10", "resetdbs"] {
+        assert!(
+            Users::parse(&format!("user u {rule}")).unwrap_err().to_string().contains("database 0")
+        );
+    }
+}

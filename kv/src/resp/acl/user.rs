@@ -91,7 +91,7 @@ impl User {
             ("<", _) => self.remove_password(password_hash(rest.as_bytes()))?,
             ("#", _) => self.add_password(parse_hash(rest)?),
             ("!", _) => self.remove_password(parse_hash(rest)?)?,
-            ("~" | "%", _) => self.keys.push(KeyPattern::parse(rule)?),
+            ("~" | "%", _) => KeyPattern::parse(rule)?.merge_into(&mut self.keys),
             ("&", _) => self.channels.push(rest.into()),
             ("+" | "-", rule) => self.commands.apply(sign == "+", &rule[1..])?,
             ("(", _) => return Err("selectors are not supported; define a user for each".into()),
@@ -108,6 +108,18 @@ impl User {
             (_, "reset") => *self = Self::new(&self.name),
             // These concern selectors and RESTORE, neither of which exists. Redis writes them in ACL SAVE.
             (_, "clearselectors" | "sanitize-payload" | "skip-sanitize-payload") => {}
+            // Valkey's rules for databases, of which only number 0 exists.
+            (_, "alldbs") => {}
+            (_, rule)
+                if rule
+                    .strip_prefix("db=")
+                    .is_some_and(|list| list.split(',').any(|db| db == "0")) => {}
+            (_, rule) if rule == "resetdbs" || rule.starts_with("db=") => {
+                return Err(
+                    "only database 0 exists; allow it with alldbs, or deny its keys with resetkeys"
+                        .into(),
+                );
+            }
             _ => return Err("unknown rule; a password starts with > and has no spaces".into()),
         }
         self.is_unrestricted = self.commands.is_full() && self.may_access_all(KeyAccess::BOTH);

@@ -295,7 +295,7 @@ pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
         -5,
         "List this node's records in a range of slots, with versions and tombstones",
     )
-    .with_flags(&["readonly", "admin"], ADMIN, &[])
+    .with_flags(&["readonly", "admin"], &["@read", "@admin", "@slow", "@dangerous"], &[])
     .with_complexity("O(N) where N is the number of records listed plus the number of slots")
     .with_args(&[
         Argument::new("first-slot", "integer"),
@@ -309,7 +309,7 @@ pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
         -5,
         "Write a record with its original version, unless the key has a newer one",
     )
-    .with_flags(&["write", "denyoom", "admin"], ADMIN, &[])
+    .with_flags(&["write", "denyoom", "admin"], &["@write", "@admin", "@slow", "@dangerous"], &[])
     .with_args(&[
         KEY,
         Argument::new("time", "integer"),
