@@ -265,3 +265,29 @@ fn restore_does_not_count_expired_values_as_restored() {
     let report = json(&["restore", directory.path().to_str().unwrap(), "--json", "--overwrite"]);
     assert_eq!((&report["restored"], &report["expired"]), (&0.into(), &1.into()), "{report}");
 }
+
+#[test]
+fn restore_replaces_a_conditional_write_only_if_told_to() {
+    let (source, target) = (Cluster::start(1, &[]), Cluster::start(1, &[]));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().to_str().unwrap();
+    source.session(0).expect(&[("MSET counted 500 deleted 500 other 500", "OK")]);
+    run_ok(&source, &["backup", path]);
+    let mut connection = target.connect(0);
+    redis::pipe()
+        .incr("counted", 1)
+        .incr("deleted", 1)
+        .del("deleted")
+        .exec(&mut connection)
+        .unwrap();
+    let mut all =
+        || connection.mget::<_, Vec<Option<u32>>>(&["counted", "deleted", "other"]).unwrap();
+
+    let (code, _, error) = orrery(&with_node(&target, &["restore", path]));
+    assert!(code != Some(0) && error.contains("2 keys") && error.contains("--prefer"), "{error}");
+    assert_eq!(all(), [Some(1), None, None]);
+    run_ok(&target, &["restore", path, "--prefer", "cluster"]);
+    assert_eq!(all(), [Some(1), None, Some(500)]);
+    run_ok(&target, &["restore", path, "--prefer", "backup"]);
+    assert_eq!(all(), [Some(500); 3]);
+}

@@ -2,4 +2,5 @@
 
 pub(super) mod create;
 pub(super) mod format;
+mod reader;
 pub(super) mod restore;

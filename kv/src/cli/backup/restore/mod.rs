@@ -4,10 +4,12 @@
 //! `RECORDS RESTORE` replies OK even if the record lost to a newer one, so each key is read back to learn whether the
 //! record took effect. That needs only commands that every release has.
 
+mod conflicts;
 mod report;
 mod window;
 
 use std::{
+    collections::BTreeSet,
     path::PathBuf,
     time::{Duration, Instant, SystemTime},
 };
@@ -17,14 +19,18 @@ use clap::Args;
 use serde::Deserialize;
 
 use self::{
-    report::Report,
+    conflicts::Side,
+    report::{Outcome, Report},
     window::{Policy, RestoreError, Window, is_from_the_future},
 };
 use super::format::BackupDir;
 use crate::{
     cli::{
         args::NodeArgs,
-        client::{AccessDenied, Connection, Progress, error_message, print_line},
+        client::{
+            AccessDenied, Connection, Progress, error_message, escape::printable, print_diagnostic,
+            print_line,
+        },
     },
     core::{
         quorum::Level,
@@ -59,6 +65,10 @@ pub struct RestoreArgs {
     /// Like --undelete, but also replace newer values with those of the backup. Never deletes a key.
     #[arg(long)]
     overwrite: bool,
+    /// The side that wins if a conditional write, such as INCR, may be newer than the backup despite its lower version
+    /// [default: restore nothing]
+    #[arg(long, value_name = "SIDE", value_enum, conflicts_with = "overwrite")]
+    prefer: Option<Side>,
     /// Consistency level at which each record is written and read back.
     #[arg(long, default_value_t = Level::Quorum)]
     level: Level,
@@ -91,6 +101,7 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
     let mut progress = Progress::default();
     let limits = restore.limits()?;
     let (cluster, total) = verify_backup(args, &parts, &limits, &mut progress)?;
+    let kept = restore.kept_keys(&parts, &mut progress)?;
     let (mut window, mut bytes) = (Vec::new(), 0);
     let started = now();
     let passes = BackupDir::all().flat_map(|slots| PASSES.map(move |pass| (slots.clone(), pass)));
@@ -98,6 +109,10 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
         let mut part = parts.read(&slots)?;
         while let Some((key, record)) = part.next()? {
             if Pass::of(&record, started) != pass {
+                continue;
+            }
+            if kept.contains(&key) {
+                restore.report.count(&record, Outcome::SupersededByValue);
                 continue;
             }
             bytes += record.value.as_ref().map_or(0, |value| value.as_bytes().len());
@@ -228,6 +243,33 @@ impl Restore<'_> {
         match connection.request(&["CONSISTENCY", "READ", &level, "WRITE", &level])? {
             RespValue::Text(_) => Ok(connection),
             other => Err(anyhow!(error_message(other))),
+        }
+    }
+
+    /// Returns the keys that are left alone because of a conflict. Fails if the flags do not say which side wins.
+    fn kept_keys(&self, parts: &BackupDir, progress: &mut Progress) -> Result<BTreeSet<Key>> {
+        let RestoreArgs { prefer, overwrite, timeout, node, .. } = self.args;
+        if *overwrite || *prefer == Some(Side::Backup) {
+            return Ok(BTreeSet::new());
+        }
+        let timeout = Duration::from_secs((*timeout).into());
+        let keys = conflicts::find(&node.connect, timeout, parts, progress).or_else(|error| {
+            let error = error.context("cannot check that the backup undoes no conditional write (--prefer backup skips this)");
+            // A new cluster must be restorable through one address, and without the permission to list records.
+            if !matches!(self.connect()?.request(&["DBSIZE"])?, RespValue::Number(0)) {
+                return Err(error.context("nothing was restored"));
+            }
+            print_diagnostic(&format_args!("warning: {error:#}; continuing, because the cluster seems empty"));
+            Ok(BTreeSet::new())
+        })?;
+        match keys.first().filter(|_| prefer.is_none()) {
+            None => Ok(keys),
+            Some(key) => Err(anyhow!(
+                "{} keys, such as \"{}\", have conditional writes that may be newer than the backup; nothing was restored; \
+                 use --prefer cluster to keep them, or --prefer backup to replace them",
+                keys.len(),
+                printable(key.as_bytes())
+            )),
         }
     }
 
