@@ -154,7 +154,7 @@ impl Default for Limits {
 
 /// The error for a key or value that is too long. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the {what} has {length} {unit}, the limit is {limit}")]
+#[error("the {what} has {length} {unit}, the limit is {limit}{}", if *is_configured { format!(" (--max-{what})") } else { String::new() })]
 pub struct LimitError {
     /// `key` or `value`.
     what: &'static str,
@@ -163,6 +163,8 @@ pub struct LimitError {
     /// `characters` or `bytes`.
     unit: &'static str,
     limit: usize,
+    /// Whether a flag sets the limit.
+    is_configured: bool,
 }
 
 /// Returns the length as [`Limits`] count it: in characters for valid UTF-8, otherwise in bytes.
@@ -191,7 +193,7 @@ fn check(
     let (length, unit) = length_and_unit(bytes);
     match length <= limit {
         true => check_bytes(what, bytes, max_bytes),
-        false => Err(LimitError { what, length, unit, limit }),
+        false => Err(LimitError { what, length, unit, limit, is_configured: true }),
     }
 }
 
@@ -200,7 +202,7 @@ fn check_bytes(what: &'static str, bytes: &[u8], limit: usize) -> Result<(), Lim
     let (length, unit) = (bytes.len(), "bytes");
     match length <= limit {
         true => Ok(()),
-        false => Err(LimitError { what, length, unit, limit }),
+        false => Err(LimitError { what, length, unit, limit, is_configured: false }),
     }
 }
 
@@ -419,8 +421,8 @@ mod tests {
         let key = "é".repeat(50);
         assert_eq!(Key::new(key.as_bytes(), &limits).unwrap().as_bytes(), key.as_bytes());
         for (bytes, error) in [
-            ("é".repeat(51).into_bytes(), "the key has 51 characters, the limit is 50"),
-            (vec![0xff; 51], "the key has 51 bytes, the limit is 50"),
+            ("é".repeat(51).into_bytes(), "the key has 51 characters, the limit is 50 (--max-key)"),
+            (vec![0xff; 51], "the key has 51 bytes, the limit is 50 (--max-key)"),
         ] {
             assert_eq!(Key::new(&bytes, &limits).unwrap_err().to_string(), error);
         }

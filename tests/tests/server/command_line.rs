@@ -91,7 +91,7 @@ fn exit_codes_reflect_the_outcome() {
     assert_eq!(run(&["put", "", "", "--json"]), (Some(0), r#"{"key":"","written":true}"#.into()));
     assert_eq!(run(&["get", "", "--json"]), (Some(0), r#"{"key":"","value":""}"#.into()));
     assert_eq!(run(&["get", "none", "--json"]), (Some(1), r#"{"key":"none","value":null}"#.into()));
-    let message = r#"{"error":"ERR the key has 51 characters, the limit is 50; nothing was done"}"#;
+    let message = r#"{"error":"ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done"}"#;
     assert_eq!(run(&["get", &"k".repeat(51), "--json"]), (Some(1), message.into()));
     let (code, status) = run(&["status", "--json"]);
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
@@ -441,4 +441,17 @@ fn large_value_passes_through_non_blocking_standard_streams() {
     let mut read = Vec::new();
     drain.read_to_end(&mut read).unwrap();
     assert!(get.wait().unwrap().success() && read == value, "{} bytes", read.len());
+}
+
+#[test]
+fn dev_passes_the_options_of_serve_to_its_nodes() {
+    let port = consecutive_ports(1);
+    let args = format!(
+        "dev --nodes 1 --port {port} --workers 4 --allow-flush --non-atomic-multi --max-memory 2MiB"
+    );
+    let mut dev = Process::start("dev", &args.split(' ').map(String::from).collect::<Vec<_>>());
+    assert!(dev.line("To add a node").unwrap().contains("--max-memory=2MiB"));
+    let mut connection = redis::Client::open(("127.0.0.1", port)).unwrap();
+    redis::pipe().atomic().set("a", 1).set("b", 2).exec(&mut connection).unwrap();
+    assert_eq!(orrery(&["dev", "--in-memory", "--durability", "none"]).0, Some(2));
 }

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 use super::{
     check::last_member,
     config::{layers, options::LimitArgs},
+    dev_options::NodeOptions,
     dev_security::{DEV_USER, DevSecurity},
 };
 use crate::{
@@ -63,6 +64,8 @@ pub struct DevArgs {
     secure: bool,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    options: NodeOptions,
 }
 
 /// How long to wait for the last lines of output to be written.
@@ -318,6 +321,7 @@ fn banner(
         Some(data) => format!("--data {}", shell_word(&node_dir(data, next))),
         None => "--in-memory".into(),
     };
+    flags.extend(args.options.0.iter().map(|option| format!(" {}", shell_word(option.as_ref()))));
     let (count, port) = (clients.len(), clients[0]);
     let mut usage = format!("Try: redis-cli -p {port}. Ctrl-C stops the cluster.");
     if let Some(security) = security {
@@ -352,7 +356,7 @@ fn subdir(data: &Path, name: &str) -> PathBuf {
 /// Quotes a path as one word of a shell command.
 fn shell_word(path: &Path) -> String {
     let text = Escaped(path.display()).to_string();
-    match text.chars().all(|ch| ch.is_alphanumeric() || "/._-".contains(ch)) {
+    match text.chars().all(|ch| ch.is_alphanumeric() || "/._-=".contains(ch)) {
         true => text,
         false => format!("'{}'", text.replace('\'', r"'\''")),
     }
@@ -388,6 +392,7 @@ fn start(
         .args(["--client", &format!("127.0.0.1:{client}")])
         .args(["--peer", &format!("127.0.0.1:{}", client + PEER_PORT_OFFSET)])
         .args(["--http", &http.to_string()])
+        .args(&args.options.0)
         .env_remove(PASSWORD_VARIABLE)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());

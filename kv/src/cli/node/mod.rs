@@ -4,5 +4,6 @@ pub(super) mod certs;
 pub(super) mod check;
 pub(super) mod config;
 pub(super) mod dev;
+mod dev_options;
 mod dev_security;
 pub(super) mod serve;

@@ -1,0 +1,63 @@
+//! The options of `orrery serve` that `orrery dev` passes on to its nodes.
+
+use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, parser::ValueSource};
+
+use super::config::options::ServeArgs;
+
+/// The options that `orrery dev` sets itself, or has in its own form. So it has the security options, as `--secure`.
+const MANAGED: &str = "config client advertise-client peer advertise-peer http initial-cluster join replication data \
+     require-data in-memory accept-loss max-key max-value";
+/// The option that is always on.
+const ALLOW_FLUSH: &str = "allow_flush";
+
+/// The options that were given, each as one argument of a command line.
+pub struct NodeOptions(pub Vec<String>);
+
+fn options() -> Vec<Arg> {
+    let is_passed_on = |arg: &&Arg| {
+        !arg.is_hide_set()
+            && arg.get_help_heading().is_none()
+            && !MANAGED.split(' ').any(|name| arg.get_long() == Some(name))
+    };
+    ServeArgs::augment_args(Command::new("serve"))
+        .get_arguments()
+        .filter(is_passed_on)
+        .cloned()
+        .collect()
+}
+
+impl Args for NodeOptions {
+    fn augment_args(command: Command) -> Command {
+        let command = command.args(options().into_iter().map(|arg| arg.hide(true)));
+        command.mut_arg("durability", |arg| arg.conflicts_with("in_memory")).after_help(
+            "The options of `orrery serve` also apply, such as --non-atomic-multi and --max-memory, except those for \
+             addresses, files and security.",
+        )
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for NodeOptions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let given = |arg: Arg| {
+            let (id, name) = (arg.get_id().as_str(), arg.get_long()?);
+            if id == ALLOW_FLUSH || matches.value_source(id)? != ValueSource::CommandLine {
+                return None;
+            }
+            let value = matches.get_raw(id)?.next()?.display();
+            Some(if arg.get_action().takes_values() {
+                format!("--{name}={value}")
+            } else {
+                format!("--{name}")
+            })
+        };
+        Ok(Self(options().into_iter().filter_map(given).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        Self::from_arg_matches(matches).map(|options| *self = options)
+    }
+}
