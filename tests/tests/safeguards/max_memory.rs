@@ -3,7 +3,7 @@
 use redis::Connection;
 use tests::{
     cluster::{Cluster, PATIENT},
-    process::orrery,
+    process::{eventually, orrery},
 };
 
 use crate::{await_info, await_reply, field, reply};
@@ -127,4 +127,53 @@ fn limit_has_a_default_and_rejects_a_number_in_another_unit() {
     assert_ne!(field(&mut cluster.connect(0), &["INFO"], "maxmemory"), "0");
     let (code, _, stderr) = orrery(&["serve", "--max-memory", "512"]);
     assert!(code == Some(2) && stderr.contains("from 1MiB"), "{stderr}");
+}
+
+#[test]
+fn short_commands_that_store_long_values_reach_the_limit() {
+    let script = ["EVAL", "return redis.call('SETRANGE', KEYS[1], ARGV[1], ARGV[2])", "1"];
+    for command in [&["SETRANGE"][..], &script] {
+        let cluster = Cluster::start(
+            1,
+            &[&["--max-value", "1MiB", "--max-memory", "4MiB"][..], &PATIENT].concat(),
+        );
+        let mut pipeline = redis::pipe();
+        for key in 0..50 {
+            pipeline.cmd(command[0]).arg(&command[1..]).arg(key).arg(LIMIT - 1).arg("x");
+        }
+        let error = pipeline.exec(&mut cluster.connect(0)).unwrap_err();
+        assert!(error.to_string().contains("OOM"), "{error}");
+        // The connection's requests in flight may add 8 MiB.
+        assert!(dataset(&mut cluster.connect(0)) < 13 * LIMIT, "{command:?}");
+    }
+}
+
+#[test]
+fn automatic_eviction_waits_until_the_survivors_have_memory() {
+    let mut cluster = Cluster::start(4, &[&LIMITED[..], &["--evict-after", "3"]].concat());
+    let write_all = |cluster: &Cluster, size| {
+        let pairs: Vec<_> = (0..1_100).map(|key| (key, "v".repeat(size))).collect();
+        for pairs in pairs.chunks(100) {
+            let write = || redis::cmd("MSET").arg(pairs).exec(&mut cluster.connect(0)).ok();
+            eventually("a write", write);
+        }
+    };
+    write_all(&cluster, 1_000);
+    cluster.nodes[0].logs("automatic eviction is suspended");
+    cluster.nodes[3].kill();
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    let members = || field(&mut cluster.connect(0), &["INFO"], "members");
+    assert_eq!(members(), "4");
+
+    write_all(&cluster, 1);
+    eventually("the eviction", || (members() == "3").then_some(()));
+}
+
+#[test]
+fn transaction_is_rejected_if_memory_runs_out_before_exec() {
+    let cluster = Cluster::start(1, &LIMITED);
+    let mut session = cluster.session(0);
+    session.expect(&[("MULTI", "OK"), ("SET k v", "QUEUED")]);
+    fill(&mut cluster.connect(0), "a");
+    session.expect(&[("EXEC", "EXECABORT …OOM…"), ("EXISTS k", "0")]);
 }

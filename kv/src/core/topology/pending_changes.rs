@@ -91,9 +91,11 @@ impl Topology {
             MemberState::Leaving | MemberState::Evicted => false,
         };
         let stay = members.iter().filter(stays).count();
+        // A change that waits for a dead member must end, whatever memory that takes.
+        let min_members = if counts_joiners { 0 } else { self.min_members };
         // Evict no active member if some slot would keep too few replicas, because the change could not complete.
         let mut spare = match self.ring.can_lose(&self.gone) {
-            true => stay.saturating_sub(self.ring.replication()),
+            true => stay.saturating_sub(self.ring.replication().max(min_members)),
             false => 0,
         };
         let is_due = |node: &&NodeId| match members.get(node).map(|member| member.state) {

@@ -26,6 +26,8 @@ pub struct Topology {
     pub(crate) gone: BTreeSet<NodeId>,
     /// The joiners that the failure detector considers dead. A joiner that has since become active is not evicted.
     pub(crate) dead_joiners: BTreeSet<NodeId>,
+    /// The fewest members that have memory for the data. No automatic eviction leaves fewer.
+    pub(super) min_members: usize,
     /// The new peer addresses of members, to be proposed for the next ring.
     pub(super) moved: BTreeMap<NodeId, String>,
     /// Whether to propose conditional writes for the next ring.
@@ -111,6 +113,7 @@ impl Topology {
             newer_epoch: None,
             pending: BTreeMap::new(),
             gone: BTreeSet::new(),
+            min_members: 0,
             dead_joiners: BTreeSet::new(),
             moved: BTreeMap::new(),
             wants_upgrade: false,

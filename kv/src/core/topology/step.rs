@@ -62,6 +62,12 @@ impl Topology {
         self.propose(env);
     }
 
+    /// Sets the fewest members that an automatic eviction may leave.
+    pub(crate) fn set_min_members(&mut self, count: usize, env: &mut impl TopologyEnv) {
+        self.min_members = count;
+        self.propose(env);
+    }
+
     /// Proposes new peer addresses. The request lapses with the next ring.
     pub(crate) fn set_addresses(
         &mut self,

@@ -115,6 +115,12 @@ impl<P: Ports> Node<P> {
         self.step_topology(|topology, env| topology.set_addresses(moved, env));
     }
 
+    /// Sets the fewest members that an automatic eviction may leave.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn set_min_members(&self, count: usize) {
+        self.step_topology(|topology, env| topology.set_min_members(count, env));
+    }
+
     /// Proposes to enable conditional writes, which every member must support. [`Node::ring`] shows whether it happens.
     pub fn enable_conditional_writes(&self) {
         self.step_topology(|topology, env| topology.upgrade(env));

@@ -10,7 +10,10 @@ use crate::{
         ring::{Owners, Ring},
         types::{NodeId, Slot},
     },
-    server::{shared::status::Condition, state::Server},
+    server::{
+        shared::{memory_limit::min_members, status::Condition},
+        state::Server,
+    },
 };
 
 /// The error for commands that need a node while none serves.
@@ -106,7 +109,19 @@ fn can_meet(level: Level, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
 
 /// Keeps the status that peers receive up to date.
 pub async fn monitor(server: Arc<Server>) {
+    let mut before = 0;
     loop {
+        let needed = min_members(&server.node, server.serving.max_memory());
+        if std::mem::replace(&mut before, needed) != needed {
+            server.node.set_min_members(needed);
+            let ring = server.node.ring();
+            if needed >= ring.old_members() && ring.old_members() > ring.replication() {
+                tracing::warn!(
+                    needed,
+                    "fewer members would exceed --max-memory; automatic eviction is suspended"
+                );
+            }
+        }
         server.serving.set_condition(condition(&server));
         server.count_memory();
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -42,12 +42,17 @@ pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> 
     }
 }
 
-/// Checks that every replica has memory for new values of these keys.
+/// Checks that every replica has memory for new values of these keys. The command is charged for a value of the maximum size,
+/// because a short command, such as SETRANGE or a script, can store a long value.
 #[inline]
 pub fn check_values<'a>(
     server: &Server,
     keys: impl IntoIterator<Item = &'a Key>,
 ) -> Result<(), OutOfMemory> {
+    let mut keys = keys.into_iter().peekable();
+    if keys.peek().is_some() {
+        server.charge_memory(server.node.ring().limits().value);
+    }
     match server.is_any_member_full() {
         true => check_keys(server, keys, Pressure::Full),
         false => Ok(()),

@@ -38,6 +38,20 @@ pub fn dataset_bytes(node: &Node<impl Ports>) -> u64 {
     (0..node.shards()).map(of_shard).sum::<usize>() as u64
 }
 
+/// Estimates the fewest members that can hold the records, if all have the limit `max` and as many records as this node. It
+/// adds a tenth, because slots are not spread evenly. Returns 0 if one full set of replicas suffices.
+#[cfg(not(loom))]
+pub(crate) fn min_members(node: &Node<impl Ports>, max: u64) -> usize {
+    if max == 0 {
+        return 0;
+    }
+    let of_shard =
+        |index| node.inspect(index, |shard| shard.record_bytes() + INDEX_BYTES * shard.counts().0);
+    let (used, ring) = ((0..node.shards()).map(of_shard).sum::<usize>() as u64, node.ring());
+    let count = ((used + used / 10) * ring.old_members() as u64).div_ceil(max) as usize;
+    if count > ring.replication() { count } else { 0 }
+}
+
 /// A limit, and the input that may arrive before the dataset has to be counted again.
 #[derive(Debug)]
 pub struct MemoryLimit {

@@ -56,6 +56,11 @@ impl ServingState {
         });
     }
 
+    /// Returns the limit of the dataset in bytes, or zero if there is none.
+    pub fn max_memory(&self) -> u64 {
+        self.memory.max()
+    }
+
     /// Returns whether the dataset was above its limit at the last count.
     #[inline]
     pub fn is_full(&self) -> bool {

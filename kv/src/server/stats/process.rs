@@ -33,18 +33,18 @@ pub fn available_memory() -> Option<u64> {
 fn cgroup_limit(membership: &str, mount: &Path) -> Option<u64> {
     let line_limit = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (mount.to_path_buf(), "memory.max"),
+        let (root, files): (_, &[&str]) = match controllers {
+            // Above `memory.high` the kernel throttles the process, which then looks paused.
+            "" => (mount.to_path_buf(), &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                (mount.join("memory"), "memory.limit_in_bytes")
+                (mount.join("memory"), &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
         // A container may see its own group as the root, so groups that do not exist are skipped.
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
-        let read =
-            |group| fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok();
-        groups.filter_map(read).min()
+        let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+        paths.filter_map(|path| fs::read_to_string(root.join(path)).ok()?.trim().parse().ok()).min()
     };
     membership.lines().filter_map(line_limit).min()
 }
@@ -79,6 +79,7 @@ mod tests {
         for (file, limit) in [
             ("pod/memory.max", "1000"),
             ("pod/app/memory.max", "max"),
+            ("pod/soft/memory.high", "700"),
             ("free/memory.max", "max"),
             ("memory/memory.limit_in_bytes", "2000"),
         ] {
@@ -88,6 +89,7 @@ mod tests {
         }
         let limit = |membership| cgroup_limit(membership, mount.path());
         assert_eq!(limit("0::/pod/app\n"), Some(1_000));
+        assert_eq!(limit("0::/pod/soft\n"), Some(700));
         assert_eq!(limit("0::/free\n"), None);
         assert_eq!(limit("5:cpu:/pod\n4:blkio,memory:/docker/abc\n"), Some(2_000));
     }

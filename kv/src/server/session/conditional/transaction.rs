@@ -131,7 +131,14 @@ impl Session {
             (self.process.memory.max_command_bytes(), OwnedArgs::new(args.from(0)));
         let multi = self.multi.as_mut().expect("the caller is in a block");
         if !multi.is_aborted {
-            multi.bytes += args.bytes();
+            // The zeros with which SETRANGE may pad each key count as if the client had sent them.
+            let padding = statement.operations().iter().map(|part| match part.operation {
+                Operation::Overwrite(offset, _) if self.process.non_atomic_multi => {
+                    offset.min(limits.value)
+                }
+                _ => 0,
+            });
+            multi.bytes += args.bytes() + padding.sum::<usize>();
             if multi.commands.len() >= MAX_BLOCK_COMMANDS || multi.bytes > max_bytes {
                 return Err(format!(
                     "ERR a transaction may have {MAX_BLOCK_COMMANDS} commands and {max_bytes} bytes"
@@ -170,6 +177,9 @@ impl Session {
         let statements =
             multi.commands.iter().map(|(spec, args)| self.parse_queued(spec, args.args()));
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        // Memory may have run out since the commands were queued.
+        let checked = statements.iter().try_for_each(|statement| self.check_memory(statement));
+        checked.map_err(|full| format!("EXECABORT Transaction discarded because of: {full}"))?;
         let mut keys: BTreeMap<Key, (Vec<Operation>, Mode)> = BTreeMap::new();
         if let Some(Watch { key, seen, .. }) = &watch {
             let Some(seen) = seen else {
