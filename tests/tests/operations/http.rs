@@ -1,10 +1,15 @@
 //! The HTTP endpoint: its counters, its limits and its logins.
 
-use std::{fs, io::Read as _, process::Command};
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::Shutdown,
+    process::Command,
+};
 
 use serde_json::Value;
 use tests::{
-    cluster::{Cluster, ask, stream},
+    cluster::{Cluster, ask, read_all, stream},
     process::{Process, eventually, orrery},
 };
 
@@ -55,6 +60,44 @@ fn commands_are_counted_by_name_level_and_outcome_without_keys() {
         assert!(info.contains(&line), "{line}: {info}");
     }
     assert!(!ask(&client, "INFO\r\n")[0].contains("cmdstat_"));
+}
+
+/// The latency alert and the dashboard select the commands that have a level.
+#[test]
+fn scripts_and_transactions_are_measured_with_a_level() {
+    let cluster = Cluster::start(1, &[HTTP, ["--default-read", "all"]].concat());
+    let (http, mut client) = (cluster.nodes[0].http_address(), cluster.connect(0));
+    for (command, level) in [
+        ("eval return 1 key", "quorum"),
+        ("evalsha 0 1 key", "quorum"),
+        ("eval_ro return 1 key", "all"),
+        ("evalsha_ro 0 1 key", "all"),
+        ("watch key", "all"),
+        ("multi", "none"),
+        ("incr key", "none"),
+        ("set key 1", "none"),
+        ("exec", "quorum"),
+    ] {
+        let words: Vec<&str> = command.split(' ').collect();
+        // The level does not depend on the outcome.
+        let _ = redis::Cmd::new().arg(&words).exec(&mut client);
+        let series = format!(r#"_seconds_count{{command="{}",level="{level}","#, words[0]);
+        let (_, metrics) = get(http, "/metrics");
+        assert!(metrics.contains(&series), "{series}: {metrics}");
+    }
+}
+
+#[test]
+fn half_closed_probe_gets_its_response() {
+    let cluster = Cluster::start(1, &HTTP);
+    let http = cluster.nodes[0].http_address();
+    for version in ["1.0", "1.1"].repeat(50) {
+        let request = format!("GET /healthz HTTP/{version}\r\nHost: test\r\n\r\n");
+        let mut probe = stream(http);
+        probe.write_all(request.as_bytes()).unwrap();
+        probe.shutdown(Shutdown::Write).unwrap();
+        assert!(read_all(&probe).ends_with(b"\r\n\r\nok\n"));
+    }
 }
 
 #[test]

@@ -75,6 +75,8 @@ async fn serve_connection(process: Arc<ProcessState>, socket: TcpStream, client:
     });
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(MAX_HEAD_BYTES);
+    // A probe such as `nc -N` closes its sending side after the request, and still expects the response.
+    builder.half_close(true);
     // Errors are not logged: hyper has answered a malformed request, and clients often just disappear.
     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
 }

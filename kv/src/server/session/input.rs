@@ -24,7 +24,10 @@ use crate::{
             client::{ClientCommand, ReplyMode},
         },
         error::{CommandError, MAX_CLIENTS_REACHED},
-        table::{Lookup, spec::CommandSpec},
+        table::{
+            Lookup,
+            spec::{CommandId, CommandSpec},
+        },
     },
     server::{
         session::{
@@ -200,11 +203,18 @@ impl Session {
         let (Lookup::Entry(spec) | Lookup::NoSubcommand(spec)) = lookup else {
             return CommandLabel::UNKNOWN;
         };
-        let level = spec.flags.iter().find_map(|flag| match *flag {
-            "write" => Some(self.write_level),
-            "readonly" => Some(self.read_level),
+        let level = match spec.word {
+            CommandId::Exec => Some(self.write_level),
+            // EXEC does the work. The immediate replies to a long block would hide its latency from a quantile.
+            _ if self.multi.is_some() => None,
+            CommandId::Watch => Some(self.read_level),
+            _ if spec.flags.contains(&"readonly") => Some(self.read_level),
+            // A script may write, though Redis flags it only as taking keys.
+            _ if spec.flags.iter().any(|flag| matches!(*flag, "write" | "movablekeys")) => {
+                Some(self.write_level)
+            }
             _ => None,
-        });
+        };
         CommandLabel { name: spec.name, level }
     }
 
