@@ -52,6 +52,26 @@ tests:
         eval_time: 2m
         exp_samples: [{ labels: '{alertname="OrreryMemberUnreachable", cluster="x", member="n2"}', value: 1 }]
 
+  - name: n2 is evicted, n3 leaves after an outage, and b stops reporting while n4 is down
+    interval: 1m
+    input_series:
+      - { series: 'up{job="orrery", instance="a"}', values: 1x70 }
+      - { series: 'orrery_node_info{job="orrery", instance="a", cluster="x", node="n1"}', values: 1x70 }
+      - { series: 'orrery_node_info{job="orrery", instance="b", cluster="y", node="n1"}', values: 1 1 stale }
+      - { series: 'orrery_member_up{job="orrery", instance="a", member="n2"}', values: 1 0 stale }
+      - { series: 'orrery_member_up{job="orrery", instance="a", member="n3"}', values: 0 1 stale }
+      - { series: 'orrery_member_up{job="orrery", instance="b", member="n4"}', values: 1 0 stale }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="OrreryMemberEvicted", cluster="x", member="n2"}', value: 1 }]
+      - expr: *firing
+        eval_time: 62m
+        exp_samples: []
+
   - name: a has a hung disk, b is loading
     interval: 1m
     input_series:

@@ -24,17 +24,31 @@ groups:
           summary: Prometheus cannot scrape {{ $labels.instance }}.
           description: The process is down or cut off, or it rejects the scrape's TLS settings or login.
 
+      # An eviction ends this alert. Keep `for` plus the scrape and evaluation intervals below --evict-after.
       - alert: OrreryMemberUnreachable
         expr: |
           count by (job, cluster, member) (
             (orrery_member_up == 0) * on (job, instance) group_left (cluster) orrery_node_info
           )
-        for: 1m
+        for: 15s
         labels:
           severity: warning
         annotations:
           summary: Member {{ $labels.member }} is unreachable from {{ $value }} of its peers.
           description: Restart it, or check the network between the peer ports. If it is permanently lost, evict it.
+
+      # A member that was last seen down, and is no longer in the ring. One that leaves is last seen up.
+      - alert: OrreryMemberEvicted
+        expr: |
+          count by (job, cluster, member) (
+            (last_over_time(orrery_member_up[1h]) == 0 unless orrery_member_up)
+            * on (job, instance) group_left (cluster) orrery_node_info
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: Member {{ $labels.member }} was evicted in the last hour.
+          description: The other members now hold its data. Unless `orrery ring` shows that it has rejoined, add a node.
 
       - alert: OrreryNodeUnhealthy
         expr: orrery_health{condition!~"ok|loading"} == 1

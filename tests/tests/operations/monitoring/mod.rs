@@ -5,4 +5,5 @@ mod exporter;
 mod nodes;
 mod page;
 mod prometheus;
+mod recorded;
 mod tools;
