@@ -225,3 +225,29 @@ fn killed_joiner_is_dropped_although_eviction_is_off() {
     joiner.kill();
     wait_for_members(&cluster, 0, &["n1", "n2", "n3"]);
 }
+
+#[test]
+fn leave_of_a_dead_member_is_rejected() {
+    let mut cluster = Cluster::start(4, &["--evict-after", "0"]);
+    cluster.nodes[3].kill();
+    eventually("n4 is down", || {
+        (ring(0, &cluster)?["members"][3]["seems"] == "down").then_some(())
+    });
+    let address = cluster.address(0).to_string();
+    let (code, _, stderr) = orrery(&["leave", "n4", "--no-wait", "--connect", &address]);
+    assert_eq!(code, Some(1));
+    assert!(stderr.contains("nothing was done") && stderr.contains("orrery evict n4"), "{stderr}");
+    wait_for_members(&cluster, 0, &["n1", "n2", "n3", "n4"]);
+}
+
+#[test]
+fn leave_fails_if_its_member_is_found_dead_later() {
+    let mut cluster = Cluster::start(4, &["--evict-after", "0"]);
+    fill(&cluster, 0, 100);
+    cluster.nodes[3].kill();
+    let (code, _, stderr) = orrery(&["leave", "n4", "--connect", &cluster.address(0).to_string()]);
+    assert_eq!(code, Some(1));
+    assert!(stderr.contains("orrery evict n4"), "{stderr}");
+    ask(&cluster, 0, &["evict", "n4"]);
+    assert_filled(&mut cluster.connect(0), 100);
+}

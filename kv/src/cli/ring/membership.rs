@@ -165,6 +165,11 @@ pub fn leave(leaver: Option<NodeId>, args: &ChangeArgs) -> Result<bool> {
     let connected: NodeId = before.node.parse()?;
     let leaver = leaver.unwrap_or(connected);
     let name = leaver.to_string();
+    ensure!(
+        !before.is_down(leaver),
+        "{name} is down, so it cannot hand over its data; nothing was done. Restart it, or, if it is permanently \
+         lost, run orrery evict {name}"
+    );
     let command = ["RING", "LEAVE", &name].map(String::from);
     node.change(&command)?;
     // Stop repeating the request once the member is out of the ring.
@@ -187,13 +192,20 @@ pub fn leave(leaver: Option<NodeId>, args: &ChangeArgs) -> Result<bool> {
         !view.has_member(leaver)
             && (!is_connected_node || view.released || view.node != before.node)
     };
-    let view = follow(&mut node, &[leaver], retry_command, is_complete).map_err(|lost| match lost {
+    // Waiting for a dead leaver would end in its eviction, which must not be reported as a handover.
+    let has_ended = |view: &View| is_complete(view) || view.is_down(leaver);
+    let view = follow(&mut node, &[leaver], retry_command, has_ended).map_err(|lost| match lost {
         FollowError::Connection(error) if is_connected_node => error.context(format!(
             "lost contact with {name} before it confirmed the handover of its data; run orrery ring at another \
              member to see whether it has left"
         )),
         lost => lost.into_error(),
     })?;
+    ensure!(
+        is_complete(&view),
+        "{name} went down before it had handed over its data, and its leave may still be in progress. Restart it, \
+         or, if it is permanently lost, run orrery evict {name}"
+    );
     let (epoch, remaining) = (view.epoch, members(view.members.len()));
     // If the connected node is the one that left, it is about to exit: suggest another.
     let other = view.members.iter().find_map(|member| member.client.as_ref());

@@ -69,6 +69,11 @@ impl View {
         self.members.iter().any(|member| member.id == node.to_string())
     }
 
+    /// Returns whether the failure detector reports this member as down.
+    pub(super) fn is_down(&self, node: NodeId) -> bool {
+        self.members.iter().any(|member| member.id == node.to_string() && member.is_down())
+    }
+
     /// Returns whether no change is in progress and the node is an active, serving member with nothing to pull, hand
     /// over or repair. A node that is not serving may have a stale ring and be about to rejoin.
     pub fn is_settled(&self) -> bool {
