@@ -26,8 +26,10 @@ fn assert_serves(program: &Path, config: &Path) {
     let mut node = Process::run("orrery.service", command);
     node.line("ready ").expect("the node starts");
     eventually("a ready node", || is_ready(port + 1, None).then_some(()));
-    // `systemctl reload`.
-    node.signal(Signal::HUP);
+    // `systemctl reload` must work with nothing but a shell.
+    let reload = unit.lines().find_map(|line| line.strip_prefix("ExecReload=/bin/sh -c ")).unwrap();
+    let reload = reload.replace("${MAINPID}", &node.id().as_raw_nonzero().to_string());
+    run(Command::new("/bin/sh").args(["-c", reload.trim_matches('\'')]).env("PATH", data.path()));
     eventually("a write", || connect(local(port)).set::<_, _, ()>("key", "value").ok());
     let value: String = eventually("a read", || connect(local(port)).get("key").ok());
     assert_eq!(value, "value");
