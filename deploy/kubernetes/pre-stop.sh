@@ -1,8 +1,9 @@
 #!/bin/sh
 # The preStop hook. Kubernetes runs it whenever it stops the container, and does not say why. The node leaves the ring
-# only if the StatefulSet no longer includes its pod. On any doubt it stays a member, which loses nothing.
+# only if the StatefulSet no longer includes its pod. On any doubt it stays a member, which loses nothing. A restart
+# waits until the other members are up.
 #
-# Arguments are passed to `orrery leave`, for TLS and a login. Exits with 1 if the API cannot be read or the leave fails;
+# Arguments are passed to `orrery`, for TLS and a login. Exits with 1 if the API cannot be read or the leave fails;
 # Kubernetes then records a FailedPreStopHook event, and stops the pod all the same.
 set -eu
 
@@ -18,28 +19,68 @@ stay() {
     exit "$1"
 }
 
-case $ordinal in
-    '' | *[!0-9]*) stay 1 "$POD_NAME is not a pod of a StatefulSet" ;;
-esac
-[ "$ordinal" -ge "$founders" ] || stay 0 "new nodes join through this pod"
-
 case $KUBERNETES_SERVICE_HOST in
     *:*) api="[$KUBERNETES_SERVICE_HOST]:$KUBERNETES_SERVICE_PORT" ;;
     *) api="$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT" ;;
 esac
-# The token goes through standard input, to keep it out of the process list.
-stateful_set=$(echo "Authorization: Bearer $(cat "$account/token")" |
-    curl --silent --show-error --fail --max-time 5 --retry 2 --noproxy '*' --header @- --cacert "$account/ca.crt" \
-        "https://$api/apis/apps/v1/namespaces/$POD_NAMESPACE/statefulsets/${POD_NAME%-*}") ||
-    stay 1 "cannot read the StatefulSet"
 
-replicas=$(printf %s "$stateful_set" | jq '
-    if .metadata.deletionTimestamp then 0
-    elif (.spec.ordinals.start // 0) == 0 then .spec.replicas
-    else null end') || replicas=
-case $replicas in
-    '' | *[!0-9]*) stay 1 "cannot tell which pods the StatefulSet includes" ;;
+# Sets `replicas` to the desired number of pods, or fails. Sets `http_status` in either case.
+read_replicas() {
+    # The token goes through standard input, to keep it out of the process list.
+    response=$(echo "Authorization: Bearer $(cat "$account/token")" |
+        curl --silent --show-error --fail --max-time 5 --retry 2 --noproxy '*' --header @- --cacert "$account/ca.crt" \
+            --write-out ' %{http_code}' \
+            "https://$api/apis/apps/v1/namespaces/$POD_NAMESPACE/statefulsets/${POD_NAME%-*}") || true
+    http_status=${response##* }
+    replicas=$(printf %s "${response% *}" | jq '
+        if .metadata.deletionTimestamp then 0
+        elif (.spec.ordinals.start // 0) == 0 then .spec.replicas
+        else null end') || return
+    case $replicas in
+        '' | *[!0-9]*) return 1 ;;
+    esac
+}
+
+# Succeeds if this node is part of a quorum while another member is not known to be alive.
+is_needed() {
+    # A node closes its connections after a pause, so one failure does not show that it is broken.
+    for delay in 0 1; do
+        sleep "$delay"
+        ring=$(orrery ring --json --connect "$ORRERY_ADVERTISE_CLIENT" "$@") || continue
+        [ "$(printf %s "$ring" | jq 'any(.members[]; (.seems // "alive") != "alive")')" = true ] || return
+        case $(orrery status --json --connect "$ORRERY_ADVERTISE_CLIENT" "$@" | jq -r .health) in
+            no_quorum | disk_stalled | loading) return 1 ;;
+            *) return 0 ;;
+        esac
+    done
+    return 1
+}
+
+# Fails if the pod is known not to return: it is scaled away, or the cluster is being shut down.
+may_restart() {
+    if read_replicas; then
+        [ "$ordinal" -lt "$replicas" ] && [ "$replicas" -ge "$founders" ]
+    else
+        # The StatefulSet was deleted, perhaps with its Role and its ServiceAccount.
+        case $http_status in
+            401 | 403 | 404) return 1 ;;
+        esac
+    fi
+}
+
+case $ordinal in
+    '' | *[!0-9]*) stay 1 "$POD_NAME is not a pod of a StatefulSet" ;;
 esac
+
+# A rolling update ignores the disruption budget, and pods that are down at lower ordinals. The node keeps serving its
+# peers while this hook runs, up to the pod's grace period.
+while is_needed "$@" && may_restart; do
+    echo "delaying the restart: another member is down" >&2
+    sleep 2
+done
+
+[ "$ordinal" -ge "$founders" ] || stay 0 "new nodes join through this pod"
+read_replicas || stay 1 "cannot read which pods the StatefulSet includes"
 [ "$ordinal" -ge "$replicas" ] || stay 0 "the pod will be restarted"
 [ "$replicas" -ge "$founders" ] || stay 0 "the cluster is being shut down"
 

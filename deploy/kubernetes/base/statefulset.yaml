@@ -8,7 +8,8 @@ spec:
   # Applying a lower number than the current one is a scale-down.
   replicas: 3
   serviceName: orrery-peers
-  # No pod is ready before a majority runs, so they must start together. Updates still replace one pod at a time.
+  # No pod is ready before a majority runs, so they must start together. An update then replaces a pod even while a
+  # lower one is down, so the preStop hook waits for that one.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   # Scaling to 0 stops the cluster, and must keep its data.
@@ -26,7 +27,7 @@ spec:
       serviceAccountName: orrery
       # Service links would add variables such as ORRERY_PORT, and ORRERY_* configures the node.
       enableServiceLinks: false
-      # The limit for handing over a node's data. A restart takes only a few seconds of it.
+      # The limit for handing over a node's data, and for delaying a restart while another member is down.
       terminationGracePeriodSeconds: 1800
       securityContext:
         runAsNonRoot: true

@@ -4,6 +4,7 @@
 mod api_server;
 mod debian;
 mod entrypoint;
+mod ip_families;
 mod lints;
 mod pre_stop;
 mod scaling;

@@ -97,3 +97,44 @@ fn founder_that_lost_its_volume_rejoins_as_a_new_member() {
     set.unset("ORRERY_INITIAL_CLUSTER");
     lose_volume(&mut set, "n6");
 }
+
+#[test]
+fn restart_waits_for_a_pod_that_is_down() {
+    if !require(&["curl", "jq"]) {
+        return;
+    }
+    let mut set = StatefulSet::secure();
+    set.scale(3);
+    set.crash(0, 2);
+    let mut hook = set.start_hook(2);
+    hook.logs("delaying the restart");
+    retry(&set, 1, &["put", "key", "value"]);
+    assert!(!hook.has_ended());
+    set.reconcile(3);
+    assert!(hook.wait().success());
+}
+
+#[test]
+fn shutdown_or_lost_quorum_ends_the_wait_of_a_restart() {
+    if !require(&["curl", "jq"]) {
+        return;
+    }
+    let mut set = StatefulSet::base();
+    set.scale(3);
+    set.crash(0, 2);
+    set.api.set_body("<html>");
+    let mut hook = set.start_hook(2);
+    hook.logs("delaying the restart");
+    set.api.set_replicas(0);
+    assert!(hook.wait().success(), "scaled to 0");
+
+    set.api.set_replicas(3);
+    let path = set.api.account.join("token");
+    let token = fs::read(&path).unwrap();
+    fs::write(&path, "revoked").unwrap();
+    assert!(set.start_hook(2).wait().success(), "the manifests were deleted");
+
+    fs::write(&path, token).unwrap();
+    set.crash(1, 2);
+    assert!(set.start_hook(2).wait().success(), "no quorum is left to keep");
+}

@@ -29,7 +29,7 @@ pub struct StatefulSet {
     manifest: String,
     is_secure: bool,
     first_port: u16,
-    api: ApiServer,
+    pub api: ApiServer,
     dir: TempDir,
 }
 
@@ -170,14 +170,26 @@ impl StatefulSet {
         self.pods.insert(pod, Process::run(&format!("orrery-{pod}"), command));
     }
 
+    /// Starts a pod's preStop hook.
+    pub fn start_hook(&self, pod: u16) -> Process {
+        let mut hook = self.exec(pod, "kubernetes/pre-stop.sh");
+        hook.args(self.hook_flags(pod));
+        Process::run("preStop", hook)
+    }
+
+    /// Kills a pod without its hook, and waits until the `observer` pod has noticed.
+    pub fn crash(&mut self, pod: u16, observer: u16) {
+        self.pods.remove(&pod).unwrap().kill();
+        eventually("a member is down", || {
+            let ring = self.client(observer, &["ring", "--json"]).output().unwrap();
+            let ring: Value = serde_json::from_slice(&ring.stdout).ok()?;
+            (ring["members"][usize::from(pod)]["seems"] == "down").then_some(())
+        });
+    }
+
     /// Stops pods as the kubelet does: the hook first, then SIGTERM.
     pub fn stop(&mut self, pods: &[u16]) {
-        let start_hook = |pod: &u16| {
-            let mut hook = self.exec(*pod, "kubernetes/pre-stop.sh");
-            hook.args(self.hook_flags(*pod));
-            Process::run("preStop", hook)
-        };
-        let mut hooks: Vec<Process> = pods.iter().map(start_hook).collect();
+        let mut hooks: Vec<Process> = pods.iter().map(|pod| self.start_hook(*pod)).collect();
         for (pod, hook) in pods.iter().zip(&mut hooks) {
             let mut process = self.pods.remove(pod).unwrap();
             // The end of the container ends its hook too.
