@@ -12,18 +12,30 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, SigningKey as _,
 };
-use rustls::pki_types::ServerName;
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::WebPkiClientVerifier,
+};
 use time::{Duration, OffsetDateTime};
-use x509_parser::extensions::GeneralName;
+use x509_parser::{
+    asn1_rs::{Any, FromDer as _, Sequence, Tag, ToDer as _},
+    certificate::X509Certificate,
+    extensions::{GeneralName, ParsedExtension},
+    parse_x509_certificate,
+};
 
 use crate::{
-    cli::client::print_line,
+    cli::client::{print_diagnostic, print_line},
     log::Escaped,
     secrets::read_text,
     server::secret_seed,
-    tls::pem::{self, Identity},
+    tls::{
+        pem::{self, Identity},
+        provider,
+    },
 };
 
 /// The validity of a new CA, and so the maximum for a certificate.
@@ -37,7 +49,8 @@ const BACKDATING: Duration = Duration::hours(1);
 #[derive(Args)]
 pub struct CertsArgs {
     /// For each node, its comma-separated hostnames and IP addresses, without ports. They must include the hosts that it
-    /// advertises. The first names the files [default: localhost,127.0.0.1,::1, unless --client is given]
+    /// advertises, or a wildcard such as *.db.example. The first names the files
+    /// [default: localhost,127.0.0.1,::1, unless --client is given]
     #[arg(value_name = "HOST,...", value_parser = hosts)]
     nodes: Vec<String>,
     /// Also create a client certificate with this name. It cannot be used by a node. May be repeated.
@@ -55,16 +68,28 @@ pub struct CertsArgs {
 }
 
 fn hosts(text: &str) -> Result<String, String> {
-    let invalid = text.split(',').find(|host| ServerName::try_from(*host).is_err());
-    match invalid {
-        Some(host) => Err(format!("{host:?} is not a hostname or an IP address; omit any port")),
+    let is_valid = |host: &str| match host.strip_prefix("*.") {
+        // Clients reject a wildcard directly below a top-level domain.
+        Some(domain) => is_hostname(domain) && domain.contains('.'),
+        None => is_hostname(host) || host.parse::<IpAddr>().is_ok(),
+    };
+    match text.split(',').find(|host| !is_valid(host)) {
+        Some(host) if host.contains('*') => {
+            Err(format!("{host:?} is not a wildcard like *.db.example"))
+        }
+        Some(host) => {
+            Err(format!("{host:?} is not a hostname or an IP address; omit any port or final dot"))
+        }
         None => Ok(text.into()),
     }
 }
 
+fn is_hostname(text: &str) -> bool {
+    matches!(ServerName::try_from(text), Ok(ServerName::DnsName(_))) && !text.ends_with('.')
+}
+
 fn client_name(text: &str) -> Result<String, &'static str> {
-    let is_name = ServerName::try_from(text).is_ok() && text.parse::<IpAddr>().is_err();
-    is_name.then(|| text.into()).ok_or("expected letters, digits, dots and hyphens")
+    is_hostname(text).then(|| text.into()).ok_or("expected letters, digits, dots and hyphens")
 }
 
 /// Creates the certificates, and prints their files.
@@ -80,7 +105,7 @@ pub fn run(args: &CertsArgs) -> Result<bool> {
             "the files of {name} would replace those of the CA"
         );
         ensure!(
-            subjects[..index].iter().all(|other| other.name() != name),
+            subjects[..index].iter().all(|other| files(&args.dir, other.name()).0 != cert),
             "{name} is given twice"
         );
         if !args.renew && (cert.exists() || key.exists()) {
@@ -98,6 +123,14 @@ pub fn run(args: &CertsArgs) -> Result<bool> {
     );
     let authority = Authority::open(&args.dir)?;
     let ca = Escaped(authority.cert.display());
+    let days_left = (authority.identity.expires_at - OffsetDateTime::now_utc().unix_timestamp())
+        / Duration::DAY.whole_seconds()
+        + 1;
+    if days_left < args.days.into() {
+        print_diagnostic(&format_args!(
+            "warning: {ca} expires within {days_left} days; clients will then reject its certificates"
+        ));
+    }
     for subject in subjects {
         let (cert, key) = authority.issue(subject, args.days)?;
         let (name, cert, key) = (subject.name(), Escaped(cert.display()), Escaped(key.display()));
@@ -114,7 +147,7 @@ pub fn run(args: &CertsArgs) -> Result<bool> {
 /// Returns the hosts that a certificate names, or none if it cannot be read.
 fn hosts_of(path: &Path) -> Vec<String> {
     let chain = pem::certificates(path).unwrap_or_default();
-    let parsed = chain.first().and_then(|own| x509_parser::parse_x509_certificate(own).ok());
+    let parsed = chain.first().and_then(|own| parse_x509_certificate(own).ok());
     let names = parsed.as_ref().and_then(|(_, own)| own.subject_alternative_name().ok()?);
     let host = |name: &GeneralName<'_>| match *name {
         GeneralName::DNSName(name) => Some(name.to_string()),
@@ -145,9 +178,10 @@ impl Subject<'_> {
 
     fn has_name(&self, host: &str) -> bool {
         let (Self::Node(names) | Self::Client(names)) = self;
-        names
-            .split(',')
-            .any(|name| ServerName::try_from(name).ok() == ServerName::try_from(host).ok())
+        let address = host.parse::<IpAddr>().ok();
+        names.split(',').any(|name| {
+            name.eq_ignore_ascii_case(host) || (address.is_some() && name.parse().ok() == address)
+        })
     }
 }
 
@@ -156,6 +190,7 @@ pub(super) struct Authority {
     dir: PathBuf,
     pub(super) cert: PathBuf,
     issuer: Issuer<'static, KeyPair>,
+    identity: Identity,
 }
 
 impl Authority {
@@ -177,9 +212,9 @@ impl Authority {
         let pair = KeyPair::from_pem(&read_text(&key)?).with_context(|| {
             format!("cannot sign with {}; it must be in PKCS #8 format", key.display())
         })?;
-        let issuer = Issuer::from_ca_cert_der(&identity.key.cert[0], pair)
+        let issuer = issuer(&parse_x509_certificate(&identity.key.cert[0])?.1, pair)
             .with_context(|| format!("cannot sign with {}", cert.display()))?;
-        Ok(Self { dir: dir.into(), cert, issuer })
+        Ok(Self { dir: dir.into(), cert, issuer, identity })
     }
 
     /// Creates a key and a certificate. Returns the paths of the certificate and of the key.
@@ -193,8 +228,89 @@ impl Authority {
         (params.is_ca, params.extended_key_usages) = (IsCa::ExplicitNoCa, purposes);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let pair = KeyPair::generate()?;
-        save(&self.dir, subject.name(), &params.signed_by(&pair, &self.issuer)?.pem(), &pair)
+        let chain = self.sign(&params, &pair).with_context(|| {
+            format!(
+                "{} cannot sign for {names}, so that certificate was not written",
+                self.cert.display()
+            )
+        })?;
+        save(&self.dir, subject.name(), &chain, &pair)
     }
+
+    /// Returns a verified certificate, followed by any intermediate CAs, in PEM format.
+    fn sign(&self, params: &CertificateParams, pair: &KeyPair) -> Result<String> {
+        let cas = &self.identity.key.cert;
+        let (_, ca) = parse_x509_certificate(&cas[0])?;
+        if let Some(usage) = ca.extended_key_usage()? {
+            let is_node = params.extended_key_usages.contains(&Purpose::ServerAuth);
+            ensure!(usage.value.client_auth, "its extended key usage lacks clientAuth");
+            ensure!(usage.value.server_auth || !is_node, "its extended key usage lacks serverAuth");
+        }
+        let draft = params.signed_by(pair, &self.issuer)?;
+        let own = with_issuer_name(draft.der(), ca.subject().as_raw(), self.issuer.key())?;
+        let mut roots = RootCertStore::empty();
+        roots.add(cas[0].clone())?;
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(roots.into(), provider()).build()?;
+        verifier
+            .verify_client_cert(&own, &[], UnixTime::now())
+            .context("the result is invalid; check the CA's name constraints")?;
+        let intermediates = cas.iter().take_while(|ca| {
+            parse_x509_certificate(ca).is_ok_and(|(_, ca)| ca.subject() != ca.issuer())
+        });
+        Ok([&own].into_iter().chain(intermediates).map(to_pem).collect())
+    }
+}
+
+/// Returns a signer with the CA's key identifier. [`with_issuer_name`] supplies its name.
+fn issuer(ca: &X509Certificate<'_>, pair: KeyPair) -> Result<Issuer<'static, KeyPair>> {
+    ensure!(ca.is_ca(), "it is not a CA: its basic constraints lack CA:TRUE");
+    ensure!(
+        ca.key_usage()?.is_none_or(|usage| usage.value.key_cert_sign()),
+        "its key usage lacks keyCertSign"
+    );
+    let mut params = CertificateParams::default();
+    for extension in ca.extensions() {
+        if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.into());
+        }
+    }
+    Ok(Issuer::new(params, pair))
+}
+
+/// Replaces a certificate's issuer, and signs it again. The issuer must equal the CA's subject byte for byte, and rcgen
+/// cannot represent a name that repeats or groups attributes.
+fn with_issuer_name(draft: &[u8], name: &[u8], key: &KeyPair) -> Result<CertificateDer<'static>> {
+    let sequence = |fields: &[&[u8]]| Sequence::new(fields.concat().into()).to_der_vec();
+    let [body, algorithm, _] = der_fields(draft)?[..] else { bail!("malformed certificate") };
+    let mut fields = der_fields(body)?;
+    let [_version, _serial, _algorithm, issuer, ..] = &mut fields[..] else {
+        bail!("malformed certificate")
+    };
+    *issuer = name;
+    let body = sequence(&fields)?;
+    // A bit string starts with its number of unused bits.
+    let bits = [vec![0], key.sign(&body)?].concat();
+    let signature = Any::from_tag_and_data(Tag::BitString, &bits).to_der_vec()?;
+    Ok(sequence(&[&body, algorithm, &signature])?.into())
+}
+
+/// Splits a DER sequence into its encoded fields.
+fn der_fields(sequence: &[u8]) -> Result<Vec<&[u8]>> {
+    let (mut fields, mut input) = (Vec::new(), Any::from_der(sequence)?.1.data);
+    while !input.is_empty() {
+        let (rest, _) = Any::from_der(input)?;
+        fields.push(&input[..input.len() - rest.len()]);
+        input = rest;
+    }
+    Ok(fields)
+}
+
+fn to_pem(certificate: &CertificateDer<'_>) -> String {
+    // A line has 64 characters.
+    let lines: String =
+        certificate.chunks(48).map(|line| data_encoding::BASE64.encode(line) + "\n").collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }
 
 fn parameters(name: &str, alternative_names: Vec<String>, days: u16) -> Result<CertificateParams> {
@@ -207,6 +323,8 @@ fn parameters(name: &str, alternative_names: Vec<String>, days: u16) -> Result<C
 }
 
 fn files(dir: &Path, name: &str) -> (PathBuf, PathBuf) {
+    // A shell would expand the asterisk.
+    let name = name.replace('*', "_");
     (dir.join(format!("{name}.crt")), dir.join(format!("{name}.key")))
 }
 
