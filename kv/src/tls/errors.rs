@@ -7,13 +7,43 @@ use std::{
 
 use rustls::{AlertDescription as Alert, CertificateError, Error};
 
+const ALGORITHMS: &str = "ECDSA P-256 or P-384 with SHA-256 or SHA-384, Ed25519, or RSA of at least 2048 bits with SHA-256 to SHA-512";
+
+/// The other side of a connection, which decides the flags that an error names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Remote {
+    Orrery,
+    Redis,
+}
+
+impl Remote {
+    fn flag_prefix(self) -> &'static str {
+        match self {
+            Self::Orrery => "--tls",
+            Self::Redis => "--redis-tls",
+        }
+    }
+
+    fn missing_handshake(self) -> &'static str {
+        match self {
+            Self::Orrery => {
+                "no TLS handshake in reply: the node has no TLS on this port (see --tls-cert), or too many connections"
+            }
+            Self::Redis => {
+                "no TLS handshake in reply: for a port without TLS, use redis:// and omit --redis-tls-ca"
+            }
+        }
+    }
+}
+
 /// The files behind one side of a connection.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Files {
     /// The trusted CAs, or `None` for those of the operating system.
     pub(crate) ca: Option<PathBuf>,
     /// This side's certificate.
     pub(crate) certificate: Option<PathBuf>,
+    pub(crate) remote: Remote,
 }
 
 impl Files {
@@ -22,13 +52,10 @@ impl Files {
     pub(crate) fn explain_handshake(&self, error: io::Error) -> io::Error {
         let is_closed =
             matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
-        match is_closed || matches!(cause(&error), Some(Error::InvalidMessage(_))) {
-            true => io::Error::new(
-                ErrorKind::Unsupported,
-                "no TLS handshake in reply: the node has no TLS on this port (see --tls-cert), or too many connections",
-            ),
-            false => self.explain(error),
+        if is_closed || matches!(cause(&error), Some(Error::InvalidMessage(_))) {
+            return io::Error::new(ErrorKind::Unsupported, self.remote.missing_handshake());
         }
+        self.explain(error)
     }
 
     /// Rewrites an error about a certificate so that it names the cause and the file. Its kind is then
@@ -39,6 +66,9 @@ impl Files {
                 format!("the remote certificate {}", self.describe(error))
             }
             Some(Error::NoCertificatesPresented) => "the remote side sent no certificate".into(),
+            Some(Error::PeerIncompatible(reason)) => format!(
+                "the remote side has no TLS version, cipher or signature algorithm in common with this one ({reason:?})"
+            ),
             Some(Error::AlertReceived(alert)) => match self.describe_alert(*alert) {
                 Some(message) => message,
                 None => return error,
@@ -50,14 +80,24 @@ impl Files {
 
     /// Describes what is wrong with a certificate, as a predicate.
     pub(crate) fn describe(&self, error: &CertificateError) -> String {
+        let tls = self.remote.flag_prefix();
         match error {
             CertificateError::UnknownIssuer | CertificateError::BadSignature => match &self.ca {
+                Some(ca) if self.remote == Remote::Redis => format!(
+                    "is not signed by a CA in {}; add its issuer, or the certificate itself, to {tls}-ca", ca.display()),
                 Some(ca) => format!("is not signed by a CA in {}", ca.display()),
-                None => "is not signed by a CA of the operating system; pass its CA (--tls-ca)".into(),
+                None => format!("is not signed by a CA of the operating system; pass its CA ({tls}-ca)"),
             },
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => "has expired".into(),
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 "is not valid yet; check the clocks".into()
+            }
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+                format!("has an unsupported signature algorithm; its CA must use {ALGORITHMS}")
+            }
+            CertificateError::NotValidForNameContext { expected, .. } if self.remote == Remote::Redis => {
+                format!("does not have the name {}; to accept every certificate of its CA, add {tls}-any-name", expected.to_str())
             }
             CertificateError::NotValidForNameContext { expected, .. } => {
                 format!("does not have the name {}", expected.to_str())
@@ -65,18 +105,34 @@ impl Files {
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
                 "has the wrong key usage: a node needs serverAuth and clientAuth, and a client clientAuth".into()
             }
+            other if self.remote == Remote::Redis => {
+                format!("is invalid ({other}); to trust it, pass the certificate itself as {tls}-ca")
+            }
             other => format!("is invalid ({other}); it must be signed by a CA, and not be a CA itself"),
         }
     }
 
     fn describe_alert(&self, alert: Alert) -> Option<String> {
+        let tls = self.remote.flag_prefix();
         let reason = match alert {
             Alert::CertificateRequired => {
-                return Some(
-                    "the node requires a client certificate (--tls-cert, --tls-key)".into(),
-                );
+                return Some(format!(
+                    "the node requires a client certificate ({tls}-cert, {tls}-key)"
+                ));
             }
-            Alert::UnknownCA | Alert::DecryptError => "it does not trust the CA",
+            // TLS 1.2 has one alert for both causes.
+            Alert::HandshakeFailure => {
+                return Some(format!(
+                    "the remote side requires a client certificate ({tls}-cert, {tls}-key), or an unsupported cipher or signature algorithm; use ECDHE with AES-GCM or ChaCha20, and {ALGORITHMS}"
+                ));
+            }
+            Alert::ProtocolVersion => {
+                return Some("the remote side has neither TLS 1.2 nor 1.3".into());
+            }
+            Alert::UnknownCA => "it does not trust the CA",
+            Alert::DecryptError => {
+                "it does not trust the CA, or does not support its signature algorithm"
+            }
             Alert::CertificateExpired => "it has expired or is not valid yet",
             Alert::UnsupportedCertificate => "it has the wrong key usage",
             Alert::BadCertificate | Alert::CertificateUnknown => {
@@ -85,7 +141,9 @@ impl Files {
             _ => return None,
         };
         let certificate = self.certificate.as_ref()?.display();
-        Some(format!("the remote side rejected the certificate {certificate}: {reason}"))
+        Some(format!(
+            "the remote side rejected the certificate {certificate}: {reason} (see {tls}-cert)"
+        ))
     }
 }
 

@@ -3,6 +3,7 @@
 mod crypto;
 mod errors;
 pub(crate) mod pem;
+mod redis_verifier;
 mod stream;
 
 use std::{io, path::Path, sync::Arc};
@@ -12,9 +13,9 @@ use rustls::{ClientConfig, RootCertStore, pki_types::ServerName, sign::SingleCer
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-pub(crate) use self::crypto::provider;
-use self::pem::Identity;
+pub(crate) use self::{crypto::provider, errors::Remote};
 pub use self::{errors::Files, stream::Stream};
+use self::{pem::Identity, redis_verifier::RedisVerifier};
 
 /// Returns the name that the certificate at `host:port` must have.
 pub(crate) fn server_name(address: &str) -> io::Result<ServerName<'static>> {
@@ -47,8 +48,24 @@ impl Connector {
             None => builder.with_no_client_auth(),
         };
         let certificate = identity.map(|identity| identity.path.clone());
-        let files = Files { ca: ca.map(Path::to_path_buf), certificate };
+        let files = Files { ca: ca.map(Path::to_path_buf), certificate, remote: Remote::Orrery };
         Ok(Self { config: Arc::new(config), files: Arc::new(files) })
+    }
+
+    /// Like [`Connector::new`], for a Redis server. Without a CA file, the rules of the Web PKI apply in full.
+    pub(crate) fn for_redis(
+        ca: Option<&Path>,
+        identity: Option<&Identity>,
+        accepts_any_name: bool,
+    ) -> Result<Self> {
+        let roots = ca.map(pem::roots).transpose()?.unwrap_or_else(pem::system_roots);
+        let mut connector = Self::new(roots, ca, identity)?;
+        Arc::make_mut(&mut connector.files).remote = Remote::Redis;
+        if let Some(ca) = ca {
+            let verifier = Arc::new(RedisVerifier::load(ca, accepts_any_name)?);
+            Arc::make_mut(&mut connector.config).dangerous().set_certificate_verifier(verifier);
+        }
+        Ok(connector)
     }
 
     /// Performs the handshake with the server at `address`. In TLS 1.3, a server's rejection of our certificate fails

@@ -1,6 +1,7 @@
 //! Certificates and keys from PEM files.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -28,22 +29,33 @@ pub(crate) struct Identity {
 impl Identity {
     /// Loads a certificate that is valid now, and its key.
     pub(crate) fn load(certificate: &Path, key: &Path) -> Result<Self> {
+        Self::load_from_version(certificate, key, X509Version::V3)
+    }
+
+    /// Like [`Identity::load`], but also takes a certificate without extensions, as Redis does.
+    pub(crate) fn load_for_redis(certificate: &Path, key: &Path) -> Result<Self> {
+        Self::load_from_version(certificate, key, X509Version::V1)
+    }
+
+    fn load_from_version(certificate: &Path, key: &Path, oldest: X509Version) -> Result<Self> {
         let name = certificate.display();
         let context = || format!("cannot use the certificate {name}");
         let chain = certificates(certificate).with_context(context)?;
-        let expires_at = check_chain(&chain).with_context(context)?;
+        let expires_at = check_chain(&chain, oldest).with_context(context)?;
         let load_key = || {
             let der = PrivateKeyDer::from_pem_slice(read_text(key)?.as_bytes())
                 .map_err(|_| anyhow!("it has no unencrypted private key in PEM format"))?;
-            CertifiedKey::from_der(chain, der, &provider()).map_err(|error| match error {
-                rustls::Error::InconsistentKeys(_) => {
-                    anyhow!("it does not match the certificate {name}")
-                }
-                rustls::Error::General(_) => anyhow!(
+            let key = provider().key_provider.load_private_key(der).map_err(|_| {
+                anyhow!(
                     "it must be an ECDSA P-256 or P-384, Ed25519, or RSA key of 2048 to 4096 bits"
-                ),
-                other => other.into(),
-            })
+                )
+            })?;
+            let (_, own) = parse_x509_certificate(&chain[0])?;
+            ensure!(
+                key.public_key().is_some_and(|public| public[..] == *own.public_key().raw),
+                "it does not match the certificate {name}"
+            );
+            Ok(CertifiedKey::new(chain.clone(), key))
         };
         let key = load_key().with_context(|| format!("cannot use the key {}", key.display()))?;
         Ok(Self { key: Arc::new(key), path: certificate.into(), expires_at })
@@ -58,6 +70,20 @@ pub(crate) fn roots(path: &Path) -> Result<Arc<RootCertStore>> {
         Ok(Arc::new(roots))
     };
     load().with_context(|| format!("cannot use the CA file {}", path.display()))
+}
+
+/// Returns the earliest expiry among the CAs of a file, in Unix seconds. A CA that was renewed with the same name and key
+/// counts by its latest certificate.
+pub(crate) fn ca_expiry(path: &Path) -> Option<i64> {
+    let mut expiries = BTreeMap::new();
+    for certificate in certificates(path).ok()? {
+        let Ok((_, ca)) = parse_x509_certificate(&certificate) else { continue };
+        let latest = expiries
+            .entry([ca.subject().as_raw(), ca.public_key().raw].concat())
+            .or_insert(i64::MIN);
+        *latest = ca.validity().not_after.timestamp().max(*latest);
+    }
+    expiries.into_values().min()
 }
 
 /// Loads the CAs of the operating system.
@@ -79,14 +105,14 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> 
 }
 
 /// Checks that each certificate of a chain is valid now, and returns the earliest expiry in Unix seconds.
-fn check_chain(chain: &[CertificateDer<'_>]) -> Result<i64> {
+fn check_chain(chain: &[CertificateDer<'_>], oldest: X509Version) -> Result<i64> {
     let mut expires_at = i64::MAX;
     for (index, certificate) in chain.iter().enumerate() {
         let (_, parsed) = parse_x509_certificate(certificate)
             .map_err(|_| anyhow!("it is not an X.509 certificate"))?;
         let it = if index == 0 { "it".into() } else { format!("its issuer {}", parsed.subject()) };
         ensure!(
-            parsed.version() == X509Version::V3,
+            parsed.version().0 >= oldest.0,
             "{it} has no extensions; it needs a subjectAltName"
         );
         let (validity, now) = (parsed.validity(), ASN1Time::now());

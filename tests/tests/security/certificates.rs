@@ -1,13 +1,13 @@
 //! TLS: who gets in, and the error for each mistake.
 
-use std::{fs, io::Write as _, os::unix::fs::PermissionsExt as _};
+use std::{fs, io::Write as _, os::unix::fs::PermissionsExt as _, process::Command};
 
 use kv::wire::{self, Greeting, Purpose};
 use rcgen::{CertificateParams, Issuer, KeyPair, date_time_ymd};
 use rustix::process::Signal;
 use tests::{
     cluster::{Cluster, read_all, stream},
-    process::{Process, orrery, refused},
+    process::{Process, eventually, orrery, refused},
 };
 
 use crate::{Client, Files, args, assert_has, encode, text};
@@ -192,4 +192,116 @@ fn certs_keeps_keys_private_and_replaces_nothing_unasked() {
     assert_eq!(read(), before);
     files.certs("certs", &["--renew"]);
     assert!(read()[0] == before[0] && read()[1] != before[1]);
+}
+
+#[test]
+fn poll_loads_replaced_files_once_they_match() {
+    let files = Files::new();
+    files.certs("new", &[]);
+    let node = Cluster::start(1, &args(&files.node_tls(), &[]));
+    let replace = |name| files.write(&format!("certs/{name}"), &files.read(&format!("new/{name}")));
+    let info = |ca| Client::tls(node.address(0), &files.path(ca)).try_ask("INFO security");
+    replace("localhost.key");
+    node.nodes[0].logs("failed to reload");
+    assert_has(&info("certs/ca.crt").unwrap(), &["does not match"]);
+    replace("localhost.crt");
+    replace("ca.crt");
+    assert!(
+        !eventually("the new certificate", || info("new/ca.crt").ok()).contains("reload_error")
+    );
+}
+
+#[test]
+fn expiry_covers_the_cas() {
+    let files = Files::new();
+    issue_expired(&files);
+    let bundle =
+        files.write("bundle.crt", &(files.read("certs/ca.crt") + &files.read("expired.crt")));
+    let client_ca = [files.node_tls(), vec!["--tls-client-ca".into(), bundle]].concat();
+    for flags in [files.tls("bundle.crt", "certs/localhost"), client_ca] {
+        let node = Cluster::start(1, &args(&flags, &["--client-tls", "optional"]));
+        let info = Client::plain(node.address(0)).ask("INFO security");
+        assert_has(&info, &["certificate_expires_at:1609459200", "bundle.crt"]);
+    }
+}
+
+#[test]
+fn plain_http_to_a_tls_port_gets_an_http_error() {
+    let files = Files::new();
+    let node = Cluster::start(1, &args(&files.node_tls(), &["--http", "127.0.0.1:0"]));
+    for address in [node.nodes[0].http_address(), node.address(0), node.peer_address(0)] {
+        let mut client = stream(address);
+        client.write_all(b"GET /healthz HTTP/1.1\r\nHost: test\r\n\r\n").unwrap();
+        assert_has(&String::from_utf8_lossy(&read_all(&client)), &["HTTP/1.0 400", "https://"]);
+    }
+}
+
+#[test]
+fn wildcard_certificate_covers_one_label() {
+    let files = Files::new();
+    files.certs("certs", &["*.db.example,*.other.example"]);
+    let (dir, tls) = (files.path("certs"), files.tls("certs/ca.crt", "certs/_.db.example"));
+    for (peer, is_valid) in [("a.db.example:1", true), ("a.b.db.example:1", false)] {
+        let (code, _, errors) =
+            orrery(&[&["config", "check"], &args(&tls, &["--advertise-peer", peer])[..]].concat());
+        assert_eq!(code == Some(0), is_valid, "{errors}");
+    }
+    assert_has(
+        &refused(&["certs", "--dir", &dir, "--renew", "*.db.example"]),
+        &["also names *.other"],
+    );
+    for host in ["*", "*.example", "a.*.example", "a*.db.example", "*.10.0.0.1", "db.example."] {
+        assert_eq!(orrery(&["certs", "--dir", &dir, host]).0, Some(2), "{host}");
+    }
+}
+
+#[test]
+fn foreign_ca_gives_a_valid_certificate_or_the_cause() {
+    if !Command::new("openssl").arg("version").output().is_ok_and(|output| output.status.success())
+    {
+        return tests::skip("foreign CAs need openssl");
+    }
+    let files = Files::new();
+    let openssl = |line: &str| {
+        let output =
+            Command::new("openssl").args(line.split(' ')).current_dir(&files.0).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+    };
+    let create = |name: &str, flags: &str| {
+        let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+        openssl(&format!("req -x509 {key} -keyout {name}.key -out {name}.crt -subj {flags}"));
+    };
+    let (dir, tls) = (files.path(""), files.tls("ca.crt", "localhost"));
+    let (issue, check) = (
+        ["certs", "--renew", "--dir", &dir],
+        [&["config", "check"], &args(&tls, &[])[..]].concat(),
+    );
+    create("root", "/CN=root");
+    for (flags, root) in [
+        ("/DC=com/DC=example/OU=a/OU=b/CN=ca", "ca"),
+        ("/O=a+OU=b/CN=ca", "ca"),
+        ("/CN=ca -CA root.crt -CAkey root.key", "root"),
+    ] {
+        create("ca", flags);
+        assert_has(&orrery(&issue).2, &["expires within"]);
+        openssl(&format!("verify -CAfile {root}.crt -untrusted localhost.crt localhost.crt"));
+        assert_eq!(orrery(&check).0, Some(0), "{flags}");
+    }
+    let before = files.read("localhost.key");
+    for (extension, cause) in [
+        ("basicConstraints=CA:FALSE", "not a CA"),
+        ("keyUsage=digitalSignature", "keyCertSign"),
+        ("extendedKeyUsage=serverAuth", "clientAuth"),
+        ("nameConstraints=permitted;DNS:db.example", "name constraints"),
+    ] {
+        create("ca", &format!("/CN=ca -addext {extension}"));
+        assert_has(&refused(&issue), &[cause]);
+    }
+    assert_eq!(files.read("localhost.key"), before);
+    create("ca", "/CN=ca");
+    create(
+        "localhost",
+        "/CN=node -sha512 -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE",
+    );
+    assert_has(&orrery(&check).2, &["unsupported signature algorithm"]);
 }

@@ -176,7 +176,7 @@ fn security_metrics(process: &ProcessState, metrics: &mut Metrics) {
         family.add(&[("reason", name)], security.denials.total(of) as f64);
     }
     if let Some(at) = security.tls().expires_at() {
-        let help = "Unix time at which the node's certificate expires.";
+        let help = "Unix time at which the first of the node's certificates and CAs expires.";
         metrics.gauge("orrery_certificate_expiry_timestamp_seconds", help).set(at);
     }
     metrics

@@ -1,8 +1,9 @@
 //! TLS on a node's ports. A port serves TLS and plaintext at the same number, and distinguishes them by the first bytes.
 
 use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
     io::{self, ErrorKind},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -21,12 +22,13 @@ use tracing::warn;
 
 pub use crate::tls::Stream;
 use crate::{
+    secrets::read_text,
     server::config::{
         settings::Settings,
         tls_options::{TlsMode, TlsOptions},
     },
     tls::{
-        Connector, Files,
+        Connector, Files, Remote,
         pem::{self, Identity},
         provider, server_name,
     },
@@ -36,6 +38,9 @@ use crate::{
 const PEER_REJECTION: &[u8] = &[0x15, 3, 3, 0, 2, 2, 70];
 const CLIENT_REJECTION: &[u8] =
     b"-ERR this port requires TLS: use a rediss:// URL, redis-cli --tls, or orrery --tls-ca\r\n";
+const HTTP_REJECTION: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\nthis port requires TLS: use https://\n";
+/// The longest request line by which a plaintext client is recognized as one of HTTP.
+const MAX_REQUEST_LINE_BYTES: usize = 2_048;
 /// How long a rejected connection stays open, so that the other side can read why.
 const LINGER: Duration = Duration::from_millis(300);
 
@@ -44,7 +49,10 @@ const LINGER: Duration = Duration::from_millis(300);
 pub struct Tls {
     clients: Option<Port>,
     peers: Option<(Port, Connector, Arc<RootCertStore>)>,
-    expires_at: Option<i64>,
+    /// The earliest expiry, and its file.
+    expiry: Option<(i64, PathBuf)>,
+    /// Taken before the files were loaded, so that a change during the load causes another.
+    fingerprint: u64,
 }
 
 /// The accepting side of a port.
@@ -61,20 +69,18 @@ impl Tls {
             options.client_ca.is_none() || options.clients != TlsMode::Off,
             "--tls-client-ca cannot require certificates of clients while --client-tls is off"
         );
+        let fingerprint = Self::fingerprint(options);
         let identity = Identity::load(&options.cert, &options.key)?;
-        let mut tls = Self { expires_at: Some(identity.expires_at), ..Self::default() };
+        // rustls ignores the expiry of a CA, but most clients do not.
+        let cas = options.ca.iter().chain(&options.client_ca);
+        let expiries = cas.filter_map(|ca| Some((pem::ca_expiry(ca)?, ca.clone())));
+        let expiry = expiries.chain([(identity.expires_at, options.cert.clone())]).min();
+        let mut tls = Self { expiry, fingerprint, ..Self::default() };
         if options.clients != TlsMode::Off {
             let ca = options.client_ca.as_deref();
             let verifier = ca.map(|ca| verifier(pem::roots(ca)?)).transpose()?;
             let verifier = verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
             tls.clients = Some(Port::new(&identity, verifier, ca, options.clients)?);
-            if check_name(&identity.key.cert[0], &settings.advertise_client).is_err() {
-                warn!(
-                    certificate = %options.cert.display(),
-                    address = settings.advertise_client,
-                    "the certificate does not name the advertised client address; cluster clients and backups will reject it"
-                );
-            }
         }
         if options.peers != TlsMode::Off {
             let ca = options
@@ -100,12 +106,41 @@ impl Tls {
             tls.peers =
                 Some((port, Connector::new(roots.clone(), Some(ca), Some(&identity))?, roots));
         }
+        if tls.clients.is_some()
+            && check_name(&identity.key.cert[0], &settings.advertise_client).is_err()
+        {
+            warn!(
+                certificate = %options.cert.display(),
+                address = settings.advertise_client,
+                "the certificate does not name the advertised client address; cluster clients and backups will reject it"
+            );
+        }
         Ok(tls)
     }
 
-    /// Returns the end of the certificate's validity, in Unix seconds.
+    /// Hashes the contents of the files. Their times would miss a replacement that preserves them.
+    pub fn fingerprint(options: &TlsOptions) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for path in
+            [&options.cert, &options.key].into_iter().chain(&options.ca).chain(&options.client_ca)
+        {
+            read_text(path).ok().hash(&mut hasher);
+        }
+        hasher.finish()
+    }
+
+    pub fn is_loaded_from(&self, fingerprint: u64) -> bool {
+        self.fingerprint == fingerprint
+    }
+
+    /// Returns the earliest expiry among the certificate, its chain and the CAs, in Unix seconds.
     pub fn expires_at(&self) -> Option<i64> {
-        self.expires_at
+        self.expiry.as_ref().map(|(at, _)| *at)
+    }
+
+    /// Returns the file with that expiry.
+    pub fn expiring_file(&self) -> Option<&Path> {
+        self.expiry.as_ref().map(|(_, file)| file.as_path())
     }
 
     /// Waits for a client's first byte, and performs the handshake if it begins one.
@@ -154,8 +189,11 @@ impl Port {
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
-        let files =
-            Files { ca: ca.map(Path::to_path_buf), certificate: Some(identity.path.clone()) };
+        let files = Files {
+            ca: ca.map(Path::to_path_buf),
+            certificate: Some(identity.path.clone()),
+            remote: Remote::Orrery,
+        };
         let is_required = mode == TlsMode::Required;
         Ok(Self { acceptor: Arc::new(config).into(), files: Arc::new(files), is_required })
     }
@@ -175,6 +213,7 @@ impl Port {
                 Err((error, socket)) => (self.files.explain(error), socket),
             }
         } else if self.is_required {
+            let rejection = if is_http(&socket).await? { HTTP_REJECTION } else { rejection };
             socket.write_all(rejection).await?;
             (io::Error::other("plaintext on a port that requires TLS"), socket)
         } else {
@@ -185,6 +224,14 @@ impl Port {
         let _ = timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;
         Err(error)
     }
+}
+
+/// Returns whether the input so far starts with an HTTP request line.
+async fn is_http(socket: &TcpStream) -> io::Result<bool> {
+    let mut input = vec![0; MAX_REQUEST_LINE_BYTES];
+    let length = socket.peek(&mut input).await?;
+    let line = input[..length].split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
+    Ok(line.ends_with(b" HTTP/1.1") || line.ends_with(b" HTTP/1.0"))
 }
 
 fn verifier(roots: Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>> {

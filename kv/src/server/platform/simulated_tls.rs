@@ -1,6 +1,6 @@
 //! The simulated platform has no TLS, so that a simulation does not have to compile it.
 
-use std::io;
+use std::{io, path::Path};
 
 use anyhow::{Result, bail};
 
@@ -14,6 +14,18 @@ pub struct Tls(());
 impl Tls {
     pub fn load(_: &TlsOptions, _: &Settings) -> Result<Self> {
         bail!("a simulated server cannot use TLS")
+    }
+
+    pub fn fingerprint(_: &TlsOptions) -> u64 {
+        0
+    }
+
+    pub fn is_loaded_from(&self, _: u64) -> bool {
+        true
+    }
+
+    pub fn expiring_file(&self) -> Option<&Path> {
+        None
     }
 
     pub fn expires_at(&self) -> Option<i64> {

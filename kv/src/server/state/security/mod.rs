@@ -97,6 +97,22 @@ impl Security {
         let _ = self.reload_users();
     }
 
+    /// Reloads the certificates if their files have changed. Returns the `previous` of the next poll.
+    pub fn poll_certificates(&self, settings: &Settings, previous: Option<u64>) -> Option<u64> {
+        let current = Tls::fingerprint(self.options.tls.as_ref()?);
+        // A failure is retried, because a certificate that is not valid yet becomes so without a change.
+        let old_error = self.tls.error();
+        let is_due = old_error.is_some() || !self.tls().is_loaded_from(current);
+        // Files that differ from the previous poll may be only partly replaced.
+        if is_due && previous == Some(current) {
+            let reloaded = self.tls.reload(|| load_tls(&self.options, settings));
+            if reloaded.is_ok() || self.tls.error() != old_error {
+                log_reload("certificates", &reloaded);
+            }
+        }
+        Some(current)
+    }
+
     /// Returns the errors of the last reloads that failed.
     pub fn reload_error(&self) -> Option<String> {
         joined([self.users.error(), self.tls.error()].iter().flatten().map(String::as_str))
