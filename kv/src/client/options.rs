@@ -127,7 +127,7 @@ impl std::fmt::Debug for Credentials {
 pub(crate) struct Endpoint {
     /// `host:port`
     pub(crate) address: String,
-    is_tls: bool,
+    pub(crate) is_tls: bool,
     user: Option<String>,
     pub(crate) password: Option<Password>,
 }
@@ -152,7 +152,10 @@ impl Endpoint {
             _ => bail!("a URL must start with redis:// or rediss://"),
         };
         ensure!(!url.path().contains('@'), invalid);
-        ensure!(["", "/", "/0"].contains(&url.path()), "a URL can name only database 0");
+        ensure!(
+            ["", "/", "/0"].contains(&url.path()),
+            "a URL can name only database 0; import and export take --redis-db"
+        );
         let authority = url.authority().context(invalid)?.as_str();
         let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
         let has_port = Some(host) != url.host();

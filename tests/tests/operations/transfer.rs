@@ -1,5 +1,8 @@
 //! `orrery import` and `orrery export`, with real Redis servers.
 
+mod completeness;
+mod redis_settings;
+
 use std::{collections::BTreeMap, io::Write as _, net::TcpStream, process::Command};
 
 use redis::Connection;
@@ -49,6 +52,22 @@ impl Redis {
     }
 }
 
+/// Starts two primaries. The first has the hash tag `{b}`, and the second `{a}`.
+fn redis_cluster() -> Option<[Redis; 2]> {
+    let start = || Redis::start(&["--cluster-enabled", "yes"]);
+    let nodes = [start()?, start()?];
+    let mut connections = nodes.each_ref().map(Redis::connect);
+    run::<()>(&mut connections[0], "CLUSTER ADDSLOTSRANGE 0 5000");
+    run::<()>(&mut connections[1], "CLUSTER ADDSLOTSRANGE 5001 16383");
+    run::<()>(&mut connections[0], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[1].port));
+    for connection in &mut connections {
+        eventually("the Redis cluster", || {
+            run::<String>(connection, "CLUSTER INFO").contains("cluster_state:ok").then_some(())
+        });
+    }
+    Some(nodes)
+}
+
 fn run<T: redis::FromRedisValue>(connection: &mut Connection, line: &str) -> T {
     let mut words = line.split(' ');
     redis::cmd(words.next().unwrap()).arg(Vec::from_iter(words)).query(connection).unwrap()
@@ -96,6 +115,19 @@ fn transfer(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
     let address = cluster.address(0).to_string();
     let (code, output, errors) = orrery(&[args, &["--json", "--connect", &address]].concat());
     (code, serde_json::from_str(&output).expect(&errors))
+}
+
+#[track_caller]
+fn assert_fails((code, report): (Option<i32>, Value), cause: &str) {
+    assert!(
+        code == Some(1) && report["error"].as_str().unwrap().contains(cause),
+        "expected {cause:?} in {report}"
+    );
+}
+
+#[track_caller]
+fn assert_copies((code, report): (Option<i32>, Value), keys: usize) {
+    assert!(code == Some(0) && report["copied"] == keys, "expected {keys} keys in {report}");
 }
 
 /// Starts a transfer, and kills it once the target has some keys. Returns how many it has then.
@@ -174,17 +206,7 @@ fn skipped_keys_are_counted_named_and_change_the_exit_code() {
 
 #[test]
 fn redis_cluster_is_a_source_and_a_target() {
-    let start = || Redis::start(&["--cluster-enabled", "yes"]);
-    let Some(nodes) = start().zip(start()).map(<[Redis; 2]>::from) else { return };
-    let mut connections = nodes.each_ref().map(Redis::connect);
-    run::<()>(&mut connections[0], "CLUSTER ADDSLOTSRANGE 0 5000");
-    run::<()>(&mut connections[1], "CLUSTER ADDSLOTSRANGE 5001 16383");
-    run::<()>(&mut connections[0], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[1].port));
-    for connection in &mut connections {
-        eventually("the Redis cluster", || {
-            run::<String>(connection, "CLUSTER INFO").contains("cluster_state:ok").then_some(())
-        });
-    }
+    let Some(nodes) = redis_cluster() else { return };
     let (source, target) = (Cluster::start(2, &["--cluster-clients"]), Cluster::start(1, &[]));
     let contents = generate(3_000);
     load(&mut source.connect(0), &contents);

@@ -35,6 +35,8 @@ pub struct OptionNames {
     pub address: &'static str,
     pub user: &'static str,
     pub password: &'static str,
+    /// Advice for a server that has never replied, if there is a likelier cause than those of a node.
+    pub no_reply: Option<&'static str>,
 }
 
 impl OptionNames {
@@ -43,6 +45,7 @@ impl OptionNames {
         address: "--connect",
         user: "--user",
         password: "--password-file or ORRERY_PASSWORD",
+        no_reply: None,
     };
 }
 
@@ -84,7 +87,11 @@ impl Connection {
                 ClientConnection::new(connector.config.clone(), server_name(address)?)?;
             let handshake = session.complete_io(&mut socket);
             handshake.map_err(|error| {
-                explain(connector.files.explain_handshake(error).into(), true, names)
+                explain(
+                    connector.files.explain_handshake(error).into(),
+                    names.no_reply.is_none(),
+                    names,
+                )
             })?;
             Ok((session, connector))
         });
@@ -93,12 +100,26 @@ impl Connection {
         let mut connection =
             Self { names, socket, tls, input: BytesMut::new(), has_replied: false };
         if let Some(auth) = &credentials.auth {
-            connection.send(auth)?;
-            if let RespValue::Error(error) = connection.next_reply()? {
-                bail!(error);
-            }
+            connection.log_in(auth)?;
         }
         Ok(connection)
+    }
+
+    /// Sends an encoded `AUTH user password`. Redis before 6 has no users, and takes only the password.
+    fn log_in(&mut self, auth: &[u8]) -> Result<()> {
+        use RespValue::{All, Bytes, Error};
+        self.send(auth)?;
+        let Error(mut error) = self.next_reply()? else { return Ok(()) };
+        ensure!(error.starts_with("ERR wrong number of arguments"), error);
+        if let Some((All(words), _)) = RespValue::read(auth)?
+            && let [Bytes(command), Bytes(user), Bytes(password)] = &words[..]
+            && user == b"default"
+        {
+            let Error(second) = self.request(&[command, password])? else { return Ok(()) };
+            error = second;
+        }
+        let OptionNames { user, password, .. } = self.names;
+        bail!(AccessDenied(format!("{error}; check {password}, and omit {user} before Redis 6")))
     }
 
     /// Sends a command and returns its reply.
@@ -131,7 +152,21 @@ impl Connection {
 
     fn send(&mut self, bytes: &[u8]) -> Result<()> {
         let sent = self.with_stream(|stream| stream.write_all(bytes).and_then(|()| stream.flush()));
+        // A server that rejects our certificate may have closed already, and its alert says why.
+        if sent.is_err() && !self.has_replied {
+            self.read_alert()?;
+        }
         sent.context("failed to send the command")
+    }
+
+    fn read_alert(&mut self) -> Result<()> {
+        if let Some((session, connector)) = &mut self.tls
+            && session.read_tls(&mut self.socket).is_ok()
+            && let Err(alert) = session.process_new_packets()
+        {
+            bail!(AccessDenied(connector.files.explain(io::Error::other(alert)).to_string()));
+        }
+        Ok(())
     }
 
     fn next_reply(&mut self) -> Result<RespValue> {
@@ -198,7 +233,14 @@ fn dial(address: &str, names: OptionNames) -> Result<TcpStream> {
 
 /// Explains why there is no reply.
 fn explain(error: anyhow::Error, has_replied: bool, names: OptionNames) -> anyhow::Error {
-    match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+    let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+    if let Some(advice) = names.no_reply
+        && !has_replied
+        && !matches!(kind, Some(ErrorKind::PermissionDenied | ErrorKind::Unsupported))
+    {
+        return error.context(advice);
+    }
+    match kind {
         Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => anyhow!(
             "the node did not reply within {} s; it may be starting, paused or overloaded",
             IO_TIMEOUT.as_secs()

@@ -2,16 +2,21 @@
 //!
 //! Both list the source with SCAN and write each key with one SET, so a run can be repeated after an interruption.
 
+mod info;
 mod report;
+mod server;
+mod slot_map;
 mod store;
 
 use std::{collections::BTreeMap, ffi::OsString, os::unix::ffi::OsStringExt as _, path::PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
 use self::{
+    info::Side,
     report::{Report, Skip},
+    server::Dialer,
     store::{Entry, Shape, Store},
 };
 use super::{
@@ -21,12 +26,16 @@ use super::{
 use crate::{
     client::options::{ConnectOptions, Endpoint},
     core::types::{Key, Limits, MAX_VALUE_BYTES, Value},
+    secrets::without_line_ends,
+    tls::{Connector, pem::Identity},
 };
 
 /// The exit code of a run that has copied all keys but those that it names.
 pub const SKIPPED_KEYS: u8 = 3;
 /// Approximate bytes of values that are read and written together.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// The seconds by which the target's clock may lead the source's. Keys expire that much too early.
+const MAX_CLOCK_LEAD_SECONDS: i64 = 10;
 /// The variable from which redis-cli, too, takes its password.
 const REDIS_PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
 
@@ -34,6 +43,9 @@ const REDIS_OPTIONS: OptionNames = OptionNames {
     address: "the URL",
     user: "the user in the URL",
     password: "--redis-password-file or REDISCLI_AUTH",
+    no_reply: Some(
+        "no valid reply; check the port in the URL, and whether it has TLS (rediss://, --redis-tls-ca)",
+    ),
 };
 
 #[derive(Args)]
@@ -68,6 +80,9 @@ struct RedisArgs {
     /// Use TLS with Redis, and trust the CAs in this file [default for rediss://: those of the operating system]
     #[arg(long, value_name = "FILE")]
     redis_tls_ca: Option<PathBuf>,
+    /// Accept every certificate of those CAs, even one that does not name the server's host.
+    #[arg(long, requires = "redis_tls_ca")]
+    redis_tls_any_name: bool,
     /// Client certificate for Redis.
     #[arg(long, value_name = "FILE", requires = "redis_tls_key")]
     redis_tls_cert: Option<PathBuf>,
@@ -85,9 +100,20 @@ pub enum Direction {
 
 /// Copies the keys. Returns whether none was skipped.
 pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
-    let redis = connect_to_redis(args).with_context(|| format!("Redis at {}", args.url.address))?;
+    let (redis_side, side) = match direction {
+        Direction::Import => (Side::Source, Side::Target),
+        Direction::Export => (Side::Target, Side::Source),
+    };
+    let redis = connect_to_redis(args, redis_side)
+        .with_context(|| format!("Redis at {}", args.url.address))?;
     let connect = &args.node.connect;
-    let orrery = Store::connect(connect.credentials()?, connect.address(), OptionNames::NODE, 0)?;
+    let dialer = Dialer {
+        credentials: connect.credentials()?.clone(),
+        names: OptionNames::NODE,
+        db: 0,
+        side,
+    };
+    let orrery = Store::connect(&dialer, connect.address())?;
     let limits = orrery.limits.with_context(|| {
         format!("{} is not a serving Orrery node (see --connect)", connect.address())
     })?;
@@ -101,6 +127,9 @@ pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
         ));
     }
     let pattern = args.pattern.clone().into_vec();
+    source.check_visibility(&pattern)?;
+    let offsets = target.clock_offset()?.zip(source.clock_offset()?);
+    let clock_lead = offsets.map_or(0, |(target, source)| target.saturating_sub(source));
     let mut report = Report::new((pattern == b"*").then_some(source.size), args.verbose);
     let mut copy = || -> Result<()> {
         for node in 0..source.node_count() {
@@ -111,6 +140,7 @@ pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
                     let mut entries = source.read(node, batch)?;
                     report.vanished(count - entries.len());
                     entries.retain(|entry| fits(entry, &limits, &mut report));
+                    check_clock(clock_lead, &entries)?;
                     if !args.dry_run {
                         target.write(&entries)?;
                     }
@@ -118,13 +148,25 @@ pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
                 }
             }
         }
+        source.verify().context("cannot establish that all keys of the source were read")?;
+        if !args.dry_run {
+            target.verify().context("cannot establish that the target has kept the keys")?;
+        }
         Ok(())
     };
     let result = copy();
     report.finish(result, args.dry_run, args.node.json)
 }
 
-fn connect_to_redis(TransferArgs { url, redis, .. }: &TransferArgs) -> Result<Store> {
+fn check_clock(lead: i64, entries: &[Entry]) -> Result<()> {
+    ensure!(
+        lead <= MAX_CLOCK_LEAD_SECONDS || entries.iter().all(|entry| entry.expires_at.is_none()),
+        "the target's clock leads the source's by {lead} s, so keys would expire early; the limit is {MAX_CLOCK_LEAD_SECONDS} s"
+    );
+    Ok(())
+}
+
+fn connect_to_redis(TransferArgs { url, redis, .. }: &TransferArgs, side: Side) -> Result<Store> {
     if url.password.is_some() {
         print_diagnostic(
             &"warning: other users can see a password in the URL; use --redis-password-file",
@@ -132,14 +174,26 @@ fn connect_to_redis(TransferArgs { url, redis, .. }: &TransferArgs) -> Result<St
     }
     let password = std::env::var_os(REDIS_PASSWORD_VARIABLE).filter(|text| !text.is_empty());
     let options = ConnectOptions {
-        user: None,
-        password: password.map(OsString::into_vec),
+        password: password.map(|text| without_line_ends(&text.into_vec()).into()),
         password_file: redis.redis_password_file.clone(),
-        ca_file: redis.redis_tls_ca.clone(),
-        identity: redis.redis_tls_cert.clone().zip(redis.redis_tls_key.clone()),
+        ..ConnectOptions::default()
     };
-    let credentials = options.load(std::slice::from_ref(url))?;
-    Store::connect(&credentials, &url.address, REDIS_OPTIONS, redis.redis_db)
+    let mut credentials =
+        options.load(std::slice::from_ref(url)).context(REDIS_OPTIONS.password)?;
+    let files = redis.redis_tls_cert.as_ref().zip(redis.redis_tls_key.as_ref());
+    let identity = files
+        .map(|(cert, key)| Identity::load_for_redis(cert, key))
+        .transpose()
+        .context("--redis-tls-cert and --redis-tls-key")?;
+    let ca = redis.redis_tls_ca.as_deref();
+    if url.is_tls || ca.is_some() || identity.is_some() {
+        let connector = Connector::for_redis(ca, identity.as_ref(), redis.redis_tls_any_name);
+        credentials.tls = Some(connector.context("--redis-tls-ca")?);
+    }
+    Store::connect(
+        &Dialer { credentials, names: REDIS_OPTIONS, db: redis.redis_db, side },
+        &url.address,
+    )
 }
 
 /// Reports the keys that cannot be copied, and divides the others into batches. A value that is certain to be too long is

@@ -2,16 +2,20 @@
 
 use std::{
     collections::BTreeMap,
-    thread,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 
+use super::{
+    info::Side,
+    server::{Dialer, Server},
+    slot_map::SlotMap,
+};
 use crate::{
-    cli::client::{Connection, OptionNames},
-    client::options::Credentials,
+    cli::client::print_diagnostic,
     core::{
+        quorum::Level,
         ring::{RING_SIZE, slot_of},
         types::Limits,
     },
@@ -20,11 +24,6 @@ use crate::{
 
 /// The COUNT of each SCAN.
 const PAGE_KEYS: &[u8] = b"1000";
-/// Errors after which a command is sent again. All commands of a transfer are idempotent.
-const TRANSIENT: [&str; 7] =
-    ["BUSY", "CLUSTERDOWN", "LOADING", "PAUSED", "TIMEOUT", "TRYAGAIN", "UNAVAILABLE"];
-const MAX_ATTEMPTS: u32 = 6;
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A string key.
 pub struct Entry {
@@ -44,14 +43,14 @@ pub enum Shape {
 }
 
 pub struct Store {
-    /// One server, or the primaries of a cluster, each with its address.
-    nodes: Vec<(String, Connection)>,
-    /// The index of each slot's node, in a cluster.
-    slots: Vec<usize>,
+    /// One server, or the primaries of a cluster.
+    nodes: Vec<Server>,
+    /// The slots of a cluster at the start of the run.
+    slot_map: Option<SlotMap>,
     /// Whether the servers have PEXPIRETIME and `SET … PXAT`. Before Redis 7, expiry times go by this machine's clock.
     has_absolute_times: bool,
     pub db: u32,
-    /// The number of keys in each database of the first node.
+    /// The number of keys in each database.
     pub keys_per_db: BTreeMap<u32, u64>,
     /// The approximate number of keys.
     pub size: u64,
@@ -60,53 +59,86 @@ pub struct Store {
 }
 
 impl Store {
-    pub fn connect(
-        credentials: &Credentials,
-        address: &str,
-        names: OptionNames,
-        db: u32,
-    ) -> Result<Self> {
-        let mut first = Connection::open(credentials, address, names)?;
-        let info = expect_ok(first.request(&["INFO"])?)?.text().context("INFO returned no text")?;
-        let fields: BTreeMap<&str, &str> =
-            info.lines().filter_map(|line| line.split_once(':')).collect();
-        let number = |name| fields.get(name)?.split('.').next()?.parse::<usize>().ok();
-        let keys_of = |(name, value): (&&str, &&str)| {
-            let keys = value.strip_prefix("keys=")?.split(',').next()?.parse().ok()?;
-            Some((name.strip_prefix("db")?.parse().ok()?, keys))
-        };
-        let mut store = Self {
-            nodes: Vec::new(),
-            slots: Vec::new(),
-            has_absolute_times: number("redis_version") >= Some(7),
-            db,
-            keys_per_db: fields.iter().filter_map(keys_of).collect(),
-            size: 0,
-            limits: number("max_key")
-                .zip(number("max_value"))
-                .map(|(key, value)| Limits { key, value }),
-        };
+    pub fn connect(dialer: &Dialer, address: &str) -> Result<Self> {
+        let mut first = Server::connect(dialer, address)?;
+        let limits = first.info.limits();
         // Any Orrery node serves every key, and its SCAN covers the cluster.
-        if number("cluster_enabled") == Some(1) && store.limits.is_none() {
-            let addresses;
-            (addresses, store.slots) = slot_map(&mut first, address)?;
-            for address in addresses {
-                let connection = Connection::open(credentials, &address, names)?;
-                store.nodes.push((address, connection));
+        let (mut nodes, slot_map) =
+            if first.info.number("cluster_enabled") == Some(1) && limits.is_none() {
+                let map = SlotMap::request(&mut first)?;
+                let primaries = map.addresses.iter().map(|address| {
+                    Server::connect(dialer, address)
+                        .with_context(|| format!("its cluster announces a primary at {address}"))
+                });
+                (primaries.collect::<Result<Vec<_>>>()?, Some(map))
+            } else {
+                (vec![first], None)
+            };
+        let mut keys_per_db = BTreeMap::<u32, u64>::new();
+        for node in &mut nodes {
+            node.info.check_role(dialer.side)?;
+            if node.info.is_replica() {
+                print_diagnostic(&format_args!(
+                    "warning: {} is a replica, and may lack its primary's latest writes",
+                    node.address
+                ));
             }
-        } else {
-            store.nodes.push((address.into(), first));
+            require_quorum(node, dialer.side)?;
+            for (db, keys) in node.info.keys_per_db() {
+                let total = keys_per_db.entry(db).or_default();
+                *total = total.saturating_add(keys);
+            }
         }
-        for (_, connection) in &mut store.nodes {
-            if db != 0 {
-                expect_ok(connection.request(&["SELECT", &db.to_string()])?)?;
+        Ok(Self {
+            has_absolute_times: nodes
+                .iter()
+                .all(|node| node.info.number("redis_version") >= Some(7)),
+            size: keys_per_db.get(&dialer.db).copied().unwrap_or(0),
+            db: dialer.db,
+            nodes,
+            slot_map,
+            keys_per_db,
+            limits,
+        })
+    }
+
+    /// Checks that every server has kept its keys and its slots since the start of the run.
+    pub fn verify(&mut self) -> Result<()> {
+        for node in &mut self.nodes {
+            if let Some(start) = &self.slot_map {
+                ensure!(
+                    SlotMap::request(node)?.has_same_owners(start),
+                    "slots have moved during the run; wait until the resharding or failover has finished"
+                );
             }
-            // Only the progress bar needs this, so a user may lack the permission.
-            if let Ok(RespValue::Number(keys)) = connection.request(&["DBSIZE"]) {
-                store.size = store.size.saturating_add(keys.unsigned_abs());
-            }
+            node.verify().with_context(|| node.address.clone())?;
         }
-        Ok(store)
+        Ok(())
+    }
+
+    /// Orrery's SCAN omits the keys that a user may not read. Detects such a user by an unlikely key that matches `pattern`.
+    pub fn check_visibility(&mut self, pattern: &[u8]) -> Result<()> {
+        if self.limits.is_none() || pattern.iter().any(|byte| b"[\\".contains(byte)) {
+            return Ok(());
+        }
+        let key: Vec<_> =
+            pattern.iter().map(|byte| if b"*?".contains(byte) { 1 } else { *byte }).collect();
+        ensure!(
+            self.nodes[0].probe(&[b"TYPE", &key])?.is_some(),
+            "the user may not run TYPE on all keys, so nothing was copied; grant that, or select its keys with --match"
+        );
+        Ok(())
+    }
+
+    /// Returns the seconds by which the clock behind the expiry times leads this machine's, if the user may read it.
+    pub fn clock_offset(&mut self) -> Result<Option<i64>> {
+        if !self.has_absolute_times {
+            return Ok(Some(0));
+        }
+        let Some(RespValue::All(time)) = self.nodes[0].probe(&[b"TIME"])? else { return Ok(None) };
+        let seconds =
+            time.into_iter().next().and_then(|seconds| seconds.text()?.parse::<i64>().ok());
+        Ok(seconds.map(|seconds| seconds.saturating_sub(unix_millis() / 1_000)))
     }
 
     pub fn node_count(&self) -> usize {
@@ -125,7 +157,7 @@ impl Store {
         }
         let from = cursor.as_deref().unwrap_or(b"0");
         let command: Vec<&[u8]> = vec![b"SCAN", from, b"MATCH", pattern, b"COUNT", PAGE_KEYS];
-        let Some(RespValue::All(reply)) = self.call(node, &[command])?.pop() else {
+        let RespValue::All(reply) = self.nodes[node].request(&command)? else {
             bail!("unexpected reply to SCAN");
         };
         let Ok([RespValue::Bytes(next), RespValue::All(keys)]) = <[_; 2]>::try_from(reply) else {
@@ -184,10 +216,13 @@ impl Store {
         for (Entry { key, value, .. }, time) in entries.iter().zip(&times) {
             let mut command: Vec<&[u8]> = vec![b"SET", key, value];
             command.extend(time.iter().flat_map(|time| [option, time.as_bytes()]));
-            let node = self.slots.get(usize::from(slot_of(key, RING_SIZE).0));
-            commands.entry(node.copied().unwrap_or(0)).or_default().push(command);
+            let slot = usize::from(slot_of(key, RING_SIZE).0);
+            let node = self.slot_map.as_ref().map_or(0, |map| map.slots[slot]);
+            commands.entry(node).or_default().push(command);
         }
-        commands.into_iter().try_for_each(|(node, commands)| self.call(node, &commands).map(drop))
+        commands
+            .into_iter()
+            .try_for_each(|(node, commands)| self.nodes[node].call(&commands).map(drop))
     }
 
     /// Runs two commands on each key.
@@ -199,78 +234,25 @@ impl Store {
     ) -> Result<Vec<(RespValue, RespValue)>> {
         let commands: Vec<_> =
             keys.iter().flat_map(|key| names.map(|name| vec![name, key.as_slice()])).collect();
-        let mut replies = self.call(node, &commands)?.into_iter();
+        let mut replies = self.nodes[node].call(&commands)?.into_iter();
         Ok(std::iter::from_fn(|| replies.next().zip(replies.next())).collect())
-    }
-
-    /// Pipelines commands, and repeats them after a transient error. The only error among the replies is WRONGTYPE.
-    fn call(&mut self, node: usize, commands: &[Vec<&[u8]>]) -> Result<Vec<RespValue>> {
-        let (address, connection) = &mut self.nodes[node];
-        for attempt in 1.. {
-            let replies = connection.pipeline(commands).with_context(|| address.clone())?;
-            let error = replies.iter().find_map(|reply| match reply {
-                RespValue::Error(error) if !error.starts_with("WRONGTYPE") => Some(error),
-                _ => None,
-            });
-            let Some(error) = error else { return Ok(replies) };
-            let code = error.split(' ').next().unwrap_or_default();
-            ensure!(
-                !["MOVED", "ASK"].contains(&code),
-                "{address} replied {error}: the cluster is moving slots; wait until it has finished"
-            );
-            ensure!(
-                TRANSIENT.contains(&code) && attempt < MAX_ATTEMPTS,
-                "{address} replied {error}"
-            );
-            thread::sleep(FIRST_BACKOFF * 2_u32.pow(attempt - 1));
-        }
-        unreachable!("the last attempt returns")
     }
 }
 
-fn expect_ok(reply: RespValue) -> Result<RespValue> {
-    match reply {
-        RespValue::Error(error) => Err(anyhow!(error)),
-        reply => Ok(reply),
+/// Raises an Orrery node's level if its default may read a stale value, or leave a key on one replica.
+fn require_quorum(node: &mut Server, side: Side) -> Result<()> {
+    let (field, access) = match side {
+        Side::Source => ("default_read", "READ"),
+        Side::Target => ("default_write", "WRITE"),
+    };
+    if matches!(node.info.text(field).map(str::parse), Some(Ok(Level::One | Level::Session))) {
+        node.request(&[b"CONSISTENCY", access.as_bytes(), b"QUORUM"])
+            .context("cannot raise the node's default level to QUORUM")?;
     }
+    Ok(())
 }
 
 fn unix_millis() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// Returns the addresses of a cluster's primaries, and the index of each slot's primary among them.
-fn slot_map(connection: &mut Connection, asked: &str) -> Result<(Vec<String>, Vec<usize>)> {
-    let invalid = || anyhow!("unexpected reply to CLUSTER SLOTS");
-    let RespValue::All(ranges) = expect_ok(connection.request(&["CLUSTER", "SLOTS"])?)? else {
-        return Err(invalid());
-    };
-    let (mut addresses, mut slots) = (Vec::new(), vec![None; usize::from(RING_SIZE)]);
-    for range in &ranges {
-        use RespValue::{All, Bytes, Number};
-        let All(range) = range else { return Err(invalid()) };
-        let [Number(first), Number(last), All(primary), ..] = &range[..] else {
-            return Err(invalid());
-        };
-        let address = match &primary[..] {
-            [Bytes(host), Number(port), ..] if host.contains(&b':') => {
-                format!("[{}]:{port}", String::from_utf8_lossy(host))
-            }
-            [Bytes(host), Number(port), ..] if !host.is_empty() => {
-                format!("{}:{port}", String::from_utf8_lossy(host))
-            }
-            // Without a host, the node is on that of the one that was asked.
-            [_, Number(port), ..] => {
-                format!("{}:{port}", asked.rsplit_once(':').map_or(asked, |(host, _)| host))
-            }
-            _ => return Err(invalid()),
-        };
-        let index = addresses.iter().position(|known| *known == address).unwrap_or(addresses.len());
-        addresses.extend((index == addresses.len()).then_some(address));
-        let [first, last] = [first, last].map(|slot| usize::try_from(*slot).unwrap_or(usize::MAX));
-        slots.get_mut(first..=last).ok_or_else(invalid)?.fill(Some(index));
-    }
-    let slots = slots.into_iter().collect::<Option<_>>();
-    Ok((addresses, slots.context("some slots of the cluster have no primary")?))
 }
