@@ -1,6 +1,6 @@
 //! The limits of scripts. A script that exceeds one writes nothing, and the node keeps serving.
 
-use std::thread;
+use std::{io::Write as _, thread};
 
 use tests::{
     cluster::{Cluster, PATIENT},
@@ -83,6 +83,8 @@ fn script_that_outgrows_its_memory_is_stopped() {
     for body in [
         doubling,
         "return #('a'):rep(2^30)",
+        "pcall(string.gsub, ('a'):rep(2^15), '.+', ('%0'):rep(2^15))",
+        &format!("pcall(error) pcall(pcall, function() {doubling} end)"),
         "local t = {} for i = 1, 1e9 do t[i] = {unpack(t, 1, 5000)} end",
         &format!("pcall(function() {doubling} end) return 1"),
     ] {
@@ -102,27 +104,98 @@ fn ordinary_patterns_run_on_long_strings() {
     cluster.session(0).expect(&[
         (&format!(r#"EVAL "{time}" 0"#), "[1970, 01, 02, 10, 20, 30]"),
         (&format!(r#"EVAL "{fields}" 0"#), "20000"),
+        (r#"EVAL "return #(' ' .. ('a'):rep(5000) .. ' '):match('^%s*(.-)%s*$')" 0"#, "5000"),
+        (r#"EVAL "return #(('p'):rep(5000) .. ' b c'):match('(%S+)%s+(%S+)%s+(%S+)')" 0"#, "5000"),
+        (r#"EVAL "return #('a'):rep(2^15):match(('a?'):rep(2^15))" 0"#, "32768"),
+        (r#"EVAL "string.find('a', ('.'):rep(2^16 + 1))" 0"#, "ERR …limit of 65536 bytes"),
         (r#"EVAL "error({code = 1})" 0"#, "ERR unknown error"),
     ]);
 }
 
 #[test]
-fn costly_patterns_are_refused_before_they_run() {
-    let cluster = Cluster::start(1, &PATIENT);
+fn time_limit_interrupts_pattern_matching() {
     let backtracking = "('a'):rep(5000), ('a*'):rep(20) .. 'b'";
-    for body in [
+    let bodies = [
         format!("string.find({backtracking})"),
-        format!("string.match({backtracking})"),
+        format!("pcall(string.match, {backtracking})"),
         format!("string.gmatch({backtracking})()"),
         format!("string.gsub({backtracking}, '')"),
-        "local s = ('a'):rep(100) s:find(('a?'):rep(50) .. s)".into(),
-        "local s = ('a'):rep(2^10):rep(2^10) s:find('.-.-b')".into(),
-        "string.find('a', ('%a'):rep(129))".into(),
-    ] {
-        assert_stopped(&cluster, &[(&body, "ERR …pattern…")]);
+        format!("string.gsub({backtracking}, {{}})"),
+        "string.gsub(('a'):rep(2^19), '', ('%0'):rep(2^19))".into(),
+        "string.find(('('):rep(2^20), '%b()')".into(),
+        "local s = ('a'):rep(2^20) string.find(s:rep(3), s .. 'b', 1, true)".into(),
+    ];
+    let cases = bodies.each_ref().map(|body: &String| (body.as_str(), TIME));
+    assert_stopped(&Cluster::start(1, &PATIENT), &cases);
+}
+
+#[test]
+fn memory_limit_does_not_count_garbage() {
+    let script = "local s, kept = ('a'):rep(2^10):rep(2^10), {} \
+                  for i = 1, 40 do kept[i % 9 + 1] = s .. i end return #kept";
+    assert_eq!(eval(&mut Cluster::start(1, &PATIENT).session(0), script), "9");
+}
+
+#[test]
+fn random_generator_belongs_to_one_run() {
+    let cluster = Cluster::start(1, &PATIENT);
+    let mut session = cluster.session(0);
+    let draw = "for i = 1, 5000 do math.random() end return math.random(1e9)";
+    let seeded =
+        session.pipeline(&vec![format!(r#"EVAL "math.randomseed(7) {draw}" 0"#); 16].join("\n"));
+    assert!(seeded.iter().all(|number| *number == seeded[0]), "{seeded:?}");
+    eval(&mut session, "math.randomseed(7)");
+    let unseeded = eval(&mut session, draw);
+    assert_ne!(unseeded, seeded[0]);
+    assert_ne!(unseeded, eval(&mut session, draw));
+}
+
+/// Occupies every script thread for this many seconds. Returns the connection that waits for those scripts.
+fn occupy_threads(cluster: &Cluster, seconds: usize) -> Session {
+    let mut session = cluster.session(0);
+    let endless = vec![r#"EVAL "while true do end" 0"#; 8 * seconds].join("\n");
+    session.send(&format!("PING\n{endless}")).unwrap();
+    assert_eq!(session.receive().unwrap(), "PONG");
+    session
+}
+
+/// Waits for the scripts before it on the key, and returns the value.
+const READ_BY_SCRIPT: &str = r#"EVAL "return redis.call('GET', KEYS[1])" 1 k"#;
+
+#[test]
+fn client_deadline_keeps_a_script_from_overwriting_a_later_write() {
+    let cluster = Cluster::start(1, &PATIENT);
+    let (mut hasty, mut other) = (cluster.session(0), cluster.session(0));
+    hasty.expect(&[("CLIENT DEADLINE 5", "OK")]);
+    // The deadline passes while the script runs, and then while it waits.
+    for is_waiting in [false, true] {
+        let _busy = is_waiting.then(|| occupy_threads(&cluster, 1));
+        hasty.ask(&after_write("k", "for i = 1, 5e6 do end"));
+        other.expect(&[("SET k later", "OK"), (READ_BY_SCRIPT, "later")]);
     }
-    let longest = "return string.find(('a'):rep(128), ('%a'):rep(128))";
-    assert_eq!(eval(&mut cluster.session(0), longest), "1");
+}
+
+#[test]
+fn broken_connection_cancels_its_waiting_script() {
+    let cluster = Cluster::start(1, &PATIENT);
+    let _busy = occupy_threads(&cluster, 2);
+    let (mut stream, mut other) = (cluster.stream(0), cluster.session(0));
+    stream.write_all(format!("PING\r\n{}\r\n", after_write("k", "")).as_bytes()).unwrap();
+    // Closing with an unread reply resets the connection.
+    stream.peek(&mut [0]).unwrap();
+    drop(stream);
+    other.wait_for("INFO clients", "…connected_clients:2…");
+    other.expect(&[("SET k later", "OK"), (READ_BY_SCRIPT, "later")]);
+}
+
+#[test]
+fn wait_for_a_script_thread_is_bounded() {
+    let cluster = Cluster::start(1, &["--request-timeout", "100ms"]);
+    let mut session = occupy_threads(&cluster, 3);
+    let replies: Vec<_> = (0..24).map(|_| session.receive().unwrap()).collect();
+    let overdue = replies.iter().filter(|it| is_like(it, "UNAVAILABLE …nothing was written…"));
+    assert!(overdue.count() >= 16, "{replies:?}");
+    session.wait_for(r#"EVAL "return 1" 0"#, "1");
 }
 
 #[test]
@@ -204,13 +277,19 @@ fn each_call_of_a_script_needs_the_permission_of_its_user() {
     session.expect(&[
         ("AUTH app any", "OK"),
         (&delete, "NOPERM …'del'…"),
+        (r#"EVAL "return redis.acl_check_cmd('GET', 'app:k')" 0"#, "1"),
+        (r#"EVAL "return redis.acl_check_cmd('GET', 'other')" 0"#, "nil"),
+        (r#"EVAL "return redis.acl_check_cmd('DEL', 'app:k')" 0"#, "nil"),
         (&after_write("other", ""), "NOPERM …"),
         ("AUTH reader any", "OK"),
         (&after_write("app:k", ""), "NOPERM …"),
         (&after_write("app:k", "").replace("EVAL", "EVAL_RO"), "NOPERM …"),
         (r#"EVAL_RO "return redis.call('GET', KEYS[1])" 1 app:k"#, "before"),
     ]);
-    admin.expect(&[("MGET app:k other", "[before, nil]")]);
+    admin.expect(&[
+        ("MGET app:k other", "[before, nil]"),
+        ("ACL LOG", "…object, del, username, app…"),
+    ]);
 }
 
 #[test]

@@ -3,6 +3,12 @@
 //! same names.
 
 #[cfg(not(madsim))]
+mod lua_limits;
+#[cfg(not(madsim))]
+mod lua_pattern;
+#[cfg(not(madsim))]
+mod lua_strings;
+#[cfg(not(madsim))]
 mod real;
 #[cfg(not(madsim))]
 mod real_lua;

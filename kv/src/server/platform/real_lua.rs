@@ -3,8 +3,9 @@
 
 use std::{
     cell::RefCell,
+    hash::{BuildHasher as _, RandomState},
     thread,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use mlua::{
@@ -14,14 +15,16 @@ use mlua::{
 use sha1::{Digest as _, Sha1};
 use tokio::sync::oneshot;
 
+use super::{
+    lua_limits::{MEMORY_LIMIT_MIB, TIME_LIMIT, check_deadline, check_size, out_of_memory},
+    lua_strings::{self, SCRIPT_NAME},
+};
 use crate::resp::codec::{
     args::OwnedArgs,
     reply::{self, Dialect},
     reply_parser::RespValue,
 };
 
-const TIME_LIMIT: Duration = Duration::from_secs(1);
-const MEMORY_LIMIT_MIB: usize = 16;
 /// The number of instructions between two checks of the time limit.
 const INSTRUCTIONS_PER_CHECK: u32 = 100;
 const MAX_REPLY_MIB: usize = 4;
@@ -51,7 +54,8 @@ pub fn compile_script(source: &[u8]) -> Result<(), String> {
     interpreter().and_then(|lua| compile(&lua, source).map(drop)).map_err(|error| describe(&error))
 }
 
-/// Runs a script with its key and arguments, and returns the encoded reply. `call` runs its commands.
+/// Runs a script with its key and arguments, and returns the encoded reply. `call` runs its commands, and
+/// `is_permitted` checks one against the rules of its user.
 ///
 /// # Errors
 ///
@@ -61,6 +65,7 @@ pub(in crate::server) fn run_script(
     (key, args): (Option<&[u8]>, &OwnedArgs),
     dialect: Dialect,
     call: &mut dyn FnMut(&OwnedArgs) -> RespValue,
+    is_permitted: &dyn Fn(&OwnedArgs) -> Result<bool, String>,
 ) -> Result<Vec<u8>, String> {
     let (deadline, call) = (Instant::now() + TIME_LIMIT, RefCell::new(call));
     let check_time = move || check_deadline(deadline);
@@ -72,22 +77,19 @@ pub(in crate::server) fn run_script(
         lua.globals().set("ARGV", strings(&lua, args.args().from(0))?)?;
         let (has_returned, result): (bool, Value) = lua.scope(|scope| {
             let call = scope.create_function(|lua, words: Variadic<LuaString>| {
-                // The words may all be one large string.
-                if words.iter().map(|word| word.as_bytes().len()).sum::<usize>()
-                    > MEMORY_LIMIT_MIB << 20
-                {
-                    return Err(mlua::Error::runtime(OUT_OF_MEMORY));
+                check_time()?;
+                to_lua(lua, call.borrow_mut()(&command_of(&words)?))
+            })?;
+            let is_permitted = scope.create_function(|lua, words: Variadic<LuaString>| {
+                match is_permitted(&command_of(&words)?) {
+                    Ok(verdict) => Ok(Value::Boolean(verdict)),
+                    Err(error) => to_lua(lua, RespValue::Error(error)),
                 }
-                let args = OwnedArgs::new(words.iter().map(LuaString::as_bytes));
-                to_lua(lua, call.borrow_mut()(&args))
             })?;
-            let sha1 = lua.create_function(|_, text: LuaString| {
-                Ok(data_encoding::HEXLOWER.encode(&Sha1::digest(text.as_bytes())))
-            })?;
-            let check_time = lua.create_function(move |_, ()| check_time())?;
-            lua.load(include_str!("sandbox.lua"))
-                .set_name("=sandbox")
-                .call((script, call, sha1, check_time))
+            let host = host_table(&lua, deadline)?;
+            host.raw_set("call", call)?;
+            host.raw_set("is_permitted", is_permitted)?;
+            lua.load(include_str!("sandbox.lua")).set_name("=sandbox").call((script, host))
         })?;
         let mut out = Vec::new();
         match has_returned {
@@ -106,12 +108,44 @@ pub(in crate::server) fn run_script(
     })
 }
 
-fn check_deadline(deadline: Instant) -> mlua::Result<()> {
-    if Instant::now() < deadline { Ok(()) } else { Err(mlua::Error::runtime("time limit")) }
+fn command_of(words: &[LuaString]) -> mlua::Result<OwnedArgs> {
+    // The words may all be one large string.
+    check_size(words.iter().map(|word| word.as_bytes().len()).sum())?;
+    Ok(OwnedArgs::new(words.iter().map(LuaString::as_bytes)))
 }
 
-/// Lua's text for a failed allocation.
-const OUT_OF_MEMORY: &str = "not enough memory";
+/// Returns what `sandbox.lua` needs from Rust, apart from commands.
+fn host_table(lua: &Lua, deadline: Instant) -> mlua::Result<Table> {
+    let sha1hex = lua.create_function(move |_, text: LuaString| {
+        check_deadline(deadline)?;
+        Ok(data_encoding::HEXLOWER.encode(&Sha1::digest(text.as_bytes())))
+    })?;
+    let check_error =
+        lua.create_function(move |lua, (reason, is_out_of_memory): (Value, bool)| {
+            check_deadline(deadline)?;
+            match reason {
+                _ if is_out_of_memory => Err(out_of_memory()),
+                Value::Error(error) => catch(lua, &error).map(Value::String),
+                other => Ok(other),
+            }
+        })?;
+    let host = lua.create_table_from([("sha1hex", sha1hex), ("check_error", check_error)])?;
+    host.raw_set("seed", RandomState::new().hash_one(deadline) as u32)?;
+    lua_strings::register(lua, &host, deadline)?;
+    Ok(host)
+}
+
+/// Returns the text that a script sees for the error of a Rust function, unless it must not catch that error.
+fn catch(lua: &Lua, error: &mlua::Error) -> mlua::Result<LuaString> {
+    match error {
+        mlua::Error::CallbackError { cause, .. } | mlua::Error::BadArgument { cause, .. } => {
+            catch(lua, cause)
+        }
+        mlua::Error::MemoryError(_) => Err(out_of_memory()),
+        mlua::Error::RuntimeError(text) => lua.create_string(text),
+        other => lua.create_string(other.to_string()),
+    }
+}
 
 fn interpreter() -> mlua::Result<Lua> {
     let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
@@ -121,7 +155,7 @@ fn interpreter() -> mlua::Result<Lua> {
 
 /// Compiles source text. Lua does not verify bytecode, so that is refused.
 fn compile(lua: &Lua, source: &[u8]) -> mlua::Result<Function> {
-    lua.load(source).set_name("@user_script").set_mode(ChunkMode::Text).into_function()
+    lua.load(source).set_name(SCRIPT_NAME).set_mode(ChunkMode::Text).into_function()
 }
 
 fn strings<'a>(lua: &Lua, words: impl Iterator<Item = &'a [u8]>) -> mlua::Result<Table> {
@@ -138,7 +172,7 @@ fn describe(error: &mlua::Error) -> String {
             format!("ERR Error compiling script (new function): {message}")
         }
         mlua::Error::CallbackError { cause, .. } => describe(cause),
-        error if error.to_string().contains(OUT_OF_MEMORY) => {
+        mlua::Error::MemoryError(_) => {
             format!(
                 "ERR script exceeded its memory limit of {MEMORY_LIMIT_MIB} MiB; nothing was written"
             )

@@ -1,16 +1,18 @@
 -- The environment of a script. Runs it, and returns whether it returned, and its result or error text.
 --
 -- The time limit is checked between Lua instructions only, so each C function that could run for long is bounded here.
-local script, call, sha1hex, check_time = ...
-local error, pcall, rawget, select, tonumber, tostring, type = error, pcall, rawget, select, tonumber, tostring, type
+local script, host = ...
+local error, rawget, select, tonumber, tostring, type = error, rawget, select, tonumber, tostring, type
 local find, format, gsub, sub, rep = string.find, string.format, string.gsub, string.sub, string.rep
-local insert, ipairs, max, sort, unpack = table.insert, ipairs, math.max, table.sort, unpack
+local concat, insert, ipairs, sort, unpack, xpcall = table.concat, table.insert, ipairs, table.sort, unpack, xpcall
+local floor, max, modf, next_match = math.floor, math.max, math.modf, host.next_match
 
--- Matching recurses in C for each item of a pattern.
-local MAX_PATTERN_BYTES = 256
-local MAX_MATCH_STEPS = 2e8
 -- Lua's own limit on the results of a call. Its unpack overflows before it checks that.
 local MAX_RESULTS = 8000
+
+-- Lua 5.1 does not collect when an allocation fails. Early, complete cycles keep garbage from using up the memory limit.
+collectgarbage("setpause", 125)
+collectgarbage("setstepmul", 0)
 
 -- These reach files, load bytecode, or run code that the time limit does not interrupt.
 for _, name in ipairs({
@@ -24,97 +26,111 @@ local function message_of(reason)
     return type(reason) == "table" and rawget(reason, "err") or reason
 end
 
--- A script must not catch the error that a limit raises.
+-- Lua calls a handler for every error but a failed allocation, which distinguishes that from a text of the script.
+local was_raised = false
+local function on_error(reason)
+    was_raised = true
+    return reason
+end
+
+-- Takes the results of a protected call. A script must not catch the error that a limit raises.
+local function checked(ok, ...)
+    if ok then return ok, ... end
+    local reason = host.check_error((...), not was_raised and ... == "not enough memory")
+    was_raised = false
+    local _, position_end = find(type(reason) == "string" and reason or "", "^sandbox:%d%d?%d?: ")
+    return false, position_end and sub(reason, position_end + 1) or reason
+end
+
 local function caught(ok, ...)
     if ok then return ok, ... end
-    check_time()
-    local reason = ...
-    if (type(reason) == "string" or type(reason) == "userdata") and find(tostring(reason), "not enough memory", 1, true) then
-        error(reason, 0)
-    end
-    return false, message_of(reason)
+    return false, message_of((...))
 end
-function _G.pcall(...) return caught(pcall(...)) end
+local function pcall(...)
+    local call, count = { ... }, select("#", ...)
+    return caught(checked(xpcall(function() return call[1](unpack(call, 2, count)) end, on_error)))
+end
+_G.pcall = pcall
 
 -- Lua would run the handler with the time limit switched off, so it runs after the call instead.
 local function handled(handler, ok, ...)
     if ok then return ok, ... end
     return false, (handler((...)))
 end
-function _G.xpcall(body, handler) return handled(handler, caught(pcall(body))) end
+function _G.xpcall(body, handler) return handled(handler, pcall(body)) end
 
--- Splits a pattern into its items, each with its repetition, and leaves out the parentheses. A balance or a back reference
--- reads any number of bytes, so it counts as a repetition of any byte.
-local function items_of(pattern)
-    local items, at = {}, 1
-    while at <= #pattern do
-        local first, last, item = sub(pattern, at, at), at, nil
-        if find(pattern, "^%%[b%d]", at) then
-            item, last = { class = ".", times = "-" }, at + (sub(pattern, at + 1, at + 1) == "b" and 3 or 1)
-        elseif first == "%" then
-            last = at + 1
-        elseif first == "[" then
-            last = at + (sub(pattern, at + 1, at + 1) == "^" and 2 or 1)
-            repeat
-                last = last + (sub(pattern, last, last) == "%" and 2 or 1)
-            until last > #pattern or sub(pattern, last, last) == "]"
+local function bad_argument(number, name, reason)
+    error(format("bad argument #%d to '%s' (%s)", number, name, reason), 0)
+end
+local function is_text(value) return type(value) == "string" or type(value) == "number" end
+local function check_text(value, number, name)
+    if not is_text(value) then bad_argument(number, name, "string expected, got " .. type(value)) end
+end
+local function to_integer(value, number, name)
+    return (modf(tonumber(value) or bad_argument(number, name, "number expected, got " .. type(value))))
+end
+
+string.find, string.match = host.find, host.match
+
+function string.gmatch(text, pattern)
+    check_text(text, 1, "gmatch")
+    check_text(pattern, 2, "gmatch")
+    -- Here a caret is not an anchor.
+    if sub(pattern, 1, 1) == "^" then pattern = "%" .. pattern end
+    local from = 0
+    local function advance(first, last, ...)
+        if first then from = max(first, last) end
+        return ...
+    end
+    return function() return advance(next_match(text, pattern, from)) end
+end
+string.gfind = string.gmatch
+
+function string.gsub(text, pattern, replacement, max_count)
+    local kind = type(replacement)
+    if kind ~= "function" and kind ~= "table" then return host.gsub(text, pattern, replacement, max_count) end
+    check_text(text, 1, "gsub")
+    check_text(pattern, 2, "gsub")
+    max_count = max_count == nil and 1 / 0 or to_integer(max_count, 4, "gsub")
+    if sub(pattern, 1, 1) == "^" and max_count > 1 then max_count = 1 end
+    local pieces, copied, from, count = {}, 0, 0, 0
+    local function replace(first, last, ...)
+        if not first then return false end
+        local value
+        if kind == "table" then value = replacement[(...)] else value = replacement(...) end
+        if value then
+            if not is_text(value) then error("invalid replacement value (a " .. type(value) .. ")", 3) end
+            pieces[#pieces + 1], copied = sub(text, copied + 1, first - 1) .. value, last
         end
-        if not item and first ~= "(" and first ~= ")" then
-            local is_repeated = find(pattern, "^[*+?-]", last + 1)
-            item = { class = sub(pattern, at, last), times = is_repeated and sub(pattern, last + 1, last + 1) or "" }
-            last = last + #item.times
-        end
-        items[#items + 1], at = item, last + 1
+        from = max(first, last)
+        return true
     end
-    return items
+    while count < max_count and replace(next_match(text, pattern, from)) do count = count + 1 end
+    pieces[#pieces + 1] = sub(text, copied + 1)
+    return concat(pieces), count
 end
 
--- Returns whether a repetition can end in one place only: at the end of the text, or before a byte that it does not match.
-local function has_one_end(item, following, is_last)
-    local literal = following.times == "" and gsub(following.class, "^%%(%p)$", "%1")
-    if following.class == "$" then return is_last and literal end
-    return literal and #literal == 1 and following.class ~= "." and not find(literal, item.class)
+-- C's generator is shared by the process. This is POSIX's lrand48, as in Redis, with its state in halves of 24 bits.
+local high, low
+function math.randomseed(seed)
+    seed = to_integer(seed, 1, "randomseed") % 2 ^ 32
+    high, low = floor(seed / 2 ^ 8), seed % 2 ^ 8 * 2 ^ 16 + 0x330E
 end
+math.randomseed(host.seed)
 
--- Returns the number of nested scans of the text in the worst case of a match, and the number of optional items.
-local function count_choices(pattern)
-    local items, scans, optional, has_run = items_of(pattern), 0, 0, false
-    for index, item in ipairs(items) do
-        if item.times == "?" then
-            optional = optional + 1
-        -- A final greedy repetition ends the match.
-        elseif item.times ~= "" and (index < #items or item.times == "-") then
-            local is_run = index < #items and has_one_end(item, items[index + 1], index + 1 == #items)
-            scans, has_run = scans + (is_run and 0 or 1), has_run or is_run
-        end
-    end
-    return scans + (has_run and 1 or 0), optional
+function math.random(first, last, excess)
+    local product = low * 0xECE66D + 0xB
+    local rest = product % 2 ^ 24
+    high, low = (high * 0xECE66D + low * 0x5DE + (product - rest) / 2 ^ 24) % 2 ^ 24, rest
+    local fraction = (high * 2 ^ 7 + (low - low % 2 ^ 17) / 2 ^ 17) % (2 ^ 31 - 1) / (2 ^ 31 - 1)
+    if first == nil and last == nil then return fraction end
+    if excess ~= nil then error("wrong number of arguments", 2) end
+    local count = 2
+    if last == nil then first, last, count = 1, first, 1 end
+    first, last = to_integer(first, 1, "random"), to_integer(last, count, "random")
+    if first > last then bad_argument(count, "random", "interval is empty") end
+    return first + floor(fraction * (last - first + 1))
 end
-
--- Refuses a match whose worst case is too large.
-local function check_match(text, pattern, is_plain, may_anchor)
-    check_time()
-    local length, size = #tostring(text), #tostring(pattern)
-    local steps = length * size / 32
-    if not is_plain then
-        if size > MAX_PATTERN_BYTES then error("pattern exceeds the limit of 256 bytes", 3) end
-        local is_anchored = may_anchor and sub(pattern, 1, 1) == "^"
-        local scans, optional = count_choices(sub(pattern, is_anchored and 2 or 1))
-        steps = (size / 8 + 1) * 2 ^ optional
-        for scan = 1, max(scans + (is_anchored and 0 or 1), 1) do steps = steps * (length + scan) / scan end
-    end
-    if steps > MAX_MATCH_STEPS then error("pattern is too complex for a string of this length", 3) end
-end
-for _, name in ipairs({ "find", "match", "gmatch", "gsub" }) do
-    local original = string[name]
-    string[name] = function(text, pattern, ...)
-        if type(text) == "table" or type(pattern) == "table" then error("string expected, got table", 2) end
-        local is_literal = type(pattern) == "string" and not find(pattern, "[%^$*+?.(%[%%-]")
-        check_match(text, pattern, name == "find" and (is_literal or (select(2, ...))), name ~= "gmatch")
-        return original(text, pattern, ...)
-    end
-end
-string.gfind = nil
 
 function string.rep(text, count) return rep(text, text == "" and 0 or count) end
 
@@ -147,7 +163,13 @@ function table.sort(list, is_less)
     end)
 end
 
-local function run_command(...)
+-- With a C function to call, these would run no instruction.
+for _, name in ipairs({ "foreach", "foreachi" }) do
+    local original = table[name]
+    table[name] = function(list, visit) return original(list, function(key, value) return visit(key, value) end) end
+end
+
+local function with_command(run, ...)
     local words, count = { ... }, select("#", ...)
     if count == 0 then return { err = "ERR Please specify at least one argument for this redis lib call" } end
     for index = 1, count do
@@ -156,18 +178,20 @@ local function run_command(...)
             return { err = "ERR Lua redis lib command arguments must be strings or integers" }
         end
     end
-    return call(unpack(words))
+    return run(unpack(words))
+end
+
+local function raise_if_error(reply)
+    if type(reply) == "table" and reply.err then error(reply) end
+    return reply
 end
 
 local WRONG_ARGUMENT = { err = "ERR wrong number or type of arguments" }
 
 redis = {
-    pcall = run_command,
-    call = function(...)
-        local reply = run_command(...)
-        if type(reply) == "table" and reply.err then error(reply) end
-        return reply
-    end,
+    pcall = function(...) return with_command(host.call, ...) end,
+    call = function(...) return raise_if_error(with_command(host.call, ...)) end,
+    acl_check_cmd = function(...) return raise_if_error(with_command(host.is_permitted, ...)) end,
     error_reply = function(text)
         if type(text) ~= "string" then return WRONG_ARGUMENT end
         text = gsub(text, "^%-", "")
@@ -176,11 +200,18 @@ redis = {
     status_reply = function(text) return type(text) == "string" and { ok = text } or WRONG_ARGUMENT end,
     sha1hex = function(...)
         if select("#", ...) ~= 1 then error({ err = "ERR wrong number of arguments" }) end
-        return sha1hex(tostring((...)))
+        return host.sha1hex(is_text(...) and ... or "")
     end,
     setresp = function(version) if version ~= 2 then error("only RESP version 2 is supported", 2) end end,
     replicate_commands = function() return true end,
+    set_repl = function(targets)
+        if targets ~= 3 then error({ err = "ERR only redis.REPL_ALL is supported, because every write is replicated" }) end
+    end,
     log = function() end,
+    debug = function() end,
+    breakpoint = function() return false end,
+    REDIS_VERSION = "7.0.0", REDIS_VERSION_NUM = 0x070000,
+    REPL_NONE = 0, REPL_AOF = 1, REPL_REPLICA = 2, REPL_SLAVE = 2, REPL_ALL = 3,
     LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
 }
 
@@ -189,7 +220,7 @@ setmetatable(_G, {
     __newindex = function() error("Attempt to modify a readonly table", 2) end,
 })
 
-local ok, result = pcall(script)
+local ok, result = checked(xpcall(script, on_error))
 if ok then return true, result end
 if type(result) ~= "table" then return false, "ERR " .. tostring(result) end
 return false, type(message_of(result)) == "string" and message_of(result) or "ERR unknown error"

@@ -25,6 +25,7 @@ pub(in crate::server) fn run_script(
     (key, _): (Option<&[u8]>, &OwnedArgs),
     _: Dialect,
     call: &mut dyn FnMut(&OwnedArgs) -> RespValue,
+    _: &dyn Fn(&OwnedArgs) -> Result<bool, String>,
 ) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
     for line in source.split(|byte| *byte == b'\n') {

@@ -1,7 +1,7 @@
 //! The script cache, its exchange with peers, and the scripts that wait for a key.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
@@ -62,16 +62,36 @@ pub enum ScriptMessage {
     Flush,
 }
 
+/// The client that waits for a script command.
+#[derive(Clone)]
+pub struct Caller {
+    pub request: RequestId,
+    /// The era of its connection.
+    pub era: Era,
+    pub received: Instant,
+    /// The end of its CLIENT DEADLINE, no later than the session times the command out.
+    pub deadline: Option<Instant>,
+    /// The bytes that its session is charged for the command. The session drops them when it ends.
+    pub charge: Weak<usize>,
+}
+
+impl Caller {
+    /// Returns whether the client may have stopped waiting, and written something newer since.
+    pub fn is_gone(&self) -> bool {
+        self.charge.strong_count() == 0 || self.deadline.is_some_and(|due| due <= Instant::now())
+    }
+}
+
 /// A call of a script.
 pub struct ScriptCall {
-    /// The session's request, and the era of its connection.
-    pub request: (RequestId, Era),
+    pub caller: Caller,
     pub source: Arc<[u8]>,
     pub args: OwnedArgs,
     pub user: Arc<User>,
+    /// The client's address, for ACL LOG.
+    pub address: String,
     pub dialect: Dialect,
     pub is_read_only: bool,
-    pub received: Instant,
 }
 
 /// The scripts of a node.

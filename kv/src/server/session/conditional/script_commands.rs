@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use super::{Started, script_runner, wait_if};
 use crate::{
-    core::{
-        conditional::NO_VERSION,
-        types::{Key, RequestId},
-    },
+    core::{conditional::NO_VERSION, types::Key},
     node::io::delivery::SessionRequest,
     resp::{
         codec::{
@@ -25,7 +22,7 @@ use crate::{
         },
         state::{
             Server,
-            scripts::{MAX_SCRIPT_BYTES, ScriptCall, ScriptId},
+            scripts::{Caller, MAX_SCRIPT_BYTES, ScriptCall, ScriptId},
         },
     },
 };
@@ -52,10 +49,10 @@ impl Session {
         match spec.own_name() {
             "load" => {
                 let source = source_of(args.get(2))?;
-                let request = self.begin_script(None, source.len());
+                let caller = self.begin_script(None, source.len());
                 // A pipelined EVALSHA must find the script.
                 self.is_exclusive = true;
-                server.spawn(load(server.clone(), request, source));
+                server.spawn(load(server.clone(), caller, source));
             }
             "exists" => self.reply_with(|out, _| {
                 reply::array(out, args.len() - 2);
@@ -96,14 +93,13 @@ impl Session {
             (server.scripts.get(id), OwnedArgs::new(args.from(3 + usize::from(key.is_some()))));
         // A connection fetches one script at a time.
         self.is_exclusive |= cached.is_none();
-        let request = self.begin_script(
+        let caller = self.begin_script(
             key.as_ref(),
             args.bytes() + cached.as_ref().map_or(0, |source| source.len()),
         );
-        let era = self.handle.as_ref().expect("admission requires a serving node").era;
+        let (address, _) = self.connection.address_and_name();
         let user = self.auth.shared_user().expect("only a user may run a script");
-        let (dialect, is_read_only, received) =
-            (self.dialect, spec.flags.contains(&"readonly"), Instant::now());
+        let (dialect, is_read_only) = (self.dialect, spec.flags.contains(&"readonly"));
         server.clone().spawn(async move {
             let source = match cached {
                 Some(source) => Some(source),
@@ -112,45 +108,45 @@ impl Session {
                 }
             };
             let Some(source) = source else {
-                return script_runner::answer(&server, request, Err(NO_SCRIPT.into()), NO_VERSION);
+                return script_runner::answer(
+                    &server,
+                    caller.request,
+                    Err(NO_SCRIPT.into()),
+                    NO_VERSION,
+                );
             };
-            let call = ScriptCall {
-                request: (request, era),
-                source,
-                args,
-                user,
-                dialect,
-                is_read_only,
-                received,
-            };
+            let call = ScriptCall { caller, source, args, user, address, dialect, is_read_only };
             script_runner::submit(&server, key, call).await;
         });
         Ok(())
     }
 
     /// Adds a command whose encoded reply a task will supply, and which holds `bytes` until then.
-    fn begin_script(&mut self, key: Option<&Key>, bytes: usize) -> RequestId {
+    fn begin_script(&mut self, key: Option<&Key>, bytes: usize) -> Caller {
+        let (received, bytes) = (Instant::now(), Arc::new(bytes));
+        let charge = Arc::downgrade(&bytes);
         let sequence = self.pipeline.begin_conditional(ReplyKind::Encoded(bytes), 1);
         match key {
             Some(key) => self.track(sequence, key, Access::Exclusive),
             None => self.pipeline.sent_keyless(),
         }
-        SessionRequest {
-            session: self.handle.as_ref().expect("admission requires a serving node").session,
-            sequence,
-        }
-        .id()
+        let handle = self.handle.as_ref().expect("admission requires a serving node");
+        let request = SessionRequest { session: handle.session, sequence }.id();
+        let deadline = self.pipeline.deadline.map(|limit| received + limit);
+        Caller { request, era: handle.era, received, deadline, charge }
     }
 }
 
 /// Caches a script that compiles.
-async fn load(server: Arc<Server>, request: RequestId, source: Arc<[u8]>) {
+async fn load(server: Arc<Server>, caller: Caller, source: Arc<[u8]>) {
+    let is_wanted = || script_runner::keeps_waiting(&server, &caller);
+    let Some(permit) = script_runner::wait_for_thread(&server, is_wanted).await else { return };
     let compiled =
-        script_runner::on_thread(&server, move || compile_script(&source).map(|()| source)).await;
+        script_runner::on_thread(permit, move || compile_script(&source).map(|()| source)).await;
     let encoded = compiled.flatten().map(|source| {
         let mut out = Vec::new();
         reply::bulk(&mut out, server.scripts.insert(&source).hex().as_bytes());
         out
     });
-    script_runner::answer(&server, request, encoded, NO_VERSION);
+    script_runner::answer(&server, caller.request, encoded, NO_VERSION);
 }

@@ -3,8 +3,18 @@
 //!
 //! A conflict comes with the current record. The loser thus skips the read that the winner needs next, and coordinators
 //! take turns on a hot key.
+//!
+//! A script runs only on a record that was read while its client still waited. So its commit cannot overwrite what the
+//! client writes after a timeout.
 
-use std::{future::poll_fn, sync::Arc, time::Instant};
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use tokio::{sync::SemaphorePermit, time::sleep};
 
 use crate::{
     core::{
@@ -16,30 +26,39 @@ use crate::{
     },
     node::{Batch, Ports as _, io::delivery::SessionRequest},
     resp::{
+        acl::Denial,
         codec::{
             args::{Args, OwnedArgs},
             reply::{self, Dialect},
             reply_parser::RespValue,
         },
         command::statement::{Statement, Values},
-        table::{Lookup, spec::CommandSpec},
+        error::excerpt,
+        table::{Lookup, spec::CommandSpec, unsupported},
     },
     server::{
         platform::{on_script_thread, run_script},
         session::{node_handle::NodeHandle, write_guard},
-        state::{Server, scripts::ScriptCall},
+        state::{
+            Server,
+            scripts::{Caller, ScriptCall},
+            security::denial_log::Reason,
+        },
     },
 };
 
 /// Maximum number of scripts that are committed together.
 const MAX_GROUP: usize = 64;
-/// A script fails once it has waited for its key for this many request timeouts.
+/// A script fails once it has waited for its key or for a thread for this many request timeouts.
 const PATIENCE_TIMEOUTS: u32 = 5;
 /// Maximum size of the reply to one command of a script, in bytes.
 const MAX_CALL_REPLY_BYTES: usize = 4 * 1024 * 1024;
+/// The interval at which waiting scripts are checked for a timeout or a closed connection.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-const CONTENDED: &str =
-    "UNAVAILABLE other writes kept changing the key; nothing was written; retry";
+const OVERDUE: &str = "UNAVAILABLE the script waited too long for other scripts, or other writes kept changing its key; \
+                       nothing was written; retry";
+const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
 const NO_THREAD: &str =
     "BUSY failed to start a thread for the script; nothing was done; retry later";
 
@@ -57,20 +76,60 @@ pub(super) fn answer(server: &Server, request: RequestId, outcome: Outcome, vers
     server.node.ports().sessions().answer(vec![(request, reply)]);
 }
 
-/// Runs work on a script thread, as soon as one is free.
-pub(super) async fn on_thread<T: Send + 'static>(
+fn fail(server: &Server, caller: &Caller, failure: Failure) {
+    server.node.ports().sessions().answer(vec![(caller.request, Reply::Failed(failure))]);
+}
+
+/// Returns whether a command may still run. Otherwise answers it, because a session counts each request until its reply.
+pub(super) fn keeps_waiting(server: &Server, caller: &Caller) -> bool {
+    let max_wait = server.settings.node.request_timeout.duration() * PATIENCE_TIMEOUTS;
+    if caller.is_gone() {
+        fail(server, caller, Failure::Timeout);
+        false
+    } else if caller.received.elapsed() > max_wait {
+        answer(server, caller.request, Err(OVERDUE.into()), NO_VERSION);
+        false
+    } else {
+        true
+    }
+}
+
+/// Waits for a permit to start a script thread, for as long as it is wanted.
+pub(super) async fn wait_for_thread(
     server: &Server,
+    mut is_wanted: impl FnMut() -> bool,
+) -> Option<SemaphorePermit<'_>> {
+    let mut acquire = pin!(server.scripts.threads.acquire());
+    loop {
+        let permit = tokio::select! {
+            biased;
+            permit = &mut acquire => Some(permit.expect("the semaphore is never closed")),
+            () = sleep(POLL_INTERVAL) => None,
+        };
+        if !is_wanted() {
+            return None;
+        }
+        if permit.is_some() {
+            return permit;
+        }
+    }
+}
+
+/// Runs work on a script thread.
+pub(super) async fn on_thread<T: Send + 'static>(
+    _permit: SemaphorePermit<'_>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, String> {
-    let _permit = server.scripts.threads.acquire().await;
     on_script_thread(work).await.ok_or_else(|| NO_THREAD.into())
 }
 
 /// Runs a script, or leaves it to the task that works on its key.
 pub(super) async fn submit(server: &Arc<Server>, key: Option<Key>, call: ScriptCall) {
     let Some(key) = key else {
-        let (request, owner) = (call.request.0, server.clone());
-        let outcome = on_thread(server, move || run(&owner, &call, None, &mut Values::new())).await;
+        let is_wanted = || keeps_waiting(server, &call.caller);
+        let Some(permit) = wait_for_thread(server, is_wanted).await else { return };
+        let (request, owner) = (call.caller.request, server.clone());
+        let outcome = on_thread(permit, move || run(&owner, &call, None, &mut Values::new())).await;
         return answer(server, request, outcome.flatten(), NO_VERSION);
     };
     if !server.scripts.waiting.push(&key, call) {
@@ -84,27 +143,36 @@ pub(super) async fn submit(server: &Arc<Server>, key: Option<Key>, call: ScriptC
 /// Runs scripts on a key until their result is committed, and answers each of them.
 async fn run_group(mut handle: NodeHandle, key: &Key, mut calls: Vec<ScriptCall>) {
     let server = handle.server.clone();
-    let fail = |calls: Vec<ScriptCall>, failure| {
-        let replies = calls.iter().map(|call| (call.request.0, Reply::Failed(failure)));
-        server.node.ports().sessions().answer(replies.collect());
-    };
-    fail(calls.extract_if(.., |call| call.request.1 != handle.era).collect(), Failure::Paused);
+    for call in calls.extract_if(.., |call| call.caller.era != handle.era) {
+        fail(&server, &call.caller, Failure::Paused);
+    }
+    // Reads may keep failing, and the queue must not outlast its limit then.
+    drop_overdue(&server, key, &mut calls);
+    if calls.is_empty() {
+        return;
+    }
     let read = Request::Get { key: key.clone(), level: Level::Quorum, at_least: None };
     let mut reply =
         match request(&mut handle, |batch, id| server.node.request(batch, id, read)).await {
             Reply::Failed(Failure::Timeout) => Reply::Failed(Failure::Unavailable),
             other => other,
         };
-    let patience = server.settings.node.request_timeout.duration() * PATIENCE_TIMEOUTS;
     while let Reply::Found(record) = reply {
-        for late in calls.extract_if(.., |call| Instant::now() > call.received + patience) {
-            answer(&server, late.request.0, Err(CONTENDED.into()), NO_VERSION);
-        }
+        let is_wanted = || {
+            drop_overdue(&server, key, &mut calls);
+            !calls.is_empty()
+        };
+        let Some(permit) = wait_for_thread(&server, is_wanted).await else { return };
         let before = record.as_ref().and_then(|record| record.value.clone());
-        let (outcomes, after) = run_all(&server, key, &mut calls, before.clone()).await;
+        let (outcomes, after) = run_all(&server, permit, key, &mut calls, before.clone()).await;
+        if after != before && calls.iter().any(|call| call.caller.is_gone()) {
+            // The others may have seen its writes, so they run again without it.
+            reply = Reply::Found(record);
+            continue;
+        }
         // A value that has expired by this node's clock only needs the tombstone that a command leaves.
         let is_unchanged = after == before && (record.is_none() || before.is_some());
-        reply = if is_unchanged || calls.is_empty() {
+        reply = if is_unchanged {
             Reply::Written(record.map_or(NO_VERSION, |record| record.version))
         } else {
             let operation = after.map_or(Operation::Delete, |value| {
@@ -116,13 +184,29 @@ async fn run_group(mut handle: NodeHandle, key: &Key, mut calls: Vec<ScriptCall>
             request(&mut handle, |batch, id| server.node.command(batch, id, command)).await
         };
         if let Reply::Written(version) = reply {
-            return calls
-                .iter()
-                .zip(outcomes)
-                .for_each(|(call, outcome)| answer(&server, call.request.0, outcome, version));
+            return calls.iter().zip(outcomes).for_each(|(call, outcome)| {
+                answer(&server, call.caller.request, outcome, version)
+            });
         }
     }
-    fail(calls, if let Reply::Failed(failure) = reply { failure } else { Failure::Timeout });
+    let failure = if let Reply::Failed(failure) = reply { failure } else { Failure::Timeout };
+    calls.iter().for_each(|call| fail(&server, &call.caller, failure));
+}
+
+/// Drops the calls that may no longer run, from a group and from the queue behind it. No queued call joins the group,
+/// because it may have arrived after the group's read.
+fn drop_overdue(server: &Server, key: &Key, group: &mut Vec<ScriptCall>) {
+    let (waiting, size) = (&server.scripts.waiting, group.len());
+    // Taking from an empty queue would end this task's role as the key's worker.
+    if size == 0 {
+        return;
+    }
+    waiting.put_back(key, std::mem::take(group));
+    *group = waiting.take(key, usize::MAX).expect("the group was just put back");
+    let mut queued = group.split_off(size);
+    group.retain(|call| keeps_waiting(server, &call.caller));
+    queued.retain(|call| keeps_waiting(server, &call.caller));
+    waiting.put_back(key, queued);
 }
 
 /// Sends one request to the node, and waits for its reply.
@@ -143,6 +227,7 @@ async fn request(handle: &mut NodeHandle, add: impl FnOnce(&mut Batch, RequestId
 /// The scripts that do not get their turn within a request timeout go back to the queue, so that slow ones commit too.
 async fn run_all(
     server: &Arc<Server>,
+    permit: SemaphorePermit<'_>,
     key: &Key,
     calls: &mut Vec<ScriptCall>,
     value: Option<Value>,
@@ -158,7 +243,7 @@ async fn run_all(
             due.map(|(_, call)| run(&owner, call, Some(&own_key), &mut values)).collect();
         (outcomes, values.into_values().next())
     };
-    let (outcomes, value) = on_thread(server, work)
+    let (outcomes, value) = on_thread(permit, work)
         .await
         .unwrap_or_else(|error| (vec![Err(error); shared.len()], value));
     *calls = Arc::into_inner(shared).expect("the work has ended, and dropped what it held");
@@ -175,29 +260,65 @@ fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, values: &mut Value
         let parse = |spec, args| {
             Statement::parse(spec, args, &limits, &|| now).map_err(|error| error.to_string())
         };
-        let statement = check_command(call, args.args()).and_then(|spec| parse(spec, args.args()));
+        let statement =
+            check_command(server, call, args.args()).and_then(|spec| parse(spec, args.args()));
         statement
             .and_then(|it| run_statement(server, &it, key, &limits, &mut changed))
             .unwrap_or_else(RespValue::Error)
     };
-    let encoded =
-        run_script(&call.source, (key.map(Key::as_bytes), &call.args), call.dialect, &mut command)?;
+    let is_permitted = |args: &OwnedArgs| {
+        look_up(args.args()).map(|spec| call.user.check(spec, args.args()).is_ok())
+    };
+    let encoded = run_script(
+        &call.source,
+        (key.map(Key::as_bytes), &call.args),
+        call.dialect,
+        &mut command,
+        &is_permitted,
+    )?;
     *values = changed;
     Ok(encoded)
 }
 
-/// Looks up a command of a script, and checks that the call may run it.
-fn check_command(call: &ScriptCall, args: Args<'_>) -> Result<&'static CommandSpec, String> {
-    let Lookup::Entry(spec) = CommandSpec::lookup(args.get(0), args.from(1)) else {
-        return Err("ERR Unknown Redis command called from script".into());
-    };
-    if !spec.takes_count(args.len()) {
-        return Err("ERR Wrong number of args calling Redis command from script".into());
+/// Looks up a command of a script.
+fn look_up(args: Args<'_>) -> Result<&'static CommandSpec, String> {
+    match CommandSpec::lookup(args.get(0), args.from(1)) {
+        Lookup::Entry(spec) if spec.takes_count(args.len()) => Ok(spec),
+        Lookup::Entry(_) => {
+            Err("ERR Wrong number of args calling Redis command from script".into())
+        }
+        Lookup::NoSubcommand(spec) => {
+            Err(format!("{UNKNOWN_COMMAND}: '{}|{}'", spec.name, excerpt(args.get(1))))
+        }
+        Lookup::Nothing => {
+            let name = excerpt(args.get(0));
+            Err(match unsupported::why(args.get(0)) {
+                Some(reason) => format!("{UNKNOWN_COMMAND}: '{name}' is not supported: {reason}"),
+                None => format!("{UNKNOWN_COMMAND}: '{name}'"),
+            })
+        }
     }
+}
+
+/// Looks up a command of a script, and checks that the call may run it.
+fn check_command(
+    server: &Server,
+    call: &ScriptCall,
+    args: Args<'_>,
+) -> Result<&'static CommandSpec, String> {
+    let spec = look_up(args)?;
     if spec.flags.contains(&"noscript") {
         return Err("ERR This Redis command is not allowed from script".into());
     }
-    call.user.check(spec, args).map_err(|denial| denial.to_string())?;
+    call.user.check(spec, args).map_err(|denial| {
+        let (reason, object) = match denial {
+            Denial::Command(name) => (Reason::Command, name.into()),
+            Denial::Key(key) => (Reason::Key, excerpt(key)),
+        };
+        let (user, client) = (call.user.name().into(), format!("addr={}", call.address));
+        server.process.security.denials.record(reason, object, user, client);
+        denial.to_string()
+    })?;
     match call.is_read_only && spec.flags.contains(&"write") {
         true => Err("ERR Write commands are not allowed from read-only scripts.".into()),
         false => Ok(spec),

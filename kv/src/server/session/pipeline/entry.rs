@@ -143,7 +143,7 @@ impl Entry {
                 values * size_of::<Option<Value>>() + self.results.bytes()
             }
             ReplyKind::Get | ReplyKind::Query(_) | ReplyKind::Update(_) => value_bytes,
-            ReplyKind::Encoded(bytes) => bytes + value_bytes,
+            ReplyKind::Encoded(bytes) => **bytes + value_bytes,
             ReplyKind::Block(block) => block.bytes + self.results.bytes(),
             ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush => self.results.bytes(),
             ReplyKind::Written | ReplyKind::Exists | ReplyKind::Del(_) => 0,

@@ -201,7 +201,7 @@ impl Pipeline {
             ReplyKind::Literal(bytes) => self.held_bytes += bytes.len(),
             ReplyKind::Del(keys) => self.deletes.extend(keys.iter().map(|key| (hash(key), first))),
             ReplyKind::Mget => self.held_bytes += count as usize * size_of::<Option<Value>>(),
-            ReplyKind::Encoded(bytes) => self.held_bytes += bytes,
+            ReplyKind::Encoded(bytes) => self.held_bytes += **bytes,
             ReplyKind::Block(block) => self.held_bytes += block.bytes,
             ReplyKind::Get
             | ReplyKind::Query(_)

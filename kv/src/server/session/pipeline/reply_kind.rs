@@ -1,5 +1,7 @@
 //! Reply kinds, and the follow-up requests that a reply can trigger.
 
+use std::sync::Arc;
+
 use super::block::Block;
 use crate::{
     core::{
@@ -39,8 +41,8 @@ pub(crate) enum ReplyKind {
     Update(Box<(KeyOperation, Limits)>),
     /// The reply to EXEC.
     Block(Box<Block>),
-    /// The value is the encoded reply of a script, whose arguments take this many bytes.
-    Encoded(usize),
+    /// The value is the encoded reply of a script, whose arguments take this many bytes. Dropping them cancels the script.
+    Encoded(Arc<usize>),
 }
 
 /// The kind of access that a request makes to its key.

@@ -1,0 +1,343 @@
+//! The patterns of Lua 5.1. Lua's own matcher cannot be interrupted and recurses without a bound, so this one replaces it.
+//!
+//! A pattern has no alternatives, so every match passes all its items in order. Backtracking thus keeps one choice for
+//! each repetition at most, and need not undo captures: they are set again.
+
+use std::{ops::Range, time::Instant};
+
+use mlua::{Error, Result};
+
+use super::lua_limits::StepMeter;
+
+/// Bounds the memory of the parsed items.
+const MAX_PATTERN_BYTES: usize = 64 * 1024;
+/// As in Lua.
+const MAX_CAPTURES: usize = 32;
+
+/// A set of bytes.
+#[derive(Clone, Copy)]
+enum Class<'a> {
+    Any,
+    Byte(u8),
+    /// The byte after a percent sign.
+    Escape(u8),
+    /// The text between brackets.
+    Set(&'a [u8]),
+}
+
+impl<'a> Class<'a> {
+    /// Splits a class off the start of a pattern.
+    fn parse(pattern: &'a [u8]) -> Parsed<'a, Self> {
+        match pattern {
+            [] | [b'%'] => Err("malformed pattern (ends with '%')"),
+            [b'%', name, rest @ ..] => Ok((Self::Escape(*name), rest)),
+            [b'.', rest @ ..] => Ok((Self::Any, rest)),
+            [b'[', rest @ ..] => {
+                let mut end = usize::from(rest.starts_with(b"^"));
+                // The first member may be a closing bracket.
+                while let Some(member) = rest.get(end) {
+                    end += if *member == b'%' { 2 } else { 1 };
+                    if rest.get(end) == Some(&b']') {
+                        return Ok((Self::Set(&rest[..end]), &rest[end + 1..]));
+                    }
+                }
+                Err("malformed pattern (missing ']')")
+            }
+            [byte, rest @ ..] => Ok((Self::Byte(*byte), rest)),
+        }
+    }
+
+    fn contains(self, byte: u8) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Byte(own) => own == byte,
+            Self::Escape(name) => escape_contains(name, byte),
+            Self::Set([b'^', members @ ..]) => !set_contains(members, byte),
+            Self::Set(members) => set_contains(members, byte),
+        }
+    }
+
+    /// Returns the cost of testing one byte.
+    fn steps(self) -> usize {
+        if let Self::Set(members) = self { members.len() } else { 1 }
+    }
+}
+
+fn escape_contains(name: u8, byte: u8) -> bool {
+    let is_member = match name.to_ascii_lowercase() {
+        b'a' => byte.is_ascii_alphabetic(),
+        b'c' => byte.is_ascii_control(),
+        b'd' => byte.is_ascii_digit(),
+        b'l' => byte.is_ascii_lowercase(),
+        b'p' => byte.is_ascii_punctuation(),
+        b's' => matches!(byte, b' ' | b'\t'..=b'\r'),
+        b'u' => byte.is_ascii_uppercase(),
+        b'w' => byte.is_ascii_alphanumeric(),
+        b'x' => byte.is_ascii_hexdigit(),
+        b'z' => byte == 0,
+        _ => return name == byte,
+    };
+    is_member != name.is_ascii_uppercase()
+}
+
+fn set_contains(mut members: &[u8], byte: u8) -> bool {
+    loop {
+        let (is_member, rest) = match members {
+            [] => return false,
+            // A range ended in the first half of an escape, and Lua applies the second half to the bracket.
+            [b'%'] => return byte == b']',
+            [b'%', name, rest @ ..] => (escape_contains(*name, byte), rest),
+            [low, b'-', high, rest @ ..] => ((*low..=*high).contains(&byte), rest),
+            [member, rest @ ..] => (*member == byte, rest),
+        };
+        if is_member {
+            return true;
+        }
+        members = rest;
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Item<'a> {
+    Greedy { class: Class<'a>, min: usize, max: usize },
+    Lazy(Class<'a>),
+    Frontier(Class<'a>),
+    Balanced { open: u8, close: u8 },
+    Open(usize),
+    Close(usize),
+    Position(usize),
+    BackReference(usize),
+    End,
+    // Lua reports a mistake only if a match gets that far.
+    Malformed(&'static str),
+}
+
+/// A part of a pattern and the text after it, or a mistake.
+type Parsed<'a, T> = std::result::Result<(T, &'a [u8]), &'static str>;
+
+#[derive(Default)]
+struct PatternParser {
+    captures: usize,
+    unclosed: Vec<usize>,
+}
+
+impl PatternParser {
+    fn item<'a>(&mut self, pattern: &'a [u8]) -> Parsed<'a, Item<'a>> {
+        Ok(match pattern {
+            [b'(', ..] if self.captures == MAX_CAPTURES => return Err("too many captures"),
+            [b'(', b')', rest @ ..] => {
+                self.captures += 1;
+                (Item::Position(self.captures - 1), rest)
+            }
+            [b'(', rest @ ..] => {
+                self.unclosed.push(self.captures);
+                self.captures += 1;
+                (Item::Open(self.captures - 1), rest)
+            }
+            [b')', rest @ ..] => {
+                (Item::Close(self.unclosed.pop().ok_or("invalid pattern capture")?), rest)
+            }
+            [b'$'] => (Item::End, &pattern[1..]),
+            [b'%', b'b', open, close, rest @ ..] => {
+                (Item::Balanced { open: *open, close: *close }, rest)
+            }
+            [b'%', b'b', ..] => return Err("unbalanced pattern"),
+            [b'%', b'f', b'[', ..] => {
+                let (class, rest) = Class::parse(&pattern[2..])?;
+                (Item::Frontier(class), rest)
+            }
+            [b'%', b'f', ..] => return Err("missing '[' after '%f' in pattern"),
+            [b'%', digit @ b'0'..=b'9', rest @ ..] => {
+                let index = digit.checked_sub(b'1').map(usize::from);
+                let closed = index.filter(|it| *it < self.captures && !self.unclosed.contains(it));
+                (Item::BackReference(closed.ok_or("invalid capture index")?), rest)
+            }
+            _ => {
+                let (class, rest) = Class::parse(pattern)?;
+                let greedy = |min, max| Item::Greedy { class, min, max };
+                match rest {
+                    [b'*', rest @ ..] => (greedy(0, usize::MAX), rest),
+                    [b'+', rest @ ..] => (greedy(1, usize::MAX), rest),
+                    [b'?', rest @ ..] => (greedy(0, 1), rest),
+                    [b'-', rest @ ..] => (Item::Lazy(class), rest),
+                    _ => (greedy(1, 1), rest),
+                }
+            }
+        })
+    }
+}
+
+/// A captured value.
+#[derive(Clone, Copy)]
+pub enum Capture<'a> {
+    Text(&'a [u8]),
+    /// Counts from 1.
+    Position(usize),
+}
+
+/// A repetition that can end elsewhere.
+struct Choice {
+    item: usize,
+    min_end: usize,
+    end: usize,
+}
+
+/// Matches one pattern in one text.
+pub struct Matcher<'a> {
+    text: &'a [u8],
+    items: Vec<Item<'a>>,
+    /// The offset at which each capture starts, and its value once it is closed.
+    captures: Vec<(usize, Option<Capture<'a>>)>,
+    choices: Vec<Choice>,
+    pub is_anchored: bool,
+    pub meter: StepMeter,
+}
+
+impl<'a> Matcher<'a> {
+    pub fn new(text: &'a [u8], pattern: &'a [u8], deadline: Instant) -> Result<Self> {
+        if pattern.len() > MAX_PATTERN_BYTES {
+            let message = format!("pattern exceeds the limit of {MAX_PATTERN_BYTES} bytes");
+            return Err(Error::runtime(message));
+        }
+        let is_anchored = pattern.starts_with(b"^");
+        let mut rest = &before_nul(pattern)[usize::from(is_anchored)..];
+        let (mut parser, mut items) = (PatternParser::default(), Vec::new());
+        while !rest.is_empty() {
+            let (item, after) = parser.item(rest).unwrap_or_else(|it| (Item::Malformed(it), &[]));
+            items.push(item);
+            rest = after;
+        }
+        let (captures, meter) = (vec![(0, None); parser.captures], StepMeter::new(deadline));
+        Ok(Self { text, items, captures, choices: Vec::new(), is_anchored, meter })
+    }
+
+    /// Returns the first match that starts at an offset, or after it unless the pattern is anchored.
+    pub fn find(&mut self, from: usize) -> Result<Option<Range<usize>>> {
+        for start in from..=self.text.len() {
+            self.meter.charge(1)?;
+            let end = self.match_at(start)?;
+            if end.is_some() || self.is_anchored {
+                return Ok(end.map(|end| start..end));
+            }
+        }
+        Ok(None)
+    }
+
+    pub fn capture_count(&self) -> usize {
+        self.captures.len()
+    }
+
+    /// Returns a capture of the last match. Without captures, the entire match is the first.
+    pub fn capture(&self, index: usize, found: &Range<usize>) -> Result<Capture<'a>> {
+        match self.captures.get(index) {
+            Some((_, value)) => value.ok_or_else(|| Error::runtime("unfinished capture")),
+            None if index == 0 => Ok(Capture::Text(&self.text[found.clone()])),
+            None => Err(Error::runtime("invalid capture index")),
+        }
+    }
+
+    fn match_at(&mut self, mut at: usize) -> Result<Option<usize>> {
+        self.choices.clear();
+        let mut item = 0;
+        while item < self.items.len() {
+            self.meter.charge(1)?;
+            if let Some(end) = self.match_item(item, at)? {
+                at = end;
+            } else if let Some(choice) = self.backtrack()? {
+                (item, at) = (choice.item, choice.end);
+                self.choices.push(choice);
+            } else {
+                return Ok(None);
+            }
+            item += 1;
+        }
+        Ok(Some(at))
+    }
+
+    /// Takes the latest repetition that has another end, and moves it there.
+    fn backtrack(&mut self) -> Result<Option<Choice>> {
+        while let Some(choice) = self.choices.pop() {
+            if let Item::Lazy(class) = self.items[choice.item] {
+                if self.has_at(class, choice.end)? {
+                    return Ok(Some(Choice { end: choice.end + 1, ..choice }));
+                }
+            } else if choice.end > choice.min_end {
+                return Ok(Some(Choice { end: choice.end - 1, ..choice }));
+            }
+        }
+        Ok(None)
+    }
+
+    fn has_at(&mut self, class: Class<'_>, at: usize) -> Result<bool> {
+        self.meter.charge(class.steps())?;
+        Ok(at < self.text.len() && class.contains(self.text[at]))
+    }
+
+    /// Returns the preferred end of an item that starts at an offset.
+    fn match_item(&mut self, item: usize, at: usize) -> Result<Option<usize>> {
+        let text = self.text;
+        match self.items[item] {
+            Item::Greedy { class, min, max } => {
+                let (min_end, mut end) = (at + min, at);
+                while end - at < max && self.has_at(class, end)? {
+                    end += 1;
+                }
+                if end > min_end {
+                    self.choices.push(Choice { item, min_end, end });
+                }
+                return Ok((end >= min_end).then_some(end));
+            }
+            Item::Lazy(_) => self.choices.push(Choice { item, min_end: at, end: at }),
+            Item::Frontier(class) => {
+                self.meter.charge(class.steps())?;
+                let has = |byte: Option<&u8>| class.contains(byte.copied().unwrap_or(0));
+                return Ok((!has(text[..at].last()) && has(text.get(at))).then_some(at));
+            }
+            Item::Balanced { open, close } => return self.match_balanced(open, close, at),
+            Item::Open(index) => self.captures[index] = (at, None),
+            Item::Close(index) => {
+                let (start, value) = &mut self.captures[index];
+                *value = Some(Capture::Text(&text[*start..at]));
+            }
+            Item::Position(index) => self.captures[index] = (at, Some(Capture::Position(at + 1))),
+            Item::BackReference(index) => {
+                let (_, Some(Capture::Text(earlier))) = self.captures[index] else {
+                    return Ok(None);
+                };
+                self.meter.charge(earlier.len())?;
+                return Ok(text[at..].starts_with(earlier).then_some(at + earlier.len()));
+            }
+            Item::End => return Ok((at == text.len()).then_some(at)),
+            Item::Malformed(mistake) => return Err(Error::runtime(mistake)),
+        }
+        Ok(Some(at))
+    }
+
+    fn match_balanced(&mut self, open: u8, close: u8, start: usize) -> Result<Option<usize>> {
+        if self.text.get(start) != Some(&open) {
+            return Ok(None);
+        }
+        let mut nested = 0_usize;
+        for (at, byte) in self.text.iter().enumerate().skip(start + 1) {
+            self.meter.charge(1)?;
+            if *byte != close {
+                nested += usize::from(*byte == open);
+            } else if nested == 0 {
+                return Ok(Some(at + 1));
+            } else {
+                nested -= 1;
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// In Lua 5.1 a zero byte ends a pattern.
+fn before_nul(pattern: &[u8]) -> &[u8] {
+    pattern.split(|byte| *byte == 0).next().unwrap_or_default()
+}
+
+/// Returns whether `string.find` takes a pattern as plain text.
+pub fn is_literal(pattern: &[u8]) -> bool {
+    !before_nul(pattern).iter().any(|byte| b"$%(*+-.?[^".contains(byte))
+}
