@@ -80,3 +80,21 @@ fn restarted_node_fetches_a_script_although_a_member_is_down() {
     session.expect(&[(&format!("SCRIPT EXISTS {sha}"), "[0]"), ("GET k", "1"), (&call, "2")]);
     session.expect(&[("SCRIPT FLUSH", "OK"), (&call, NOSCRIPT)]);
 }
+
+#[test]
+fn answered_conditional_command_settles_an_earlier_timeout() {
+    let cluster = Cluster::start_with_data(3, &PATIENT);
+    let mut session = cluster.session(0);
+    let mut count = 0;
+    session.expect(&[("SET k 0", "OK")]);
+    for _ in 0..20 {
+        // The increment is usually still in flight when its deadline passes.
+        session.expect(&[("CLIENT DEADLINE 1", "OK")]);
+        session.ask("INCR k");
+        session.expect(&[("CLIENT DEADLINE 0", "OK")]);
+        let settled = number(&session.ask("GETEX k"));
+        assert!(settled == count || settled == count + 1, "{settled} after {count}");
+        count = settled + 1;
+        cluster.session(1).expect(&[(&format!("EVAL {INCREMENT} 1 k"), &count.to_string())]);
+    }
+}
