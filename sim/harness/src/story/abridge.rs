@@ -82,12 +82,13 @@ const SHAPE_WORDS: usize = 5;
 /// Folds cycles. Within a phase, and between faults, only the first line of each shape stays.
 pub fn folded(lines: Vec<Line>) -> Vec<Line> {
     let (mut kept, mut seen, mut repeats) = (Vec::<Line>::new(), BTreeSet::new(), None);
-    let summary = |(number, last_us): (usize, u64), kept: &[Line]| {
+    let summary = |(number, first_us, last_us): (usize, u64, u64), kept: &[Line]| {
         let at_us = kept.last().map_or(0, |line| line.at_us);
         let text = format!(
-            "{} like those above, until {}",
+            "{} like those above, from {} to {}",
             count(number, "more line"),
-            ms(last_us.max(at_us))
+            ms(first_us),
+            ms(last_us)
         );
         Line::new(at_us, REPEAT, text)
     };
@@ -101,7 +102,8 @@ pub fn folded(lines: Vec<Line>) -> Vec<Line> {
         if seen.insert(line.shape()) || line.label == NECESSARY {
             kept.push(line);
         } else {
-            repeats = Some((repeats.map_or(1, |(number, _)| number + 1), line.at_us));
+            let (number, first_us, _) = repeats.unwrap_or((0, line.at_us, 0));
+            repeats = Some((number + 1, first_us, line.at_us));
         }
     }
     kept.extend(repeats.map(|repeats| summary(repeats, &kept)));
