@@ -203,13 +203,15 @@ groups:
           description: "`orrery ring` names them, and the command that resolves it."
 
       - alert: OrreryCertificateExpiring
-        expr: orrery_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: |
+          orrery_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          or orrery_ca_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: The certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left.
-          description: Once it expires, clients and peers cannot connect. Replace its files, and send the node SIGHUP.
+          summary: A certificate or CA of {{ $labels.instance }} has {{ $value | humanizeDuration }} left.
+          description: Once it expires, clients and peers cannot connect. INFO security shows which. Replace its files.
 
       - alert: OrreryReloadFailed
         expr: orrery_reload_failed == 1

@@ -221,7 +221,7 @@ fn expiry_covers_the_cas() {
     for flags in [files.tls("bundle.crt", "certs/localhost"), client_ca] {
         let node = Cluster::start(1, &args(&flags, &["--client-tls", "optional"]));
         let info = Client::plain(node.address(0)).ask("INFO security");
-        assert_has(&info, &["certificate_expires_at:1609459200", "bundle.crt"]);
+        assert_has(&info, &["ca_expires_at:1609459200", "bundle.crt"]);
     }
 }
 

@@ -250,8 +250,9 @@ fn security_section(process: &ProcessState, lines: &mut Lines) {
     lines.add("client_tls", clients);
     lines.add("peer_tls", peers);
     security.tls().expires_at().iter().for_each(|at| lines.add("certificate_expires_at", at));
-    if let Some(file) = security.tls().expiring_file() {
-        lines.add("certificate_expiring_file", file.display());
+    if let Some((at, file)) = security.tls().ca_expiry() {
+        lines.add("ca_expires_at", at);
+        lines.add("ca_expiring_file", file.display());
     }
     security.reload_error().iter().for_each(|error| lines.add("reload_error", error));
     process.exposure().iter().for_each(|gaps| lines.add("security_warning", gaps));

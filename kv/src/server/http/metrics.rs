@@ -176,8 +176,12 @@ fn security_metrics(process: &ProcessState, metrics: &mut Metrics) {
         family.add(&[("reason", name)], security.denials.total(of) as f64);
     }
     if let Some(at) = security.tls().expires_at() {
-        let help = "Unix time at which the first of the node's certificates and CAs expires.";
+        let help = "Unix time at which the node's certificate expires.";
         metrics.gauge("orrery_certificate_expiry_timestamp_seconds", help).set(at);
+    }
+    if let Some((at, _)) = security.tls().ca_expiry() {
+        let help = "Unix time at which the first of the node's trusted CAs expires.";
+        metrics.gauge("orrery_ca_expiry_timestamp_seconds", help).set(at);
     }
     metrics
         .gauge("orrery_reload_failed", "1 if the last reload of users or certificates failed.")

@@ -49,8 +49,8 @@ const LINGER: Duration = Duration::from_millis(300);
 pub struct Tls {
     clients: Option<Port>,
     peers: Option<(Port, Connector, Arc<RootCertStore>)>,
-    /// The earliest expiry, and its file.
-    expiry: Option<(i64, PathBuf)>,
+    expires_at: Option<i64>,
+    ca_expiry: Option<(i64, PathBuf)>,
     /// Taken before the files were loaded, so that a change during the load causes another.
     fingerprint: u64,
 }
@@ -74,8 +74,8 @@ impl Tls {
         // rustls ignores the expiry of a CA, but most clients do not.
         let cas = options.ca.iter().chain(&options.client_ca);
         let expiries = cas.filter_map(|ca| Some((pem::ca_expiry(ca)?, ca.clone())));
-        let expiry = expiries.chain([(identity.expires_at, options.cert.clone())]).min();
-        let mut tls = Self { expiry, fingerprint, ..Self::default() };
+        let (expires_at, ca_expiry) = (Some(identity.expires_at), expiries.min());
+        let mut tls = Self { expires_at, ca_expiry, fingerprint, ..Self::default() };
         if options.clients != TlsMode::Off {
             let ca = options.client_ca.as_deref();
             let verifier = ca.map(|ca| verifier(pem::roots(ca)?)).transpose()?;
@@ -133,14 +133,14 @@ impl Tls {
         self.fingerprint == fingerprint
     }
 
-    /// Returns the earliest expiry among the certificate, its chain and the CAs, in Unix seconds.
+    /// Returns the earliest expiry among the certificate and its chain, in Unix seconds.
     pub fn expires_at(&self) -> Option<i64> {
-        self.expiry.as_ref().map(|(at, _)| *at)
+        self.expires_at
     }
 
-    /// Returns the file with that expiry.
-    pub fn expiring_file(&self) -> Option<&Path> {
-        self.expiry.as_ref().map(|(_, file)| file.as_path())
+    /// Returns the earliest expiry among the CAs, and its file.
+    pub fn ca_expiry(&self) -> Option<(i64, &Path)> {
+        self.ca_expiry.as_ref().map(|(at, file)| (*at, file.as_path()))
     }
 
     /// Waits for a client's first byte, and performs the handshake if it begins one.

@@ -24,7 +24,7 @@ impl Tls {
         true
     }
 
-    pub fn expiring_file(&self) -> Option<&Path> {
+    pub fn ca_expiry(&self) -> Option<(i64, &Path)> {
         None
     }
 
