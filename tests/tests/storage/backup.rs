@@ -171,7 +171,9 @@ fn restore_writes_at_quorum_regardless_of_the_default_level() {
     run_ok(&cluster, &["backup", &backup_path]);
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
-    let error = refused(&with_node(&cluster, &["restore", &backup_path, "--timeout", "1"]));
+    let restore = with_node(&cluster, &["restore", &backup_path, "--timeout", "1"]);
+    assert!(refused(&restore).contains("cannot check"));
+    let error = refused(&[&restore[..], &["--prefer", "backup"]].concat());
     assert!(error.contains("TIMEOUT"), "{error}");
     run_ok(&cluster, &["restore", &backup_path, "--level", "one"]);
 }

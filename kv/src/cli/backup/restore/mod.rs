@@ -248,18 +248,20 @@ impl Restore<'_> {
 
     /// Returns the keys that are left alone because of a conflict. Fails if the flags do not say which side wins.
     fn kept_keys(&self, parts: &BackupDir, progress: &mut Progress) -> Result<BTreeSet<Key>> {
-        let RestoreArgs { prefer, overwrite, timeout, node, .. } = self.args;
+        let RestoreArgs { prefer, overwrite, timeout, level, node, .. } = self.args;
         if *overwrite || *prefer == Some(Side::Backup) {
             return Ok(BTreeSet::new());
         }
-        let timeout = Duration::from_secs((*timeout).into());
+        // A lower level asks for a restore although most replicas may be down.
+        let needs_quorum = level.is_majority();
+        let timeout = Duration::from_secs(if needs_quorum { (*timeout).into() } else { 0 });
         let keys = conflicts::find(&node.connect, timeout, parts, progress).or_else(|error| {
             let error = error.context("cannot check that the backup undoes no conditional write (--prefer backup skips this)");
             // A new cluster must be restorable through one address, and without the permission to list records.
-            if !matches!(self.connect()?.request(&["DBSIZE"])?, RespValue::Number(0)) {
+            if needs_quorum && !matches!(self.connect()?.request(&["DBSIZE"])?, RespValue::Number(0)) {
                 return Err(error.context("nothing was restored"));
             }
-            print_diagnostic(&format_args!("warning: {error:#}; continuing, because the cluster seems empty"));
+            print_diagnostic(&format_args!("warning: {error:#}; continuing"));
             Ok(BTreeSet::new())
         })?;
         match keys.first().filter(|_| prefer.is_none()) {
