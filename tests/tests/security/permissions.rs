@@ -68,7 +68,7 @@ fn expected(spec: &CommandSpec, user: Option<&str>, key: &str) -> String {
         None if spec.name == "hello" => "NOAUTH HELLO must be called".into(),
         _ if ["auth", "hello", "quit", "reset"].contains(&spec.name) => "allowed".into(),
         None => NOAUTH.into(),
-        Some("reader") if !is_in("@read") => no_command,
+        Some("reader") if !is_in("@read") || is_in("@admin") => no_command,
         Some("app") if is_in("@admin") || spec.word == CommandId::Flush => no_command,
         Some("app") if spec.keys.is_some() && !key.starts_with("app:") => NO_KEY.into(),
         Some(_) => "allowed".into(),

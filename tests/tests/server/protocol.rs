@@ -178,7 +178,7 @@ fn large_commands_run_and_oversized_ones_keep_the_connection() {
     };
     for (command, reason) in [
         (many, "command with 1048577 arguments exceeds the limit of 1048576"),
-        (set(100_000), "the value has 100000 characters, the limit is 200"),
+        (set(100_000), "the value has 100000 characters, the limit is 200 (--max-value)"),
         (set(2_000_000), "argument of 2000000 bytes exceeds the limit of 1048576"),
     ] {
         let sent = [command.as_slice(), b"PING\r\n"].concat();
