@@ -40,7 +40,7 @@ pub fn dataset_bytes(node: &Node<impl Ports>) -> u64 {
 
 /// Estimates the fewest members that can hold the records, if all have the limit `max` and as many records as this node. It
 /// adds a tenth, because slots are not spread evenly. Returns 0 if one full set of replicas suffices.
-#[cfg(not(loom))]
+#[allow(dead_code, reason = "only the server calls it, and loom builds none")]
 pub(crate) fn min_members(node: &Node<impl Ports>, max: u64) -> usize {
     if max == 0 {
         return 0;
