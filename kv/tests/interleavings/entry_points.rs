@@ -23,6 +23,7 @@ use kv::{
         types::{Ballot, Epoch, Incarnation, Key, OpId, RequestId},
     },
     node::{Outbox, Ports as _},
+    server::shared::memory_limit::reclaim_and_count,
 };
 
 /// What one thread does.
@@ -32,7 +33,7 @@ type Action = Box<dyn FnOnce(&Cluster)>;
 type Prepare = fn(&Cluster) -> Option<Action>;
 
 /// Those of a pair are prepared in this order, so the ones that let the cluster settle come first.
-const ENTRY_POINTS: [(&str, Prepare); 24] = [
+const ENTRY_POINTS: [(&str, Prepare); 25] = [
     ("purge", purge),
     ("compaction", compaction),
     ("confirmation", confirmation),
@@ -57,6 +58,7 @@ const ENTRY_POINTS: [(&str, Prepare); 24] = [
     ("periodic timers", periodic_timers),
     ("stalled disk", stalled_disk),
     ("pause", pause),
+    ("full memory", |_| action(|cluster| _ = reclaim_and_count(&cluster.node, 1))),
 ];
 
 /// The entry points of each group run on one thread, and so never race with each other.

@@ -177,3 +177,21 @@ fn transaction_is_rejected_if_memory_runs_out_before_exec() {
     fill(&mut cluster.connect(0), "a");
     session.expect(&[("EXEC", "EXECABORT …OOM…"), ("EXISTS k", "0")]);
 }
+
+#[test]
+fn hints_give_way_to_writes() {
+    let flags = ["--replication", "1", "--evict-after", "0", "--workers", "4"];
+    let mut cluster = Cluster::start(2, &[&LIMITED[..], &flags].concat());
+    cluster.nodes[1].kill();
+    let mut connection = cluster.connect(0);
+    let mut tag_with = |answer: &str| {
+        let mut tags = (0..100).map(|tag| tag.to_string());
+        tags.find(|tag| reply(&mut connection, &["GET", tag]).starts_with(answer)).unwrap()
+    };
+    let (local, remote) = (tag_with("nil"), tag_with("TIMEOUT"));
+    let pairs = (0..90).map(|key| (format!("{{{remote}}}{key}"), "v".repeat(VALUE)));
+    redis::cmd("MSET").arg(Vec::from_iter(pairs)).exec(&mut connection).unwrap_err();
+    eventually("hints", || (dataset(&mut connection) > LIMIT / 2).then_some(()));
+    assert!(fill(&mut connection, &local) * VALUE > LIMIT * 9 / 10);
+    assert_eq!(field(&mut connection, &["INFO"], "hints_waiting"), "0");
+}

@@ -121,6 +121,26 @@ impl<P: Ports> Node<P> {
         self.step_topology(|topology, env| topology.set_min_members(count, env));
     }
 
+    /// Frees expired values, and then as many bytes of hints as `excess` returns.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn reclaim_memory(&self, excess: impl Fn() -> usize) {
+        let (times, mut outbox) = (self.times(), Outbox::default());
+        let mut outputs = StepOutputs::new(&mut outbox);
+        for (index, shard) in (0..).zip(&self.shards) {
+            self.step(ShardTag(index), times, shard, &mut outputs, |shard, env| {
+                shard.expire_early(env);
+            });
+        }
+        let mut excess = excess();
+        for (index, shard) in (0..).zip(&self.shards) {
+            self.step(ShardTag(index), times, shard, &mut outputs, |shard, env| {
+                excess = excess.saturating_sub(shard.shed_hints(excess, env));
+            });
+        }
+        self.submit(outputs);
+        self.flush(&mut outbox);
+    }
+
     /// Proposes to enable conditional writes, which every member must support. [`Node::ring`] shows whether it happens.
     pub fn enable_conditional_writes(&self) {
         self.step_topology(|topology, env| topology.upgrade(env));

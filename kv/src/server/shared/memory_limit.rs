@@ -5,11 +5,14 @@
 //! to use up a part of the remaining headroom.
 
 use super::status::Pressure;
-use crate::node::{
-    Node, Ports,
-    sync::{
-        atomic::{AtomicI64, Ordering},
-        ordered::{OrderedMutex, Rank},
+use crate::{
+    core::shard::Shard,
+    node::{
+        Node, Ports,
+        sync::{
+            atomic::{AtomicI64, Ordering},
+            ordered::{OrderedMutex, Rank},
+        },
     },
 };
 
@@ -28,14 +31,29 @@ pub fn default_limit(available: u64) -> u64 {
     (available / 4 * 3).saturating_sub(RESERVED).max(available / 4)
 }
 
+/// Returns the bytes used by a shard's records and their index.
+fn stored_bytes(shard: &Shard) -> usize {
+    shard.record_bytes() + INDEX_BYTES * shard.counts().0
+}
+
+/// Sums a size over a node's shards.
+fn total(node: &Node<impl Ports>, bytes: impl Fn(&Shard) -> usize) -> u64 {
+    (0..node.shards()).map(|index| node.inspect(index, &bytes)).sum::<usize>() as u64
+}
+
 /// Returns the bytes used by records, their index, and hints.
 pub fn dataset_bytes(node: &Node<impl Ports>) -> u64 {
-    let of_shard = |index| {
-        node.inspect(index, |shard| {
-            shard.record_bytes() + INDEX_BYTES * shard.counts().0 + shard.hint_bytes()
-        })
-    };
-    (0..node.shards()).map(of_shard).sum::<usize>() as u64
+    total(node, |shard| stored_bytes(shard) + shard.hint_bytes())
+}
+
+/// Like [`dataset_bytes`], but above the limit `max` it first frees expired values and hints.
+pub fn reclaim_and_count(node: &Node<impl Ports>, max: u64) -> u64 {
+    let used = dataset_bytes(node);
+    if max == 0 || used <= max {
+        return used;
+    }
+    node.reclaim_memory(|| dataset_bytes(node).saturating_sub(max) as usize);
+    dataset_bytes(node)
 }
 
 /// Estimates the fewest members that can hold the records, if all have the limit `max` and as many records as this node. It
@@ -45,9 +63,7 @@ pub(crate) fn min_members(node: &Node<impl Ports>, max: u64) -> usize {
     if max == 0 {
         return 0;
     }
-    let of_shard =
-        |index| node.inspect(index, |shard| shard.record_bytes() + INDEX_BYTES * shard.counts().0);
-    let (used, ring) = ((0..node.shards()).map(of_shard).sum::<usize>() as u64, node.ring());
+    let (used, ring) = (total(node, stored_bytes), node.ring());
     let count = ((used + used / 10) * ring.old_members() as u64).div_ceil(max) as usize;
     if count > ring.replication() { count } else { 0 }
 }

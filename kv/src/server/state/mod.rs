@@ -32,7 +32,7 @@ use super::{
             pause_counter::PauseCounter,
         },
         member_events::{EventSender, MemberEvents},
-        memory_limit::{self, dataset_bytes},
+        memory_limit::{self, reclaim_and_count},
         peers::{lineage::Lineage, links::Links, pending_joins::PendingJoins},
         serving::ServingState,
         status::{Pressure, Vitals},
@@ -307,12 +307,13 @@ impl Server {
     /// Accounts for input that may have grown the dataset.
     #[inline]
     pub(super) fn charge_memory(&self, bytes: usize) {
-        self.serving.charge_memory(bytes, || dataset_bytes(&self.node));
+        self.serving
+            .charge_memory(bytes, || reclaim_and_count(&self.node, self.serving.max_memory()));
     }
 
     /// Compares the dataset with its limit, and reports a change to the peers and to the log.
     pub(super) fn count_memory(&self) -> Pressure {
-        self.serving.count_memory(|| dataset_bytes(&self.node))
+        self.serving.count_memory(|| reclaim_and_count(&self.node, self.serving.max_memory()))
     }
 
     /// Returns whether the dataset was above its limit at the last count.

@@ -231,6 +231,29 @@ impl Shard {
         version.timestamp.plus(self.config.hint_for) < env.now()
     }
 
+    /// Drops hints that hold records, until `bytes` bytes are free or none is left. Returns the number of bytes freed.
+    /// The limit on hints bounds the work.
+    pub(crate) fn shed_hints(&mut self, bytes: usize, env: &mut impl Env) -> usize {
+        let (before, mut freed) = (self.hints.bytes(), 0);
+        for owner in self.hints.owners() {
+            let mut keys = Vec::new();
+            for (key, hint) in self.hints.for_owner(owner) {
+                if freed >= bytes.min(before) {
+                    break;
+                }
+                if let Hint::Kept(record) = hint {
+                    env.note(Counter::HintRefused);
+                    freed += record.bytes(key);
+                    keys.push(key.clone());
+                }
+            }
+            for page in keys.chunks(self.config.short_page()) {
+                self.drop_hints(owner, page.to_vec(), env);
+            }
+        }
+        freed
+    }
+
     fn drop_hints(&mut self, owner: NodeId, keys: Vec<Key>, env: &mut impl Env) {
         if !keys.is_empty() {
             keys.iter().for_each(|key| self.hints.remove(owner, key));

@@ -43,6 +43,15 @@ impl Shard {
         self.arm_expiry(if has_backlog { NEXT_STEP } else { NEXT_ROUND }, env);
     }
 
+    /// Runs a step of the sweep ahead of its timer, to free memory, but no more often than the timer would.
+    pub(crate) fn expire_early(&mut self, env: &mut impl Env) {
+        let is_due = self.store.expiring() > 0 && env.uptime() >= self.next_early_expiry;
+        if is_due && self.is_clock_trusted(env) {
+            self.next_early_expiry = Micros(env.uptime().0 + NEXT_STEP.0);
+            self.sweep_expired(env);
+        }
+    }
+
     /// One bounded step of the sweep. Returns whether the sweep is complete.
     fn sweep_expired(&mut self, env: &mut impl Env) -> bool {
         let mut budget = self.store.expiring().clamp(knob!(MIN_STEP_WORK), MAX_STEP_WORK);

@@ -141,6 +141,8 @@ pub struct Shard {
     pub(super) hints: Hints,
     /// Whether the expiry timer is armed.
     pub(super) is_expiry_timer_armed: bool,
+    /// The uptime before which a shortage of memory starts no further expiry step.
+    pub(super) next_early_expiry: Micros,
     /// The number of values that expired into tombstones.
     pub(super) expired: usize,
     /// Whether this shard has reported to the topology that its transfers for this ring are complete.
@@ -178,6 +180,7 @@ impl Shard {
             is_transfer_timer_armed: false,
             hints: Hints::default(),
             is_expiry_timer_armed: false,
+            next_early_expiry: Micros(0),
             expired: 0,
             has_reported_synced: false,
             config,

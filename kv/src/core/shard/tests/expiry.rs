@@ -161,3 +161,12 @@ fn expiry_timer_is_armed_after_restart() {
     restarted.start(&mut effects);
     assert!(effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));
 }
+
+#[test]
+fn early_expiry_frees_values_at_a_limited_rate() {
+    let mut shard = with_expired(10, 2);
+    for (now, expired) in [(EXPIRED_AT - 1, 0), (EXPIRED_AT, 0), (EXPIRED_AT + NEXT_STEP.0, 5)] {
+        shard.expire_early(&mut Effects { now, ..Effects::default() });
+        assert_eq!(shard.expiry().1, expired);
+    }
+}

@@ -294,3 +294,14 @@ fn hint_records_count_as_memory_until_delivered() {
     world.deliver_all();
     assert_eq!(bytes(&world), 0);
 }
+
+#[test]
+fn shedding_drops_only_as_many_hints_as_needed() {
+    let (node, mut world) = undelivered_put(4, |_| true);
+    let shard = world.shards.get_mut(&NodeId(node)).unwrap();
+    let (each, effects) = (shard.hint_bytes() / 3, &mut Effects::default());
+    assert_eq!(shard.shed_hints(0, effects), 0);
+    assert_eq!(shard.shed_hints(each + 1, effects), 2 * each);
+    assert_eq!((shard.hints(), effects.entries.len()), ((1, 0), 2));
+    assert_eq!(shard.shed_hints(usize::MAX, effects), each);
+}
