@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     ops::RangeInclusive,
     path::PathBuf,
     process::{Child, Command, Stdio},
@@ -79,8 +79,10 @@ pub fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
     // Concurrent benchmarks start at different offsets.
     let start = std::process::id() as usize * 257;
     let next = |_| PORTS.clone().nth((start + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS.len());
-    let mut free =
-        PORTS.filter_map(next).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    // The UDP port of the same number stays bound until exit, so that no other benchmark takes the port before its server.
+    let reserve = |port: &u16| UdpSocket::bind(("127.0.0.1", *port)).map(std::mem::forget).is_ok();
+    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+    let mut free = PORTS.filter_map(next).filter(reserve).filter(is_free);
     let mut ports = [0; COUNT];
     for port in &mut ports {
         *port = free.next().ok_or("no port above 61000 is free")?;
