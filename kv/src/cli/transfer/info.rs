@@ -21,12 +21,23 @@ pub enum Side {
     Target,
 }
 
+/// The server has disabled INFO, or denies it to the user.
+#[derive(Debug, thiserror::Error)]
+#[error("INFO failed: {0}")]
+pub struct InfoUnavailable(String);
+
 pub struct Info(BTreeMap<String, String>);
 
 impl Info {
     pub fn request(connection: &mut Connection) -> Result<Self> {
-        let general = connection.request(&["INFO"])?;
+        let general = match connection.request(&["INFO"]) {
+            Err(error) if error.to_string().starts_with("NOPERM") => {
+                bail!(InfoUnavailable(error.to_string()))
+            }
+            reply => reply?,
+        };
         if let RespValue::Error(error) = general {
+            ensure!(!error.starts_with("ERR unknown command"), InfoUnavailable(error));
             bail!("INFO failed: {error}");
         }
         let general = general.text().context("INFO returned no text")?;
@@ -34,6 +45,23 @@ impl Info {
         let fields =
             general.lines().chain(commands.lines()).filter_map(|line| line.split_once(':'));
         Ok(Self(fields.map(|(name, value)| (name.into(), value.into())).collect()))
+    }
+
+    /// Learns only the version and the mode. A cluster that passed for one server would be copied in part.
+    pub fn from_handshake(connection: &mut Connection) -> Result<Self> {
+        let mut fields = BTreeMap::new();
+        // No ACL denies HELLO. Redis before 6 lacks it, but has no ACLs either.
+        let is_cluster = if let RespValue::All(reply) = connection.request(&["HELLO", "2"])? {
+            let mut words = reply.into_iter().map(|word| word.text().unwrap_or_default());
+            while let Some((name, value)) = words.next().zip(words.next()) {
+                fields.insert(format!("redis_{name}"), value);
+            }
+            fields.get("redis_mode").is_some_and(|mode| mode == "cluster")
+        } else {
+            matches!(connection.request(&["CLUSTER", "SLOTS"])?, RespValue::All(_))
+        };
+        fields.insert("cluster_enabled".into(), u8::from(is_cluster).to_string());
+        Ok(Self(fields))
     }
 
     pub fn text(&self, name: &str) -> Option<&str> {
@@ -93,10 +121,7 @@ impl Info {
             is_same("role") && (!self.is_replica() || is_same("master_replid")),
             "it took part in a failover during the run"
         );
-        ensure!(
-            side == Side::Source || is_same("evicted_keys"),
-            "it evicted keys during the run; raise its maxmemory"
-        );
+        ensure!(is_same("evicted_keys"), "it evicted keys during the run; raise its maxmemory");
         for (command, effect) in BULK_COMMANDS {
             ensure!(
                 self.calls(command).unwrap_or(0) <= start.calls(command).unwrap_or(0),

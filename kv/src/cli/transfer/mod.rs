@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
 use self::{
-    info::Side,
+    info::{InfoUnavailable, Side},
     report::{Report, Skip},
     server::Dialer,
     store::{Entry, Shape, Store},
@@ -74,6 +74,9 @@ struct RedisArgs {
     /// Number of the Redis database.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     redis_db: u32,
+    /// Do not send INFO to Redis, and skip the checks that need it. The run may then succeed with an incomplete copy.
+    #[arg(long)]
+    redis_no_info: bool,
     /// File with the Redis user's password [default: the variable REDISCLI_AUTH]
     #[arg(long, value_name = "FILE")]
     redis_password_file: Option<PathBuf>,
@@ -112,6 +115,7 @@ pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
         names: OptionNames::NODE,
         db: 0,
         side,
+        skips_info: false,
     };
     let orrery = Store::connect(&dialer, connect.address())?;
     let limits = orrery.limits.with_context(|| {
@@ -190,10 +194,20 @@ fn connect_to_redis(TransferArgs { url, redis, .. }: &TransferArgs, side: Side) 
         let connector = Connector::for_redis(ca, identity.as_ref(), redis.redis_tls_any_name);
         credentials.tls = Some(connector.context("--redis-tls-ca")?);
     }
-    Store::connect(
-        &Dialer { credentials, names: REDIS_OPTIONS, db: redis.redis_db, side },
-        &url.address,
-    )
+    let dialer = Dialer {
+        credentials,
+        names: REDIS_OPTIONS,
+        db: redis.redis_db,
+        side,
+        skips_info: redis.redis_no_info,
+    };
+    Store::connect(&dialer, &url.address).map_err(|error| {
+        if error.is::<InfoUnavailable>() {
+            error.context("nothing was copied; allow INFO, or skip its checks with --redis-no-info")
+        } else {
+            error
+        }
+    })
 }
 
 /// Reports the keys that cannot be copied, and divides the others into batches. A value that is certain to be too long is

@@ -24,12 +24,17 @@ pub struct Dialer {
     pub names: OptionNames,
     pub db: u32,
     pub side: Side,
+    pub skips_info: bool,
 }
 
 impl Dialer {
     fn open(&self, address: &str) -> Result<(Connection, Info)> {
         let mut connection = Connection::open(&self.credentials, address, self.names)?;
-        let info = Info::request(&mut connection)?;
+        let info = if self.skips_info {
+            Info::from_handshake(&mut connection)?
+        } else {
+            Info::request(&mut connection)?
+        };
         if self.db != 0
             && let RespValue::Error(error) =
                 connection.request(&["SELECT", &self.db.to_string()])?
@@ -56,6 +61,13 @@ impl Server {
 
     /// Checks that the server has kept its keys since the start of the run.
     pub fn verify(&mut self) -> Result<()> {
+        if self.dialer.skips_info {
+            print_diagnostic(&format_args!(
+                "warning: {} was not checked for evictions, flushes or stale data (--redis-no-info)",
+                self.address
+            ));
+            return Ok(());
+        }
         let info = Info::request(&mut self.connection).or_else(|error| self.reconnect(error))?;
         info.check_since(&self.info, self.dialer.side)?;
         let changes = |info: &Info| info.number("rdb_changes_since_last_save");

@@ -116,15 +116,13 @@ impl Store {
         Ok(())
     }
 
-    /// Orrery's SCAN omits the keys that a user may not read. Detects such a user by an unlikely key that matches `pattern`.
+    /// Orrery's SCAN omits the keys that a user may not read. Detects such a user.
     pub fn check_visibility(&mut self, pattern: &[u8]) -> Result<()> {
-        if self.limits.is_none() || pattern.iter().any(|byte| b"[\\".contains(byte)) {
+        if self.limits.is_none() {
             return Ok(());
         }
-        let key: Vec<_> =
-            pattern.iter().map(|byte| if b"*?".contains(byte) { 1 } else { *byte }).collect();
         ensure!(
-            self.nodes[0].probe(&[b"TYPE", &key])?.is_some(),
+            self.nodes[0].probe(&[b"TYPE", &probe_key(pattern)])?.is_some(),
             "the user may not run TYPE on all keys, so nothing was copied; grant that, or select its keys with --match"
         );
         Ok(())
@@ -237,6 +235,25 @@ impl Store {
         let mut replies = self.nodes[node].call(&commands)?.into_iter();
         Ok(std::iter::from_fn(|| replies.next().zip(replies.next())).collect())
     }
+}
+
+/// Returns a key that a user is unlikely to be granted without all keys of `pattern`. No one key stands for a class, so
+/// a class and what follows it count as `*`.
+fn probe_key(pattern: &[u8]) -> Vec<u8> {
+    let (mut key, mut bytes) = (Vec::new(), pattern.iter().copied());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => key.push(bytes.next().unwrap_or(byte)),
+            b'?' => key.push(1),
+            // Two bytes, so that a grant of `?` does not pass for one of `*`.
+            b'*' | b'[' => key.extend([1, 1]),
+            _ => key.push(byte),
+        }
+        if byte == b'[' {
+            break;
+        }
+    }
+    key
 }
 
 /// Raises an Orrery node's level if its default may read a stale value, or leave a key on one replica.

@@ -106,6 +106,15 @@ fn reconnect_resumes_in_the_same_database_of_the_same_process() {
 }
 
 #[test]
+fn eviction_at_the_source_fails_an_import() {
+    let Some(redis) = Redis::start(&["--maxmemory-policy", "allkeys-random"]) else { return };
+    let (cluster, mut connection) = (Cluster::start(1, &[]), redis.connect());
+    load(&mut connection, &generate(2_500));
+    let evict = || run(&mut connection, "CONFIG SET maxmemory 1");
+    assert_fails(import_with(&cluster, &[&redis.url()], evict), "evicted keys");
+}
+
+#[test]
 fn eviction_at_the_target_fails_an_export() {
     let Some(redis) = Redis::start(&["--maxmemory", "6mb", "--maxmemory-policy", "allkeys-lru"])
     else {
@@ -134,7 +143,11 @@ fn export_needs_a_user_who_sees_all_keys_at_quorum() {
     let export = |user, pattern| {
         transfer(&cluster, &["export", &redis.url(), "--user", user, "--match", pattern])
     };
-    assert_fails(export("app", "*"), "--match");
-    assert_copies(export("app", "app:*"), 1);
+    for pattern in ["*", "[ao]*", r"\o*"] {
+        assert_fails(export("app", pattern), "--match");
+    }
+    for pattern in ["app:*", "app:[0-9]", r"app\:?"] {
+        assert_copies(export("app", pattern), 1);
+    }
     assert_fails(export("weak", "*"), "QUORUM");
 }

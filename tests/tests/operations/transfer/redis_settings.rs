@@ -10,7 +10,7 @@ use std::{
 use kv::resp::codec::reply_parser::RespValue;
 use tests::cluster::{Cluster, consecutive_ports, local};
 
-use super::{Redis, assert_copies, assert_fails, load, run, transfer};
+use super::{Redis, assert_copies, assert_fails, load, redis_cluster, run, transfer};
 
 /// Serves one connection with this INFO, and the reply of the first prefix that matches a command. Returns its address.
 fn mock(info: &'static str, replies: &'static [(&str, &str)]) -> String {
@@ -60,6 +60,21 @@ fn sentinel_and_fast_clock_are_rejected() {
     run::<()>(&mut cluster.connect(0), "SET k v EX 3600");
     let ahead = mock("redis_version:7.2.0", &[("TIME", "*2\r\n$10\r\n4102444800\r\n$1\r\n0")]);
     assert_fails(transfer(&cluster, &["export", &ahead]), "expire early");
+}
+
+#[test]
+fn transfer_without_info_needs_a_flag_and_finds_every_primary() {
+    let renamed = Redis::start(&["--rename-command", "INFO", "", "--rename-command", "HELLO", ""]);
+    let Some((renamed, nodes)) = renamed.zip(redis_cluster()) else { return };
+    for (node, write) in nodes.iter().zip(["SET {b} v", "SET {a} v EX 3600"]) {
+        run::<()>(&mut node.connect(), write);
+        run::<()>(&mut node.connect(), "ACL SETUSER default -@dangerous");
+    }
+    let cluster = Cluster::start(1, &[]);
+    for (command, redis) in [("import", &nodes[0]), ("export", &renamed), ("import", &renamed)] {
+        assert_fails(transfer(&cluster, &[command, &redis.url()]), "--redis-no-info");
+        assert_copies(transfer(&cluster, &[command, &redis.url(), "--redis-no-info"]), 2);
+    }
 }
 
 #[test]
