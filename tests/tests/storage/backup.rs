@@ -106,7 +106,10 @@ fn backup_resumes_but_never_overwrites_a_complete_or_foreign_one() {
     assert!(error.contains("holds an incomplete backup (62 of 64 files)"), "{error}");
     let error = refused(&with_node(&other, &["backup", &backup_path]));
     assert!(error.contains("holds a backup of cluster"), "{error}");
-    let text = run_ok(&cluster, &["backup", &backup_path]);
+    let oldest = fs::File::open(&parts(directory.path())[5]).unwrap();
+    oldest.set_modified(std::time::UNIX_EPOCH).unwrap();
+    let (code, text, warning) = orrery(&with_node(&cluster, &["backup", &backup_path]));
+    assert!(code == Some(0) && warning.contains("years old"), "{warning}");
     assert!(text.contains("; resumed with 62 of 64 files complete"), "{text}");
     assert_eq!(parts(directory.path()), all_parts);
     assert!(all_parts.iter().map(contents).eq(before.iter().cloned()));
@@ -288,8 +291,11 @@ fn restore_replaces_a_conditional_write_only_if_told_to() {
     let (code, _, error) = orrery(&with_node(&target, &["restore", path]));
     assert!(code != Some(0) && error.contains("2 keys") && error.contains("--prefer"), "{error}");
     assert_eq!(all(), [Some(1), None, None]);
-    run_ok(&target, &["restore", path, "--prefer", "cluster"]);
+    let text = run_ok(&target, &["restore", path, "--prefer", "cluster"]);
+    assert!(text.contains("1 records NOT restored: their keys were deleted"), "{text}");
     assert_eq!(all(), [Some(1), None, Some(500)]);
+    run_ok(&target, &["restore", path, "--prefer", "cluster", "--undelete"]);
+    assert_eq!(all(), [Some(1), Some(500), Some(500)]);
     run_ok(&target, &["restore", path, "--prefer", "backup"]);
     assert_eq!(all(), [Some(500); 3]);
 }

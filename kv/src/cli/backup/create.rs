@@ -8,13 +8,14 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use indicatif::HumanDuration;
 use serde_json::json;
 
 use super::{format::BackupDir, reader::ClusterReader};
 use crate::{
     cli::{
         args::NodeArgs,
-        client::{Progress, print_line},
+        client::{Progress, print_diagnostic, print_line},
     },
     log::Escaped,
 };
@@ -50,6 +51,12 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
         existing_parts < total_parts,
         "{dir_name} already holds a complete backup; choose another directory"
     );
+    if let Some(age) = parts.age() {
+        print_diagnostic(&format_args!(
+            "warning: the existing files are up to {} old, and lack later writes; for a current backup, choose another directory",
+            HumanDuration(age)
+        ));
+    }
     let mut progress = Progress::default();
     for (index, slots) in BackupDir::all().enumerate() {
         if parts.has(&slots) {

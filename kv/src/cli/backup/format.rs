@@ -7,6 +7,7 @@ use std::{
     ops::RangeInclusive,
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -133,6 +134,13 @@ impl BackupDir {
     /// Returns whether the part for these slots is complete.
     pub fn has(&self, slots: &RangeInclusive<u16>) -> bool {
         self.path(slots).is_file()
+    }
+
+    /// Returns the age of the oldest complete part, by its modification time.
+    pub fn age(&self) -> Option<Duration> {
+        let times =
+            Self::all().filter_map(|slots| self.path(&slots).metadata().ok()?.modified().ok());
+        times.min().map(|oldest| oldest.elapsed().unwrap_or_default())
     }
 
     /// Opens a part and validates its header.

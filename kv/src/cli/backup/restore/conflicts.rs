@@ -3,20 +3,18 @@
 //! A conditional write takes the version that it read, or one from the past if the key had no record. A record from another
 //! history may therefore have a higher version although it is older.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Result;
 
+use super::report::Outcome;
 use crate::{
     cli::{
         args::ConnectArgs,
         backup::{format::BackupDir, reader::ClusterReader},
         client::Progress,
     },
-    core::types::Key,
+    core::{time::Timestamp, types::Key},
 };
 
 /// The side that wins a conflict.
@@ -26,14 +24,15 @@ pub enum Side {
     Backup,
 }
 
-/// Returns the keys whose last conditional write a merge would replace.
+/// Returns the keys whose last conditional write a merge would replace, each with the outcome if the cluster wins.
 pub fn find(
     connect: &ConnectArgs,
     timeout: Duration,
     parts: &BackupDir,
+    now: Timestamp,
     progress: &mut Progress,
-) -> Result<BTreeSet<Key>> {
-    let (mut reader, mut conflicts) = (ClusterReader::connect(connect, timeout)?, BTreeSet::new());
+) -> Result<BTreeMap<Key, Outcome>> {
+    let (mut reader, mut conflicts) = (ClusterReader::connect(connect, timeout)?, BTreeMap::new());
     if !reader.has_conditional_writes {
         return Ok(conflicts);
     }
@@ -41,15 +40,22 @@ pub fn find(
         progress.show(&format_args!("looking for conflicts from slot {}", slots.start()));
         let mut versions = BTreeMap::new();
         for chunk in reader.chunks(slots.clone()) {
-            let all = chunk?.into_iter().map(|(key, record)| (key, record.version));
-            versions.extend(all.filter(|(_, version)| version.step() > 0));
+            let conditional = chunk?.into_iter().filter(|(_, record)| record.version.step() > 0);
+            versions.extend(
+                conditional.map(|(key, record)| (key, (record.version, record.is_gone(now)))),
+            );
         }
         let mut part = parts.read(&slots)?;
         while !versions.is_empty()
             && let Some((key, record)) = part.next()?
         {
-            if versions.remove(&key).is_some_and(|version| version < record.version) {
-                conflicts.insert(key);
+            if let Some((version, is_gone)) = versions.remove(&key)
+                && version < record.version
+                && !(is_gone && record.is_gone(now))
+            {
+                let outcome =
+                    if is_gone { Outcome::SupersededByDelete } else { Outcome::SupersededByValue };
+                conflicts.insert(key, outcome);
             }
         }
     }

@@ -9,7 +9,7 @@ mod report;
 mod window;
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     path::PathBuf,
     time::{Duration, Instant, SystemTime},
 };
@@ -111,8 +111,8 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
             if Pass::of(&record, started) != pass {
                 continue;
             }
-            if kept.contains(&key) {
-                restore.report.count(&record, Outcome::SupersededByValue);
+            if let Some(outcome) = kept.get(&key) {
+                restore.report.count(&record, *outcome);
                 continue;
             }
             bytes += record.value.as_ref().map_or(0, |value| value.as_bytes().len());
@@ -247,24 +247,31 @@ impl Restore<'_> {
     }
 
     /// Returns the keys that are left alone because of a conflict. Fails if the flags do not say which side wins.
-    fn kept_keys(&self, parts: &BackupDir, progress: &mut Progress) -> Result<BTreeSet<Key>> {
+    fn kept_keys(
+        &self,
+        parts: &BackupDir,
+        progress: &mut Progress,
+    ) -> Result<BTreeMap<Key, Outcome>> {
         let RestoreArgs { prefer, overwrite, timeout, level, node, .. } = self.args;
         if *overwrite || *prefer == Some(Side::Backup) {
-            return Ok(BTreeSet::new());
+            return Ok(BTreeMap::new());
         }
         // A lower level asks for a restore although most replicas may be down.
         let needs_quorum = level.is_majority();
         let timeout = Duration::from_secs(if needs_quorum { (*timeout).into() } else { 0 });
-        let keys = conflicts::find(&node.connect, timeout, parts, progress).or_else(|error| {
+        let mut keys = conflicts::find(&node.connect, timeout, parts, now(), progress).or_else(|error| {
             let error = error.context("cannot check that the backup undoes no conditional write (--prefer backup skips this)");
             // A new cluster must be restorable through one address, and without the permission to list records.
             if needs_quorum && !matches!(self.connect()?.request(&["DBSIZE"])?, RespValue::Number(0)) {
                 return Err(error.context("nothing was restored"));
             }
             print_diagnostic(&format_args!("warning: {error:#}; continuing"));
-            Ok(BTreeSet::new())
+            Ok(BTreeMap::new())
         })?;
-        match keys.first().filter(|_| prefer.is_none()) {
+        if self.args.undelete {
+            keys.retain(|_, outcome| *outcome != Outcome::SupersededByDelete);
+        }
+        match keys.keys().next().filter(|_| prefer.is_none()) {
             None => Ok(keys),
             Some(key) => Err(anyhow!(
                 "{} keys, such as \"{}\", have conditional writes that may be newer than the backup; nothing was restored; \
