@@ -4,6 +4,7 @@ use std::{io::Write as _, thread};
 
 use tests::{
     cluster::{Cluster, PATIENT},
+    documents,
     session::{Session, is_like},
 };
 
@@ -127,6 +128,51 @@ fn time_limit_interrupts_pattern_matching() {
     ];
     let cases = bodies.each_ref().map(|body: &String| (body.as_str(), TIME));
     assert_stopped(&Cluster::start(1, &PATIENT), &cases);
+}
+
+fn node_with_four_workers() -> Cluster {
+    Cluster::start(1, &[&PATIENT[..], &["--workers", "4"]].concat())
+}
+
+#[test]
+fn time_limit_interrupts_compilation() {
+    let cluster = node_with_four_workers();
+    let chain = format!("local a return {}1", "a or ".repeat(52_000));
+    let long = format!("local n = 0 {}", "n = n + (function() return #'ab' end)() ".repeat(2_000));
+    cluster.session(0).expect(&[
+        (&format!(r#"SCRIPT LOAD "{chain}""#), TIME),
+        (&format!(r#"EVAL "{long} return n" 0"#), "4000"),
+        (&format!(r#"EVAL "{long} error('late')" 0"#), "ERR user_script:1: late"),
+        (
+            &format!(r#"EVAL "{long} '\xff" 0"#),
+            "ERR Error compiling …user_script:1: unfinished string…",
+        ),
+        (&format!(r#"EVAL "\x1bLuaQ{long}" 0"#), "ERR …attempt to load a binary chunk…"),
+    ]);
+}
+
+#[test]
+fn error_after_a_write_has_no_code_that_denies_the_write() {
+    let page = std::fs::read_to_string(documents::root().join("docs/reference/errors.md")).unwrap();
+    let codes: Vec<_> = page
+        .lines()
+        .filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` | No |")?.0))
+        .collect();
+    assert!(codes.contains(&"NOSCRIPT"), "{codes:?}");
+    let cluster = node_with_four_workers();
+    let mut session = cluster.session(0);
+    for error in codes.iter().flat_map(|code| [code.to_string(), format!("{code} text")]) {
+        let wrapped =
+            format!("ERR the script wrote its key, and then returned this error: {error}");
+        session.expect(&[
+            (&format!(r#"EVAL "return {{err = '{error}'}}" 1 k"#), &error),
+            (&after_write("k", &format!("error({{err = '{error}'}})")), &error),
+            ("GET k", "nil"),
+            (&after_write("k", &format!("return {{err = '{error}'}}")), &wrapped),
+            ("GETDEL k", "written"),
+        ]);
+    }
+    session.expect(&[(&after_write("k", "return {err = 'BUSYKEY own'}"), "BUSYKEY own")]);
 }
 
 #[test]

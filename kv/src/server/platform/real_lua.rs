@@ -27,6 +27,10 @@ use crate::resp::codec::{
 
 /// The number of instructions between two checks of the time limit.
 const INSTRUCTIONS_PER_CHECK: u32 = 100;
+/// The number of bytes that are compiled between two checks of the time limit.
+const SOURCE_BYTES_PER_CHECK: usize = 1_024;
+/// The first byte of Lua's bytecode.
+const BYTECODE_MARK: &[u8] = b"\x1b";
 const MAX_REPLY_MIB: usize = 4;
 const MAX_REPLY_DEPTH: usize = 32;
 /// Lua allows 200 nested calls of C functions, and some have large frames.
@@ -51,7 +55,8 @@ pub async fn on_script_thread<T: Send + 'static>(
 ///
 /// The text of the error reply.
 pub fn compile_script(source: &[u8]) -> Result<(), String> {
-    interpreter().and_then(|lua| compile(&lua, source).map(drop)).map_err(|error| describe(&error))
+    let deadline = Instant::now() + TIME_LIMIT;
+    with_interpreter(deadline, |lua| compile(&lua, source, deadline).map(drop))
 }
 
 /// Runs a script with its key and arguments, and returns the encoded reply. `call` runs its commands, and
@@ -70,7 +75,7 @@ pub(in crate::server) fn run_script(
     let (deadline, call) = (Instant::now() + TIME_LIMIT, RefCell::new(call));
     let check_time = move || check_deadline(deadline);
     let run = |lua: Lua| {
-        let script = compile(&lua, source)?;
+        let script = compile(&lua, source, deadline)?;
         let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
         lua.set_hook(triggers, move |_, _| check_time().map(|()| VmState::Continue))?;
         lua.globals().set("KEYS", strings(&lua, key.into_iter())?)?;
@@ -99,7 +104,15 @@ pub(in crate::server) fn run_script(
             )),
         }
     };
-    interpreter().and_then(run).map_err(|error| match check_time() {
+    with_interpreter(deadline, run)
+}
+
+/// Runs work on a fresh interpreter, and turns its error into the text of a reply.
+fn with_interpreter<T>(
+    deadline: Instant,
+    work: impl FnOnce(Lua) -> mlua::Result<T>,
+) -> Result<T, String> {
+    interpreter().and_then(work).map_err(|error| match check_deadline(deadline) {
         Ok(()) => describe(&error),
         Err(_) => format!(
             "ERR script exceeded its time limit of {} s; nothing was written",
@@ -154,8 +167,29 @@ fn interpreter() -> mlua::Result<Lua> {
 }
 
 /// Compiles source text. Lua does not verify bytecode, so that is refused.
-fn compile(lua: &Lua, source: &[u8]) -> mlua::Result<Function> {
-    lua.load(source).set_name(SCRIPT_NAME).set_mode(ChunkMode::Text).into_function()
+fn compile(lua: &Lua, source: &[u8], deadline: Instant) -> mlua::Result<Function> {
+    // Lua's `load` has no text mode, so it must never see bytecode.
+    if source.len() <= SOURCE_BYTES_PER_CHECK || source.starts_with(BYTECODE_MARK) {
+        return lua.load(source).set_name(SCRIPT_NAME).set_mode(ChunkMode::Text).into_function();
+    }
+    // The compiler calls no hook, and takes quadratic time for a chain of jumps. Only its reader can stop it.
+    let mut pieces = source.chunks(SOURCE_BYTES_PER_CHECK);
+    let loaded: (Option<Function>, Value) = lua.scope(|scope| {
+        let read = scope.create_function_mut(|lua, ()| {
+            check_deadline(deadline)?;
+            lua.create_string(pieces.next().unwrap_or_default())
+        })?;
+        lua.globals().get::<Function>("load")?.call((read, SCRIPT_NAME))
+    })?;
+    match loaded {
+        (Some(script), _) => Ok(script),
+        (None, Value::Error(error)) => Err(*error),
+        (None, reason) => {
+            // The text may quote any bytes of the source.
+            let message = lua.convert::<LuaString>(reason)?.to_string_lossy();
+            Err(mlua::Error::SyntaxError { message, incomplete_input: false })
+        }
+    }
 }
 
 fn strings<'a>(lua: &Lua, words: impl Iterator<Item = &'a [u8]>) -> mlua::Result<Table> {
@@ -237,13 +271,18 @@ fn encode_table(
         (',' | '(', Dialect::Resp2) => reply::bulk(out, text.as_bytes()),
         _ => out.extend(format!("{kind}{}\r\n", text.replace(['\r', '\n'], " ")).bytes()),
     };
-    for field in ["err", "ok", "double", "big_number", "map", "set"] {
+    for field in ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"] {
         match (field, table.raw_get(field)?) {
             ("err", Value::String(text)) => line(out, '-', &text.to_string_lossy()),
             ("ok", Value::String(text)) => line(out, '+', &text.to_string_lossy()),
             ("double", Value::Integer(number)) => line(out, ',', &number.to_string()),
             ("double", Value::Number(number)) => line(out, ',', &number.to_string().to_lowercase()),
             ("big_number", Value::String(text)) => line(out, '(', &text.to_string_lossy()),
+            ("verbatim_string", Value::Table(parts)) => {
+                let parts = (parts.raw_get("format")?, parts.raw_get("string")?);
+                let (Value::String(format), Value::String(text)) = parts else { continue };
+                encode_verbatim(out, &format.as_bytes(), &text.as_bytes(), dialect);
+            }
             ("map" | "set", Value::Table(items)) => {
                 let header = if field == "map" { reply::map } else { reply::set };
                 header(out, items.pairs::<Value, Value>().count(), dialect);
@@ -262,6 +301,20 @@ fn encode_table(
     }
     reply::array(out, table.sequence_values::<Value>().count());
     table.sequence_values().try_for_each(|item| encode(&item?, out, (dialect, deadline), depth))
+}
+
+/// Encodes a verbatim string, whose format is cut or padded to three bytes.
+fn encode_verbatim(out: &mut Vec<u8>, format: &[u8], text: &[u8], dialect: Dialect) {
+    match dialect {
+        Dialect::Resp2 => reply::bulk(out, text),
+        Dialect::Resp3 => {
+            out.extend(format!("={}\r\n", text.len() + 4).bytes());
+            out.extend(format.iter().chain(b"   ").take(3));
+            out.push(b':');
+            out.extend_from_slice(text);
+            out.extend_from_slice(b"\r\n");
+        }
+    }
 }
 
 fn reply_limit(limit: &str) -> mlua::Error {

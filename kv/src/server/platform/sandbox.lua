@@ -46,18 +46,17 @@ local function caught(ok, ...)
     if ok then return ok, ... end
     return false, message_of((...))
 end
-local function pcall(...)
+function _G.pcall(...)
     local call, count = { ... }, select("#", ...)
     return caught(checked(xpcall(function() return call[1](unpack(call, 2, count)) end, on_error)))
 end
-_G.pcall = pcall
 
 -- Lua would run the handler with the time limit switched off, so it runs after the call instead.
 local function handled(handler, ok, ...)
     if ok then return ok, ... end
     return false, (handler((...)))
 end
-function _G.xpcall(body, handler) return handled(handler, pcall(body)) end
+function _G.xpcall(body, handler) return handled(handler, checked(xpcall(body, on_error))) end
 
 local function bad_argument(number, name, reason)
     error(format("bad argument #%d to '%s' (%s)", number, name, reason), 0)

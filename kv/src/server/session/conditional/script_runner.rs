@@ -62,6 +62,24 @@ const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
 const NO_THREAD: &str =
     "BUSY failed to start a thread for the script; nothing was done; retry later";
 
+/// The error codes which promise that nothing was applied. Clients resend a command after several of them.
+const NOT_APPLIED_CODES: &[&str] = &[
+    "BUSY",
+    "CLOCK",
+    "EXECABORT",
+    "LOADING",
+    "NOAUTH",
+    "NOPERM",
+    "NOSCRIPT",
+    "OOM",
+    "PAUSED",
+    "STALE",
+    "TRYAGAIN",
+    "UNAVAILABLE",
+    "WRONGPASS",
+];
+const ERROR_AFTER_WRITE: &[u8] = b"-ERR the script wrote its key, and then returned this error: ";
+
 /// An encoded reply, or the text of an error.
 type Outcome = Result<Vec<u8>, String>;
 
@@ -276,8 +294,20 @@ fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, values: &mut Value
         &mut command,
         &is_permitted,
     )?;
+    let encoded = if changed == *values { encoded } else { reply_after_write(encoded) };
     *values = changed;
     Ok(encoded)
+}
+
+/// Returns the reply of a script that has changed its key, which must not claim that nothing was applied.
+fn reply_after_write(encoded: Vec<u8>) -> Vec<u8> {
+    let Some(error) = encoded.strip_prefix(b"-") else { return encoded };
+    let code = error.split(u8::is_ascii_whitespace).next().unwrap_or_default();
+    if NOT_APPLIED_CODES.iter().any(|reserved| reserved.as_bytes() == code) {
+        [ERROR_AFTER_WRITE, error].concat()
+    } else {
+        encoded
+    }
 }
 
 /// Looks up a command of a script.
