@@ -82,7 +82,15 @@ impl Files {
     pub(crate) fn describe(&self, error: &CertificateError) -> String {
         let tls = self.remote.flag_prefix();
         match error {
-            CertificateError::UnknownIssuer | CertificateError::BadSignature => match &self.ca {
+            // These two arise only once a CA with the issuer's name is found.
+            CertificateError::BadSignature => format!(
+                "{}; the CA with its issuer's name has another key, or an RSA key below 2048 bits",
+                self.describe(&CertificateError::UnknownIssuer)
+            ),
+            CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => format!(
+                "has an unsupported signature algorithm, or the CA with its issuer's name has another key; its CA must use {ALGORITHMS}"
+            ),
+            CertificateError::UnknownIssuer => match &self.ca {
                 Some(ca) if self.remote == Remote::Redis => format!(
                     "is not signed by a CA in {}; add its issuer, or the certificate itself, to {tls}-ca", ca.display()),
                 Some(ca) => format!("is not signed by a CA in {}", ca.display()),
@@ -92,8 +100,7 @@ impl Files {
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
                 "is not valid yet; check the clocks".into()
             }
-            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
-            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
                 format!("has an unsupported signature algorithm; its CA must use {ALGORITHMS}")
             }
             CertificateError::NotValidForNameContext { expected, .. } if self.remote == Remote::Redis => {

@@ -304,4 +304,20 @@ fn foreign_ca_gives_a_valid_certificate_or_the_cause() {
         "/CN=node -sha512 -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE",
     );
     assert_has(&orrery(&check).2, &["unsupported signature algorithm"]);
+    create("localhost", "/CN=node -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE");
+    for key in ["ed25519", "ec -pkeyopt ec_paramgen_curve:P-256"] {
+        openssl(&format!("req -x509 -newkey {key} -nodes -keyout ca.key -out ca.crt -subj /CN=ca"));
+        assert_has(&orrery(&check).2, &["has another key"]);
+    }
+}
+
+#[test]
+fn expired_ca_is_logged() {
+    let files = Files::new();
+    let mut params = CertificateParams::default();
+    params.not_after = date_time_ymd(2001, 1, 1);
+    let expired = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    files.write("certs/ca.crt", &(files.read("certs/ca.crt") + &expired.pem()));
+    let node = Cluster::start(1, &args(&files.node_tls(), &["--client-tls", "optional"]));
+    node.nodes[0].logs("a CA has expired");
 }

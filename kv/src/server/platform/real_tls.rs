@@ -19,6 +19,7 @@ use rustls::{
 use tokio::{io::AsyncWriteExt as _, net::TcpStream, time::timeout};
 use tokio_rustls::TlsAcceptor;
 use tracing::warn;
+use x509_parser::time::ASN1Time;
 
 pub use crate::tls::Stream;
 use crate::{
@@ -115,7 +116,20 @@ impl Tls {
                 "the certificate does not name the advertised client address; cluster clients and backups will reject it"
             );
         }
+        tls.warn_of_expired_ca();
         Ok(tls)
+    }
+
+    /// An expired CA is not an error, because it may be unused.
+    fn warn_of_expired_ca(&self) {
+        let now = ASN1Time::now().timestamp();
+        if let Some((expired_at, file)) = self.ca_expiry().filter(|(at, _)| *at < now) {
+            warn!(
+                file = %file.display(),
+                expired_at,
+                "a CA has expired; this node still trusts it, but most clients do not; renew or remove it"
+            );
+        }
     }
 
     /// Hashes the contents of the files. Their times would miss a replacement that preserves them.
