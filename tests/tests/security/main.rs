@@ -3,6 +3,7 @@
 mod certificates;
 mod migration;
 mod permissions;
+mod redis_acl;
 mod tools;
 mod unauthenticated;
 

@@ -22,15 +22,17 @@ const NOAUTH: &str = "NOAUTH Authentication required.";
 const NO_KEY: &str =
     "NOPERM this user has no permissions to access one of the keys used as arguments";
 
-fn start(files: &Files) -> Cluster {
+pub fn start(files: &Files) -> Cluster {
     Cluster::start(1, &args(&files.acl(), &["--allow-flush"]))
 }
 
-/// Starts redis-server with the same users, if Redis 7.0 is installed. Later releases word their errors differently.
-fn start_redis(files: &Files) -> Option<(Process, SocketAddr)> {
+/// Starts redis-server with the same users, if it is installed and its version starts with one of `versions`.
+pub fn start_redis(files: &Files, versions: &[&str]) -> Option<(Process, SocketAddr)> {
     let version = Command::new("redis-server").arg("--version").output().ok()?;
-    let port = String::from_utf8_lossy(&version.stdout)
-        .contains("v=7.0.")
+    let version = String::from_utf8_lossy(&version.stdout);
+    let port = versions
+        .iter()
+        .any(|prefix| version.contains(&format!("v={prefix}.")))
         .then(|| consecutive_ports(1))?;
     let mut command = Command::new("redis-server");
     command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
@@ -78,7 +80,8 @@ fn expected(spec: &CommandSpec, user: Option<&str>, key: &str) -> String {
 #[test]
 fn every_command_is_checked_for_every_user_as_in_redis() {
     let files = Files::new();
-    let (node, redis) = (start(&files), start_redis(&files));
+    // Later releases word their errors differently.
+    let (node, redis) = (start(&files), start_redis(&files, &["7.0"]));
     let all = COMMANDS.iter().flat_map(|spec| [spec].into_iter().chain(spec.subcommands));
     let (mut checked, mut compared) = (0, 0);
     for spec in all.filter(|spec| spec.subcommands.is_empty() || spec.arity == -1) {

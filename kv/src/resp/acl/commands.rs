@@ -15,14 +15,26 @@ use crate::resp::{
 pub(crate) const CATEGORIES: &str = "keyspace read write set sortedset list hash string bitmap hyperloglog geo stream \
      pubsub admin fast slow blocking dangerous connection transaction scripting";
 
+/// The categories that Redis has added up to 8.8. A rule may name them, and selects nothing.
+const LATER_CATEGORIES: &str = "array bloom cms cuckoo json search tdigest timeseries topk";
+
+/// Like [`LATER_CATEGORIES`], for commands.
+const LATER_COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
+     armset arnext arop arring arscan arseek arset delex digest hexpire hexpireat hexpiretime hgetdel hgetex hotkeys \
+     hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx msetex trimslots vadd vcard vdim vemb vgetattr \
+     vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim waitaof xackdel xcfgset xdelex xidmprecord xnack";
+
+/// The prefixes of the modules that come with Redis 8, as in JSON.SET.
+const MODULES: &str = "bf cf cms ft json tdigest topk ts";
+
 /// The subcommands of Redis that the command table lacks, by container. A rule may name them, but not a misspelling.
 const UNSUPPORTED_SUBCOMMANDS: [(&str, &str); 9] = [
     ("acl", "deluser dryrun getuser save setuser"),
     ("client", "caching getredir pause tracking trackinginfo unblock unpause"),
     (
         "cluster",
-        "addslots addslotsrange bumpepoch delslots delslotsrange failover flushslots forget links meet myshardid \
-         replicas replicate reset saveconfig set-config-epoch setslot slaves",
+        "addslots addslotsrange bumpepoch delslots delslotsrange failover flushslots forget links meet migration \
+         myshardid replicas replicate reset saveconfig set-config-epoch setslot slaves slot-stats syncslots",
     ),
     ("command", "getkeysandflags"),
     ("config", "resetstat rewrite set"),
@@ -54,8 +66,11 @@ pub(crate) fn in_category(category: &str) -> Option<Vec<&'static CommandSpec>> {
         command.categories.iter().any(|own| own.strip_prefix('@') == Some(category))
             || category == "admin" && needs_admin(command)
     };
-    let is_known = CATEGORIES.split(' ').any(|known| known == category);
-    is_known.then(|| CommandSpec::all().filter(is_member).collect())
+    has_word(CATEGORIES, category).then(|| CommandSpec::all().filter(is_member).collect())
+}
+
+fn has_word(list: &str, word: &str) -> bool {
+    list.split(' ').any(|known| known == word)
 }
 
 /// Returns the entries that a name selects. A container selects its subcommands. A Redis command that Orrery lacks
@@ -74,7 +89,11 @@ fn named(name: &str) -> Result<Vec<&'static CommandSpec>, String> {
             let mut known = lists.flat_map(|(_, names)| names.split(' ')).chain(["help"]);
             known.any(|known| known == subcommand)
         }
-        None => unsupported::why(parent.as_bytes()).is_some(),
+        None => {
+            unsupported::why(parent.as_bytes()).is_some()
+                || has_word(LATER_COMMANDS, parent)
+                || parent.split_once('.').is_some_and(|(module, _)| has_word(MODULES, module))
+        }
     };
     is_in_redis
         .then(Vec::new)
@@ -87,6 +106,7 @@ pub(super) struct CommandSet {
     allowed: BTreeSet<&'static str>,
     /// Whether the rules start from all commands, instead of none.
     starts_full: bool,
+    /// Kept as written. Redis drops `-client` before `+client`, but here it still denies CLIENT KILL.
     rules: Vec<String>,
 }
 
@@ -103,6 +123,7 @@ impl CommandSet {
                 *self = if grants { Self::all() } else { Self::default() };
                 return Ok(());
             }
+            Some(category) if has_word(LATER_CATEGORIES, category) => Vec::new(),
             Some(category) => {
                 let unknown = || format!("unknown category {:?}", excerpt(name.as_bytes()));
                 let mut commands = in_category(category).ok_or_else(unknown)?;

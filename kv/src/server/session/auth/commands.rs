@@ -56,12 +56,15 @@ impl Session {
                 self.refuse(&NO_PASSWORD);
             }
             AccessCommand::Auth(user, password) => {
-                if self.log_in(user.unwrap_or(DEFAULT_USER.as_bytes()), password) {
+                if self.log_in("AUTH", user.unwrap_or(DEFAULT_USER.as_bytes()), password) {
                     self.ok();
                 }
             }
             AccessCommand::Hello(hello) => {
-                if hello.credentials.is_none_or(|(user, password)| self.log_in(user, password)) {
+                if hello
+                    .credentials
+                    .is_none_or(|(user, password)| self.log_in("HELLO", user, password))
+                {
                     self.admit(Command::Hello(hello.version, hello.name));
                 }
             }
@@ -71,7 +74,7 @@ impl Session {
     }
 
     /// Changes the connection's user, or replies with an error and keeps it. Returns whether the login succeeded.
-    fn log_in(&mut self, name: &[u8], password: &[u8]) -> bool {
+    fn log_in(&mut self, command: &str, name: &[u8], password: &[u8]) -> bool {
         let security = &self.process.security;
         let (generation, users) = security.users.snapshot();
         let Some(user) = users.authenticate(name, password) else {
@@ -80,7 +83,7 @@ impl Session {
             let user = users.get(name).map_or("(unknown)", |user| user.name());
             let client = self.connection.address_and_name().0;
             warn!(cause = "failed login", client, user, "rejected a login");
-            self.record_denial(Reason::Auth, "AUTH".into(), user);
+            self.record_denial(Reason::Auth, command.into(), user);
             self.refuse(&WRONGPASS);
             return false;
         };
@@ -175,8 +178,8 @@ fn encode_denial(out: &mut Vec<u8>, dialect: Dialect, entry: &Entry) {
     let age = format!("{:.3}", entry.at.elapsed().as_secs_f64());
     let fields = [
         ("reason", entry.reason.into()),
-        ("context", "toplevel"),
-        ("object", &entry.object),
+        ("context", entry.origin.into()),
+        ("object", entry.object.as_str()),
         ("username", &entry.user),
         ("age-seconds", &age),
         ("client-info", &entry.client),

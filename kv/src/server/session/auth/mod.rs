@@ -24,7 +24,10 @@ use crate::{
     },
     server::{
         config::tls_options::TlsMode,
-        state::security::{Ticket, denial_log::Reason},
+        state::security::{
+            Ticket,
+            denial_log::{Origin, Reason},
+        },
     },
 };
 
@@ -133,7 +136,8 @@ impl Session {
 
     fn record_denial(&self, reason: Reason, object: String, user: &str) {
         let client = self.client_line(&self.connection);
-        self.process.security.denials.record(reason, object, user.into(), client);
+        let origin = if self.multi.is_some() { Origin::Multi } else { Origin::TopLevel };
+        self.process.security.denials.record_from(origin, reason, object, user.into(), client);
     }
 
     /// Closes the connection if an incomplete command is too long for one that has not authenticated.

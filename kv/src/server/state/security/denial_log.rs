@@ -21,11 +21,20 @@ pub enum Reason {
     Key,
 }
 
+/// Where the denied command was issued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
+pub enum Origin {
+    TopLevel,
+    Multi,
+}
+
 /// An entry of the log.
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub count: usize,
     pub reason: Reason,
+    pub origin: Origin,
     /// The command or the key.
     pub object: String,
     pub user: String,
@@ -39,18 +48,32 @@ pub struct Entry {
 pub struct DenialLog(OrderedMutex<(VecDeque<Entry>, [u64; 3])>);
 
 impl DenialLog {
+    /// Records a denial at the top level.
+    #[allow(dead_code, reason = "the simulation builds no HTTP endpoint")]
     pub fn record(&self, reason: Reason, object: String, user: String, client: String) {
+        self.record_from(Origin::TopLevel, reason, object, user, client);
+    }
+
+    pub fn record_from(
+        &self,
+        origin: Origin,
+        reason: Reason,
+        object: String,
+        user: String,
+        client: String,
+    ) {
         let (entries, totals) = &mut *self.0.lock();
         totals[reason as usize] += 1;
         let at = Instant::now();
         let is_same = |entry: &Entry| {
             (entry.reason, &entry.object, &entry.user) == (reason, &object, &user)
+                && entry.origin == origin
                 && at - entry.at < GROUPING_WINDOW
         };
         let earlier = entries.iter().position(is_same).and_then(|index| entries.remove(index));
         let count = 1 + earlier.map_or(0, |entry| entry.count);
         entries.truncate(knob!(MAX_DENIALS) - 1);
-        entries.push_front(Entry { count, reason, object, user, at, client });
+        entries.push_front(Entry { count, reason, origin, object, user, at, client });
     }
 
     /// Returns at most `count` entries, newest first.
