@@ -195,3 +195,21 @@ fn hints_give_way_to_writes() {
     assert!(fill(&mut connection, &local) * VALUE > LIMIT * 9 / 10);
     assert_eq!(field(&mut connection, &["INFO"], "hints_waiting"), "0");
 }
+
+#[test]
+fn command_on_many_keys_cannot_jump_over_the_limit() {
+    let cluster = Cluster::start(1, &[&LIMITED[..], &["--non-atomic-multi"], &PATIENT].concat());
+    let mut connection = cluster.connect(0);
+    let pairs = Vec::from_iter((0..300).map(|key| (key, "v".repeat(VALUE))));
+    let block = String::from_iter((0..300).map(|key| format!("SETRANGE {key} 9999 x\n")));
+    let exec = cluster.session(0).pipeline(&format!("MULTI\n{block}EXEC")).pop().unwrap();
+    assert!(exec.starts_with("EXECABORT") && exec.contains("OOM"), "{exec}");
+    for result in [
+        redis::cmd("MSET").arg(&pairs).exec(&mut connection),
+        redis::cmd("UNLINK").arg(Vec::from_iter(0..50_000)).exec(&mut connection),
+    ] {
+        assert!(result.unwrap_err().to_string().contains("OOM"));
+    }
+    assert!(dataset(&mut connection) < VALUE);
+    redis::cmd("MSET").arg(&pairs[..90]).exec(&mut connection).unwrap();
+}

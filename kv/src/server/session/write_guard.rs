@@ -3,13 +3,24 @@
 //! Every write goes to all replicas, whatever its level, so one full replica is enough to reject it. The coordinator
 //! decides before it sends anything, so `OOM` always means that nothing was written.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use crate::{
     core::types::{Key, NodeId},
     resp::command::Command,
-    server::{shared::status::Pressure, state::Server},
+    server::{
+        shared::{
+            memory_limit::{hard_limit, reclaim_and_count},
+            status::Pressure,
+        },
+        state::Server,
+    },
 };
+
+/// A command on many keys that may store this many bytes is compared with the free memory of its replicas.
+const MIN_BULK_BYTES: usize = 256 * 1024;
+/// The approximate memory of a record, beyond its key and its value.
+const RECORD_BYTES: usize = 40;
 
 /// The error for a write that a member has no memory for. It starts with the text that Redis sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +40,10 @@ impl fmt::Display for OutOfMemory {
 /// Checks that every replica has memory for the values that a command writes.
 #[inline]
 pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> {
+    if let Command::Mset(pairs) = command {
+        let bytes = pairs.iter().map(|(_, value)| value.as_bytes().len()).sum();
+        check_bulk(server, pairs.iter().map(|(key, _)| key), bytes)?;
+    }
     if !server.is_any_member_full() {
         return Ok(());
     }
@@ -61,10 +76,42 @@ pub fn check_values<'a>(
 
 /// Checks that every replica has memory for the tombstones of keys that turn out to have no value.
 pub fn check_tombstones(server: &Server, keys: &[Key]) -> Result<(), OutOfMemory> {
+    check_bulk(server, keys.iter(), 0)?;
     match server.is_any_member_full() {
         true => check_keys(server, keys, Pressure::Exhausted),
         false => Ok(()),
     }
+}
+
+/// Checks that new records of these keys, with `value_bytes` in all, would take no replica beyond its hard limit. One key
+/// is always allowed, as it would be on its own.
+pub fn check_bulk<'a>(
+    server: &Server,
+    keys: impl ExactSizeIterator<Item = &'a Key> + Clone,
+    value_bytes: usize,
+) -> Result<(), OutOfMemory> {
+    let bytes =
+        value_bytes + keys.clone().map(|key| RECORD_BYTES + key.as_bytes().len()).sum::<usize>();
+    if bytes < MIN_BULK_BYTES {
+        return Ok(());
+    }
+    let (ring, count) = (server.node.ring(), keys.len());
+    let mut growth: BTreeMap<NodeId, u64> = BTreeMap::new();
+    for owner in keys.skip(1).flat_map(|key| ring.owners(ring.slot_of(key.as_bytes())).all()) {
+        *growth.entry(*owner).or_default() += (bytes / count) as u64;
+    }
+    for (owner, growth) in growth {
+        let (used, max) = if owner == server.node.id() {
+            let max = server.serving.max_memory();
+            (reclaim_and_count(&server.node, max), max)
+        } else {
+            server.links.vitals(owner).map_or((0, 0), |it| (it.dataset_bytes, it.max_memory))
+        };
+        if max > 0 && used.saturating_add(growth) > hard_limit(max) {
+            return Err(OutOfMemory(owner));
+        }
+    }
+    Ok(())
 }
 
 #[cold]

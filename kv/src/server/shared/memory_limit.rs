@@ -31,6 +31,11 @@ pub fn default_limit(available: u64) -> u64 {
     (available / 4 * 3).saturating_sub(RESERVED).max(available / 4)
 }
 
+/// Returns the size that neither tombstones nor one large command may take the dataset beyond.
+pub fn hard_limit(max: u64) -> u64 {
+    max.saturating_add(max / 8)
+}
+
 /// Returns the bytes used by a shard's records and their index.
 fn stored_bytes(shard: &Shard) -> usize {
     shard.record_bytes() + INDEX_BYTES * shard.counts().0
@@ -111,7 +116,7 @@ impl MemoryLimit {
         self.budget.fetch_add(budget.cast_signed() - before, Ordering::Relaxed);
         let pressure = match used {
             _ if self.max == 0 || used <= self.max => Pressure::Normal,
-            _ if used - self.max <= self.max / 8 => Pressure::Full,
+            _ if used <= hard_limit(self.max) => Pressure::Full,
             _ => Pressure::Exhausted,
         };
         publish(used, pressure);

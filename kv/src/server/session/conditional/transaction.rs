@@ -2,7 +2,10 @@
 //!
 //! Clients send MULTI, the commands and EXEC together. A rejected command therefore aborts the block, and none runs.
 
-use std::{collections::BTreeMap, fmt::Display};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
 
 use super::{
     Started,
@@ -31,6 +34,7 @@ use crate::{
     server::session::{
         Session,
         pipeline::{Access, ReplyKind, block::Block, unsent::Requests},
+        write_guard,
     },
 };
 
@@ -167,6 +171,21 @@ impl Session {
         Ok(())
     }
 
+    /// Checks that every replica has memory for a block, which may store `bytes` bytes.
+    fn check_block_memory(
+        &self,
+        statements: &[Statement],
+        bytes: usize,
+    ) -> Result<(), write_guard::OutOfMemory> {
+        statements.iter().try_for_each(|statement| self.check_memory(statement))?;
+        let parts = statements.iter().flat_map(Statement::operations);
+        let keys = BTreeSet::from_iter(
+            parts.filter(|part| part.operation.may_grow()).map(|part| &part.key),
+        );
+        self.server()
+            .map_or(Ok(()), |server| write_guard::check_bulk(&server, keys.iter().copied(), bytes))
+    }
+
     pub(super) fn exec(&mut self) -> Started {
         wait_if(!self.pipeline.is_empty())?;
         let multi = self.multi.take().ok_or("ERR EXEC without MULTI")?;
@@ -178,7 +197,7 @@ impl Session {
             multi.commands.iter().map(|(spec, args)| self.parse_queued(spec, args.args()));
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
         // Memory may have run out since the commands were queued.
-        let checked = statements.iter().try_for_each(|statement| self.check_memory(statement));
+        let checked = self.check_block_memory(&statements, multi.bytes);
         checked.map_err(|full| format!("EXECABORT Transaction discarded because of: {full}"))?;
         let mut keys: BTreeMap<Key, (Vec<Operation>, Mode)> = BTreeMap::new();
         if let Some(Watch { key, seen, .. }) = &watch {
