@@ -152,7 +152,7 @@ fn time_limit_interrupts_compilation() {
 }
 
 #[test]
-fn error_after_a_write_has_no_code_that_denies_the_write() {
+fn error_after_a_write_reports_the_write() {
     let page = std::fs::read_to_string(documents::root().join("docs/reference/errors.md")).unwrap();
     let codes: Vec<_> = page
         .lines()
@@ -162,8 +162,7 @@ fn error_after_a_write_has_no_code_that_denies_the_write() {
     let cluster = node_with_four_workers();
     let mut session = cluster.session(0);
     for error in codes.iter().flat_map(|code| [code.to_string(), format!("{code} text")]) {
-        let wrapped =
-            format!("ERR the script wrote its key, and then returned this error: {error}");
+        let wrapped = format!("{error} (returned by a script that wrote its key)");
         session.expect(&[
             (&format!(r#"EVAL "return {{err = '{error}'}}" 1 k"#), &error),
             (&after_write("k", &format!("error({{err = '{error}'}})")), &error),

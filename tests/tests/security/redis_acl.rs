@@ -114,6 +114,7 @@ const DENIALS: &[(&str, &[&str])] = &[
     ("GET b;MULTI;GET b;EXEC;GET b", &["2 key toplevel b app", "1 key multi b app"]),
     ("MULTI;INCR b;DISCARD", &["1 command multi incr app"]),
     ("EVAL return 1 b", &["1 key toplevel b app"]),
+    ("EVAL redis.call('get','b') 0", &["1 key lua b app"]),
     ("AUTH app x;HELLO 2 AUTH app x", &["1 auth toplevel HELLO app", "1 auth toplevel AUTH app"]),
 ];
 

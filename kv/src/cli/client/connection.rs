@@ -18,7 +18,7 @@ use crate::{
     tls::{Connector, server_name},
 };
 
-/// Timeout for connecting, sending and receiving. Longer than the node's own request timeout.
+/// Timeout for connecting, sending and receiving. Longer than a request takes with the default request timeout.
 const IO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes per socket read.
 const READ_BYTES: usize = 64 * 1024;

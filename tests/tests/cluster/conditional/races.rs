@@ -161,7 +161,7 @@ fn increment_without_a_majority_times_out_and_counts_once_at_most() {
     let mut session = cluster.session(0);
     session.expect(&[
         ("CONSISTENCY READ one WRITE one", "OK"),
-        ("INCR k", "TIMEOUT …may have been applied, once at most; read the key before you retry"),
+        ("INCR k", "TIMEOUT …may have been applied, once at most; settle the outcome with GETEX before you retry"),
         ("GET k", "10"),
     ]);
     cluster.nodes[1] = cluster.process(1);

@@ -42,7 +42,7 @@ use crate::{
         state::{
             Server,
             scripts::{Caller, ScriptCall},
-            security::denial_log::Reason,
+            security::denial_log::{Origin, Reason},
         },
     },
 };
@@ -62,7 +62,7 @@ const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
 const NO_THREAD: &str =
     "BUSY failed to start a thread for the script; nothing was done; retry later";
 
-/// The error codes which promise that nothing was applied. Clients resend a command after several of them.
+/// The error codes which promise that nothing was applied, unless the message says otherwise.
 const NOT_APPLIED_CODES: &[&str] = &[
     "BUSY",
     "CLOCK",
@@ -78,7 +78,7 @@ const NOT_APPLIED_CODES: &[&str] = &[
     "UNAVAILABLE",
     "WRONGPASS",
 ];
-const ERROR_AFTER_WRITE: &[u8] = b"-ERR the script wrote its key, and then returned this error: ";
+const ERROR_AFTER_WRITE: &[u8] = b" (returned by a script that wrote its key)\r\n";
 
 /// An encoded reply, or the text of an error.
 type Outcome = Result<Vec<u8>, String>;
@@ -304,7 +304,7 @@ fn reply_after_write(encoded: Vec<u8>) -> Vec<u8> {
     let Some(error) = encoded.strip_prefix(b"-") else { return encoded };
     let code = error.split(u8::is_ascii_whitespace).next().unwrap_or_default();
     if NOT_APPLIED_CODES.iter().any(|reserved| reserved.as_bytes() == code) {
-        [ERROR_AFTER_WRITE, error].concat()
+        [encoded.trim_ascii_end(), ERROR_AFTER_WRITE].concat()
     } else {
         encoded
     }
@@ -346,7 +346,7 @@ fn check_command(
             Denial::Key(key) => (Reason::Key, excerpt(key)),
         };
         let (user, client) = (call.user.name().into(), format!("addr={}", call.address));
-        server.process.security.denials.record(reason, object, user, client);
+        server.process.security.denials.record_from(Origin::Lua, reason, object, user, client);
         denial.to_string()
     })?;
     match call.is_read_only && spec.flags.contains(&"write") {

@@ -97,7 +97,7 @@ const PARTIAL: &str =
     "PARTIAL only some keys were written; retry the command, or read the keys to find out which";
 
 /// The error for a conditional command that timed out. Unlike a plain write, it is not safe to repeat.
-const CONDITIONAL_TIMEOUT: &str = "TIMEOUT too few replicas responded in time; the command may have been applied, once at most; read the key before you retry";
+const CONDITIONAL_TIMEOUT: &str = "TIMEOUT too few replicas responded in time; the command may have been applied, once at most; settle the outcome with GETEX before you retry";
 
 /// The error for a reply that would exceed the size limit.
 pub const REPLY_TOO_LARGE: &str = "ERR reply too large; request fewer keys";

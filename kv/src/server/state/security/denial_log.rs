@@ -27,6 +27,7 @@ pub enum Reason {
 pub enum Origin {
     TopLevel,
     Multi,
+    Lua,
 }
 
 /// An entry of the log.
