@@ -80,14 +80,24 @@ pub fn hunt<S: Judged>(
 where
     ScenarioOf<S>: Sync + Send,
 {
+    hunt_inputs(config, fresh, run, progress)
+}
+
+/// Like [`hunt`], for inputs of any type.
+pub fn hunt_inputs<S: Judged, I: Sync>(
+    config: Hunt,
+    fresh: impl Fn(u64) -> I,
+    run: impl Fn(&I, bool) -> Verdict<S> + Sync,
+    progress: impl Fn(u64, usize),
+) -> Hunted<I> {
     let mut random = Random::new(config.seed, "hunt");
     let before = thread_cpu();
     let mut hunted = Hunted { runs: 0, failed: None, kept: Kept::default(), cpu: Duration::ZERO };
     while hunted.runs < config.runs && hunted.failed.is_none() {
         let remaining = usize::try_from(config.runs - hunted.runs).unwrap_or(BATCH);
-        let batch: Vec<ScenarioOf<S>> =
+        let batch: Vec<I> =
             (0..BATCH.min(remaining)).map(|_| fresh(random.random_range(0..u64::MAX))).collect();
-        let result = run_all::<S>(&batch, config.jobs, &run);
+        let result = run_all(&batch, config.jobs, &run);
         for (scenario, result) in batch.into_iter().zip(result) {
             hunted.cpu += result.cpu;
             if hunted.failed.is_some() {
@@ -97,7 +107,7 @@ where
             hunted.kept.seen.extend(result.tally.names());
             hunted.failed = result.violation.map(|violation| (scenario, hunted.runs, violation));
         }
-        progress(hunted.runs, hunted.kept.len());
+        progress(hunted.runs, hunted.kept.seen.len());
     }
     hunted.cpu += thread_cpu().saturating_sub(before);
     hunted
@@ -111,16 +121,13 @@ struct RunResult {
 }
 
 /// Runs scenarios in parallel, each on a fresh thread. No scenario starts after one has failed.
-fn run_all<S: Judged>(
-    all: &[ScenarioOf<S>],
+fn run_all<S: Judged, I: Sync>(
+    all: &[I],
     jobs: usize,
-    run: &(impl Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync),
-) -> Vec<RunResult>
-where
-    ScenarioOf<S>: Sync,
-{
+    run: &(impl Fn(&I, bool) -> Verdict<S> + Sync),
+) -> Vec<RunResult> {
     let next = AtomicUsize::new(0);
-    let one = |scenario: &ScenarioOf<S>| -> RunResult {
+    let one = |scenario: &I| -> RunResult {
         let before = thread_cpu();
         let Verdict { violation, tally, cpu_beside, .. } = caught(|| run(scenario, false));
         RunResult { violation, tally, cpu: thread_cpu().saturating_sub(before) + cpu_beside }

@@ -3,7 +3,7 @@
 //! A node takes one input at a time, and acts only through its [`Io`]. Any other access to the environment (time,
 //! randomness, threads) makes runs nondeterministic.
 
-use std::{cell::RefCell, fmt::Debug, hash::Hash, rc::Rc};
+use std::{any::Any, cell::RefCell, fmt::Debug, hash::Hash, rc::Rc};
 
 use derive_where::derive_where;
 use serde::{Serialize, de::DeserializeOwned};
@@ -264,6 +264,7 @@ pub(crate) struct Shared<S: System> {
     pub(crate) journal: Journal<S::Entry>,
     /// The step's effects, except for its entries, which are in `journal`.
     pub(crate) effects: Box<Effects<S>>,
+    pub(crate) tuning: Option<Rc<dyn Any>>,
 }
 
 /// A node's interface to its environment: clocks, timers, journal and network.
@@ -271,6 +272,11 @@ pub(crate) struct Shared<S: System> {
 pub struct Io<S: System>(pub(crate) Rc<RefCell<Shared<S>>>);
 
 impl<S: System> Io<S> {
+    /// Returns the value that [`Run::tune`](crate::run::Run::tune) has set, if it has this type.
+    pub fn tuning<T: Any>(&self) -> Option<Rc<T>> {
+        self.0.borrow().tuning.clone()?.downcast().ok()
+    }
+
     /// The wall clock, in microseconds since the Unix epoch. It does not move within a step.
     pub fn now_us(&self) -> u64 {
         self.0.borrow().now_us

@@ -8,7 +8,9 @@ pub(crate) mod property;
 mod script;
 
 use std::{
+    any::Any,
     collections::{BTreeSet, VecDeque},
+    rc::Rc,
     time::Duration,
 };
 
@@ -250,6 +252,17 @@ impl<'a, S: Judged> Run<'a, S> {
         }
     }
 
+    /// Sets further settings, for a system whose setup cannot hold them. A node reads them with
+    /// [`Io::tuning`](crate::system::Io::tuning).
+    pub fn tune(&mut self, tuning: impl Any) {
+        self.world.tuning = Some(Rc::new(tuning));
+    }
+
+    /// Returns the operator, so that it can be configured before the run starts.
+    pub fn operator_mut(&mut self) -> &mut S::Operator {
+        &mut self.operator
+    }
+
     /// Enables recording of each node's inputs and effects.
     pub fn record_steps(&mut self) {
         self.world.trace = Some(Vec::new());
@@ -401,8 +414,7 @@ impl<'a, S: Judged> Run<'a, S> {
         self.operator.over(&mut self.world, &flapped);
         if self.violation.is_none() {
             let evidence = S::evidence(self.scenario, &self.world, &self.operator, &self.history);
-            self.violation =
-                property::judge::<S::Evidence, S::Property>(&evidence, &mut self.world.tally);
+            self.violation = S::check_properties(&evidence, &self.history, &mut self.world.tally);
         }
     }
 

@@ -27,6 +27,15 @@ pub trait Judged: Operated {
         history: &[DoneOf<Self>],
     ) -> Self::Evidence;
 
+    /// Checks the properties of a finished run. By default, those are the variants of [`Judged::Property`].
+    fn check_properties(
+        evidence: &Self::Evidence,
+        _history: &[DoneOf<Self>],
+        tally: &mut Tally,
+    ) -> Option<Violation> {
+        judge::<_, Self::Property>(evidence, tally)
+    }
+
     /// Returns each running node's final state for `key`.
     fn held(world: &World<Self>, operator: &Self::Operator, key: &str) -> Vec<(u32, Self::Held)> {
         let _ = (world, operator, key);

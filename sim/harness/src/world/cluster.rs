@@ -1,8 +1,10 @@
 //! The simulated cluster: unmodified nodes in an environment that one event queue drives.
 
 use std::{
+    any::Any,
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
+    rc::Rc,
 };
 
 use strum::VariantArray as _;
@@ -94,6 +96,7 @@ pub struct World<S: Watched> {
     pub(crate) trace: Option<Vec<RecordedStep<S>>>,
     /// The callback for sent messages, if any.
     pub(crate) meter: Option<Meter<S>>,
+    pub(crate) tuning: Option<Rc<dyn Any>>,
     /// The source of aimed faults, until the run heals.
     pub(crate) aim: Option<Aim>,
     /// Each node's end of each connection, if links are ordered.
@@ -144,6 +147,7 @@ impl<S: Watched> World<S> {
             pending: None,
             trace: None,
             meter: None,
+            tuning: None,
             aim: Aim::new(scenario.seed, &extension.aimed),
             connections: extension.ordered_links.then(BTreeMap::new),
             stalls: Vec::new(),

@@ -49,6 +49,7 @@ impl<S: Watched> World<S> {
         }
         let has_storage = host.storage.is_some();
         let opened = if has_storage { self.open_journal(id) } else { None };
+        let tuning = self.tuning.clone();
         let Some(host) = self.host(id).filter(|_| has_storage == opened.is_some()) else { return };
         host.clock.boot(at);
         host.starts += 1;
@@ -57,6 +58,7 @@ impl<S: Watched> World<S> {
             let mut shared = host.io.0.borrow_mut();
             shared.now_us = host.clock.wall_us(at);
             shared.uptime_us = host.clock.uptime_us(at);
+            shared.tuning = tuning;
             opened.unwrap_or_else(|| shared.journal.since(0).to_vec())
         };
         let entries_before = host.io.0.borrow().journal.len();

@@ -1,9 +1,16 @@
 //! The simpler variants of a plan that shrinking tries.
 
 use crate::{
-    input::{network::Sent, plan::Plan, scenario::Operation},
-    interface::system::{PlanOf, ScenarioOf, System},
+    input::{
+        network::Sent,
+        plan::Plan,
+        scenario::{Operation, Setup},
+    },
+    interface::system::{ScenarioOf, System},
 };
+
+/// A plan of a system, whose cluster has the type `C`.
+pub(super) type TunedPlan<S, C> = Plan<C, <S as System>::Action, <S as System>::Wish>;
 
 /// A system whose scenarios can be shrunk.
 pub trait Simpler: System {
@@ -62,9 +69,12 @@ pub(super) fn renumbered<C: Clone, A: Clone, W: Clone>(
 }
 
 /// Returns simplifications of a scenario, the most aggressive first.
-pub(super) fn simpler<S: Simpler>(scenario: &PlanOf<S>) -> Vec<PlanOf<S>> {
+pub(super) fn simpler<S: Simpler, C: Setup>(
+    scenario: &TunedPlan<S, C>,
+    simpler_clusters: fn(&C, u32) -> Vec<C>,
+) -> Vec<TunedPlan<S, C>> {
     let mut all = Vec::new();
-    let mut add_variant = |change: &dyn Fn(&mut PlanOf<S>)| {
+    let mut add_variant = |change: &dyn Fn(&mut TunedPlan<S, C>)| {
         let mut simpler = scenario.clone();
         change(&mut simpler);
         if simpler != *scenario {
@@ -76,7 +86,7 @@ pub(super) fn simpler<S: Simpler>(scenario: &PlanOf<S>) -> Vec<PlanOf<S>> {
     let planned = scenario.planned_faults().iter().flat_map(|fault| fault.kind.nodes());
     let cut_off = scenario.cut_off.iter().copied();
     let named = operations.chain(faults).chain(planned).chain(cut_off).max().unwrap_or(1);
-    for cluster in S::simpler_clusters(&scenario.cluster, named) {
+    for cluster in simpler_clusters(&scenario.cluster, named) {
         add_variant(&|s| s.cluster = cluster.clone());
     }
     add_variant(&|s| s.stale = None);

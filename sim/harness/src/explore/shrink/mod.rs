@@ -18,14 +18,14 @@ use std::{
 };
 
 pub use self::candidates::Simpler;
-use self::candidates::{has_few_operations, renumbered, simpler};
+use self::candidates::{TunedPlan, has_few_operations, renumbered, simpler};
 use super::sweep::caught;
 use crate::{
     check::violation::Violation,
     input::{
         network::Fate,
         plan::Plan,
-        scenario::{Action as _, Operation},
+        scenario::{Action as _, Operation, Setup},
     },
     interface::system::{DoneOf, PlanOf, ScenarioOf, System},
     run::{Verdict, clients::AUDITOR, property::Judged},
@@ -80,10 +80,12 @@ fn seeds_to_try<C, A, W>(scenario: &Plan<C, A, W>) -> u64 {
     }
 }
 
-struct Shrinker<'a, S: Judged, R, P> {
+struct Shrinker<'a, S: Judged, C, R, P> {
+    is_fair: fn(&TunedPlan<S, C>) -> bool,
+    simpler_clusters: fn(&C, u32) -> Vec<C>,
     run: &'a R,
     progress: &'a P,
-    best: Shrunk<PlanOf<S>>,
+    best: Shrunk<TunedPlan<S, C>>,
     deadline: Instant,
     jobs: usize,
     /// The current limit on the number of seeds per candidate.
@@ -119,11 +121,29 @@ pub fn shrink_plan<S: Judged + Simpler>(
 where
     PlanOf<S>: Sync + Send,
 {
+    shrink_tuned(scenario, budget, |plan| S::is_fair(plan), S::simpler_clusters, run, progress)
+}
+
+/// Like [`shrink_plan`], for a cluster that has [further settings](crate::run::Run::tune) beside the system's setup.
+/// `is_fair` and `simpler_clusters` replace the methods of [`Simpler`].
+pub fn shrink_tuned<S: Judged + Simpler, C: Setup>(
+    scenario: &TunedPlan<S, C>,
+    budget: Budget,
+    is_fair: fn(&TunedPlan<S, C>) -> bool,
+    simpler_clusters: fn(&C, u32) -> Vec<C>,
+    run: impl Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
+    progress: impl Fn(&Shrunk<TunedPlan<S, C>>) + Sync,
+) -> Option<Shrunk<TunedPlan<S, C>>>
+where
+    TunedPlan<S, C>: Sync + Send,
+{
     let first = caught(|| run(scenario, true));
     let violation = first.violation?;
     let best = Shrunk { scenario: scenario.clone(), violation, runs: 1, is_done: false };
     let deadline = Instant::now() + budget.time;
-    let mut shrinker = Shrinker::<S, _, _> {
+    let mut shrinker = Shrinker::<S, C, _, _> {
+        is_fair,
+        simpler_clusters,
         run: &run,
         progress: &progress,
         best,
@@ -138,7 +158,7 @@ where
         shrinker.try_candidates(vec![independent]);
         // Operations on other keys are usually irrelevant.
         if let Some(key) = &shrinker.best.violation.key.clone() {
-            let only_this_key = |from: &PlanOf<S>| {
+            let only_this_key = |from: &TunedPlan<S, C>| {
                 let mut scenario = from.clone();
                 scenario.operations.retain(|operation| operation.action.key() == key);
                 scenario
@@ -172,11 +192,11 @@ fn to_independent_operation<S: System>(
     })
 }
 
-impl<S: Judged + Simpler, R, P> Shrinker<'_, S, R, P>
+impl<S: Judged + Simpler, C: Setup, R, P> Shrinker<'_, S, C, R, P>
 where
-    PlanOf<S>: Sync + Send,
-    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
-    P: Fn(&Shrunk<PlanOf<S>>) + Sync,
+    TunedPlan<S, C>: Sync + Send,
+    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
+    P: Fn(&Shrunk<TunedPlan<S, C>>) + Sync,
 {
     /// Shrinks to a fixed point. Coarse cuts of all lists come before fine cuts of any, because they need few runs and
     /// shorten all later ones.
@@ -249,7 +269,7 @@ where
 
     /// Removes unneeded chunks of a list: first all of it, then halves, and so on until there would be over `pieces`
     /// chunks.
-    fn remove_chunks(&mut self, parts: &ListAccess<S::Setup, S::Action, S::Wish>, pieces: usize) {
+    fn remove_chunks(&mut self, parts: &ListAccess<C, S::Action, S::Wish>, pieces: usize) {
         let mut size = (parts.count)(&self.best.scenario);
         while size > 0
             && size >= (parts.count)(&self.best.scenario) / pieces
@@ -319,7 +339,9 @@ where
     fn simplify(&mut self) {
         let mut rejected = 0;
         while !self.is_timed_out() {
-            let simpler = simpler::<S>(&self.best.scenario).into_iter().skip(rejected);
+            let simpler = simpler::<S, C>(&self.best.scenario, self.simpler_clusters)
+                .into_iter()
+                .skip(rejected);
             let Some(index) = self.try_candidates(simpler.collect()) else { return };
             rejected += index;
         }
@@ -327,9 +349,9 @@ where
 
     /// Runs candidates in parallel. The first one that still violates the property becomes the best scenario; returns
     /// its index.
-    fn try_candidates(&mut self, scenarios: Vec<PlanOf<S>>) -> Option<usize> {
+    fn try_candidates(&mut self, scenarios: Vec<TunedPlan<S, C>>) -> Option<usize> {
         let (next, runs) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        let found = Mutex::new(None::<Found<PlanOf<S>>>);
+        let found = Mutex::new(None::<Found<TunedPlan<S, C>>>);
         let worker = || {
             loop {
                 let index = next.fetch_add(1, Ordering::Relaxed);
@@ -353,12 +375,11 @@ where
             found.into_inner().expect("lock is not poisoned")?;
         // Keep reporting the original property.
         let property = self.best.violation.property;
-        let violation = match violation.property == property {
-            true => violation,
-            false => {
-                let what = format!("violated after {}: {}", violation.property, violation.what);
-                Violation { property, what, ..violation }
-            }
+        let violation = if violation.property == property {
+            violation
+        } else {
+            let what = format!("violated after {}: {}", violation.property, violation.what);
+            Violation { property, what, ..violation }
         };
         (self.best.scenario, self.best.violation) = (scenario, violation);
         (self.progress)(&self.best);
@@ -366,8 +387,12 @@ where
     }
 
     /// Returns the scenario and its violation if it still violates the property, possibly under another seed.
-    fn fails(&self, scenario: &PlanOf<S>, runs: &AtomicUsize) -> Option<(PlanOf<S>, Violation)> {
-        if scenario.check().is_err() || !S::is_fair(scenario) {
+    fn fails(
+        &self,
+        scenario: &TunedPlan<S, C>,
+        runs: &AtomicUsize,
+    ) -> Option<(TunedPlan<S, C>, Violation)> {
+        if scenario.check().is_err() || !(self.is_fair)(scenario) {
             return None;
         }
         (0..seeds_to_try(scenario).min(self.max_seeds)).find_map(|seed_offset| {
@@ -398,8 +423,9 @@ fn is_same_failure(first: &Violation, other: &Violation) -> bool {
             .map(str::to_string)
             .collect()
     };
-    match other.property == first.property {
-        true => first.property != INVARIANT || words(first) == words(other),
-        false => first.property != INVARIANT && other.also.contains(&first.property),
+    if other.property == first.property {
+        first.property != INVARIANT || words(first) == words(other)
+    } else {
+        first.property != INVARIANT && other.also.contains(&first.property)
     }
 }
