@@ -12,14 +12,14 @@
 //!
 //! use kv::{
 //!     core::{
-//!         env::{Entry, Note, Reply, Request},
+//!         env::{Counter, Entry, Reply, Request},
 //!         message::Message,
 //!         quorum::Level,
 //!         ring::{RING_SIZE, Ring},
 //!         time::{Micros, Timestamp},
 //!         types::{Key, Limits, NodeId, RequestId, Value},
 //!     },
-//!     node::{Alarm, Node, Outbox, Ports, Position, config::NodeConfig, recover::Recovered},
+//!     node::{Alarm, Node, Outbox, Ports, Position, config::NodeConfig, durability::recovery::Recovered},
 //! };
 //!
 //! #[derive(Default)]
@@ -38,7 +38,7 @@
 //!     fn set_timer(&self, _: Alarm, _: Micros) {}
 //!     fn append(&self, _: Entry) -> Position { Position(0) }
 //!     fn durable(&self) -> Position { Position(0) }
-//!     fn note(&self, _: Note) {}
+//!     fn note(&self, _: Counter) {}
 //!     fn send(&self, outbox: &mut Outbox) {
 //!         let MemoryPorts(me, network) = self;
 //!         let sent = outbox.messages.drain(..).map(|(to, message)| (*me, to, message));

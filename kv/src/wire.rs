@@ -327,10 +327,7 @@ pub fn messages(mut frame: &[u8]) -> Result<Vec<Message>, WireError> {
 
 /// Returns whether a message can contain a map, namely a ring's members. Such messages are rare.
 fn has_ring(body: &Body) -> bool {
-    match body {
-        Body::Topology(body) => body.has_ring(),
-        Body::KeyRequest(_) | Body::Shard(_) | Body::Gossip(_) => false,
-    }
+    matches!(body, Body::Topology(body) if body.has_ring())
 }
 
 #[cfg(test)]

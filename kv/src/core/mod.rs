@@ -3,6 +3,7 @@
 
 pub mod canonical;
 pub mod clock;
+pub mod compat;
 // Public for the models only. It is not part of the stable API.
 #[doc(hidden)]
 pub mod conditional;

@@ -28,6 +28,13 @@ const STEP_SHIFT: u32 = u32::BITS - STEP_BITS;
 /// The last step of a version.
 pub(crate) const MAX_STEP: u32 = (1 << STEP_BITS) - 1;
 
+impl NodeId {
+    /// Returns whether a member may have this id. Zero and the bits of a version's step are reserved.
+    pub(crate) fn is_valid(self) -> bool {
+        (1..1 << STEP_SHIFT).contains(&self.0)
+    }
+}
+
 impl Version {
     /// Returns the number of conditional commands that have built on the plain write of this version.
     pub(crate) fn step(self) -> u32 {

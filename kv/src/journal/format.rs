@@ -177,21 +177,17 @@ impl Pending {
     }
 }
 
-/// Returns whether an entry is metadata, of which only the latest of each kind is live. Entries about records and hints
-/// are not.
+/// Returns whether an entry is metadata, of which only the latest of each kind is live. Records, hints and tagged
+/// items are not.
 pub fn is_metadata(entry: &Entry) -> bool {
-    match entry {
+    matches!(
+        entry,
         Entry::Opened(_)
-        | Entry::Member(_)
-        | Entry::ClockFloor(_)
-        | Entry::Ring(_)
-        | Entry::Acceptor(..) => true,
-        Entry::Record(..)
-        | Entry::Dropped(..)
-        | Entry::Collected(..)
-        | Entry::Hint(..)
-        | Entry::HintsOver(..) => false,
-    }
+            | Entry::Member(_)
+            | Entry::ClockFloor(_)
+            | Entry::Ring(_)
+            | Entry::Acceptor(..)
+    )
 }
 
 /// Returns the on-disk size of an encoded entry in bytes.

@@ -115,16 +115,7 @@ impl Metadata {
                 .iter()
                 .filter_map(ring)
                 .any(|other| other == old || is_superseded(old, other, me)),
-            Entry::Opened(_)
-            | Entry::Member(_)
-            | Entry::Acceptor(..)
-            | Entry::Record(..)
-            | Entry::Dropped(..)
-            | Entry::Collected(..)
-            | Entry::Hint(..)
-            | Entry::HintsOver(..) => {
-                !waiting.iter().any(|other| discriminant(other) == discriminant(entry))
-            }
+            _ => !waiting.iter().any(|other| discriminant(other) == discriminant(entry)),
         };
         let old = self.all().filter(|state| state.batch <= batch && is_needed(&state.entry));
         old.map(|state| state.entry.clone()).collect()

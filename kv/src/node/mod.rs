@@ -5,6 +5,7 @@
 //! has inputs once, feeds it, and puts the outputs that need not wait into the [`Outbox`]. [`Node::flush`] hands those
 //! to the environment.
 
+mod compat;
 pub mod config;
 pub mod durability;
 mod exec;
@@ -16,6 +17,7 @@ pub mod sync;
 mod tests;
 
 pub use self::{
+    compat::Timer,
     exec::{
         export::{Page, RingChanging},
         fast_path::{FastPathOutcome, MAX_LOCAL_REQUESTS},

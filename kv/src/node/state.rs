@@ -60,7 +60,7 @@ pub struct Node<P: Ports> {
     pub(super) registers: NodeLock<P, Guarded<Registers>>,
     /// Whether the register machine has a ring with conditional writes.
     pub(super) has_conditional_writes: AtomicBool,
-    /// The shards whose open batches wait for [`Alarm::BATCHES`](super::Alarm).
+    /// The shards whose open batches wait for [`Timer::Batches`](super::Timer).
     pub(super) deferred: NodeLock<P, Vec<u16>>,
     pub(super) barrier: DurabilityBarrier,
     pub(super) pauses: Pauses,

@@ -9,6 +9,7 @@ use super::{
     state::{Registers, elapsed},
 };
 use crate::core::{
+    env::Event,
     time::Timestamp,
     types::{NodeId, Slot},
 };
@@ -60,6 +61,7 @@ impl Registers {
         let Some(higher) = register.promised.filter(|promised| *promised > ballot) else {
             return Some(register);
         };
+        env.count_register_event(Event::RegisterBallotRefused, 1);
         self.send(from, RegisterBody::Refused(slot, higher), env);
         None
     }

@@ -11,7 +11,7 @@ use super::{
     state::{Backoff, Registers, Submission, elapsed, max_message_bytes},
 };
 use crate::core::{
-    env::{Failure, Reply},
+    env::{Event, Failure, Reply},
     time::{Micros, Timestamp},
     types::{RequestId, Slot},
 };
@@ -65,6 +65,8 @@ impl Registers {
             commands.push(command);
         }
         if !commands.is_empty() {
+            env.count_register_event(Event::ConditionalBatchSubmitted, 1);
+            env.count_register_event(Event::ConditionalCommandSubmitted, commands.len());
             self.last_batch_id = env.now().max(self.last_batch_id.successor());
             let batch =
                 Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
@@ -120,10 +122,12 @@ impl Registers {
                 self.failover.skipped_at.insert(turn.0, env.uptime());
             }
             if is_overdue {
+                env.count_register_event(Event::ConditionalBatchTimedOut, 1);
                 self.complete(slot, |_| Reply::Failed(Failure::Timeout), env);
                 continue;
             }
             if is_turn_over || is_new_ring {
+                env.count_register_event(Event::ProposerFailedOver, is_turn_over.into());
                 turn = (self.proposer_of(slot, env), env.uptime());
                 resend = self.backoff(&self.submissions[&slot].batch, env);
             } else if !resend.is_due(env) {

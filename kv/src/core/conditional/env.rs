@@ -7,7 +7,7 @@ use super::{
     message::{Register, RegisterMessage},
 };
 use crate::core::{
-    env::{Clock, Reply, Request},
+    env::{Clock, Event, Reply, Request},
     ring::Ring,
     time::{ClockError, Micros, Timestamp},
     types::{Epoch, Incarnation, NodeId, RequestId, Slot},
@@ -96,4 +96,7 @@ pub trait RegisterEnv: Clock {
     /// Reports that this node has the registers of the slots that it gains in the joint ring of this epoch. The change may
     /// complete only after that.
     fn registers_synced(&mut self, epoch: Epoch);
+
+    /// Counts occurrences of an event.
+    fn count_register_event(&mut self, _event: Event, _count: usize) {}
 }

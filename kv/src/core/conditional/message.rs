@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::contents::{Batch, Contents, Process};
 use crate::core::{
-    env::Reply,
-    message::{Body, Extension, Message},
+    compat::{ItemTag, JournalItem, MessageTag, Payload},
+    env::{Entry, Reply},
+    message::{Body, Message},
     time::Timestamp,
     types::{Epoch, Slot},
 };
@@ -39,6 +40,17 @@ pub struct Register {
 }
 
 impl Register {
+    /// Returns the entry that stores a slot's register, or records that it was dropped.
+    pub fn to_entry(slot: Slot, register: Option<&Self>) -> Entry {
+        Entry::tagged(ItemTag::Register, &(slot, register))
+    }
+
+    /// Returns the slot and the register of an entry, if it is such an entry.
+    pub fn from_entry(entry: &Entry) -> Option<(Slot, Option<Self>)> {
+        let JournalItem::Register(content) = entry.item() else { return None };
+        content.decode()
+    }
+
     /// Returns the accepted round, if there is one.
     pub fn round(&self) -> Option<Round> {
         self.accepted.as_ref().map(|(round, _)| *round)
@@ -62,15 +74,13 @@ pub struct RegisterMessage {
 impl RegisterMessage {
     /// Returns the peer message that carries this one.
     pub(crate) fn encode(&self) -> Message {
-        Message { epoch: self.epoch, body: Body::from_extension(Extension::Register, &self.body) }
+        Message { epoch: self.epoch, body: Body::tagged(MessageTag::Register, &self.body) }
     }
 
     /// Returns the message that a peer message carries, if it is one of these.
     pub fn decode(message: &Message) -> Option<Self> {
-        Some(Self {
-            epoch: message.epoch,
-            body: message.body.decode_extension(Extension::Register)?,
-        })
+        let Payload::Register(content) = message.body.payload() else { return None };
+        Some(Self { epoch: message.epoch, body: content.decode()? })
     }
 
     /// Returns whether the message reports the state of an acceptor, which must be durable first.
@@ -118,4 +128,99 @@ pub enum RegisterBody {
     },
     /// A proposer is at work on a batch of this coordinator.
     InProgress,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::{
+        conditional::{Command, Condition, Mode, Operation, Snapshot, Ttl, TtlCondition},
+        record::{Record, Version},
+        types::{Incarnation, Key, NodeId, Value},
+    };
+
+    const PROCESS: Process = Process { node: NodeId(2), incarnation: Incarnation(3) };
+    const BALLOT: Ballot = Ballot { epoch: Epoch(4), number: 5, proposer: PROCESS };
+    const ROUND: Round = Round { ballot: BALLOT, number: 6 };
+
+    fn record() -> Record {
+        Record { version: Version { timestamp: Timestamp(7), node: NodeId(2) }, value: None }
+    }
+
+    fn batch() -> Batch {
+        let operand = || Value::trusted("v").into();
+        let operations = [
+            Operation::Read,
+            Operation::Set(operand(), Ttl::Keep, Condition::Always),
+            Operation::Set(operand(), Ttl::Never, Condition::Absent),
+            Operation::Set(operand(), Ttl::At(9.try_into().unwrap()), Condition::Present),
+            Operation::Set(operand(), Ttl::Past, Condition::Equals(operand())),
+            Operation::Delete,
+            Operation::Increment(-1),
+            Operation::IncrementFloat(operand()),
+            Operation::Append(operand()),
+            Operation::Overwrite(9, operand()),
+            Operation::Expire(Ttl::Never, TtlCondition { exists: Some(true), is_later: None }),
+        ];
+        let command = |operations: &[_], mode| Command {
+            key: Key::trusted("k"),
+            operations: operations.into(),
+            mode,
+        };
+        let commands = vec![
+            command(&operations, Mode::Value),
+            command(&[], Mode::Presence),
+            command(&[], Mode::Guarded(Snapshot::of(Some(&record())))),
+        ];
+        Batch { coordinator: PROCESS, id: Timestamp(8), commands }
+    }
+
+    #[test]
+    fn register_messages_keep_their_bytes() {
+        let replies: Arc<[Reply]> = [Reply::Found(None), Reply::Written(record().version)].into();
+        let contents = Arc::new(Contents {
+            pending: [(Key::trusted("k"), record())].into(),
+            applied: [(PROCESS, (Timestamp(8), Some(replies.clone())))].into(),
+            floor: Timestamp(9),
+        });
+        let (slot, empty) = (Slot(1), || (ROUND, Arc::default()));
+        for (body, released) in [
+            (
+                RegisterBody::Submit(slot, batch().into()),
+                "00 01 0203 08 03 016b 0b 00 010101760000 010101760101 01010176020902 010101760303010176 02 0301 04010176 \
+                 05010176 0609010176 0701010100 00 016b0001 016b000201070200",
+            ),
+            (
+                RegisterBody::Answer(slot, PROCESS, Timestamp(8), replies),
+                "01 01 0203 08 020100000702",
+            ),
+            (RegisterBody::Prepare(slot, BALLOT), "02 01 04050203"),
+            (
+                RegisterBody::Promise(slot, BALLOT, Some(empty())),
+                "03 01 04050203 01 0405020306 000000",
+            ),
+            (
+                RegisterBody::Accept(slot, (ROUND, contents)),
+                "04 01 0405020306 01016b070200 0102030801020100000702 09",
+            ),
+            (RegisterBody::Accepted(slot, ROUND), "05 01 0405020306"),
+            (RegisterBody::Refused(slot, BALLOT), "06 01 04050203"),
+            (RegisterBody::Pull(slot), "07 01"),
+            (
+                RegisterBody::Pulled {
+                    from: slot,
+                    registers: vec![(Slot(2), empty())],
+                    next: Some(Slot(3)),
+                },
+                "08 01 01 02 0405020306 000000 0103",
+            ),
+            (RegisterBody::InProgress, "09"),
+        ] {
+            let message = RegisterMessage { epoch: Epoch(4), body };
+            let Body::Gossip(bytes) = message.encode().body else { panic!("{message:?}") };
+            let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+            assert_eq!(hex, format!("0001{}", released.replace(' ', "")));
+            assert_eq!(RegisterMessage::decode(&message.encode()), Some(message));
+        }
+    }
 }

@@ -15,7 +15,6 @@ mod command;
 mod contents;
 mod coordinator;
 mod direct;
-mod entry;
 mod env;
 mod failover;
 mod float;

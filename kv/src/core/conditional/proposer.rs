@@ -20,7 +20,7 @@ use super::{
     },
 };
 use crate::core::{
-    env::{Reply, Request},
+    env::{Event, Reply, Request},
     quorum::{Level, Tally},
     record::{Record, Version},
     time::{Micros, Timestamp},
@@ -99,6 +99,7 @@ impl Registers {
                 proposer.contents =
                     highest.take().map(|(_, contents)| contents).unwrap_or_default();
                 (proposer.phase, proposer.since) = (Phase::Idle, env.uptime());
+                env.count_register_event(Event::ResultAdopted, proposer.contents.pending.len());
                 // Not earlier: a result that is no longer in these contents is on a majority by now.
                 proposer
                     .waiting
@@ -149,7 +150,9 @@ impl Registers {
                 let waiting = proposer.waiting.get_mut(&coordinator);
                 if let Some(waiting) = waiting.filter(|waiting| waiting.batch.id == id) {
                     waiting.unread.remove(&key);
-                    record.into_iter().for_each(|record| waiting.learn(&key, record));
+                    if let Some(record) = record {
+                        waiting.learn(&key, record);
+                    }
                 }
             }
             (Purpose::Write(version), Reply::Written(_)) => proposer.on_written(&key, version),

@@ -10,7 +10,10 @@ use super::{
     message::{Proposal, RegisterBody},
     state::{Registers, max_message_bytes},
 };
-use crate::core::types::{NodeId, Slot};
+use crate::core::{
+    env::Event,
+    types::{NodeId, Slot},
+};
 
 /// Maximum number of registers that are examined for one page.
 const MAX_PAGE_REGISTERS: usize = 256;
@@ -74,6 +77,7 @@ impl Registers {
             Some(next) => pulls.insert(source, next),
             None => pulls.remove(&source),
         };
+        env.count_register_event(Event::RegisterPulled, pulled.len());
         for (slot, proposal) in pulled {
             if self.owns(slot) {
                 let mut register = self.registers.get(&slot).cloned().unwrap_or_default();

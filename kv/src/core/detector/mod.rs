@@ -462,7 +462,7 @@ impl Detector {
             env.note(note);
         }
         for (to, bytes) in effects.sent {
-            env.send(to, Message { epoch: self.ring.epoch(), body: Body::Gossip(bytes) });
+            env.send(to, Message { epoch: self.ring.epoch(), body: Body::swim(bytes) });
         }
     }
 }

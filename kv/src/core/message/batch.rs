@@ -2,13 +2,11 @@
 //!
 //! A batch stands for the [`KeyRequest`]s with consecutive operation ids, and its acknowledgement for their answers. A
 //! replica that has anything to report about an item sends the ordinary answer instead. A peer of an earlier release gets
-//! the requests one by one ([`Message::unbatched`]).
-
-use std::fmt;
+//! the requests one by one ([`unbatched`](super::Message::unbatched)).
 
 use serde::{Deserialize, Serialize};
 
-use super::{Body, Extension, KeyAnswer, KeyRequest, Message};
+use super::{KeyAnswer, KeyRequest};
 use crate::core::{
     canonical,
     record::{Record, RecordRef, Version},
@@ -42,7 +40,7 @@ pub(crate) struct BatchHeader {
 pub(crate) struct BatchItem<'a> {
     /// The position in the coordinator's batch. A replica gets only the items of its slots.
     pub index: u8,
-    #[serde(serialize_with = "super::extension::byte_string::serialize")]
+    #[serde(serialize_with = "super::byte_string::serialize")]
     pub key: &'a [u8],
     #[serde(borrow)]
     pub request: ItemRequest<'a>,
@@ -56,9 +54,9 @@ pub(crate) enum ItemRequest<'a> {
     Write(
         Version,
         Option<Deadline>,
-        #[serde(serialize_with = "super::extension::byte_string::serialize")] &'a [u8],
+        #[serde(serialize_with = "super::byte_string::serialize")] &'a [u8],
     ),
-    /// A read from a coordinator that is no replica. The acknowledgement carries the record. Needs peer protocol 20.
+    /// A read from a coordinator that is not a replica. The acknowledgement carries the record. Needs peer protocol 20.
     Fetch,
 }
 
@@ -71,7 +69,7 @@ pub(crate) enum Fetched<'a> {
     Value(
         Version,
         Option<Deadline>,
-        #[serde(serialize_with = "super::extension::byte_string::serialize")] &'a [u8],
+        #[serde(serialize_with = "super::byte_string::serialize")] &'a [u8],
     ),
 }
 
@@ -195,33 +193,40 @@ impl<'a> BatchItem<'a> {
     }
 }
 
-impl Body {
-    /// Encodes a batch from its encoded items, which have `bytes` bytes in all.
-    pub(crate) fn from_batch<'a>(
-        header: BatchHeader,
-        items: impl Iterator<Item = &'a [u8]>,
-        bytes: usize,
-    ) -> Self {
-        let mut encoded = Extension::Batch.encode(&header, bytes);
-        items.for_each(|item| encoded.extend_from_slice(item));
-        Self::Gossip(encoded)
-    }
+/// An encoded batch.
+#[derive(Clone, Copy, Debug)]
+pub struct EncodedBatch<'a>(pub(in crate::core) &'a [u8]);
 
-    /// Encodes an acknowledgement, with the encoded responses to fetches.
-    pub(crate) fn from_batch_ack(ack: &BatchAck, fetched: &[u8]) -> Self {
-        let mut encoded = Extension::BatchAck.encode(ack, fetched.len());
-        encoded.extend_from_slice(fetched);
-        Self::Gossip(encoded)
-    }
-
-    /// Returns the acknowledgement and the responses to fetches with their indices, if this is an acknowledgement. The
-    /// responses end at the first invalid one.
+impl<'a> EncodedBatch<'a> {
+    /// Returns the header and the items. The items end at the first invalid one.
     #[inline]
-    pub(crate) fn batch_ack(
-        &self,
-    ) -> Option<(BatchAck, impl Iterator<Item = (usize, Fetched<'_>)>)> {
-        let (Extension::BatchAck, content) = self.extension()? else { return None };
-        let (ack, rest) = postcard::take_from_bytes(content).ok()?;
+    pub(crate) fn decode(self) -> Option<(BatchHeader, impl Iterator<Item = BatchItem<'a>>)> {
+        let (header, rest) = postcard::take_from_bytes(self.0).ok()?;
+        Some((header, decode_items(rest).take_while(BatchItem::is_valid)))
+    }
+
+    /// Returns the requests that the batch stands for.
+    pub(in crate::core) fn requests(self) -> Option<impl Iterator<Item = KeyRequest>> {
+        let (header, items) = self.decode()?;
+        Some(items.map(move |item| item.to_request(header.first)))
+    }
+}
+
+/// An encoded acknowledgement of a batch.
+#[derive(Clone, Copy, Debug)]
+pub struct EncodedBatchAck<'a>(pub(in crate::core) &'a [u8]);
+
+impl<'a> EncodedBatchAck<'a> {
+    /// Returns the id of the batch.
+    #[inline]
+    pub(crate) fn first(self) -> Option<OpId> {
+        postcard::from_bytes(self.0).ok()
+    }
+
+    /// Returns the acknowledgement, and the responses to fetches with their indices. They end at the first invalid one.
+    #[inline]
+    pub(crate) fn decode(self) -> Option<(BatchAck, impl Iterator<Item = (usize, Fetched<'a>)>)> {
+        let (ack, rest) = postcard::take_from_bytes(self.0).ok()?;
         let responses = decode_items(rest).map_while(|(index, fetched): (u8, Fetched<'_>)| {
             let is_too_long =
                 matches!(fetched, Fetched::Value(.., value) if value.len() > MAX_VALUE_BYTES);
@@ -231,30 +236,20 @@ impl Body {
         Some((ack, responses))
     }
 
-    /// Formats a batch or its acknowledgement. Returns `None` for any other message.
-    pub(super) fn fmt_batch(&self, f: &mut fmt::Formatter<'_>) -> Option<fmt::Result> {
-        let parts: Vec<String> = match self.batch() {
-            Some((header, items)) => {
-                items.map(|item| format!("[{}]", item.to_request(header.first))).collect()
+    /// Returns the answers that the acknowledgement stands for: those of its set of items, and those of its fetches.
+    pub(in crate::core) fn answers(
+        self,
+    ) -> Option<(impl Iterator<Item = KeyAnswer>, impl Iterator<Item = KeyAnswer>)> {
+        let (BatchAck { first, items, is_write, horizon }, fetched) = self.decode()?;
+        let acknowledged = indices(items).map(move |index| {
+            let op = first.plus(index);
+            if is_write {
+                KeyAnswer::Written { op, again: false, newer: None }
+            } else {
+                KeyAnswer::Found { op, record: None, horizon }
             }
-            None => {
-                let (BatchAck { first, items, .. }, fetched) = self.batch_ack()?;
-                let acknowledged =
-                    indices(items).map(|index| format!("#{}", first.plus(index).sequence));
-                acknowledged
-                    .chain(fetched.map(|it| format!("[{}]", Body::from(answer_of(first, it)))))
-                    .collect()
-            }
-        };
-        Some(write!(f, "{} {}", self.name(), parts.join(" ")))
-    }
-
-    /// Returns the header and the items, if this is a batch. The items end at the first invalid one.
-    #[inline]
-    pub(crate) fn batch(&self) -> Option<(BatchHeader, impl Iterator<Item = BatchItem<'_>>)> {
-        let (Extension::Batch, content) = self.extension()? else { return None };
-        let (header, rest) = postcard::take_from_bytes(content).ok()?;
-        Some((header, decode_items(rest).take_while(BatchItem::is_valid)))
+        });
+        Some((acknowledged, fetched.map(move |it| answer_of(first, it))))
     }
 }
 
@@ -271,73 +266,5 @@ fn answer_of(first: OpId, (index, fetched): (usize, Fetched<'_>)) -> KeyAnswer {
         op: first.plus(index),
         record: fetched.record(),
         horizon: fetched.summary().1,
-    }
-}
-
-impl Message {
-    /// Returns the requests that a batch stands for, or the answers that its acknowledgement stands for. An agreement
-    /// has no record here: it stands for the coordinator's own. Returns `None` for any other message.
-    #[doc(hidden)]
-    pub fn unbatched(&self) -> Option<Vec<Message>> {
-        let message = |body| Message { epoch: self.epoch, body };
-        if let Some((header, items)) = self.body.batch() {
-            return Some(items.map(|item| message(item.to_request(header.first).into())).collect());
-        }
-        let (BatchAck { first, items, is_write, horizon }, fetched) = self.body.batch_ack()?;
-        let answer = |op| match is_write {
-            true => KeyAnswer::Written { op, again: false, newer: None },
-            false => KeyAnswer::Found { op, record: None, horizon },
-        };
-        let acknowledged = indices(items).map(|index| answer(first.plus(index)));
-        let answers = acknowledged.chain(fetched.map(|it| answer_of(first, it)));
-        Some(answers.map(|answer| message(answer.into())).collect())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::types::{Epoch, NodeId};
-
-    #[test]
-    fn batch_keeps_its_bytes_and_stands_for_its_requests() {
-        let (first, version) =
-            (OpId { shard: 1, sequence: 7 }, Version { timestamp: Timestamp(5), node: NodeId(2) });
-        let write = BatchItem::write(
-            2,
-            RecordRef { key: b"k", version, value: Some(b"v"), deadline: None },
-        );
-        let read = BatchItem { index: 3, key: b"r", request: ItemRequest::Read(Some(version)) };
-        let mut items = Vec::new();
-        [write, read].iter().for_each(|item| item.encode(&mut items));
-        let body = Body::from_batch(BatchHeader { first, shards: 4 }, [&items[..]].into_iter(), 0);
-        assert_eq!(
-            body,
-            Body::Gossip(
-                b"\0\x03\x01\x07\x04\x02\x01k\x02\x05\x02\0\x01v\x03\x01r\0\x01\x05\x02".into()
-            )
-        );
-        let requests = Message { epoch: Epoch(1), body }.unbatched().unwrap();
-        let described: Vec<_> =
-            requests.iter().map(|it| (it.body.name(), it.body.op().unwrap().sequence)).collect();
-        assert_eq!(described, [("write", 9), ("read", 10)]);
-    }
-
-    #[test]
-    fn fetch_responses_keep_their_bytes_and_end_at_an_invalid_index() {
-        let (first, version) =
-            (OpId { shard: 1, sequence: 7 }, Version { timestamp: Timestamp(5), node: NodeId(2) });
-        let mut bytes = Vec::new();
-        BatchItem { index: 3, key: b"r", request: ItemRequest::Fetch }.encode(&mut bytes);
-        assert_eq!(std::mem::take(&mut bytes), b"\x03\x01r\x03");
-        Fetched::Absent(Timestamp(4)).encode(1, &mut bytes);
-        Fetched::Tombstone(version).encode(2, &mut bytes);
-        Fetched::Value(version, None, b"v").encode(3, &mut bytes);
-        assert_eq!(bytes, b"\x01\0\x04\x02\x01\x05\x02\x03\x02\x05\x02\0\x01v");
-        Fetched::Tombstone(version).encode(64, &mut bytes);
-        let ack = BatchAck { first, items: 1, is_write: false, horizon: Timestamp(0) };
-        let body = Body::from_batch_ack(&ack, &bytes);
-        let answers = Message { epoch: Epoch(1), body }.unbatched().unwrap();
-        assert!(answers.iter().map(|it| it.body.op().unwrap().sequence).eq(7..=10));
     }
 }

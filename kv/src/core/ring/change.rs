@@ -381,7 +381,7 @@ impl Ring {
         if !self.has_conditional_writes() && next.has_conditional_writes() {
             return self.upgraded().as_ref() == Some(next);
         }
-        let constant = |ring: &RingValue| (ring.cluster, ring.size, ring.replication, ring.limits);
+        let constant = |ring: &RingValue| (ring.cluster, ring.size, ring.policy, ring.limits);
         let same_cluster = constant(ours) == constant(theirs);
         let is_reused = |id: &NodeId| !ours.members.contains_key(id) && *id < ours.next_id;
         if !same_cluster

@@ -6,6 +6,7 @@
 mod admission;
 pub mod allocate;
 mod change;
+mod features;
 mod layout;
 mod owners;
 mod placement;
@@ -28,6 +29,7 @@ pub use change::{Acceptor, Change, ChangeError, Joiner};
 pub use owners::{NodeSet, Owners};
 pub use slot::{RING_SIZE, slot_of};
 
+use self::features::{Feature, Policy};
 use crate::core::{
     node_map::NodeMap,
     types::{Epoch, Limits, NodeId, Slot},
@@ -130,8 +132,8 @@ pub enum RingError {
     /// The list of cancelled joins is too long.
     #[error("the ring lists more than {MAX_CANCELLED_JOINS} cancelled joins")]
     GivenUp,
-    /// A member has an id that the ring has not yet assigned.
-    #[error("the ring has not yet assigned the member id {0}")]
+    /// A member has an id that the ring has not yet assigned, or can never assign.
+    #[error("the member id {0} is out of range, or the ring has not yet assigned it")]
     Id(NodeId),
     /// There are fewer free slots than joining members.
     #[error("cannot add {joining} members: only {free} of {size} slots are free for tokens")]
@@ -175,7 +177,8 @@ struct RingValue {
     cluster: ClusterId,
     epoch: Epoch,
     size: u16,
-    replication: Replication,
+    #[serde(rename = "replication")]
+    policy: Policy,
     /// The id of the next member to join. Ids are never reused.
     next_id: NodeId,
     members: BTreeMap<NodeId, Member>,
@@ -184,20 +187,6 @@ struct RingValue {
     /// The key and value limits. All members must share them, or one would reject what another accepts. This field must
     /// stay last, because older journals hold rings without it.
     limits: Limits,
-}
-
-/// The replication factor, and whether conditional writes are enabled. They share a number, so that a ring without them
-/// has the encoding of the first release, and that release rejects a ring with them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-struct Replication(usize);
-
-impl Replication {
-    const CONDITIONAL_WRITES: usize = 1 << 16;
-
-    fn factor(self) -> usize {
-        self.0 & !Self::CONDITIONAL_WRITES
-    }
 }
 
 impl PartialEq for Ring {
@@ -281,9 +270,8 @@ impl Ring {
         let cluster = ClusterId(xxh3_64(identity.as_bytes()));
         let next_id = NodeId(u32::try_from(count + 1).expect("at most MAX_MEMBERS"));
         let (epoch, given_up, limits) = (Epoch(1), Vec::new(), Limits::default());
-        let replication = Replication(replication);
-        RingValue { cluster, epoch, size, replication, next_id, members, given_up, limits }
-            .try_into()
+        let policy = Policy::new(replication);
+        RingValue { cluster, epoch, size, policy, next_id, members, given_up, limits }.try_into()
     }
 
     /// Sets the key and value limits of an initial ring. Different limits yield a different cluster id.
@@ -349,19 +337,19 @@ impl Ring {
 
     /// Returns the replication factor R: the number of distinct members that store each key.
     pub fn replication(&self) -> usize {
-        self.value.replication.factor()
+        self.value.policy.factor()
     }
 
     /// Returns whether conditional writes are enabled.
     pub fn has_conditional_writes(&self) -> bool {
-        self.value.replication.0 & Replication::CONDITIONAL_WRITES != 0
+        self.value.policy.has(Feature::ConditionalWrites)
     }
 
     /// Enables conditional writes in a ring that no node has adopted yet. The cluster id stays.
     #[must_use]
     pub fn with_conditional_writes(self) -> Self {
-        let replication = Replication(self.value.replication.0 | Replication::CONDITIONAL_WRITES);
-        RingValue { replication, ..self.value }.try_into().expect("the ring stays valid")
+        let policy = self.value.policy.with(Feature::ConditionalWrites);
+        RingValue { policy, ..self.value }.try_into().expect("the ring stays valid")
     }
 
     /// Returns the next ring with conditional writes enabled, unless they are already or the ring is joint.
@@ -449,10 +437,10 @@ impl RingValue {
         if !has(MemberState::is_old) || !has(MemberState::is_new) {
             return Err(RingError::NoMembers);
         }
-        if let Some(id) = self.members.keys().find(|id| **id >= self.next_id) {
+        if let Some(id) = self.members.keys().find(|id| **id >= self.next_id || !id.is_valid()) {
             return Err(RingError::Id(*id));
         }
-        let (replication, members) = (self.replication.factor(), self.members.len());
+        let (replication, members) = (self.policy.factor(), self.members.len());
         if replication == 0 || replication > MAX_MEMBERS {
             return Err(RingError::Replication { replication, members });
         }
@@ -586,6 +574,15 @@ mod tests {
     }
 
     #[test]
+    fn member_id_must_leave_room_for_the_step_of_a_version() {
+        let first = ring(1, 1);
+        for (id, is_valid) in [(0, false), ((1 << 20) - 1, true), (1 << 20, false)] {
+            let next = first.next([(NodeId(id), first.members()[&NodeId(1)].clone())].into());
+            assert_eq!(next.err(), (!is_valid).then_some(RingError::Id(NodeId(id))));
+        }
+    }
+
+    #[test]
     fn successor_ring_with_altered_invariant_field_is_rejected() {
         let first = ring(3, 3);
         let join = Change::Join(Joiner::new("host4:7", 4));
@@ -593,7 +590,7 @@ mod tests {
         assert!(first.may_be_followed_by(&next));
         let mutations: [fn(&mut RingValue); 6] = [
             |value| value.cluster.0 ^= 1,
-            |value| value.replication = Replication(2),
+            |value| value.policy = Policy::new(2),
             |value| value.limits.key += 1,
             |value| value.epoch.0 += 1,
             |value| value.epoch.0 -= 1,

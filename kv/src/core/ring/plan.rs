@@ -126,8 +126,8 @@ fn first(
     let next_id = members.keys().max().map_or(NodeId(1), |id| NodeId(id.0 + 1));
     let (cluster, epoch) = (ClusterId(0), Epoch(1));
     let (given_up, limits) = (Vec::new(), Limits::default());
-    let replication = super::Replication(replication);
-    RingValue { cluster, epoch, size, replication, next_id, members, given_up, limits }.try_into()
+    let policy = super::Policy::new(replication);
+    RingValue { cluster, epoch, size, policy, next_id, members, given_up, limits }.try_into()
 }
 
 /// Returns the joint ring that adds one member.

@@ -27,7 +27,7 @@ impl RingValue {
                 .values()
                 .filter(|member| in_set(member.state))
                 .count()
-                .min(self.replication.factor())
+                .min(self.policy.factor())
         };
         let set_size = [set_size(MemberState::is_old), set_size(MemberState::is_new)];
         let mut sets: Vec<Arc<Owners>> = Vec::new();

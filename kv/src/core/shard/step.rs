@@ -7,6 +7,7 @@ use super::{
     state::{Pending, Shard, handovers::Handovers, pulls::Pulls},
 };
 use crate::core::{
+    compat::Payload,
     env::{Counter, Env, Failure, Reply, Request, ShardTimer},
     message::{KeyAnswer, Message, ShardBody, SlotsAnswer, SlotsRequest},
     ring::{MemberState, Ring},
@@ -93,7 +94,8 @@ impl Shard {
     pub fn handle_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
         self.on_batches(messages, env);
         for (from, Message { epoch, body }) in messages {
-            if let Some((mut ack, fetched)) = body.batch_ack()
+            if let Payload::BatchAck(encoded) = body.payload()
+                && let Some((mut ack, fetched)) = encoded.decode()
                 && self.check_epoch(*from, *epoch, None, env)
             {
                 ack.items |= self.on_fetched(*from, ack.first, fetched, env);
@@ -159,7 +161,7 @@ impl Shard {
     }
 
     fn on_key_answer(&mut self, from: NodeId, answer: KeyAnswer, env: &mut impl Env) {
-        self.detach_op(answer.op());
+        self.detach_op(answer.op(), env);
         match answer {
             KeyAnswer::Written { op, again, newer } => {
                 self.on_write_ack(from, op, again, newer, env);
@@ -313,7 +315,7 @@ impl Shard {
         if ring.epoch() <= self.ring.epoch() {
             return;
         }
-        self.detach_all(|_, _| true);
+        self.detach_all(|_, _| true, env);
         self.ring = ring;
         let ring = &self.ring;
         self.guard.retain(|node| ring.has(node));
@@ -336,15 +338,18 @@ impl Shard {
 
     fn sweep_hedge(&mut self, env: &mut impl Env) {
         let Some(before) = self.hedge.fired() else { return };
-        self.hedge_batches(before);
+        self.hedge_batches(before, env);
         let mut pending = std::mem::take(&mut self.pending);
         let mut completed = Vec::new();
         for (op, pending) in pending.range_mut(..before) {
             match pending {
-                Pending::Put(put) => match self.retry_local_restore(put, env) {
-                    true => completed.push(*op),
-                    false => self.hedge_put(*op, put, env),
-                },
+                Pending::Put(put) => {
+                    if self.retry_local_restore(put, env) {
+                        completed.push(*op)
+                    } else {
+                        self.hedge_put(*op, put, env)
+                    }
+                }
                 Pending::Get(get) => self.hedge_get(*op, get, env),
                 Pending::Scan(list) => self.hedge_scan(*op, list, env),
             }
@@ -361,7 +366,7 @@ impl Shard {
 
     fn sweep_timeout(&mut self, env: &mut impl Env) {
         let Some(before) = self.timeout.fired() else { return };
-        self.detach_all(|first, _| first < before);
+        self.detach_all(|first, _| first < before, env);
         let young = self.pending.split_off(&before);
         for (_, pending) in std::mem::replace(&mut self.pending, young) {
             self.fail(&pending, env);
@@ -381,7 +386,7 @@ impl Shard {
     /// Fails the puts that have no version yet or may still be reissued. A version assigned now would supersede writes
     /// that were acknowledged during the pause. All other puts keep their earlier version.
     fn on_pause(&mut self, env: &mut impl Env) {
-        self.detach_all(|_, _| true);
+        self.detach_all(|_, _| true, env);
         let awaits_version =
             |pending: &mut Pending| matches!(pending, Pending::Put(put) if put.awaits_version());
         let awaiting: Vec<_> = self.pending.extract_if(.., |_, p| awaits_version(p)).collect();
@@ -393,7 +398,10 @@ impl Shard {
     /// Fails requests that their client has abandoned. A put must not get a new version, which could supersede the
     /// client's later writes: it keeps the version that it has, and without one it is never written.
     fn on_abandoned(&mut self, requests: &RangeInclusive<RequestId>, env: &mut impl Env) {
-        self.detach_all(|_, batch| batch.items.iter().any(|item| requests.contains(&item.request)));
+        self.detach_all(
+            |_, batch| batch.items.iter().any(|item| requests.contains(&item.request)),
+            env,
+        );
         let is_among = |pending: &mut Pending| requests.contains(&pending.request());
         let abandoned: Vec<_> = self.pending.extract_if(.., |_, p| is_among(p)).collect();
         for (op, pending) in abandoned {

@@ -30,19 +30,19 @@ impl Records {
         Self::Sharded((0..shards.max(1)).map(|_| Store::new(seed, RING_SIZE)).collect())
     }
 
-    pub(crate) fn merge(&mut self, key: Key, record: Record) {
+    pub(crate) fn merge(&mut self, key: &Key, record: &Record) {
         match self {
             Self::Sorted(records) => {
-                let merged = match records.remove(&key) {
-                    Some(before) => before.merge(record),
-                    None => record,
+                let merged = match records.remove(key) {
+                    Some(before) => before.merge(record.clone()),
+                    None => record.clone(),
                 };
-                records.insert(key, merged);
+                records.insert(key.clone(), merged);
             }
             Self::Sharded(stores) => {
                 let slot = slot_of(key.as_bytes(), RING_SIZE);
                 let shard = usize::from(slot.0) % stores.len();
-                stores[shard].merge(slot, key.as_bytes(), &record);
+                stores[shard].merge(slot, key.as_bytes(), record);
             }
         }
     }

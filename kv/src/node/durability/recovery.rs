@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::recovered_records::Records;
 use crate::{
     core::{
+        compat::JournalItem,
         conditional::{Register, RegisterConfig, Registers},
         env::Entry,
         record::Hint,
@@ -52,30 +53,33 @@ impl Recovered {
 
     /// Applies the next journal entry.
     pub fn take(&mut self, entry: Entry) {
-        if let Some((slot, register)) = Register::from_entry(&entry) {
-            self.registers.remove(&slot);
-            return self.registers.extend(register.map(|register| (slot, register)));
-        }
-        match entry {
-            Entry::Opened(incarnation) => self.incarnation = incarnation,
-            Entry::Member(member) => self.member = Some(member),
-            Entry::ClockFloor(clock_floor) => self.clock_floor = self.clock_floor.max(clock_floor),
+        match entry.item() {
+            JournalItem::Opened(incarnation) => self.incarnation = incarnation,
+            JournalItem::Member(member) => self.member = Some(member),
+            JournalItem::ClockFloor(mark) => self.clock_floor = self.clock_floor.max(mark),
             // After compaction, an older ring may follow a newer one.
-            Entry::Ring(ring)
+            JournalItem::Ring(ring)
                 if self.ring.as_ref().is_some_and(|known| known.epoch() > ring.epoch()) => {}
-            Entry::Ring(ring) => self.ring = Some(ring),
-            Entry::Acceptor(epoch, acceptor) => self.acceptor = (epoch, acceptor),
-            Entry::Dropped(_, keys) => self.remove_records(&keys),
-            Entry::Hint(owner, key, hint) => drop(self.hints.insert((owner, key), hint)),
-            Entry::HintsOver(owner, keys) => {
-                keys.into_iter().for_each(|key| drop(self.hints.remove(&(owner, key))));
+            JournalItem::Ring(ring) => self.ring = Some(ring.clone()),
+            JournalItem::Acceptor(epoch, acceptor) => self.acceptor = (epoch, acceptor.clone()),
+            JournalItem::Dropped(_, keys) => self.remove_records(keys),
+            JournalItem::Hint(owner, key, hint) => {
+                self.hints.insert((owner, key.clone()), hint.clone());
             }
-            Entry::Collected(slot, horizon, keys) => {
-                self.remove_records(&keys);
+            JournalItem::HintsDropped(owner, keys) => {
+                keys.iter().for_each(|key| drop(self.hints.remove(&(owner, key.clone()))));
+            }
+            JournalItem::Purged(slot, horizon, keys) => {
+                self.remove_records(keys);
                 let before = self.horizons.entry(slot).or_default();
                 *before = horizon.max(*before);
             }
-            Entry::Record(key, record) => self.records.merge(key, record),
+            JournalItem::Record(key, record) => self.records.merge(key, record),
+            JournalItem::Register(content) => match content.decode() {
+                Some((slot, Some(register))) => _ = self.registers.insert(slot, register),
+                Some((slot, None)) => _ = self.registers.remove(&slot),
+                None => {}
+            },
         }
     }
 

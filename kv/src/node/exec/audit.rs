@@ -7,6 +7,7 @@ use crate::{
         types::{Epoch, Slot},
     },
     node::{
+        compat::Timer,
         io::{
             outbox::Outbox,
             ports::{Alarm, Ports},
@@ -22,7 +23,10 @@ impl<P: Ports> Node<P> {
         let (ring, deferred) = (self.ring(), self.deferred.lock().clone());
         assert_eq!(self.epoch(), ring.epoch(), "the node's epoch");
         assert_eq!(self.has_conditional_writes(), ring.has_conditional_writes());
-        assert!(deferred.is_empty() || is_armed(Alarm::BATCHES), "deferred batches have no timer");
+        assert!(
+            deferred.is_empty() || is_armed(Timer::Batches.into()),
+            "deferred batches have no timer"
+        );
         self.barrier.assert_at_rest(self.ports.durable());
 
         let detector = &self.detector.lock().machine;

@@ -11,11 +11,7 @@ use super::{
 };
 use crate::{
     core::{shard::Shard, time::Micros},
-    node::{
-        io::ports::{Alarm, Ports},
-        pause::detector::Times,
-        state::Node,
-    },
+    node::{compat::Timer, io::ports::Ports, pause::detector::Times, state::Node},
 };
 
 /// The number of inputs, for all shards together, from which requests are batched.
@@ -50,7 +46,7 @@ impl<P: Ports> Node<P> {
             }
             drop(deferred);
             if is_first {
-                self.ports.set_timer(Alarm::BATCHES, Micros(0));
+                self.ports.set_timer(Timer::Batches.into(), Micros(0));
             }
         }
         shard.closed_batches() >= knob!(MAX_CLOSED_BATCHES)
@@ -63,9 +59,10 @@ impl<P: Ports> Node<P> {
         times: Times,
         outputs: &mut StepOutputs<'_>,
     ) {
-        let deferred = match has_fired {
-            true => std::mem::take(&mut *self.deferred.lock()),
-            false => self.deferred.lock().clone(),
+        let deferred = if has_fired {
+            std::mem::take(&mut *self.deferred.lock())
+        } else {
+            self.deferred.lock().clone()
         };
         for index in deferred {
             let shard = &self.shards[usize::from(index)];

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use crate::{
     core::{
+        compat::JournalItem,
         conditional::Register,
         env::Entry,
         record::{Hint, Version},
         ring::slot_of,
         shard::Shard,
-        types::{Key, Slot},
+        types::Key,
     },
     node::{
         io::ports::Ports,
@@ -43,22 +44,25 @@ impl<P: Ports> Node<P> {
         // Many entries of a slot may have the same GC horizon; one is enough.
         let mut horizons = BTreeSet::new();
         for entry in entries {
-            if let Some((slot, Some(register))) = Register::from_entry(&entry) {
-                let guarded = self.registers.lock();
-                if guarded.machine.register(slot) == Some(&register) {
-                    bytes += size(&entry);
-                    self.ports.append(entry);
+            let slot = match entry.item() {
+                JournalItem::Record(key, _) | JournalItem::Hint(_, key, _) => self.locate(key).0,
+                JournalItem::Purged(slot, horizon, _) if horizons.insert((slot, horizon)) => slot,
+                JournalItem::Register(_) => {
+                    bytes += self.rewrite_register(entry);
+                    continue;
                 }
-                continue;
-            }
-            if let Entry::Collected(slot, horizon, _) = &entry
-                && !horizons.insert((*slot, *horizon))
-            {
-                continue;
-            }
-            if let Some(slot) = self.slot_of_entry(&entry) {
-                by_shard[self.shard_of(slot)].push(entry);
-            }
+                // Removals refer to earlier segments, which are gone. The rest is metadata, which the journal carries
+                // forward.
+                JournalItem::Dropped(..)
+                | JournalItem::Purged(..)
+                | JournalItem::HintsDropped(..)
+                | JournalItem::Opened(_)
+                | JournalItem::Member(_)
+                | JournalItem::ClockFloor(_)
+                | JournalItem::Ring(_)
+                | JournalItem::Acceptor(..) => continue,
+            };
+            by_shard[self.shard_of(slot)].push(entry);
         }
         for (shard, entries) in self.shards.iter().zip(by_shard) {
             if entries.is_empty() {
@@ -76,32 +80,24 @@ impl<P: Ports> Node<P> {
         bytes
     }
 
-    /// Returns the slot of an entry, or `None` if a shard never re-appends entries of its kind.
-    fn slot_of_entry(&self, entry: &Entry) -> Option<Slot> {
-        match entry {
-            Entry::Record(key, _) | Entry::Hint(_, key, _) => {
-                Some(slot_of(key.as_bytes(), self.ring_size))
-            }
-            Entry::Collected(slot, ..) => Some(*slot),
-            // Removals refer to earlier segments, which are gone. The rest is metadata, which the journal carries
-            // forward.
-            Entry::Dropped(..)
-            | Entry::HintsOver(..)
-            | Entry::Opened(_)
-            | Entry::Member(_)
-            | Entry::ClockFloor(_)
-            | Entry::Ring(_)
-            | Entry::Acceptor(..) => None,
+    /// Re-appends the entry of a register if it is live, and returns the number of bytes appended.
+    fn rewrite_register(&self, entry: Entry) -> usize {
+        let Some((slot, Some(register))) = Register::from_entry(&entry) else { return 0 };
+        let (guarded, bytes) = (self.registers.lock(), size(&entry));
+        if guarded.machine.register(slot) != Some(&register) {
+            return 0;
         }
+        self.ports.append(entry);
+        bytes
     }
 }
 
 /// Estimates the journal bytes of a re-appended entry.
 fn size(entry: &Entry) -> usize {
-    match entry {
-        Entry::Record(key, record) => record.bytes(key) + RECORD_OVERHEAD_BYTES,
-        Entry::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_OVERHEAD_BYTES,
-        Entry::HintsOver(_, pieces) => pieces.iter().map(|piece| piece.as_bytes().len()).sum(),
+    match entry.item() {
+        JournalItem::Record(key, record) => record.bytes(key) + RECORD_OVERHEAD_BYTES,
+        JournalItem::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_OVERHEAD_BYTES,
+        JournalItem::Register(content) => content.bytes(),
         _ => HINT_OVERHEAD_BYTES,
     }
 }
@@ -124,14 +120,7 @@ fn live_part(shard: &Shard, entry: Entry) -> Option<Entry> {
     let is_live = match &entry {
         Entry::Record(key, record) => is_held(key, record.version),
         Entry::Hint(owner, key, hint) => shard.hint_for(*owner, key) == Some(hint),
-        Entry::Collected(..)
-        | Entry::Dropped(..)
-        | Entry::HintsOver(..)
-        | Entry::Opened(_)
-        | Entry::Member(_)
-        | Entry::ClockFloor(_)
-        | Entry::Ring(_)
-        | Entry::Acceptor(..) => false,
+        _ => unreachable!("a shard has no other entries"),
     };
     is_live.then_some(entry)
 }

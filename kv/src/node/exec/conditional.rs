@@ -9,23 +9,21 @@ use super::{
 use crate::{
     core::{
         conditional::{Command, Register, RegisterEnv, RegisterInput, RegisterMessage, Registers},
-        env::{Clients as _, Clock, Counter, Failure, Journal as _, Reply, Request},
+        env::{Clients as _, Clock, Counter, Event, Failure, Journal as _, Reply, Request},
         time::{ClockError, Micros, Timestamp},
         types::{Epoch, NodeId, RequestId, Slot},
     },
     node::{
+        compat::{NO_SHARD, Timer},
         io::{
             outbox::{Batch, Outbox},
-            ports::{Alarm, Ports},
+            ports::Ports,
         },
         pause::{detector::Times, era::Era},
         state::Node,
         sync::atomic::Ordering,
     },
 };
-
-/// The index under which the register machine reports to the topology. No shard has it.
-const REGISTERS: u16 = u16::MAX;
 
 /// Marks a step of the register machine.
 struct RegisterTag;
@@ -225,7 +223,7 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
     }
 
     fn set_tick(&mut self, after: Micros) {
-        self.node.ports.set_timer(Alarm::REGISTERS, after);
+        self.node.ports.set_timer(Timer::Registers.into(), after);
     }
 
     fn send_register(&mut self, to: NodeId, message: RegisterMessage) {
@@ -252,7 +250,11 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
     }
 
     fn registers_synced(&mut self, epoch: Epoch) {
-        self.held.outbox.internal().synced.push((REGISTERS, epoch));
+        self.held.outbox.internal().synced.push((NO_SHARD, epoch));
+    }
+
+    fn count_register_event(&mut self, event: Event, count: usize) {
+        self.node.ports.count_event(event, count);
     }
 }
 

@@ -19,6 +19,7 @@ use crate::{
         types::{NodeId, RequestId, Slot},
     },
     node::{
+        compat::Timer,
         config::NodeConfig,
         durability::{barrier::DurabilityBarrier, recovery::Recovered},
         io::{
@@ -131,9 +132,6 @@ impl<P: Ports> Node<P> {
         if message.epoch.0 > self.epoch.load(Ordering::Acquire) {
             batch.topology.push(TopologyInput::Seen(from, message.epoch));
         }
-        if let Some((kind, _)) = message.body.extension() {
-            return self.route_extension(batch, from, kind, message);
-        }
         let Message { epoch, body } = message;
         match body {
             Body::KeyRequest(body) => {
@@ -144,7 +142,7 @@ impl<P: Ports> Node<P> {
             Body::Topology(body) => {
                 batch.topology.push(TopologyInput::Message(from, Message { epoch, body }));
             }
-            Body::Gossip(bytes) => batch.detector.push(DetectorInput::Gossip(from, bytes)),
+            body => self.route_encoded(batch, from, Message { epoch, body }),
         }
     }
 
@@ -229,14 +227,14 @@ impl<P: Ports> Node<P> {
 
     /// Adds the expiry of a timer to a batch.
     pub fn timer(&self, batch: &mut Batch, alarm: Alarm) {
-        match alarm {
-            Alarm::REGISTERS => batch.registers.push(RegisterInput::Tick),
-            Alarm::BATCHES => batch.sends_batches = true,
-            Alarm::Shard(shard, timer) => {
+        match alarm.timer() {
+            Timer::Registers => batch.registers.push(RegisterInput::Tick),
+            Timer::Batches => batch.sends_batches = true,
+            Timer::Shard(shard, timer) => {
                 batch.shards[usize::from(shard)].push(Input::Timer(timer));
             }
-            Alarm::Topology(timer) => batch.topology.push(TopologyInput::Timer(timer)),
-            Alarm::Detector => batch.detector.push(DetectorInput::Timer),
+            Timer::Topology(timer) => batch.topology.push(TopologyInput::Timer(timer)),
+            Timer::Detector => batch.detector.push(DetectorInput::Timer),
         }
     }
 

@@ -6,8 +6,8 @@ use crate::{
     core::{
         detector::Advise,
         env::{
-            Clients, Clock, Counter, DetectorTimer, Entry, Journal, Network, Progress, Publish,
-            Reply, ShardTimer, Timers, TopologyTimer, Trace,
+            Clients, Clock, Counter, DetectorTimer, Entry, Event, Journal, Network, Progress,
+            Publish, Reply, ShardTimer, Timers, TopologyTimer, Trace,
         },
         message::Message,
         record::RecordRef,
@@ -16,10 +16,8 @@ use crate::{
         types::{Epoch, NodeId, RequestId},
     },
     node::{
-        io::{
-            outbox::Outbox,
-            ports::{Alarm, Ports},
-        },
+        compat::Timer,
+        io::{outbox::Outbox, ports::Ports},
         pause::era::Era,
         state::JournalPositions,
     },
@@ -54,19 +52,19 @@ impl<P: Ports, N> Clock for StepEnv<'_, P, N> {
 
 impl<P: Ports> Timers<ShardTimer> for StepEnv<'_, P, ShardTag> {
     fn set_timer(&mut self, timer: ShardTimer, after: Micros) {
-        self.ports.set_timer(Alarm::Shard(self.name.0, timer), after);
+        self.ports.set_timer(Timer::Shard(self.name.0, timer).into(), after);
     }
 }
 
 impl<P: Ports> Timers<TopologyTimer> for StepEnv<'_, P, TopologyTag> {
     fn set_timer(&mut self, timer: TopologyTimer, after: Micros) {
-        self.ports.set_timer(Alarm::Topology(timer), after);
+        self.ports.set_timer(Timer::Topology(timer).into(), after);
     }
 }
 
 impl<P: Ports> Timers<DetectorTimer> for StepEnv<'_, P, DetectorTag> {
     fn set_timer(&mut self, DetectorTimer: DetectorTimer, after: Micros) {
-        self.ports.set_timer(Alarm::Detector, after);
+        self.ports.set_timer(Timer::Detector.into(), after);
     }
 }
 
@@ -99,6 +97,10 @@ impl<P> Clients for StepEnv<'_, P, ShardTag> {
 impl<P: Ports, N> Trace for StepEnv<'_, P, N> {
     fn note(&mut self, note: Counter) {
         self.ports.note(note);
+    }
+
+    fn count_event(&mut self, event: Event, count: usize) {
+        self.ports.count_event(event, count);
     }
 }
 

@@ -1,13 +1,15 @@
-//! Routing of messages from a peer's shard to the local shards.
+//! Routing of a peer's messages to the local state machines.
 
 use crate::{
     core::{
+        compat::Payload,
         conditional::{RegisterInput, RegisterMessage},
-        message::{Extension, Message, Offer, ShardBody, SlotsRequest},
+        detector::DetectorInput,
+        message::{Message, Offer, ShardBody, SlotsRequest, batch::BatchHeader},
         record::Record,
         ring::slot_of,
         shard::{Input, may_share},
-        types::{Epoch, Key, NodeId, OpId, Slot},
+        types::{Epoch, Key, NodeId, Slot},
     },
     node::{
         io::{outbox::Batch, ports::Ports},
@@ -45,31 +47,40 @@ impl<P: Ports> Node<P> {
         }
     }
 
-    /// Routes an extension to the register machine, or to the shards that it concerns.
-    pub(crate) fn route_extension(
-        &self,
-        batch: &mut Batch,
-        from: NodeId,
-        kind: Extension,
-        message: Message,
-    ) {
-        let ours = u16::try_from(self.shards.len()).expect("at most 2^16 - 1 shards");
-        let sender = match kind {
-            Extension::Register => {
+    /// Routes a message whose content is still encoded.
+    pub(crate) fn route_encoded(&self, batch: &mut Batch, from: NodeId, message: Message) {
+        match message.body.payload() {
+            Payload::Swim(bytes) => batch.detector.push(DetectorInput::Gossip(from, bytes.into())),
+            Payload::Register(_) => {
                 let decoded = RegisterMessage::decode(&message);
-                return batch
-                    .registers
-                    .extend(decoded.map(|message| RegisterInput::Message(from, message)));
+                batch.registers.extend(decoded.map(|it| RegisterInput::Message(from, it)));
             }
-            Extension::Batch => {
-                message.body.batch().map(|(header, _)| (header.first.shard, header.shards))
+            Payload::Batch(encoded) => {
+                let Some(header) = encoded.decode().map(|(header, _)| header) else { return };
+                self.route_batch(batch, from, header, message);
             }
-            Extension::BatchAck => {
-                message.body.decode_extension(kind).map(|first: OpId| (first.shard, ours))
+            Payload::BatchAck(encoded) => {
+                if let Some(first) = encoded.first()
+                    && let Some(messages) = batch.peer_batches.get_mut(usize::from(first.shard))
+                {
+                    messages.push((from, message));
+                }
             }
-            Extension::Script => None,
-        };
-        let Some((shard, shards)) = sender.filter(|(shard, shards)| shard < shards) else { return };
+            // A server handles these itself.
+            Payload::Script(_) => {}
+            Payload::KeyRequest(_) | Payload::Shard(_) | Payload::Topology(_) => {
+                unreachable!("the caller routes these by value")
+            }
+        }
+    }
+
+    /// Routes a peer's batch to the shards that may have its slots.
+    fn route_batch(&self, batch: &mut Batch, from: NodeId, header: BatchHeader, message: Message) {
+        let ours = u16::try_from(self.shards.len()).expect("at most 2^16 - 1 shards");
+        let (shard, shards) = (header.first.shard, header.shards);
+        if shard >= shards {
+            return;
+        }
         if shards == ours {
             return batch.peer_batches[usize::from(shard)].push((from, message));
         }

@@ -1,11 +1,11 @@
 //! Ports: the interface through which a node uses clocks, timers, the journal and the network.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use super::outbox::Outbox;
 use crate::{
     core::{
-        env::{Counter, Entry, ShardTimer, TopologyTimer},
+        env::{Counter, Entry, Event, ShardTimer, TopologyTimer},
         record::RecordRef,
         ring::Ring,
         time::{Micros, Timestamp},
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position(pub u64);
 
-/// A timer of one of a node's state machines.
+/// A timer of a node, as its environment carries it. [`Alarm::timer`] returns its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
     /// A timer of the shard with this index.
@@ -30,38 +30,6 @@ pub enum Alarm {
     Topology(TopologyTimer),
     /// The failure detector's timer.
     Detector,
-}
-
-impl Alarm {
-    /// The register machine's timer. No shard has its index.
-    pub(crate) const REGISTERS: Self = Self::Shard(u16::MAX, ShardTimer::Pull);
-    /// The timer that sends the open batches.
-    pub(crate) const BATCHES: Self = Self::Shard(u16::MAX, ShardTimer::Sync);
-
-    /// Returns the timer's name, with its shard unless that is shard 0.
-    pub fn name(self) -> String {
-        match self {
-            Alarm::REGISTERS => "Resubmit".into(),
-            Alarm::BATCHES => "SendBatches".into(),
-            Alarm::Shard(0, timer) => format!("{timer:?}"),
-            Alarm::Shard(shard, timer) => format!("{timer:?} of shard {shard}"),
-            Alarm::Topology(timer) => format!("{timer:?}"),
-            Alarm::Detector => "Detect".into(),
-        }
-    }
-}
-
-/// Formats the state machine and the timer.
-impl fmt::Display for Alarm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Alarm::REGISTERS => write!(f, "Registers {}", self.name()),
-            Alarm::BATCHES => write!(f, "Shards {}", self.name()),
-            Alarm::Shard(shard, timer) => write!(f, "Shard({shard}) {timer:?}"),
-            Alarm::Topology(timer) => write!(f, "Topology {timer:?}"),
-            Alarm::Detector => write!(f, "Detector {}", self.name()),
-        }
-    }
 }
 
 /// The services that an environment provides to a node, which implements the traits in [`crate::core::env`] with them.
@@ -92,6 +60,8 @@ pub trait Ports {
     fn durable(&self) -> Position;
     /// Counts a rare event.
     fn note(&self, note: Counter);
+    /// Counts occurrences of an event.
+    fn count_event(&self, _event: Event, _count: usize) {}
     /// Takes messages and replies out of the outbox, and sends them.
     fn send(&self, outbox: &mut Outbox);
     /// Called when the node adopts a ring, before any output that depends on it is sent, so that a new member has a

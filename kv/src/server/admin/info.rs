@@ -325,8 +325,8 @@ fn peers_section(server: &Server, lines: &mut Lines) {
 }
 
 fn branches_section(server: &Server, lines: &mut Lines) {
-    for (note, count) in server.node.ports().notes() {
-        lines.add(&snake_case(&format!("{note:?}")), count);
+    for (event, count) in server.node.ports().events() {
+        lines.add(&snake_case(event), count);
     }
 }
 

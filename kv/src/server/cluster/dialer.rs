@@ -13,7 +13,7 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
-use super::handshake::{self, LinkReply, WITH_CONDITIONAL_WRITES, WITH_FETCHES, WITH_MOVES};
+use super::handshake::{self, LinkReply, WITH_CONDITIONAL_WRITES, WITH_MOVES};
 use crate::{
     core::{message::Message, types::NodeId},
     node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
@@ -257,12 +257,6 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
     Ok(Link { stream, input, version, status })
 }
 
-/// Replaces a batch with its requests. An acknowledgement stays, because only a peer that sends batches gets one.
-fn without_batch(message: Message) -> Vec<Message> {
-    let requests = message.body.batch().and_then(|_| message.unbatched());
-    requests.unwrap_or_else(|| vec![message])
-}
-
 /// Sends queued messages until the link fails, and returns the error.
 async fn send_all(
     server: &Server,
@@ -270,7 +264,7 @@ async fn send_all(
     Link { mut stream, mut input, version, .. }: Link,
     queue: &Queue<Message>,
 ) -> anyhow::Error {
-    let (mut messages, mut out) = (Vec::new(), Vec::new());
+    let (mut messages, mut out) = (Vec::<Message>::new(), Vec::new());
     let mut claimed = std::pin::pin!(server.links.claimed(peer));
     loop {
         tokio::select! {
@@ -297,8 +291,8 @@ async fn send_all(
             }
             _ = poll_fn(|cx| queue.poll_take(cx, &mut messages)) => {}
         }
-        if version < WITH_FETCHES {
-            messages = messages.drain(..).flat_map(without_batch).collect();
+        if version < handshake::NEWEST {
+            messages = messages.drain(..).flat_map(|it| it.for_protocol(version)).collect();
         }
         wire::encode_messages(&messages, &mut out);
         messages.clear();

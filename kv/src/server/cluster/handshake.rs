@@ -10,7 +10,7 @@
 //! | 17 | each side's [`Lineage`]; [`Status`] frames from the acceptor to the dialer |
 //! | 18 | links from a member at a new address; [`Vitals`](crate::server::state::status::Vitals) with each status; [`RingSettings`] in a join request |
 //! | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
-//! | 20 | fetches: batched reads from a coordinator that is no replica |
+//! | 20 | fetches: batched reads from a coordinator that is not a replica |
 
 use std::sync::Arc;
 
@@ -33,8 +33,6 @@ const WITH_STATUS: u16 = 17;
 pub const WITH_MOVES: u16 = 18;
 /// The version that added conditional writes and batches.
 pub const WITH_CONDITIONAL_WRITES: u16 = 19;
-/// The version that added fetches to batches.
-pub const WITH_FETCHES: u16 = 20;
 
 /// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

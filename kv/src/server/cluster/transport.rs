@@ -20,7 +20,8 @@ use super::{
 };
 use crate::{
     core::{
-        message::{Extension, Message, TopologyBody, batch::MAX_BATCH_ITEMS},
+        compat::Payload,
+        message::{Message, TopologyBody, batch::MAX_BATCH_ITEMS},
         time::Micros,
         types::{Epoch, NodeId},
     },
@@ -317,14 +318,16 @@ struct Inbox {
 impl Inbox {
     fn push(&mut self, server: &Server, from: NodeId, frame: &[u8]) -> Result<()> {
         for message in wire::decode_messages(frame)? {
-            // Each item of a batch may request a value.
-            self.messages += message
-                .body
-                .batch()
-                .map_or(0, |_| MAX_BATCH_ITEMS.min(message.body.bytes() / MIN_ITEM_BYTES));
-            match message.body.decode_extension(Extension::Script) {
-                Some(message) => server.scripts.on_message(&server.node, from, message),
-                None => server.node.message(&mut self.batch, from, message),
+            if let Payload::Batch(_) = message.body.payload() {
+                // Each item may request a value.
+                self.messages += MAX_BATCH_ITEMS.min(message.body.bytes() / MIN_ITEM_BYTES);
+            }
+            if let Payload::Script(content) = message.body.payload()
+                && let Some(message) = content.decode()
+            {
+                server.scripts.on_message(&server.node, from, message);
+            } else {
+                server.node.message(&mut self.batch, from, message);
             }
             self.messages += 1;
             if self.messages >= self.max_messages {

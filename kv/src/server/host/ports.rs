@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::timers::Timers;
 use crate::{
     core::{
-        env::{Counter, Entry},
+        env::{Counter, Entry, Event},
         record::RecordRef,
         ring::Ring,
         time::{Micros, Seconds, Timestamp},
@@ -77,6 +77,7 @@ pub struct ServerPorts {
     clock_offset_ms: i64,
     pauses: OrderedMutex<Pauses>,
     notes: [Statistic; Counter::VARIANTS.len()],
+    events: [Statistic; Event::VARIANTS.len()],
 }
 
 impl ServerPorts {
@@ -106,6 +107,7 @@ impl ServerPorts {
             clock_offset_ms,
             pauses: OrderedMutex::default(),
             notes: std::array::from_fn(|_| Statistic::new(0)),
+            events: std::array::from_fn(|_| Statistic::new(0)),
         }
     }
 
@@ -134,12 +136,16 @@ impl ServerPorts {
         *self.pauses.lock()
     }
 
-    /// Returns the count of each protocol event.
-    pub fn notes(&self) -> impl Iterator<Item = (Counter, u64)> + '_ {
-        Counter::VARIANTS
-            .iter()
-            .zip(&self.notes)
-            .map(|(n, count)| (*n, count.load(Ordering::Relaxed)))
+    /// Returns the value of a counter.
+    pub fn counter(&self, counter: Counter) -> u64 {
+        self.notes[counter as usize].load(Ordering::Relaxed)
+    }
+
+    /// Returns the name and the count of each protocol event.
+    pub fn events(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+        let names = Counter::VARIANTS.iter().map(|counter| counter.name());
+        let names = names.chain(Event::VARIANTS.iter().map(|event| event.name()));
+        names.zip(self.notes.iter().chain(&self.events).map(|count| count.load(Ordering::Relaxed)))
     }
 }
 
@@ -180,11 +186,11 @@ impl Ports for ServerPorts {
     }
 
     fn note(&self, note: Counter) {
-        let index = Counter::VARIANTS
-            .iter()
-            .position(|n| *n == note)
-            .expect("VARIANTS lists every counter");
-        self.notes[index].fetch_add(1, Ordering::Relaxed);
+        self.notes[note as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn count_event(&self, event: Event, count: usize) {
+        self.events[event as usize].fetch_add(count as u64, Ordering::Relaxed);
     }
 
     fn adopted(&self, ring: &Arc<Ring>) {

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     core::time::Micros,
-    node::{Alarm, Node, Ports},
+    node::{Alarm, Node, Ports, Timer},
     server::shared::timer_queue::TimerQueue,
 };
 
@@ -30,7 +30,7 @@ impl Timers {
             // Only the timers that are due now: while shards work off a backlog, another one always becomes due.
             let now = Instant::now();
             while let Some(alarm) = self.0.pop_due(now) {
-                if alarm == Alarm::BATCHES {
+                if alarm.timer() == Timer::Batches {
                     // The other sessions that are ready add their requests first.
                     tokio::task::yield_now().await;
                 }

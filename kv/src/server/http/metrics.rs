@@ -215,8 +215,8 @@ fn data_metrics(server: &Server, metrics: &mut Metrics) {
         metrics.gauge(name, help).set(value);
     }
     let mut family = metrics.counter("orrery_protocol_events_total", "Protocol events by kind.");
-    for (event, count) in server.node.ports().notes() {
-        family.add(&[("event", &snake_case(&format!("{event:?}")))], count as f64);
+    for (event, count) in server.node.ports().events() {
+        family.add(&[("event", &snake_case(event))], count as f64);
     }
 }
 

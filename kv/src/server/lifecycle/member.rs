@@ -268,12 +268,10 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
     }
 
     fn progress(&self, membership: &Membership) -> Progress {
-        let mut notes = self.server.node.ports().notes();
-        let records = notes.find(|(note, _)| *note == Counter::RecordHandedOver);
         Progress {
             epoch: membership.ring.epoch(),
             slots: self.server.node.moving().1,
-            records: records.map_or(0, |(_, count)| count),
+            records: self.server.node.ports().counter(Counter::RecordHandedOver),
         }
     }
 

@@ -12,7 +12,8 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use crate::{
     core::{
-        message::{Body, Extension, Message},
+        compat::MessageTag,
+        message::{Body, Message},
         types::{NodeId, RequestId},
     },
     node::{Era, Outbox},
@@ -161,9 +162,28 @@ impl Scripts {
 }
 
 fn send(node: &ServerNode, peers: &[NodeId], message: &ScriptMessage) {
-    let message =
-        Message { epoch: node.epoch(), body: Body::from_extension(Extension::Script, message) };
+    let message = Message { epoch: node.epoch(), body: Body::tagged(MessageTag::Script, message) };
     let mut outbox = Outbox::default();
     outbox.messages.extend(peers.iter().map(|peer| (*peer, message.clone())));
     node.flush(&mut outbox);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn script_messages_keep_their_bytes() {
+        let id = ScriptId([7; 20]);
+        for (message, bytes) in [
+            (ScriptMessage::Request(id), [&[0, 2, 0], &id.0[..]].concat()),
+            (
+                ScriptMessage::Response(id, Some([9].into())),
+                [&[0, 2, 1], &id.0[..], &[1, 1, 9]].concat(),
+            ),
+            (ScriptMessage::Flush, vec![0, 2, 2]),
+        ] {
+            assert_eq!(Body::tagged(MessageTag::Script, &message), Body::Gossip(bytes));
+        }
+    }
 }

@@ -5,7 +5,8 @@
 //! messages wait, until the node sends the batch or the shard gets an input that is no request.
 
 use crate::core::{
-    env::{Counter, Env, Reply, Request},
+    compat::MessageTag,
+    env::{Counter, Env, Event, Reply, Request},
     message::{
         Body,
         batch::{
@@ -160,6 +161,8 @@ impl Shard {
     fn send_batch(&mut self, mut batch: Batch, env: &mut impl Env) {
         let (first, count) = (self.next_op, batch.items.len());
         self.next_op = first.plus(count);
+        env.count_event(Event::BatchSent, 1);
+        env.count_event(Event::BatchItemSent, count);
         // Each item is encoded once, whatever the number of its replicas.
         let mut encoded = Vec::with_capacity(
             count * size_of::<Key>() * 3 + if batch.is_write { batch.bytes } else { 0 },
@@ -196,8 +199,7 @@ impl Shard {
         for share in &batch.shares {
             let items = indices(share.sent)
                 .map(|index| &encoded[ends[index] as usize..ends[index + 1] as usize]);
-            let bytes = items.clone().map(<[u8]>::len).sum();
-            self.send(share.peer, Body::from_batch(header, items, bytes), env);
+            self.send(share.peer, Body::tagged_with(MessageTag::Batch, &header, items), env);
         }
         let (last, unanswered) = (first.plus(count - 1), batch.unanswered);
         self.batches.bytes += batch.bytes;
@@ -251,14 +253,15 @@ impl Shard {
         for (index, fetched) in responses {
             let (version, horizon) = fetched.summary();
             self.clock.observe(version.map_or(horizon, |version| version.timestamp), env);
-            match batch.as_mut().is_some_and(|batch| batch.accept(index, fetched)) {
-                true => agreed |= 1 << index,
-                false => others.push((first.plus(index), fetched.record(), horizon)),
+            if batch.as_mut().is_some_and(|batch| batch.accept(index, fetched)) {
+                agreed |= 1 << index
+            } else {
+                others.push((first.plus(index), fetched.record(), horizon))
             }
         }
         self.batches.bytes += batch.map_or(0, |batch| batch.bytes) - bytes_before;
         for (op, record, horizon) in others {
-            self.detach_op(op);
+            self.detach_op(op, env);
             self.on_read_response(from, op, record, horizon, env);
         }
         agreed
@@ -297,9 +300,10 @@ impl Shard {
             self.batches.release(ack.first, !kept);
         }
         for op in indices(detached).map(|index| ack.first.plus(index)) {
-            match ack.is_write {
-                true => self.on_write_ack(from, op, false, None, env),
-                false => self.on_agreement(from, op, env),
+            if ack.is_write {
+                self.on_write_ack(from, op, false, None, env)
+            } else {
+                self.on_agreement(from, op, env)
             }
         }
     }
@@ -320,17 +324,16 @@ impl Shard {
     }
 
     /// Detaches the items without a reply from the batches before `before` that are due to be hedged.
-    pub(crate) fn hedge_batches(&mut self, before: OpId) {
+    pub(crate) fn hedge_batches(&mut self, before: OpId, env: &mut impl Env) {
         let waiting = self.batches.all.range(..before).filter(|(_, batch)| batch.unanswered != 0);
         let is_due = |batch: &Batch| self.should_hedge(batch.hedges + 1, 0, batch.is_write);
         for (first, items, is_due) in
             Vec::from_iter(waiting.map(|(first, batch)| (*first, batch.unanswered, is_due(batch))))
         {
-            match is_due {
-                true => self.detach(first, items),
-                false => {
-                    self.batches.all.get_mut(&first).into_iter().for_each(|batch| batch.hedges += 1)
-                }
+            if is_due {
+                self.detach(first, items, env);
+            } else if let Some(batch) = self.batches.all.get_mut(&first) {
+                batch.hedges += 1;
             }
         }
     }

@@ -75,7 +75,7 @@ impl Shard {
                 }
             }
             self.batches.release(first, answered);
-            self.detach(first, u64::MAX);
+            self.detach(first, u64::MAX, env);
         }
     }
 
@@ -257,7 +257,7 @@ impl Shard {
     fn drop_hints(&mut self, owner: NodeId, keys: Vec<Key>, env: &mut impl Env) {
         if !keys.is_empty() {
             keys.iter().for_each(|key| self.hints.remove(owner, key));
-            env.persist(Entry::HintsOver(owner, keys));
+            env.persist(Entry::hints_dropped(owner, keys));
         }
     }
 

@@ -2,6 +2,7 @@
 //! and acknowledges them together.
 
 use crate::core::{
+    compat::{MessageTag, Payload},
     env::{Counter, Env},
     message::{
         Body, Message,
@@ -19,7 +20,8 @@ impl Shard {
     pub(crate) fn on_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
         let mut items: Vec<(usize, OpId, Slot, BatchItem<'_>)> = Vec::new();
         for (number, (_, message)) in messages.iter().enumerate() {
-            let Some((header, all)) = message.body.batch() else { continue };
+            let Payload::Batch(batch) = message.body.payload() else { continue };
+            let Some((header, all)) = batch.decode() else { continue };
             if message.epoch != self.ring.epoch() {
                 env.note(if message.epoch > self.ring.epoch() {
                     Counter::Behind
@@ -55,7 +57,7 @@ impl Shard {
                 }
             }
             if ack.items != 0 || !fetched.is_empty() {
-                self.send(from, Body::from_batch_ack(&ack, &fetched), env);
+                self.send(from, Body::tagged_with(MessageTag::BatchAck, &ack, [&fetched[..]]), env);
                 fetched.clear();
             }
         }

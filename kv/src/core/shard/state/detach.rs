@@ -6,29 +6,40 @@ use super::{
     batches::{Batch, Item},
     requests::{Attempt, Get, GetPhase, Put, PutPhase, ReadResponse},
 };
-use crate::core::{message::batch::indices, quorum::Tally, time::Timestamp, types::OpId};
+use crate::core::{
+    env::{Event, Trace},
+    message::batch::indices,
+    quorum::Tally,
+    time::Timestamp,
+    types::OpId,
+};
 
 impl Shard {
     /// Detaches an operation, if it is in a batch.
     #[inline]
-    pub(crate) fn detach_op(&mut self, op: OpId) {
+    pub(crate) fn detach_op(&mut self, op: OpId, env: &mut impl Trace) {
         if let Some((first, index)) = self.batches.find(op) {
-            self.detach(first, 1 << index);
+            self.detach(first, 1 << index, env);
         }
     }
 
     /// Detaches all items of the batches that `is_selected` chooses.
-    pub(crate) fn detach_all(&mut self, mut is_selected: impl FnMut(OpId, &Batch) -> bool) {
+    pub(crate) fn detach_all(
+        &mut self,
+        mut is_selected: impl FnMut(OpId, &Batch) -> bool,
+        env: &mut impl Trace,
+    ) {
         let selected = self.batches.all.iter().filter(|(first, batch)| is_selected(**first, batch));
         for first in Vec::from_iter(selected.map(|(first, _)| *first)) {
-            self.detach(first, u64::MAX);
+            self.detach(first, u64::MAX, env);
         }
     }
 
     /// Detaches items of a batch. The timers that cover the batch cover them too.
-    pub(crate) fn detach(&mut self, first: OpId, items: u64) {
+    pub(crate) fn detach(&mut self, first: OpId, items: u64, env: &mut impl Trace) {
         let Some(batch) = self.batches.all.get(&first) else { return };
         for index in indices(batch.attached & items) {
+            env.count_event(Event::BatchItemDetached, 1);
             let (op, is_answered) = (first.plus(index), batch.unanswered >> index & 1 == 0);
             match self.request_of(batch, index) {
                 Pending::Put(put) if is_answered => {

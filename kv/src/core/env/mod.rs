@@ -1,11 +1,13 @@
 //! The environment of the core: small traits that production, the simulation, the interleaving checks and the model
 //! each implement.
 
+mod counters;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use strum::{IntoStaticStr, VariantArray};
 
+pub use self::counters::{Counter, Event, Trace};
 use crate::core::{
     message::Message,
     quorum::Level,
@@ -97,7 +99,7 @@ pub enum Entry {
     Collected(Slot, Timestamp, Vec<Key>),
     /// A hint was stored for this replica. It replaces any older hint for the key.
     Hint(NodeId, Key, Hint),
-    /// This replica's hints for these keys are no longer needed.
+    /// Dropped hints, or any newer kind of entry. [`Entry::item`] returns its kind.
     HintsOver(NodeId, Vec<Key>),
 }
 
@@ -260,143 +262,6 @@ impl Failure {
 pub trait Clients {
     /// Replies to a request, at most once.
     fn reply(&mut self, request: RequestId, reply: Reply);
-}
-
-/// A counter of a notable event in the core, usually a rarely taken branch.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    IntoStaticStr,
-    VariantArray,
-)]
-pub enum Counter {
-    /// A request was rejected because too many were in flight.
-    Busy,
-    /// A write was rejected because the clock is not trusted.
-    ClockRefused,
-    /// The wall clock jumped against the monotonic clock, so the peers' offsets are measured again.
-    ClockJumped,
-    /// A request was rejected because it predates a pause of this node, or because the ring is not yet confirmed.
-    RefusedAfterPause,
-    /// A majority confirmed this node's ring after a pause.
-    RingConfirmed,
-    /// A write timed out.
-    WriteTimedOut,
-    /// A linearizable write timed out before enough replicas reported their versions.
-    VersionsTimedOut,
-    /// A read timed out before enough replicas responded.
-    ReadTimedOut,
-    /// A read timed out during its read repair.
-    RepairTimedOut,
-    /// A write was resent to silent replicas.
-    WriteHedged,
-    /// A write was reissued because a replica reported a newer version.
-    WriteReissued,
-    /// A linearizable write requested versions from more replicas.
-    VersionsHedged,
-    /// A read was sent to more replicas.
-    ReadHedged,
-    /// A read repair was sent to more replicas.
-    RepairHedged,
-    /// A read found replicas that differ, and repaired them before it replied.
-    ReadRepaired,
-    /// A read was repeated, because a replica that returned nothing may have purged the key's tombstone.
-    ReadDoubted,
-    /// A SESSION read found a replica behind the session, and tried the next one.
-    SessionBehind,
-    /// A SESSION read found every replica behind the session.
-    SessionStale,
-    /// A replica rejected a request from an older epoch.
-    Fenced,
-    /// A message from a newer epoch was dropped, because the ring must be fetched first.
-    Behind,
-    /// A request in flight restarted on a newer ring.
-    Restarted,
-    /// A response arrived for a request that had already finished.
-    LateAnswer,
-    /// A slot's digests differed.
-    SlotDiffered,
-    /// Anti-entropy fetched a missing or newer record.
-    RecordSynced,
-    /// An anti-entropy exchange did not fit in one message.
-    SyncPaged,
-    /// A newer ring was learned from a peer.
-    RingLearned,
-    /// A record was rejected because this node does not own its slot.
-    NotOwner,
-    /// The next ring was proposed.
-    Proposed,
-    /// A proposal was rejected because a higher ballot had been promised.
-    BallotRefused,
-    /// A proposer found an already accepted proposal, and adopted it.
-    ProposalTakenOver,
-    /// This node counted a majority for the next ring.
-    RingDecided,
-    /// Slots were pulled from enough of their old replicas.
-    SlotsPulled,
-    /// An old replica was silent, so the pull was sent to another.
-    PullHedged,
-    /// A pull response did not fit in one message.
-    PullPaged,
-    /// A record was handed over to a replica that lacked it.
-    RecordHandedOver,
-    /// The handover offer for a slot did not fit in one message.
-    OfferPaged,
-    /// A slot that this node no longer owns was dropped, because all its replicas have the records.
-    SlotDropped,
-    /// Tombstones that every replica held were purged.
-    TombstonesCollected,
-    /// A tombstone was not purged because a replica lacked it.
-    TombstoneLacked,
-    /// Expired values became tombstones.
-    Expired,
-    /// A record was rejected because a purged tombstone may have deleted it.
-    TooLate,
-    /// Leftover records of a gained slot were discarded because they may have been deleted since; the pull restarts.
-    LeftoversForgotten,
-    /// The failure detector marked a member as up.
-    SeemsUp,
-    /// The failure detector marked a member as down.
-    SeemsDown,
-    /// Peers declared this node dead, and it refuted that.
-    TakenForDead,
-    /// The failure detector noticed a pause of this node, and does not count that time against its peers.
-    OwnPauseNoticed,
-    /// The failure detector received malformed or unexpected gossip.
-    GossipRefused,
-    /// A member has been down long enough to be evicted.
-    EvictionDue,
-    /// A hint was stored for a replica that did not acknowledge a write.
-    HintKept,
-    /// A hint's target acknowledged it.
-    HintTaken,
-    /// A hint went to another replica, because its target no longer owns the slot or this node is leaving.
-    HintRerouted,
-    /// A hint was dropped because the hint store was full. Anti-entropy repairs the replica instead.
-    HintRefused,
-    /// A hint was dropped because it was too old. Anti-entropy repairs the replica instead.
-    HintExpired,
-}
-
-impl Counter {
-    /// Returns the counter's name, as it appears in tallies.
-    pub fn name(self) -> &'static str {
-        self.into()
-    }
-}
-
-/// The sink for event counters.
-pub trait Trace {
-    /// Increments a counter.
-    fn note(&mut self, note: Counter);
 }
 
 /// The channel from a shard to its node's topology.

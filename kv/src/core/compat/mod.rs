@@ -1,0 +1,14 @@
+//! Typed views of the released enums that cannot grow.
+//!
+//! Newer kinds of messages and journal entries travel inside older variants. Only this module knows how. Other code matches
+//! on [`Payload`] and [`JournalItem`], in which each variant has one meaning.
+
+mod journal;
+mod message;
+
+pub(crate) use self::{journal::ItemTag, message::MessageTag};
+pub use self::{
+    journal::{EncodedItem, JournalItem},
+    message::{Encoded, Payload},
+};
+pub use super::message::batch::{EncodedBatch, EncodedBatchAck};
