@@ -6,8 +6,9 @@ use std::{collections::BTreeSet, fmt};
 use crate::resp::{
     error::excerpt,
     table::{
-        spec::{ClientSubcommand, CommandId, CommandSpec},
+        spec::{CommandId, CommandSpec},
         unsupported,
+        verb::{AccessVerb, AdminVerb, Verb},
     },
 };
 
@@ -47,16 +48,17 @@ const UNSUPPORTED_SUBCOMMANDS: [(&str, &str); 9] = [
 /// Returns whether only `+@admin`, `+@all` or a rule with its name grants a command. In Redis, `+@write` would grant
 /// FLUSHALL, and `+@connection` CLIENT KILL.
 fn needs_admin(command: &CommandSpec) -> bool {
+    use CommandId::{
+        Flush, RecordsList, RecordsRestore, RingCancel, RingEvict, RingJoin, RingLeave,
+    };
     matches!(
-        command.word,
-        CommandId::Flush
-            | CommandId::ClientAbout(ClientSubcommand::Kill)
-            | CommandId::RingCancel
-            | CommandId::RingEvict
-            | CommandId::RingJoin
-            | CommandId::RingLeave
-            | CommandId::RecordsList
-            | CommandId::RecordsRestore
+        command.verb(),
+        Some(
+            Verb::Basic(Flush | RecordsList | RecordsRestore)
+                | Verb::Basic(RingCancel | RingEvict | RingJoin | RingLeave)
+                | Verb::Access(AccessVerb::ClientKill)
+                | Verb::Admin(AdminVerb::RingUpgrade)
+        )
     )
 }
 
@@ -139,9 +141,10 @@ impl CommandSet {
             }
         };
         for command in selected {
-            match grants {
-                true => self.allowed.insert(command.name),
-                false => self.allowed.remove(command.name),
+            if grants {
+                self.allowed.insert(command.name)
+            } else {
+                self.allowed.remove(command.name)
             };
         }
         self.rules.push(format!("{}{name}", if grants { '+' } else { '-' }));

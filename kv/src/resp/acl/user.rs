@@ -13,7 +13,7 @@ use super::{
 use crate::resp::{
     codec::args::Args,
     command::script_keys,
-    table::spec::{CommandId, CommandSpec},
+    table::{CommandDef, spec::CommandId, verb::Verb},
 };
 
 /// Maximum length of a password, in bytes. AUTH must fit in what an unauthenticated connection may send.
@@ -175,18 +175,14 @@ impl User {
     }
 
     /// Checks a command, whose arguments satisfy its arity.
-    pub(crate) fn check<'a>(
-        &self,
-        command: &CommandSpec,
-        args: Args<'a>,
-    ) -> Result<(), Denial<'a>> {
+    pub(crate) fn check<'a>(&self, command: &CommandDef, args: Args<'a>) -> Result<(), Denial<'a>> {
         if !self.commands.contains(command.name) {
             return Err(Denial::Command(command.name));
         }
-        let on_all_keys = match command.word {
-            CommandId::Flush => Some(KeyAccess::BOTH),
-            CommandId::RecordsList => Some(KeyAccess::READ),
-            CommandId::RecordsRestore => Some(KeyAccess::WRITE),
+        let on_all_keys = match command.verb {
+            Verb::Basic(CommandId::Flush) => Some(KeyAccess::BOTH),
+            Verb::Basic(CommandId::RecordsList) => Some(KeyAccess::READ),
+            Verb::Basic(CommandId::RecordsRestore) => Some(KeyAccess::WRITE),
             _ => None,
         };
         if on_all_keys.is_some_and(|access| !self.may_access_all(access)) {
@@ -199,10 +195,12 @@ impl User {
         let Some(keys) = command.keys else { return Ok(()) };
         let reveals_value =
             |word: &[u8]| word.eq_ignore_ascii_case(b"GET") || word.eq_ignore_ascii_case(b"IFEQ");
-        let access = match command.name == "set" && args.from(3).any(reveals_value) {
-            true => KeyAccess::BOTH,
-            false => KeyAccess::of(keys.access),
-        };
+        let access =
+            if command.verb == Verb::Basic(CommandId::Set) && args.from(3).any(reveals_value) {
+                KeyAccess::BOTH
+            } else {
+                KeyAccess::of(keys.access)
+            };
         self.check_keys(keys.indices(args.len()).map(|index| args.get(index)), access)
     }
 
@@ -218,9 +216,10 @@ impl User {
     #[inline]
     pub(crate) fn may_get_or_set(&self, key: &[u8], is_set: bool) -> bool {
         self.is_unrestricted
-            || match is_set {
-                true => self.may_set && self.may_access(key, KeyAccess::WRITE),
-                false => self.may_get && self.may_access(key, KeyAccess::READ),
+            || if is_set {
+                self.may_set && self.may_access(key, KeyAccess::WRITE)
+            } else {
+                self.may_get && self.may_access(key, KeyAccess::READ)
             }
     }
 

@@ -1,6 +1,4 @@
-//! Parsing of the commands that name users: `AUTH`, `HELLO … AUTH`, `ACL` and `CLIENT KILL`.
-//!
-//! [`Command`](super::Command) and its errors are released as exhaustive enums, so these commands have their own.
+//! Parsing of the commands that name users: `AUTH`, `HELLO`, `ACL` and `CLIENT KILL`.
 
 use super::{
     client::{ClientCommand, parse_kill},
@@ -9,7 +7,7 @@ use super::{
 use crate::resp::{
     codec::args::Args,
     error::{CommandError, integer},
-    table::{Lookup, spec::CommandSpec},
+    table::verb::AccessVerb::{self, *},
 };
 
 /// The default number of entries in the reply to `ACL LOG`.
@@ -45,32 +43,27 @@ pub(crate) enum AclCommand<'a> {
 
 impl<'a> AccessCommand<'a> {
     /// Parses one of these commands. The caller has checked the arity.
-    pub(crate) fn parse(args: Args<'a>) -> Result<Self, CommandError> {
-        let Lookup::Entry(entry) = CommandSpec::lookup(args.get(0), args.from(1)) else {
-            return Err(CommandError::Syntax);
-        };
+    pub(crate) fn parse(verb: AccessVerb, args: Args<'a>) -> Result<Self, CommandError> {
         let words: Vec<&[u8]> = args.from(1).take(3).collect();
-        Ok(Self::Acl(match (entry.name, &words[..]) {
-            ("auth", [password]) => return Ok(Self::Auth(None, password)),
-            ("auth", [user, password]) => return Ok(Self::Auth(Some(user), password)),
-            ("hello", _) => return parse_hello(args).map(Self::Hello),
-            ("client|kill", _) => {
+        Ok(Self::Acl(match (verb, &words[..]) {
+            (Auth, [password]) => return Ok(Self::Auth(None, password)),
+            (Auth, [user, password]) => return Ok(Self::Auth(Some(user), password)),
+            (AccessVerb::Hello, _) => return parse_hello(args).map(Self::Hello),
+            (ClientKill, _) => {
                 return parse_kill(args).map(|(kill, user)| Self::Kill(kill, user));
             }
-            ("acl|cat", [_]) => AclCommand::Categories(None),
-            ("acl|cat", [_, category]) => AclCommand::Categories(Some(category)),
-            ("acl|genpass", [_]) => AclCommand::GeneratePassword(DEFAULT_PASSWORD_BITS),
-            ("acl|genpass", [_, bits]) => AclCommand::GeneratePassword(integer(bits)?),
-            ("acl|list", _) => AclCommand::List,
-            ("acl|load", _) => AclCommand::Load,
-            ("acl|log", [_]) => AclCommand::Log(DEFAULT_LOG_ENTRIES),
-            ("acl|log", [_, word]) if word.eq_ignore_ascii_case(b"RESET") => AclCommand::ResetLog,
-            ("acl|log", [_, count]) => {
-                AclCommand::Log(usize::try_from(integer(count)?).unwrap_or(0))
-            }
-            ("acl|users", _) => AclCommand::Users,
-            ("acl|whoami", _) => AclCommand::WhoAmI,
-            _ => return Err(CommandError::Syntax),
+            (AclCat, [_]) => AclCommand::Categories(None),
+            (AclCat, [_, category]) => AclCommand::Categories(Some(category)),
+            (AclGenPass, [_]) => AclCommand::GeneratePassword(DEFAULT_PASSWORD_BITS),
+            (AclGenPass, [_, bits]) => AclCommand::GeneratePassword(integer(bits)?),
+            (AclList, _) => AclCommand::List,
+            (AclLoad, _) => AclCommand::Load,
+            (AclLog, [_]) => AclCommand::Log(DEFAULT_LOG_ENTRIES),
+            (AclLog, [_, word]) if word.eq_ignore_ascii_case(b"RESET") => AclCommand::ResetLog,
+            (AclLog, [_, count]) => AclCommand::Log(usize::try_from(integer(count)?).unwrap_or(0)),
+            (AclUsers, _) => AclCommand::Users,
+            (AclWhoAmI, _) => AclCommand::WhoAmI,
+            (Auth | AclCat | AclGenPass | AclLog, _) => return Err(CommandError::Syntax),
         }))
     }
 }

@@ -11,90 +11,95 @@ use super::{
         WRITES_STRINGS,
     },
     conditional,
+    definition::{CommandDef, table},
     spec::{Argument, CommandId, CommandSpec},
     subcommands::{
         CLIENT_SUBCOMMANDS, CLUSTER_SUBCOMMANDS, COMMAND_SUBCOMMANDS, CONFIG_SUBCOMMANDS,
         LATENCY_SUBCOMMANDS, LEVELS, MEMORY_SUBCOMMANDS, OBJECT_SUBCOMMANDS, RECORDS_SUBCOMMANDS,
         RING_SUBCOMMANDS, SLOWLOG_SUBCOMMANDS,
     },
+    verb::{AccessVerb, Verb},
 };
 use crate::resp::ttl::Unit;
 
+/// The specifications of all commands.
+pub const COMMANDS: &[CommandSpec] = table!(DEFINITIONS).1;
+
 /// All commands, with the most frequent first, because lookup is a linear search.
-pub const COMMANDS: &[CommandSpec] = &[
-    CommandSpec::new(CommandId::Get, "get", 2, "Get the value of a key")
+pub(super) const DEFINITIONS: &[CommandDef] = &[
+    CommandDef::basic(CommandId::Get, "get", 2, "Get the value of a key")
         .redis("1.0.0", "string")
         .with_flags(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .with_args(&[KEY]),
-    CommandSpec::new(CommandId::Set, "set", -3, "Set the string value of a key")
+    CommandDef::basic(CommandId::Set, "set", -3, "Set the string value of a key")
         .redis("1.0.0", "string")
         .with_flags(WRITES, WRITES_STRINGS, &[])
         .keys(1, 1, &["OW", "update"])
         .with_args(conditional::SET_ARGS),
     conditional::INCR,
-    CommandSpec::new(CommandId::Mget, "mget", -2, "Get the values of all the given keys")
+    CommandDef::basic(CommandId::Mget, "mget", -2, "Get the values of all the given keys")
         .redis("1.0.0", "string")
         .with_flags(READS, READS_STRINGS, &["request_policy:multi_shard"])
         .keys(-1, 1, &["RO", "access"])
         .with_complexity("O(N) where N is the number of keys to retrieve.")
         .with_args(&[KEY.multiple()]),
-    CommandSpec::new(CommandId::Mset, "mset", -3, "Set multiple keys to multiple values")
+    CommandDef::basic(CommandId::Mset, "mset", -3, "Set multiple keys to multiple values")
         .redis("1.0.1", "string")
         .with_flags(WRITES, WRITES_STRINGS, SHARDS_OK)
         .keys(-1, 2, &["OW", "update"])
         .with_complexity("O(N) where N is the number of keys to set.")
         .with_args(&[Argument::of("key_value", "block", &[KEY, VALUE]).multiple()]),
-    CommandSpec::new(CommandId::Del, "del", -2, "Delete one or more keys")
+    CommandDef::basic(CommandId::Del, "del", -2, "Delete one or more keys")
         .redis("1.0.0", "generic")
         .with_flags(&["write"], &["@keyspace", "@write", "@slow"], SHARDS_SUM)
         .keys(-1, 1, &["RM", "delete"])
         .with_complexity("O(N) where N is the number of keys; each is read, and then deleted.")
         .with_args(&[KEY.multiple()]),
-    CommandSpec::new(CommandId::Exists, "exists", -2, "Count how many of the given keys exist")
+    CommandDef::basic(CommandId::Exists, "exists", -2, "Count how many of the given keys exist")
         .redis("1.0.0", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RO"])
         .with_complexity("O(N) where N is the number of keys to check.")
         .with_args(&[KEY.multiple()]),
-    CommandSpec::new(CommandId::Strlen, "strlen", 2, "Get the length of the value stored in a key")
+    CommandDef::basic(CommandId::Strlen, "strlen", 2, "Get the length of the value stored in a key")
         .redis("2.2.0", "string")
         .with_flags(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO"])
         .with_args(&[KEY]),
-    CommandSpec::new(CommandId::Del, "unlink", -2, "Delete one or more keys with plain writes; the count is not atomic")
+    CommandDef::new(Verb::Unlink, "unlink", -2, "Delete one or more keys with plain writes; the count is not atomic")
         .redis("4.0.0", "generic")
         .with_flags(&["write", "fast"], &["@keyspace", "@write", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RM", "delete"])
         .with_complexity("O(N) where N is the number of keys; each is read, and then deleted.")
         .with_args(&[KEY.multiple()]),
-    CommandSpec::new(CommandId::Exists, "touch", -2, "Count how many of the given keys exist; the same as EXISTS")
+    CommandDef::basic(CommandId::Exists, "touch", -2, "Count how many of the given keys exist; the same as EXISTS")
         .redis("3.2.1", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RO"])
         .with_complexity("O(N) where N is the number of keys to check.")
         .with_args(&[KEY.multiple()]),
-    CommandSpec::new(CommandId::Type, "type", 2, "Get the type of a key: string, or none if it does not exist")
+    CommandDef::basic(CommandId::Type, "type", 2, "Get the type of a key: string, or none if it does not exist")
         .redis("1.0.0", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], &[])
         .keys(1, 1, &["RO"])
         .with_args(&[KEY]),
-    CommandSpec::new(CommandId::GetRange, "getrange", 4, "Get a substring of the string stored at a key")
+    CommandDef::basic(CommandId::GetRange, "getrange", 4, "Get a substring of the string stored at a key")
         .redis("2.4.0", "string")
         .with_flags(&["readonly"], SLOW_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .with_args(RANGE_ARGS),
-    CommandSpec::new(CommandId::GetRange, "substr", 4, "Get a substring of the string stored at a key")
+    CommandDef::basic(CommandId::GetRange, "substr", 4, "Get a substring of the string stored at a key")
         .redis("1.0.0", "string")
         .with_flags(&["readonly"], SLOW_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .with_args(RANGE_ARGS),
-    CommandSpec::new(CommandId::SetFor(Unit::Seconds), "setex", 4, "Set the value and expiration of a key")
+    CommandDef::basic(CommandId::SetFor(Unit::Seconds), "setex", 4, "Set the value and expiration of a key")
         .redis("2.0.0", "string")
         .with_flags(WRITES, WRITES_STRINGS, &[])
         .keys(1, 1, &["OW", "update"])
         .with_args(&[KEY, Argument::new("seconds", "integer"), VALUE]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::SetFor(Unit::Milliseconds),
         "psetex",
         4,
@@ -104,12 +109,12 @@ pub const COMMANDS: &[CommandSpec] = &[
     .with_flags(WRITES, WRITES_STRINGS, &[])
     .keys(1, 1, &["OW", "update"])
     .with_args(&[KEY, Argument::new("milliseconds", "integer"), VALUE]),
-    CommandSpec::new(CommandId::Left(Unit::Seconds), "ttl", 2, "Get the time to live for a key in seconds")
+    CommandDef::basic(CommandId::Left(Unit::Seconds), "ttl", 2, "Get the time to live for a key in seconds")
         .redis("1.0.0", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], &["nondeterministic_output"])
         .keys(1, 1, &["RO", "access"])
         .with_args(&[KEY]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::Left(Unit::Milliseconds),
         "pttl",
         2,
@@ -119,7 +124,7 @@ pub const COMMANDS: &[CommandSpec] = &[
     .with_flags(READS, &["@keyspace", "@read", "@fast"], &["nondeterministic_output"])
     .keys(1, 1, &["RO", "access"])
     .with_args(&[KEY]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::Ends(Unit::Seconds),
         "expiretime",
         2,
@@ -129,7 +134,7 @@ pub const COMMANDS: &[CommandSpec] = &[
     .with_flags(READS, &["@keyspace", "@read", "@fast"], &[])
     .keys(1, 1, &["RO", "access"])
     .with_args(&[KEY]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::Ends(Unit::Milliseconds),
         "pexpiretime",
         2,
@@ -159,16 +164,16 @@ pub const COMMANDS: &[CommandSpec] = &[
     conditional::EVAL_RO,
     conditional::EVALSHA_RO,
     conditional::SCRIPT,
-    CommandSpec::new(CommandId::Ping, "ping", -1, "Ping the server")
+    CommandDef::basic(CommandId::Ping, "ping", -1, "Ping the server")
         .redis("1.0.0", "connection")
         .with_flags(&["fast"], FAST_CONNECTION, ALL_SHARDS_OK)
         .with_args(&[Argument::new("message", "string").optional()]),
-    CommandSpec::new(CommandId::Echo, "echo", 2, "Echo the given string")
+    CommandDef::basic(CommandId::Echo, "echo", 2, "Echo the given string")
         .redis("1.0.0", "connection")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[])
         .with_args(&[Argument::new("message", "string")]),
-    CommandSpec::new(
-        CommandId::Hello,
+    CommandDef::new(
+        Verb::Access(AccessVerb::Hello),
         "hello",
         -1,
         "Select the protocol version, and optionally authenticate and name the connection",
@@ -187,12 +192,12 @@ pub const COMMANDS: &[CommandSpec] = &[
     .optional()]),
     AUTH,
     ACL,
-    CommandSpec::new(CommandId::Command, "command", -1, "Get array of command details")
+    CommandDef::basic(CommandId::Command, "command", -1, "Get array of command details")
         .redis("2.8.13", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
         .with_complexity("O(N) where N is the total number of commands")
-        .with_subcommands(COMMAND_SUBCOMMANDS),
-    CommandSpec::new(
+        .with_subcommands(table!(COMMAND_SUBCOMMANDS)),
+    CommandDef::basic(
         CommandId::Info,
         "info",
         -1,
@@ -205,53 +210,53 @@ pub const COMMANDS: &[CommandSpec] = &[
         &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
     )
     .with_args(&[Argument::new("section", "string").optional().multiple()]),
-    CommandSpec::new(CommandId::Client, "client", -2, "A container for client connection commands")
+    CommandDef::basic(CommandId::Client, "client", -2, "A container for client connection commands")
         .redis("2.4.0", "connection")
         .with_flags(&[], &["@slow"], &[])
-        .with_subcommands(CLIENT_SUBCOMMANDS),
-    CommandSpec::new(CommandId::Select, "select", 2, "Select a database; only database 0 exists")
+        .with_subcommands(table!(CLIENT_SUBCOMMANDS)),
+    CommandDef::basic(CommandId::Select, "select", 2, "Select a database; only database 0 exists")
         .redis("1.0.0", "connection")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[])
         .with_args(&[Argument::new("index", "integer")]),
-    CommandSpec::new(CommandId::Config, "config", -2, "A container for server configuration commands")
+    CommandDef::basic(CommandId::Config, "config", -2, "A container for server configuration commands")
         .redis("2.0.0", "server")
         .with_flags(&[], &["@slow"], &[])
-        .with_subcommands(CONFIG_SUBCOMMANDS),
-    CommandSpec::new(CommandId::Cluster, "cluster", -2, "A container for cluster commands")
+        .with_subcommands(table!(CONFIG_SUBCOMMANDS)),
+    CommandDef::basic(CommandId::Cluster, "cluster", -2, "A container for cluster commands")
         .redis("3.0.0", "cluster")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(CLUSTER_SUBCOMMANDS),
-    CommandSpec::new(CommandId::Accepted, "readonly", 1, "No effect: every node serves every key")
+        .with_subcommands(table!(CLUSTER_SUBCOMMANDS)),
+    CommandDef::basic(CommandId::Accepted, "readonly", 1, "No effect: every node serves every key")
         .redis("3.0.0", "cluster")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[]),
-    CommandSpec::new(CommandId::Accepted, "readwrite", 1, "No effect: every node serves every key")
+    CommandDef::basic(CommandId::Accepted, "readwrite", 1, "No effect: every node serves every key")
         .redis("3.0.0", "cluster")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[]),
-    CommandSpec::new(CommandId::Accepted, "asking", 1, "No effect: nodes never redirect clients")
+    CommandDef::basic(CommandId::Accepted, "asking", 1, "No effect: nodes never redirect clients")
         .redis("3.0.0", "cluster")
         .with_flags(&["fast"], FAST_CONNECTION, &[]),
-    CommandSpec::new(CommandId::Object, "object", -2, "A container for object introspection commands")
+    CommandDef::basic(CommandId::Object, "object", -2, "A container for object introspection commands")
         .redis("2.2.3", "generic")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(OBJECT_SUBCOMMANDS),
-    CommandSpec::new(CommandId::Memory, "memory", -2, "A container for memory diagnostics commands")
+        .with_subcommands(table!(OBJECT_SUBCOMMANDS)),
+    CommandDef::basic(CommandId::Memory, "memory", -2, "A container for memory diagnostics commands")
         .redis("4.0.0", "server")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(MEMORY_SUBCOMMANDS),
-    CommandSpec::new(CommandId::Slowlog, "slowlog", -2, "A container for slow log commands")
+        .with_subcommands(table!(MEMORY_SUBCOMMANDS)),
+    CommandDef::basic(CommandId::Slowlog, "slowlog", -2, "A container for slow log commands")
         .redis("2.2.12", "server")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(SLOWLOG_SUBCOMMANDS),
-    CommandSpec::new(CommandId::Latency, "latency", -2, "A container for latency diagnostics commands")
+        .with_subcommands(table!(SLOWLOG_SUBCOMMANDS)),
+    CommandDef::basic(CommandId::Latency, "latency", -2, "A container for latency diagnostics commands")
         .redis("2.8.13", "server")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(LATENCY_SUBCOMMANDS),
-    CommandSpec::new(
+        .with_subcommands(table!(LATENCY_SUBCOMMANDS)),
+    CommandDef::basic(
         CommandId::Wait,
         "wait",
         3,
@@ -260,13 +265,13 @@ pub const COMMANDS: &[CommandSpec] = &[
     .redis("3.0.0", "generic")
     .with_flags(&["noscript"], SLOW_CONNECTION, &["request_policy:all_shards", "response_policy:agg_min"])
     .with_args(&[Argument::new("numreplicas", "integer"), Argument::new("timeout", "integer")]),
-    CommandSpec::new(CommandId::Time, "time", 1, "Get this node's current time")
+    CommandDef::basic(CommandId::Time, "time", 1, "Get this node's current time")
         .redis("2.6.0", "server")
         .with_flags(&["loading", "stale", "fast"], &["@fast"], &["nondeterministic_output"]),
-    CommandSpec::new(CommandId::Dbsize, "dbsize", 1, "Get the number of keys on this node")
+    CommandDef::basic(CommandId::Dbsize, "dbsize", 1, "Get the number of keys on this node")
         .redis("1.0.0", "server")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], ALL_SHARDS_SUM),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::RandomKey,
         "randomkey",
         1,
@@ -278,7 +283,7 @@ pub const COMMANDS: &[CommandSpec] = &[
         &["@keyspace", "@read", "@slow"],
         &["request_policy:all_shards", "nondeterministic_output"],
     ),
-    CommandSpec::new(CommandId::Scan, "scan", -2, "Iterate over the keys of the cluster")
+    CommandDef::basic(CommandId::Scan, "scan", -2, "Iterate over the keys of the cluster")
         .redis("2.8.0", "generic")
         .with_flags(
             &["readonly"],
@@ -292,7 +297,7 @@ pub const COMMANDS: &[CommandSpec] = &[
             Argument::new("count", "integer").after("COUNT").optional(),
             Argument::new("type", "string").after("TYPE").optional(),
         ]),
-    CommandSpec::new(CommandId::Keys, "keys", 2, "Get all keys in the cluster that match a pattern")
+    CommandDef::basic(CommandId::Keys, "keys", 2, "Get all keys in the cluster that match a pattern")
         .redis("1.0.0", "generic")
         .with_flags(
             &["readonly"],
@@ -301,27 +306,27 @@ pub const COMMANDS: &[CommandSpec] = &[
         )
         .with_complexity("O(N) where N is the number of keys; every slot is listed.")
         .with_args(&[Argument::new("pattern", "pattern")]),
-    CommandSpec::new(CommandId::Flush, "flushall", -1, "Delete all keys in the cluster; needs --allow-flush")
+    CommandDef::basic(CommandId::Flush, "flushall", -1, "Delete all keys in the cluster; needs --allow-flush")
         .redis("1.0.0", "server")
         .with_flags(&["write"], &["@keyspace", "@write", "@slow", "@dangerous"], ALL_SHARDS_OK)
         .with_complexity("O(N) where N is the number of keys; each is deleted individually.")
         .with_args(&[Argument::of("flush-type", "oneof", FLUSH_MODES).optional()]),
-    CommandSpec::new(CommandId::Flush, "flushdb", -1, "Delete all keys in the cluster; needs --allow-flush")
+    CommandDef::basic(CommandId::Flush, "flushdb", -1, "Delete all keys in the cluster; needs --allow-flush")
         .redis("1.0.0", "server")
         .with_flags(&["write"], &["@keyspace", "@write", "@slow", "@dangerous"], ALL_SHARDS_OK)
         .with_complexity("O(N) where N is the number of keys; each is deleted individually.")
         .with_args(&[Argument::of("flush-type", "oneof", FLUSH_MODES).optional()]),
-    CommandSpec::new(CommandId::Quit, "quit", -1, "Close the connection").redis("1.0.0", "connection").with_flags(
+    CommandDef::basic(CommandId::Quit, "quit", -1, "Close the connection").redis("1.0.0", "connection").with_flags(
         HANDSHAKE,
         FAST_CONNECTION,
         &[],
     ),
-    CommandSpec::new(CommandId::Reset, "reset", 1, "Reset the connection").redis("6.2.0", "connection").with_flags(
+    CommandDef::basic(CommandId::Reset, "reset", 1, "Reset the connection").redis("6.2.0", "connection").with_flags(
         HANDSHAKE,
         FAST_CONNECTION,
         &[],
     ),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::Multi,
         "multi",
         1,
@@ -329,21 +334,21 @@ pub const COMMANDS: &[CommandSpec] = &[
     )
     .redis("1.2.0", "transactions")
     .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandSpec::new(CommandId::Exec, "exec", 1, "Run the commands of a transaction")
+    CommandDef::basic(CommandId::Exec, "exec", 1, "Run the commands of a transaction")
         .redis("1.2.0", "transactions")
         .with_flags(&["noscript", "loading", "stale", "skip_slowlog"], &["@slow", "@transaction"], &[]),
-    CommandSpec::new(CommandId::Discard, "discard", 1, "Discard a transaction block")
+    CommandDef::basic(CommandId::Discard, "discard", 1, "Discard a transaction block")
         .redis("2.0.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandSpec::new(CommandId::Watch, "watch", -2, "Make the next transaction fail if its key changes")
+    CommandDef::basic(CommandId::Watch, "watch", -2, "Make the next transaction fail if its key changes")
         .redis("2.2.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[])
         .keys(-1, 1, &["RO"])
         .with_args(&[KEY.multiple()]),
-    CommandSpec::new(CommandId::Unwatch, "unwatch", 1, "Stop watching the key")
+    CommandDef::basic(CommandId::Unwatch, "unwatch", 1, "Stop watching the key")
         .redis("2.2.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::Consistency,
         "consistency",
         -1,
@@ -354,11 +359,11 @@ pub const COMMANDS: &[CommandSpec] = &[
         Argument::of("read-level", "oneof", LEVELS).after("READ").optional(),
         Argument::of("write-level", "oneof", LEVELS).after("WRITE").optional(),
     ]),
-    CommandSpec::new(CommandId::Ring, "ring", -1, "Get this node's view of the ring, as JSON")
+    CommandDef::basic(CommandId::Ring, "ring", -1, "Get this node's view of the ring, as JSON")
         .with_flags(RING_FLAGS, ADMIN, &[])
         .with_complexity("O(N) where N is the number of members")
-        .with_subcommands(RING_SUBCOMMANDS),
-    CommandSpec::new(CommandId::Records, "records", -2, "A container for backup and restore commands")
+        .with_subcommands(table!(RING_SUBCOMMANDS)),
+    CommandDef::basic(CommandId::Records, "records", -2, "A container for backup and restore commands")
         .with_flags(&[], ADMIN, &[])
-        .with_subcommands(RECORDS_SUBCOMMANDS),
+        .with_subcommands(table!(RECORDS_SUBCOMMANDS)),
 ];

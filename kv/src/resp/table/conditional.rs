@@ -1,9 +1,14 @@
-//! The conditional commands and the script commands. They share [`CommandId::Set`], and a session distinguishes them by
-//! name.
+//! The conditional commands and the script commands.
 
 use super::{
     common::{EXPIRY_OPTIONS, FLUSH_MODES, KEY, VALUE, WRITES, WRITES_STRINGS},
-    spec::{Argument, CommandId, CommandSpec, Strings},
+    definition::{CommandDef, table},
+    spec::{Argument, CommandSpec, Strings},
+    verb::{
+        ScriptVerb::{self, *},
+        UpdateVerb::{self, *},
+        Verb,
+    },
 };
 
 const FAST_WRITES: Strings = &["write", "denyoom", "fast"];
@@ -54,13 +59,15 @@ const fn script_args(first: &'static str) -> [Argument; 4] {
     [Argument::new(first, "string"), integer("numkeys"), KEY.optional().multiple(), arg]
 }
 
-const fn string(
+/// Defines a fast command that reads and writes the key in its first argument.
+pub(super) const fn string(
+    verb: UpdateVerb,
     name: &'static str,
     arity: i8,
     since: &'static str,
     summary: &'static str,
-) -> CommandSpec {
-    CommandSpec::new(CommandId::Set, name, arity, summary)
+) -> CommandDef {
+    CommandDef::new(Verb::Update(verb), name, arity, summary)
         .redis(since, "string")
         .with_flags(FAST_WRITES, &["@write", "@string", "@fast"], &[])
         .keys(1, 1, UPDATES)
@@ -68,113 +75,120 @@ const fn string(
 }
 
 const fn expiry(
+    verb: UpdateVerb,
     name: &'static str,
     arity: i8,
     since: &'static str,
     summary: &'static str,
-) -> CommandSpec {
-    string(name, arity, since, summary)
+) -> CommandDef {
+    string(verb, name, arity, since, summary)
         .redis(since, "generic")
         .with_flags(FAST_CHANGES, &["@keyspace", "@write", "@fast"], &[])
         .keys(1, 1, &["RW", "update"])
 }
 
 const fn script(
+    verb: ScriptVerb,
     name: &'static str,
     arity: i8,
     since: &'static str,
     summary: &'static str,
-) -> CommandSpec {
-    CommandSpec::new(CommandId::Set, name, arity, summary)
+) -> CommandDef {
+    CommandDef::new(Verb::Script(verb), name, arity, summary)
         .redis(since, "scripting")
         .with_flags(EVAL_FLAGS, SCRIPTING, &[])
         .with_complexity("Depends on the script that is executed.")
 }
 
-pub(super) const INCR: CommandSpec =
-    string("incr", 2, "1.0.0", "Increment the integer value of a key by one");
-pub(super) const DECR: CommandSpec =
-    string("decr", 2, "1.0.0", "Decrement the integer value of a key by one");
-pub(super) const INCRBY: CommandSpec =
-    string("incrby", 3, "1.0.0", "Add to the integer value of a key")
+pub(super) const INCR: CommandDef =
+    string(Incr, "incr", 2, "1.0.0", "Increment the integer value of a key by one");
+pub(super) const DECR: CommandDef =
+    string(Decr, "decr", 2, "1.0.0", "Decrement the integer value of a key by one");
+pub(super) const INCRBY: CommandDef =
+    string(IncrBy, "incrby", 3, "1.0.0", "Add to the integer value of a key")
         .with_args(&[KEY, integer("increment")]);
-pub(super) const DECRBY: CommandSpec =
-    string("decrby", 3, "1.0.0", "Subtract from the integer value of a key")
+pub(super) const DECRBY: CommandDef =
+    string(DecrBy, "decrby", 3, "1.0.0", "Subtract from the integer value of a key")
         .with_args(&[KEY, integer("decrement")]);
-pub(super) const INCRBYFLOAT: CommandSpec =
-    string("incrbyfloat", 3, "2.6.0", "Add to the floating-point value of a key")
+pub(super) const INCRBYFLOAT: CommandDef =
+    string(IncrByFloat, "incrbyfloat", 3, "2.6.0", "Add to the floating-point value of a key")
         .with_args(&[KEY, Argument::new("increment", "double")]);
-pub(super) const SETNX: CommandSpec =
-    string("setnx", 3, "1.0.0", "Set the value of a key if the key does not exist")
+pub(super) const SETNX: CommandDef =
+    string(SetNx, "setnx", 3, "1.0.0", "Set the value of a key if the key does not exist")
         .keys(1, 1, &["OW", "insert"])
         .with_args(&[KEY, VALUE]);
-pub(super) const GETSET: CommandSpec =
-    string("getset", 3, "1.0.0", "Set the value of a key, and get its previous value")
+pub(super) const GETSET: CommandDef =
+    string(GetSet, "getset", 3, "1.0.0", "Set the value of a key, and get its previous value")
         .with_args(&[KEY, VALUE]);
-pub(super) const GETDEL: CommandSpec =
-    string("getdel", 2, "6.2.0", "Get the value of a key, and delete the key")
+pub(super) const GETDEL: CommandDef =
+    string(GetDel, "getdel", 2, "6.2.0", "Get the value of a key, and delete the key")
         .with_flags(FAST_CHANGES, &["@write", "@string", "@fast"], &[])
         .keys(1, 1, &["RW", "access", "delete"]);
-pub(super) const GETEX: CommandSpec =
-    string("getex", -2, "6.2.0", "Get the value of a key, and change its expiration")
+pub(super) const GETEX: CommandDef =
+    string(GetEx, "getex", -2, "6.2.0", "Get the value of a key, and change its expiration")
         .with_flags(FAST_CHANGES, &["@write", "@string", "@fast"], &[])
         .with_args(GETEX_ARGS);
-pub(super) const APPEND: CommandSpec = string("append", 3, "2.0.0", "Append to the value of a key")
-    .keys(1, 1, &["RW", "insert"])
-    .with_args(&[KEY, VALUE]);
-pub(super) const SETRANGE: CommandSpec =
-    string("setrange", 4, "2.2.0", "Overwrite part of the value of a key")
+pub(super) const APPEND: CommandDef =
+    string(Append, "append", 3, "2.0.0", "Append to the value of a key")
+        .keys(1, 1, &["RW", "insert"])
+        .with_args(&[KEY, VALUE]);
+pub(super) const SETRANGE: CommandDef =
+    string(SetRange, "setrange", 4, "2.2.0", "Overwrite part of the value of a key")
         .with_flags(WRITES, WRITES_STRINGS, &[])
         .keys(1, 1, &["RW", "update"])
         .with_args(&[KEY, integer("offset"), VALUE]);
 
-pub(super) const EXPIRE: CommandSpec =
-    expiry("expire", -3, "1.0.0", "Set the time to live of a key in seconds").with_args(&[
+pub(super) const EXPIRE: CommandDef =
+    expiry(Expire, "expire", -3, "1.0.0", "Set the time to live of a key in seconds").with_args(&[
         KEY,
         integer("seconds"),
         TTL_CONDITION,
     ]);
-pub(super) const PEXPIRE: CommandSpec =
-    expiry("pexpire", -3, "2.6.0", "Set the time to live of a key in milliseconds").with_args(&[
-        KEY,
-        integer("milliseconds"),
-        TTL_CONDITION,
-    ]);
-pub(super) const EXPIREAT: CommandSpec =
-    expiry("expireat", -3, "1.2.0", "Set the expiration of a key as a Unix timestamp")
+pub(super) const PEXPIRE: CommandDef =
+    expiry(PExpire, "pexpire", -3, "2.6.0", "Set the time to live of a key in milliseconds")
+        .with_args(&[KEY, integer("milliseconds"), TTL_CONDITION]);
+pub(super) const EXPIREAT: CommandDef =
+    expiry(ExpireAt, "expireat", -3, "1.2.0", "Set the expiration of a key as a Unix timestamp")
         .with_args(&[KEY, Argument::new("unix-time-seconds", "unix-time"), TTL_CONDITION]);
-pub(super) const PEXPIREAT: CommandSpec = expiry(
+pub(super) const PEXPIREAT: CommandDef = expiry(
+    PExpireAt,
     "pexpireat",
     -3,
     "2.6.0",
     "Set the expiration of a key as a Unix timestamp in milliseconds",
 )
 .with_args(&[KEY, Argument::new("unix-time-milliseconds", "unix-time"), TTL_CONDITION]);
-pub(super) const PERSIST: CommandSpec =
-    expiry("persist", 2, "2.2.0", "Remove the expiration of a key");
+pub(super) const PERSIST: CommandDef =
+    expiry(Persist, "persist", 2, "2.2.0", "Remove the expiration of a key");
 
-pub(super) const EVAL: CommandSpec =
-    script("eval", -3, "2.6.0", "Run a Lua script on at most one key")
+pub(super) const EVAL: CommandDef =
+    script(Eval, "eval", -3, "2.6.0", "Run a Lua script on at most one key")
         .with_args(&script_args("script"));
-pub(super) const EVALSHA: CommandSpec =
-    script("evalsha", -3, "2.6.0", "Run a cached Lua script on at most one key")
+pub(super) const EVALSHA: CommandDef =
+    script(EvalSha, "evalsha", -3, "2.6.0", "Run a cached Lua script on at most one key")
         .with_args(&script_args("sha1"));
-pub(super) const EVAL_RO: CommandSpec =
-    script("eval_ro", -3, "7.0.0", "Run a read-only Lua script on at most one key")
+pub(super) const EVAL_RO: CommandDef =
+    script(EvalRo, "eval_ro", -3, "7.0.0", "Run a read-only Lua script on at most one key")
         .with_flags(EVAL_RO_FLAGS, SCRIPTING, &[])
         .with_args(&script_args("script"));
-pub(super) const EVALSHA_RO: CommandSpec =
-    script("evalsha_ro", -3, "7.0.0", "Run a cached read-only Lua script on at most one key")
-        .with_flags(EVAL_RO_FLAGS, SCRIPTING, &[])
-        .with_args(&script_args("sha1"));
-pub(super) const SCRIPT: CommandSpec =
-    script("script", -2, "2.6.0", "A container for script cache commands")
+pub(super) const EVALSHA_RO: CommandDef = script(
+    EvalShaRo,
+    "evalsha_ro",
+    -3,
+    "7.0.0",
+    "Run a cached read-only Lua script on at most one key",
+)
+.with_flags(EVAL_RO_FLAGS, SCRIPTING, &[])
+.with_args(&script_args("sha1"));
+pub(super) const SCRIPT: CommandDef =
+    CommandDef::new(Verb::ScriptContainer, "script", -2, "A container for script cache commands")
+        .redis("2.6.0", "scripting")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(SCRIPT_SUBCOMMANDS);
+        .with_subcommands(table!(SCRIPT_SUBCOMMANDS));
 
-const SCRIPT_SUBCOMMANDS: &[CommandSpec] = &[
-    script("script|exists", -3, "2.6.0", "Check which scripts this node has cached")
+const SCRIPT_SUBCOMMANDS: &[CommandDef] = &[
+    script(Exists, "script|exists", -3, "2.6.0", "Check which scripts this node has cached")
         .with_flags(
             &["noscript"],
             SCRIPTING,
@@ -183,6 +197,7 @@ const SCRIPT_SUBCOMMANDS: &[CommandSpec] = &[
         .with_complexity("O(N) where N is the number of scripts to check.")
         .with_args(&[Argument::new("sha1", "string").multiple()]),
     script(
+        Flush,
         "script|flush",
         -2,
         "2.6.0",
@@ -191,21 +206,13 @@ const SCRIPT_SUBCOMMANDS: &[CommandSpec] = &[
     .with_flags(&["noscript"], SCRIPTING, ALL_NODES_OK)
     .with_complexity("O(N) where N is the number of cached scripts.")
     .with_args(&[Argument::of("flush-type", "oneof", FLUSH_MODES).optional()]),
-    script("script|load", 3, "2.6.0", "Cache a Lua script, and get its SHA-1 digest")
+    script(Load, "script|load", 3, "2.6.0", "Cache a Lua script, and get its SHA-1 digest")
         .with_flags(&["noscript", "stale"], SCRIPTING, ALL_NODES_OK)
         .with_complexity("O(N) where N is the length of the script.")
         .with_args(&[Argument::new("script", "string")]),
 ];
 
 impl CommandSpec {
-    /// Returns whether this is a command that shares another's id, and that [`Command`](crate::resp::command::Command)
-    /// cannot represent.
-    #[inline]
-    pub(crate) fn is_extension(&self) -> bool {
-        self.word == CommandId::Set && self.name != "set"
-            || self.word == CommandId::RingCancel && self.name != "ring|cancel"
-    }
-
     /// Returns the key specification flags of a command whose third argument is its number of keys.
     pub(crate) fn script_key_access(&self) -> Option<Strings> {
         let access = if self.flags.contains(&"readonly") { &["RO", "access"] } else { UPDATES };

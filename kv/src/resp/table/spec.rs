@@ -2,7 +2,7 @@
 
 use crate::resp::ttl::Unit;
 
-/// The identifier by which the parser dispatches a command or subcommand. Aliases, such as DEL and UNLINK, share one.
+/// The id of a command or subcommand. Several share one; a [`Verb`](super::verb::Verb) distinguishes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandId {
     /// `GET`
@@ -57,7 +57,7 @@ pub enum CommandId {
     Ping,
     /// `ECHO`
     Echo,
-    /// `HELLO`, `AUTH`, and `ACL` with its subcommands.
+    /// `HELLO`
     Hello,
     /// `COMMAND`
     Command,
@@ -195,7 +195,7 @@ pub enum ClusterSubcommand {
 /// The specification of a command or subcommand, with the metadata that `COMMAND` reports.
 #[derive(Clone, Copy, Debug)]
 pub struct CommandSpec {
-    /// The identifier by which the parser dispatches it.
+    /// Its id, which other commands may share. See [`CommandSpec::verb`].
     pub word: CommandId,
     /// The lowercase name; `command|subcommand` for a subcommand.
     pub name: &'static str,
@@ -254,72 +254,6 @@ pub struct Argument {
 }
 
 impl CommandSpec {
-    pub(crate) const fn new(
-        word: CommandId,
-        name: &'static str,
-        arity: i8,
-        summary: &'static str,
-    ) -> Self {
-        Self {
-            word,
-            name,
-            arity,
-            flags: &[],
-            categories: &[],
-            tips: &[],
-            keys: None,
-            subcommands: &[],
-            summary,
-            // A command that a later release adds must override this.
-            since: "0.1.0",
-            group: "server",
-            complexity: "O(1)",
-            arguments: &[],
-        }
-    }
-
-    /// Sets the version and the group that Redis reports for the command of this name.
-    pub(crate) const fn redis(mut self, since: &'static str, group: &'static str) -> Self {
-        (self.since, self.group) = (since, group);
-        self
-    }
-
-    pub(crate) const fn with_flags(
-        mut self,
-        flags: Strings,
-        categories: Strings,
-        tips: Strings,
-    ) -> Self {
-        (self.flags, self.categories, self.tips) = (flags, categories, tips);
-        self
-    }
-
-    pub(crate) const fn keys(mut self, last: i8, step: u8, access: Strings) -> Self {
-        self.keys = Some(Keys { first: 1, last, step, access });
-        self
-    }
-
-    /// Declares a single key, after the subcommand's name.
-    pub(crate) const fn second_is_key(mut self, access: Strings) -> Self {
-        self.keys = Some(Keys { first: 2, last: 2, step: 1, access });
-        self
-    }
-
-    pub(crate) const fn with_complexity(mut self, complexity: &'static str) -> Self {
-        self.complexity = complexity;
-        self
-    }
-
-    pub(crate) const fn with_args(mut self, arguments: &'static [Argument]) -> Self {
-        self.arguments = arguments;
-        self
-    }
-
-    pub(crate) const fn with_subcommands(mut self, subcommands: &'static [CommandSpec]) -> Self {
-        self.subcommands = subcommands;
-        self
-    }
-
     /// Returns whether `count` arguments, including the name, satisfy the arity.
     pub fn takes_count(&self, count: usize) -> bool {
         let wanted = usize::from(self.arity.unsigned_abs());

@@ -5,10 +5,9 @@ use super::{
         ADMIN, ADMIN_CONNECTION, CLIENT_ADMIN_FLAGS, CLIENT_FLAGS, KEY, LOADING_FLAGS, NAMES, NODE,
         RING_FLAGS, SLOW_CONNECTION, UNORDERED, VALUE,
     },
-    spec::{
-        Argument, ClientSubcommand, ClusterSubcommand, CommandId, CommandSpec, SlowSubcommand,
-        Strings,
-    },
+    definition::CommandDef,
+    spec::{Argument, ClientSubcommand, ClusterSubcommand, CommandId, SlowSubcommand, Strings},
+    verb::{AccessVerb, AdminVerb, Verb},
 };
 
 pub(crate) const LEVELS: &[Argument] = &[
@@ -25,11 +24,11 @@ const COMMAND_FILTERS: &[Argument] = &[
     Argument::new("pattern", "pattern").after("PATTERN"),
 ];
 
-pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::new(CommandId::CommandCount, "command|count", 2, "Get total number of commands")
+pub(crate) const COMMAND_SUBCOMMANDS: &[CommandDef] = &[
+    CommandDef::basic(CommandId::CommandCount, "command|count", 2, "Get total number of commands")
         .redis("2.8.13", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, &[]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::CommandDocs,
         "command|docs",
         -2,
@@ -39,7 +38,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
     .with_complexity("O(N) where N is the number of commands to look up")
     .with_args(NAMES),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::CommandGetkeys,
         "command|getkeys",
         -4,
@@ -48,7 +47,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
     .redis("2.8.13", "server")
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, &[])
     .with_complexity("O(N) where N is the number of arguments to the command"),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::CommandInfo,
         "command|info",
         -2,
@@ -58,7 +57,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
     .with_complexity("O(N) where N is the number of commands to look up")
     .with_args(NAMES),
-    CommandSpec::new(CommandId::CommandList, "command|list", -2, "Get an array of command names")
+    CommandDef::basic(CommandId::CommandList, "command|list", -2, "Get an array of command names")
         .redis("7.0.0", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
         .with_complexity("O(N) where N is the total number of commands")
@@ -67,7 +66,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
             .optional()]),
 ];
 
-pub(crate) const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
+pub(crate) const CLIENT_SUBCOMMANDS: &[CommandDef] = &[
     client_spec(
         ClientSubcommand::Deadline,
         "client|deadline",
@@ -82,7 +81,7 @@ pub(crate) const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
     client_spec(ClientSubcommand::Info, "client|info", 2, "Get information about the current connection")
         .redis("6.2.0", "connection")
         .with_flags(CLIENT_FLAGS, SLOW_CONNECTION, NONDETERMINISTIC),
-    client_spec(ClientSubcommand::Kill, "client|kill", -3, "Kill the connection of a client")
+    CommandDef::new(Verb::Access(AccessVerb::ClientKill), "client|kill", -3, "Kill the connection of a client")
         .redis("2.4.0", "connection")
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, &[])
         .with_complexity("O(N) where N is the number of client connections")
@@ -100,11 +99,11 @@ pub(crate) const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, NONDETERMINISTIC)
         .with_complexity("O(N) where N is the number of client connections")
         .with_args(&[CLIENT_TYPE, Argument::new("client-id", "integer").after("ID").optional().multiple()]),
-    CommandSpec::new(CommandId::OnOrOff, "client|no-evict", 3, "No effect; accepted for compatibility")
+    CommandDef::basic(CommandId::OnOrOff, "client|no-evict", 3, "No effect; accepted for compatibility")
         .redis("7.0.0", "connection")
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, &[])
         .with_args(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
-    CommandSpec::new(CommandId::OnOrOff, "client|no-touch", 3, "No effect; accepted for compatibility")
+    CommandDef::basic(CommandId::OnOrOff, "client|no-touch", 3, "No effect; accepted for compatibility")
         .redis("7.2.0", "connection")
         .with_flags(CLIENT_FLAGS, SLOW_CONNECTION, &[])
         .with_args(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
@@ -136,8 +135,8 @@ const fn client_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandSpec {
-    CommandSpec::new(CommandId::ClientAbout(word), name, arity, summary).with_flags(
+) -> CommandDef {
+    CommandDef::basic(CommandId::ClientAbout(word), name, arity, summary).with_flags(
         CLIENT_FLAGS,
         SLOW_CONNECTION,
         &[],
@@ -147,7 +146,7 @@ const fn client_spec(
 const ON: Argument = Argument::new("on", "pure-token").after("ON");
 const OFF: Argument = Argument::new("off", "pure-token").after("OFF");
 
-pub(crate) const OBJECT_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
+pub(crate) const OBJECT_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
     CommandId::ObjectEncoding,
     "object|encoding",
     3,
@@ -158,7 +157,7 @@ pub(crate) const OBJECT_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
 .second_is_key(&["RO"])
 .with_args(&[KEY])];
 
-pub(crate) const MEMORY_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
+pub(crate) const MEMORY_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
     CommandId::MemoryUsage,
     "memory|usage",
     -3,
@@ -172,7 +171,7 @@ pub(crate) const MEMORY_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
 const SLOWLOG_FLAGS: Strings = &["admin", "loading", "stale"];
 const LATENCY_FLAGS: Strings = &["admin", "noscript", "loading", "stale"];
 
-pub(crate) const SLOWLOG_SUBCOMMANDS: &[CommandSpec] = &[
+pub(crate) const SLOWLOG_SUBCOMMANDS: &[CommandDef] = &[
     slow_spec(SlowSubcommand::Commands, "slowlog|get", -2, "Get the slow log's entries")
         .with_flags(SLOWLOG_FLAGS, ADMIN, &["request_policy:all_nodes", "nondeterministic_output"])
         .with_complexity("O(N) where N is the number of entries returned")
@@ -190,7 +189,7 @@ pub(crate) const SLOWLOG_SUBCOMMANDS: &[CommandSpec] = &[
         ),
 ];
 
-pub(crate) const LATENCY_SUBCOMMANDS: &[CommandSpec] = &[
+pub(crate) const LATENCY_SUBCOMMANDS: &[CommandDef] = &[
     slow_spec(SlowSubcommand::History, "latency|history", 3, "Get the latency samples of an event")
         .with_args(&[Argument::new("event", "string")]),
     slow_spec(
@@ -218,10 +217,10 @@ const fn slow_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandSpec {
+) -> CommandDef {
     // Each subcommand dates from the same Redis version as its container.
     let since = if name.as_bytes()[0] == b's' { "2.2.12" } else { "2.8.13" };
-    CommandSpec::new(CommandId::SlowAbout(word), name, arity, summary)
+    CommandDef::basic(CommandId::SlowAbout(word), name, arity, summary)
         .redis(since, "server")
         .with_flags(
             LATENCY_FLAGS,
@@ -230,7 +229,7 @@ const fn slow_spec(
         )
 }
 
-pub(crate) const CONFIG_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
+pub(crate) const CONFIG_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
     CommandId::ConfigGet,
     "config|get",
     -3,
@@ -241,22 +240,22 @@ pub(crate) const CONFIG_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
 .with_complexity("O(N) when N is the number of configuration parameters provided")
 .with_args(&[Argument::new("parameter", "string").multiple()])];
 
-pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::new(
+pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
+    CommandDef::basic(
         CommandId::RingCancel,
         "ring|cancel",
         2,
         "Cancel the membership change in progress",
     )
     .with_flags(RING_FLAGS, ADMIN, &[]),
-    CommandSpec::new(
-        CommandId::RingCancel,
+    CommandDef::new(
+        Verb::Admin(AdminVerb::RingUpgrade),
         "ring|upgrade",
         2,
         "Enable conditional writes in a cluster of an earlier release",
     )
     .with_flags(RING_FLAGS, ADMIN, &[]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::RingEvict,
         "ring|evict",
         -3,
@@ -269,7 +268,7 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
         Argument::new("force", "pure-token").after("FORCE").optional(),
         Argument::new("accept-loss", "pure-token").after("ACCEPT-LOSS").optional(),
     ]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::RingJoin,
         "ring|join",
         3,
@@ -277,7 +276,7 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
     )
     .with_flags(RING_FLAGS, ADMIN, &[])
     .with_args(&[Argument::new("address", "string")]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::RingLeave,
         "ring|leave",
         3,
@@ -288,8 +287,8 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
     .with_args(&[NODE]),
 ];
 
-pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::new(
+pub(crate) const RECORDS_SUBCOMMANDS: &[CommandDef] = &[
+    CommandDef::basic(
         CommandId::RecordsList,
         "records|list",
         -5,
@@ -303,7 +302,7 @@ pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
         Argument::new("count", "integer"),
         Argument::new("after-key", "string").optional(),
     ]),
-    CommandSpec::new(
+    CommandDef::basic(
         CommandId::RecordsRestore,
         "records|restore",
         -5,
@@ -323,7 +322,7 @@ pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
     ]),
 ];
 
-pub(crate) const CLUSTER_SUBCOMMANDS: &[CommandSpec] = &[
+pub(crate) const CLUSTER_SUBCOMMANDS: &[CommandDef] = &[
     cluster_spec(
         ClusterSubcommand::Slots,
         "cluster|slots",
@@ -388,8 +387,8 @@ const fn cluster_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandSpec {
-    CommandSpec::new(CommandId::ClusterAbout(word), name, arity, summary)
+) -> CommandDef {
+    CommandDef::basic(CommandId::ClusterAbout(word), name, arity, summary)
         .redis("3.0.0", "cluster")
         .with_flags(&["stale"], &["@slow"], &[])
 }

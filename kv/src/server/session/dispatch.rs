@@ -18,7 +18,10 @@ use crate::{
     },
     node::Ports as _,
     resp::{
-        codec::reply::{self, Dialect},
+        codec::{
+            args::Args,
+            reply::{self, Dialect},
+        },
         command::{
             Command, RingCommand,
             client::{ClientCommand, ReplyMode},
@@ -26,6 +29,7 @@ use crate::{
             value_query::ValueQuery,
         },
         glob::{MAX_PATTERN_BYTES, PatternTooLong},
+        table::verb::AdminVerb,
     },
     server::{
         admin::{
@@ -252,6 +256,17 @@ impl Session {
                 process.max_memory,
             );
         });
+    }
+
+    /// Parses and runs a command, whose arguments satisfy its arity. An operator's spare connection may run it too.
+    pub(super) fn run_admin(&mut self, verb: AdminVerb, _args: Args<'_>) {
+        let Some(server) = self.server() else { return self.refuse(&health::LOADING) };
+        match verb {
+            AdminVerb::RingUpgrade => match ring::upgrade(&server) {
+                Ok(()) => self.ok(),
+                Err(error) => self.refuse(&format!("ERR {error}")),
+            },
+        }
     }
 
     fn ring(&mut self, command: &RingCommand<'_>) {

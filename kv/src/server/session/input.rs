@@ -18,16 +18,9 @@ use crate::{
             frame::{FrameError, Parsed},
             reply,
         },
-        command::{
-            Command,
-            access::AccessCommand,
-            client::{ClientCommand, ReplyMode},
-        },
+        command::{Command, access::AccessCommand, client::ReplyMode},
         error::{CommandError, MAX_CLIENTS_REACHED},
-        table::{
-            Lookup,
-            spec::{CommandId, CommandSpec},
-        },
+        table::{CommandDef, Search, spec::CommandId, verb::Verb},
     },
     server::{
         session::{
@@ -194,20 +187,20 @@ impl Session {
 
     /// Calls [`Session::start`], and measures the command.
     fn start_measured(&mut self, args: Args<'_>, range: Range<usize>) -> Option<bool> {
-        let lookup = CommandSpec::lookup(args.get(0), args.from(1));
-        self.measure(self.label(lookup), |session| session.start(lookup, args, range))
+        let search = CommandDef::search(args.get(0), args.from(1));
+        self.measure(self.label(search), |session| session.start(search, args, range))
     }
 
     /// Returns the label under which a command is counted.
-    fn label(&self, lookup: Lookup) -> CommandLabel {
-        let (Lookup::Entry(spec) | Lookup::NoSubcommand(spec)) = lookup else {
+    fn label(&self, search: Search) -> CommandLabel {
+        let (Search::Found(spec) | Search::NoSubcommand(spec)) = search else {
             return CommandLabel::UNKNOWN;
         };
-        let level = match spec.word {
-            CommandId::Exec => Some(self.write_level),
+        let level = match spec.verb {
+            Verb::Basic(CommandId::Exec) => Some(self.write_level),
             // EXEC does the work. The immediate replies to a long block would hide its latency from a quantile.
             _ if self.multi.is_some() => None,
-            CommandId::Watch => Some(self.read_level),
+            Verb::Basic(CommandId::Watch) => Some(self.read_level),
             _ if spec.flags.contains(&"readonly") => Some(self.read_level),
             // A script may write, though Redis flags it only as taking keys.
             _ if spec.flags.iter().any(|flag| matches!(*flag, "write" | "movablekeys")) => {
@@ -226,9 +219,10 @@ impl Session {
     ) -> Option<T> {
         let (number, written) = (self.pipeline.next_number(), self.output.len());
         let result = start(self)?;
-        match self.pipeline.next_number() > number {
-            true => self.meter.wait(label, number),
-            false => self.meter.complete(label, Outcome::of(&self.output[written..]), 1),
+        if self.pipeline.next_number() > number {
+            self.meter.wait(label, number)
+        } else {
+            self.meter.complete(label, Outcome::of(&self.output[written..]), 1)
         }
         Some(result)
     }
@@ -251,7 +245,7 @@ impl Session {
     /// Records the last command for CLIENT LIST. `second` is empty if the command has no arguments.
     fn record_last_command(&self, [name, second]: [&[u8]; 2]) {
         let second = Some(second).filter(|word| !word.is_empty());
-        if let Lookup::Entry(entry) = CommandSpec::lookup(name, second.into_iter()) {
+        if let Search::Found(entry) = CommandDef::search(name, second.into_iter()) {
             self.connection.record_command(entry.name);
         }
     }
@@ -282,34 +276,47 @@ impl Session {
 
     /// Checks, parses and runs the command at `range` of the input. Returns whether it sent no request, or `None` if it
     /// must wait.
-    fn start(&mut self, lookup: Lookup, args: Args<'_>, range: Range<usize>) -> Option<bool> {
+    fn start(&mut self, search: Search, args: Args<'_>, range: Range<usize>) -> Option<bool> {
         if !self.auth.is_unrestricted() && self.deny(args) {
             return Some(true);
         }
+        let spec = match search {
+            Search::Found(spec) if spec.takes_count(args.len()) => spec,
+            // That parser reports the error, or lists the subcommands.
+            _ => return self.start_basic(search, args, range),
+        };
         // Only a command that is in flight goes to the slow log, so no password gets there, not even in a mistyped command.
-        if let Lookup::Entry(spec) = lookup
-            && spec.takes_count(args.len())
-            && self.is_conditional(spec, args)
-        {
-            let (number, before) = (self.pipeline.next_number(), self.pipeline.in_flight());
-            self.start_conditional(spec, args).then_some(())?;
-            if self.pipeline.in_flight() > before {
-                self.timer.track(number, range);
-            }
-            return Some(self.pipeline.in_flight() == before);
-        }
-        match Command::parse(args, &self.limits()) {
-            Ok(Command::Client(ClientCommand::Kill { .. }))
-            | Err(CommandError::NoUsers | CommandError::User(_)) => {
-                match AccessCommand::parse(args) {
-                    Ok(command) if self.access_must_wait(&command) => return None,
-                    Ok(command) => {
-                        self.apply_reply_mode();
-                        self.run_access(command);
-                    }
-                    Err(error) => self.refuse_next(&error),
+        match spec.verb {
+            _ if self.is_conditional(spec, args) => {
+                let (number, before) = (self.pipeline.next_number(), self.pipeline.in_flight());
+                if !self.start_conditional(spec, args) {
+                    return None;
                 }
+                if self.pipeline.in_flight() > before {
+                    self.timer.track(number, range);
+                }
+                return Some(self.pipeline.in_flight() == before);
             }
+            Verb::Access(verb) => match AccessCommand::parse(verb, args) {
+                Ok(command) if self.access_must_wait(&command) => return None,
+                Ok(command) => {
+                    self.apply_reply_mode();
+                    self.run_access(command);
+                }
+                Err(error) => self.refuse_next(&error),
+            },
+            Verb::Admin(verb) => {
+                self.apply_reply_mode();
+                self.run_admin(verb, args);
+            }
+            _ => return self.start_basic(search, args, range),
+        }
+        Some(true)
+    }
+
+    /// Like [`Session::start`], for a [`Command`] that the user may run.
+    fn start_basic(&mut self, search: Search, args: Args<'_>, range: Range<usize>) -> Option<bool> {
+        match Command::parse_as(search, args, &self.limits()) {
             Ok(command) if self.must_wait(&command) => return None,
             Ok(command) => return Some(self.run_one(command, range)),
             Err(CommandError::Arity("exec")) => {

@@ -11,7 +11,11 @@ use crate::{
         codec::{args::Args, reply},
         command::{Command, Transaction, value_query::ValueQuery},
         error::{CommandError, excerpt, integer},
-        table::spec::CommandSpec,
+        table::{
+            CommandDef,
+            spec::CommandId,
+            verb::{UpdateVerb, Verb},
+        },
         ttl::{Expiry, Unit, capped},
     },
 };
@@ -38,21 +42,25 @@ struct Parser<'a> {
 impl Statement {
     /// Parses a command, whose arguments satisfy its arity.
     pub(crate) fn parse(
-        spec: &CommandSpec,
+        spec: &CommandDef,
         args: Args<'_>,
         limits: &Limits,
         now: &dyn Fn() -> Timestamp,
     ) -> Result<Self> {
         let parser = Parser { name: spec.name, args, limits, now };
-        match parser.conditional()? {
-            Some((operation, form)) => Ok(Self::Single(KeyOperation {
-                key: Key::new(args.get(1), limits)?,
-                operation,
-                form,
-            })),
-            None if spec.is_extension() => Err(StatementError::NotAllowed(spec.name)),
-            None => parser.plain(),
-        }
+        let (operation, form) = match spec.verb {
+            Verb::Update(verb) => parser.update(verb)?,
+            Verb::Basic(CommandId::Set) => parser.set()?,
+            Verb::Basic(_) | Verb::Unlink => return parser.plain(),
+            Verb::Script(_)
+            | Verb::ScriptContainer
+            | Verb::Access(_)
+            | Verb::AclContainer
+            | Verb::Admin(_) => {
+                return Err(StatementError::NotAllowed(spec.name));
+            }
+        };
+        Ok(Self::Single(KeyOperation { key: Key::new(args.get(1), limits)?, operation, form }))
     }
 }
 
@@ -61,45 +69,43 @@ impl Parser<'_> {
         Ok(Value::new(self.args.get(at), self.limits)?)
     }
 
-    /// Parses SET, and the commands that depend on the current value.
-    fn conditional(&self) -> Result<Option<(Operation, Form)>> {
+    /// Parses a command that depends on the current value.
+    fn update(&self, verb: UpdateVerb) -> Result<(Operation, Form)> {
         let number = || integer(self.args.get(2));
         let set = |condition| {
             self.value(2).map(|value| Operation::Set(value.into(), Ttl::Never, condition))
         };
         let length = Form::Query(ValueQuery::Length);
-        Ok(Some(match self.name {
-            "incr" => (Operation::Increment(1), Form::Integer),
-            "decr" => (Operation::Increment(-1), Form::Integer),
-            "incrby" => (Operation::Increment(number()?), Form::Integer),
-            "decrby" => match number()?.checked_neg() {
+        Ok(match verb {
+            UpdateVerb::Incr => (Operation::Increment(1), Form::Integer),
+            UpdateVerb::Decr => (Operation::Increment(-1), Form::Integer),
+            UpdateVerb::IncrBy => (Operation::Increment(number()?), Form::Integer),
+            UpdateVerb::DecrBy => match number()?.checked_neg() {
                 Some(by) => (Operation::Increment(by), Form::Integer),
                 None => return invalid("decrement would overflow"),
             },
-            "incrbyfloat" => (
+            UpdateVerb::IncrByFloat => (
                 Operation::IncrementFloat(Value::new(self.args.get(2), &Limits::MAX)?.into()),
                 Form::Text,
             ),
-            "set" => self.set()?,
-            "setnx" => (set(Condition::Absent)?, Form::Flag),
-            "getset" => (set(Condition::Always)?, Form::Previous),
-            "getdel" => (Operation::Delete, Form::Previous),
-            "getex" => (self.getex()?, Form::Previous),
-            "append" => (Operation::Append(self.value(2)?.into()), length),
-            "setrange" => match usize::try_from(number()?) {
+            UpdateVerb::SetNx => (set(Condition::Absent)?, Form::Flag),
+            UpdateVerb::GetSet => (set(Condition::Always)?, Form::Previous),
+            UpdateVerb::GetDel => (Operation::Delete, Form::Previous),
+            UpdateVerb::GetEx => (self.getex()?, Form::Previous),
+            UpdateVerb::Append => (Operation::Append(self.value(2)?.into()), length),
+            UpdateVerb::SetRange => match usize::try_from(number()?) {
                 Ok(offset) => (Operation::Overwrite(offset, self.value(3)?.into()), length),
                 Err(_) => return invalid("offset is out of range"),
             },
-            "expire" => (self.expire(Unit::Seconds, false)?, Form::Flag),
-            "pexpire" => (self.expire(Unit::Milliseconds, false)?, Form::Flag),
-            "expireat" => (self.expire(Unit::Seconds, true)?, Form::Flag),
-            "pexpireat" => (self.expire(Unit::Milliseconds, true)?, Form::Flag),
-            "persist" => (
+            UpdateVerb::Expire => (self.expire(Unit::Seconds, false)?, Form::Flag),
+            UpdateVerb::PExpire => (self.expire(Unit::Milliseconds, false)?, Form::Flag),
+            UpdateVerb::ExpireAt => (self.expire(Unit::Seconds, true)?, Form::Flag),
+            UpdateVerb::PExpireAt => (self.expire(Unit::Milliseconds, true)?, Form::Flag),
+            UpdateVerb::Persist => (
                 Operation::Expire(Ttl::Never, TtlCondition { exists: Some(true), is_later: None }),
                 Form::Flag,
             ),
-            _ => return Ok(None),
-        }))
+        })
     }
 
     fn set(&self) -> Result<(Operation, Form)> {

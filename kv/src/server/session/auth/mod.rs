@@ -17,10 +17,7 @@ use crate::{
         acl::Denial,
         codec::{args::Args, reply},
         error::excerpt,
-        table::{
-            Lookup,
-            spec::{CommandId, CommandSpec},
-        },
+        table::{CommandDef, Search, spec::CommandId, verb::Verb},
     },
     server::{
         config::tls_options::TlsMode,
@@ -86,9 +83,10 @@ impl Session {
         let (generation, users) = self.process.security.users.snapshot();
         self.auth.generation = generation;
         let Some(old) = &self.auth.user else { return };
-        let new = match self.auth.is_anonymous {
-            true => users.anonymous(),
-            false => users.get(old.name().as_bytes()).filter(|user| user.is_enabled()),
+        let new = if self.auth.is_anonymous {
+            users.anonymous()
+        } else {
+            users.get(old.name().as_bytes()).filter(|user| user.is_enabled())
         };
         // The commands of a block were checked when they were queued.
         if let Some(multi) = &mut self.multi {
@@ -101,10 +99,10 @@ impl Session {
     /// Rejects a command that the connection may not run, and returns whether it did. As in Redis, the parser's errors
     /// for an unknown command and a wrong number of arguments come first.
     pub(super) fn deny(&mut self, args: Args<'_>) -> bool {
-        let command = match CommandSpec::lookup(args.get(0), args.from(1)) {
-            Lookup::Entry(command) if command.takes_count(args.len()) => Some(command),
-            Lookup::NoSubcommand(_) if args.get(1).eq_ignore_ascii_case(b"HELP") => None,
-            Lookup::Entry(_) | Lookup::NoSubcommand(_) | Lookup::Nothing => return false,
+        let command = match CommandDef::search(args.get(0), args.from(1)) {
+            Search::Found(command) if command.takes_count(args.len()) => Some(command),
+            Search::NoSubcommand(_) if args.get(1).eq_ignore_ascii_case(b"HELP") => None,
+            Search::Found(_) | Search::NoSubcommand(_) | Search::Unknown => return false,
         };
         if command.is_some_and(|command| command.flags.contains(&"no_auth")) {
             return false;
@@ -127,8 +125,8 @@ impl Session {
     }
 
     /// Replies with a denial.
-    fn refuse_denied(&mut self, command: Option<&CommandSpec>, denial: &dyn Display) {
-        if command.is_some_and(|command| command.word == CommandId::Exec) {
+    fn refuse_denied(&mut self, command: Option<&CommandDef>, denial: &dyn Display) {
+        if command.is_some_and(|command| command.verb == Verb::Basic(CommandId::Exec)) {
             return self.refuse_exec(denial);
         }
         self.refuse_next(&denial);

@@ -29,9 +29,9 @@ use crate::{
             statement::{Statement, StatementError},
         },
         error::{CommandError, excerpt},
-        table::spec::{CommandId, CommandSpec},
+        table::{CommandDef, spec::CommandId, verb::Verb},
     },
-    server::admin::{health::LOADING, ring},
+    server::admin::health::LOADING,
 };
 
 /// The reason why a command does not run now.
@@ -57,15 +57,17 @@ fn wait_if(must_wait: bool) -> Started {
 impl Session {
     /// Returns whether this module runs a command, whose arguments satisfy its arity.
     #[inline]
-    pub(super) fn is_conditional(&self, spec: &CommandSpec, args: Args<'_>) -> bool {
-        match spec.word {
-            CommandId::Multi | CommandId::Discard | CommandId::Quit | CommandId::Reset => false,
-            CommandId::Exec | CommandId::Watch => true,
-            _ if self.multi.is_some() || spec.is_extension() => true,
-            CommandId::Set => args.from(3).any(is_conditional_option),
-            CommandId::Del => {
-                spec.name == "del"
-                    && self.write_level.is_majority()
+    pub(super) fn is_conditional(&self, spec: &CommandDef, args: Args<'_>) -> bool {
+        match spec.verb {
+            Verb::Basic(
+                CommandId::Multi | CommandId::Discard | CommandId::Quit | CommandId::Reset,
+            ) => false,
+            Verb::Basic(CommandId::Exec | CommandId::Watch) => true,
+            Verb::Update(_) | Verb::Script(_) => true,
+            _ if self.multi.is_some() => true,
+            Verb::Basic(CommandId::Set) => args.from(3).any(is_conditional_option),
+            Verb::Basic(CommandId::Del) => {
+                self.write_level.is_majority()
                     && self
                         .handle
                         .as_ref()
@@ -76,7 +78,7 @@ impl Session {
     }
 
     /// Runs or rejects such a command. Returns false if it must wait.
-    pub(super) fn start_conditional(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> bool {
+    pub(super) fn start_conditional(&mut self, spec: &'static CommandDef, args: Args<'_>) -> bool {
         let reply_mode = self.reply_mode;
         self.apply_reply_mode();
         match self.run_conditional(spec, args) {
@@ -90,38 +92,34 @@ impl Session {
         true
     }
 
-    fn run_conditional(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> Started {
-        let is_upgrade = spec.word == CommandId::RingCancel && self.multi.is_none();
-        if self.admission == Admission::Operator && !is_upgrade {
+    fn run_conditional(&mut self, spec: &'static CommandDef, args: Args<'_>) -> Started {
+        if self.admission == Admission::Operator {
             self.refuse_connection();
             return Ok(());
         }
-        if spec.word == CommandId::Exec {
+        if spec.verb == Verb::Basic(CommandId::Exec) {
             return self.exec();
         }
         let server = &self.handle.as_ref().ok_or(LOADING)?.server;
-        if is_upgrade {
-            ring::upgrade(server).map_err(|error| format!("ERR {error}"))?;
-            self.ok();
-            return Ok(());
-        }
-        server.check_conditional_writes().map_err(|reason| match spec.is_extension() {
+        server.check_conditional_writes().map_err(|reason| match spec.verb {
             // Clients fall back to other commands when they see this text.
-            true => CommandError::Refused(excerpt(args.get(0)), reason).to_string(),
-            false => format!("ERR {reason}; nothing was done"),
+            Verb::Update(_) | Verb::Script(_) => {
+                CommandError::Refused(excerpt(args.get(0)), reason).to_string()
+            }
+            _ => format!("ERR {reason}; nothing was done"),
         })?;
-        match spec.word {
-            CommandId::Watch => self.watch(args),
+        match spec.verb {
+            Verb::Basic(CommandId::Watch) => self.watch(args),
             _ if self.multi.is_some() => self.queue(spec, args),
-            CommandId::Del => self.delete_exactly(args),
-            _ if spec.group == "scripting" => self.script_command(spec, args),
+            Verb::Basic(CommandId::Del) => self.delete_exactly(args),
+            Verb::Script(verb) => self.script_command(verb, args),
             _ => self.update(spec, args),
         }
     }
 
     fn parse_statement(
         &self,
-        spec: &CommandSpec,
+        spec: &CommandDef,
         args: Args<'_>,
     ) -> Result<Statement, StatementError> {
         let handle = self.handle.as_ref().expect("admission requires a serving node");
@@ -141,7 +139,7 @@ impl Session {
     }
 
     /// Runs a command on one key.
-    fn update(&mut self, spec: &CommandSpec, args: Args<'_>) -> Started {
+    fn update(&mut self, spec: &CommandDef, args: Args<'_>) -> Started {
         let statement = self.parse_statement(spec, args)?;
         self.check_memory(&statement)?;
         let Statement::Single(part) = statement else {

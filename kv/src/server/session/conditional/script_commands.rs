@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use super::{Started, script_runner, wait_if};
+use super::{NotStarted, Started, script_runner, wait_if};
 use crate::{
     core::{conditional::NO_VERSION, types::Key},
     node::io::delivery::SessionRequest,
@@ -12,7 +12,7 @@ use crate::{
             reply,
         },
         error::{CommandError, integer},
-        table::spec::CommandSpec,
+        table::verb::ScriptVerb::{self, *},
     },
     server::{
         platform::compile_script,
@@ -30,37 +30,34 @@ use crate::{
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 fn source_of(text: &[u8]) -> Result<Arc<[u8]>, String> {
-    match text.len() > MAX_SCRIPT_BYTES {
-        true => {
-            Err(format!("ERR the script has {} bytes, the limit is {MAX_SCRIPT_BYTES}", text.len()))
-        }
-        false => Ok(text.into()),
+    if text.len() > MAX_SCRIPT_BYTES {
+        Err(format!("ERR the script has {} bytes, the limit is {MAX_SCRIPT_BYTES}", text.len()))
+    } else {
+        Ok(text.into())
     }
 }
 
 impl Session {
-    pub(super) fn script_command(&mut self, spec: &CommandSpec, args: Args<'_>) -> Started {
+    pub(super) fn script_command(&mut self, verb: ScriptVerb, args: Args<'_>) -> Started {
         let server = self.server().expect("admission requires a serving node");
-        if spec.script_key_access().is_some() {
-            return self.eval(server, spec, args);
-        }
-        // An earlier command may still add to the cache.
-        wait_if(!self.pipeline.is_empty())?;
-        match spec.own_name() {
-            "load" => {
+        match verb {
+            Eval | EvalRo | EvalSha | EvalShaRo => return self.eval(server, verb, args),
+            // An earlier command may still add to the cache.
+            _ if !self.pipeline.is_empty() => return Err(NotStarted::MustWait),
+            Load => {
                 let source = source_of(args.get(2))?;
                 let caller = self.begin_script(None, source.len());
                 // A pipelined EVALSHA must find the script.
                 self.is_exclusive = true;
                 server.spawn(load(server.clone(), caller, source));
             }
-            "exists" => self.reply_with(|out, _| {
+            Exists => self.reply_with(|out, _| {
                 reply::array(out, args.len() - 2);
                 let is_cached =
                     |hex| ScriptId::parse(hex).and_then(|id| server.scripts.get(id)).is_some();
                 args.from(2).for_each(|hex| reply::integer(out, is_cached(hex).into()));
             }),
-            _ => {
+            Flush => {
                 let is_mode = |word: &[u8]| {
                     word.eq_ignore_ascii_case(b"SYNC") || word.eq_ignore_ascii_case(b"ASYNC")
                 };
@@ -74,7 +71,7 @@ impl Session {
         Ok(())
     }
 
-    fn eval(&mut self, server: Arc<Server>, spec: &CommandSpec, args: Args<'_>) -> Started {
+    fn eval(&mut self, server: Arc<Server>, verb: ScriptVerb, args: Args<'_>) -> Started {
         let key = match integer(args.get(2))? {
             ..0 => return Err("ERR Number of keys can't be negative".into()),
             count if count.cast_unsigned() > args.len() as u64 - 3 => {
@@ -85,9 +82,10 @@ impl Session {
             _ => return Err("ERR a script may declare one key at most; nothing was done".into()),
         };
         wait_if(key.as_ref().is_some_and(|key| self.waits_for(key, Access::Exclusive)))?;
-        let id = match spec.name.starts_with("evalsha") {
-            true => ScriptId::parse(args.get(1)).ok_or(NO_SCRIPT)?,
-            false => server.scripts.insert(&source_of(args.get(1))?),
+        let id = if matches!(verb, EvalSha | EvalShaRo) {
+            ScriptId::parse(args.get(1)).ok_or(NO_SCRIPT)?
+        } else {
+            server.scripts.insert(&source_of(args.get(1))?)
         };
         let (cached, args) =
             (server.scripts.get(id), OwnedArgs::new(args.from(3 + usize::from(key.is_some()))));
@@ -99,7 +97,7 @@ impl Session {
         );
         let (address, _) = self.connection.address_and_name();
         let user = self.auth.shared_user().expect("only a user may run a script");
-        let (dialect, is_read_only) = (self.dialect, spec.flags.contains(&"readonly"));
+        let (dialect, is_read_only) = (self.dialect, matches!(verb, EvalRo | EvalShaRo));
         server.clone().spawn(async move {
             let source = match cached {
                 Some(source) => Some(source),

@@ -34,7 +34,7 @@ use crate::{
         },
         command::statement::{Statement, Values},
         error::excerpt,
-        table::{Lookup, spec::CommandSpec, unsupported},
+        table::{CommandDef, Search, unsupported},
     },
     server::{
         platform::{on_script_thread, run_script},
@@ -311,16 +311,16 @@ fn reply_after_write(encoded: Vec<u8>) -> Vec<u8> {
 }
 
 /// Looks up a command of a script.
-fn look_up(args: Args<'_>) -> Result<&'static CommandSpec, String> {
-    match CommandSpec::lookup(args.get(0), args.from(1)) {
-        Lookup::Entry(spec) if spec.takes_count(args.len()) => Ok(spec),
-        Lookup::Entry(_) => {
+fn look_up(args: Args<'_>) -> Result<&'static CommandDef, String> {
+    match CommandDef::search(args.get(0), args.from(1)) {
+        Search::Found(spec) if spec.takes_count(args.len()) => Ok(spec),
+        Search::Found(_) => {
             Err("ERR Wrong number of args calling Redis command from script".into())
         }
-        Lookup::NoSubcommand(spec) => {
+        Search::NoSubcommand(spec) => {
             Err(format!("{UNKNOWN_COMMAND}: '{}|{}'", spec.name, excerpt(args.get(1))))
         }
-        Lookup::Nothing => {
+        Search::Unknown => {
             let name = excerpt(args.get(0));
             Err(match unsupported::why(args.get(0)) {
                 Some(reason) => format!("{UNKNOWN_COMMAND}: '{name}' is not supported: {reason}"),
@@ -335,7 +335,7 @@ fn check_command(
     server: &Server,
     call: &ScriptCall,
     args: Args<'_>,
-) -> Result<&'static CommandSpec, String> {
+) -> Result<&'static CommandDef, String> {
     let spec = look_up(args)?;
     if spec.flags.contains(&"noscript") {
         return Err("ERR This Redis command is not allowed from script".into());
@@ -349,9 +349,10 @@ fn check_command(
         server.process.security.denials.record_from(Origin::Lua, reason, object, user, client);
         denial.to_string()
     })?;
-    match call.is_read_only && spec.flags.contains(&"write") {
-        true => Err("ERR Write commands are not allowed from read-only scripts.".into()),
-        false => Ok(spec),
+    if call.is_read_only && spec.flags.contains(&"write") {
+        Err("ERR Write commands are not allowed from read-only scripts.".into())
+    } else {
+        Ok(spec)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
         env::Reply,
         types::{Key, Value},
     },
-    resp::{acl::User, codec::args::OwnedArgs, table::spec::CommandSpec},
+    resp::{acl::User, codec::args::OwnedArgs, table::CommandDef},
 };
 
 /// The state between MULTI and EXEC.
@@ -17,7 +17,7 @@ pub struct MultiState {
     /// A command in the block was rejected, so EXEC fails.
     pub is_aborted: bool,
     /// They are parsed again by EXEC, from which expiry times count.
-    pub(super) commands: Vec<(&'static CommandSpec, OwnedArgs)>,
+    pub(super) commands: Vec<(&'static CommandDef, OwnedArgs)>,
     /// The weight of each key's operations.
     pub(super) weights: BTreeMap<Key, usize>,
     /// The memory use in bytes.

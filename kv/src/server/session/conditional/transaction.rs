@@ -29,7 +29,7 @@ use crate::{
             statement::{Statement, StatementError},
         },
         error::CommandError,
-        table::spec::CommandSpec,
+        table::CommandDef,
     },
     server::session::{
         Session,
@@ -105,11 +105,7 @@ impl Session {
     }
 
     /// Parses a command of a block. As in Redis, an invalid argument fails only its own command.
-    fn parse_queued(
-        &self,
-        spec: &CommandSpec,
-        args: Args<'_>,
-    ) -> Result<Statement, StatementError> {
+    fn parse_queued(&self, spec: &CommandDef, args: Args<'_>) -> Result<Statement, StatementError> {
         self.parse_statement(spec, args).or_else(|error| {
             let is_argument = matches!(
                 error,
@@ -128,7 +124,7 @@ impl Session {
         })
     }
 
-    pub(super) fn queue(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> Started {
+    pub(super) fn queue(&mut self, spec: &'static CommandDef, args: Args<'_>) -> Started {
         let (statement, limits) = (self.parse_queued(spec, args)?, self.limits());
         self.check_memory(&statement)?;
         let (max_bytes, args) =
