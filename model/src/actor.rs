@@ -156,7 +156,7 @@ impl State {
                         self.topology.handle(TopologyInput::Message(from, message), env);
                     }
                     // Models have no failure detector, because it is advisory and no guarantee depends on it.
-                    Body::Gossip(_) => {}
+                    _ => {}
                 }
                 if let Some(epoch) = seen {
                     self.topology.handle(TopologyInput::Seen(from, epoch), env);

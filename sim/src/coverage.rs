@@ -4,7 +4,10 @@
 use std::borrow::Cow;
 
 use harness::tally::{Gate, Topic};
-use kv::core::{env::Counter, quorum::Level};
+use kv::core::{
+    env::{Counter, Event},
+    quorum::Level,
+};
 use strum::{IntoStaticStr, VariantArray};
 
 /// Events that should occur in some runs of a sweep. Programs match it exhaustively, so a new event belongs in
@@ -347,6 +350,9 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     gates.extend(notes.map(|note| Gate::new(Topic::Note, note.name())));
     let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
+    // A sweep at one level has no conditional commands.
+    let counted = Event::VARIANTS.iter().filter(|_| only.is_none());
+    gates.extend(counted.map(|event| Gate::new(Topic::Note, event.name())));
     let reached = Reached::VARIANTS.iter();
     gates.extend(reached.map(|event| Gate::new(event.topic(), <&str>::from(event))));
     gates
@@ -363,6 +369,7 @@ mod tests {
         let gated: BTreeSet<String> = gates(None).iter().map(Gate::name).collect();
         let never: BTreeSet<&str> = never().into_iter().map(|(name, _)| name).collect();
         let notes = Counter::VARIANTS.iter().map(|note| note.name());
+        let notes = notes.chain(Event::VARIANTS.iter().map(|event| event.name()));
         let events = Sometimes::VARIANTS.iter().map(<&str>::from);
         for name in notes.chain(events).chain(Reached::VARIANTS.iter().map(<&str>::from)) {
             assert!(gated.contains(name) != never.contains(name), "{name}");

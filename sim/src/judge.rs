@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use harness::{
-    property::{Judged, Property as Properties},
+    property::{Judged, Property as Properties, judge},
     tally::Tally,
     violation::Violation,
     world::World,
@@ -14,13 +14,16 @@ use kv::core::{
     ring::Ring,
     types::{Key, NodeId},
 };
+use strum::VariantArray as _;
 
 use crate::{
     operator::StoreOperator,
     properties::{
-        Property, clock_causality,
+        Property,
+        catalog::Guarantee,
+        clock_causality,
         consistency::{
-            linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
+            conditional, linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
             session_guarantees, write_order,
         },
         convergence, durability,
@@ -34,18 +37,31 @@ use crate::{
 
 impl Properties<Evidence> for Property {
     fn judge(self, evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
+        let is_same = |other: &&Guarantee| other.id() == <&str>::from(self);
+        let guarantee = Guarantee::VARIANTS.iter().find(is_same).expect("the list is complete");
+        guarantee.judge(&(evidence, &evidence.history), tally)
+    }
+}
+
+/// The second input is the history as the clients saw it, with the conditional commands that the evidence omits.
+impl Properties<(&Evidence, &[Done])> for Guarantee {
+    fn judge(
+        self,
+        &(evidence, all): &(&Evidence, &[Done]),
+        tally: &mut Tally,
+    ) -> Result<(), Violation> {
         let history = &evidence.history;
         match self {
-            Self::P0 => read_validity::check(history, tally),
-            Self::P1 => convergence::check(evidence, tally),
-            Self::P3 => quorum_visibility::check(history),
-            Self::P4 => monotonic_reads::check(history),
-            Self::P5 => indeterminate_writes::check(evidence),
-            Self::P6 => write_order::check(history),
-            Self::P7 => session_guarantees::check(history),
-            Self::P8 => one_all_overlap::check(history, evidence.ring_changes),
-            Self::P9 => unique_versions::check(history, tally),
-            Self::P10 => {
+            Self::ReadValidity => read_validity::check(history, tally),
+            Self::Convergence => convergence::check(evidence, tally),
+            Self::QuorumVisibility => quorum_visibility::check(history),
+            Self::MonotonicReads => monotonic_reads::check(history),
+            Self::IndeterminateWrites => indeterminate_writes::check(evidence),
+            Self::WriteOrder => write_order::check(history),
+            Self::SessionGuarantees => session_guarantees::check(history),
+            Self::OneAllOverlap => one_all_overlap::check(history, evidence.ring_changes),
+            Self::UniqueVersions => unique_versions::check(history, tally),
+            Self::Durability => {
                 let (crashed, lost) = (&evidence.all_crashed, &evidence.disks_lost);
                 durability::check(
                     history,
@@ -54,11 +70,19 @@ impl Properties<Evidence> for Property {
                     evidence.least_owners,
                 )
             }
-            Self::P11 => no_resurrection::check(history),
-            Self::P13 => linearizability::check(history, tally),
-            Self::P14 => clock_causality::check(history, &evidence.told),
-            Self::P16 => no_delayed_writes::check(history, &evidence.written, &evidence.config),
-            Self::P18 => scan_completeness::check(history, &evidence.written, tally),
+            Self::NoResurrection => no_resurrection::check(history),
+            Self::Linearizability => linearizability::check(history, tally),
+            Self::ClockCausality => clock_causality::check(history, &evidence.told),
+            Self::NoDelayedWrites => {
+                no_delayed_writes::check(history, &evidence.written, &evidence.config)
+            }
+            Self::ScanCompleteness => scan_completeness::check(history, &evidence.written, tally),
+            Self::ConditionalWrites => conditional::check_history(all),
+            // These are checked after each step, or only on full servers.
+            Self::MonotonicReplica
+            | Self::SafeReconfiguration
+            | Self::Expiry
+            | Self::PipelineOrder => Ok(()),
         }
     }
 }
@@ -85,6 +109,14 @@ impl Judged for Store {
     ) -> Evidence {
         let rings: (&Arc<Ring>, &Arc<Ring>) = (operator.first(), operator.current());
         Evidence::of(world, history, rings, operator.disks_lost(world))
+    }
+
+    fn check_properties(
+        evidence: &Evidence,
+        history: &[Done],
+        tally: &mut Tally,
+    ) -> Option<Violation> {
+        judge::<_, Guarantee>(&(evidence, history), tally)
     }
 
     fn held(world: &World<Self>, operator: &StoreOperator, key: &str) -> Vec<(u32, Held)> {

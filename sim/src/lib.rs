@@ -12,6 +12,7 @@ mod aliases;
 
 pub mod adapter;
 pub mod commands;
+mod compat;
 pub mod coverage;
 pub mod generate;
 pub mod invariants;

@@ -7,6 +7,7 @@ use std::{
 
 use kv::{
     core::{
+        compat,
         conditional::{
             Register, RegisterBody, RegisterEnv, RegisterInput, RegisterMessage, Registers,
         },
@@ -67,7 +68,7 @@ impl Payload {
         match self {
             Self::Shard(Message { body, .. }) => {
                 matches!(body, Body::Shard(ShardBody::KeyAnswer(_) | ShardBody::SlotsAnswer { .. }))
-                    || body.name() == "batch-ack"
+                    || matches!(body.payload(), compat::Payload::BatchAck(_))
             }
             Self::Register(message) => {
                 !matches!(message.body, Submit(..) | Prepare(..) | Accept(..) | Pull(_))
@@ -234,10 +235,10 @@ fn route(from: NodeId, slot: Slot, payload: Payload) -> Option<Local> {
         Payload::Shard(Message { epoch, body: Body::Shard(body) }) => {
             Local::Shard(Input::Message(from, Message { epoch, body }))
         }
-        Payload::Shard(message @ Message { body: Body::Gossip(_), .. }) => {
-            Local::Batch(from, message)
-        }
-        Payload::Shard(Message { body: Body::Topology(_), .. }) => return None,
+        Payload::Shard(message) => match message.body.payload() {
+            compat::Payload::Batch(_) | compat::Payload::BatchAck(_) => Local::Batch(from, message),
+            _ => return None,
+        },
     })
 }
 
@@ -306,9 +307,10 @@ impl Progress for Step<'_> {
 
 impl Clients for Step<'_> {
     fn reply(&mut self, id: RequestId, reply: Reply) {
-        match Registers::is_own(id) {
-            true => self.local.push_back(Local::Registers(RegisterInput::Reply(id, reply))),
-            false => self.finish(id, reply),
+        if Registers::is_own(id) {
+            self.local.push_back(Local::Registers(RegisterInput::Reply(id, reply)))
+        } else {
+            self.finish(id, reply)
         }
     }
 }
@@ -325,9 +327,10 @@ impl RegisterEnv for Step<'_> {
     fn set_tick(&mut self, _: Micros) {}
 
     fn send_register(&mut self, to: NodeId, message: RegisterMessage) {
-        match to == self.host.id {
-            true => self.local.push_back(Local::Registers(RegisterInput::Message(to, message))),
-            false => self.effects.sent.push((to, Payload::Register(message))),
+        if to == self.host.id {
+            self.local.push_back(Local::Registers(RegisterInput::Message(to, message)))
+        } else {
+            self.effects.sent.push((to, Payload::Register(message)))
         }
     }
 

@@ -48,7 +48,7 @@ fn may_matter(receiver: &State, body: &Body) -> bool {
                 shard.may_await(*op) || !shard.has_seen(seen)
             }
         },
-        Body::KeyRequest(_) | Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => true,
+        _ => true,
     }
 }
 

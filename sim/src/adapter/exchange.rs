@@ -97,7 +97,7 @@ impl Exchange {
             Body::Topology(TopologyBody::Paxos(Paxos::Accepted { ballot })) => {
                 (*ballot, Some(*ballot))
             }
-            Body::KeyRequest(_) | Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => {
+            _ => {
                 return None;
             }
         };
@@ -140,7 +140,7 @@ impl Exchange {
                 (Round::Accept(*ballot), Subject::None)
             }
             Body::Topology(TopologyBody::IsNewest { era }) => (Round::Confirm(*era), Subject::None),
-            Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => return None,
+            _ => return None,
         };
         Some(Self::Sent { to, epoch: *epoch, round, subject })
     }
@@ -177,7 +177,7 @@ impl Exchange {
                 Round::Accept(*ballot)
             }
             Body::Topology(TopologyBody::Newest { era }) => Round::Confirm(*era),
-            Body::KeyRequest(_) | Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => {
+            _ => {
                 return None;
             }
         };

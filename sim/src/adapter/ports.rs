@@ -9,12 +9,12 @@ use harness::system::{Io, System};
 use kv::{
     core::{
         conditional::{Register, RegisterBody, RegisterMessage, Round},
-        env::{Counter, Entry, Reply},
-        message::{Body, Message},
+        env::{Counter, Entry, Event, Reply},
+        message::{Message, TopologyBody},
         time::{Micros, Timestamp},
         types::{Epoch, Slot},
     },
-    node::{Alarm, Era, Outbox, Ports, Position},
+    node::{Alarm, Era, Outbox, Ports, Position, Timer},
 };
 
 use super::exchange::{Ballots, Exchange};
@@ -56,7 +56,7 @@ impl<S: System<Message = Box<Message>>> SimPorts<S> {
     /// Unboxes a message, and keeps the box for reuse.
     #[inline]
     pub fn unpack(&self, mut boxed: Box<Message>) -> Message {
-        let placeholder = Message { epoch: Epoch(0), body: Body::Gossip(Vec::new()) };
+        let placeholder = Message { epoch: Epoch(0), body: TopologyBody::Synced.into() };
         let message = std::mem::replace(&mut *boxed, placeholder);
         self.spare.borrow_mut().push(boxed);
         message
@@ -86,7 +86,7 @@ where
     }
 
     fn set_timer(&self, alarm: Alarm, after: Micros) {
-        let sends_batches = after.0 == 0 && matches!(alarm, Alarm::Shard(u16::MAX, _));
+        let sends_batches = alarm.timer() == Timer::Batches;
         self.io.set_timer(alarm, if sends_batches { self.defer_us } else { after.0 });
     }
 
@@ -129,6 +129,10 @@ where
             self.exchanges().push(Exchange::Decided);
         }
         self.io.note(note.name());
+    }
+
+    fn count_event(&self, event: Event, count: usize) {
+        (0..count).for_each(|_| self.io.note(event.name()));
     }
 
     fn confirmed(&self, era: Era, epoch: Epoch) {

@@ -4,8 +4,9 @@ use std::fmt::Write as _;
 
 use harness::{sweep::Swept, tally::Topic};
 use indicatif::HumanCount;
+use strum::VariantArray as _;
 
-use crate::properties::catalog::NAMES;
+use crate::properties::catalog::{Guarantee, NAMES};
 
 /// Formats the summary. `checks` counts the checks of each property, and `missing` of the `required` coverage assertions
 /// were not met.
@@ -31,13 +32,14 @@ pub fn summary(
         swept.tally.of(Topic::Fault).count(),
     );
     let cell = |number: usize| {
-        let count = match checks.get(number)? {
+        let property = Guarantee::VARIANTS.get(number)?;
+        let count = match checks.get(number).copied().unwrap_or(property.checks(&swept.tally)) {
             0 => "none".to_string(),
-            count => HumanCount(*count).to_string(),
+            count => HumanCount(count).to_string(),
         };
-        Some(format!("P{number:<2} {:<20} {count:>10}", NAMES[number]))
+        Some(format!("P{number:<2} {:<20} {count:>10}", property.name()))
     };
-    let rows = NAMES.len().div_ceil(2);
+    let rows = Guarantee::VARIANTS.len().div_ceil(2);
     for row in 0..rows {
         let cells: Vec<String> = [row, row + rows].into_iter().filter_map(cell).collect();
         let _ = writeln!(text, "  {}", cells.join("    "));

@@ -3,7 +3,10 @@
 use harness::{random::Random, swarm::pick};
 use kv::core::quorum::Level;
 
-use crate::scenario::{Action, Operation, TunedScenario, conditional::KEY_PREFIX};
+use crate::{
+    compat::conditional_key,
+    scenario::{Operation, TunedScenario, conditional::Op},
+};
 
 #[derive(Clone, Copy)]
 enum Workload {
@@ -14,22 +17,18 @@ enum Workload {
 }
 
 impl Workload {
-    /// Draws a command and its level. The text of a read is empty. `last_set` is the value of the last plain write.
-    fn draw(self, unique: u64, last_set: &mut u64, random: &mut Random) -> (String, Level) {
+    /// Draws a command and its level. `last_set` is the value of the last plain write.
+    fn draw(self, unique: i64, last_set: &mut i64, random: &mut Random) -> (Op, Level) {
         match (self, random.random_range(0..10_u32)) {
-            (_, 0) => (String::new(), Level::Quorum),
-            (Workload::Lock, 1..6) => (format!("setnx {unique}"), Level::Quorum),
-            (Workload::Lock, _) | (Workload::Mixed(_), 1) => {
-                (format!("del {unique}"), Level::Quorum)
-            }
-            (Workload::Mixed(_), 2) => (format!("ifeq {last_set} {unique}"), Level::Quorum),
+            (_, 0) => (Op::Get, Level::Quorum),
+            (Workload::Lock, 1..6) => (Op::SetIfAbsent(unique), Level::Quorum),
+            (Workload::Lock, _) | (Workload::Mixed(_), 1) => (Op::Delete, Level::Quorum),
+            (Workload::Mixed(_), 2) => (Op::SetIfEqual(*last_set, unique), Level::Quorum),
             (Workload::Mixed(level), 3) | (Workload::Mixed(level @ Level::Linearizable), 4) => {
                 *last_set = unique;
-                (format!("set {unique}"), level)
+                (Op::Set(unique), level)
             }
-            (Workload::Counter | Workload::Mixed(_), _) => {
-                (format!("incr {unique}"), Level::Quorum)
-            }
+            (Workload::Counter | Workload::Mixed(_), _) => (Op::Increment, Level::Quorum),
         }
     }
 }
@@ -56,7 +55,7 @@ pub(super) fn add(scenario: &mut TunedScenario, is_free: bool) {
     // Keys with one hash tag share a register.
     let tag = pick(&["", "{tag}"], random);
     let keys: Vec<_> = (0..pick(&[1, 2, 4], random))
-        .map(|key| (format!("{KEY_PREFIX}{tag}{key}"), pick(&kinds, random)))
+        .map(|key| (conditional_key(format!("{tag}{key}")), pick(&kinds, random)))
         .collect();
     let (clients, mut unique, mut last_set) = (pick(&[2, 3, 6], random), 0, 0);
     let count = 24 * keys.len() as u64 / clients + 1;
@@ -67,12 +66,8 @@ pub(super) fn add(scenario: &mut TunedScenario, is_free: bool) {
         for turn in 0..count {
             unique += 1_000;
             let (key, workload) = keys[random.random_range(0..keys.len())].clone();
-            let (text, level) = workload.draw(unique, &mut last_set, random);
-            let action = if text.is_empty() {
-                Action::Get(key, level)
-            } else {
-                Action::Put(key, text, level)
-            };
+            let (op, level) = workload.draw(unique, &mut last_set, random);
+            let action = op.to_action(key, unique, level);
             let after_us = match (is_burst, turn) {
                 (true, 1) => start_us,
                 (true, _) => random.random_range(0..5_000),

@@ -147,8 +147,8 @@ fn clock_jump_node(fault: &Fault) -> Option<u32> {
 /// Returns whether a conditional command fits in the request timeout. It has twice the round trips of a plain request, and
 /// passes between the register machine and a shard four times.
 pub(crate) fn fits_conditional_command(scenario: &TunedScenario) -> bool {
-    let Scheduling { batch_us, preempt_us, .. } = Scheduling::current();
-    let plain_us = min_timeout_us(&scenario.cluster, &scenario.network) + 6 * batch_us;
+    let Scheduling { preempt_us, .. } = scenario.cluster.tuning.scheduling;
+    let plain_us = min_timeout_us(&scenario.cluster, &scenario.network);
     2 * plain_us + 4 * preempt_us <= scenario.cluster.config.request_timeout.0
 }
 

@@ -9,6 +9,7 @@ use harness::{
 };
 use kv::{
     core::{
+        compat::JournalItem,
         env::Entry,
         record::Hint,
         ring::{Member, MemberState, Ring},
@@ -138,22 +139,15 @@ fn reason_to_keep_on_ring(
 
 /// Applies an entry to `hints`, and returns the hints that it drops.
 fn apply_entry(hints: &mut NodeHints, entry: &Entry) -> Vec<(NodeId, Key, Hint)> {
-    match entry {
-        Entry::Hint(owner, key, hint) => {
-            hints.insert((*owner, key.clone()), hint.clone());
+    match entry.item() {
+        JournalItem::Hint(owner, key, hint) => {
+            hints.insert((owner, key.clone()), hint.clone());
             Vec::new()
         }
-        Entry::HintsOver(owner, keys) => {
-            let dropped = keys.iter().filter_map(|key| hints.remove_entry(&(*owner, key.clone())));
+        JournalItem::HintsDropped(owner, keys) => {
+            let dropped = keys.iter().filter_map(|key| hints.remove_entry(&(owner, key.clone())));
             dropped.map(|((owner, key), hint)| (owner, key, hint)).collect()
         }
-        Entry::Opened(_)
-        | Entry::Member(_)
-        | Entry::ClockFloor(_)
-        | Entry::Record(..)
-        | Entry::Dropped(..)
-        | Entry::Collected(..)
-        | Entry::Ring(_)
-        | Entry::Acceptor(..) => Vec::new(),
+        _ => Vec::new(),
     }
 }

@@ -23,6 +23,7 @@ use harness::{
     world::{INVARIANT, host::Hosts},
 };
 use kv::core::{
+    compat::JournalItem,
     env::Entry,
     record::{Record, Version},
     ring::{MemberState, Ring},
@@ -45,7 +46,7 @@ use crate::{
         expiry::Deadlines,
         no_resurrection::{COLLECTED, Collected, is_old_owner},
     },
-    scenario::{Cluster, conditional},
+    scenario::Cluster,
     system::{
         Answer, Done, Store, inspect,
         journal_view::{newest, stored_or_purged},
@@ -184,21 +185,18 @@ impl Watch<Store> for StoreWatch {
         }
         let [mut dropped, mut changed, mut collected]: [Vec<&Key>; 3] = Default::default();
         for entry in entries.iter() {
-            match entry {
-                Entry::Dropped(_, keys) => dropped.extend(keys),
-                Entry::Collected(_, _, keys) => collected.extend(keys),
-                Entry::Record(key, _) if running.touched.as_ref() == Some(key) => {
+            match entry.item() {
+                JournalItem::Dropped(_, keys) => dropped.extend(keys),
+                JournalItem::Purged(_, _, keys) => collected.extend(keys),
+                JournalItem::Record(key, _) if running.touched.as_ref() == Some(key) => {
                     self.check_owns(hosts, id, key)?;
                 }
-                Entry::Record(key, _) => changed.push(key),
-                Entry::Ring(_) => status::annotate(scene, node),
-                Entry::Opened(_)
-                | Entry::Member(_)
-                | Entry::ClockFloor(_)
-                | Entry::Acceptor(..) => {}
-                Entry::Hint(..) | Entry::HintsOver(..) => {
+                JournalItem::Record(key, _) => changed.push(key),
+                JournalItem::Ring(_) => status::annotate(scene, node),
+                JournalItem::Hint(..) | JournalItem::HintsDropped(..) => {
                     self.hints.wrote((hosts, &self.rings), id, entry)?;
                 }
+                _ => {}
             }
         }
         // A former replica may drop records, so P2 no longer applies to those.
@@ -272,7 +270,7 @@ impl Watch<Store> for StoreWatch {
         op: &Done,
         answer: &Answer,
     ) -> Result<(), Violation> {
-        if conditional::concerns(&op.action) {
+        if op.action.is_conditional() {
             return Ok(());
         }
         if let Answer::Written(_) = answer {
@@ -356,13 +354,11 @@ impl StoreWatch {
         id: NodeId,
     ) -> Result<(), Violation> {
         let needed = self.incarnation_positions.remove(&id).unwrap_or_default();
-        match hosts.durable_entries(id.0).is_some_and(|durable| durable.len() >= needed) {
-            true => Ok(()),
-            false => {
-                let message =
-                    format!("premature output: {id} sent before its incarnation was durable");
-                Err(Violation::new(INVARIANT, message))
-            }
+        if hosts.durable_entries(id.0).is_some_and(|durable| durable.len() >= needed) {
+            Ok(())
+        } else {
+            let message = format!("premature output: {id} sent before its incarnation was durable");
+            Err(Violation::new(INVARIANT, message))
         }
     }
 
@@ -408,9 +404,10 @@ impl StoreWatch {
                 let is_evicted =
                     |owner: &NodeId| ring.members()[owner].state == MemberState::Evicted;
                 let may_be_owner = verb == COLLECTED;
-                let lacks = |owner: &&NodeId| match **owner == id {
-                    true => !may_be_owner,
-                    false => {
+                let lacks = |owner: &&NodeId| {
+                    if **owner == id {
+                        !may_be_owner
+                    } else {
                         !is_evicted(owner) && !stored_or_purged(hosts, **owner, key, ring, version)
                     }
                 };

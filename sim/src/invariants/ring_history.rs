@@ -13,7 +13,7 @@ use kv::core::{
 };
 
 use super::ownership;
-use crate::{coverage::Sometimes, properties::catalog::count_checks};
+use crate::{coverage::Sometimes, properties::catalog::Guarantee};
 
 /// The rings of a run that are durable on some node.
 pub struct Rings {
@@ -114,7 +114,7 @@ fn check_admission(before: &Ring, after: &Ring) -> Result<(), Violation> {
     if after.members().keys().all(|id| before.has(*id)) {
         return Ok(());
     }
-    count_checks(12, 1);
+    Guarantee::SafeReconfiguration.count_checks(1);
     let is_joining = |id: &NodeId| after.members()[id].state == MemberState::Joining;
     let is_single = after.members().keys().filter(|id| is_joining(id)).count() == 1;
     for slot in (0..after.size()).map(Slot) {

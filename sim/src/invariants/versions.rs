@@ -12,7 +12,7 @@ use kv::core::{
 };
 
 use crate::{
-    properties::catalog::count_checks,
+    properties::catalog::Guarantee,
     system::Store,
     text::{
         as_text::AsText as _,
@@ -28,7 +28,7 @@ pub(super) fn check_version(
     seen: Option<Version>,
     holds: Option<Version>,
 ) -> Result<(), Violation> {
-    count_checks(2, 1);
+    Guarantee::MonotonicReplica.count_checks(1);
     if holds < seen {
         let message = format!(
             "version regressed: {id} went from {} to {}",

@@ -5,10 +5,12 @@ use std::{collections::BTreeSet, sync::Arc};
 use harness::world::host::Hosts;
 use kv::core::{detector::Health, quorum::Level, ring::Ring, types::NodeId};
 
-use super::StoreOperator;
+use super::{StoreOperator, verdicts::Verdicts};
 use crate::{
+    compat,
+    generate::fits_conditional_command,
     properties::evidence,
-    scenario::{Action, conditional::KEY_PREFIX},
+    scenario::{Action, TunedScenario, conditional::Op},
     system::{Done, Store, inspect},
 };
 
@@ -18,6 +20,12 @@ const AUDITED_KEYS: usize = 12;
 const AUDITED_COORDINATORS: usize = 5;
 
 impl StoreOperator {
+    /// Allows for the delays that a scenario's tuning adds.
+    pub(crate) fn tune(&mut self, scenario: &TunedScenario) {
+        self.audits_increments = fits_conditional_command(scenario);
+        self.verdicts = Verdicts::of(scenario);
+    }
+
     /// Returns why the cluster has not converged, or `None` if it has.
     pub(super) fn convergence_blocker(&mut self, hosts: &Hosts<Store>) -> Option<String> {
         // Even a former member may have records to hand over.
@@ -120,9 +128,9 @@ impl StoreOperator {
         let mut audit_requests: Vec<(u32, Action)> = members.iter().map(put).collect();
         if self.audits_increments && self.current().has_conditional_writes() {
             let increment = |node: &NodeId| {
-                let (key, text) =
-                    (format!("{KEY_PREFIX}audit"), format!("incr by {node} among {among}"));
-                (node.0, Action::Put(key, text, Level::Quorum))
+                let (key, label) =
+                    (compat::conditional_key("audit"), format!("by {node} among {among}"));
+                (node.0, Op::Increment.to_action(key, label, Level::Quorum))
             };
             audit_requests.extend(members.iter().take(AUDITED_COORDINATORS).map(increment));
         }

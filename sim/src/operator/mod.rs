@@ -36,7 +36,7 @@ use crate::{
     coverage::Sometimes,
     generate,
     properties::evidence,
-    scenario::{Action, ChangeKind, Cluster, Scenario, conditional, tuned},
+    scenario::{Action, ChangeKind, Cluster, Scenario, tuned},
     system::{Done, Store, inspect, journal_view::OnDisk},
 };
 
@@ -181,8 +181,8 @@ impl StoreOperator {
             seen_alive: BTreeMap::new(),
             detects: config.detect_every.0 > 0,
             audits_increments: generate::fits_conditional_command(&tuned(scenario)),
-            verdicts: Verdicts::of(scenario),
-            expects_upgrade: scenario.operations.iter().any(|op| conditional::concerns(&op.action)),
+            verdicts: Verdicts::of(&tuned(scenario)),
+            expects_upgrade: scenario.operations.iter().any(|op| op.action.is_conditional()),
         }
     }
 

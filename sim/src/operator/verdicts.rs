@@ -11,7 +11,7 @@ use kv::{
 
 use crate::{
     coverage::Reached,
-    scenario::{Scenario, Scheduling},
+    scenario::TunedScenario,
     system::{Store, inspect},
 };
 
@@ -32,13 +32,13 @@ pub(super) struct Verdicts {
 
 impl Verdicts {
     /// Returns the check for a scenario, unless detection is off or the network is too slow for its probes.
-    pub(super) fn of(scenario: &Scenario) -> Option<Self> {
-        let Scenario { cluster, network, faults, .. } = scenario;
+    pub(super) fn of(scenario: &TunedScenario) -> Option<Self> {
+        let TunedScenario { cluster, network, faults, .. } = scenario;
         let (period_us, heal_us) = (cluster.config.detect_every.0, scenario.heal_at_ms * 1_000);
         let links = || network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
         let delays = links()
             .map(|link| link.latency_us.1 * if link.reorder > 0 { REORDER_FACTOR } else { 1 });
-        let round_trip_us = 2 * (delays.max()? + Scheduling::current().batch_us);
+        let round_trip_us = 2 * (delays.max()? + cluster.tuning.scheduling.batch_us);
         // A probe times out after two fifths of a period. A schedule may delay or drop any message.
         if round_trip_us >= period_us * 2 / 5 || network.schedule.is_some() {
             return None;

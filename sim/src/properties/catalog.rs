@@ -6,38 +6,65 @@
 use std::cell::RefCell;
 
 use harness::{property::Judged, run::Verdict, tally::Tally};
+use strum::VariantArray;
 
-/// The name of each property, indexed by its number. `docs/guarantees.md` defines them.
-pub const NAMES: [&str; 20] = [
-    "read-validity",
-    "convergence",
-    "monotonic-replica",
-    "quorum-visibility",
-    "monotonic-reads",
-    "indeterminate-writes",
-    "write-order",
-    "session-guarantees",
-    "one-all-overlap",
-    "unique-versions",
-    "durability",
-    "no-resurrection",
-    "safe-reconfiguration",
-    "linearizability",
-    "clock-causality",
-    "pipeline-order",
-    "no-delayed-writes",
-    "expiry",
-    "scan-completeness",
-    "conditional-writes",
-];
-
-thread_local! {
-    static CHECKS: RefCell<[u64; NAMES.len()]> = const { RefCell::new([0; NAMES.len()]) };
+/// A property of the store. Its position is its number, and `docs/guarantees.md` defines it. Unlike
+/// [`Property`](super::Property), this list has every property, and can grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, strum::VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the manual defines each under this name")]
+pub enum Guarantee {
+    ReadValidity,
+    Convergence,
+    MonotonicReplica,
+    QuorumVisibility,
+    MonotonicReads,
+    IndeterminateWrites,
+    WriteOrder,
+    SessionGuarantees,
+    OneAllOverlap,
+    UniqueVersions,
+    Durability,
+    NoResurrection,
+    SafeReconfiguration,
+    Linearizability,
+    ClockCausality,
+    PipelineOrder,
+    NoDelayedWrites,
+    Expiry,
+    ScanCompleteness,
+    ConditionalWrites,
 }
 
-/// Records that property `P<number>` was checked on `count` more operations, records or rings.
-pub(crate) fn count_checks(number: usize, count: usize) {
-    CHECKS.with_borrow_mut(|checks| checks[number] += count as u64);
+impl Guarantee {
+    /// Returns the number, such as `P3`.
+    pub fn id(self) -> String {
+        format!("P{}", self as usize)
+    }
+
+    /// Returns the name, such as `quorum-visibility`.
+    pub fn name(self) -> &'static str {
+        <Self as strum::VariantNames>::VARIANTS[self as usize]
+    }
+
+    /// Records that the property was checked on `count` more operations, records or rings.
+    pub(crate) fn count_checks(self, count: usize) {
+        CHECKS.with_borrow_mut(|checks| checks[self as usize] += count as u64);
+    }
+
+    /// Returns how often the runs of `tally` checked the property.
+    pub fn checks(self, tally: &Tally) -> u64 {
+        let id = self.id();
+        tally.checks().find(|(other, _)| *other == id).map_or(0, |(_, count)| count)
+    }
+}
+
+/// The names of P0 to P19, indexed by number.
+pub const NAMES: [&str; 20] = *<Guarantee as strum::VariantNames>::VARIANTS.first_chunk().unwrap();
+
+thread_local! {
+    static CHECKS: RefCell<[u64; Guarantee::VARIANTS.len()]> = const { RefCell::new([0; _]) };
 }
 
 /// Calls `run`, and adds the checks that it made on this thread to its verdict's tally.
@@ -51,20 +78,17 @@ pub(crate) fn counted<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S>
     verdict
 }
 
-/// Returns how often the runs of `tally` checked each property, indexed by its number.
+/// Returns how often the runs of `tally` checked P0 to P19, indexed by number.
 pub fn checks(tally: &Tally) -> [u64; NAMES.len()] {
-    std::array::from_fn(|number| {
-        let name = format!("P{number}");
-        tally.checks().find(|(other, _)| *other == name).map_or(0, |(_, count)| count)
-    })
+    std::array::from_fn(|number| Guarantee::VARIANTS[number].checks(tally))
 }
 
 /// Returns a property's number and name, such as `P3 quorum-visibility` for `P3`. Other checks, such as `liveness`, have
 /// only a name.
 pub fn label(property: &str) -> String {
     let number = property.strip_prefix('P').and_then(|number| number.parse::<usize>().ok());
-    match number.and_then(|number| NAMES.get(number)) {
-        Some(name) => format!("{property} {name}"),
+    match number.and_then(|number| Guarantee::VARIANTS.get(number)) {
+        Some(known) => format!("{property} {}", known.name()),
         None => property.to_string(),
     }
 }
@@ -81,18 +105,18 @@ mod tests {
             .filter(|line| line.starts_with("| P"))
             .filter(|line| line.as_bytes()[3].is_ascii_digit())
             .collect();
-        assert_eq!(rows.len(), NAMES.len());
-        for (number, (row, name)) in rows.iter().zip(NAMES).enumerate() {
-            assert!(row.starts_with(&format!("| P{number} | {name} |")), "{row}");
+        assert_eq!(rows.len(), Guarantee::VARIANTS.len());
+        for (row, it) in rows.iter().zip(Guarantee::VARIANTS) {
+            assert!(row.starts_with(&format!("| {} | {} |", it.id(), it.name())), "{row}");
         }
     }
 
     #[test]
     fn run_counts_only_the_checks_that_it_made() {
-        count_checks(3, 100);
+        Guarantee::QuorumVisibility.count_checks(100);
         let verdict = counted(|| {
-            count_checks(3, 2);
-            count_checks(13, 5);
+            Guarantee::QuorumVisibility.count_checks(2);
+            Guarantee::Linearizability.count_checks(5);
             crate::system::Verdict::default()
         });
         let counts = checks(&verdict.tally);

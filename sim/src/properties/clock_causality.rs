@@ -10,7 +10,7 @@ use kv::core::record::Version;
 
 use super::{
     Property,
-    catalog::count_checks,
+    catalog::Guarantee,
     observations::{Begun, Seen},
 };
 use crate::{
@@ -34,7 +34,7 @@ pub fn check(
             by_node.entry(history[index].node).or_default().push(index);
         }
         for (node, indices) in by_node {
-            count_checks(14, indices.len());
+            Guarantee::ClockCausality.count_checks(indices.len());
             if let Some((write, (_, seen, before))) = older_write(history, reported, &indices) {
                 let (got, version) =
                     (format_version(version(&history[write])), format_version(seen));

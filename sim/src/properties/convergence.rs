@@ -14,7 +14,7 @@ use kv::core::{
     types::{Key, NodeId},
 };
 
-use super::{Property, catalog::count_checks, durability::copies, evidence::Evidence};
+use super::{Property, catalog::Guarantee, durability::copies, evidence::Evidence};
 use crate::{
     coverage::Sometimes,
     system::{history::History, journal_view::OnDisk, version, written_at},
@@ -30,7 +30,7 @@ pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
             let op = &evidence.history[index];
             let Some((_, version)) = written_at(op) else { continue };
             let last = held.get(key).copied();
-            count_checks(1, 1);
+            Guarantee::Convergence.count_checks(1);
             if last < Some(version) {
                 let key = Key::trusted(key);
                 let has_write = |disk: &&OnDisk| disk.get(&key) >= Some(&version);
@@ -69,7 +69,7 @@ pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
                 continue;
             }
             let found = version(&history[*index]);
-            count_checks(1, 1);
+            Guarantee::Convergence.count_checks(1);
             if found < Some(newest) {
                 let (newest, found) = (format_version(Some(newest)), format_version(found));
                 let message = format!(

@@ -13,7 +13,7 @@ use kv::core::{
     types::{Key, NodeId},
 };
 
-use super::{Property, catalog::count_checks};
+use super::{Property, catalog::Guarantee};
 use crate::{
     system::{history::History, journal_view::OnDisk, written_at},
     text::versions::format_version,
@@ -77,7 +77,7 @@ pub fn check(
                 let disks = crash.kept.values().chain(lost.map(|(_, disk)| disk));
                 let holders = disks.filter(|disk| disk.get(&of_key) >= Some(&version)).count();
                 let required = copies(op.action.level(), owners);
-                count_checks(10, 1);
+                Guarantee::Durability.count_checks(1);
                 if holders < required {
                     let version = format_version(version);
                     let at_ms = crash.at_us / 1_000;

@@ -67,7 +67,7 @@ impl Evidence {
         let history: &[Done] = &history.iter().map(masked).collect::<Vec<_>>();
         let plain_records = |node| {
             let mut records = records(&world.hosts, node);
-            records.retain(|key, _| !key.as_str().starts_with(conditional::KEY_PREFIX));
+            records.retain(|key, _| !conditional::is_conditional_key(key.as_str()));
             records
         };
         let (hosts, mut collected) = (&world.hosts, world.watch.collected(world.at()));
@@ -229,7 +229,7 @@ pub fn keys(history: &[Done]) -> BTreeSet<String> {
 
 /// Turns an operation on a key of conditional commands, which P19 judges, into a failed read, so that no index changes.
 fn masked(op: &Done) -> Done {
-    match conditional::concerns(&op.action) {
+    match op.action.is_conditional() {
         true => Done {
             action: Action::Get(op.action.key().into(), Level::One),
             outcome: Outcome::Failed("conditional"),

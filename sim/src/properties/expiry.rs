@@ -18,7 +18,7 @@ use kv::core::{
 use kv::node::Node;
 
 use crate::{
-    properties::catalog::count_checks,
+    properties::catalog::Guarantee,
     scenario::Action,
     system::{Answer, Done, Store, inspect},
     text::versions::{format_version, relative_ms, true_time},
@@ -83,7 +83,7 @@ impl Deadlines {
         };
         let drift = scene.setup.config.max_clock_drift;
         let latest = wall(scene.at_us).max(Some(true_time(scene.at_us).plus(drift)));
-        count_checks(17, 1);
+        Guarantee::Expiry.count_checks(1);
         let is_expired = record.value.is_none();
         let message = match is_expired {
             false if deadline.has_passed(begun) => "returned",

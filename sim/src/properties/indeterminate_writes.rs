@@ -5,7 +5,7 @@ use harness::violation::Violation;
 
 use super::{
     Property,
-    catalog::count_checks,
+    catalog::Guarantee,
     evidence::Evidence,
     observations::{is_quorum, reads},
 };
@@ -18,7 +18,7 @@ pub fn check(evidence: &Evidence) -> Result<(), Violation> {
         for read in reads(&evidence.history, indices, is_quorum) {
             let found = version(&evidence.history[read]);
             let last = held.get(key).copied();
-            count_checks(5, 1);
+            Guarantee::IndeterminateWrites.count_checks(1);
             if last < found {
                 let (found, last) = (format_version(found), format_version(last));
                 let message = format!(

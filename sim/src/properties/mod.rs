@@ -17,7 +17,7 @@ pub mod unique_versions;
 
 use strum::{IntoStaticStr, VariantArray};
 
-/// The properties that are checked at the end of a run, in the order of checking.
+/// The properties that [`evidence::Evidence`] suffices to check. [`catalog::Guarantee`] lists all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
 pub enum Property {
     /// read-validity: a read returns only values that were written.

@@ -21,7 +21,7 @@ use kv::{
 };
 use rustc_hash::FxHashMap;
 
-use super::{Property, catalog::count_checks};
+use super::{Property, catalog::Guarantee};
 use crate::{
     system::Done,
     text::versions::{format_version, true_time},
@@ -76,7 +76,7 @@ pub fn check(
         let write_id = WriteId::of(key.as_str(), value.as_ref().map(Value::as_str), version.node.0);
         let Some(&(index, limit_us)) = latest.get(&write_id) else { continue };
         let bound = true_time(limit_us);
-        count_checks(16, 1);
+        Guarantee::NoDelayedWrites.count_checks(1);
         if version.timestamp > bound {
             let late_us = version.timestamp.micros() - bound.micros();
             let message = format!(

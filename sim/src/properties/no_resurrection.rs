@@ -17,7 +17,7 @@ use kv::core::{
 
 use super::{
     Property,
-    catalog::count_checks,
+    catalog::Guarantee,
     observations::{Begun, is_quorum, missed, reads, writes},
 };
 use crate::{
@@ -44,7 +44,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
         });
         let deleted = writes(history, &deletes, is_quorum);
         let begun: Vec<Begun> = begun.collect();
-        count_checks(11, begun.len());
+        Guarantee::NoResurrection.count_checks(begun.len());
         if let Some((read, seen)) = overtaken(deleted, begun) {
             return Err(missed(Property::P11, key, read.place, &seen, history));
         }

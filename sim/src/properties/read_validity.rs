@@ -6,7 +6,7 @@ use crate::text::as_text::AsText as _;
 use harness::{history::Outcome, tally::Tally, violation::Violation};
 use rustc_hash::FxHashMap;
 
-use super::{Property, catalog::count_checks};
+use super::{Property, catalog::Guarantee};
 use crate::{
     coverage::Sometimes,
     system::{Done, found_at},
@@ -23,7 +23,7 @@ pub fn check(history: &[Done], tally: &mut Tally) -> Result<(), Violation> {
     for (index, read) in history.iter().enumerate() {
         let Some((returned, Some(record))) = found_at(read) else { continue };
         let Some(value) = &record.value else { continue };
-        count_checks(0, 1);
+        Guarantee::ReadValidity.count_checks(1);
         let key = read.action.key();
         if value.as_str().is_empty() {
             tally.sometimes(Sometimes::EmptyRead);

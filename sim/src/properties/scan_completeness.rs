@@ -14,7 +14,7 @@ use kv::core::{
     types::{Key, Value},
 };
 
-use super::{Property, catalog::count_checks, observations::is_quorum};
+use super::{Property, catalog::Guarantee, observations::is_quorum};
 use crate::{
     coverage::Sometimes,
     scenario::Action,
@@ -76,7 +76,7 @@ pub fn check(
         let journals = of_key.map(|((_, version), value)| KeyState::new(*version, value.as_ref()));
         let clients = indices.iter().filter_map(|index| KeyState::from_op(&history[*index]));
         let states: Vec<KeyState> = journals.chain(clients).collect();
-        count_checks(18, lists.len());
+        Guarantee::ScanCompleteness.count_checks(lists.len());
         for list in lists {
             check_list(history, indices, &states, list).map_err(|(message, witnesses)| {
                 Violation::new(Property::P18, message).shown_by(key, &witnesses)

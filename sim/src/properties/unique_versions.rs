@@ -13,7 +13,7 @@ use kv::core::{quorum::Level, record::Version};
 
 use super::{
     Property,
-    catalog::count_checks,
+    catalog::Guarantee,
     observations::{reads, stale_read, writes},
 };
 use crate::{
@@ -29,7 +29,7 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
         for index in indices {
             let Some((version, value)) = version_and_value(&history[*index]) else { continue };
             let (known, first) = *values.entry(version).or_insert((value, *index));
-            count_checks(9, 1);
+            Guarantee::UniqueVersions.count_checks(1);
             if known != value {
                 let (version, known) = (format_version(version), format_value(known));
                 let value = format_value(value);

@@ -5,7 +5,7 @@ use harness::{run::Run, sweep::caught};
 use kv::core::message::Message;
 
 use crate::{
-    properties::{catalog::counted, consistency::conditional},
+    properties::catalog::counted,
     scenario::{Plan, Scenario, TunedScenario, untuned},
     system::{
         Store, Verdict,
@@ -15,8 +15,7 @@ use crate::{
 
 /// Runs a scenario. `keep_text` retains the event log and the events for a story.
 pub fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
-    let base = &untuned(scenario);
-    scenario.cluster.tuning.applied_to(|| counted(|| drive(base, Run::new(base, keep_text))))
+    run_with(&scenario.clone().into(), keep_text, |_| ())
 }
 
 /// Like [`run`], but reports a panic as an invariant violation.
@@ -26,9 +25,20 @@ pub fn run_caught(scenario: &TunedScenario, keep_text: bool) -> Verdict {
 
 /// Like [`run_caught`], for a plan.
 pub(super) fn run_plan(plan: &Plan, keep_text: bool) -> Verdict {
+    caught(|| run_with(plan, keep_text, |_| ()))
+}
+
+/// Runs a plan with its tuning, after `prepare` has seen the run.
+fn run_with(plan: &Plan, keep_text: bool, prepare: impl FnOnce(&mut Run<'_, Store>)) -> Verdict {
     let base = &plan.with_scenario(untuned(plan));
-    let run = || counted(|| drive(base, Run::of_plan(base, keep_text)));
-    caught(|| plan.cluster.tuning.applied_to(run))
+    let run = || {
+        let mut run = Run::<Store>::of_plan(base, keep_text);
+        run.tune(plan.cluster.tuning.scheduling);
+        run.operator_mut().tune(plan);
+        prepare(&mut run);
+        drive(base, run)
+    };
+    plan.cluster.tuning.with_knobs(|| counted(run))
 }
 
 /// Runs a scenario without its tuning, so that each step has one input, and records each node's inputs and effects.
@@ -44,20 +54,9 @@ pub fn run_metered(
     scenario: &TunedScenario,
     mut meter: impl FnMut(u64, &Message) + 'static,
 ) -> Verdict {
-    let base = &untuned(scenario);
-    scenario.cluster.tuning.applied_to(|| {
-        let mut run = Run::<Store>::new(base, false);
-        run.meter(move |at, message| meter(at, message));
-        counted(|| drive(base, run))
+    run_with(&scenario.clone().into(), false, |run| {
+        run.meter(move |at, message| meter(at, message))
     })
-}
-
-/// Ends a run, and checks P19, which the released [`Property`](crate::properties::Property) cannot name.
-fn close(run: Run<'_, Store>) -> Verdict {
-    let mut verdict = run.close();
-    verdict.violation =
-        verdict.violation.or_else(|| conditional::check_history(&verdict.history).err());
-    verdict
 }
 
 #[cfg(not(madsim))]
@@ -65,7 +64,7 @@ fn drive(_: &Scenario, mut run: Run<'_, Store>) -> Verdict {
     while let Some(at) = run.next_at() {
         run.advance(at);
     }
-    close(run)
+    run.close()
 }
 
 #[cfg(madsim)]
@@ -87,6 +86,6 @@ fn drive(scenario: &Scenario, mut run: Run<'_, Store>) -> Verdict {
             }
             run.advance(at);
         }
-        close(run)
+        run.close()
     })
 }

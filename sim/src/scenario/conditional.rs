@@ -1,6 +1,4 @@
-//! Conditional commands in scenarios. [`Action`] is released as an exhaustive enum, so they are puts of a key that starts
-//! with [`KEY_PREFIX`], whose value is the text of the command: `set 7`, `setnx 7`, `ifeq 7 8`, `del` or `incr`. Further
-//! words make a value unique.
+//! Conditional commands in scenarios and models.
 
 use kv::core::{
     conditional::{Command, Condition, Mode, Operation, Ttl, TtlCondition},
@@ -8,9 +6,7 @@ use kv::core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::Action;
-
-/// The start of the keys that conditional commands use. Only P19 judges their operations.
+/// The start of the keys that conditional commands use. Only P19 checks their operations.
 pub const KEY_PREFIX: &str = "conditional:";
 
 /// A request to the key.
@@ -39,28 +35,6 @@ pub enum Op {
 }
 
 impl Op {
-    /// Parses the command that a put of this key and value stands for, if any.
-    pub(crate) fn parse(key: &str, text: &str) -> Option<Self> {
-        let mut words =
-            key.starts_with(KEY_PREFIX).then(|| text.trim_end_matches('!').split(' '))?;
-        let name = words.next()?;
-        let mut number = || words.next()?.parse().ok();
-        Some(match name {
-            "set" => Self::Set(number()?),
-            "setnx" => Self::SetIfAbsent(number()?),
-            "ifeq" => Self::SetIfEqual(number()?, number()?),
-            "del" => Self::Delete,
-            "incr" => Self::Increment,
-            _ => return None,
-        })
-    }
-
-    /// Returns the command that an action stands for, if any.
-    pub(crate) fn of(action: &Action) -> Option<Self> {
-        let Action::Put(key, text, _) = action else { return None };
-        Self::parse(key, text)
-    }
-
     /// Returns the conditional command, unless this is a plain request.
     pub fn command(self, key: Key) -> Option<Command> {
         let set = |new, condition| Operation::Set(value_of(new).into(), Ttl::Never, condition);
@@ -83,7 +57,7 @@ pub fn value_of(number: i64) -> Value {
     Value::trusted(&number.to_string())
 }
 
-/// Returns whether an action is on a key of conditional commands.
-pub(crate) fn concerns(action: &Action) -> bool {
-    action.key().starts_with(KEY_PREFIX)
+/// Returns whether a key is one of conditional commands.
+pub(crate) fn is_conditional_key(key: &str) -> bool {
+    key.starts_with(KEY_PREFIX)
 }

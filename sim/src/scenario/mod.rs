@@ -129,7 +129,7 @@ impl scenario::Action for Action {
 
     fn name(&self) -> &'static str {
         match self {
-            _ if conditional::concerns(self) => "conditional",
+            _ if self.is_conditional() => "conditional",
             Action::Put(..) | Action::PutFor(..) => at_level!("put", self.level()),
             Action::Delete(..) => at_level!("delete", self.level()),
             Action::Get(..) => at_level!("get", self.level()),
@@ -152,6 +152,11 @@ impl Action {
             | Action::Get(key, _)
             | Action::List(key) => key,
         }
+    }
+
+    /// Returns whether the action is on a key of conditional commands.
+    pub(crate) fn is_conditional(&self) -> bool {
+        conditional::is_conditional_key(self.key())
     }
 
     /// Returns the key mutably.

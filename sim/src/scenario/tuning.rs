@@ -1,6 +1,6 @@
 //! Tuning: the parts of a cluster's setup that are not in a node's configuration.
 
-use std::{cell::Cell, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use harness::scenario::sense::{Sense, no_sense, within};
 use kv::core::quorum::Level;
@@ -106,35 +106,18 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-thread_local! {
-    static SCHEDULING: Cell<Scheduling> = Cell::default();
-}
-
-impl Scheduling {
-    /// Returns the scheduling of this thread's nodes: the default, except within [`Tuning::applied_to`].
-    pub(crate) fn current() -> Self {
-        SCHEDULING.get()
-    }
-}
-
 impl Tuning {
-    /// Calls `run` with these knobs and this scheduling in effect on this thread, and restores the defaults even if it
-    /// panics. The harness cannot pass them to the nodes, because its setup is a `Cluster`.
-    pub(crate) fn applied_to<T>(&self, run: impl FnOnce() -> T) -> T {
+    /// Calls `run` with these knobs in effect on this thread, and restores the defaults even if it panics.
+    pub(crate) fn with_knobs<T>(&self, run: impl FnOnce() -> T) -> T {
         struct Restore;
         impl Drop for Restore {
             fn drop(&mut self) {
-                Tuning::default().apply();
+                kv::knobs::set(BTreeMap::new());
             }
         }
         let _restore = Restore;
-        self.apply();
-        run()
-    }
-
-    fn apply(&self) {
         kv::knobs::set(self.knobs.clone());
-        SCHEDULING.set(self.scheduling);
+        run()
     }
 
     pub(super) fn check(&self) -> Sense {

@@ -12,7 +12,7 @@ use super::eligibility;
 use crate::{
     adapter::journal::JournalSpec,
     generate::tuning,
-    scenario::{Action, ChangeName, Storage, TunedScenario, World, conditional},
+    scenario::{Action, ChangeName, Storage, TunedScenario, World},
 };
 
 /// The journal settings for a scenario that specifies none.
@@ -46,7 +46,7 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
     let TunedScenario { mut changes, mut cluster, mut faults, mut operations, .. } = scenario;
     cluster.world = World::Full;
     // Full servers have their own clients of conditional commands.
-    operations.retain(|operation| !conditional::concerns(&operation.action));
+    operations.retain(|operation| !operation.action.is_conditional());
     if is_new {
         for fault in &mut faults {
             if let FaultKind::SlowDisk(_, by_us) = &mut fault.kind {

@@ -256,7 +256,7 @@ impl Narrator<Store> for StoreNarrator {
         let request = match body {
             Body::KeyRequest(request) => Some((NodeId(delivery.from), request.op())),
             Body::Shard(ShardBody::KeyAnswer(answer)) => Some((NodeId(delivery.to), answer.op())),
-            Body::Shard(_) | Body::Topology(_) | Body::Gossip(_) => None,
+            _ => None,
         };
         let key = request.and_then(|request| self.key_by_request.get(&request));
         let carried = records(body).into_iter().take(MAX_RECORDS).map(|(key, record)| {

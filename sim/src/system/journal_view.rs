@@ -28,13 +28,7 @@ pub fn newest(entries: &[Entry]) -> BTreeMap<Key, Record> {
                     newest.insert(key.clone(), record.clone());
                 }
             }
-            Entry::Opened(_)
-            | Entry::Member(_)
-            | Entry::ClockFloor(_)
-            | Entry::Ring(_)
-            | Entry::Acceptor(..)
-            | Entry::Hint(..)
-            | Entry::HintsOver(..) => {}
+            _ => {}
         }
     }
     newest
@@ -66,15 +60,7 @@ pub fn stored_or_purged(
 pub fn stored_durably(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
     has_entry(hosts, id, |entry| match entry {
         Entry::Record(entry_key, record) => record.version >= version && entry_key == key,
-        Entry::Collected(..)
-        | Entry::Opened(_)
-        | Entry::ClockFloor(_)
-        | Entry::Dropped(..)
-        | Entry::Ring(_)
-        | Entry::Member(_)
-        | Entry::Acceptor(..)
-        | Entry::Hint(..)
-        | Entry::HintsOver(..) => false,
+        _ => false,
     })
 }
 

@@ -19,6 +19,7 @@ use harness::{
 };
 use kv::{
     core::{
+        compat::Payload,
         env::{Entry, Failure, Reply, Request},
         message::{Body, Message, ShardBody, TopologyBody},
         quorum::Level,
@@ -29,7 +30,7 @@ use kv::{
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, Value},
     },
-    node::{Alarm, Era, Node, Ports as _, durability::recovery::Recovered},
+    node::{Alarm, Era, Node, Ports as _, Timer, durability::recovery::Recovered},
     resp::ttl::Expiry,
 };
 
@@ -37,6 +38,7 @@ pub use self::scheduler::Asked;
 use self::scheduler::Scheduler;
 use crate::{
     adapter::{journal, ports},
+    compat::SchedulerTimer,
     coverage::Sometimes,
     scenario::{Action, ChangeKind, Cluster, Scheduling},
     text::{entries, messages},
@@ -122,14 +124,15 @@ impl System for Store {
         entries: Vec<Entry>,
         io: Io<Self>,
     ) -> Running {
-        let defer_us = Scheduling::current().batch_us / 4;
+        let scheduling = io.tuning().map_or_else(Scheduling::default, |it| *it);
+        let defer_us = scheduling.batch_us / 4;
         let (id, ports) = (NodeId(id), ports::SimPorts::new(io).deferring_batches(defer_us));
         // The journal's own incarnation entries come later and take precedence.
         let before = Entry::Opened(Incarnation(setup.opened));
         let recovered = Recovered::replay([before].into_iter().chain(entries));
         let config = setup.config(id.0, recovered.next_incarnation().0);
         let node = Node::start(id, &config, ring, recovered, ports);
-        let scheduler = Scheduler::new(setup, &node);
+        let scheduler = Scheduler::new(setup, scheduling, &node);
         Running { node, scheduler, touched: None, holds: None, measured: None }
     }
 
@@ -217,7 +220,7 @@ impl System for Store {
     }
 
     fn show_timer(alarm: &Alarm) -> String {
-        scheduler::timer_name(*alarm).map_or_else(|| alarm.to_string(), str::to_string)
+        SchedulerTimer::of(*alarm).map_or_else(|| alarm.to_string(), |own| <&str>::from(own).into())
     }
 
     fn show_reply(reply: &Reply) -> String {
@@ -264,7 +267,9 @@ impl System for Store {
                 Asked::Request(request)
             }
             (_, client) => {
-                client.into_iter().for_each(|client| client.note_epoch(ticket, action, running));
+                if let Some(client) = client {
+                    client.note_epoch(ticket, action, running);
+                }
                 asked(action, running.node.ports().now())
             }
         };
@@ -304,7 +309,9 @@ impl System for Store {
 
     fn again(action: &mut Action) {
         // Each value may be written only once.
-        action.value_mut().into_iter().for_each(|value| value.push('!'));
+        if let Some(value) = action.value_mut() {
+            value.push('!');
+        }
     }
 }
 
@@ -344,28 +351,27 @@ fn offset(node: &Node<SimPorts>, peer: NodeId) -> Option<i64> {
 fn affected_shards(input: &Input<Store>, all: usize) -> Range<usize> {
     let one = |shard: u16| usize::from(shard)..all.min(usize::from(shard) + 1);
     match input {
-        // The timers of batches, of registers and of the scheduler.
-        Input::Timer(Alarm::Shard(u16::MAX, _)) => 0..all,
-        Input::Timer(Alarm::Shard(shard, _)) => one(*shard),
-        Input::Message(_, message) => match &message.body {
-            Body::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),
-            Body::Shard(ShardBody::SlotsAnswer { shard, .. }) => one(*shard),
-            Body::Gossip(_) if message.body.name() == "gossip" => 0..0,
-            Body::Shard(_) | Body::KeyRequest(_) | Body::Topology(_) | Body::Gossip(_) => 0..all,
+        Input::Timer(alarm) => match alarm.timer() {
+            Timer::Shard(shard, _) => one(shard),
+            Timer::Detector => 0..0,
+            _ => 0..all,
         },
-        Input::Timer(Alarm::Detector) => 0..0,
-        Input::Timer(Alarm::Topology(_))
-        | Input::Ask(..)
-        | Input::Durable(_)
-        | Input::Change(_) => 0..all,
+        Input::Message(_, message) => match message.body.payload() {
+            Payload::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),
+            Payload::Shard(ShardBody::SlotsAnswer { shard, .. }) => one(*shard),
+            Payload::Swim(_) => 0..0,
+            _ => 0..all,
+        },
+        Input::Ask(..) | Input::Durable(_) | Input::Change(_) => 0..all,
     }
 }
 
 /// Checks the requests of some shards, or all of the node's state if the step has written to the journal.
 fn check_shards(node: &Node<SimPorts>, shards: Range<usize>, has_written: bool) {
-    match has_written {
-        true => check_all(node),
-        false => shards.for_each(|shard| node.inspect(shard, Shard::check_requests)),
+    if has_written {
+        check_all(node)
+    } else {
+        shards.for_each(|shard| node.inspect(shard, Shard::check_requests))
     }
 }
 
@@ -409,10 +415,7 @@ pub fn of_failure(failure: Failure) -> Outcome {
         Failure::Stale => "stale",
         Failure::TooLate => "too late",
     };
-    match failure.is_definite() {
-        true => Outcome::Failed(name),
-        false => Outcome::Unknown(name),
-    }
+    if failure.is_definite() { Outcome::Failed(name) } else { Outcome::Unknown(name) }
 }
 
 /// Returns the version of a successful write or read. Returns `None` for a read that found nothing, and for a scan.

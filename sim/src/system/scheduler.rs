@@ -9,7 +9,7 @@ use harness::{
 };
 use kv::{
     core::{
-        env::{Reply, Request, ShardTimer},
+        env::{Reply, Request},
         message::{Body, Message, ShardBody},
         quorum::Level,
         record::scan_position,
@@ -23,26 +23,16 @@ use kv::{
 
 use crate::{
     adapter::{exchange::Exchange, ports::SimPorts},
+    compat::SchedulerTimer,
     coverage::Reached,
     scenario::{
         Cluster, Scheduling,
         conditional::{Op, value_of},
     },
-    text::as_text::AsText as _,
 };
 
-/// The scheduler's own timers. They belong to a shard that no node has.
-const RUN_BATCH: Alarm = Alarm::Shard(u16::MAX, ShardTimer::Hedge);
-const END_PREEMPTION: Alarm = Alarm::Shard(u16::MAX, ShardTimer::Timeout);
 /// The number of old responses from which a late one is drawn.
 const KEPT_ANSWERS: usize = 16;
-
-/// Returns the name of one of the scheduler's timers.
-pub(super) fn timer_name(alarm: Alarm) -> Option<&'static str> {
-    [(RUN_BATCH, "run batch"), (END_PREEMPTION, "end preemption")]
-        .into_iter()
-        .find_map(|(own, name)| (own == alarm).then_some(name))
-}
 
 /// A client's request to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,10 +68,10 @@ where
     S: System<Message = Box<Message>, Timer = Alarm, Ask = Box<(Asked, Era)>, Change = Change>,
     SimPorts<S>: Ports,
 {
-    pub(super) fn new(setup: &Cluster, node: &Node<SimPorts<S>>) -> Self {
+    pub(super) fn new(setup: &Cluster, spec: Scheduling, node: &Node<SimPorts<S>>) -> Self {
         let seed = setup.config.seed ^ node.era().0 ^ u64::from(node.id().0) << 16;
         Self {
-            spec: Scheduling::current(),
+            spec,
             random: Random::new(seed, "scheduler"),
             batch: node.batch(),
             outbox: Outbox::default(),
@@ -113,19 +103,13 @@ where
         input: Input<S>,
         io: &Io<S>,
     ) -> Option<Input<S>> {
+        if let Input::Timer(alarm) = input
+            && let Some(timer) = SchedulerTimer::of(alarm)
+        {
+            self.on_timer(node, timer, io);
+            return None;
+        }
         let is_batched = match &input {
-            Input::Timer(RUN_BATCH) => {
-                let inputs = std::mem::take(&mut self.inbox);
-                if inputs.len() > 1 {
-                    io.note(Reached::Batched.into());
-                }
-                self.run(node, inputs.into_iter(), io);
-                return None;
-            }
-            Input::Timer(END_PREEMPTION) => {
-                self.preempted.drain(..).for_each(|mut outbox| node.flush(&mut outbox));
-                return None;
-            }
             // An invariant checks each clock measurement in a step of its own.
             Input::Message(_, message) => {
                 !matches!(message.body, Body::Shard(ShardBody::ProbeReply { .. }))
@@ -137,10 +121,28 @@ where
             return Some(input);
         }
         if self.inbox.is_empty() {
-            io.set_timer(RUN_BATCH, self.random.random_range(0..=self.spec.batch_us));
+            io.set_timer(
+                SchedulerTimer::RunBatch.alarm(),
+                self.random.random_range(0..=self.spec.batch_us),
+            );
         }
         self.inbox.push(input);
         None
+    }
+
+    fn on_timer(&mut self, node: &Node<SimPorts<S>>, timer: SchedulerTimer, io: &Io<S>) {
+        match timer {
+            SchedulerTimer::RunBatch => {
+                let inputs = std::mem::take(&mut self.inbox);
+                if inputs.len() > 1 {
+                    io.note(Reached::Batched.into());
+                }
+                self.run(node, inputs.into_iter(), io);
+            }
+            SchedulerTimer::EndPreemption => {
+                self.preempted.drain(..).for_each(|mut outbox| node.flush(&mut outbox));
+            }
+        }
     }
 
     /// Runs inputs as one batch.
@@ -249,21 +251,15 @@ where
         id: RequestId,
         request: Request,
     ) -> Option<Request> {
-        let Request::Put { key, value: Some(value), level } = &request else {
-            return Some(request);
-        };
-        let Some(op) = Op::parse(key.as_str(), value.as_str()) else { return Some(request) };
+        let Some(op) = Op::of_request(&request) else { return Some(request) };
+        let (key, level) = (request.key().clone(), request.level());
         if let Op::Set(number) = op {
-            return Some(Request::Put {
-                key: key.clone(),
-                value: Some(value_of(number)),
-                level: *level,
-            });
+            return Some(Request::Put { key, value: Some(value_of(number)), level });
         }
         if self.allows_conditional_writes && !node.has_conditional_writes() {
             node.enable_conditional_writes();
         }
-        node.command(&mut self.batch, id, op.command(key.clone())?);
+        node.command(&mut self.batch, id, op.command(key)?);
         None
     }
 
@@ -339,7 +335,7 @@ where
                 if is_first {
                     io.note(Reached::Preempted.into());
                     io.set_timer(
-                        END_PREEMPTION,
+                        SchedulerTimer::EndPreemption.alarm(),
                         self.random.random_range(0..=self.spec.preempt_us),
                     );
                 }

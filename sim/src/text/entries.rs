@@ -1,7 +1,9 @@
 //! Descriptions of journal entries, for stories and reports.
 
 use harness::text::quoted;
-use kv::core::{conditional::Register, env::Entry, record::Record, types::Key};
+use kv::core::{
+    compat::JournalItem, conditional::Register, env::Entry, record::Record, types::Key,
+};
 
 use super::{
     as_text::AsText as _,
@@ -13,27 +15,28 @@ const MAX_KEYS: usize = 64;
 
 /// Describes an entry. Keys appear in full and in quotes, and a version comes last.
 pub fn entry(entry: &Entry) -> String {
-    match entry {
-        Entry::Opened(incarnation) => format!("incarnation {}", incarnation.0),
-        Entry::Member(node) => format!("member id {node}"),
-        Entry::ClockFloor(floor) => format!("clock floor {}", format_timestamp(*floor)),
-        Entry::Record(key, Record { version, value }) => {
+    match entry.item() {
+        JournalItem::Opened(incarnation) => format!("incarnation {}", incarnation.0),
+        JournalItem::Member(node) => format!("member id {node}"),
+        JournalItem::ClockFloor(floor) => format!("clock floor {}", format_timestamp(floor)),
+        JournalItem::Record(key, Record { version, value }) => {
             let value = value.as_ref().map_or("tombstone".into(), |value| quoted(value.as_str()));
             format!("{:?} = {value} {}", key.as_str(), format_version(*version))
         }
-        Entry::Dropped(_, keys) => format!("drop after handover: {}", list(keys)),
-        Entry::Ring(ring) => format!("ring {}", ring.epoch().0),
-        Entry::Acceptor(epoch, _) => format!("Paxos state for the ring after {}", epoch.0),
-        Entry::Collected(_, horizon, keys) => {
-            format!("tombstone GC up to t={}: {}", format_timestamp(*horizon), list(keys))
+        JournalItem::Dropped(_, keys) => format!("drop after handover: {}", list(keys)),
+        JournalItem::Ring(ring) => format!("ring {}", ring.epoch().0),
+        JournalItem::Acceptor(epoch, _) => format!("Paxos state for the ring after {}", epoch.0),
+        JournalItem::Purged(_, horizon, keys) => {
+            format!("tombstone GC up to t={}: {}", format_timestamp(horizon), list(keys))
         }
-        Entry::Hint(node, key, hint) => {
+        JournalItem::Hint(node, key, hint) => {
             format!("hint for {node}: {:?} {}", key.as_str(), format_version(hint.version()))
         }
-        Entry::HintsOver(node, keys) => match Register::from_entry(entry) {
-            Some((slot, _)) => format!("register of slot {}", slot.0),
-            None => format!("end of hints for {node}: {}", list(keys)),
-        },
+        JournalItem::HintsDropped(node, keys) => format!("end of hints for {node}: {}", list(keys)),
+        JournalItem::Register(_) if let Some((slot, _)) = Register::from_entry(entry) => {
+            format!("register of slot {}", slot.0)
+        }
+        other => format!("{other:?}"),
     }
 }
 

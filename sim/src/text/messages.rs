@@ -1,6 +1,7 @@
 //! Descriptions of peer messages, for scripts (fixed sequences of steps) and stories (failure traces).
 
 use kv::core::{
+    compat::Payload,
     message::{Body, KeyAnswer, KeyRequest, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody},
     record::Record,
     types::{Incarnation, Key, OpId},
@@ -8,9 +9,9 @@ use kv::core::{
 
 /// Returns whether a message concerns records. Only those appear in stories.
 pub fn is_about_records(body: &Body) -> bool {
-    match body {
-        Body::KeyRequest(_) => true,
-        Body::Shard(body) => match body {
+    match body.payload() {
+        Payload::KeyRequest(_) | Payload::Batch(_) | Payload::BatchAck(_) => true,
+        Payload::Shard(body) => match body {
             ShardBody::KeyAnswer(_) | ShardBody::Delta { .. } => true,
             ShardBody::SlotsRequest { request, .. } => match request {
                 SlotsRequest::Versions { .. }
@@ -35,8 +36,7 @@ pub fn is_about_records(body: &Body) -> bool {
             },
             ShardBody::Probe { .. } | ShardBody::ProbeReply { .. } => false,
         },
-        Body::Gossip(_) => body.name().starts_with("batch"),
-        Body::Topology(_) => false,
+        _ => false,
     }
 }
 
@@ -67,7 +67,7 @@ pub fn records(body: &Body) -> Vec<(&Key, &Record)> {
         Body::KeyRequest(KeyRequest::Write { key, record, .. }) => vec![(key, record)],
         Body::KeyRequest(KeyRequest::Read { .. }) => Vec::new(),
         Body::Shard(body) => records_of_shard(body),
-        Body::Topology(_) | Body::Gossip(_) => Vec::new(),
+        _ => Vec::new(),
     }
 }
 
@@ -128,6 +128,6 @@ pub fn verb(body: &Body) -> &'static str {
             | ShardBody::Probe { .. }
             | ShardBody::ProbeReply { .. } => body.name(),
         },
-        Body::Topology(_) | Body::Gossip(_) => body.name(),
+        _ => body.name(),
     }
 }

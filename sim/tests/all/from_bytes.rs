@@ -7,7 +7,11 @@ use proptest::{
     prelude::any,
     test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner},
 };
-use sim::{commands::fuzz, generate::from_bytes, runner::nodes::run_caught};
+use sim::{
+    commands::fuzz::{self, TARGETS},
+    generate::from_bytes,
+    runner::nodes::run_caught,
+};
 
 /// proptest shrinks a failing input, which is then saved as a scenario file like any other failure.
 #[test]

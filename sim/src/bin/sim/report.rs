@@ -15,6 +15,7 @@ use sim::{
     commands::{failed_seeds, shrink, summary::summary},
     properties::catalog,
 };
+use strum::VariantArray as _;
 
 use crate::{
     args::SHRINK_TIMEOUT,
@@ -64,8 +65,10 @@ impl Report<'_> {
         if format.json {
             let mut json = report::json(swept, &missing, &verdict);
             json["has_no_gate"] = world.never().into_iter().collect();
-            json["checks"] =
-                (0..).zip(checks).map(|(number, count)| (format!("P{number}"), count)).collect();
+            json["checks"] = catalog::Guarantee::VARIANTS
+                .iter()
+                .map(|it| (it.id(), it.checks(&swept.tally)))
+                .collect();
             for (index, (part, failed)) in self.failures().enumerate() {
                 json["failed"][index]["replay"] =
                     failed_seeds::replay(failed.seed, &part.settings.flags()).into();

@@ -13,11 +13,8 @@ use kv::core::quorum::Level;
 
 use super::key_spec::{KeySpec, Response};
 use crate::{
-    properties::catalog::count_checks,
-    scenario::{
-        Action,
-        conditional::{self, Op},
-    },
+    properties::catalog::Guarantee,
+    scenario::{Action, conditional::Op},
     system::{Answer, Done, Outcome},
 };
 
@@ -38,8 +35,7 @@ pub(crate) struct Call {
 /// Checks the operations on the keys of conditional commands in the history of a node simulation.
 pub(crate) fn check_history(history: &[Done]) -> Result<(), Violation> {
     let mut keys: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-    for (index, done) in
-        history.iter().enumerate().filter(|(_, done)| conditional::concerns(&done.action))
+    for (index, done) in history.iter().enumerate().filter(|(_, done)| done.action.is_conditional())
     {
         keys.entry(done.action.key()).or_default().push(index);
     }
@@ -93,7 +89,7 @@ pub(crate) fn check(key: &str, calls: &[Call]) -> Result<(), Violation> {
         Entry::<KeySpec> { request: op, invoked: *invoked, completion }
     };
     match search(&calls.iter().map(entry).collect::<Vec<_>>(), BUDGET) {
-        Verdict::Linearizable => count_checks(19, calls.len()),
+        Verdict::Linearizable => Guarantee::ConditionalWrites.count_checks(calls.len()),
         Verdict::Undecided { .. } => {}
         Verdict::Violation { window, .. } => {
             let shown: Vec<usize> = window.iter().map(|at| calls[*at].index).collect();

@@ -54,7 +54,7 @@ use crate::{
     coverage::Sometimes,
     properties::{
         Property,
-        catalog::count_checks,
+        catalog::Guarantee,
         observations::{Begun, Seen, reads},
     },
     system::{Done, found_at, history::History, version, written_at},
@@ -68,7 +68,7 @@ type Writes = BTreeMap<Version, usize>;
 pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
     for (key, indices) in history.by_key() {
         if has_only_linearizable_writes(history, indices) {
-            count_checks(13, indices.len());
+            Guarantee::Linearizability.count_checks(indices.len());
             check_key(history, indices, tally).map_err(|(message, witnesses)| {
                 Violation::new(Property::P13, message).shown_by(key, &witnesses)
             })?;

@@ -5,7 +5,7 @@ use harness::violation::Violation;
 use crate::{
     properties::{
         Property,
-        catalog::count_checks,
+        catalog::Guarantee,
         observations::{Seen, is_quorum, missed, reads, stale_read},
     },
     system::{found_at, history::History},
@@ -15,7 +15,7 @@ use crate::{
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, indices) in history.by_key() {
         let reads = reads(history, indices, is_quorum);
-        count_checks(4, reads.len());
+        Guarantee::MonotonicReads.count_checks(reads.len());
         let seen: Vec<Seen> = reads
             .iter()
             .filter_map(|index| {

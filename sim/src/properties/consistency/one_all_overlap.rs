@@ -7,7 +7,7 @@ use kv::core::quorum::Level;
 use crate::{
     properties::{
         Property,
-        catalog::count_checks,
+        catalog::Guarantee,
         observations::{missed, reads, stale_read, writes},
     },
     system::history::History,
@@ -27,7 +27,7 @@ pub fn check(history: &History, ring_changes: bool) -> Result<(), Violation> {
         for [written, read] in level_pairs {
             let seen = writes(history, indices, written);
             let reads = reads(history, indices, read);
-            count_checks(8, reads.len());
+            Guarantee::OneAllOverlap.count_checks(reads.len());
             if let Some((read, seen)) = stale_read(history, seen, &reads) {
                 return Err(missed(Property::P8, key, read, &seen, history));
             }

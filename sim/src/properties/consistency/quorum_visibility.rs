@@ -6,7 +6,7 @@ use harness::violation::Violation;
 use crate::{
     properties::{
         Property,
-        catalog::count_checks,
+        catalog::Guarantee,
         observations::{is_quorum, missed, reads, stale_read, writes},
     },
     system::history::History,
@@ -17,7 +17,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
     for (key, indices) in history.by_key() {
         let seen = writes(history, indices, is_quorum);
         let reads = reads(history, indices, is_quorum);
-        count_checks(3, reads.len());
+        Guarantee::QuorumVisibility.count_checks(reads.len());
         if let Some((read, seen)) = stale_read(history, seen, &reads) {
             return Err(missed(Property::P3, key, read, &seen, history));
         }

@@ -9,7 +9,7 @@ use kv::core::quorum::Level;
 use crate::{
     properties::{
         Property,
-        catalog::count_checks,
+        catalog::Guarantee,
         observations::{Seen, missed, reads, stale_read},
     },
     system::{history::History, version},
@@ -30,7 +30,7 @@ pub fn check(history: &History) -> Result<(), Violation> {
             };
             let seen: Vec<Seen> = indices.iter().filter_map(ended).collect();
             let reads = reads(history, &indices, |level| level == Level::Session);
-            count_checks(7, reads.len());
+            Guarantee::SessionGuarantees.count_checks(reads.len());
             if let Some((read, seen)) = stale_read(history, seen, &reads) {
                 return Err(missed(Property::P7, key, read, &seen, history));
             }

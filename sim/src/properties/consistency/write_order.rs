@@ -10,7 +10,7 @@ use harness::{order::overtaken, violation::Violation};
 use crate::{
     properties::{
         Property,
-        catalog::count_checks,
+        catalog::Guarantee,
         observations::{Begun, is_quorum, writes},
     },
     system::history::History,
@@ -21,7 +21,7 @@ use crate::{
 pub fn check(history: &History) -> Result<(), Violation> {
     for (key, indices) in history.by_key() {
         let seen = writes(history, indices, is_quorum);
-        count_checks(6, seen.len());
+        Guarantee::WriteOrder.count_checks(seen.len());
         let begun = seen.iter().map(|(_, version, index)| Begun {
             at: history[*index].invoked,
             version: Some(*version),

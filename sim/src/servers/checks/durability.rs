@@ -24,7 +24,7 @@ use kv::{
 
 use crate::{
     adapter::{disk::SimDisk, journal::journals_equivalent},
-    properties::{catalog::count_checks, durability::copies},
+    properties::{catalog::Guarantee, durability::copies},
 };
 
 /// A value that a client has seen acknowledged, or has read.
@@ -130,7 +130,7 @@ impl Ledger {
     ) -> Result<(), Violation> {
         let (key, needed) = (Key::trusted(&exposure.key), copies(exposure.level, owners));
         let disks = self.0.values().filter(|journal| journal.had(&key, version, by)).count();
-        count_checks(10, 1);
+        Guarantee::Durability.count_checks(1);
         if disks >= needed {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use harness::{history::Outcome, violation::Violation};
 use kv::core::{quorum::Level, record::Version};
 
 use crate::{
-    properties::catalog::count_checks,
+    properties::catalog::Guarantee,
     servers::client::P15,
     system::{Answer, Done},
 };
@@ -22,7 +22,7 @@ pub fn check(history: &[Done], connections: &[u32]) -> Result<(), Violation> {
             continue;
         }
         let key = op.action.key();
-        count_checks(15, usize::from(op.outcome.answer().is_some()));
+        Guarantee::PipelineOrder.count_checks(usize::from(op.outcome.answer().is_some()));
         match &op.outcome {
             Outcome::Ok(Answer::Written(version)) => {
                 let before = written.insert((*connection, key), (index, *version));

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     properties::{
-        catalog::count_checks,
+        catalog::Guarantee,
         clock_causality,
         consistency::{
             linearizability, monotonic_reads, one_all_overlap, quorum_visibility,
@@ -118,7 +118,7 @@ impl Run<'_> {
                     return Err(Violation::new("P16", message).shown_by(key, &[index]));
                 }
             }
-            count_checks(16, 1);
+            Guarantee::NoDelayedWrites.count_checks(1);
         }
         Ok(())
     }

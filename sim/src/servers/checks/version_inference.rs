@@ -22,7 +22,7 @@ use kv::{
 };
 
 use crate::{
-    properties::catalog::count_checks,
+    properties::catalog::Guarantee,
     scenario::Action,
     servers::recorder::ANSWERED,
     system::{Answer, Done},
@@ -125,7 +125,7 @@ impl Versions {
                 continue;
             };
             let expired_at = self.expired_at.get(&(key.to_string(), value.clone()));
-            count_checks(17, usize::from(expired_at.is_some()));
+            Guarantee::Expiry.count_checks(usize::from(expired_at.is_some()));
             if let Some(expired_at) = expired_at.filter(|expired_at| op.invoked_us > **expired_at) {
                 let late = (op.invoked_us - expired_at) / 1_000;
                 let message = format!(

@@ -15,7 +15,7 @@ use super::{
     step::{Expect, Query, Step, Ttl},
 };
 use crate::{
-    properties::catalog::count_checks,
+    properties::catalog::Guarantee,
     scenario::Storage,
     servers::{client::reply_parser::Reply, cluster::machine},
 };
@@ -83,7 +83,7 @@ impl Oracle {
                 && code.is_some_and(|code| unexplained.contains(&code));
             return is_unexplained.then(|| "nothing has failed".into());
         };
-        count_checks(15, 1);
+        Guarantee::PipelineOrder.count_checks(1);
         if let Some(problem) = self.problem(&step.expect, reply, now) {
             return Some(problem);
         }
@@ -251,7 +251,7 @@ impl Oracle {
             Expect::KeysInSlot(..) => self.cluster.ring_stays() && self.setup.nodes == 1,
             _ => self.session.write.is_majority(),
         };
-        count_checks(18, usize::from(sees_writes));
+        Guarantee::ScanCompleteness.count_checks(usize::from(sees_writes));
         sees_writes.then(|| self.model.misfit(&keys, |key| is_complete && is_covered(key), now))?
     }
 

@@ -12,6 +12,7 @@ use kv::{
             COMMANDS,
             spec::{ClientSubcommand, ClusterSubcommand, CommandId, CommandSpec},
             unsupported::UNSUPPORTED,
+            verb::{AccessVerb, AdminVerb, Verb},
         },
         ttl::Unit,
     },
@@ -53,7 +54,9 @@ impl Oracle {
             // The table begins with the most frequent commands.
             0..40 => COMMANDS[..7].iter().collect(),
             40..55 => all.filter(|spec| spec.keys.is_some()).collect(),
-            55..62 => all.filter(|spec| spec.word == CommandId::Scan).collect(),
+            55..62 => {
+                all.filter(|spec| spec.verb() == Some(Verb::Basic(CommandId::Scan))).collect()
+            }
             _ => all.collect(),
         };
         let spec = pick(&specs, &mut self.random);
@@ -111,7 +114,7 @@ impl Oracle {
             3 => Step::refused(&["MSET", &key, "refused", &"k".repeat(limits.key + 1), "refused"]),
             4 => Step::refused(&["SET", &key, "refused", "PX", "0"]),
             // EXEC has an error of its own for this.
-            5 if spec.arity > 0 && spec.word != CommandId::Exec => {
+            5 if spec.arity > 0 && spec.verb() != Some(Verb::Basic(CommandId::Exec)) => {
                 Step::refused(&name(spec)).with(vec![key; spec.arity.unsigned_abs().into()])
             }
             _ => Step::refused(&["NO-SUCH-COMMAND", &key]),
@@ -123,12 +126,30 @@ impl Oracle {
         Step::new(&name(spec), Expect::Read(key.clone(), query)).with([key])
     }
 
+    #[warn(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn steps(&mut self, spec: &CommandSpec) -> Vec<Step> {
+        vec![match spec.verb().expect("it is from the table") {
+            Verb::Basic(id) => return self.basic(id, spec),
+            Verb::Unlink => self.multi_key(CommandId::Del, spec),
+            Verb::AclContainer | Verb::ScriptContainer => Step::refused(&name(spec)),
+            Verb::Update(verb) => self.update(verb, spec),
+            Verb::Script(verb) => self.script(verb, spec),
+            Verb::Access(AccessVerb::Hello) => self.hello(),
+            Verb::Access(AccessVerb::ClientKill) => {
+                return self.client_command(ClientSubcommand::Kill, &name(spec));
+            }
+            Verb::Access(verb) => access_command(verb, spec),
+            Verb::Admin(verb) => admin_command(verb),
+            _ => panic!("the oracle does not know what to expect of {}", spec.name),
+        }]
+    }
+
+    fn basic(&mut self, id: CommandId, spec: &CommandSpec) -> Vec<Step> {
         use CommandId as Id;
         let name = name(spec);
         let with = |words: &[&str], expect| Step::new(&[&name, words].concat(), expect);
         let (ok, refused) = (Step::ok(&[]).expect, Expect::Error("ERR"));
-        vec![match spec.word {
+        vec![match id {
             Id::Get => self.read(spec, Query::Value),
             Id::Strlen => self.read(spec, Query::Length),
             Id::Type => self.read(spec, Query::Type),
@@ -136,10 +157,9 @@ impl Oracle {
             Id::Left(unit) => self.read(spec, Query::Ttl(unit)),
             Id::Ends(unit) => self.read(spec, Query::ExpiryTime(unit)),
             Id::GetRange => self.get_range(spec),
-            Id::Set if spec.name != "set" => self.conditional(spec),
             Id::Watch => return self.watch(),
             Id::Set | Id::SetFor(_) => self.set(spec),
-            Id::Mget | Id::Exists | Id::Del | Id::Mset => self.multi_key(spec),
+            Id::Mget | Id::Exists | Id::Del | Id::Mset => self.multi_key(id, spec),
             Id::Scan => self.next_scan(),
             Id::RecordsRestore => self.restore(),
             Id::ClusterAbout(which) => self.cluster_command(which, &name),
@@ -148,8 +168,7 @@ impl Oracle {
             Id::Reset => return self.reset(),
             Id::Quit => return vec![with(&[], Expect::Quit), self.invalid(spec).silent()],
             Id::Consistency => self.consistency(),
-            Id::Hello if spec.name == "hello" => self.hello(),
-            Id::Hello => access_command(spec),
+            Id::Hello => self.hello(),
             Id::ConfigGet => self.config_get(),
             Id::Ping | Id::Echo => with(&["a\r\nb"], Expect::Reply(bulk("a\r\nb"))),
             Id::Time => with(&[], Expect::Time),
@@ -187,7 +206,7 @@ impl Oracle {
         let (key, value) = (self.key(), self.value());
         let write = |ttl| Expect::Write(vec![(key.clone(), value.clone())], ttl);
         let count = pick(&[1, 300, 1_000_000], &mut self.random);
-        if let CommandId::SetFor(unit) = spec.word {
+        if let Some(Verb::Basic(CommandId::SetFor(unit))) = spec.verb() {
             let words = [spec.name, &key, &count.to_string(), &value];
             return Step::new(&words, write(Ttl::After(count * millis(unit))));
         }
@@ -202,13 +221,13 @@ impl Oracle {
     }
 
     /// Generates a command with several keys, which may repeat.
-    fn multi_key(&mut self, spec: &CommandSpec) -> Step {
+    fn multi_key(&mut self, id: CommandId, spec: &CommandSpec) -> Step {
         let count = pick(&[1, 1, 2, 3, 5, 20], &mut self.random);
         let keys: Vec<String> = (0..count).map(|_| self.key()).collect();
         let mut distinct = keys.clone();
         distinct.sort_unstable();
         distinct.dedup();
-        let expect = match spec.word {
+        let expect = match id {
             CommandId::Mget => Expect::Mget(keys.clone()),
             CommandId::Exists => Expect::Exists(keys.clone()),
             CommandId::Del => Expect::Del(distinct),
@@ -346,12 +365,20 @@ impl Oracle {
 }
 
 /// Generates AUTH or an ACL command, for a node without users. The AccessControl drill covers one that has some.
-fn access_command(spec: &CommandSpec) -> Step {
-    match spec.name {
-        "auth" => Step::ok(&["AUTH", "default", "anything"]),
-        "acl" | "acl|load" => Step::refused(&name(spec)),
-        "acl|whoami" => Step::new(&name(spec), Expect::Reply(bulk("default"))),
+fn access_command(verb: AccessVerb, spec: &CommandSpec) -> Step {
+    match verb {
+        AccessVerb::Auth => Step::ok(&["AUTH", "default", "anything"]),
+        AccessVerb::AclLoad => Step::refused(&name(spec)),
+        AccessVerb::AclWhoAmI => Step::new(&name(spec), Expect::Reply(bulk("default"))),
         _ => Step::new(&name(spec), Expect::Success),
+    }
+}
+
+#[warn(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+fn admin_command(verb: AdminVerb) -> Step {
+    match verb {
+        AdminVerb::RingUpgrade => Step::refused(&["ring", "upgrade", "?"]),
+        _ => panic!("the oracle does not know what to expect of {verb:?}"),
     }
 }
 

@@ -4,7 +4,10 @@
 use harness::violation::Violation;
 use kv::{
     core::{quorum::Level, ring::RING_SIZE},
-    resp::table::spec::CommandSpec,
+    resp::table::{
+        spec::CommandSpec,
+        verb::{ScriptVerb as Script, UpdateVerb as Update},
+    },
 };
 
 use super::{
@@ -14,6 +17,10 @@ use super::{
 use crate::{generate::keys::in_slot, servers::client::reply_parser::Reply};
 
 const UNKNOWN_SCRIPT: &str = "0123456789012345678901234567890123456789";
+
+fn integer(number: i64) -> Expect {
+    Expect::Reply(Reply::Integer(number))
+}
 
 impl Oracle {
     /// Returns what to expect of a command that needs conditional writes.
@@ -28,38 +35,55 @@ impl Oracle {
             && self.setup.config.allows_conditional_writes()
     }
 
-    /// Generates a command that shares SET's id.
-    pub(super) fn conditional(&mut self, spec: &CommandSpec) -> Step {
+    fn unused_key(&mut self) -> String {
         self.serial += 1;
-        let key = &format!("{{new{KEY_MARK}{}", self.serial);
-        let (integer, null) = (
-            |number| Expect::Reply(Reply::Integer(number)),
-            Expect::Read(key.clone(), Query::Value),
-        );
-        let (args, expect): (&[&str], _) = match spec.name {
-            "incr" => (&[key], integer(1)),
-            "decr" => (&[key], integer(-1)),
-            "incrby" => (&[key, "5"], integer(5)),
-            "decrby" => (&[key, "5"], integer(-5)),
-            "incrbyfloat" => (&[key, "0.5"], Expect::Reply(Reply::Bulk("0.5".into()))),
-            "setnx" => (&[key, "v"], integer(1)),
-            "getset" => (&[key, "v"], null),
-            "getdel" | "getex" => (&[key], null),
-            "append" => (&[key, "ab"], integer(2)),
-            "setrange" => (&[key, "3", "ab"], integer(5)),
-            "expire" | "pexpire" | "expireat" | "pexpireat" => (&[key, "9"], integer(0)),
-            "persist" => (&[key], integer(0)),
-            "eval" => (&["INCR KEY\nINCR KEY", "1", key], integer(2)),
-            "eval_ro" => (&["EXISTS KEY", "1", key], integer(0)),
-            "evalsha" | "evalsha_ro" => (&[UNKNOWN_SCRIPT, "1", key], Expect::Error("NOSCRIPT")),
-            "script" => (&[], Expect::Error("ERR")),
-            "script|load" => (&["PING"], Expect::Success),
-            "script|exists" => {
+        format!("{{new{KEY_MARK}{}", self.serial)
+    }
+
+    #[warn(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+    pub(super) fn update(&mut self, verb: Update, spec: &CommandSpec) -> Step {
+        let key = &self.unused_key();
+        let null = Expect::Read(key.clone(), Query::Value);
+        let (args, expect): (&[&str], _) = match verb {
+            Update::Incr => (&[key], integer(1)),
+            Update::Decr => (&[key], integer(-1)),
+            Update::IncrBy => (&[key, "5"], integer(5)),
+            Update::DecrBy => (&[key, "5"], integer(-5)),
+            Update::IncrByFloat => (&[key, "0.5"], Expect::Reply(Reply::Bulk("0.5".into()))),
+            Update::SetNx => (&[key, "v"], integer(1)),
+            Update::GetSet => (&[key, "v"], null),
+            Update::GetDel | Update::GetEx => (&[key], null),
+            Update::Append => (&[key, "ab"], integer(2)),
+            Update::SetRange => (&[key, "3", "ab"], integer(5)),
+            Update::Expire | Update::PExpire | Update::ExpireAt | Update::PExpireAt => {
+                (&[key, "9"], integer(0))
+            }
+            Update::Persist => (&[key], integer(0)),
+            _ => panic!("the oracle does not know what to expect of {verb:?}"),
+        };
+        self.conditional(spec, args, expect)
+    }
+
+    #[warn(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+    pub(super) fn script(&mut self, verb: Script, spec: &CommandSpec) -> Step {
+        let key = &self.unused_key();
+        let (args, expect): (&[&str], _) = match verb {
+            Script::Eval => (&["INCR KEY\nINCR KEY", "1", key], integer(2)),
+            Script::EvalRo => (&["EXISTS KEY", "1", key], integer(0)),
+            Script::EvalSha | Script::EvalShaRo => {
+                (&[UNKNOWN_SCRIPT, "1", key], Expect::Error("NOSCRIPT"))
+            }
+            Script::Load => (&["PING"], Expect::Success),
+            Script::Exists => {
                 (&[UNKNOWN_SCRIPT], Expect::Reply(Reply::Array(vec![Reply::Integer(0)])))
             }
-            "script|flush" => (&[], Step::ok(&[]).expect),
-            other => panic!("the oracle does not know what to expect of {other}"),
+            Script::Flush => (&[], Step::ok(&[]).expect),
+            _ => panic!("the oracle does not know what to expect of {verb:?}"),
         };
+        self.conditional(spec, args, expect)
+    }
+
+    fn conditional(&self, spec: &CommandSpec, args: &[&str], expect: Expect) -> Step {
         let words = [&Vec::from_iter(spec.name.split('|')), args].concat();
         Step { is_conditional: true, ..Step::new(&words, self.if_allowed(expect)) }
     }

@@ -1,0 +1,92 @@
+//! Typed views of the released types that cannot grow.
+//!
+//! A conditional command travels as a put of a key that starts with [`KEY_PREFIX`]. Its value is the text of the command:
+//! `set 7`, `setnx 7`, `ifeq 7 8`, `del` or `incr`, with any further words that make it unique. The scheduler's timers travel
+//! as those of a shard that no node has.
+
+use std::fmt::Display;
+
+use kv::{
+    core::{
+        env::{Request, ShardTimer},
+        quorum::Level,
+    },
+    node::Alarm,
+};
+
+use crate::scenario::{
+    Action,
+    conditional::{KEY_PREFIX, Op, is_conditional_key},
+};
+
+/// Returns a key for conditional commands.
+pub(crate) fn conditional_key(name: impl Display) -> String {
+    format!("{KEY_PREFIX}{name}")
+}
+
+impl Op {
+    /// Encodes the operation. `label` makes one without a new value unique.
+    pub(crate) fn to_action(self, key: String, label: impl Display, level: Level) -> Action {
+        let text = match self {
+            Self::Get => return Action::Get(key, level),
+            Self::Set(new) => format!("set {new}"),
+            Self::SetIfAbsent(new) => format!("setnx {new}"),
+            Self::SetIfEqual(old, new) => format!("ifeq {old} {new}"),
+            Self::Delete => format!("del {label}"),
+            Self::Increment => format!("incr {label}"),
+            Self::Unlink | Self::Persist | Self::SetExpiring(_) | Self::Expire => {
+                unreachable!("scenarios have no {self:?}")
+            }
+        };
+        Action::Put(key, text, level)
+    }
+
+    /// Returns the write that an action stands for, if its key is one of conditional commands.
+    pub(crate) fn of(action: &Action) -> Option<Self> {
+        let Action::Put(key, text, _) = action else { return None };
+        Self::decode(key, text)
+    }
+
+    /// Like [`Op::of`], for the action's request.
+    pub(crate) fn of_request(request: &Request) -> Option<Self> {
+        let Request::Put { key, value: Some(value), .. } = request else { return None };
+        Self::decode(&key.text(), &value.text())
+    }
+
+    fn decode(key: &str, text: &str) -> Option<Self> {
+        let mut words = is_conditional_key(key).then(|| text.trim_end_matches('!').split(' '))?;
+        let name = words.next()?;
+        let mut number = || words.next()?.parse().ok();
+        Some(match name {
+            "set" => Self::Set(number()?),
+            "setnx" => Self::SetIfAbsent(number()?),
+            "ifeq" => Self::SetIfEqual(number()?, number()?),
+            "del" => Self::Delete,
+            "incr" => Self::Increment,
+            _ => return None,
+        })
+    }
+}
+
+/// A timer of a node's scheduler, which the node never sees.
+#[derive(Clone, Copy, Debug, strum::IntoStaticStr)]
+pub(crate) enum SchedulerTimer {
+    #[strum(serialize = "run batch")]
+    RunBatch,
+    #[strum(serialize = "end preemption")]
+    EndPreemption,
+}
+
+impl SchedulerTimer {
+    /// Returns the timer that an alarm stands for, unless it is one of the node.
+    pub(crate) fn of(alarm: Alarm) -> Option<Self> {
+        [Self::RunBatch, Self::EndPreemption].into_iter().find(|timer| timer.alarm() == alarm)
+    }
+
+    pub(crate) fn alarm(self) -> Alarm {
+        match self {
+            Self::RunBatch => Alarm::Shard(u16::MAX, ShardTimer::Hedge),
+            Self::EndPreemption => Alarm::Shard(u16::MAX, ShardTimer::Timeout),
+        }
+    }
+}
