@@ -69,7 +69,7 @@ fn build() -> PathBuf {
         // Select the entire workspace and a small example too. Otherwise cargo would rebuild the binary's dependencies
         // with fewer features than the tests enable.
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
-        .args(["build", "--quiet", "--bin", "orrery", "--example", "syncs"])
+        .args(["build", "--quiet", "--bin", "orrery", "--example", "client"])
         .arg("--message-format=json")
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

@@ -36,14 +36,14 @@ const LAYERS: [(&str, &str, &str); 8] = [
     (
         "kv/src",
         "core",
-        "canonical time < types < node_map record < ring < message quorum store < env < clock detector session topology < shard < conditional",
+        "canonical time < types < node_map record < ring < message quorum store < env < compat < clock detector session topology < shard < conditional",
     ),
     (
         "kv/src",
         "core/shard",
         "config < state < clock_probe lag rebalance repair replica < coordinator < step",
     ),
-    ("kv/src", "node", "config sync < pause < io < durability < state < exec"),
+    ("kv/src", "node", "config sync < pause < io < compat durability < state < exec"),
     ("kv/src", "resp", "codec error glob < ttl < table < command < acl"),
     (
         "kv/src",
@@ -54,7 +54,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
     (
         "sim/src",
         "",
-        "adapter coverage < scenario < text < system < generate properties < invariants operator servers < judge runner < commands story < bin",
+        "adapter coverage < scenario < compat text < system < generate properties < invariants operator servers < judge runner < commands story < bin",
     ),
     (
         "sim/harness/src",
@@ -77,6 +77,17 @@ const PACKAGES: [&str; 10] = [
 ];
 /// Crates that the harness and the bug-planting tools must not import: those that they test, and madsim.
 const FORBIDDEN_CRATES: [&str; 4] = ["kv", "sim", "model", "madsim"];
+/// The released variants and fields that carry several meanings, each with the only modules that may name it.
+const CARRIERS: [(&str, &[&str]); 7] = [
+    ("Body::Gossip", &["kv/src/core/compat"]),
+    ("HintsOver", &["kv/src/core/compat", "kv/src/core/env"]),
+    // A model runs no `Node`, so its alarms have only their plain meanings.
+    ("Alarm::Shard", &["kv/src/node/compat.rs", "sim/src/compat.rs", "model"]),
+    (".word ", &[]),
+    ("body.name() ==", &[]),
+    ("KEY_PREFIX", &["sim/src/compat.rs", "sim/src/scenario/conditional.rs"]),
+    ("\"annotation\"", &["sim/harness/src/events/annotation.rs"]),
+];
 /// The maximum length of a file before its tests, and of a function.
 const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 60;
@@ -343,6 +354,21 @@ fn harness_imports_bypass_the_crate_root() {
 }
 
 #[test]
+fn only_compat_modules_name_a_carrier() {
+    for (path, _) in PACKAGES.into_iter().flat_map(|dir| package(dir).into_values()) {
+        let text = fs::read_to_string(&path).unwrap();
+        let code = text.split("mod tests {").next().unwrap().replace([',', ';'], " ");
+        for (carrier, allowed) in CARRIERS {
+            let is_allowed = allowed.iter().any(|it| path.starts_with(root().join(it)));
+            assert!(
+                is_allowed || !code.contains(carrier),
+                "{path:?} has `{carrier}`: use its typed view"
+            );
+        }
+    }
+}
+
+#[test]
 fn source_directories_have_few_entries() {
     let sources =
         PACKAGES.into_iter().chain(["kv/examples", "kv/tests", "sim/tests", "tests/tests"]);
@@ -350,7 +376,7 @@ fn source_directories_have_few_entries() {
     let mut counts: BTreeMap<PathBuf, usize> = BTreeMap::new();
     for path in entries.map(|entry| entry.expect("the directory is readable").into_path()) {
         let stem = path.file_stem().expect("an entry has a name");
-        if !["lib", "main", "mod", "aliases", "tests"].iter().any(|name| stem == *name) {
+        if !["lib", "main", "mod", "aliases", "compat", "tests"].iter().any(|name| stem == *name) {
             *counts.entry(path.parent().expect("an entry has a parent").into()).or_default() += 1;
         }
     }

@@ -175,12 +175,8 @@ fn ci_tier(sim: &str, lints: &str) -> Vec<Step> {
         processes("tools", Store, format!("--test * -- {}", TOOL_TESTS.join(" "))),
         clippy("clippy-core", Store, "-p kv --no-default-features"),
         // Naming an example gives the dependencies their test features, so clippy's build is reused.
-        Step::new(
-            "doc",
-            Store,
-            "doc --quiet --no-deps --workspace --lib --bins --example ring_speed",
-        )
-        .env("RUSTDOCFLAGS", "-D warnings"),
+        Step::new("doc", Store, "doc --quiet --no-deps --workspace --lib --bins --example client")
+            .env("RUSTDOCFLAGS", "-D warnings"),
         fuzz("fuzz", Store, "--target-dir target"),
         Step::tests(
             "sweep-tests",
