@@ -7,11 +7,7 @@ use proptest::{
     prelude::any,
     test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner},
 };
-use sim::{
-    commands::fuzz::{self, TARGETS},
-    generate::from_bytes,
-    runner::nodes::run_caught,
-};
+use sim::{commands::fuzz, generate::from_bytes, runner::nodes::run_caught};
 
 /// proptest shrinks a failing input, which is then saved as a scenario file like any other failure.
 #[test]
@@ -37,7 +33,7 @@ fn scenarios_from_arbitrary_bytes_pass() {
 #[test]
 fn fuzz_corpus_files_pass_their_targets() {
     let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus");
-    for (name, target) in sim::fuzz::TARGETS {
+    for (name, target) in sim::commands::fuzz::TARGETS {
         let dir = corpora.join(name);
         let mut files: Vec<_> =
             fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
