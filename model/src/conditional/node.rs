@@ -237,7 +237,8 @@ fn route(from: NodeId, slot: Slot, payload: Payload) -> Option<Local> {
         }
         Payload::Shard(message) => match message.body.payload() {
             compat::Payload::Batch(_) | compat::Payload::BatchAck(_) => Local::Batch(from, message),
-            _ => return None,
+            compat::Payload::Topology(_) => return None,
+            other => unreachable!("the model does not route {other:?}"),
         },
     })
 }

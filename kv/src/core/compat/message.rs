@@ -14,6 +14,16 @@ use crate::core::{
     types::OpId,
 };
 
+/// The newest version of the peer protocol.
+///
+/// | version | adds |
+/// | --- | --- |
+/// | 16 | the handshake and the messages of `wire` |
+/// | 17 | each side's `Lineage`; `Status` frames from the acceptor to the dialer |
+/// | 18 | links from a member at a new address; `Vitals` with each status; `RingSettings` in a join request |
+/// | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
+/// | 20 | fetches: batched reads from a coordinator that is not a replica |
+pub(crate) const NEWEST_PROTOCOL: u16 = 20;
 /// The bytes to reserve for a short tagged message.
 const TYPICAL_MESSAGE_BYTES: usize = 32;
 
@@ -123,7 +133,9 @@ impl Body {
         bytes.extend([0, tag as u8]);
         canonical::append(header, &mut bytes).expect("encoding into a Vec cannot fail");
         items.into_iter().for_each(|item| bytes.extend_from_slice(item));
-        Self::Gossip(bytes)
+        let body = Self::Gossip(bytes);
+        debug_assert!(body.min_protocol() <= NEWEST_PROTOCOL, "{tag:?} needs a newer protocol");
+        body
     }
 
     /// Returns the operation id of a single-key request or response.

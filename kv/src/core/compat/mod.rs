@@ -6,6 +6,8 @@
 mod journal;
 mod message;
 
+#[cfg(feature = "server")]
+pub(crate) use self::message::NEWEST_PROTOCOL;
 pub(crate) use self::{journal::ItemTag, message::MessageTag};
 pub use self::{
     journal::{EncodedItem, JournalItem},

@@ -89,17 +89,28 @@ impl Shard {
         }
     }
 
-    /// Handles peers' batches and their acknowledgements.
+    /// Handles peers' tagged messages: batches, and their acknowledgements.
     #[doc(hidden)]
     pub fn handle_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
         self.on_batches(messages, env);
         for (from, Message { epoch, body }) in messages {
-            if let Payload::BatchAck(encoded) = body.payload()
-                && let Some((mut ack, fetched)) = encoded.decode()
-                && self.check_epoch(*from, *epoch, None, env)
-            {
-                ack.items |= self.on_fetched(*from, ack.first, fetched, env);
-                self.on_batch_ack(*from, ack, env);
+            match body.payload() {
+                Payload::BatchAck(encoded) => {
+                    if let Some((mut ack, fetched)) = encoded.decode()
+                        && self.check_epoch(*from, *epoch, None, env)
+                    {
+                        ack.items |= self.on_fetched(*from, ack.first, fetched, env);
+                        self.on_batch_ack(*from, ack, env);
+                    }
+                }
+                // Batches are served together, above. The node routes the others elsewhere.
+                Payload::Batch(_)
+                | Payload::KeyRequest(_)
+                | Payload::Shard(_)
+                | Payload::Topology(_)
+                | Payload::Swim(_)
+                | Payload::Register(_)
+                | Payload::Script(_) => {}
             }
         }
     }

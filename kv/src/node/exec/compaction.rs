@@ -117,10 +117,18 @@ fn live_part(shard: &Shard, entry: Entry) -> Option<Entry> {
         return held.map(|held| Entry::Record(key.clone(), held));
     }
     let is_held = |key: &Key, record| shard.version(key.as_bytes()) == Some(record);
-    let is_live = match &entry {
-        Entry::Record(key, record) => is_held(key, record.version),
-        Entry::Hint(owner, key, hint) => shard.hint_for(*owner, key) == Some(hint),
-        _ => unreachable!("a shard has no other entries"),
+    let is_live = match entry.item() {
+        JournalItem::Record(key, record) => is_held(key, record.version),
+        JournalItem::Hint(owner, key, hint) => shard.hint_for(owner, key) == Some(hint),
+        JournalItem::Purged(..)
+        | JournalItem::Dropped(..)
+        | JournalItem::HintsDropped(..)
+        | JournalItem::Register(..)
+        | JournalItem::Opened(..)
+        | JournalItem::Member(..)
+        | JournalItem::ClockFloor(..)
+        | JournalItem::Ring(..)
+        | JournalItem::Acceptor(..) => false,
     };
     is_live.then_some(entry)
 }

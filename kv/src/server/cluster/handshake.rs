@@ -2,20 +2,13 @@
 //!
 //! The dialer greets with its newest version. A node that does not speak it refuses with the newest version that it has
 //! in common, and the dialer connects again with that one. Every release speaks [`PROTOCOL`] 16, which is also the version
-//! of bootstrap requests.
-//!
-//! | version | adds |
-//! | --- | --- |
-//! | 16 | the handshake and the messages of [`wire`] |
-//! | 17 | each side's [`Lineage`]; [`Status`] frames from the acceptor to the dialer |
-//! | 18 | links from a member at a new address; [`Vitals`](crate::server::state::status::Vitals) with each status; [`RingSettings`] in a join request |
-//! | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
-//! | 20 | fetches: batched reads from a coordinator that is not a replica |
+//! of bootstrap requests. [`NEWEST`] lists the versions.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use crate::core::compat::NEWEST_PROTOCOL as NEWEST;
 use crate::{
     core::{canonical, ring::Ring},
     server::{
@@ -25,8 +18,6 @@ use crate::{
     wire::{self, Greeting, Hello, Join, PROTOCOL, Purpose, Refusal},
 };
 
-/// The newest version of the peer protocol.
-pub const NEWEST: u16 = 20;
 /// The version that added lineages and status frames.
 const WITH_STATUS: u16 = 17;
 /// The version that added address changes, vitals and the settings of a joiner.

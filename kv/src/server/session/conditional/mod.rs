@@ -103,7 +103,7 @@ impl Session {
         let server = &self.handle.as_ref().ok_or(LOADING)?.server;
         server.check_conditional_writes().map_err(|reason| match spec.verb {
             // Clients fall back to other commands when they see this text.
-            Verb::Update(_) | Verb::Script(_) => {
+            Verb::Update(_) | Verb::Script(_) | Verb::Admin(_) => {
                 CommandError::Refused(excerpt(args.get(0)), reason).to_string()
             }
             _ => format!("ERR {reason}; nothing was done"),
