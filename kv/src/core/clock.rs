@@ -259,7 +259,8 @@ impl ClockGuard {
         if peers == 0 {
             return Ok(());
         }
-        if !self.has_measured(peers) {
+        // The measurements say nothing about a clock that has jumped since, whether or not the shard has noticed that yet.
+        if !self.has_measured(peers) || self.base.is_some_and(|base| self.has_jumped(base, env)) {
             return Err(ClockError::NotCompared);
         }
         let max_offset = self.max_offset();
