@@ -58,7 +58,7 @@ pub mod world;
 #[cfg(feature = "model")]
 pub use self::model::Model;
 pub use self::{
-    check::{linearizability, order, spec, spec::Spec, violation},
+    check::{linearizability, monitor, order, spec, spec::Spec, violation},
     events::{annotation, log, trace},
     explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
     input::{fault, plan, scenario},

@@ -1,6 +1,7 @@
 //! Checkers of histories, which need no simulator, and their violations.
 
 pub mod linearizability;
+pub mod monitor;
 pub mod order;
 pub mod spec;
 pub mod violation;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, hash_map::Entry};
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-use crate::record::tally::Tally;
+use crate::record::tally::{Gate, Tally};
 
 /// The pairwise coverage of a set of runs.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +43,25 @@ impl Novelty {
         new
     }
 
+    /// Names each pair of one assertion from `left` and one from `right` that no run has met together.
+    pub fn missing_pairs(&self, left: &[Gate], right: &[Gate]) -> Vec<String> {
+        let indices = |gate: &Gate| -> Vec<u32> {
+            let names = gate.any_of.iter().map(|name| format!("{:?} {name}", gate.topic));
+            names.filter_map(|name| self.names.get(&name).copied()).collect()
+        };
+        let is_met = |one: &Gate, other: &Gate| {
+            let others = indices(other);
+            indices(one)
+                .into_iter()
+                .any(|a| others.iter().any(|b| self.pairs.contains_key(&(a.min(*b), a.max(*b)))))
+        };
+        let pairs = left.iter().flat_map(|one| right.iter().map(move |other| (one, other)));
+        pairs
+            .filter(|(one, other)| !is_met(one, other))
+            .map(|(one, other)| format!("{} with {}", one.name(), other.name()))
+            .collect()
+    }
+
     /// Returns the number of distinct pairs covered.
     pub fn pairs(&self) -> usize {
         self.pairs.len()
@@ -57,7 +76,7 @@ impl Novelty {
     }
 
     /// Adds the coverage of `other`, whose runs must be distinct from these.
-    pub(crate) fn merge(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         self.runs += other.runs;
         let indices: FxHashMap<u32, u32> =
             other.names.iter().map(|(name, index)| (*index, self.index(name.clone()))).collect();
@@ -145,5 +164,18 @@ mod tests {
         let new = (0..2_000).filter(|_| novelty.clone().add(999, &next()) > 0).count();
         let observed = new as f64 / 2_000.0;
         assert!((share - observed).abs() < 0.05, "estimated {share}, observed {observed}");
+    }
+
+    #[test]
+    fn pair_is_missing_unless_one_run_has_both() {
+        let mut novelty = Novelty::default();
+        for (seed, names) in (0..).zip([["a", "b"], ["b", "c"]]) {
+            let mut tally = Tally::default();
+            names.into_iter().for_each(|name| tally.sometimes(name));
+            novelty.add(seed, &tally);
+        }
+        let gates =
+            ["a", "b", "c", "d"].map(|name| Gate::new(crate::record::tally::Topic::Event, name));
+        assert_eq!(novelty.missing_pairs(&gates[..1], &gates[1..]), ["a with c", "a with d"]);
     }
 }

@@ -30,6 +30,13 @@ pub fn subset<T: Clone>(items: &[T], random: &mut Random) -> Vec<T> {
     if chosen.is_empty() { vec![pick(items, random)] } else { chosen }
 }
 
+/// Draws the features of a run, in their order. Some runs get few, so that no feature masks another's bug, and some get many,
+/// so that they interact. [`Novelty::missing_pairs`](crate::novelty::Novelty::missing_pairs) checks that they did.
+pub fn features<T: Clone>(all: &[T], random: &mut Random) -> Vec<T> {
+    let share = pick(&[0.2, 0.35, 0.5], random);
+    all.iter().filter(|_| random.random_bool(share)).cloned().collect()
+}
+
 fn link(random: &mut Random) -> Link {
     let latencies = [(50, 200), (500, 5_000), (1_000, 20_000), (100, 60_000), (100, 100_000)];
     let latency_us = pick(&latencies, random);
