@@ -32,6 +32,9 @@ const MODELS: [&str; 5] = ["put-get", "hints", "tombstones", "quorum-again", "ri
 /// Full optimization pays off: the engines are built once and run for hours.
 const FAST: [&str; 2] = ["--config", "profile.release.opt-level=3"];
 
+/// A short run does not repay that.
+const QUICK: [&str; 2] = ["--config", "profile.release.codegen-units=16"];
+
 /// Unit tests run with these checks, as in a normal test build.
 const CHECKED: [&str; 4] = [
     "--config",
@@ -104,38 +107,26 @@ struct RunResult {
 /// # Errors
 ///
 /// A build fails, or an engine fails without a mutant.
-pub fn all(tree: &Path, progress: impl Fn(String)) -> Result<Vec<Engine>> {
+pub fn all(tree: &Path, simulation_only: bool, progress: impl Fn(String)) -> Result<Vec<Engine>> {
     progress("compiling".into());
-    let (mut command, built) = cargo(tree, "build", MADSIM, "target");
-    command.args(FAST).args(["-p", "sim", "-p", "model", "--bin", "sim", "--bin", "model"]);
-    succeeds(command.output().context("cannot run cargo")?)?;
-    let unit =
-        test(tree, &[&["-p", "kv", "--no-default-features", "--lib"], &CHECKED[..]].concat())?;
-    let trace = test(tree, &["-p", "model", "--test", "trace"])?;
-    let costs = test(tree, &["-p", "sim", "--test", "costs"])?;
-    let words = |args: &[&str]| args.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let seeds = SEEDS.to_string();
-    let sweep = words(&["--jobs", "1", "--stop-at-first", "--json", "--seeds", &seeds]);
-    let explore = words(&["--threads", "1", "--stop-at-first", "--json"]);
-    let tests = words(&["--test-threads=1", "--exact"]);
-    // Copy the binaries, because `cargo sim bugs` builds into the same directory.
-    let own = |program: &str| -> Result<PathBuf> {
-        let copy = tree.join(format!("judge-{program}"));
-        fs::copy(built.join(program), &copy).with_context(|| copy.display().to_string())?;
-        Ok(copy)
+    let sim = program(tree, "sim", if simulation_only { &QUICK } else { &FAST })?;
+    let sweep = |name, is_slow, flags: &str| {
+        let arguments = format!("--jobs 1 --stop-at-first --json --seeds {flags}");
+        (
+            name,
+            is_slow,
+            "",
+            sim.clone(),
+            arguments.split(' ').map(String::from).collect(),
+            Vec::new(),
+        )
     };
-    let (sim, models) = (own("sim")?, own("model")?);
-    let (of_unit, of_trace) = (listed(&unit, "")?, listed(&trace, "each_step")?);
-    let of_costs = listed(&costs, "")?;
-    let engines = [
-        ("unit", false, "", unit, tests.clone(), of_unit),
-        ("simulation", false, "", sim, sweep, Vec::new()),
-        ("model", false, "", models.clone(), explore.clone(), words(&MODELS)),
-        ("trace", false, "", trace, tests.clone(), of_trace),
-        ("costs", true, "", costs, tests, of_costs),
-        ("model of Paxos", true, "/topology/", models.clone(), explore.clone(), words(&["paxos"])),
-        ("model of restarts", true, "/shard/", models, explore, words(&["restart"])),
-    ];
+    let mut engines = vec![sweep("simulation", false, &SEEDS.to_string())];
+    if !simulation_only {
+        engines.extend(tests_and_models(tree)?);
+    }
+    engines.push(sweep("dense simulation", true, "300 --dense"));
+    engines.push(sweep("full servers", true, "50 --world full --focused"));
     let mut all = Vec::new();
     for (name, is_slow, path_filter, program, arguments, parts) in engines {
         progress(format!("{name}: without a mutant"));
@@ -151,6 +142,41 @@ pub fn all(tree: &Path, progress: impl Fn(String)) -> Result<Vec<Engine>> {
         all.push(engine);
     }
     Ok(all)
+}
+
+/// An engine's name, whether it is slow, its path filter, its program, its arguments and its parts.
+type Recipe = (&'static str, bool, &'static str, PathBuf, Vec<String>, Vec<String>);
+
+/// Builds the engines other than the simulations.
+fn tests_and_models(tree: &Path) -> Result<[Recipe; 6]> {
+    let models = program(tree, "model", &FAST)?;
+    let unit =
+        test(tree, &[&["-p", "kv", "--no-default-features", "--lib"], &CHECKED[..]].concat())?;
+    let trace = test(tree, &["-p", "model", "--test", "trace"])?;
+    let costs = test(tree, &["-p", "sim", "--test", "costs"])?;
+    let words = |args: &[&str]| args.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let explore = words(&["--threads", "1", "--stop-at-first", "--json"]);
+    let tests = words(&["--test-threads=1", "--exact"]);
+    let (of_unit, of_trace) = (listed(&unit, "")?, listed(&trace, "each_step")?);
+    let of_costs = listed(&costs, "")?;
+    Ok([
+        ("unit", false, "", unit, tests.clone(), of_unit),
+        ("model", false, "", models.clone(), explore.clone(), words(&MODELS)),
+        ("trace", false, "", trace, tests.clone(), of_trace),
+        ("costs", true, "", costs, tests, of_costs),
+        ("model of Paxos", true, "/topology/", models.clone(), explore.clone(), words(&["paxos"])),
+        ("model of restarts", true, "/shard/", models, explore, words(&["restart"])),
+    ])
+}
+
+/// Builds the program of a package, and returns the path of a copy, which no later build replaces.
+fn program(tree: &Path, name: &str, settings: &[&str]) -> Result<PathBuf> {
+    let (mut command, built) = cargo(tree, "build", MADSIM, "target");
+    command.args(settings).args(["-p", name, "--bin", name]);
+    succeeds(command.output().context("cannot run cargo")?)?;
+    let copy = tree.join(format!("judge-{name}"));
+    fs::copy(built.join(name), &copy).with_context(|| copy.display().to_string())?;
+    Ok(copy)
 }
 
 /// Lists the tests of a binary whose names contain `filter`.

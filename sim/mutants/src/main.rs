@@ -23,7 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Parser;
 use harness::text;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -45,6 +45,12 @@ struct Cli {
     /// Seed that selects the sample.
     #[arg(long, default_value_t = 0)]
     seed: u64,
+    /// Mutate only the files whose paths contain one of these words, separated by commas.
+    #[arg(long, value_name = "WORDS", value_delimiter = ',')]
+    files: Vec<String>,
+    /// Test with the simulations alone, which build much sooner.
+    #[arg(long)]
+    simulation_only: bool,
     /// Start no more mutants after this many minutes.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: Option<u64>,
@@ -74,8 +80,9 @@ fn run(cli: &Cli) -> Result<bool> {
     let root = root()?;
     let tree = root.join("target/bugs/mutants");
     let drawn = usize::try_from(cli.draw)?;
-    let draw = mutants::draw(&root, drawn, cli.seed)?;
+    let draw = mutants::draw(&root, &cli.files, drawn, cli.seed)?;
     let candidates = draw.candidates;
+    ensure!(candidates > 0, "no file of the core with code to mutate matches --files");
     let cache = root.join("target/bugs/mutants.json");
     let cache = VerdictCache::read(&cache, digest(&root)?, cli.anew);
     let bar = if cli.json { ProgressBar::hidden() } else { ProgressBar::new(0) };
@@ -83,7 +90,7 @@ fn run(cli: &Cli) -> Result<bool> {
     bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);
     bar.enable_steady_tick(Duration::from_millis(200));
     let mutants = mutants::plant(&root, &tree, draw, |stage| bar.set_message(stage))?;
-    let engines = checkers::all(&tree, |stage| bar.set_message(stage))?;
+    let engines = checkers::all(&tree, cli.simulation_only, |stage| bar.set_message(stage))?;
     bar.set_length(mutants.len() as u64);
     let reasons = root.join("sim/mutants/survivors.txt");
     let reasons = fs::read_to_string(&reasons).with_context(|| reasons.display().to_string())?;

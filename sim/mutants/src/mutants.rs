@@ -73,9 +73,11 @@ fn number(text: &str) -> u64 {
 /// # Errors
 ///
 /// A file cannot be read.
-pub fn draw(root: &Path, count: usize, seed: u64) -> Result<Sample> {
+pub fn draw(root: &Path, words: &[String], count: usize, seed: u64) -> Result<Sample> {
     let (mut all, mut texts) = (Vec::new(), BTreeMap::new());
-    for file in files(root, CORE)? {
+    let is_selected =
+        |file: &String| words.is_empty() || words.iter().any(|word| file.contains(word));
+    for file in files(root, CORE)?.into_iter().filter(is_selected) {
         let text = fs::read_to_string(root.join(&file)).with_context(|| file.clone())?;
         let sites = sites::find(&text).with_context(|| file.clone())?;
         let without_tests = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();

@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn every_survivor_explanation_matches_a_mutant() -> Result<()> {
-        let drawn = draw(&planted::tree::root()?, usize::MAX, 0)?;
+        let drawn = draw(&planted::tree::root()?, &[], usize::MAX, 0)?;
         let places: BTreeSet<String> = drawn.mutants.iter().map(Mutant::place).collect();
         let reasons = reasons(include_str!("../survivors.txt"));
         let missing: Vec<&String> =
