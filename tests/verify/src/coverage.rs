@@ -67,7 +67,7 @@ const ENGINES: [Engine; 5] = [
 ];
 
 /// Whether each line ran, by file and line number.
-type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
+pub type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
 
 /// Runs all engines, and writes the coverage report.
 ///
@@ -76,10 +76,7 @@ type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
 /// A build fails, or the LLVM tools cannot be installed.
 pub fn run(root: &Path) -> Result<()> {
     let root = &root.canonicalize().context("the workspace")?;
-    let target = root.join("target/coverage");
-    let profiles = target.join("profiles");
-    let _ = fs::remove_dir_all(&profiles);
-    fs::create_dir_all(&profiles).with_context(|| profiles.display().to_string())?;
+    let target = fresh_target(root)?;
     let tools = tools()?;
     let instrumented = InstrumentedBuild { root, target: &target, wrapper: wrapper(&target)? };
     let orrery =
@@ -97,7 +94,7 @@ pub fn run(root: &Path) -> Result<()> {
         if !status.success() {
             log(&format!("{}: failed; its coverage is still counted", engine.name));
         }
-        let lines = instrumented.lines(&tools, &name, &objects)?;
+        let lines = instrumented.parse(&instrumented.export(&tools, &name, &objects)?, "DA:")?;
         rows.push((engine.name, count(&lines)));
         for (file, lines) in lines {
             let of_file = all.entry(file).or_default();
@@ -112,8 +109,35 @@ pub fn run(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the directory of the toolchain's LLVM tools, installing them if needed.
+/// Runs the default mix. Returns whether each line ran, and whether each line's branches all went both ways.
+pub fn of_mix(root: &Path) -> Result<(Lines, Lines)> {
+    let (tools, target) = (tools()?, fresh_target(root)?);
+    let instrumented = InstrumentedBuild { root, target: &target, wrapper: wrapper(&target)? };
+    let programs = instrumented.programs(&["build", "-p", "sim", "--bin", "sim"], true, "build")?;
+    // One job, because threads would contend for the counters, and lose counts.
+    let mut sweep =
+        instrumented.cargo(&["run", "-p", "sim", "--bin", "sim", "--", "--jobs", "1"], true, "mix");
+    if !sweep.stdout(Stdio::null()).status()?.success() {
+        log("the mix failed; its coverage is still counted");
+    }
+    let exported = instrumented.export(&tools, "mix", &programs.into_iter().collect())?;
+    Ok((instrumented.parse(&exported, "DA:")?, instrumented.parse(&exported, "BRDA:")?))
+}
+
+/// Returns the directory of the instrumented builds, without the profiles of an earlier run.
+fn fresh_target(root: &Path) -> Result<PathBuf> {
+    let target = root.join("target/coverage");
+    let profiles = target.join("profiles");
+    let _ = fs::remove_dir_all(&profiles);
+    fs::create_dir_all(&profiles).with_context(|| profiles.display().to_string())?;
+    Ok(target)
+}
+
+/// Returns the directory of the LLVM tools: that in LLVM_TOOLS, or else the toolchain's, which are installed if needed.
 fn tools() -> Result<PathBuf> {
+    if let Some(directory) = std::env::var_os("LLVM_TOOLS") {
+        return Ok(directory.into());
+    }
     let rustc_print = |item: &str| -> Result<String> {
         let out = Command::new("rustc").args(["--print", item]).output().context("rustc")?;
         Ok(String::from_utf8_lossy(&out.stdout).trim().to_string())
@@ -123,17 +147,24 @@ fn tools() -> Result<PathBuf> {
     if !directory.join("llvm-cov").exists() {
         let added = Command::new("rustup").args(["component", "add", "llvm-tools"]).status();
         let is_added = added.is_ok_and(|status| status.success());
-        ensure!(is_added, "llvm-cov is missing: run `rustup component add llvm-tools`");
+        ensure!(
+            is_added,
+            "llvm-cov is missing: run `rustup component add llvm-tools`, or set LLVM_TOOLS to a directory with the tools of rustc's LLVM version"
+        );
     }
     Ok(directory)
 }
 
-/// Writes a rustc wrapper that instruments only the workspace's packages, and returns its path.
+/// Writes a rustc wrapper that instruments only the store, and returns its path.
 fn wrapper(target: &Path) -> Result<PathBuf> {
     let path = target.join("rustc");
-    // Memory-map the counters, so that they survive a killed process.
-    let flags = "-Cinstrument-coverage -Cllvm-args=-runtime-counter-relocation";
-    fs::write(&path, format!("#!/bin/sh\nexec \"$@\" {flags}\n"))?;
+    // Memory-map the counters, so that they survive a killed process. Stable Rust counts branches only in bootstrap mode.
+    let flags =
+        "-Cinstrument-coverage -Cllvm-args=-runtime-counter-relocation -Zcoverage-options=branch";
+    let script = format!(
+        "#!/bin/sh\n[ \"$CARGO_PKG_NAME\" = kv ] || exec \"$@\"\nRUSTC_BOOTSTRAP=1 exec \"$@\" {flags}\n"
+    );
+    fs::write(&path, script)?;
     let status = Command::new("chmod").arg("+x").arg(&path).status().context("chmod")?;
     ensure!(status.success(), "failed to make {} executable", path.display());
     Ok(path)
@@ -150,15 +181,7 @@ impl InstrumentedBuild<'_> {
         let mut command = crate::cargo::cargo();
         command.current_dir(self.root).stdin(Stdio::null()).arg(args[0]);
         if is_simulated {
-            // Favor build time: this run is not a benchmark.
-            let fast_build = ["--release", "--config", "profile.release.opt-level=1"];
-            command.args(["--config", MADSIM]).args(fast_build);
-            for package in ["kv", "harness", "sim"] {
-                command.args([
-                    "--config",
-                    &format!("profile.release.package.{package}.codegen-units=64"),
-                ]);
-            }
+            command.args(["--config", MADSIM, "--profile", "bench"]);
         }
         for name in OVERRIDES {
             command.env_remove(name);
@@ -184,8 +207,8 @@ impl InstrumentedBuild<'_> {
         Ok(messages.lines().filter_map(program).collect())
     }
 
-    /// Returns the store's lines, and whether `engine` ran each.
-    fn lines(&self, tools: &Path, engine: &str, objects: &BTreeSet<PathBuf>) -> Result<Lines> {
+    /// Returns the coverage of an engine, in the LCOV format.
+    fn export(&self, tools: &Path, engine: &str, objects: &BTreeSet<PathBuf>) -> Result<String> {
         let profiles = self.target.join("profiles");
         let merged = profiles.join(format!("{engine}.profdata"));
         let mut merge = Command::new(tools.join("llvm-profdata"));
@@ -205,11 +228,12 @@ impl InstrumentedBuild<'_> {
         }
         let out = export.stderr(Stdio::null()).output().context("llvm-cov")?;
         ensure!(out.status.success(), "llvm-cov failed");
-        self.parse(&String::from_utf8_lossy(&out.stdout))
+        Ok(String::from_utf8_lossy(&out.stdout).into())
     }
 
-    /// Parses the LCOV records `SF:file` and `DA:line,count`.
-    fn parse(&self, exported: &str) -> Result<Lines> {
+    /// Parses the LCOV records `SF:file` and those of one kind, `DA:line,count` or `BRDA:line,block,branch,count`. A line is
+    /// covered if all its records have a count.
+    fn parse(&self, exported: &str, kind: &str) -> Result<Lines> {
         let mut lines = Lines::new();
         let mut file = None;
         for line in exported.lines() {
@@ -221,13 +245,13 @@ impl InstrumentedBuild<'_> {
                     let text = fs::read_to_string(path).with_context(|| path.to_string())?;
                     file = Some((name, before_tests(&text)));
                 }
-            } else if let (Some((name, end)), Some(counted)) = (&file, line.strip_prefix("DA:"))
+            } else if let (Some((name, end)), Some(counted)) = (&file, line.strip_prefix(kind))
                 && let Some((line, count)) = counted.split_once(',')
             {
                 let line: usize = line.parse().context("invalid line number")?;
                 if line <= *end {
-                    *lines.entry(name.clone()).or_default().entry(line).or_default() |=
-                        count != "0";
+                    *lines.entry(name.clone()).or_default().entry(line).or_insert(true) &=
+                        !matches!(count.rsplit(',').next(), Some("0" | "-"));
                 }
             }
         }
@@ -241,12 +265,12 @@ fn before_tests(text: &str) -> usize {
 }
 
 /// Returns the number of lines that ran, and the total.
-fn count(lines: &Lines) -> (usize, usize) {
+pub fn count(lines: &Lines) -> (usize, usize) {
     let all = lines.values().flat_map(BTreeMap::values);
     (all.clone().filter(|ran| **ran).count(), all.count())
 }
 
-fn percent((ran, all): (usize, usize)) -> f64 {
+pub fn percent((ran, all): (usize, usize)) -> f64 {
     100.0 * ran as f64 / all.max(1) as f64
 }
 
@@ -276,7 +300,7 @@ fn page(all: &Lines, rows: &[(&str, (usize, usize))]) -> String {
 }
 
 /// Formats line numbers as ranges: `3-5, 9`.
-fn ranges(lines: &[usize]) -> String {
+pub fn ranges(lines: &[usize]) -> String {
     let mut ranges: Vec<(usize, usize)> = Vec::new();
     for line in lines {
         match ranges.last_mut() {

@@ -2,6 +2,7 @@
 
 mod cargo;
 mod coverage;
+mod mix_coverage;
 mod output;
 mod run;
 mod steps;
@@ -53,6 +54,9 @@ struct Cli {
     /// Measure the store's line coverage instead, and write docs/reports/coverage.md.
     #[arg(long, conflicts_with_all = ["all", "long", "only", "list", "json"])]
     coverage: bool,
+    /// With --coverage: measure only the lines and branches of the core, the node and the journal that `cargo sim` reaches.
+    #[arg(long, requires = "coverage")]
+    mix: bool,
     /// Also print each step's command when it starts, and in the summary.
     #[arg(long, short)]
     verbose: bool,
@@ -74,6 +78,9 @@ fn main() -> ExitCode {
 
 /// Returns whether every selected step passed.
 fn verify(cli: &Cli) -> Result<bool> {
+    if cli.mix {
+        return mix_coverage::run(Path::new(ROOT));
+    }
     if cli.coverage {
         return coverage::run(Path::new(ROOT)).map(|()| true);
     }
