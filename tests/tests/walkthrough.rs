@@ -481,6 +481,12 @@ const SIMULATIONS: &[Entry] = &[
         FEWER,
     ),
     entry(
+        "cargo sim --seeds 400 --dense",
+        &["cargo sim --seeds 20 --dense"],
+        Expect::Exits(0),
+        FEWER,
+    ),
+    entry(
         "cargo sim --seeds 400 --aimed",
         &["cargo sim --seeds 20 --aimed"],
         Expect::Exits(0),
@@ -589,6 +595,12 @@ const SIMULATIONS: &[Entry] = &[
         &["cargo verify --help"],
         Expect::Exits(0),
         "help only: it rebuilds and reruns all tests",
+    ),
+    entry(
+        "cargo verify --coverage --mix",
+        &["cargo verify --help"],
+        Expect::Exits(0),
+        "help only: it rebuilds the simulation",
     ),
     entry("cargo sim bench", &["cargo sim bench"], Expect::Exits(0), ""),
     entry(

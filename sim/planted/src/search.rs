@@ -26,14 +26,15 @@ const SHRINK_BUDGET_SECS: &str = "3";
 /// The flags of a sweep, its first seed and its number of seeds.
 type Stage = (&'static str, u64, u64);
 
-/// Plain and focused seeds alternate, because each kind is quick to find some bugs that the other is slow to find.
-const NODE_STAGES: [Stage; 4] = [
+/// Plain, dense and focused seeds alternate, because each kind is quick to find some bugs that the other is slow to find.
+const NODE_STAGES: &[Stage] = &[
     ("", 0, 100),
+    ("--dense", 0, 1_000),
     ("--focused", 0, 2_000),
     ("", 100, MAX_SEEDS - 100),
     ("--focused", 2_000, 18_000),
 ];
-const SERVER_STAGES: [Stage; 4] = [
+const SERVER_STAGES: &[Stage] = &[
     ("--world full --focused", 0, 100),
     ("--world full", 0, 20),
     ("--world full --focused", 100, 900),
@@ -76,8 +77,11 @@ impl Search<'_> {
     fn simulate(&self, engine: Engine, file: &Path) -> Result<Found> {
         let flags = |(flags, from, seeds): Stage| format!("{flags} --from {from} --seeds {seeds}");
         let stages = if engine == Engine::Servers { SERVER_STAGES } else { NODE_STAGES };
-        let sweeps =
-            if engine == Engine::Mix { vec![String::new()] } else { stages.map(flags).into() };
+        let sweeps = if engine == Engine::Mix {
+            vec![String::new()]
+        } else {
+            stages.iter().copied().map(flags).collect()
+        };
         let (mut seeds, mut seconds) = (0, 0.0);
         for flags in sweeps {
             let mut sweep = self.programs.command(Program::Sim, Some(self.bug));

@@ -2,7 +2,8 @@
 //! use them to follow each round of each protocol from the outside.
 
 use kv::core::{
-    env::Request,
+    compat::Payload,
+    env::{Entry, Request},
     message::{
         Body, KeyAnswer, KeyRequest, Message, Paxos, ShardBody, SlotsAnswer, SlotsRequest,
         TopologyBody,
@@ -58,16 +59,34 @@ pub(crate) enum Exchange {
     Requested { ticket: u64, shard: usize, request: Request },
     /// A client's request to scan a slot.
     ScanRequested { ticket: u64, slot: Slot },
-    /// A reply: whether it is a success, the version if it acknowledges a write, and where a scan continues.
-    Replied { ticket: u64, is_ok: bool, written: Option<Version>, next: Option<u32> },
+    /// A reply: whether it is a success, the version that it acknowledges or returns, and where a scan continues.
+    Replied {
+        ticket: u64,
+        is_ok: bool,
+        written: Option<Version>,
+        found: Option<Version>,
+        next: Option<u32>,
+    },
     /// A request to a peer.
     Sent { to: NodeId, epoch: Epoch, round: Round, subject: Subject },
-    /// A peer's response. For tombstone GC, `slots` are those that it covers. A scan continues at `next`.
-    Received { from: NodeId, epoch: Epoch, round: Round, slots: Vec<Slot>, next: Option<u32> },
+    /// A peer's response. For tombstone GC, `slots` are those that it covers. A scan continues at `next`. `held` is the
+    /// version that a read found, or a newer one for which a write must be reissued.
+    Received {
+        from: NodeId,
+        epoch: Epoch,
+        round: Round,
+        slots: Vec<Slot>,
+        next: Option<u32>,
+        held: Option<Version>,
+    },
     /// The state of the acceptor, as a vote reports it or as it was appended to the journal.
     Acceptor { epoch: Epoch, ballots: Ballots, is_vote: bool },
-    /// A vote for a round of this slot's register was sent before it was durable.
-    EarlyVote(Slot),
+    /// A message for the protocol monitors, with its sender.
+    Incoming(NodeId, Box<Message>),
+    /// A message for the protocol monitors, with its receiver.
+    Outgoing(NodeId, Box<Message>),
+    /// An entry was appended to the journal, at this position.
+    Appended(u64, Box<Entry>),
     /// An instruction to a peer to purge tombstones.
     Purge { to: NodeId, tombstones: Tombstones },
     /// A record was appended to the journal.
@@ -81,6 +100,32 @@ pub(crate) enum Exchange {
     /// The process resumed after a pause. Clients had sent the requests up to `last_ticket` by then, and each shard
     /// had seen the timestamps up to its entry in `clocks`.
     Resumed { last_ticket: Option<u64>, clocks: Vec<Timestamp> },
+}
+
+/// Returns a copy of a message, unless it is background traffic on which no monitor has a rule.
+pub(crate) fn monitored(message: &Message) -> Option<Box<Message>> {
+    let is_background = matches!(
+        message.body.payload(),
+        Payload::Swim(_)
+            | Payload::Shard(
+                ShardBody::Probe { .. }
+                    | ShardBody::ProbeReply { .. }
+                    | ShardBody::SlotsRequest {
+                        request: SlotsRequest::Compare { .. }
+                            | SlotsRequest::Groups { .. }
+                            | SlotsRequest::Versions { .. }
+                            | SlotsRequest::Offer { .. },
+                        ..
+                    }
+                    | ShardBody::SlotsAnswer {
+                        answer: SlotsAnswer::Digest { .. }
+                            | SlotsAnswer::Differ { .. }
+                            | SlotsAnswer::Wanted { .. },
+                        ..
+                    }
+            )
+    );
+    (!is_background).then(|| Box::new(message.clone()))
 }
 
 impl Exchange {
@@ -147,10 +192,14 @@ impl Exchange {
 
     /// Describes an incoming message, if it is a response.
     pub(crate) fn of_received(from: NodeId, Message { epoch, body }: &Message) -> Option<Self> {
-        let (mut slots, mut next) = (Vec::new(), None);
+        let (mut slots, mut next, mut held) = (Vec::new(), None, None);
         let round = match body {
-            Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, .. })) => Round::Read(*op),
-            Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Written { op, again, .. })) => {
+            Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, record, .. })) => {
+                held = record.as_ref().map(|record| record.version);
+                Round::Read(*op)
+            }
+            Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Written { op, again, newer })) => {
+                held = newer.filter(|_| !again);
                 Round::Write(*op, *again)
             }
             Body::Shard(ShardBody::SlotsAnswer { shard, answer }) => match answer {
@@ -181,6 +230,6 @@ impl Exchange {
                 return None;
             }
         };
-        Some(Self::Received { from, epoch: *epoch, round, slots, next })
+        Some(Self::Received { from, epoch: *epoch, round, slots, next, held })
     }
 }

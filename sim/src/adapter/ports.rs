@@ -1,23 +1,19 @@
 //! A node's [`Ports`], implemented on the harness's I/O.
 
-use std::{
-    cell::{RefCell, RefMut},
-    collections::BTreeMap,
-};
+use std::cell::{RefCell, RefMut};
 
 use harness::system::{Io, System};
 use kv::{
     core::{
-        conditional::{Register, RegisterBody, RegisterMessage, Round},
         env::{Counter, Entry, Event, Reply},
         message::{Message, TopologyBody},
         time::{Micros, Timestamp},
-        types::{Epoch, Slot},
+        types::Epoch,
     },
     node::{Alarm, Era, Outbox, Ports, Position, Timer},
 };
 
-use super::exchange::{Ballots, Exchange};
+use super::exchange::{Ballots, Exchange, monitored};
 
 /// The ports of a simulated node.
 pub struct SimPorts<S: System> {
@@ -25,8 +21,6 @@ pub struct SimPorts<S: System> {
     /// The boxes of received messages. Outgoing messages reuse them while they are still in the CPU cache.
     spare: RefCell<Vec<S::Message>>,
     exchanges: RefCell<Vec<Exchange>>,
-    /// The journal position at which this process accepted each round of a register.
-    accepted_at: RefCell<BTreeMap<(Slot, Round), u64>>,
     /// How long the node's batches stay open for further requests, in microseconds.
     defer_us: u64,
 }
@@ -34,13 +28,7 @@ pub struct SimPorts<S: System> {
 impl<S: System<Message = Box<Message>>> SimPorts<S> {
     /// Creates the ports on a node's I/O handle.
     pub fn new(io: Io<S>) -> Self {
-        Self {
-            io,
-            spare: RefCell::default(),
-            exchanges: RefCell::default(),
-            accepted_at: RefCell::default(),
-            defer_us: 0,
-        }
+        Self { io, spare: RefCell::default(), exchanges: RefCell::default(), defer_us: 0 }
     }
 
     /// Lets the node's batches stay open for this many microseconds.
@@ -111,12 +99,8 @@ where
             }
             _ => {}
         }
-        let accepted =
-            Register::from_entry(&entry).and_then(|(slot, it)| Some((slot, it?.round()?)));
-        let position = self.io.append(entry);
-        if let Some(accepted) = accepted {
-            self.accepted_at.borrow_mut().entry(accepted).or_insert(position);
-        }
+        let position = self.io.append(entry.clone());
+        self.exchanges().push(Exchange::Appended(position, Box::new(entry)));
         Position(position)
     }
 
@@ -141,12 +125,7 @@ where
 
     fn send(&self, outbox: &mut Outbox) {
         for (to, message) in &outbox.messages {
-            if let Some(RegisterBody::Accepted(slot, round)) =
-                RegisterMessage::decode(message).map(|it| it.body)
-                && self.accepted_at.borrow().get(&(slot, round)) > Some(&self.io.durable())
-            {
-                self.exchanges().push(Exchange::EarlyVote(slot));
-            }
+            self.exchanges().extend(monitored(message).map(|copy| Exchange::Outgoing(*to, copy)));
             let requests = message.unbatched();
             let requests = requests.as_deref().unwrap_or(std::slice::from_ref(message));
             self.exchanges()
@@ -156,6 +135,7 @@ where
             ticket: request.0,
             is_ok: !matches!(reply, Reply::Failed(_)),
             written: if let Reply::Written(version) = reply { Some(*version) } else { None },
+            found: if let Reply::Found(Some(record)) = reply { Some(record.version) } else { None },
             next: if let Reply::Listed(_, next) = reply { *next } else { None },
         });
         self.exchanges().extend(replied);

@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy)]
-enum Workload {
+pub(super) enum Workload {
     Counter,
     Lock,
     /// Plain writes at this level, beside increments and compare-and-sets.
@@ -18,7 +18,7 @@ enum Workload {
 
 impl Workload {
     /// Draws a command and its level. `last_set` is the value of the last plain write.
-    fn draw(self, unique: i64, last_set: &mut i64, random: &mut Random) -> (Op, Level) {
+    pub(super) fn draw(self, unique: i64, last_set: &mut i64, random: &mut Random) -> (Op, Level) {
         match (self, random.random_range(0..10_u32)) {
             (_, 0) => (Op::Get, Level::Quorum),
             (Workload::Lock, 1..6) => (Op::SetIfAbsent(unique), Level::Quorum),

@@ -85,33 +85,33 @@ pub fn scenario(seed: u64) -> TunedScenario {
 }
 
 /// A scenario under construction.
-struct Draft {
-    cluster: TunedCluster,
-    link: Link,
-    changes: Vec<ChangeAsked>,
-    stale: Option<u32>,
-    faults: Vec<Fault>,
-    operations: Vec<Operation>,
+pub(super) struct Draft {
+    pub cluster: TunedCluster,
+    pub link: Link,
+    pub changes: Vec<ChangeAsked>,
+    pub stale: Option<u32>,
+    pub faults: Vec<Fault>,
+    pub operations: Vec<Operation>,
     /// The duration of the client load.
-    load_ms: u64,
+    pub load_ms: u64,
     /// The time for which the run continues after the last fault.
-    calm_ms: u64,
+    pub calm_ms: u64,
 }
 
 /// A group of clients with the same workload.
-struct Clients {
-    count: u32,
-    operations: usize,
+pub(super) struct Clients {
+    pub count: u32,
+    pub operations: usize,
     /// The number of keys. All groups use a prefix of the same list.
-    keys: usize,
-    levels: Vec<Level>,
+    pub keys: usize,
+    pub levels: Vec<Level>,
     /// The weights of puts, deletes and gets.
-    kinds: (u32, u32, u32),
+    pub kinds: (u32, u32, u32),
 }
 
 impl Draft {
     /// Creates a cluster of three nodes without clients or faults.
-    fn quiet(seed: u64, random: &mut Random) -> Self {
+    pub(super) fn quiet(seed: u64, random: &mut Random) -> Self {
         let mut config = NodeConfig {
             shards: pick(&[1, 1, 1, 2], random),
             seed,
@@ -365,12 +365,12 @@ impl Draft {
     }
 
     /// Returns the number of nodes, including joiners.
-    fn nodes(&self) -> u32 {
+    pub(super) fn nodes(&self) -> u32 {
         let joins = self.changes.iter().filter(|change| change.kind == ChangeKind::Join).count();
         self.cluster.nodes + u32::try_from(joins).expect("the number of joins fits in u32")
     }
 
-    fn node(&self, random: &mut Random) -> u32 {
+    pub(super) fn node(&self, random: &mut Random) -> u32 {
         random.random_range(1..=self.nodes())
     }
 
@@ -381,7 +381,7 @@ impl Draft {
 
     /// Adds a fault that starts under load and lasts at most the given time. If the ring changes, half of these faults
     /// start with the first change.
-    fn fault(&mut self, kind: FaultKind, max_ms: u64, random: &mut Random) {
+    pub(super) fn fault(&mut self, kind: FaultKind, max_ms: u64, random: &mut Random) {
         let at_ms = match self.changes.first() {
             Some(change) if random.random_bool(0.5) => change.at_ms + random.random_range(0..100),
             _ => random.random_range(0..self.load_ms),
@@ -394,7 +394,7 @@ impl Draft {
     }
 
     /// Adds a group of clients, and returns their operations.
-    fn add(&mut self, clients: &Clients, random: &mut Random) -> &mut [Operation] {
+    pub(super) fn add(&mut self, clients: &Clients, random: &mut Random) -> &mut [Operation] {
         let Clients { count, operations, keys, ref levels, kinds } = *clients;
         let first = self.operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
         let nodes = self.nodes();
@@ -411,7 +411,7 @@ impl Draft {
     }
 
     /// Adds the features that any scenario may have: keys in one slot, TTLs, long values, and a fault of any kind.
-    fn finish(self, random: &mut Random) -> TunedScenario {
+    pub(super) fn finish(self, random: &mut Random) -> TunedScenario {
         let nodes = self.nodes();
         let Self {
             mut cluster,

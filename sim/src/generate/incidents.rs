@@ -42,3 +42,20 @@ pub(super) fn clock_reset(nodes: u32, load_ms: u64, faults: &mut Vec<Fault>, ran
         kind: FaultKind::Crash(late),
     }));
 }
+
+/// In some seeds, partitions leaving members while they leave, so that records which only they hold are handed over
+/// late.
+pub(super) fn cut_off_leavers(changes: &[ChangeAsked], random: &mut Random) -> Vec<Fault> {
+    if !random.random_bool(0.5) {
+        return Vec::new();
+    }
+    let cut_off = changes.iter().filter_map(|change| {
+        let ChangeKind::Leave(node) = change.kind else { return None };
+        Some(Fault {
+            at_ms: change.at_ms.saturating_sub(random.random_range(0..500)),
+            for_ms: random.random_range(500..4_000),
+            kind: FaultKind::Partition(vec![node]),
+        })
+    });
+    cut_off.collect()
+}

@@ -4,6 +4,7 @@
 //! Source: Groce et al., "Swarm Testing" (2012).
 
 mod conditional;
+pub mod dense;
 pub mod explore;
 mod fault_budget;
 pub mod focus;
@@ -159,7 +160,10 @@ fn mixed(seed: u64, fixed: &Fixed) -> TunedScenario {
     let mut all_crash: Vec<Fault> = crash_of_all(load_ms, random).into_iter().collect();
     align_with_changes(&mut all_crash, &changes, load_ms, random);
     faults.extend(all_crash);
-    faults.extend(cut_off_leavers(&changes, &mut Random::new(seed, "leavers that are cut off")));
+    faults.extend(incidents::cut_off_leavers(
+        &changes,
+        &mut Random::new(seed, "leavers that are cut off"),
+    ));
     faults.extend(restarts(cluster.nodes, load_ms, &mut Random::new(seed, "restarts")));
     faults.extend(disk_faults(&cluster, &changes, load_ms));
     faults.extend(crash_point_and_long_tail(
@@ -321,23 +325,6 @@ fn align_with_changes(
             fault.at_ms = (change.at_ms + random.random_range(0..500)).min(load_ms - 1);
         }
     }
-}
-
-/// In some seeds, partitions leaving members while they leave, so that records which only they hold are handed over
-/// late.
-fn cut_off_leavers(changes: &[ChangeAsked], random: &mut Random) -> Vec<Fault> {
-    if !random.random_bool(0.5) {
-        return Vec::new();
-    }
-    let cut_off = changes.iter().filter_map(|change| {
-        let ChangeKind::Leave(node) = change.kind else { return None };
-        Some(Fault {
-            at_ms: change.at_ms.saturating_sub(random.random_range(0..500)),
-            for_ms: random.random_range(500..4_000),
-            kind: FaultKind::Partition(vec![node]),
-        })
-    });
-    cut_off.collect()
 }
 
 /// In some seeds, draws several shard counts: hosts differ in their cores, even across a restart.

@@ -16,9 +16,6 @@ pub(super) struct Votes(BTreeMap<Epoch, Ballots>);
 impl Votes {
     /// Follows an exchange. Returns a description if it violates the invariant.
     pub(super) fn check(&mut self, exchange: &Exchange) -> Option<String> {
-        if let Exchange::EarlyVote(slot) = exchange {
-            return Some(format!("voted in the register of slot {} before its fsync", slot.0));
-        }
         let Exchange::Acceptor { epoch, ballots, is_vote } = *exchange else { return None };
         let voted = self.0.entry(epoch).or_default();
         let is_kept = ballots.promised >= ballots.accepted.max(voted.promised)

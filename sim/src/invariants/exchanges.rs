@@ -1,45 +1,83 @@
-//! The step invariants that follow a node's exchanges: those of rounds, pauses and acceptors.
+//! The step invariants that follow a node's exchanges: those of rounds, pauses and acceptors, and the protocol monitors.
 
-use harness::{
-    violation::Violation,
-    world::{INVARIANT, host::Hosts},
+use harness::{violation::Violation, watch::Scene, world::INVARIANT};
+use kv::{
+    core::{env::Entry, time::Micros, types::NodeId},
+    node::Ports as _,
 };
-use kv::core::types::NodeId;
 use rustc_hash::FxHashMap;
 
-use super::{acceptors::Votes, pauses::PausedWrites, ring_history::Rings, rounds::Rounds};
+use super::{
+    acceptors::Votes,
+    monitors::{Monitors, Step, check_recovery},
+    pauses::PausedWrites,
+    ring_history::Rings,
+    rounds::Rounds,
+};
 use crate::{system::Store, text::as_text::AsText as _};
 
-/// The state of these invariants, by node.
-#[derive(Default)]
-pub(super) struct Exchanges(FxHashMap<NodeId, (Rounds, PausedWrites, Votes)>);
+/// The state of these invariants.
+pub(super) struct Exchanges {
+    nodes: FxHashMap<NodeId, (Rounds, PausedWrites, Votes)>,
+    monitors: Monitors,
+    gc_grace: Micros,
+}
+
+fn broken(node: NodeId) -> impl Fn((&str, String)) -> Violation {
+    move |(rule, detail)| Violation::new(INVARIANT, format!("{rule}: {node} {detail}"))
+}
 
 impl Exchanges {
+    pub(super) fn new(gc_grace: Micros) -> Self {
+        Self { nodes: FxHashMap::default(), monitors: Monitors::default(), gc_grace }
+    }
+
     /// Begins a node's next incarnation.
-    pub(super) fn started(&mut self, node: NodeId) {
-        let (rounds, writes, _) = self.0.entry(node).or_default();
+    pub(super) fn started(
+        &mut self,
+        scene: &Scene<'_, Store>,
+        node: NodeId,
+    ) -> Result<(), Violation> {
+        let (rounds, writes, _) = self.nodes.entry(node).or_default();
         rounds.restart();
         *writes = PausedWrites::default();
+        let Some((running, entries)) = scene.hosts.node(node.0).zip(scene.hosts.entries(node.0, 0))
+        else {
+            return Ok(());
+        };
+        // The entries of the start itself are still among the exchanges.
+        let recovered = entries.iter().rposition(|entry| matches!(entry, Entry::Opened(_)));
+        self.monitors.started(node, &entries[..recovered.unwrap_or(0)]);
+        check_recovery(&running.node, &entries).map_err(broken(node))
     }
 
     /// Checks the exchanges of a node since its last step.
     pub(super) fn check(
         &mut self,
-        hosts: &Hosts<Store>,
+        scene: &Scene<'_, Store>,
         rings: &Rings,
-        node: NodeId,
+        me: NodeId,
     ) -> Result<(), Violation> {
-        let Some(running) = hosts.node(node.0) else { return Ok(()) };
-        let (rounds, writes, votes) = self.0.entry(node).or_default();
-        for exchange in running.node.ports().exchanges().drain(..) {
-            if let Some((message, key)) = writes.check(node, &exchange) {
+        let Some(running) = scene.hosts.node(me.0) else { return Ok(()) };
+        let (rounds, writes, votes) = self.nodes.entry(me).or_default();
+        let ports = running.node.ports();
+        let (now, gc_grace, broken) = (ports.now(), self.gc_grace, broken(me));
+        self.monitors
+            .synced(Step { me, now, gc_grace, rings, rounds }, ports.durable().0)
+            .map_err(&broken)?;
+        rounds.has_purged = self.monitors.has_purged;
+        for exchange in ports.exchanges().drain(..) {
+            if let Some((message, key)) = writes.check(me, &exchange) {
                 return Err(Violation::new("P16", message).about(key.as_str()));
             }
             if let Some(problem) = votes.check(&exchange) {
-                return Err(Violation::new(INVARIANT, format!("broken promise: {node} {problem}")));
+                return Err(broken(("broken promise", problem)));
             }
-            if let Some(problem) = rounds.check(node, rings, exchange) {
-                return Err(Violation::new(INVARIANT, format!("wrong round: {node} {problem}")));
+            self.monitors
+                .check(Step { me, now, gc_grace, rings, rounds }, &exchange)
+                .map_err(&broken)?;
+            if let Some(problem) = rounds.check(me, rings, exchange) {
+                return Err(broken(("wrong round", problem)));
             }
         }
         rounds.end_step();

@@ -5,6 +5,7 @@ mod acceptors;
 mod clock_floor;
 mod exchanges;
 pub mod hints;
+mod monitors;
 pub mod ownership;
 mod pauses;
 pub mod quorum_durability;
@@ -114,7 +115,7 @@ impl Watch<Store> for StoreWatch {
             quorum_durability,
             deadlines,
             floors: Floors::default(),
-            exchanges: Exchanges::default(),
+            exchanges: Exchanges::new(setup.config.gc_grace),
             incarnation_positions,
         };
         (watch, violation)
@@ -128,7 +129,6 @@ impl Watch<Store> for StoreWatch {
         if entries.as_ref().is_some_and(|entries| self.hints.started(id, entries)) {
             scene.tally.sometimes(Sometimes::HintsRecovered);
         }
-        self.exchanges.started(id);
         self.floors.started(id, entries.as_deref().unwrap_or_default());
         let is_start = |entry: &Entry| matches!(entry, Entry::Opened(_));
         let start = entries.as_ref().and_then(|entries| entries.iter().rposition(is_start));
@@ -144,7 +144,7 @@ impl Watch<Store> for StoreWatch {
         }
         let held = records(scene.hosts, id);
         if held == recovered {
-            return Ok(());
+            return self.exchanges.started(scene, id);
         }
         let differs = |key: &&Key| held.get(*key) != recovered.get(*key);
         let key = held
@@ -171,7 +171,7 @@ impl Watch<Store> for StoreWatch {
         let hosts = scene.hosts;
         let Some(entries) = hosts.entries(node, from) else { return Ok(()) };
         let Some(running) = hosts.node(node) else { return Ok(()) };
-        self.exchanges.check(hosts, &self.rings, id)?;
+        self.exchanges.check(scene, &self.rings, id)?;
         if hosts.says_something(node) {
             self.check_outputs(scene, id)?;
         }
@@ -270,14 +270,14 @@ impl Watch<Store> for StoreWatch {
         op: &Done,
         answer: &Answer,
     ) -> Result<(), Violation> {
-        if op.action.is_conditional() {
-            return Ok(());
-        }
-        if let Answer::Written(_) = answer {
-            self.floors.check_write(scene, &self.rings, op)?;
-        }
-        if self.deadlines.check(scene, op, answer)? {
-            scene.tally.sometimes(Sometimes::Over);
+        // The reply to a conditional command has the value before it, and the version after it.
+        if !op.action.is_conditional() {
+            if let Answer::Written(_) = answer {
+                self.floors.check_write(scene, &self.rings, op)?;
+            }
+            if self.deadlines.check(scene, op, answer)? {
+                scene.tally.sometimes(Sometimes::Over);
+            }
         }
         let is_purged = is_purged(&self.collected, &self.pending_purges);
         self.quorum_durability.check(scene.hosts, &self.rings, &is_purged, (op, answer))

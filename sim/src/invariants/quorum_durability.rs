@@ -91,7 +91,7 @@ impl QuorumDurability {
         }
         let (coordinator, ring) = (NodeId(op.node), rings.last());
         let key = Key::trusted(op.action.key());
-        let is_permanent = is_permanent && !is_purged(&key, version);
+        let is_permanent = is_permanent && !op.action.is_conditional() && !is_purged(&key, version);
         let epoch = inspect(hosts, coordinator, |node| node.inspect_key(&key, |s| s.epoch()));
         if epoch != Some(ring.epoch()) {
             return Ok(());
@@ -102,7 +102,8 @@ impl QuorumDurability {
                 || has_version(hosts, *owner, &key, ring, (version, is_permanent))
         };
         let since = self.rings_since.get(&coordinator).copied().unwrap_or_default();
-        let is_on_one_ring = op.invoked_us > since;
+        // A conditional command runs at its proposer, whose ring may be older.
+        let is_on_one_ring = op.invoked_us > since && !op.action.is_conditional();
         let sets = [Some(owners.old()), is_on_one_ring.then(|| owners.new_set())];
         for set in sets.into_iter().flatten() {
             let holders = owners.members(set).filter(has).count();

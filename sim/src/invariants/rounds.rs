@@ -54,6 +54,8 @@ pub(super) struct Rounds {
     votes: FxHashMap<RoundAt, Vec<NodeId>>,
     /// The end of each peer's first page in a scan, unless that is the end of the slot.
     page_ends: FxHashMap<(RoundAt, NodeId), u32>,
+    /// The lowest version that each peer has reported in a round.
+    held: FxHashMap<(RoundAt, NodeId), Option<Version>>,
     /// The rounds for clients, in the order in which they began.
     work: Vec<(RoundAt, Work)>,
     pending: FxHashMap<u64, Pending>,
@@ -62,6 +64,8 @@ pub(super) struct Rounds {
     inputs: (Epoch, usize),
     outdated: Option<(NodeId, Round)>,
     has_decided: bool,
+    /// Whether any node has purged a tombstone.
+    pub(super) has_purged: bool,
 }
 
 /// Returns the part of a round's id that must never recur. Only ballots start again in each epoch.
@@ -89,15 +93,17 @@ impl Rounds {
             Exchange::Inputs(epoch, count) => (self.inputs, self.outdated) = ((epoch, count), None),
             Exchange::Requested { ticket, request, .. } => self.begin(ticket, Ok(request)),
             Exchange::ScanRequested { ticket, slot } => self.begin(ticket, Err(slot)),
-            Exchange::Replied { ticket, is_ok, written, next } => {
+            Exchange::Replied { ticket, is_ok, written, found, next } => {
                 let pending = self.pending.remove(&ticket).filter(|_| is_ok)?;
-                let work = self.unmet(me, rings, &pending, (written, next))?;
+                let work = self.unmet(me, rings, &pending, (written, found, next))?;
                 return Some(format!("replied to op {ticket} without a quorum for its {work}"));
             }
             Exchange::Sent { to, epoch, round, subject } => {
                 return self.sent(me, rings, to, (epoch, round), subject);
             }
-            Exchange::Received { from, epoch, round, slots, next } => {
+            Exchange::Received { from, epoch, round, slots, next, held } => {
+                let lowest = self.held.entry(((epoch, round), from)).or_insert(held);
+                *lowest = held.min(*lowest);
                 self.received(from, (epoch, round), &slots, next);
             }
             Exchange::Purge { to, tombstones } => return self.unconfirmed(to, &tombstones),
@@ -124,7 +130,9 @@ impl Rounds {
             Exchange::Adopted(_)
             | Exchange::Resumed { .. }
             | Exchange::Acceptor { .. }
-            | Exchange::EarlyVote(_) => {}
+            | Exchange::Incoming(..)
+            | Exchange::Outgoing(..)
+            | Exchange::Appended(..) => {}
         }
         None
     }
@@ -132,6 +140,28 @@ impl Rounds {
     /// Ends a step. Compaction may append records before the next inputs.
     pub(super) fn end_step(&mut self) {
         self.outdated = None;
+    }
+
+    /// Returns an epoch that the node had reached before its current inputs.
+    pub(super) fn epoch(&self) -> Epoch {
+        self.inputs.0
+    }
+
+    /// Returns the number of rounds of reads, writes and scans that this incarnation has begun.
+    pub(super) fn begun(&self) -> usize {
+        self.work.len()
+    }
+
+    /// Returns whether a quorum has answered a read of a key since an epoch, and since this many rounds were begun.
+    pub(super) fn has_read(
+        &self,
+        me: NodeId,
+        rings: &Rings,
+        key: &Key,
+        since: (Epoch, usize),
+    ) -> bool {
+        let request = Ok(Request::Get { key: key.clone(), level: Level::Quorum, at_least: None });
+        self.unmet(me, rings, &Pending { request, since }, (None, None, None)).is_none()
     }
 
     fn begin(&mut self, ticket: u64, request: Result<Request, Slot>) {
@@ -221,7 +251,7 @@ impl Rounds {
         me: NodeId,
         rings: &Rings,
         Pending { request, since: (first_epoch, first_work) }: &Pending,
-        (written, next): (Option<Version>, Option<u32>),
+        (written, found, next): (Option<Version>, Option<Version>, Option<u32>),
     ) -> Option<&'static str> {
         let level = request.as_ref().map_or(Level::Quorum, Request::level);
         let size = rings.last().size();
@@ -234,7 +264,13 @@ impl Rounds {
         let voters = |round: &RoundAt| {
             let covers = |peer: &NodeId| {
                 let end = self.page_ends.get(&(*round, *peer));
+                // Nor does a response justify an older version than its own, unless a purged tombstone may have deleted
+                // that one, or the write is never reissued.
+                let is_final = matches!(round.1, Round::Write(..))
+                    && (level == Level::Linearizable || sees_all_writes(rings, round.0, slot, me));
+                let version = written.or(found.filter(|_| !self.has_purged));
                 end.is_none_or(|end| next.is_some_and(|next| next <= *end))
+                    && (version.is_none() || is_final || self.held[&(*round, *peer)] <= version)
             };
             self.votes[round].iter().copied().filter(covers).collect::<Vec<_>>()
         };
@@ -265,4 +301,10 @@ fn has_quorum(ring: &Ring, slot: Slot, level: Level, me: NodeId, peers: &[NodeId
         if level == Level::All { votes == set.len() } else { 2 * votes > set.len() }
     };
     is_enough(owners.old()) && is_enough(owners.new_set())
+}
+
+/// Returns whether a node is a slot's only old replica, so that no write is acknowledged without it.
+fn sees_all_writes(rings: &Rings, epoch: Epoch, slot: Slot, node: NodeId) -> bool {
+    let owners = rings.at(epoch).map(|ring| ring.owners(slot));
+    owners.is_some_and(|it| it.members(it.old()).eq([node]))
 }

@@ -9,6 +9,8 @@ use harness::{
 };
 use kv::{
     core::{
+        compat::Payload,
+        conditional::{RegisterBody, RegisterMessage},
         env::{Reply, Request},
         message::{Body, Message, ShardBody},
         quorum::Level,
@@ -22,7 +24,10 @@ use kv::{
 };
 
 use crate::{
-    adapter::{exchange::Exchange, ports::SimPorts},
+    adapter::{
+        exchange::{Exchange, monitored},
+        ports::SimPorts,
+    },
     compat::SchedulerTimer,
     coverage::Reached,
     scenario::{
@@ -178,7 +183,18 @@ where
 
     /// Sometimes delivers an old response again, if the node has just sent a request. Returns whether it did.
     pub(super) fn deliver_late_answer(&mut self, node: &Node<SimPorts<S>>, io: &Io<S>) -> bool {
-        let is_request = |exchange: &Exchange| matches!(exchange, Exchange::Sent { .. });
+        let is_request = |exchange: &Exchange| match exchange {
+            Exchange::Outgoing(_, message) => matches!(
+                RegisterMessage::decode(message).map(|it| it.body),
+                Some(
+                    RegisterBody::Submit(..)
+                        | RegisterBody::Prepare(..)
+                        | RegisterBody::Accept(..)
+                        | RegisterBody::Pull(_)
+                )
+            ),
+            other => matches!(other, Exchange::Sent { .. }),
+        };
         let is_due = !self.answers.is_empty()
             && node.ports().exchanges().iter().any(is_request)
             && self.random.random_bool(0.5);
@@ -198,7 +214,13 @@ where
             .exchanges()
             .extend(answers.iter().filter_map(|it| Exchange::of_received(NodeId(from), it)));
         let is_answer = node.ports().exchanges().len() > before;
-        let is_echo = matches!(message.body, Body::Shard(ShardBody::SlotsAnswer { .. }));
+        node.ports()
+            .exchanges()
+            .extend(monitored(&message).map(|copy| Exchange::Incoming(NodeId(from), copy)));
+        let is_echo = matches!(
+            message.body.payload(),
+            Payload::Shard(ShardBody::SlotsAnswer { .. }) | Payload::Register(_)
+        );
         if self.spec.late_answers && (is_answer || is_echo) && self.random.random_bool(0.5) {
             self.answers.push_front((from, message.clone()));
             self.answers.truncate(KEPT_ANSWERS);

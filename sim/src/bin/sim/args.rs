@@ -48,12 +48,23 @@ struct FixedArgs {
     /// Generate small scenarios that each stress one or two mechanisms.
     #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level"])]
     focused: bool,
+    /// Generate short scenarios in which many clients contend for a few keys, each with a random subset of the features.
+    #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level", "focused"])]
+    dense: bool,
     /// Add gray failures, and faults right after steps of rare kinds. Only in the node simulation.
     #[arg(long)]
     aimed: bool,
 }
 
 impl FixedArgs {
+    fn scenario(&self, seed: u64) -> TunedScenario {
+        if self.dense {
+            generate::dense::scenario(seed)
+        } else {
+            generate::scenario(seed, &self.fixed())
+        }
+    }
+
     fn plan(&self, scenario: TunedScenario) -> Plan {
         if self.aimed { harness::aimed::plan(scenario) } else { scenario.into() }
     }
@@ -64,7 +75,7 @@ impl FixedArgs {
             replication: self.replication.map(usize::from),
             operations: self.ops.map(|ops| ops as usize),
             level: self.level,
-            is_focused: self.focused,
+            is_focused: self.focused || self.dense,
         }
     }
 }
@@ -90,17 +101,18 @@ impl Settings {
     /// Checks that the options can be combined.
     pub fn check(&self) -> Result<()> {
         ensure!(!self.fixed.aimed || self.world() == World::Node, "--aimed needs --world node");
+        ensure!(!self.fixed.dense || self.world() == World::Node, "--dense needs --world node");
         Ok(())
     }
 
     /// Returns the scenario of a seed.
     pub fn scenario(&self, seed: u64) -> Plan {
-        self.fixed.plan(self.world().fit_tuned(generate::scenario(seed, &self.fixed())))
+        self.fixed.plan(self.world().fit_tuned(self.fixed.scenario(seed)))
     }
 
     /// Iterates over the name and value of each option that differs from its default.
     fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let FixedArgs { nodes, replication, ops, level, focused, aimed } = self.fixed;
+        let FixedArgs { nodes, replication, ops, level, focused, dense, aimed } = self.fixed;
         let world = Some(self.world()).filter(|world| *world != World::default());
         let options = [
             ("nodes", nodes.map(|nodes| nodes.to_string())),
@@ -108,6 +120,7 @@ impl Settings {
             ("ops", ops.map(|ops| ops.to_string())),
             ("level", level.map(|level| level.to_string())),
             ("focused", focused.then(|| SWITCH_ON.to_string())),
+            ("dense", dense.then(|| SWITCH_ON.to_string())),
             ("aimed", aimed.then(|| SWITCH_ON.to_string())),
             ("world", world.and_then(|world| Some(world.to_possible_value()?.get_name().into()))),
         ];
@@ -157,7 +170,7 @@ pub struct WhichArgs {
     #[arg(long, allow_negative_numbers = true)]
     seed: Option<u64>,
     /// A scenario file.
-    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "aimed"])]
+    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed"])]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     world: WorldArgs,
@@ -169,7 +182,7 @@ impl WhichArgs {
     /// Returns the scenario and its runtime environment.
     pub fn scenario(&self) -> Result<(World, Plan)> {
         let scenario = match (self.seed, &self.file) {
-            (Some(seed), _) => self.fixed.plan(generate::scenario(seed, &self.fixed.fixed())),
+            (Some(seed), _) => self.fixed.plan(self.fixed.scenario(seed)),
             (None, Some(path)) => file::read_plan(path)?,
             (None, None) => anyhow::bail!("give a seed or a scenario file"),
         };

@@ -2,16 +2,24 @@
 
 use anyhow::Result;
 use clap::Parser as _;
-use harness::sweep::{Sweep, Swept};
+use harness::{
+    sweep::{Sweep, Swept},
+    tally::{Gate, Topic},
+};
+use kv::core::quorum::Level;
+use sim::{coverage::Sometimes, scenario::Storage};
+use strum::VariantNames as _;
 
 use crate::args::Settings;
 
 /// The flags and the number of seeds of each part. The first part has the coverage assertions. Together they take about
 /// a minute on two cores.
-const PARTS: [(&str, u64); 7] = [
+const PARTS: [(&str, u64); 9] = [
     ("", 400),
+    ("--dense", 500),
     ("--focused", 2_000),
     ("--aimed", 40),
+    ("--dense --aimed", 100),
     ("--focused --aimed", 500),
     ("--world full --focused", 100),
     ("--world full", 12),
@@ -51,13 +59,14 @@ pub fn max_seeds(scale: u64) -> u64 {
     PARTS.iter().map(|(_, seeds)| seeds * scale).max().unwrap_or(0)
 }
 
-/// Adds up the results. Pairwise coverage and the slowest seed are those of the first part.
+/// Adds up the results. The slowest seed is that of the first part.
 pub fn total(parts: &[Part]) -> Swept {
     let mut total = parts[0].swept.clone();
     for Part { swept, .. } in &parts[1..] {
         total.seeds += swept.seeds;
         total.failed.extend(swept.failed.iter().cloned());
         total.tally.merge(&swept.tally);
+        total.novelty.merge(&swept.novelty);
         total.events += swept.events;
         total.hash = total.hash.rotate_left(1) ^ swept.hash;
         total.simulated_us += swept.simulated_us;
@@ -65,4 +74,33 @@ pub fn total(parts: &[Part]) -> Swept {
         total.wall += swept.wall;
     }
     total
+}
+
+/// Returns the number of pairs of features that the mix must combine in one run, and the names of those that it did not.
+pub fn missing_pairs(total: &Swept) -> (usize, Vec<String>) {
+    let gates = |topic, names: &[&'static str]| {
+        Vec::from_iter(names.iter().map(|name| Gate::new(topic, *name)))
+    };
+    let succeeded = |name: String| Gate::new(Topic::Operation, format!("{name} ok"));
+    let at_each_level = |kind| Level::EVERY.map(|level| succeeded(format!("{kind} {level}")));
+    let mut commands = ["put", "delete", "get"].map(at_each_level).concat();
+    commands.extend(["list quorum", "conditional"].map(|name| succeeded(name.into())));
+    let mechanisms =
+        gates(Topic::Note, &["Expired", "BatchSent", "HintTaken", "TombstonesCollected"]);
+    let changes = [Sometimes::Joined, Sometimes::Left, Sometimes::MemberDied, Sometimes::GivenUp];
+    let changes = gates(Topic::Event, &changes.map(<&str>::from));
+    // The fault budget keeps bit rot apart from other losses.
+    let is_combined = |gate: &Gate| gate.topic == Topic::Fault && gate.name() != "rot";
+    let faults = Vec::from_iter(Gate::all().into_iter().filter(is_combined));
+    // Only the few full-server seeds vary the storage.
+    let storage = gates(Topic::Event, Storage::VARIANTS);
+    let basics = [succeeded("put quorum".into()), succeeded("get quorum".into())];
+    let groups = [
+        (&commands, &[&mechanisms[..], &changes, &faults].concat()),
+        (&mechanisms, &[&changes[..], &faults].concat()),
+        (&changes, &faults),
+        (&storage, &basics.to_vec()),
+    ];
+    let missing = groups.iter().flat_map(|(left, right)| total.novelty.missing_pairs(left, right));
+    (groups.iter().map(|(left, right)| left.len() * right.len()).sum(), missing.collect())
 }

@@ -59,8 +59,12 @@ impl Report<'_> {
         let (first, swept) = (&self.parts[0], &mix::total(self.parts));
         let world = first.settings.world();
         let required = world.gates(first.settings.fixed().level);
-        let (missing, checks) =
+        let (mut missing, checks) =
             (first.swept.tally.missing(&required), catalog::checks(&swept.tally));
+        let is_mix = self.parts.len() > 1;
+        let (pairs, missing_pairs) =
+            if is_mix { mix::missing_pairs(swept) } else { (0, Vec::new()) };
+        missing.extend(missing_pairs);
         let (passed, verdict) = self.verdict(swept, &missing);
         if format.json {
             let mut json = report::json(swept, &missing, &verdict);
@@ -79,7 +83,7 @@ impl Report<'_> {
         if format.verbose {
             text::print(&report::table(swept, &missing, text::width()))?;
         }
-        text::print(&summary(swept, &checks, missing.len(), required.len()))?;
+        text::print(&summary(swept, &checks, missing.len(), required.len() + pairs))?;
         self.print_failures()?;
         text::print(&format!("verdict: {verdict}"))?;
         Ok(passed)

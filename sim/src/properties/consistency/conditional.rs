@@ -15,7 +15,7 @@ use super::key_spec::{KeySpec, Response};
 use crate::{
     properties::catalog::Guarantee,
     scenario::{Action, conditional::Op},
-    system::{Answer, Done, Outcome},
+    system::{Answer, Done, Outcome, version},
 };
 
 /// The number of steps after which the search for an order gives up.
@@ -40,8 +40,34 @@ pub(crate) fn check_history(history: &[Done]) -> Result<(), Violation> {
         keys.entry(done.action.key()).or_default().push(index);
     }
     keys.into_iter().try_for_each(|(key, indices)| {
-        calls_of(history, &indices).map_or(Ok(()), |calls| check(key, &calls))
+        calls_of(history, &indices).map_or(Ok(()), |calls| check(key, &calls))?;
+        check_version_order(key, history, &indices)
     })
+}
+
+/// Checks that the order of versions respects real time. Unlike the search, this covers expiry, and never gives up.
+fn check_version_order(key: &str, history: &[Done], indices: &[usize]) -> Result<(), Violation> {
+    let versioned = |index: &usize| Some((*index, &history[*index], version(&history[*index])?));
+    let mut ops = Vec::from_iter(indices.iter().filter_map(versioned));
+    ops.retain(|(_, done, _)| done.action.level().is_majority());
+    for (later, done, after) in &ops {
+        let found_nothing =
+            matches!(&done.outcome, Outcome::Ok(Answer::Found(Some(it))) if it.value.is_none());
+        // A command that finds no live value leaves a tombstone, so that no slower clock can revive the value.
+        let must_write =
+            Op::of(&done.action).is_some_and(|op| op == Op::Increment || found_nothing);
+        let precedes = |other: &Done| other.returned.is_some_and(|at| at < done.invoked);
+        let is_above = |before| before > after || must_write && before == after;
+        if let Some((earlier, ..)) =
+            ops.iter().find(|(_, other, before)| precedes(other) && is_above(before))
+        {
+            let message = format!(
+                "version went back: op {later} left {after}, which does not follow that of op {earlier}"
+            );
+            return Err(Violation::new("P19", message).shown_by(key, &[*earlier, *later]));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the calls of a key, or `None` if it has a write to which the guarantee does not extend.

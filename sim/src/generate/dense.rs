@@ -1,0 +1,256 @@
+//! Dense scenarios: many clients contend for a few keys in short bursts, while the ring changes back to back and nodes
+//! restart in the middle of it. Each seed enables a random subset of the features, so that they meet in every combination.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+    swarm::{features, pick, subset},
+};
+use kv::core::{quorum::Level, time::Micros};
+use strum::VariantArray;
+
+use super::{
+    clocks,
+    conditional::Workload,
+    disk_faults,
+    fault_budget::is_fair,
+    focus::{Clients, Draft},
+    journal, ring_changes,
+};
+use crate::{
+    compat::conditional_key,
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario, conditional::Op},
+};
+
+/// The time of the first burst. By then the nodes have measured their clocks, and most clusters allow conditional writes.
+const START_MS: u64 = 300;
+
+/// Something that a seed may have, in the order in which it is added.
+#[derive(Clone, Copy, PartialEq, Eq, VariantArray)]
+enum Feature {
+    RingChanges,
+    /// Several members propose rings at the same moment.
+    DuelingProposers,
+    PlainRequests,
+    Batching,
+    Loss,
+    Reordering,
+    ClockSkew,
+    ClockJump,
+    Restarts,
+    PowerFailure,
+    Partitions,
+    SlowNode,
+    Pause,
+    FaultyDisks,
+    FailureDetector,
+    Expiry,
+    /// The last burst comes after batches, ballots, results or tombstones have outlived their limits.
+    Aging,
+}
+
+/// Generates the dense scenario of a seed.
+pub fn scenario(seed: u64) -> TunedScenario {
+    let random = &mut Random::new(seed, "dense scenario");
+    let draw = || {
+        let (enabled, mut draft) =
+            (features(Feature::VARIANTS, random), Draft::quiet(seed, random));
+        let sizes = [
+            (1, 1),
+            (2, 1),
+            (3, 1),
+            (3, 2),
+            (3, 3),
+            (3, 3),
+            (3, 3),
+            (4, 3),
+            (4, 3),
+            (5, 3),
+            (5, 4),
+        ];
+        (draft.cluster.nodes, draft.cluster.replication) = pick(&sizes, random);
+        draft.link.latency_us = pick(&[(100, 2_000), (500, 5_000), (100, 15_000)], random);
+        draft.cluster.config.hedge_after = Micros::from_millis(20);
+        draft.cluster.config.gc_grace =
+            Micros::from_millis(pick(&[0, 60_000, 60_000, 60_000], random));
+        enabled.iter().for_each(|feature| draft.enable(*feature, random));
+        let (nodes, load_ms) = (draft.nodes(), draft.load_ms);
+        let mut scenario = draft.finish(random);
+        // A proposer is passed over only if its silence fits in the timeout.
+        let config = &mut scenario.cluster.config;
+        config.request_timeout =
+            config.request_timeout.max(Micros::from_millis(pick(&[150, 400, 1_000], random)));
+        config.pause_after = config.request_timeout;
+        add_contenders(&mut scenario, &enabled, nodes, load_ms, random);
+        scenario
+    };
+    std::iter::repeat_with(draw).find(is_fair).expect("most drafts are within the fault budget")
+}
+
+impl Draft {
+    fn enable(&mut self, feature: Feature, random: &mut Random) {
+        let node = self.node(random);
+        match feature {
+            Feature::RingChanges => {
+                (self.changes, self.stale) = ring_changes(&self.cluster, self.load_ms, random);
+                self.stale.take_if(|_| random.random_bool(0.8));
+                self.changes.iter_mut().for_each(|change| change.at_ms += START_MS);
+                self.cluster.config.bounds.slots_pulled = pick(&[4, 32], random);
+            }
+            Feature::DuelingProposers => self.duel(random),
+            Feature::PlainRequests => self.burst(node.min(self.cluster.nodes), random),
+            Feature::Batching => {
+                self.cluster.tuning.scheduling.batch_us = pick(&[1_000, 5_000], random)
+            }
+            Feature::Loss => self.link.loss = random.random_range(50..250),
+            Feature::Reordering => (self.link.reorder, self.link.duplicate) = (300, 150),
+            Feature::ClockSkew => {
+                self.cluster.clocks = clocks(self.cluster.nodes, &self.cluster.config, 1.0, random)
+            }
+            Feature::ClockJump => {
+                let by_us =
+                    pick(&[-1, 1], random) * pick(&[100_000, 3_000_000, 100_000_000], random);
+                self.fault(FaultKind::ClockJump(node.min(self.cluster.nodes), by_us), 600, random);
+            }
+            Feature::Restarts => {
+                for _ in 0..random.random_range(2..=8) {
+                    self.fault(
+                        FaultKind::Crash(vec![self.node(random)]),
+                        pick(&[4, 4, 400], random),
+                        random,
+                    );
+                }
+            }
+            Feature::PowerFailure => self.fault(FaultKind::CrashAll, 20, random),
+            Feature::Partitions => {
+                // A coordinator that cannot reach the proposer turns to another, which then competes with it.
+                let one_way = FaultKind::OneWay(vec![node], vec![node % self.nodes() + 1]);
+                for kind in
+                    subset(&[one_way, FaultKind::Partition(vec![self.node(random)])], random)
+                {
+                    self.fault(kind, 1_200, random);
+                }
+            }
+            Feature::SlowNode => self.fault(
+                FaultKind::Slow(node, random.random_range(50_000..400_000)),
+                1_200,
+                random,
+            ),
+            Feature::Pause => self.fault(
+                pick(&[FaultKind::Pause(node), FaultKind::Stall(node)], random),
+                1_500,
+                random,
+            ),
+            Feature::FaultyDisks => {
+                self.cluster.journal = journal(self.cluster.nodes, random);
+                self.faults.extend(disk_faults(&self.cluster, &self.changes, self.load_ms));
+            }
+            Feature::FailureDetector => self.cluster.config.detect_every = Micros::from_millis(200),
+            // These concern the contenders.
+            Feature::Expiry | Feature::Aging => {}
+        }
+    }
+
+    fn duel(&mut self, random: &mut Random) {
+        self.cluster.config.propose_every = Micros::from_millis(pick(&[10, 50], random));
+        let at_ms = self.changes.first().map_or(START_MS, |change| change.at_ms);
+        let kinds = (1..=self.cluster.nodes).map(ChangeKind::Client);
+        self.changes.extend(kinds.map(|kind| ChangeAsked { at_ms, kind }));
+    }
+
+    /// Adds plain requests that arrive together, mostly at one node, so that they fill its batches.
+    fn burst(&mut self, node: u32, random: &mut Random) {
+        let levels = vec![Level::Quorum, pick(&Level::EVERY, random)];
+        let keys = pick(&[1, 3, 8], random);
+        self.cluster.tuning.scheduling.batch_us = pick(&[0, 2_000, 5_000, 15_000], random);
+        let clients = Clients { count: 16, operations: 64, keys, levels, kinds: (4, 1, 4) };
+        let (start_us, mut started) =
+            (random.random_range(START_MS..self.load_ms) * 1_000, Vec::new());
+        for operation in self.add(&clients, random) {
+            operation.after_us = if started.contains(&operation.client) { 0 } else { start_us };
+            started.push(operation.client);
+            operation.node = pick(&[node, node, node, operation.node], random);
+            if !operation.action.is_write() && random.random_bool(0.1) {
+                operation.action = Action::List(operation.action.key().into());
+            }
+        }
+    }
+}
+
+/// Adds the clients of conditional commands.
+fn add_contenders(
+    scenario: &mut TunedScenario,
+    enabled: &[Feature],
+    nodes: u32,
+    load_ms: u64,
+    random: &mut Random,
+) {
+    let kinds = [
+        Workload::Counter,
+        Workload::Counter,
+        Workload::Lock,
+        Workload::Mixed(Level::Linearizable),
+        Workload::Mixed(Level::Quorum),
+    ];
+    // Keys with one hash tag share a register. The name decides its replicas.
+    let name = random.random_range(0..100_u32);
+    let prefix = pick(&[format!("{name}-"), format!("{{{name}}}")], random);
+    let keys = Vec::from_iter(
+        (0..pick(&[1, 1, 2, 4], random))
+            .map(|key| (conditional_key(format!("{prefix}{key}")), pick(&kinds, random))),
+    );
+    let first = scenario.operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
+    // The first command that a node gets makes it propose the upgrade.
+    for node in 1..=scenario.cluster.nodes {
+        let action = Op::Delete.to_action(keys[0].0.clone(), node, Level::Quorum);
+        scenario.operations.push(Operation { client: first, after_us: 20_000, node, action });
+    }
+    let clients = pick(&[3, 6, 12], random);
+    let turns = 60 / u64::from(clients);
+    let gap_ms =
+        if enabled.contains(&Feature::Aging) { age(scenario, nodes, load_ms, random) } else { 0 };
+    let (busy, mut unique, mut last_set) = (random.random_range(1..=scenario.cluster.nodes), 0, 0);
+    let pause_us = pick(&[1, 4], random) * load_ms * 1_000 / turns;
+    for (client, turn) in
+        (first + 1..=first + clients).flat_map(|client| (0..turns).map(move |turn| (client, turn)))
+    {
+        unique += 1_000;
+        let (key, workload) = pick(&keys, random);
+        let (op, level) = workload.draw(unique, &mut last_set, random);
+        let action = match op {
+            Op::Set(value) if enabled.contains(&Feature::Expiry) => {
+                Action::PutFor(key, value.to_string(), pick(&[20, 200], random), level)
+            }
+            _ => op.to_action(key, unique, level),
+        };
+        let after_us = match turn {
+            0 => START_MS * 1_000,
+            _ if turn == turns - 2 => gap_ms * 1_000,
+            _ => pick(&[0, 1], random) * random.random_range(0..pause_us),
+        };
+        let member = random.random_range(1..=scenario.cluster.nodes);
+        let node = pick(&[busy, busy, member, member, random.random_range(1..=nodes)], random);
+        scenario.operations.push(Operation { client, after_us, node, action });
+    }
+    scenario.heal_at_ms = scenario.heal_at_ms.max(START_MS + 2 * load_ms + gap_ms);
+}
+
+/// Draws a quiet period, during which a node may be away with what it has accepted. Returns its length in milliseconds.
+fn age(scenario: &mut TunedScenario, nodes: u32, load_ms: u64, random: &mut Random) -> u64 {
+    let for_ms = pick(&[0, 0, 5_000, 5_000, 11_000, 35_000, 70_000], random);
+    let config = &mut scenario.cluster.config;
+    (config.detect_every, config.hedge_after) = (Micros(0), Micros::from_millis(100));
+    // A ring change would retry throughout.
+    if for_ms > 0 && scenario.changes.is_empty() {
+        let node = random.random_range(1..=nodes);
+        let kinds = [
+            FaultKind::Crash(vec![node]),
+            FaultKind::Partition(vec![node]),
+            FaultKind::Pause(node),
+            FaultKind::CrashAll,
+        ];
+        let at_ms = random.random_range(START_MS..load_ms);
+        scenario.faults.push(Fault { at_ms, for_ms, kind: pick(&kinds, random) });
+    }
+    for_ms
+}

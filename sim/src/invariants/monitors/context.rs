@@ -1,0 +1,107 @@
+//! What a monitor knows about a step, and the quorum arithmetic that the monitors share.
+
+use std::ops::Deref;
+
+use kv::core::{
+    record::Version,
+    ring::Ring,
+    time::{Micros, Timestamp},
+    types::{Epoch, Key, NodeId, Slot},
+};
+use rustc_hash::FxHashMap;
+
+use super::shadow::Shadow;
+use crate::invariants::{ring_history::Rings, rounds::Rounds};
+
+/// The name of a broken rule, and what the node did.
+pub(in crate::invariants) type Checked = Result<(), (&'static str, String)>;
+
+/// Returns a broken rule from the function, unless a condition holds.
+macro_rules! require {
+    ($holds:expr, $rule:literal, $($detail:tt)+) => {
+        let holds: bool = $holds;
+        if !holds {
+            return Err(($rule, format!($($detail)+)));
+        }
+    };
+}
+pub(super) use require;
+
+/// The node that takes a step.
+#[derive(Clone, Copy)]
+pub(in crate::invariants) struct Step<'a> {
+    pub me: NodeId,
+    /// Its wall clock.
+    pub now: Timestamp,
+    pub gc_grace: Micros,
+    pub rings: &'a Rings,
+    pub rounds: &'a Rounds,
+}
+
+/// A step, with the journals of all nodes.
+#[derive(Clone, Copy)]
+pub(in crate::invariants) struct Context<'a> {
+    step: Step<'a>,
+    pub(super) own: &'a Shadow,
+    shadows: &'a FxHashMap<NodeId, Shadow>,
+}
+
+impl<'a> Deref for Context<'a> {
+    type Target = Step<'a>;
+
+    fn deref(&self) -> &Step<'a> {
+        &self.step
+    }
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(step: Step<'a>, shadows: &'a FxHashMap<NodeId, Shadow>) -> Self {
+        Self { step, own: &shadows[&step.me], shadows }
+    }
+
+    pub(super) fn slot_of(&self, key: &Key) -> Slot {
+        self.rings.last().slot_of(key.as_bytes())
+    }
+
+    /// Returns the time that lies this many microseconds back.
+    pub(super) fn ago(&self, micros: u64) -> Timestamp {
+        Timestamp::from_micros(self.now.micros().saturating_sub(micros))
+    }
+
+    /// Iterates over the rings from an epoch on.
+    pub(super) fn rings_from(&self, first: Epoch) -> impl Iterator<Item = &Ring> {
+        (first.0..=self.rings.last().epoch().0)
+            .filter_map(|epoch| Some(&**self.rings.at(Epoch(epoch))?))
+    }
+
+    /// Returns whether any node has ever journaled a version of a key that satisfies a predicate.
+    pub(super) fn any_version(&self, key: &Key, predicate: impl Fn(Version) -> bool) -> bool {
+        let histories = self.shadows.values().flat_map(|it| it.versions.durable(key, it.appended));
+        histories.flatten().copied().any(predicate)
+    }
+
+    /// Returns whether a version, or something that supersedes it, is durable on a quorum of this ring or a later one.
+    pub(super) fn is_replicated(&self, epoch: Epoch, key: &Key, version: Version) -> bool {
+        let slot = self.slot_of(key);
+        let has = |node| self.shadows.get(&node).is_some_and(|it| it.covers(slot, key, version));
+        self.rings_from(epoch).any(|ring| is_quorum(ring, slot, has))
+    }
+}
+
+/// Returns whether the nodes that `counts` selects are a majority of a slot's old replicas, and of its new ones.
+pub(super) fn is_quorum(ring: &Ring, slot: Slot, counts: impl Fn(NodeId) -> bool) -> bool {
+    let owners = ring.owners(slot);
+    let sets = [owners.old(), owners.new_set()];
+    sets.into_iter().all(|set| 2 * owners.members(set).filter(|id| counts(*id)).count() > set.len())
+}
+
+/// Returns the proposals on which a Paxos proposer may build: each that is the highest in some quorum of its promises.
+pub(super) fn adoptable<R: Copy + Ord>(
+    promises: &[(NodeId, Option<R>)],
+    is_quorum: impl Fn(&dyn Fn(NodeId) -> bool) -> bool,
+) -> Vec<Option<R>> {
+    let is_highest = |highest: &Option<R>| {
+        is_quorum(&|node| promises.iter().any(|(from, it)| *from == node && it <= highest))
+    };
+    promises.iter().map(|(_, accepted)| *accepted).filter(is_highest).collect()
+}

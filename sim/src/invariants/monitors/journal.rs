@@ -1,0 +1,126 @@
+//! The journal's rules: what is durable before it is sent, what never goes back, and what a restart recovers.
+
+use kv::{
+    core::{
+        compat::JournalItem,
+        env::Entry,
+        message::{Body, KeyRequest, Message, ShardBody, SlotsRequest, TopologyBody},
+        types::Slot,
+    },
+    node::Node,
+};
+
+use super::{
+    context::{Checked, Context, require},
+    shadow::Shadow,
+};
+use crate::{system::SimPorts, text::messages::records};
+
+pub(super) fn check_sent(cx: Context<'_>, message: &Message) -> Checked {
+    let (own, Message { epoch, body }) = (cx.own, message);
+    // A node does not journal the ring on which it first starts.
+    let is_adopted = own.epoch.durable(&(), own.appended).any(|it| *it == Some(*epoch));
+    require!(
+        !is_adopted || *own.epoch.at(&(), own.durable) >= Some(*epoch),
+        "premature epoch",
+        "sent {body} before {epoch} was durable"
+    );
+    if let Some(items) = message.unbatched() {
+        return items.iter().try_for_each(|item| check_sent(cx, item));
+    }
+    match body {
+        Body::KeyRequest(KeyRequest::Write { record, .. }) if record.version.node == cx.me => {
+            let mark = *own.high_water_mark.at(&(), own.durable);
+            require!(
+                record.version.timestamp < mark,
+                "premature version",
+                "sent {body} above its durable high-water mark"
+            );
+        }
+        Body::Shard(ShardBody::Delta { .. } | ShardBody::SlotsAnswer { .. }) => {
+            for (key, record) in records(body) {
+                let is_durable =
+                    own.versions.durable(key, own.durable).any(|it| *it == Some(record.version));
+                require!(
+                    is_durable,
+                    "premature record",
+                    "sent {key:?} = {record} before it was durable"
+                );
+            }
+        }
+        Body::Shard(ShardBody::SlotsRequest {
+            request: SlotsRequest::Tombstones { slots, .. } | SlotsRequest::Collect { slots },
+            ..
+        }) => {
+            let is_joint = cx.rings.at(*epoch).is_some_and(|ring| ring.is_joint());
+            require!(!is_joint, "premature purge", "sent {body} on a joint ring");
+            for (key, version) in slots.iter().flat_map(|(_, tombstones)| tombstones) {
+                let is_old =
+                    version.timestamp.micros() + cx.gc_grace.0 <= own.highest_time.micros();
+                require!(
+                    is_old,
+                    "premature purge",
+                    "wants to purge {key:?} within its grace period"
+                );
+            }
+        }
+        Body::Topology(TopologyBody::Ring(ring)) => {
+            require!(
+                cx.rings.at(ring.epoch()).is_some(),
+                "premature epoch",
+                "sent a ring that is durable nowhere"
+            );
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+pub(super) fn check_appended(cx: Context<'_>, entry: &Entry) -> Checked {
+    match entry.item() {
+        JournalItem::Ring(ring) => {
+            let before = *cx.own.epoch.latest(&());
+            require!(
+                Some(ring.epoch()) >= before,
+                "epoch went back",
+                "adopted {} after {before:?}",
+                ring.epoch()
+            );
+        }
+        JournalItem::Purged(slot, horizon, _) => {
+            require!(
+                horizon >= *cx.own.horizons.latest(&slot),
+                "horizon went back",
+                "lowered the GC horizon of {slot:?}"
+            );
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Checks that a node has started with the state of its journal. P2 covers the records.
+pub(in crate::invariants) fn check_recovery(node: &Node<SimPorts>, entries: &[Entry]) -> Checked {
+    let shadow = Shadow::of(entries);
+    let shard_of = |slot: &Slot| usize::from(slot.0) % node.shards();
+    for slot in shadow.horizons.keys() {
+        let horizon = node.inspect(shard_of(slot), |shard| shard.horizon(*slot));
+        require!(
+            horizon == *shadow.horizons.latest(slot),
+            "bad recovery",
+            "lost the GC horizon of {slot:?}"
+        );
+    }
+    let (hints, journaled) = (node.hints().0, shadow.hints.len());
+    require!(
+        hints == journaled,
+        "bad recovery",
+        "has {hints} hints, but its journal has {journaled}"
+    );
+    for key in shadow.versions.keys() {
+        let Some(version) = shadow.versions.latest(key) else { continue };
+        let has_seen = node.inspect_key(key, |shard| shard.has_seen(version.timestamp));
+        require!(has_seen, "bad recovery", "has a clock behind its record of {key:?}");
+    }
+    Ok(())
+}

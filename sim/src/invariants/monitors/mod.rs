@@ -1,0 +1,87 @@
+//! Protocol monitors: each checks rules from `docs/internals` on messages and journal entries, in the step that breaks them.
+//! They use the store's types, but none of its logic. `docs/testing/monitors.md` lists the rules.
+
+mod context;
+mod journal;
+mod register_format;
+mod registers;
+mod replica;
+mod ring_paxos;
+mod shadow;
+mod transfer;
+
+use kv::core::{env::Entry, types::NodeId};
+use rustc_hash::FxHashMap;
+
+pub(super) use self::{context::Step, journal::check_recovery};
+use self::{
+    context::{Checked, Context},
+    registers::Registers,
+    replica::Replica,
+    ring_paxos::RingPaxos,
+    shadow::Shadow,
+    transfer::Transfers,
+};
+use crate::adapter::exchange::Exchange;
+
+/// The state of all monitors.
+#[derive(Default)]
+pub(super) struct Monitors {
+    shadows: FxHashMap<NodeId, Shadow>,
+    replicas: FxHashMap<NodeId, Replica>,
+    ring_paxos: RingPaxos,
+    registers: Registers,
+    transfers: Transfers,
+    /// Whether any node has purged a tombstone.
+    pub(super) has_purged: bool,
+}
+
+impl Monitors {
+    /// Begins an incarnation, on the entries that it has recovered.
+    pub(super) fn started(&mut self, node: NodeId, entries: &[Entry]) {
+        self.replicas.remove(&node);
+        self.registers.restarted(node);
+        self.transfers.restarted(node);
+        self.shadows.insert(node, Shadow::of(entries));
+    }
+
+    /// Takes note of the position up to which a node's journal is durable.
+    pub(super) fn synced(&mut self, step: Step<'_>, durable: u64) -> Checked {
+        let shadow = self.shadows.entry(step.me).or_default();
+        shadow.highest_time = shadow.highest_time.max(step.now);
+        if std::mem::replace(&mut shadow.durable, durable) == durable {
+            return Ok(());
+        }
+        self.registers.synced(Context::new(step, &self.shadows))
+    }
+
+    /// Follows an exchange.
+    pub(super) fn check(&mut self, step: Step<'_>, exchange: &Exchange) -> Checked {
+        let context = || Context::new(step, &self.shadows);
+        match exchange {
+            Exchange::Incoming(from, message) => {
+                let cx = context();
+                self.replicas.entry(step.me).or_default().received(cx, *from, message);
+                self.ring_paxos.received(cx, *from, message);
+                self.transfers.received(cx, *from, message);
+                self.registers.received(cx, *from, message)
+            }
+            Exchange::Outgoing(to, message) => {
+                let cx = context();
+                journal::check_sent(cx, message)?;
+                self.replicas.entry(step.me).or_default().sent(cx, *to, message)?;
+                self.ring_paxos.sent(cx, message)?;
+                self.transfers.sent(cx, *to, message)?;
+                self.registers.sent(cx, message)
+            }
+            Exchange::Appended(position, entry) => {
+                self.has_purged |= matches!(**entry, Entry::Collected(..));
+                journal::check_appended(context(), entry)?;
+                self.registers.appended(context(), entry)?;
+                self.shadows.entry(step.me).or_default().append(*position, entry);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! An acceptor's rules: its register never goes back, and it reports only durable states, at the ballot's epoch.
+
+use std::collections::BTreeSet;
+
+use kv::core::types::{Epoch, NodeId, Slot};
+
+use crate::invariants::monitors::{
+    context::{Checked, Context, require},
+    register_format::{Page, Register, RegisterBody, Round},
+};
+
+/// The rounds that each node has received in a transfer. It stores them without a vote, so its promise does not apply.
+#[derive(Default)]
+pub(super) struct Acceptors(BTreeSet<(NodeId, Slot, Round)>);
+
+impl Acceptors {
+    pub(super) fn pulled(&mut self, cx: Context<'_>, page: &Page) {
+        self.0.extend(page.registers.iter().map(|(slot, (round, _))| (cx.me, *slot, *round)));
+    }
+
+    /// Checks a register's next entry against its last one, which may be from before a restart.
+    pub(super) fn check_change(&self, cx: Context<'_>, slot: Slot, new: &Register) -> Checked {
+        let old = cx.own.registers.latest(&slot);
+        if *new == Register::default() {
+            let mut rings = cx.rings_from(old.promised.map_or(Epoch(0), |ballot| ballot.epoch));
+            let has_lost_slot = rings.any(|ring| !ring.owners(slot).all().contains(&cx.me));
+            require!(
+                has_lost_slot,
+                "register went back",
+                "dropped the register of {slot:?}, which it still owns"
+            );
+            return Ok(());
+        }
+        let (before, after) = ((old.promised, old.round()), (new.promised, new.round()));
+        let ballot = new.round().map(|round| round.ballot);
+        let is_ascending = new.promised >= old.promised.max(ballot) && new.round() >= old.round();
+        require!(
+            is_ascending,
+            "register went back",
+            "changed the register of {slot:?} from {before:?} to {after:?}"
+        );
+        let is_vote = new.round() != old.round()
+            && new.round().is_some_and(|round| !self.0.contains(&(cx.me, slot, round)));
+        require!(
+            !is_vote || ballot >= old.promised,
+            "broken promise",
+            "changed the register of {slot:?} from {before:?} to {after:?}"
+        );
+        Ok(())
+    }
+}
+
+pub(super) fn check_sent(cx: Context<'_>, epoch: Epoch, body: &RegisterBody) -> Checked {
+    let states = |slot| cx.own.registers.durable(slot, cx.own.durable);
+    let (ballot, is_durable) = match body {
+        RegisterBody::Promise(slot, ballot, accepted) => (
+            ballot,
+            states(slot).any(|it| it.promised == Some(*ballot) && it.accepted == *accepted),
+        ),
+        RegisterBody::Accepted(slot, round) => (
+            &round.ballot,
+            states(slot).any(|it| it.promised == Some(round.ballot) && it.round() == Some(*round)),
+        ),
+        RegisterBody::Prepare { ballot, .. }
+        | RegisterBody::Accept(_, (Round { ballot, .. }, _)) => (ballot, true),
+        _ => return Ok(()),
+    };
+    require!(ballot.epoch == epoch, "outdated ballot", "used {ballot:?} at {epoch}");
+    require!(
+        is_durable,
+        "false vote",
+        "sent a promise or a vote for {ballot:?}, which its durable register does not justify"
+    );
+    Ok(())
+}

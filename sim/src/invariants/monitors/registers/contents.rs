@@ -1,0 +1,127 @@
+//! The rules by which the contents of a round follow from those of the round before.
+
+use kv::core::{
+    record::{Record, Version},
+    time::Timestamp,
+    types::{Epoch, Key},
+};
+
+use crate::invariants::monitors::{
+    context::{Checked, Context, require},
+    register_format::{Contents, STEP, is_result},
+};
+
+/// The age from which a batch is refused, in microseconds.
+const BATCH_LIFETIME_US: u64 = 5_000_000;
+
+/// Returns the time that lies this many quarters of the grace period back, or zero if there is no such period.
+fn grace_ago(cx: Context<'_>, quarters: u64) -> Timestamp {
+    if cx.gc_grace.0 == 0 { Timestamp(0) } else { cx.ago(cx.gc_grace.0 / 4 * quarters) }
+}
+
+/// Checks that `next`, which is proposed in this step at an epoch, extends `base`.
+pub(super) fn check_extends(
+    cx: Context<'_>,
+    epoch: Epoch,
+    base: &Contents,
+    next: &Contents,
+) -> Checked {
+    require!(
+        next.floor >= base.floor.max(cx.ago(BATCH_LIFETIME_US)),
+        "batch may run again",
+        "lowered a register's floor, or did not raise it"
+    );
+    for (coordinator, before) in &base.applied {
+        let is_refused = match next.applied.get(coordinator) {
+            Some(after) => after == before || after.0 > before.0,
+            None => before.0 <= next.floor,
+        };
+        require!(
+            is_refused,
+            "batch may run again",
+            "dropped or changed the batch {} of {}",
+            before.0,
+            coordinator.0
+        );
+    }
+    let new_batches =
+        || next.applied.iter().filter(|(from, it)| base.applied.get(from) != Some(it));
+    require!(
+        new_batches().all(|(_, (id, _))| *id > next.floor),
+        "batch may run again",
+        "ran a batch that is not above the floor"
+    );
+    for (key, before) in &base.pending {
+        let is_kept = match next.pending.get(key) {
+            Some(after) => after == before || after.version > before.version,
+            None => {
+                before.version.timestamp < grace_ago(cx, 3)
+                    || cx.is_replicated(epoch, key, before.version)
+            }
+        };
+        require!(
+            is_kept,
+            "lost result",
+            "removed {key:?} = {before} from a register before a majority had it"
+        );
+    }
+    for (key, record) in &next.pending {
+        require!(
+            record.version.timestamp >= grace_ago(cx, 3),
+            "outdated result",
+            "kept {key:?} = {record} for so long that it could undo a purged delete"
+        );
+        if base.pending.get(key) != Some(record) {
+            require!(
+                new_batches().next().is_some(),
+                "batch may run again",
+                "computed {key:?} = {record} without recording its batch"
+            );
+            check_version(cx, key, record.version)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a new result lies above every GC horizon, and below every plain write that it has not read.
+fn check_version(cx: Context<'_>, key: &Key, version: Version) -> Checked {
+    let horizon = *cx.own.horizons.latest(&cx.slot_of(key));
+    require!(
+        version.timestamp >= grace_ago(cx, 2) && version.timestamp > horizon,
+        "outdated result",
+        "dated the result {version} of {key:?} too far back"
+    );
+    // A result without a coordinator is dated half of the grace period back, by this clock or by another. After the last
+    // step of a version comes the next logical time.
+    let is_dated = version.node.0.is_multiple_of(STEP)
+        && version.timestamp <= grace_ago(cx, 1).max(Timestamp(horizon.0 + 1));
+    let follows = |read: Version| {
+        version > read
+            && (version.timestamp == read.timestamp && version.node.0 % STEP == read.node.0 % STEP
+                || version.timestamp.0 == read.timestamp.0 + 1 && read.node.0 > u32::MAX / 2)
+    };
+    require!(
+        is_result(version) && (is_dated || cx.any_version(key, follows)),
+        "misplaced result",
+        "gave {key:?} the version {version}, which does not follow one that it could read"
+    );
+    Ok(())
+}
+
+/// Checks a result that no round has chosen.
+pub(super) fn check_direct(cx: Context<'_>, key: &Key, record: &Record) -> Checked {
+    let slot = cx.slot_of(key);
+    let mut rings = cx.rings_from(cx.rounds.epoch());
+    let is_alone =
+        rings.any(|ring| ring.has_conditional_writes() && ring.owners(slot).all() == [cx.me]);
+    require!(is_alone, "unchosen result", "stored {key:?} = {record}, which no round has chosen");
+    let accepted = cx.own.registers.latest(&slot).accepted.as_ref();
+    let pending = accepted.and_then(|(_, contents)| contents.pending.get(key));
+    let is_stored = |it: &Record| cx.own.covers(slot, key, it.version);
+    require!(
+        pending.is_none_or(is_stored),
+        "lost result",
+        "computed {key:?} = {record} without the result in its register"
+    );
+    check_version(cx, key, record.version)
+}

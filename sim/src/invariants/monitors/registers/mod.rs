@@ -1,0 +1,116 @@
+//! The rules of CASPaxos. A node's messages to itself are not visible, so its own promise or vote counts once it is durable.
+
+mod acceptor;
+mod contents;
+mod proposer;
+
+use harness::monitor::{Agreement, Monotonic};
+use kv::core::{
+    compat::JournalItem,
+    conditional::Command,
+    env::Entry,
+    message::{Body, KeyRequest, Message},
+    record::Record,
+    time::Timestamp,
+    types::{Key, NodeId, Slot},
+};
+
+use self::{acceptor::Acceptors, proposer::Proposers};
+use super::{
+    context::{Checked, Context, require},
+    register_format::{Process, Register, RegisterBody, is_result},
+};
+
+#[derive(Default)]
+pub(super) struct Registers {
+    acceptors: Acceptors,
+    proposers: Proposers,
+    batches: Agreement<(Slot, Process, Timestamp), Vec<Command>>,
+    batch_ids: Monotonic<(Slot, Process), Timestamp>,
+    /// The results that a slot's only replica has computed without a round.
+    direct: Vec<(Key, Record)>,
+}
+
+impl Registers {
+    pub(super) fn restarted(&mut self, node: NodeId) {
+        self.proposers.restarted(node);
+    }
+
+    pub(super) fn synced(&mut self, cx: Context<'_>) -> Checked {
+        self.proposers.count_votes(cx)
+    }
+
+    pub(super) fn received(&mut self, cx: Context<'_>, from: NodeId, message: &Message) -> Checked {
+        match RegisterBody::of(message) {
+            Some(RegisterBody::Promise(slot, ballot, accepted)) => {
+                self.proposers.promised(cx, from, (slot, ballot), accepted.map(|(round, _)| round))
+            }
+            Some(RegisterBody::Accepted(slot, round)) => {
+                self.proposers.voted(cx, from, slot, round)?
+            }
+            Some(RegisterBody::Pulled(page)) => self.acceptors.pulled(cx, &page),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn sent(&mut self, cx: Context<'_>, message: &Message) -> Checked {
+        if let Body::KeyRequest(KeyRequest::Write { key, record, .. }) = &message.body {
+            require!(
+                self.may_be_stored(key, record),
+                "unchosen result",
+                "sent {key:?} = {record}, which no round has chosen"
+            );
+        }
+        let (epoch, Some(body)) = (message.epoch, RegisterBody::of(message)) else { return Ok(()) };
+        let is_enabled = cx.rings.at(epoch).is_none_or(|ring| ring.has_conditional_writes());
+        require!(
+            is_enabled,
+            "premature feature",
+            "sent a register message at {epoch}, which has no conditional writes"
+        );
+        acceptor::check_sent(cx, epoch, &body)?;
+        match body {
+            RegisterBody::Submit { slot, coordinator, id, commands } if !commands.is_empty() => {
+                let is_resent = self.batches.get(&(slot, coordinator, id)).is_some();
+                let is_unique = self.batches.observe((slot, coordinator, id), commands).is_ok();
+                let is_ascending =
+                    is_resent || self.batch_ids.observe((slot, coordinator), id).is_ok();
+                require!(
+                    is_unique && is_ascending,
+                    "reused batch id",
+                    "submitted a new batch for {slot:?} under the id {id}"
+                );
+                self.proposers.check_process(cx, coordinator)
+            }
+            RegisterBody::Prepare { ballot, .. } => {
+                self.proposers.check_process(cx, ballot.proposer)
+            }
+            RegisterBody::Accept(slot, proposal) => self.proposers.proposed(cx, slot, proposal),
+            RegisterBody::Answer { slot, coordinator, id, replies } => {
+                self.proposers.check_answer(cx, slot, (coordinator, id), &replies)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn appended(&mut self, cx: Context<'_>, entry: &Entry) -> Checked {
+        if let JournalItem::Record(key, record) = entry.item()
+            && !self.may_be_stored(key, record)
+        {
+            contents::check_direct(cx, key, record)?;
+            self.direct.push((key.clone(), record.clone()));
+        }
+        let Some((slot, register)) = Register::of(entry) else { return Ok(()) };
+        self.acceptors.check_change(cx, slot, &register)?;
+        register.accepted.map_or(Ok(()), |proposal| self.proposers.proposed(cx, slot, proposal))
+    }
+
+    /// Returns whether a record is a plain write, or a result that has been decided. It may have expired since.
+    fn may_be_stored(&self, key: &Key, record: &Record) -> bool {
+        let direct = self.direct.iter().rev().filter(|(other, _)| other == key).map(|(_, it)| it);
+        let is_same = |it: &Record| it == record || it.clone().at(Timestamp(u64::MAX)) == *record;
+        !is_result(record.version)
+            || self.proposers.result(key, record.version).into_iter().chain(direct).any(is_same)
+    }
+}
