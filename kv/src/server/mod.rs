@@ -25,7 +25,8 @@ mod storage;
 pub(crate) use self::lifecycle::serve::check_files;
 #[cfg(madsim)]
 pub use self::platform::{
-    Directory, FsyncedBatch, Written, fsynced, lose_power, set_journal, synced_files, written,
+    Directory, FsyncedBatch, Written, fsynced, lose_power, set_journal, set_protocol_cap,
+    synced_files, written,
 };
 pub use self::{
     config::{

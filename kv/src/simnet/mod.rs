@@ -14,6 +14,7 @@ mod listener;
 mod network;
 mod pipe;
 mod stream;
+mod tap;
 pub mod watch;
 
 pub use self::{
@@ -23,4 +24,5 @@ pub use self::{
     listener::TcpListener,
     network::{Network, OUTSIDE, disk, end_process, lookup_host, machine, sync_fails, wall_clock},
     stream::TcpStream,
+    tap::{Tap, tap_connections},
 };

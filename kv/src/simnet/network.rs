@@ -24,6 +24,7 @@ use super::{
     links::{Link, Links, Machine},
     pipe::Pipe,
     stream::TcpStream,
+    tap::taps_for,
 };
 
 /// The host of tasks that belong to no simulated process, such as clients.
@@ -231,9 +232,10 @@ impl Network {
         let backlog = backlog.ok_or(ErrorKind::ConnectionRefused)?;
         let (there_to_here, here_to_there) = (self.pipe(there, here), self.pipe(here, there));
         let port = 40_000 + thread_rng().gen_range(0..20_000);
+        let (our_tap, their_tap) = taps_for(address).unzip();
         let theirs = TcpStream::new(here_to_there.clone(), there_to_here.clone());
-        backlog.push(theirs, SocketAddr::new(here, port));
-        Ok(TcpStream::new(there_to_here, here_to_there))
+        backlog.push(theirs.with_tap(their_tap), SocketAddr::new(here, port));
+        Ok(TcpStream::new(there_to_here, here_to_there).with_tap(our_tap))
     }
 }
 

@@ -10,13 +10,14 @@ use std::{
 use madsim::time::Sleep;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::pipe::Pipe;
+use super::{pipe::Pipe, tap::Tap};
 
 /// A connection between two hosts, like tokio's `TcpStream`.
 pub struct TcpStream {
     reads: Arc<Pipe>,
     writes: Arc<Pipe>,
     until: Option<Pin<Box<Sleep>>>,
+    tap: Option<Tap>,
 }
 
 impl fmt::Debug for TcpStream {
@@ -28,7 +29,20 @@ impl fmt::Debug for TcpStream {
 impl TcpStream {
     /// Creates a stream from the pipes of its two directions.
     pub fn new(reads: Arc<Pipe>, writes: Arc<Pipe>) -> Self {
-        Self { reads, writes, until: None }
+        Self { reads, writes, until: None, tap: None }
+    }
+
+    pub(super) fn with_tap(mut self, tap: Option<Tap>) -> Self {
+        self.tap = tap;
+        self
+    }
+
+    fn poll_send(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let polled = self.writes.poll_write(cx, bytes);
+        if let (Some(tap), Poll::Ready(Ok(written))) = (&self.tap, &polled) {
+            tap(&bytes[..*written]);
+        }
+        polled
     }
 
     /// Does nothing, because writes are always sent immediately.
@@ -46,7 +60,7 @@ impl TcpStream {
     ///
     /// [`io::ErrorKind::WouldBlock`] if the window is full. Also fails if the stream is broken.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        nonblocking(self.writes.poll_write(&mut Context::from_waker(Waker::noop()), bytes))
+        nonblocking(self.poll_send(&mut Context::from_waker(Waker::noop()), bytes))
     }
 
     /// Reads the data that has arrived, without waiting.
@@ -86,7 +100,7 @@ impl AsyncWrite for TcpStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.writes.poll_write(cx, bytes)
+        self.poll_send(cx, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::{Result, anyhow, bail};
 use tokio::time::timeout;
 
-use super::transport;
+use super::{
+    handshake::{self, WITH_CONDITIONAL_WRITES},
+    transport,
+};
 use crate::{
     core::{
         ring::{RING_SIZE, Ring},
@@ -38,7 +41,10 @@ pub fn form(
     name: &str,
 ) -> Result<Identity> {
     let ring = Ring::form(members, replication, RING_SIZE)?;
-    let ring = ring.with_limits(settings.node.limits)?.named(name)?.with_conditional_writes();
+    let mut ring = ring.with_limits(settings.node.limits)?.named(name)?;
+    if handshake::newest() >= WITH_CONDITIONAL_WRITES {
+        ring = ring.with_conditional_writes();
+    }
     let peer = &settings.advertise_peer;
     let me = ring.members().iter().find(|(_, member)| member.address == *peer).map(|(id, _)| *id);
     let me = me.ok_or_else(|| {

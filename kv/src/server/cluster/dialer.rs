@@ -15,7 +15,7 @@ use tracing::{debug, error, info, warn};
 
 use super::handshake::{self, LinkReply, WITH_CONDITIONAL_WRITES, WITH_MOVES};
 use crate::{
-    core::{message::Message, types::NodeId},
+    core::{compat::NEWEST_PROTOCOL, message::Message, types::NodeId},
     node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
     server::{
         net::{
@@ -158,7 +158,7 @@ fn set_down(server: &Server, peer: NodeId) {
 pub async fn introduce(server: Arc<Server>, address: String) {
     let (links, mut greeting) = (&server.links, Vec::new());
     let hello = links.hello(server.node.id());
-    handshake::encode_hello(handshake::NEWEST, hello, links.lineage(), &mut greeting);
+    handshake::encode_hello(handshake::newest(), hello, links.lineage(), &mut greeting);
     let greeted = async {
         let mut stream =
             dial::connect_peer(&server.process.security.tls(), &address, &address).await?;
@@ -220,7 +220,7 @@ async fn exchange<Reply: Serialize + DeserializeOwned>(
 async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, DialError> {
     let links = &server.links;
     let claims = links.claims(peer);
-    let mut version = handshake::NEWEST;
+    let mut version = handshake::newest();
     let (stream, input, reply) = loop {
         let (mut greeting, mut input) = (Vec::new(), BytesMut::new());
         handshake::encode_hello(version, links.hello(peer), links.lineage(), &mut greeting);
@@ -291,7 +291,7 @@ async fn send_all(
             }
             _ = poll_fn(|cx| queue.poll_take(cx, &mut messages)) => {}
         }
-        if version < handshake::NEWEST {
+        if version < NEWEST_PROTOCOL {
             messages = messages.drain(..).flat_map(|it| it.for_protocol(version)).collect();
         }
         wire::encode_messages(&messages, &mut out);

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use crate::core::compat::NEWEST_PROTOCOL as NEWEST;
 use crate::{
-    core::{canonical, ring::Ring},
+    core::{canonical, compat::NEWEST_PROTOCOL as NEWEST, ring::Ring},
     server::{
         config::ring_settings::RingSettings,
+        platform::protocol_cap,
         shared::{peers::lineage::Lineage, status::Status},
     },
     wire::{self, Greeting, Hello, Join, PROTOCOL, Purpose, Refusal},
@@ -24,6 +24,11 @@ const WITH_STATUS: u16 = 17;
 pub const WITH_MOVES: u16 = 18;
 /// The version that added conditional writes and batches.
 pub const WITH_CONDITIONAL_WRITES: u16 = 19;
+
+/// Returns the newest version that this process speaks.
+pub fn newest() -> u16 {
+    protocol_cap().unwrap_or(NEWEST)
+}
 
 /// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -86,8 +91,8 @@ pub fn decode_greeting(frame: &[u8]) -> Result<Request, Refusal> {
         let purpose = wire::decode_greeting(frame)?.purpose;
         return Ok(Request { version, purpose, lineage: None, expected });
     }
-    if !(WITH_STATUS..=NEWEST).contains(&version) {
-        return Err(Refusal::Protocol(NEWEST));
+    if !(WITH_STATUS..=newest()).contains(&version) {
+        return Err(Refusal::Protocol(newest()));
     }
     let invalid = |_| Refusal::NotOrrery;
     let (Greeting { purpose, .. }, rest) = canonical::take(frame).map_err(invalid)?;

@@ -79,7 +79,7 @@ pub async fn handle_request(
         return Welcome::Refused(refusal);
     }
     if !handshake::supports(version, &ring) {
-        return Welcome::Refused(Refusal::Protocol(handshake::NEWEST));
+        return Welcome::Refused(Refusal::Protocol(handshake::newest()));
     }
     if let Some(mismatch) = expected.mismatch(&ring) {
         // Of the final refusals, only this one and `Full` carry a text.
@@ -348,8 +348,10 @@ pub async fn request_join(
     member: &str,
 ) -> Result<Option<Arc<Ring>>, JoinError> {
     let tls = process.security.tls();
-    let mut welcome = exchange(&tls, join, (handshake::NEWEST, process.expected), member).await?;
-    if let Welcome::Refused(Refusal::Protocol(offered @ ..handshake::NEWEST)) = welcome {
+    let mut welcome = exchange(&tls, join, (handshake::newest(), process.expected), member).await?;
+    if let Welcome::Refused(Refusal::Protocol(offered)) = welcome
+        && offered < handshake::newest()
+    {
         welcome = exchange(&tls, join, (offered, process.expected), member).await?;
     }
     match welcome {

@@ -225,7 +225,7 @@ fn reply_to(
             LinkReply::Refused(refusal)
         }
         _ if !handshake::supports(version, &server.node.ring()) => {
-            LinkReply::Refused(Refusal::Protocol(handshake::NEWEST))
+            LinkReply::Refused(Refusal::Protocol(handshake::newest()))
         }
         (Ok(()), None) => LinkReply::Accepted(instance),
         (Ok(()), Some(theirs)) if links.claim(hello, theirs).is_err() => LinkReply::Fenced,

@@ -41,3 +41,8 @@ pub fn raise_open_file_limit() -> Option<u64> {
 pub fn reported_path(path: &Path) -> &Path {
     path
 }
+
+/// Returns `None`: a real process speaks every version of the peer protocol.
+pub fn protocol_cap() -> Option<u16> {
+    None
+}

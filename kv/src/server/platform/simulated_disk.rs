@@ -20,7 +20,7 @@ use crate::{
     journal::{
         directory,
         disk::{Disk, DiskFile},
-        format::{BATCH_HEAD, read_batch_head},
+        format::{BATCH_HEAD, ParsedHead, read_batch_head, read_segment_head},
     },
     simnet,
 };
@@ -57,6 +57,8 @@ pub struct FsyncedBatch {
     pub machine: IpAddr,
     /// The batch's header and entries.
     pub bytes: Vec<u8>,
+    /// The format version in the header of its segment, unless that is corrupt.
+    pub format: Option<u32>,
 }
 
 /// Removes and returns the batches that this thread's nodes have fsynced, in order.
@@ -181,6 +183,15 @@ pub struct OpenFile {
     file: Arc<File>,
 }
 
+impl OpenFile {
+    fn format(&self) -> Option<u32> {
+        let mut sector = [0; SECTOR as usize];
+        self.file.read_at(0, &mut sector).ok()?;
+        let ParsedHead::Segment(head) = read_segment_head(&sector) else { return None };
+        Some(head.version)
+    }
+}
+
 impl DiskFile for OpenFile {
     fn length(&self) -> io::Result<u64> {
         self.file.length()
@@ -213,8 +224,9 @@ impl DiskFile for OpenFile {
         let (at, machine) = (Instant::now(), simnet::machine());
         UNSYNCED.with_borrow_mut(|all| {
             let synced = all.extract_if(.., |write| write.inode == self.inode);
-            let batches =
-                synced.filter_map(|write| Some(FsyncedBatch { at, machine, bytes: write.batch? }));
+            let batches = synced.filter_map(|write| {
+                Some(FsyncedBatch { at, machine, bytes: write.batch?, format: self.format() })
+            });
             FSYNCED.with_borrow_mut(|all| all.extend(batches));
         });
         info!(target: JOURNAL_TARGET, step = "fsync", file = self.inode);

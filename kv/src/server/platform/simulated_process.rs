@@ -1,6 +1,13 @@
 //! Facts about a simulated process. None comes from the real host, so that a seed gives the same run in every process.
 
-use std::path::{Path, PathBuf};
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
+
+use crate::simnet;
 
 /// The name of the operating system.
 pub const OS: &str = "simulated";
@@ -33,4 +40,20 @@ pub fn raise_open_file_limit() -> Option<u64> {
 /// Returns a path as replies show it: only its last component, because each run has another temporary directory.
 pub fn reported_path(path: &Path) -> &Path {
     path.file_name().map_or(path, Path::new)
+}
+
+thread_local! {
+    static PROTOCOL_CAPS: RefCell<BTreeMap<IpAddr, Option<u16>>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Makes the processes of a host speak no peer protocol above `cap`, as an earlier release does. None may be running.
+pub fn set_protocol_cap(host: IpAddr, cap: Option<u16>) {
+    PROTOCOL_CAPS.with_borrow_mut(|caps| caps.insert(host, cap));
+}
+
+/// Returns the newest version of the peer protocol that the caller's host may speak, if it is limited.
+pub fn protocol_cap() -> Option<u16> {
+    // A unit test has no network, and so no host.
+    PROTOCOL_CAPS
+        .with_borrow(|caps| if caps.is_empty() { None } else { *caps.get(&simnet::machine())? })
 }
