@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::scenario::sense::{Sense, no_sense, within};
+use harness::scenario::sense::{MAX_MS, Sense, no_sense, within};
 use kv::core::quorum::Level;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,53 @@ pub struct Tuning {
     /// Whether full servers get a client that compares every reply with a sequential map.
     #[serde(skip_serializing_if = "is_default")]
     pub oracle: bool,
+    /// A rolling upgrade of full servers during the load.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) upgrade: Option<Upgrade>,
+    /// A full server that restarts at a new peer address during the load.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) moved_address: Option<MovedAddress>,
+    /// A memory limit of full servers, which a client exceeds during the load.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) full_memory: Option<FullMemory>,
+}
+
+/// A cluster that an earlier release forms, and whose nodes restart one by one with the current one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Upgrade {
+    /// The newest peer protocol of the earlier release.
+    pub from_protocol: u16,
+    /// The time from one restart to the next.
+    pub step_ms: u64,
+    /// Whether the first node returns to the earlier release for a while.
+    pub rolls_back: bool,
+}
+
+impl Upgrade {
+    /// Returns whether conditional writes are off until `RING UPGRADE`.
+    pub fn starts_disabled(self) -> bool {
+        self.from_protocol < 19
+    }
+}
+
+/// A node that stops `at_ms` into the load, and starts at another peer address `for_ms` later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MovedAddress {
+    pub node: u32,
+    pub at_ms: u64,
+    pub for_ms: u64,
+}
+
+/// Values that fill the nodes from `at_ms` into the load, and expire `for_ms` later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FullMemory {
+    /// `--max-memory` of every node. The scenario's own keys must fit.
+    pub max_bytes: u64,
+    pub at_ms: u64,
+    pub for_ms: u64,
 }
 
 /// The order of work inside a node, which a server's threads and sockets determine.
@@ -134,7 +181,44 @@ impl Tuning {
             let range = values().min().unwrap_or(0)..=values().max().unwrap_or(0);
             within(&format!("cluster.tuning.knobs.{name}"), *value, range)?;
         }
+        self.check_server_faults()
+    }
+
+    fn check_server_faults(&self) -> Sense {
+        if let Some(Upgrade { from_protocol, step_ms, .. }) = self.upgrade {
+            within("cluster.tuning.upgrade.from_protocol", from_protocol, 16..=19)?;
+            within("cluster.tuning.upgrade.step_ms", step_ms, 1..=60_000)?;
+        }
+        if let Some(MovedAddress { at_ms, for_ms, .. }) = self.moved_address {
+            within(
+                "the end of cluster.tuning.moved_address",
+                at_ms.saturating_add(for_ms),
+                0..=MAX_MS,
+            )?;
+        }
+        if let Some(FullMemory { max_bytes, at_ms, for_ms }) = self.full_memory {
+            within("cluster.tuning.full_memory.max_bytes", max_bytes, 16_384..=65_536)?;
+            within(
+                "the end of cluster.tuning.full_memory",
+                at_ms.saturating_add(for_ms),
+                0..=MAX_MS,
+            )?;
+        }
+        let restarts = self.upgrade.is_some() || self.moved_address.is_some();
+        if restarts && self.server.storage != Storage::Always {
+            return no_sense(
+                "cluster.tuning.upgrade and moved_address need `storage: Always`".to_string(),
+            );
+        }
+        if self.oracle && self.refuses_commands() {
+            return no_sense("cluster.tuning.oracle must be off with full_memory, or an upgrade from below protocol 19".to_string());
+        }
         Ok(())
+    }
+
+    /// Returns whether servers refuse commands that the oracle expects to work.
+    pub(crate) fn refuses_commands(&self) -> bool {
+        self.full_memory.is_some() || self.upgrade.is_some_and(Upgrade::starts_disabled)
     }
 
     /// Returns whether a knob lacks the one that must be overridden with it.

@@ -8,7 +8,7 @@ use harness::{
 };
 use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
 
-use super::eligibility;
+use super::{eligibility, faults::draw::add_server_faults};
 use crate::{
     adapter::journal::JournalSpec,
     generate::tuning,
@@ -93,6 +93,7 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
         TunedScenario { cluster, changes, faults, operations, stale: None, cut_off, ..scenario };
     if is_new && draws && fitted.cluster.drill.is_none() {
         fitted.cluster.drill = eligibility::draw(&fitted);
+        add_server_faults(&mut fitted);
     }
     fitted
 }

@@ -88,6 +88,51 @@ pub enum Sometimes {
     /// The oracle compared a backup of all nodes with its map.
     #[strum(serialize = "a backup completed")]
     Backup,
+    /// A rolling upgrade replaced every node of an earlier release.
+    #[strum(serialize = "upgrade: all nodes restarted")]
+    Upgraded,
+    /// An upgraded node returned to the earlier release.
+    #[strum(serialize = "upgrade: a node was rolled back")]
+    RolledBack,
+    /// The messages on a link of an earlier protocol were checked.
+    #[strum(serialize = "upgrade: an old link carried messages")]
+    OldLink,
+    /// The entries of a journal in format 4 were checked.
+    #[strum(serialize = "upgrade: a journal had format 4")]
+    OldJournal,
+    /// `RING UPGRADE` was refused while a member had the earlier release.
+    #[strum(serialize = "upgrade: refused with an old member")]
+    UpgradeRefused,
+    /// It was refused while such a member was down.
+    #[strum(serialize = "upgrade: refused with an old member down")]
+    UpgradeRefusedWhileDown,
+    /// It was refused while such a member was joining.
+    #[strum(serialize = "upgrade: refused with an old joiner")]
+    UpgradeRefusedWhileJoining,
+    /// A conditional command was refused before `RING UPGRADE`.
+    #[strum(serialize = "upgrade: a conditional command was refused")]
+    ConditionalRefused,
+    /// `RING UPGRADE` was accepted before the faults healed.
+    #[strum(serialize = "upgrade: accepted before healing")]
+    EnabledUnderLoad,
+    /// An earlier release could neither join nor link after `RING UPGRADE`.
+    #[strum(serialize = "upgrade: an old node was refused")]
+    OldNodeRefused,
+    /// A node restarted at a new peer address during the load.
+    #[strum(serialize = "address: a node moved under load")]
+    Moved,
+    /// A write got `OOM` during the load.
+    #[strum(serialize = "memory: full under load")]
+    MemoryFull,
+    /// Every coordinator refused writes for a full replica.
+    #[strum(serialize = "memory: every coordinator refused")]
+    FullReplicaRefused,
+    /// A full node kept no hint for a dead replica.
+    #[strum(serialize = "memory: hints gave way")]
+    HintsShed,
+    /// Full nodes did not evict a dead member.
+    #[strum(serialize = "memory: eviction was suspended")]
+    EvictionSuspended,
 }
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
@@ -102,7 +147,7 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     if only.is_none_or(|only| only == Level::Quorum) {
         gates.push(Gate::new(Topic::Operation, "list quorum ok"));
     }
-    gates.extend(["BUSY", "CLOCK", "PAUSED"].map(|code| Gate::new(Topic::Operation, code)));
+    gates.extend(["BUSY", "CLOCK", "OOM", "PAUSED"].map(|code| Gate::new(Topic::Operation, code)));
     gates.extend(Storage::VARIANTS.iter().map(|name| Gate::new(Topic::Event, *name)));
     let commands = COMMANDS.iter().flat_map(|spec| [spec].into_iter().chain(spec.subcommands));
     gates.extend(commands.map(|spec| Gate::new(Topic::Note, spec.name)));

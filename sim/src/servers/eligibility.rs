@@ -76,6 +76,13 @@ pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
 pub fn is_possible(drill: Drill, scenario: &TunedScenario) -> bool {
     let cluster = &scenario.cluster;
     let min_nodes = match drill {
+        // The run ends with full nodes.
+        _ if cluster.tuning.full_memory.is_some() => return false,
+        Drill::ClonedDisk { .. } | Drill::AddressChange { .. }
+            if cluster.tuning.moved_address.is_some() =>
+        {
+            return false;
+        }
         Drill::FullMemory(_) | Drill::ClientLimits(_) | Drill::AccessControl(_) => 1,
         Drill::ClonedDisk { .. } | Drill::AbandonedRequests(_) | Drill::AddressChange { .. } => 2,
         // Writes must succeed without the member.

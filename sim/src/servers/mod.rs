@@ -67,6 +67,8 @@ use crate::{
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// The key that each node writes at the end of a run. No client uses it.
 const FINAL_WRITE_KEY: &str = "written in the end";
+/// The start of the keys that faults write outside the history.
+const PROBE_PREFIX: &str = "probe of ";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A client drops its connection after this many request timeouts without a reply.
 const TIMEOUT_FACTOR: u32 = 3;
@@ -116,6 +118,7 @@ async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verd
     };
     let converged = run.execute().await.map_err(|violation| run.recorder.violated(violation)).ok();
     run.cluster.audit_journals();
+    run.cluster.compatibility.check_first_use();
     let verdict = run.verdict(converged);
     // The runtime leaks unfinished tasks, which would keep their files open.
     for node in run.cluster.nodes() {
@@ -166,21 +169,20 @@ impl<'a> Run<'a> {
             self.cluster.add(node, false);
         }
         self.until("serve after startup", || self.read_failure()).await?;
+        self.begin_upgrade().await?;
         self.phase("load");
         let (load, clients) = (Instant::now(), self.clients());
         let operator = spawn(self.operator.clone().run());
         let oracle = Oracle::of(self.scenario, &self.cluster, &self.recorder, self.max_skew_us());
         let oracle = oracle.map(|oracle| spawn(oracle.run_under_load()));
         let contenders = oracle::contenders::contend(self.scenario, &self.cluster, &self.recorder);
-        self.apply_events(load).await;
-        sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
-        self.phase("heal");
-        self.cluster.audit_journals();
-        self.recorder.is_load_over.store(true, Ordering::Relaxed);
-        self.faults.heal().await;
-        for node in self.cluster.nodes() {
-            self.cluster.heal(node);
-        }
+        let (upgraded, ..) = tokio::join!(
+            self.upgrade(),
+            self.move_address(),
+            self.exceed_memory(),
+            self.apply_events(load)
+        );
+        upgraded?;
         for client in clients {
             client.await.expect("a client does not panic");
         }
@@ -192,6 +194,9 @@ impl<'a> Run<'a> {
         self.check_minority_partition().await?;
         let healed = Instant::now();
         self.until("finish its ring changes", || self.operator.pending_change()).await?;
+        self.until("record a new address", || self.stale_address()).await?;
+        self.finish_upgrade().await?;
+        self.until("free expired values", || self.node_above_limit()).await?;
         operator.abort();
         self.until("serve after healing", || self.read_failure()).await?;
         self.until("converge", || self.divergence()).await?;
@@ -209,11 +214,12 @@ impl<'a> Run<'a> {
             self.finish_oracle(oracle).await?;
         }
         self.until("answer INFO", || self.log_info()).await?;
+        self.check_full_nodes().await?;
         self.drill().await?;
         Ok(Converged { took_us, audit })
     }
 
-    /// Applies the faults and ring changes of a load that began at `load`.
+    /// Applies the faults and ring changes of a load that began at `load`, and then heals the faults.
     async fn apply_events(&self, load: Instant) {
         for (at_ms, event) in self.events() {
             sleep_until(load + Duration::from_millis(at_ms)).await;
@@ -224,6 +230,14 @@ impl<'a> Run<'a> {
                 Event::Sigterm(node) => self.cluster.terminate(node),
                 Event::Change(change) => self.operator.begin(change),
             }
+        }
+        sleep_until(load + Duration::from_millis(self.scenario.heal_at_ms)).await;
+        self.phase("heal");
+        self.cluster.audit_journals();
+        self.recorder.is_load_over.store(true, Ordering::Relaxed);
+        self.faults.heal().await;
+        for node in self.cluster.nodes() {
+            self.cluster.heal(node);
         }
     }
 

@@ -22,6 +22,7 @@ use kv::{
     server::{FsyncedBatch, fsynced, member_dirs, synced_files},
 };
 
+use super::compatibility::Compatibility;
 use crate::{
     adapter::{disk::SimDisk, journal::journals_equivalent},
     properties::{catalog::Guarantee, durability::copies},
@@ -71,8 +72,8 @@ impl Durable {
 
 impl Ledger {
     /// Adds the batches that were fsynced since the last call.
-    pub fn update(&mut self) {
-        for FsyncedBatch { at, machine, bytes, .. } in fsynced() {
+    pub fn update(&mut self, compatibility: &Compatibility) {
+        for FsyncedBatch { at, machine, bytes, format, .. } in fsynced() {
             let Some(head) = read_batch_head(&bytes) else { continue };
             let journal = self.0.entry(head.folder).or_insert_with(|| {
                 let (entries, records, horizons) = Default::default();
@@ -93,6 +94,7 @@ impl Ledger {
                     }
                     _ => {}
                 }
+                compatibility.check_entry(machine, head.folder, format, &entry);
                 journal.entries.push(entry);
             }
         }
@@ -104,11 +106,19 @@ impl Ledger {
         epoch <= 1 || journals.flat_map(Durable::rings).any(|ring| ring.epoch() >= Epoch(epoch))
     }
 
+    /// Returns the newest durable ring.
+    pub fn newest_ring(&self) -> Option<Ring> {
+        self.0.values().flat_map(Durable::rings).max_by_key(|ring| ring.epoch()).cloned()
+    }
+
     /// Checks that each epoch has one ring. Returns the smallest replica set of any ring, which is at most `owners`.
     pub fn least_owners(&self, mut owners: usize) -> Result<usize, Violation> {
         let mut by_epoch = BTreeMap::new();
         for ring in self.0.values().flat_map(Durable::rings) {
-            if *by_epoch.entry(ring.epoch()).or_insert(ring) != ring {
+            let first = *by_epoch.entry(ring.epoch()).or_insert(ring);
+            // The initial ring is not decided: a node with an empty disk computes it, with the features of its release.
+            let upgraded = |ring: &Ring| ring.clone().with_conditional_writes();
+            if first != ring && (ring.epoch() > Epoch(1) || upgraded(first) != upgraded(ring)) {
                 let message = format!("conflicting rings for epoch {}", ring.epoch());
                 return Err(Violation::new(INVARIANT, message));
             }

@@ -1,5 +1,6 @@
 //! Checks that only the full-server simulation needs.
 
+pub(super) mod compatibility;
 pub(super) mod durability;
 pub(super) mod pipeline_order;
 pub(super) mod scan;

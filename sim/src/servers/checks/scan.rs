@@ -20,7 +20,7 @@ use crate::{
     properties::Property,
     scenario::Action,
     servers::{
-        FINAL_WRITE_KEY, POLL_INTERVAL, Run,
+        FINAL_WRITE_KEY, POLL_INTERVAL, PROBE_PREFIX, Run,
         client::{Connection, reply_parser::Reply},
         coverage::Sometimes,
         oracle,
@@ -57,7 +57,9 @@ impl Listing {
                 return violation("omitted a key that exists", key);
             }
         }
-        for key in self.keys.iter().filter(|key| !oracle::owns(key)) {
+        for key in
+            self.keys.iter().filter(|key| !oracle::owns(key) && !key.starts_with(PROBE_PREFIX))
+        {
             if !before.contains_key(key) && !expiring.iter().any(|(other, _)| other == key) {
                 return violation("returned a key that does not exist", key);
             }

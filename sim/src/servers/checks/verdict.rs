@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Instant};
 use harness::{
     tally::{Tally, Topic},
     violation::Violation,
+    world::INVARIANT,
 };
 use kv::{
     core::{
@@ -59,6 +60,7 @@ impl Run<'_> {
         data.tally.add_many(Topic::Event, <&str>::from(Sometimes::Expired), expired);
         let mut judged = expiry
             .and_then(|_| read_validity::check(&newest, &mut data.tally))
+            .and_then(|()| self.check_refusals(&data, &written))
             .and_then(|()| self.check_pauses(&data, &written))
             .and_then(|()| self.check_exposures(&data.exposures, &written));
         // The other properties need every replica to keep what it has acknowledged.
@@ -88,6 +90,17 @@ impl Run<'_> {
             converged_us: converged.map(|converged| converged.took_us),
             ..Verdict::default()
         }
+    }
+
+    /// Checks that no refused probe was stored, and that only a cluster with a memory limit replied `OOM`.
+    fn check_refusals(&self, data: &Recording, written: &[Written]) -> Result<(), Violation> {
+        let is_limited = self.scenario.cluster.tuning.full_memory.is_some();
+        if !is_limited && data.tally.count(Topic::Operation, "OOM") > 0 {
+            return Err(Violation::new(INVARIANT, "unexpected reply: OOM without a memory limit"));
+        }
+        let mut keys = written.iter().filter_map(|it| str::from_utf8(it.key.as_bytes()).ok());
+        let Some(key) = keys.find(|key| data.refused_keys.contains(*key)) else { return Ok(()) };
+        Err(Violation::new(INVARIANT, format!("refused write applied: a node stored {key:?}")))
     }
 
     /// Checks P16: a put that was sent before a detectable pause of its node ended gets no version after it.

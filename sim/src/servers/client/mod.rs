@@ -92,8 +92,8 @@ pub struct Connection {
     out: Vec<u8>,
     input: Vec<u8>,
     expected: VecDeque<Expected>,
-    /// The reply to [`Connection::request`].
-    last_reply: Option<Reply>,
+    /// The replies to [`Connection::pipeline`].
+    replies: Vec<Reply>,
 }
 
 impl Connection {
@@ -118,7 +118,7 @@ impl Connection {
             out: Vec::new(),
             input: Vec::new(),
             expected: VecDeque::new(),
-            last_reply: None,
+            replies: Vec::new(),
         })
     }
 
@@ -216,8 +216,13 @@ impl Connection {
 
     /// Sends a command outside the history, and returns its reply.
     pub async fn request(&mut self, parts: &[&str]) -> Option<Reply> {
-        self.queue(parts, Expected::Other);
-        if self.flush().await { self.last_reply.take() } else { None }
+        self.pipeline(&[parts]).await?.pop()
+    }
+
+    /// Sends commands outside the history, and returns their replies.
+    pub async fn pipeline<'a>(&mut self, commands: &[impl AsRef<[&'a str]>]) -> Option<Vec<Reply>> {
+        commands.iter().for_each(|parts| self.queue(parts.as_ref(), Expected::Other));
+        self.flush().await.then_some(std::mem::take(&mut self.replies))
     }
 
     /// Sends the queued commands and waits for all replies. Returns false if the connection is no longer usable.
@@ -284,7 +289,7 @@ impl Connection {
         let expected = self.expected.pop_front();
         let is_right = match (&expected, &reply) {
             (Some(Expected::Other), _) => {
-                self.last_reply = Some(reply);
+                self.replies.push(reply);
                 return;
             }
             (Some(Expected::Operation(_, _, version)), Reply::Null(actual))
@@ -384,6 +389,9 @@ impl Connection {
             }
             (_, Reply::Error(error)) if error.starts_with("PARTIAL ") => {
                 self.recorder.failed(index, Outcome::Unknown("partial"));
+            }
+            (_, Reply::Error(error)) if error.starts_with("OOM ") && action.written().is_some() => {
+                self.recorder.failed(index, Outcome::Failed("OOM"));
             }
             (_, other) => {
                 let word = match other {

@@ -1,11 +1,11 @@
 //! The server processes of a run. Each has its own host, and a data directory that outlives it.
 
+mod hosts;
 mod journals;
 mod outages;
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
@@ -18,8 +18,8 @@ use harness::{violation::Violation, world::INVARIANT};
 use kv::{
     core::types::NodeId,
     server::{
-        Durability, Ended, FatalError, Settings, Start,
-        config::connection_limits::ConnectionLimits, serve,
+        Durability, Ended, FatalError, Options, Settings, Start,
+        config::connection_limits::ConnectionLimits, serve_with,
     },
 };
 use madsim::{
@@ -28,17 +28,19 @@ use madsim::{
 };
 use pipes::{Network, end_process, watch};
 
+use self::hosts::Hosts;
+pub use self::hosts::{CLIENT_PORT, client_address, machine, node_on, peer_address};
 use super::{
-    bit_rot::has_records, checks::durability::Ledger, coverage::Sometimes, eligibility::ring_stays,
+    bit_rot::has_records,
+    checks::{compatibility::Compatibility, durability::Ledger},
+    coverage::Sometimes,
+    eligibility::ring_stays,
     recorder::Recorder,
 };
 use crate::{
     scenario::{self, Storage, TunedScenario},
     system::Happened,
 };
-
-const CLIENT_PORT: u16 = 7_000;
-const PEER_PORT: u16 = 17_000;
 
 /// The supervisor of a run's processes.
 pub struct Cluster {
@@ -55,6 +57,8 @@ pub struct Cluster {
     processes: Processes,
     outages: Mutex<BTreeMap<u32, Outages>>,
     ledger: Mutex<Ledger>,
+    hosts: Mutex<Hosts>,
+    pub compatibility: Arc<Compatibility>,
 }
 
 /// The number of active faults that affect one node.
@@ -103,33 +107,6 @@ impl Process {
     }
 }
 
-/// Returns the IP address of a node's host.
-pub fn machine(node: u32) -> IpAddr {
-    let [_, _, high, low] = node.to_be_bytes();
-    IpAddr::V4(Ipv4Addr::new(10, 0, high, low))
-}
-
-/// Returns a node's client address.
-pub fn client_address(node: u32) -> String {
-    format!("{}:{CLIENT_PORT}", machine(node))
-}
-
-/// Returns a node's peer address.
-pub fn peer_address(node: u32) -> String {
-    format!("{}:{PEER_PORT}", machine(node))
-}
-
-/// Returns the node on a host, if any.
-pub fn node_on(machine: IpAddr) -> Option<u32> {
-    match machine {
-        IpAddr::V4(address) => match address.octets() {
-            [10, 0, high, low] => Some(u32::from_be_bytes([0, 0, high, low])),
-            _ => None,
-        },
-        IpAddr::V6(_) => None,
-    }
-}
-
 /// Builds the violation for a process that exited on its own.
 fn unexpected_exit(node: u32) -> Violation {
     Violation::new(INVARIANT, format!("unexpected exit: n{node} stopped on its own"))
@@ -156,6 +133,7 @@ struct ProcessRun {
     node: u32,
     ring_stays: bool,
     settings: Settings,
+    options: Options,
     member: Arc<AtomicU32>,
     is_to_leave: Arc<AtomicBool>,
     has_reported_exit: Arc<AtomicBool>,
@@ -179,7 +157,7 @@ impl ProcessRun {
         let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
         // The runtime drops the previous process's tasks, and so closes its files, a moment after it exits.
         sleep(Duration::from_millis(1)).await;
-        let ended = serve(self.settings.clone(), stopped, ready).await;
+        let ended = serve_with(self.settings.clone(), self.options.clone(), stopped, ready).await;
         self.check_exit(ended);
         end_process();
     }
@@ -258,6 +236,8 @@ impl Cluster {
         let ring_stays = ring_stays(scenario);
         let ledger = Mutex::default();
         Self {
+            hosts: Mutex::default(),
+            compatibility: Compatibility::install(scenario, recorder.clone()),
             network,
             recorder,
             setup,
@@ -294,6 +274,7 @@ impl Cluster {
             clock_offset_ms: self.clocks.get(node as usize - 1).copied().unwrap_or(0),
             ..self.settings.clone()
         };
+        self.provision(node);
         let process = Process::new(settings);
         self.with(|processes| processes.insert(node, process));
         let failures = self.setup.journal.map_or((0, 1), |journal| journal.failing_syncs());
@@ -325,6 +306,7 @@ impl Cluster {
                 node,
                 ring_stays: self.ring_stays,
                 settings: process.settings.clone(),
+                options: self.options(),
                 member: process.member.clone(),
                 is_to_leave: process.is_to_leave.clone(),
                 has_reported_exit: process.has_reported_exit.clone(),
@@ -380,7 +362,8 @@ impl Cluster {
     /// restarted with the current nodes as seeds.
     pub fn restart_joiners(&self) {
         let stranded = self.with(|processes| {
-            let seeds: Vec<String> = processes.keys().copied().map(peer_address).collect();
+            let seeds: Vec<String> =
+                processes.values().map(|it| it.settings.peer.clone()).collect();
             let is_stranded = |process: &Process| match &process.settings.start {
                 Start::Join { members } => members.iter().all(|member| !seeds.contains(member)),
                 Start::Form { .. } => false,

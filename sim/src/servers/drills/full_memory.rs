@@ -78,9 +78,7 @@ impl Run<'_> {
     }
 
     async fn dataset(&self, node: u32) -> Result<u64, Violation> {
-        let info = self.text(node, &["INFO", "memory"]).await;
-        let bytes =
-            info.lines().find_map(|line| line.strip_prefix("used_memory_dataset:")?.parse().ok());
+        let bytes = self.info_field(node, "memory", "used_memory_dataset").await;
         bytes.ok_or_else(|| violated(format!("n{node} does not report its dataset")))
     }
 }

@@ -10,7 +10,7 @@ mod client_limits;
 mod clock_skew;
 mod cloned_disk;
 mod full_memory;
-mod process;
+pub(super) mod process;
 mod readiness;
 
 use std::{sync::Arc, time::Duration};
@@ -30,12 +30,12 @@ use crate::scenario::Drill;
 /// How long the cluster may take to react to a drill.
 const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn violated(message: String) -> Violation {
+pub(super) fn violated(message: String) -> Violation {
     Violation::new(INVARIANT, message)
 }
 
 /// Waits until `missing` has no complaint.
-async fn expect(missing: impl AsyncFn() -> Option<String>) -> Result<(), Violation> {
+pub(super) async fn expect(missing: impl AsyncFn() -> Option<String>) -> Result<(), Violation> {
     let deadline = Instant::now() + REACTION_TIMEOUT;
     while let Some(complaint) = missing().await {
         if Instant::now() >= deadline {
@@ -74,8 +74,24 @@ impl Run<'_> {
 
     /// Sends one command to a node on a new connection. It is not part of the history.
     async fn command(&self, node: u32, words: &[&str]) -> Option<Reply> {
+        self.connect(node, self.timeout).await?.request(words).await
+    }
+
+    /// Opens a connection whose commands are not part of the history.
+    pub(super) async fn connect(&self, node: u32, timeout: Duration) -> Option<Connection> {
         let (server, scratch) = (client_address(node), Arc::new(Recorder::new(false)));
-        Connection::open((server, node), &scratch, self.timeout).await?.request(words).await
+        Connection::open((server, node), &scratch, timeout).await
+    }
+
+    /// Returns a node's reply to `RING`, or null.
+    pub(super) async fn ring(&self, node: u32) -> serde_json::Value {
+        serde_json::from_str(&self.text(node, &["RING"]).await).unwrap_or_default()
+    }
+
+    /// Returns a numeric field of a section of a node's INFO.
+    pub(super) async fn info_field(&self, node: u32, section: &str, name: &str) -> Option<u64> {
+        let info = self.text(node, &["INFO", section]).await;
+        info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
     }
 
     /// Returns the text of a node's reply, or an empty string.

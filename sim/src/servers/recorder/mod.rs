@@ -5,7 +5,7 @@ mod pipelines;
 
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::{
@@ -73,6 +73,8 @@ pub struct Recording {
     pub values: Vec<Option<String>>,
     /// The values that clients have seen.
     pub exposures: Vec<Exposure>,
+    /// Keys outside the history whose only write was refused.
+    pub refused_keys: BTreeSet<String>,
     /// The pauses that have ended.
     pub pauses: Vec<Pause>,
     /// The event log, if retained.
@@ -221,6 +223,18 @@ impl Recorder {
         let name = <&str>::from(event);
         self.log(name);
         self.count(Topic::Event, name);
+    }
+
+    /// Like [`Recorder::sometimes`], but at most once in a run, so that a sweep counts seeds.
+    pub fn once(&self, event: Sometimes) {
+        if self.with(|inner| inner.tally.count(Topic::Event, event.into())) == 0 {
+            self.sometimes(event);
+        }
+    }
+
+    /// Records that the only write of a key was refused, so that no node may store it.
+    pub fn refused(&self, key: &str) {
+        self.with(|inner| inner.refused_keys.insert(key.into()));
     }
 
     /// Records a violation. Only the first is reported.

@@ -4,6 +4,11 @@
 //! effect on a node gets its own story line. Faults overlap, so the state of links and disks is computed from all
 //! active faults.
 
+pub(super) mod draw;
+mod full_memory;
+mod moved_address;
+mod upgrade;
+
 use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,

@@ -1,0 +1,142 @@
+//! The nodes' hosts: their addresses, and the release and the memory limit that each has.
+
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr},
+    sync::MutexGuard,
+    time::Duration,
+};
+
+use kv::server::{Options, Settings, Start, set_protocol_cap};
+use madsim::time::sleep;
+
+use super::Cluster;
+
+pub const CLIENT_PORT: u16 = 7_000;
+const PEER_PORT: u16 = 17_000;
+/// A node moves to another port of its host, so that the faults of its links, disk and clock still apply.
+const MOVED_PEER_PORT: u16 = 17_001;
+
+/// Returns the IP address of a node's host.
+pub fn machine(node: u32) -> IpAddr {
+    let [_, _, high, low] = node.to_be_bytes();
+    IpAddr::V4(Ipv4Addr::new(10, 0, high, low))
+}
+
+/// Returns a node's client address.
+pub fn client_address(node: u32) -> String {
+    format!("{}:{CLIENT_PORT}", machine(node))
+}
+
+/// Returns a node's initial peer address.
+pub fn peer_address(node: u32) -> String {
+    format!("{}:{PEER_PORT}", machine(node))
+}
+
+/// Returns the node on a host, if any.
+pub fn node_on(machine: IpAddr) -> Option<u32> {
+    match machine {
+        IpAddr::V4(address) => match address.octets() {
+            [10, 0, high, low] => Some(u32::from_be_bytes([0, 0, high, low])),
+            _ => None,
+        },
+        IpAddr::V6(_) => None,
+    }
+}
+
+/// The progress of an upgrade.
+#[derive(Default)]
+pub struct Hosts {
+    /// The nodes that have the earlier release.
+    old: BTreeSet<u32>,
+    /// Those of them that have never had another, so that no peer can take them for upgraded.
+    never_upgraded: BTreeSet<u32>,
+    is_rolled_out: bool,
+}
+
+impl Cluster {
+    fn hosts(&self) -> MutexGuard<'_, Hosts> {
+        self.hosts.lock().expect("the lock is not poisoned")
+    }
+
+    pub(super) fn options(&self) -> Options {
+        let mut options = Options::default();
+        options.max_memory = self.setup.tuning.full_memory.map(|fault| fault.max_bytes);
+        options
+    }
+
+    /// Chooses the release of a new host. During an upgrade, joiners take turns with the earlier and the current one.
+    pub(super) fn provision(&self, node: u32) {
+        let Some(upgrade) = self.setup.tuning.upgrade else { return };
+        let is_old = node.saturating_sub(self.setup.nodes + 1).is_multiple_of(2);
+        if is_old && !self.is_rolled_out() {
+            self.install(node, Some(upgrade.from_protocol));
+            self.hosts().never_upgraded.insert(node);
+        }
+    }
+
+    /// Gives a stopped node the release whose newest protocol is `cap`, or the current one.
+    pub fn install(&self, node: u32, cap: Option<u16>) {
+        set_protocol_cap(machine(node), cap);
+        let mut hosts = self.hosts();
+        if let Some(cap) = cap {
+            hosts.old.insert(node);
+            self.recorder.narrate("change", format!("n{node} gets a release with protocol {cap}"));
+        } else if hosts.old.remove(&node) {
+            hosts.never_upgraded.remove(&node);
+            self.recorder.narrate("change", format!("n{node} gets the current release"));
+        }
+    }
+
+    /// Returns the nodes that have the earlier release.
+    pub fn old_nodes(&self) -> Vec<u32> {
+        self.nodes().into_iter().filter(|node| self.hosts().old.contains(node)).collect()
+    }
+
+    /// Returns whether a node has only ever had the earlier release.
+    pub fn was_never_upgraded(&self, node: u32) -> bool {
+        self.hosts().never_upgraded.contains(&node)
+    }
+
+    /// Gives all later joiners the current release.
+    pub fn end_rollout(&self) {
+        self.hosts().is_rolled_out = true;
+    }
+
+    pub fn is_rolled_out(&self) -> bool {
+        self.hosts().is_rolled_out
+    }
+
+    /// Returns whether a fault or a restart keeps a node from running.
+    pub fn is_down(&self, node: u32) -> bool {
+        self.outages(node, |outages| outages.down > 0)
+    }
+
+    /// Returns the settings of a node's next start.
+    pub fn settings_of(&self, node: u32) -> Option<Settings> {
+        self.with(|processes| Some(processes.get(&node)?.settings.clone()))
+    }
+
+    /// Gives a stopped node a new peer address, and the others' addresses as its seeds.
+    pub fn move_address(&self, node: u32) {
+        let address = format!("{}:{MOVED_PEER_PORT}", machine(node));
+        self.recorder.narrate("fault", format!("n{node} moves to {address}"));
+        self.with(|processes| {
+            let members = processes.keys().copied().map(peer_address).collect();
+            let Some(process) = processes.get_mut(&node) else { return };
+            process.settings.start = Start::Join { members };
+            process.settings.peer.clone_from(&address);
+            process.settings.advertise_peer = address;
+        });
+    }
+
+    /// Restarts a node within `time`, and calls `change` while it is stopped. A slow shutdown ends in a power failure.
+    pub async fn restart(&self, node: u32, time: Duration, change: impl FnOnce()) {
+        self.terminate(node);
+        sleep(time / 4).await;
+        self.crash(node);
+        sleep(time - time / 4).await;
+        change();
+        self.release(node);
+    }
+}

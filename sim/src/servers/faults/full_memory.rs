@@ -1,0 +1,204 @@
+//! Every node has a small memory limit. A client fills the nodes during the load, and again at the end of the run.
+//!
+//! Invariant: a write that gets `OOM` has no effect, reads never get it, and expired values make room. In the healed cluster,
+//! every coordinator refuses writes for a full replica, a full node drops its hints, and full nodes evict no dead member.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use harness::{random::Random, swarm::pick, violation::Violation};
+use kv::core::{ring::Ring, types::NodeId};
+use madsim::time::{Instant, sleep};
+
+use crate::{
+    scenario::FullMemory,
+    servers::{
+        POLL_INTERVAL, PROBE_PREFIX, Run,
+        client::reply_parser::Reply,
+        coverage::Sometimes,
+        drills::{expect, violated},
+    },
+};
+
+/// The size of a value. It is large, so that tombstones take little of the limit.
+pub const FILLER_BYTES: usize = 2_000;
+/// The writes in one pipeline.
+const BURST: usize = 8;
+/// Bounds the tombstones that the load leaves behind.
+const MAX_FILLERS: usize = 96;
+/// The time within which a node acts on the size of its dataset.
+const RECOUNT_TIME: Duration = Duration::from_millis(600);
+
+fn is_oom(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(error) if error.starts_with("OOM "))
+}
+
+fn is_replica(ring: &Ring, member: NodeId, key: &str) -> bool {
+    ring.owners(ring.slot_of(key.as_bytes())).all().contains(&member)
+}
+
+/// A healed cluster in which every node is above its limit.
+struct FullCluster {
+    ring: Ring,
+    /// Each node, with its member id.
+    members: Vec<(u32, NodeId)>,
+    keys: Vec<String>,
+    max_bytes: u64,
+}
+
+impl Run<'_> {
+    fn filler(&self) -> String {
+        "v".repeat(FILLER_BYTES.min(self.scenario.cluster.config.limits.value))
+    }
+
+    /// Writes values that expire at the end of the fault, through random nodes.
+    pub(in crate::servers) async fn exceed_memory(&self) {
+        let Some(FullMemory { at_ms, for_ms, .. }) = self.scenario.cluster.tuning.full_memory
+        else {
+            return;
+        };
+        sleep(Duration::from_millis(at_ms)).await;
+        self.recorder.narrate("fault", format!("a client fills the nodes' memory for {for_ms} ms"));
+        let random = &mut Random::new(self.scenario.seed, "fillers");
+        let (end, value) = (Instant::now() + Duration::from_millis(for_ms), self.filler());
+        let mut stored = 0;
+        while stored < MAX_FILLERS
+            && Instant::now() < end
+            && !self.recorder.is_load_over.load(Ordering::Relaxed)
+        {
+            let ttl = ((end - Instant::now()).as_millis() + 1).to_string();
+            sleep(Duration::from_millis(5)).await;
+            let node = pick(&self.cluster.nodes(), random);
+            let Some(mut connection) = self.connect(node, 3 * POLL_INTERVAL).await else {
+                continue;
+            };
+            let key = |index| format!("{PROBE_PREFIX}{}.{index}", self.recorder.at_us());
+            let keys: Vec<String> = (0..BURST).map(key).collect();
+            let commands: Vec<_> =
+                keys.iter().map(|key| ["SET", key, &value, "PX", &ttl]).collect();
+            let replies = connection.pipeline(&commands).await.unwrap_or_default();
+            stored += BURST;
+            for (key, _) in keys.iter().zip(&replies).filter(|(_, reply)| is_oom(reply)) {
+                stored -= 1;
+                self.recorder.refused(key);
+                self.recorder.once(Sometimes::MemoryFull);
+            }
+            if replies.iter().any(|reply| matches!(reply, Reply::Error(_))) {
+                sleep(Duration::from_millis(for_ms / 8)).await;
+            }
+        }
+    }
+
+    async fn used_bytes(&self, node: u32) -> Option<u64> {
+        self.info_field(node, "memory", "used_memory_dataset").await
+    }
+
+    /// Describes a node that is above its limit, if any.
+    pub(in crate::servers) async fn node_above_limit(&self) -> Option<String> {
+        let max_bytes = self.scenario.cluster.tuning.full_memory?.max_bytes;
+        for node in self.cluster.nodes() {
+            if let Some(used) = self.used_bytes(node).await.filter(|used| *used > max_bytes) {
+                return Some(format!("n{node} uses {used} of {max_bytes} bytes"));
+            }
+        }
+        None
+    }
+
+    /// Checks the rules that hold only while nothing else goes wrong. It leaves the nodes full, and one of them dead.
+    pub(in crate::servers) async fn check_full_nodes(&self) -> Result<(), Violation> {
+        let Some(full) = self.fill_all().await else { return Ok(()) };
+        for (node, _) in &full.members {
+            self.expect_oom(*node).await?;
+        }
+        self.recorder.once(Sometimes::FullReplicaRefused);
+        if full.members.len() > full.ring.replication() && full.ring.replication() > 1 {
+            self.lose_full_node(&full).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes every node well above its limit with one MSET, which may overshoot. Returns `None` if that fails.
+    async fn fill_all(&self) -> Option<FullCluster> {
+        let max_bytes = self.scenario.cluster.tuning.full_memory?.max_bytes;
+        self.phase("full memory");
+        let ring = self.cluster.ledger().newest_ring().filter(|ring| !ring.is_joint())?;
+        let with_node = |id: &NodeId| Some((self.cluster.node_of(id.0)?, *id));
+        let members: Vec<_> = ring.members().keys().map(with_node).collect::<Option<_>>()?;
+        let (value, mut keys) = (self.filler(), Vec::<String>::new());
+        let mut names = (0..10_000).map(|number| format!("{PROBE_PREFIX}memory {number}"));
+        for (_, id) in &members {
+            let held = keys.iter().filter(|key| is_replica(&ring, *id, key)).count();
+            let missing = (max_bytes as usize / value.len() + 3).saturating_sub(held);
+            keys.extend(names.by_ref().filter(|key| is_replica(&ring, *id, key)).take(missing));
+        }
+        let mut mset = vec!["MSET"];
+        mset.extend(keys.iter().flat_map(|key| [key.as_str(), &value]));
+        let mut connection = self.connect(members[0].0, self.timeout).await?;
+        let replies = connection.pipeline(&[vec!["CONSISTENCY", "WRITE", "ALL"], mset]).await?;
+        sleep(RECOUNT_TIME).await;
+        let is_stable = self.cluster.ledger().newest_ring()? == ring;
+        (is_stable && matches!(replies[1], Reply::Simple(_))).then_some(FullCluster {
+            ring,
+            members,
+            keys,
+            max_bytes,
+        })
+    }
+
+    /// Checks that a node refuses every kind of write that needs memory.
+    async fn expect_oom(&self, node: u32) -> Result<(), Violation> {
+        let key = &format!("{PROBE_PREFIX}OOM at n{node}");
+        let mut commands =
+            vec![vec!["SET", key, "1"], vec!["SETEX", key, "9", "1"], vec!["MSET", key, "1"]];
+        if self.scenario.cluster.config.allows_conditional_writes() {
+            commands.extend([vec!["INCR", key], vec!["APPEND", key, "1"], vec!["SETNX", key, "1"]]);
+        }
+        expect(async || {
+            let replies = self.connect(node, self.timeout).await?.pipeline(&commands).await?;
+            let (words, reply) = commands.iter().zip(replies).find(|(_, reply)| !is_oom(reply))?;
+            Some(format!("memory limit not enforced: n{node} sent {reply:?} for {words:?}"))
+        })
+        .await
+    }
+
+    /// Kills a member, and checks that the others neither keep a hint for it nor evict it.
+    async fn lose_full_node(&self, full: &FullCluster) -> Result<(), Violation> {
+        let (FullCluster { ring, max_bytes, .. }, config) = (full, &self.scenario.cluster.config);
+        let [(node, id), .., (dead_node, dead)] = full.members[..] else { return Ok(()) };
+        let hints = async || self.info_field(node, "everything", "hints_waiting").await;
+        let before = hints().await;
+        self.cluster.crash(dead_node);
+        // The hint of a coordinator that is not a replica holds the record.
+        let is_hinted = |key: &&String| is_replica(ring, dead, key) && !is_replica(ring, id, key);
+        let key = full.keys.iter().find(is_hinted);
+        if let (Some(key), Some(mut connection)) = (key, self.connect(node, self.timeout).await) {
+            let commands = [
+                vec!["CONSISTENCY", "READ", "ONE"],
+                vec!["CONSISTENCY", "WRITE", "ONE"],
+                vec!["UNLINK", key],
+            ];
+            if connection.pipeline(&commands).await.is_some_and(|replies| is_oom(&replies[2])) {
+                return Err(violated(format!(
+                    "unexpected reply: n{node} sent OOM for a delete that frees memory"
+                )));
+            }
+        }
+        let eviction = 12 * config.detect_every.duration() + config.evict_after.duration();
+        sleep(eviction.max(config.request_timeout.duration() + RECOUNT_TIME)).await;
+        let members = self.ring(node).await["members"].as_array().cloned();
+        let is_kept =
+            |it: &serde_json::Value| it["id"] == dead.to_string() && it["state"] == "Active";
+        if members.is_some_and(|members| !members.iter().any(is_kept)) {
+            return Err(violated(format!("unsafe eviction: full members evicted {dead}")));
+        }
+        self.recorder.once(Sometimes::EvictionSuspended);
+        if key.is_some() && before.is_some() && self.used_bytes(node).await > Some(*max_bytes) {
+            if hints().await > before {
+                return Err(violated(format!(
+                    "memory limit not enforced: the full n{node} keeps a hint"
+                )));
+            }
+            self.recorder.once(Sometimes::HintsShed);
+        }
+        Ok(())
+    }
+}

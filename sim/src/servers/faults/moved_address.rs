@@ -1,0 +1,47 @@
+//! A node restarts at a new peer address during the load.
+//!
+//! Invariant: all properties hold as after any restart, and every ring of the healed cluster has the new address.
+
+use std::time::Duration;
+
+use madsim::time::sleep;
+
+use crate::{
+    scenario::MovedAddress,
+    servers::{Run, coverage::Sometimes},
+};
+
+impl Run<'_> {
+    /// Moves the scenario's node, if it has one.
+    pub(in crate::servers) async fn move_address(&self) {
+        let Some(MovedAddress { node, at_ms, for_ms }) = self.scenario.cluster.tuning.moved_address
+        else {
+            return;
+        };
+        sleep(Duration::from_millis(at_ms)).await;
+        if self.cluster.server(node).is_none() {
+            return;
+        }
+        let change = || {
+            // An earlier release cannot move.
+            self.cluster.install(node, None);
+            self.cluster.move_address(node);
+        };
+        self.cluster.restart(node, Duration::from_millis(for_ms), change).await;
+        self.recorder.once(Sometimes::Moved);
+    }
+
+    /// Describes a node whose ring lacks the new address, if any.
+    pub(in crate::servers) async fn stale_address(&self) -> Option<String> {
+        let moved = self.scenario.cluster.tuning.moved_address?.node;
+        let address = self.cluster.settings_of(moved)?.peer;
+        for node in self.cluster.nodes() {
+            let ring = self.ring(node).await;
+            let mut members = ring["members"].as_array().into_iter().flatten();
+            if !members.any(|member| member["address"] == address) {
+                return Some(format!("the ring of n{node} lacks {address}"));
+            }
+        }
+        self.operator.pending_change().await
+    }
+}

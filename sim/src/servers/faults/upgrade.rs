@@ -1,0 +1,322 @@
+//! A rolling upgrade during the load, with an operator who sends `RING UPGRADE` long before it is allowed.
+//!
+//! Invariant: mixed versions serve. `RING UPGRADE` is refused while a member is old, the ring is joint or the grace period
+//! is too short. Until it is accepted, conditional commands are refused without effect. Afterwards they work, and an
+//! earlier release can neither join nor link.
+
+use std::{net::SocketAddr, sync::atomic::Ordering, time::Duration};
+
+use harness::{random::Random, swarm::pick, violation::Violation};
+use kv::{
+    core::quorum::Level,
+    server::{Options, Settings, Start},
+};
+use madsim::time::sleep;
+use serde_json::Value;
+
+use crate::{
+    scenario::Upgrade,
+    servers::{
+        PROBE_PREFIX, Run,
+        checks::compatibility::Stage,
+        client::{Connection, NOT_APPLIED_CODES, reply_parser::Reply},
+        cluster::{client_address, node_on, peer_address},
+        coverage::Sometimes,
+        drills::{expect, process::DrillProcess, violated},
+    },
+};
+
+/// Short, so that a paused node does not hold up the operator.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
+/// The host of the old node that tries to join in the end.
+const LATE_JOINER: u32 = 900;
+const CONDITIONAL_COMMANDS: [&[&str]; 8] = [
+    &["INCR", "KEY"],
+    &["DECRBY", "KEY", "2"],
+    &["SETNX", "KEY", "1"],
+    &["SET", "KEY", "1", "NX"],
+    &["SET", "KEY", "1", "GET"],
+    &["APPEND", "KEY", "1"],
+    &["GETDEL", "KEY"],
+    &["EVAL", "INCR KEY", "1", "KEY"],
+];
+
+/// A counter that one client increments while conditional writes switch on.
+#[derive(Default)]
+struct Counter {
+    last_seen: i64,
+    /// The increments that were not refused.
+    max: i64,
+}
+
+impl Counter {
+    async fn increment(&mut self, connection: &mut Connection) -> Result<(), Violation> {
+        let reply = connection.request(&["INCR", &format!("{PROBE_PREFIX}a counter")]).await;
+        self.max += i64::from(!reply.as_ref().is_some_and(is_refusal));
+        let Some(Reply::Integer(count)) = reply else { return Ok(()) };
+        let expected = std::mem::replace(&mut self.last_seen, count) + 1..=self.max;
+        if expected.contains(&count) {
+            return Ok(());
+        }
+        Err(Violation::new(
+            "P19",
+            format!("INCR returned {count} during an upgrade, expected {expected:?}"),
+        ))
+    }
+}
+
+fn is_refusal(reply: &Reply) -> bool {
+    let mut codes = NOT_APPLIED_CODES.iter().chain(&["ERR", "OOM"]);
+    matches!(reply, Reply::Error(error) if codes.any(|code| error.starts_with(code)))
+}
+
+async fn ring_of(connection: &mut Connection) -> Option<Value> {
+    let Reply::Bulk(text) = connection.request(&["RING"]).await? else { return None };
+    serde_json::from_str(&text).ok()
+}
+
+impl Run<'_> {
+    /// Upgrades the first node before any fault, so that the mixed cluster has to serve.
+    pub(in crate::servers) async fn begin_upgrade(&self) -> Result<(), Violation> {
+        let Some(upgrade) = self.scenario.cluster.tuning.upgrade else { return Ok(()) };
+        self.reinstall(1, None, Duration::from_millis(20)).await;
+        // Several keys, so that the reads form batches.
+        let keys: Vec<String> = (0..8).map(|number| format!("absent {number}")).collect();
+        let link = format!("protocol={}", upgrade.from_protocol);
+        self.until("serve with mixed versions", || async {
+            for node in self.cluster.nodes().into_iter().take(2) {
+                let peers = self.text(node, &["INFO", "peers"]).await;
+                if peers.matches(&link).count() != peers.matches("protocol=").count() {
+                    return Some(format!("not all links of n{node} have {link}"));
+                }
+                if self.get(node, &keys, Level::All).await.is_none() {
+                    return Some(format!("n{node} does not serve reads"));
+                }
+            }
+            None
+        })
+        .await
+    }
+
+    /// Runs the part of the upgrade that overlaps the load.
+    pub(in crate::servers) async fn upgrade(&self) -> Result<(), Violation> {
+        let Some(upgrade) = self.scenario.cluster.tuning.upgrade else { return Ok(()) };
+        tokio::join!(self.probe(upgrade), self.roll_out(upgrade)).0
+    }
+
+    async fn reinstall(&self, node: u32, cap: Option<u16>, time: Duration) {
+        self.cluster.restart(node, time, || self.cluster.install(node, cap)).await;
+    }
+
+    async fn roll_out(&self, Upgrade { from_protocol, step_ms, rolls_back }: Upgrade) {
+        let step = Duration::from_millis(step_ms);
+        sleep(step.max(PROBE_TIMEOUT / 2)).await;
+        let moves = self.scenario.cluster.tuning.moved_address.is_some_and(|it| it.node == 1);
+        if rolls_back && !moves && self.cluster.compatibility.stage() != Stage::Requested {
+            self.reinstall(1, Some(from_protocol), step / 4).await;
+            self.recorder.once(Sometimes::RolledBack);
+            sleep(step * 3 / 4).await;
+        }
+        while let [node, rest @ ..] = &self.cluster.old_nodes()[..] {
+            if rest.is_empty() {
+                // Only this node now stands in the way of `RING UPGRADE`: first while it runs, then while it is down.
+                sleep(step / 2).await;
+                self.reinstall(*node, None, step.max(PROBE_TIMEOUT / 2)).await;
+            } else {
+                self.reinstall(*node, None, step / 4).await;
+                sleep(step * 3 / 4).await;
+            }
+        }
+        self.cluster.end_rollout();
+        self.recorder.once(Sometimes::Upgraded);
+    }
+
+    /// Sends `RING UPGRADE` and conditional commands to upgraded nodes, until the load ends.
+    async fn probe(&self, upgrade: Upgrade) -> Result<(), Violation> {
+        let random = &mut Random::new(self.scenario.seed, "upgrade probes");
+        let mut counter = Counter::default();
+        while upgrade.starts_disabled() && !self.recorder.is_load_over.load(Ordering::Relaxed) {
+            sleep(Duration::from_millis(5 + upgrade.step_ms / 8)).await;
+            let (mut nodes, old) = (self.cluster.nodes(), self.cluster.old_nodes());
+            nodes.retain(|node| !old.contains(node) && !self.cluster.is_down(*node));
+            if nodes.is_empty() {
+                continue;
+            }
+            let node = pick(&nodes, random);
+            let Some(mut connection) = self.connect(node, PROBE_TIMEOUT).await else { continue };
+            let Some(ring) = ring_of(&mut connection).await else { continue };
+            // A node of the current release that has lost its disk starts with a ring of its own.
+            if ring["conditional_writes"] == true && ring["epoch"] == 1 {
+                continue;
+            }
+            if self.cluster.compatibility.stage() == Stage::Disabled && random.random_bool(0.2) {
+                self.expect_disabled(node, &mut connection).await?;
+            } else if ring["conditional_writes"] == true {
+                counter.increment(&mut connection).await?;
+            } else {
+                self.request_upgrade(node, &mut connection, &ring).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a node refuses conditional commands, and runs DEL as a plain write.
+    async fn expect_disabled(
+        &self,
+        node: u32,
+        connection: &mut Connection,
+    ) -> Result<(), Violation> {
+        let key = format!("{PROBE_PREFIX}{}", self.recorder.at_us());
+        let deleted = format!("{PROBE_PREFIX}DEL");
+        let with_key = |word: &&'static str| if *word == "KEY" { key.as_str() } else { *word };
+        let mut commands: Vec<Vec<&str>> =
+            CONDITIONAL_COMMANDS.iter().map(|words| words.iter().map(with_key).collect()).collect();
+        // A node must not pass a script on to an old peer.
+        commands.extend([vec!["SCRIPT", "LOAD", "INCR KEY"], vec!["DEL", &deleted]]);
+        let Some(replies) = connection.pipeline(&commands).await else { return Ok(()) };
+        for (words, reply) in commands.iter().zip(&replies) {
+            let is_right = match words[0] {
+                "SCRIPT" => true,
+                "DEL" => !matches!(reply, Reply::Error(error) if error.starts_with("ERR")),
+                _ => is_refusal(reply),
+            };
+            if !is_right {
+                return Err(violated(format!(
+                    "unexpected reply: n{node} sent {reply:?} for {words:?} before RING UPGRADE"
+                )));
+            }
+        }
+        self.recorder.refused(&key);
+        self.recorder.once(Sometimes::ConditionalRefused);
+        Ok(())
+    }
+
+    /// Returns the members of a ring that were never upgraded, each with its node.
+    fn old_members<'r>(&self, ring: &'r Value) -> Vec<(u32, &'r Value)> {
+        let old = |member: &'r Value| {
+            let node = node_on(member["address"].as_str()?.parse::<SocketAddr>().ok()?.ip())?;
+            self.cluster.was_never_upgraded(node).then_some((node, member))
+        };
+        ring["members"].as_array().into_iter().flatten().filter_map(old).collect()
+    }
+
+    /// Sends `RING UPGRADE` to a node that has just reported the ring `before`, and checks the reply.
+    async fn request_upgrade(
+        &self,
+        node: u32,
+        connection: &mut Connection,
+        before: &Value,
+    ) -> Result<(), Violation> {
+        let old = self.old_members(before);
+        // The node cannot know of an old process outside its ring, or of a rollback behind a partition.
+        if old.is_empty() && !self.cluster.is_rolled_out() {
+            return Ok(());
+        }
+        self.check_rollback_is_possible();
+        let reply = connection.request(&["RING", "UPGRADE"]).await;
+        self.recorder.log(format!("n{node} replies {reply:?} to RING UPGRADE"));
+        if reply.as_ref().is_some_and(is_refusal) {
+            let is_decision =
+                matches!(&reply, Some(Reply::Error(error)) if error.starts_with("ERR"));
+            for (node, member) in old.into_iter().filter(|_| is_decision) {
+                self.recorder.once(Sometimes::UpgradeRefused);
+                if self.cluster.is_down(node) {
+                    self.recorder.once(Sometimes::UpgradeRefusedWhileDown);
+                }
+                if member["state"] == "Joining" {
+                    self.recorder.once(Sometimes::UpgradeRefusedWhileJoining);
+                }
+            }
+            return Ok(());
+        }
+        self.cluster.compatibility.set_stage(Stage::Requested);
+        let Some(Reply::Simple(_)) = reply else { return Ok(()) };
+        self.recorder.narrate("change", format!("n{node} accepts RING UPGRADE"));
+        self.recorder.once(Sometimes::EnabledUnderLoad);
+        let old = self.old_members(before);
+        let after = ring_of(connection).await.unwrap_or_default();
+        let members = || after["members"].as_array().into_iter().flatten();
+        let obstacle = if old.iter().any(|(_, old)| members().any(|it| it["id"] == old["id"])) {
+            "a member has an earlier release"
+        } else if before["joint"] == true && before["epoch"] == after["epoch"] {
+            "its ring is joint"
+        } else if !self.scenario.cluster.config.allows_conditional_writes() {
+            "--gc-grace is too short"
+        } else {
+            return Ok(());
+        };
+        Err(violated(format!(
+            "premature upgrade: n{node} accepted RING UPGRADE although {obstacle}"
+        )))
+    }
+
+    fn check_rollback_is_possible(&self) {
+        // Updating the ledger passes the latest entries to the monitor.
+        drop(self.cluster.ledger());
+        self.cluster.compatibility.check_first_use();
+    }
+
+    /// Enables conditional writes in the healed cluster, if they are still off, and checks that old nodes are refused.
+    pub(in crate::servers) async fn finish_upgrade(&self) -> Result<(), Violation> {
+        let setup = &self.scenario.cluster;
+        let can_enable =
+            |it: &Upgrade| it.starts_disabled() && setup.config.allows_conditional_writes();
+        let Some(upgrade) = setup.tuning.upgrade.filter(can_enable) else { return Ok(()) };
+        self.check_rollback_is_possible();
+        self.cluster.compatibility.set_stage(Stage::Requested);
+        self.until("enable conditional writes", || self.disabled_node()).await?;
+        self.cluster.compatibility.set_stage(Stage::Enabled);
+        self.start_old_nodes(upgrade.from_protocol).await?;
+        self.until("serve after the upgrade", || self.read_failure()).await?;
+        self.until("finish its ring changes", || self.operator.pending_change()).await?;
+        // The feature must survive the restarts.
+        self.until("run conditional commands", || async {
+            for node in self.cluster.nodes() {
+                let reply = self.text(node, &["INCR", &format!("{PROBE_PREFIX}n{node}")]).await;
+                if reply.starts_with("ERR") {
+                    return Some(format!("n{node} replies {reply:?}"));
+                }
+            }
+            None
+        })
+        .await
+    }
+
+    /// Describes a node without conditional writes, if any, and sends it `RING UPGRADE`.
+    async fn disabled_node(&self) -> Option<String> {
+        for node in self.cluster.nodes() {
+            if self.ring(node).await["conditional_writes"] != true {
+                let reply = self.text(node, &["RING", "UPGRADE"]).await;
+                return Some(format!("n{node} replies {reply:?}"));
+            }
+        }
+        None
+    }
+
+    /// Starts the earlier release as a joiner, and then in a member's place. The monitor checks their handshakes.
+    async fn start_old_nodes(&self, protocol: u16) -> Result<(), Violation> {
+        let ring = self.cluster.ledger().newest_ring();
+        let mut members = ring.iter().flat_map(|ring| ring.members().keys());
+        let Some(node) = members.find_map(|id| self.cluster.node_of(id.0)) else { return Ok(()) };
+        let member = self.cluster.settings_of(node).expect("the node exists");
+        let (client, peer) = (client_address(LATE_JOINER), peer_address(LATE_JOINER));
+        let settings = Settings {
+            start: Start::Join { members: vec![member.peer.clone()] },
+            data: None,
+            advertise_client: client.clone(),
+            advertise_peer: peer.clone(),
+            client,
+            peer,
+            ..member
+        };
+        self.cluster.install(LATE_JOINER, Some(protocol));
+        let joiner = DrillProcess::start(&self.network, LATE_JOINER, settings, Options::default());
+        let complaint = || format!("n{node} does not refuse an old joiner after RING UPGRADE");
+        expect(async || joiner.is_running().then(complaint)).await?;
+        self.reinstall(node, Some(protocol), Duration::ZERO).await;
+        sleep(Duration::from_millis(150)).await;
+        self.reinstall(node, None, Duration::ZERO).await;
+        self.recorder.once(Sometimes::OldNodeRefused);
+        Ok(())
+    }
+}
