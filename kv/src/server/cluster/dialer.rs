@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, future::poll_fn, io, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::BytesMut;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
@@ -216,17 +216,44 @@ async fn exchange<Reply: Serialize + DeserializeOwned>(
     Ok(wire::decode(&reply)?)
 }
 
+/// Requests a link in one version. Returns the stream, the bytes that followed the reply, and the reply.
+async fn send_hello(
+    server: &Server,
+    peer: NodeId,
+    address: &str,
+    version: u16,
+) -> Result<(Stream, BytesMut, LinkReply)> {
+    let (links, mut greeting, mut input) = (&server.links, Vec::new(), BytesMut::new());
+    handshake::encode_hello(version, links.hello(peer), links.lineage(), &mut greeting);
+    let mut stream = dial::connect_peer(&server.process.security.tls(), address, address).await?;
+    let reply = exchange(&mut stream, &greeting, &mut input).await?;
+    Ok((stream, input, reply))
+}
+
+/// Checks that a peer still speaks nothing newer than `version`. If it was upgraded between its refusal and the next
+/// greeting, the link would keep the old version, and block `RING UPGRADE` for as long as it stays up.
+async fn confirm_fallback(
+    server: &Server,
+    peer: NodeId,
+    address: &str,
+    version: u16,
+) -> Result<()> {
+    let newest = handshake::newest();
+    let (.., reply) = send_hello(server, peer, address, newest).await?;
+    ensure!(
+        handshake::fallback(newest, &reply) == Some(version),
+        "the peer restarted with another release during the handshake"
+    );
+    Ok(())
+}
+
 /// Dials a peer at the newest version that both speak, and checks which process answers.
 async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, DialError> {
     let links = &server.links;
     let claims = links.claims(peer);
     let mut version = handshake::newest();
     let (stream, input, reply) = loop {
-        let (mut greeting, mut input) = (Vec::new(), BytesMut::new());
-        handshake::encode_hello(version, links.hello(peer), links.lineage(), &mut greeting);
-        let mut stream =
-            dial::connect_peer(&server.process.security.tls(), address, address).await?;
-        let reply = exchange(&mut stream, &greeting, &mut input).await?;
+        let (stream, input, reply) = send_hello(server, peer, address, version).await?;
         match handshake::fallback(version, &reply) {
             Some(older) => version = older,
             None => break (stream, input, reply),
@@ -246,6 +273,9 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
     };
     if !handshake::supports(version, &server.node.ring()) {
         return Err(anyhow!("the peer runs a release without conditional writes, which this cluster uses; upgrade it").into());
+    }
+    if version < handshake::newest() {
+        confirm_fallback(server, peer, address, version).await?;
     }
     if !links.admit(&server.node.ring(), peer, instance) {
         return Err(anyhow!("{}", Refusal::Restarted).into());
