@@ -113,6 +113,8 @@ impl<D: Disk> Log<D> {
         if segment.version != Some(self.version) {
             let head = self.head(segment.number);
             segment.file.write_at(0, &head).at(Place::Segment(segment.number))?;
+            // A power failure could otherwise keep the next batch, and lose the header.
+            segment.file.sync().at(Place::Segment(segment.number))?;
             segment.version = Some(self.version);
         }
         // Segments are allocated in numerical order, so a lower number means a recycled one.
