@@ -59,6 +59,7 @@ pub fn simpler_clusters(cluster: &TunedCluster, max_node: u32) -> Vec<TunedClust
     };
     with(&|c| c.drill = None);
     with(&|c| c.tuning.oracle = false);
+    with(&|c| c.tuning.sessions = false);
     with(&|c| c.tuning.upgrade = None);
     with(&|c| c.tuning.moved_address = None);
     with(&|c| c.tuning.full_memory = None);

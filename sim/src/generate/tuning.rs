@@ -41,7 +41,7 @@ pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
         allow_flush: random.random_bool(0.3),
         accept_loss: random.random_bool(0.2),
     };
-    Tuning { knobs: tuning.knobs, server, oracle: true, ..Tuning::default() }
+    Tuning { knobs: tuning.knobs, server, oracle: true, sessions: true, ..Tuning::default() }
 }
 
 /// In most seeds, shrinks some of the knobs that only full servers read, or some of the others.

@@ -25,6 +25,9 @@ pub struct Tuning {
     /// Whether full servers get a client that compares every reply with a sequential map.
     #[serde(skip_serializing_if = "is_default")]
     pub oracle: bool,
+    /// Whether the oracle also compares transactions and scripts with a model of the sessions.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sessions: bool,
     /// A rolling upgrade of full servers during the load.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) upgrade: Option<Upgrade>,

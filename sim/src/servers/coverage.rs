@@ -7,7 +7,7 @@ use harness::{
 use kv::{core::quorum::Level, resp::table::COMMANDS};
 use strum::{IntoStaticStr, VariantArray, VariantNames as _};
 
-use super::adapt_scenario::UNSUPPORTED_FAULTS;
+use super::{adapt_scenario::UNSUPPORTED_FAULTS, oracle::coverage::SessionEvent};
 use crate::scenario::{Drill, Storage};
 
 /// Events that should occur in some runs of a full-server sweep.
@@ -156,5 +156,6 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let exempt = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];
     let events = Sometimes::VARIANTS.iter().filter(|event| !exempt.contains(event));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
+    gates.extend(SessionEvent::VARIANTS.iter().map(|it| Gate::new(Topic::Event, <&str>::from(it))));
     gates
 }

@@ -1,5 +1,7 @@
 //! The scripts of a simulated server, which has no Lua. A script is a list of commands, one on each line, in which `KEY`
-//! stands for the declared key. Its reply is that of the last one, which must be an integer.
+//! stands for the declared key and `ARG` for the first argument. Its reply is that of the last line.
+//!
+//! A command that fails raises its error, unless `PCALL` precedes it. `ERROR_REPLY code` stands for `redis.error_reply`.
 
 use crate::resp::codec::{
     args::OwnedArgs,
@@ -22,22 +24,44 @@ pub fn compile_script(_: &[u8]) -> Result<(), String> {
 /// Runs the commands.
 pub(in crate::server) fn run_script(
     source: &[u8],
-    (key, _): (Option<&[u8]>, &OwnedArgs),
-    _: Dialect,
+    (key, args): (Option<&[u8]>, &OwnedArgs),
+    dialect: Dialect,
     call: &mut dyn FnMut(&OwnedArgs) -> RespValue,
     _: &dyn Fn(&OwnedArgs) -> Result<bool, String>,
 ) -> Result<Vec<u8>, String> {
-    let mut out = Vec::new();
+    let mut last = RespValue::Nothing;
     for line in source.split(|byte| *byte == b'\n') {
-        let words = line
-            .split(|byte| *byte == b' ')
-            .map(|word| key.filter(|_| word == b"KEY").unwrap_or(word));
-        out.clear();
-        match call(&OwnedArgs::new(words)) {
-            RespValue::Error(error) => return Err(error),
-            RespValue::Number(number) => reply::signed(&mut out, number),
-            _ => reply::simple(&mut out, "OK"),
+        let words = line.split(|byte| *byte == b' ').map(|word| match word {
+            b"KEY" => key.unwrap_or(word),
+            b"ARG" => args.args().from(0).next().unwrap_or(word),
+            _ => word,
+        });
+        last = if let Some(code) = line.strip_prefix(b"ERROR_REPLY ") {
+            RespValue::Error(String::from_utf8_lossy(code).into())
+        } else if line.starts_with(b"PCALL ") {
+            call(&OwnedArgs::new(words.skip(1)))
+        } else {
+            match call(&OwnedArgs::new(words)) {
+                RespValue::Error(error) => return Err(error),
+                value => value,
+            }
+        };
+    }
+    let mut out = Vec::new();
+    encode(&last, &mut out, dialect);
+    Ok(out)
+}
+
+fn encode(value: &RespValue, out: &mut Vec<u8>, dialect: Dialect) {
+    match value {
+        RespValue::Text(text) => reply::simple(out, text),
+        RespValue::Bytes(bytes) => reply::bulk(out, bytes),
+        RespValue::Number(number) => reply::signed(out, *number),
+        RespValue::Nothing => reply::null(out, dialect),
+        RespValue::Error(error) => reply::error(out, error),
+        RespValue::All(all) => {
+            reply::array(out, all.len());
+            all.iter().for_each(|value| encode(value, out, dialect));
         }
     }
-    Ok(out)
 }

@@ -44,7 +44,7 @@ use crate::{
 
 /// The supervisor of a run's processes.
 pub struct Cluster {
-    network: Arc<Network>,
+    pub network: Arc<Network>,
     recorder: Arc<Recorder>,
     /// The scenario's cluster configuration.
     setup: scenario::TunedCluster,

@@ -52,6 +52,9 @@ impl Oracle {
             self.pipeline().await?;
         }
         self.audit_conditional_timeouts().await?;
+        if self.checks_sessions {
+            self.audit_sessions().await?;
+        }
         self.read_back().await?;
         self.back_up().await?;
         if has_room {
@@ -94,6 +97,17 @@ impl Oracle {
         Ok(())
     }
 
+    async fn audit_sessions(&mut self) -> Result<(), Violation> {
+        let has_time = self.is_healthy && self.timing.fits_any_batch();
+        self.audit_differential(if has_time { self.unexplained_if_conditional } else { &[] })
+            .await?;
+        if !self.has_any(&LOSSY_KNOBS) {
+            self.audit_script_caches().await?;
+        }
+        self.audit_weak_reads().await?;
+        self.audit_appenders().await
+    }
+
     /// Decides whether all nodes restart after the audit, and whether gracefully. Only `--durability always` promises
     /// that a power failure loses nothing.
     pub fn draw_restart(&mut self) -> Option<bool> {
@@ -115,11 +129,11 @@ impl Oracle {
         Ok(())
     }
 
-    /// Repeats a command until it has no transient error.
-    async fn retry(&mut self, step: Step) -> Result<(), Violation> {
+    /// Repeats a command until it has no transient error, and returns its reply.
+    pub(super) async fn retry(&mut self, step: Step) -> Result<Reply, Violation> {
         for _ in 0..MAX_ATTEMPTS {
-            if self.exchange(std::slice::from_ref(&step), usize::MAX).await?.is_some() {
-                return Ok(());
+            if let Some(reply) = self.exchange(std::slice::from_ref(&step), usize::MAX).await? {
+                return Ok(reply);
             }
             sleep(RETRY_DELAY).await;
             self.connect(QUORUM).await?;

@@ -1,5 +1,5 @@
 //! The oracle's conditional commands, transactions and scripts. Each runs on a new key outside the map, so it has one right
-//! reply. The contenders cover their concurrency.
+//! reply. The differential workload covers keys with a history, and the contenders and appenders cover concurrency.
 
 use harness::violation::Violation;
 use kv::{

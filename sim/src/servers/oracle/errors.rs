@@ -18,3 +18,27 @@ pub fn is_transient(reply: &Reply) -> bool {
     let mut codes = NOT_APPLIED_CODES.iter().chain(&INDETERMINATE_CODES).chain(&["TRYAGAIN"]);
     codes.any(|known| code(reply) == Some(known))
 }
+
+/// What a reply promises about the effect of its command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The reply is the command's result, which may be an error.
+    Answered,
+    NotApplied,
+    Unknown,
+}
+
+impl Outcome {
+    pub fn of(reply: &Reply) -> Self {
+        let Reply::Error(text) = reply else { return Self::Answered };
+        if code(reply).is_some_and(|code| INDETERMINATE_CODES.contains(&code)) {
+            Self::Unknown
+        } else if is_transient(reply)
+            && !text.ends_with("(returned by a script that wrote its key)")
+        {
+            Self::NotApplied
+        } else {
+            Self::Answered
+        }
+    }
+}

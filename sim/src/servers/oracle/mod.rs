@@ -4,13 +4,17 @@
 //! It is the only writer of its keys, and uses only levels at which a connection sees its own writes. So each reply has
 //! one right value, or a few after a write whose outcome is unknown.
 
+mod appenders;
 mod audit;
 mod check;
 mod commands;
 mod conditional;
 pub(super) mod contenders;
+pub(super) mod coverage;
+mod differential;
 mod errors;
 mod model;
+mod script_cache;
 mod session;
 mod step;
 mod timing;
@@ -32,6 +36,7 @@ use kv::{
 use madsim::time::sleep;
 
 use self::{
+    appenders::Claims,
     errors::is_transient,
     model::{Model, Window},
     session::Session,
@@ -94,6 +99,13 @@ pub struct Oracle {
     /// The errors of a conditional command that nothing can explain while the cluster is healthy.
     unexplained_if_conditional: &'static [&'static str],
     timing: Timing,
+    /// Whether the differential workload, the appenders and the audit of the script caches run.
+    checks_sessions: bool,
+    /// The random stream of those three.
+    session_random: Random,
+    /// The times at which faults and ring changes begin, in milliseconds of the load.
+    event_times_ms: Vec<u64>,
+    claims: Claims,
 }
 
 impl Oracle {
@@ -107,6 +119,8 @@ impl Oracle {
         let setup = scenario.cluster.tuning.oracle.then(|| scenario.cluster.clone())?;
         let (slots, mut random) = (Slots::of(&setup), Random::new(scenario.seed, "oracle"));
         let keys = scenario.operations.iter().map(|operation| operation.action.key());
+        let faults = scenario.faults.iter().map(|fault| fault.at_ms);
+        let events = faults.chain(scenario.changes.iter().map(|change| change.at_ms));
         Some(Self {
             cluster: cluster.clone(),
             recorder: recorder.clone(),
@@ -126,19 +140,43 @@ impl Oracle {
             is_healthy: false,
             unexplained_if_conditional: &["BUSY"],
             timing: Timing::of(scenario),
+            checks_sessions: scenario.cluster.tuning.sessions
+                && scenario.cluster.config.allows_conditional_writes(),
+            session_random: Random::new(scenario.seed, "sessions"),
+            event_times_ms: events.filter(|at| *at < scenario.heal_at_ms).collect(),
+            claims: Claims::default(),
         })
     }
 
     /// Writes many keys, and then sends pipelines until the load ends.
     pub async fn run_under_load(mut self) -> Result<Self, Violation> {
         let Some(load) = self.load else { return Ok(self) };
+        let mut tasks = Vec::new();
+        if self.checks_sessions {
+            tasks.extend(self.start_differential());
+            tasks.extend(self.start_appenders());
+        }
         self.fill().await?;
         let mean_us = u64::try_from(load.as_micros()).unwrap_or(u64::MAX) / PIPELINES_UNDER_LOAD;
         while !self.recorder.is_load_over.load(Ordering::Relaxed) {
             self.pipeline().await?;
             sleep(Duration::from_micros(self.random.random_range(0..=2 * mean_us))).await;
         }
+        for task in tasks {
+            task.await.expect("a client does not panic")?;
+        }
         Ok(self)
+    }
+
+    /// Draws a time of the load, mostly just before a fault or a ring change.
+    fn eventful_time(&mut self) -> Duration {
+        let random = &mut self.session_random;
+        let at_ms = if self.event_times_ms.is_empty() || random.random_bool(0.3) {
+            random.random_range(0..=self.load.unwrap_or_default().as_millis() as u64 / 2)
+        } else {
+            pick(&self.event_times_ms, random)
+        };
+        Duration::from_millis(at_ms.saturating_sub(random.random_range(0..100)))
     }
 
     /// Writes new keys with one MSET, so that slots, pages and segments fill up.

@@ -35,7 +35,7 @@ impl Timing {
     }
 
     /// Returns the time of a round trip between shards, which may wait at the barriers of both.
-    fn shard_round(self) -> Duration {
+    pub fn shard_round(self) -> Duration {
         2 * self.hop + 2 * self.barrier
     }
 

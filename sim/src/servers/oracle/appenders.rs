@@ -1,0 +1,265 @@
+//! Appenders: a burst of clients that append unique tokens to one key, by commands, transactions and scripts.
+//!
+//! The final value lists the appends in their order. So the check needs no search, however many outcomes are unknown,
+//! and it finds an append whose error promised that nothing was applied.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use harness::{random::Random, swarm::pick, violation::Violation};
+use kv::core::quorum::Level;
+use madsim::{
+    task::{JoinHandle, spawn},
+    time::sleep,
+};
+
+use super::{
+    Oracle, REPLY_TIMEOUT,
+    coverage::SessionEvent,
+    errors::{Outcome, code},
+    session::Session,
+    step::{Expect, Step},
+};
+use crate::{
+    properties::catalog::Guarantee,
+    servers::{
+        client::{P15, reply_parser::Reply},
+        recorder::Recorder,
+    },
+};
+
+const KEY: &str = "{shared}~log";
+/// The tokens of each client.
+const TOKENS: [&str; 6] = ["abcd", "efgh", "ijkl", "mnop", "qrst", "uvwx"];
+
+/// What a reply claims about the final value.
+#[derive(Clone, Debug)]
+enum Claim {
+    /// The token made the value this long.
+    Appended(char, usize),
+    /// The token was not appended, and never will be.
+    Refused(char),
+    /// The value was this at some time.
+    Prefix(String),
+}
+
+/// The claims of all appenders, in the order of their replies.
+#[derive(Clone, Debug, Default)]
+pub struct Claims(Arc<Mutex<Vec<Claim>>>);
+
+impl Claims {
+    fn with<T>(&self, change: impl FnOnce(&mut Vec<Claim>) -> T) -> T {
+        change(&mut self.0.lock().expect("no appender panics"))
+    }
+
+    /// Returns the greatest length that a reply has shown.
+    fn length(&self) -> usize {
+        let length = |claim: &Claim| match claim {
+            Claim::Appended(_, length) => *length,
+            Claim::Refused(_) => 0,
+            Claim::Prefix(value) => value.len(),
+        };
+        self.with(|claims| claims.iter().map(length).max().unwrap_or(0))
+    }
+}
+
+/// Describes how the final value contradicts the claims, if it does.
+fn contradiction(claims: &[Claim], value: &str) -> Option<String> {
+    if let Some(token) = value.chars().find(|token| value.matches(*token).count() > 1) {
+        return Some(format!("doubled append: {value:?} has {token:?} twice"));
+    }
+    let broken = claims.iter().find(|claim| match claim {
+        Claim::Appended(token, length) => value.find(*token).map(|at| at + 1) != Some(*length),
+        Claim::Refused(token) => value.contains(*token),
+        Claim::Prefix(prefix) => !value.starts_with(prefix),
+    })?;
+    Some(format!("wrong append: a reply claimed {broken:?}, but the final value is {value:?}"))
+}
+
+/// Returns the value in the reply to a read, or `None` if it failed.
+fn value_of(reply: &Reply) -> Option<&str> {
+    match reply {
+        Reply::Bulk(value) => Some(value),
+        Reply::Null(_) => Some(""),
+        _ => None,
+    }
+}
+
+struct Appender {
+    recorder: Arc<Recorder>,
+    random: Random,
+    session: Session,
+    claims: Claims,
+    reply_timeout: Duration,
+    /// The share of calls that are scripts. The scripts that wait at one node are committed together.
+    script_share: f64,
+}
+
+impl Oracle {
+    /// Starts the appenders, on at most three nodes.
+    pub(super) fn start_appenders(&mut self) -> Vec<JoinHandle<Result<(), Violation>>> {
+        let (delay, random) = (self.eventful_time(), &mut self.session_random);
+        let nodes = [(); 3].map(|()| random.random_range(1..=self.setup.nodes));
+        let script_share = pick(&[0.2, 0.5, 0.9], random);
+        let start = |tokens| {
+            let levels = (pick(&Level::EVERY, random), pick(&Level::EVERY, random));
+            let appender = Appender {
+                recorder: self.recorder.clone(),
+                random: Random::new(random.random_range(0..u64::MAX), "appender"),
+                session: Session::new(0, pick(&nodes, random), levels),
+                claims: self.claims.clone(),
+                reply_timeout: REPLY_TIMEOUT + self.load.unwrap_or_default(),
+                script_share,
+            };
+            spawn(appender.run(delay, tokens))
+        };
+        TOKENS.into_iter().map(start).collect()
+    }
+
+    /// Compares the appenders' replies with the value in the healed cluster.
+    pub(super) async fn audit_appenders(&mut self) -> Result<(), Violation> {
+        self.connect((Level::Quorum, Level::Quorum)).await?;
+        let reply = self.retry(Step::new(&["GET", KEY], Expect::Success)).await?;
+        let claims = self.claims.with(std::mem::take);
+        Guarantee::ConditionalWrites.count_checks(claims.len());
+        let problem = contradiction(&claims, value_of(&reply).unwrap_or_default());
+        problem.map_or(Ok(()), |problem| Err(Violation::new("P19", problem)))
+    }
+}
+
+impl Appender {
+    async fn run(mut self, delay: Duration, tokens: &str) -> Result<(), Violation> {
+        sleep(delay).await;
+        self.session.open().await;
+        self.exchange(&[self.session.select_levels()]).await?;
+        for token in tokens.chars() {
+            if self.session.stream.is_none() {
+                break;
+            }
+            if self.random.random_bool(self.script_share) {
+                self.append_by_script(token).await?;
+            } else {
+                self.append_by_command(token).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn append_by_script(&mut self, token: char) -> Result<(), Violation> {
+        let eval = |source| Step::ok(&["EVAL", source, "1", KEY, &token.to_string()]);
+        match self.random.random_range(0..8_u32) {
+            0 => self.read(&[Step::ok(&["EVAL_RO", "GET KEY", "1", KEY])]).await.map(drop),
+            // The value is not a number, so the script fails after its write.
+            1 => {
+                self.claim(Claim::Refused(token));
+                self.exchange(&[eval("APPEND KEY ARG\nINCR KEY")]).await.map(drop)
+            }
+            2 => {
+                let deadline = |ms| Step::ok(&["CLIENT", "DEADLINE", ms]);
+                let ms = pick(&["2", "10", "40"], &mut self.random);
+                self.append(token, &[deadline(ms), eval("APPEND KEY ARG")], None).await?;
+                self.exchange(&[deadline("0")]).await.map(drop)
+            }
+            _ => self.append(token, &[eval("APPEND KEY ARG")], None).await,
+        }
+    }
+
+    async fn append_by_command(&mut self, token: char) -> Result<(), Violation> {
+        let append = Step::ok(&["APPEND", KEY, &token.to_string()]);
+        let block = |step| [Step::ok(&["MULTI"]), step, Step::ok(&["EXEC"])];
+        match self.random.random_range(0..6_u32) {
+            0 => self.append(token, &[append], None).await,
+            1 => self.append(token, &block(append), None).await,
+            2 => {
+                let Some(old) = self.read(&[Step::ok(&["GETEX", KEY])]).await? else {
+                    return Ok(());
+                };
+                let new = format!("{old}{token}");
+                self.append(token, &[Step::ok(&["SET", KEY, &new, "IFEQ", &old])], Some(new.len()))
+                    .await
+            }
+            _ => {
+                let watch = [Step::ok(&["WATCH", KEY]), Step::ok(&["GET", KEY])];
+                let Some(old) = self.read(&watch).await? else {
+                    return self.exchange(&[Step::ok(&["UNWATCH"])]).await.map(drop);
+                };
+                let new = format!("{old}{token}");
+                self.append(token, &block(Step::ok(&["SET", KEY, &new])), Some(new.len())).await
+            }
+        }
+    }
+
+    /// Sends commands of which the last reads the value. Returns it if none fails.
+    async fn read(&mut self, steps: &[Step]) -> Result<Option<String>, Violation> {
+        let (known, replies) = (self.claims.length(), self.exchange(steps).await?);
+        let last = replies.last().filter(|_| replies.iter().all(|reply| code(reply).is_none()));
+        let Some(value) = last.and_then(value_of) else { return Ok(None) };
+        if value.len() < known {
+            let message = format!("stale read: {KEY:?} is {value:?}, after it had {known} tokens");
+            return Err(Violation::new("P19", message));
+        }
+        self.claim(Claim::Prefix(value.into()));
+        Ok(Some(value.into()))
+    }
+
+    /// Sends commands of which the last appends a token. A compare-and-set passes the length of its new value.
+    async fn append(
+        &mut self,
+        token: char,
+        steps: &[Step],
+        new_length: Option<usize>,
+    ) -> Result<(), Violation> {
+        let (known, replies) = (self.claims.length(), self.exchange(steps).await?);
+        let reply = match replies.last() {
+            Some(Reply::Array(all)) if all.len() == 1 => &all[0],
+            Some(reply) if Outcome::of(reply) != Outcome::Unknown => reply,
+            _ => return Ok(()),
+        };
+        let claim = match (reply, new_length) {
+            (Reply::Integer(length), None) if *length as usize > known => {
+                Claim::Appended(token, *length as usize)
+            }
+            (Reply::Simple(_), Some(length)) if length > known => Claim::Appended(token, length),
+            (Reply::Null(_), Some(_)) => Claim::Refused(token),
+            _ if replies.iter().any(|it| Outcome::of(it) == Outcome::NotApplied) => {
+                Claim::Refused(token)
+            }
+            _ => {
+                let message = format!(
+                    "wrong append: {token:?} got {reply:?}, after {KEY:?} had {known} tokens"
+                );
+                return Err(Violation::new("P19", message));
+            }
+        };
+        self.claim(claim);
+        Ok(())
+    }
+
+    fn claim(&self, claim: Claim) {
+        match claim {
+            Claim::Appended(..) => SessionEvent::Appended.count(&self.recorder),
+            Claim::Refused(_) => SessionEvent::AppendRefused.count(&self.recorder),
+            Claim::Prefix(_) => {}
+        }
+        self.claims.with(|claims| claims.push(claim));
+    }
+
+    /// Sends commands. Returns all their replies, or none if the connection closes.
+    async fn exchange(&mut self, steps: &[Step]) -> Result<Vec<Reply>, Violation> {
+        self.session.send(steps, &mut self.random).await;
+        let mut replies = Vec::new();
+        for step in steps {
+            let (command, reply) =
+                (step.describe(), self.session.receive(self.reply_timeout).await);
+            let reply = reply.map_err(|problem| {
+                Violation::new(P15, format!("wrong reply to {command}: {problem}"))
+            })?;
+            self.recorder.log(format!("appender -> n{}: {command} {reply:?}", self.session.node));
+            let Some(reply) = reply else { return Ok(Vec::new()) };
+            replies.push(reply);
+        }
+        Ok(replies)
+    }
+}

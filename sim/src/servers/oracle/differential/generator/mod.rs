@@ -1,0 +1,429 @@
+//! The generation of the commands for one key. A command is a line of words, in which `KEY` stands for the key.
+
+mod commands;
+
+use std::time::Duration;
+
+use harness::{random::Random, swarm::pick};
+use kv::core::{quorum::Level, ring::RING_SIZE};
+
+use super::{
+    model::{LONG_TTL_MS, Settings, is_plain_write},
+    states::OTHER_KEY,
+};
+use crate::{
+    generate::keys::in_slot,
+    servers::oracle::{script_cache, step::Step},
+};
+
+/// The longest pause in which a value expires by every clock, in milliseconds.
+const MAX_PAUSE_MS: u64 = 400;
+
+/// Commands that do not abort a block, and do not touch its key.
+const HARMLESS: [&str; 8] =
+    ["PING", "PING a", "ECHO a", "TIME", "SELECT 0", "UNWATCH", "MULTI", "WATCH KEY"];
+
+/// A part of the plan for a key.
+#[derive(Debug)]
+pub enum Action {
+    /// A connection sends a pipeline, and reads its replies.
+    Pipeline(usize, Vec<Step>),
+    /// A new connection replaces this one.
+    Connect(usize),
+    Pause(Duration),
+}
+
+/// The kind of value that a key mostly holds, so that most commands apply to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Domain {
+    Integers,
+    Floats,
+    Text,
+    /// The limit counts its characters. It gets no SETRANGE, because the checkers of journals need valid UTF-8.
+    Unicode,
+}
+
+/// The generator of one key's plan.
+pub struct Generator<'a> {
+    random: &'a mut Random,
+    key: &'a str,
+    settings: Settings,
+    /// An absolute expiry time that the run does not reach, in seconds.
+    distant_s: i64,
+    skew_ms: u64,
+    domain: Domain,
+    levels: [(Level, Level); 2],
+    turn: usize,
+    last_value: String,
+    plan: Vec<Action>,
+}
+
+impl<'a> Generator<'a> {
+    pub fn new(
+        random: &'a mut Random,
+        key: &'a str,
+        settings: Settings,
+        now_ms: i64,
+        skew_ms: u64,
+    ) -> Self {
+        use Domain::{Floats, Integers, Text, Unicode};
+        Self {
+            domain: pick(
+                &[Integers, Integers, Integers, Floats, Text, Text, Text, Unicode],
+                random,
+            ),
+            random,
+            key,
+            settings,
+            distant_s: (now_ms + 50 * LONG_TTL_MS) / 1_000,
+            skew_ms,
+            levels: [settings.default_levels; 2],
+            turn: 0,
+            last_value: String::new(),
+            plan: Vec::new(),
+        }
+    }
+
+    /// Generates a plan of this many parts, such as transactions and scripts.
+    pub fn plan(mut self, parts: usize) -> Vec<Action> {
+        for turn in [1, 0] {
+            self.turn = turn;
+            self.connect();
+        }
+        for _ in 0..parts {
+            match self.below(23) {
+                0..5 => self.commands(),
+                5..8 => self.block(),
+                8..13 => self.watched_block(),
+                13..16 => self.script(),
+                16 => self.script_with_deadline(),
+                17..20 => self.expiry(),
+                _ => self.oddity(),
+            }
+            if self.random.random_bool(0.6) {
+                self.send_any(&["GET KEY", "GET KEY", "MGET KEY", "PEXPIRETIME KEY"]);
+            }
+            match self.below(6) {
+                0 => self.turn = 1 - self.turn,
+                1 | 2 => self.pause(0),
+                _ => {}
+            }
+        }
+        self.send_all(&["UNWATCH", "MULTI", "GET KEY", "PEXPIRETIME KEY", "EXEC", "WAIT 0 0"]);
+        self.plan
+    }
+
+    /// Generates a plan in which the first connection reads at weak levels, after each kind of command that must bring it up to date.
+    pub fn weak_reads(mut self) -> Vec<Action> {
+        for (turn, read) in [(1, Level::Quorum), (0, Level::Session)] {
+            self.turn = turn;
+            self.plan.push(Action::Connect(turn));
+            self.send(&format!("CONSISTENCY READ {read} WRITE {}", Level::Quorum));
+        }
+        for round in 1..=3 {
+            self.turn = 1;
+            self.send(&format!("SET KEY {round}00"));
+            self.turn = 0;
+            match self.below(6) {
+                0 => self.send("GETEX KEY"),
+                1 => self.send_any(&["INCR KEY", "DEL KEY", "SETNX KEY 0"]),
+                2 => self.send_all(&["MULTI", "INCR KEY", "EXEC"]),
+                3 => {
+                    self.send_all(&["WATCH KEY", "GET KEY", "GET KEY", "MULTI", "INCR KEY", "EXEC"])
+                }
+                _ => self.eval("EVAL", "INCR KEY"),
+            }
+            // These reads are concurrent, so they go to different replicas.
+            self.send("MGET KEY KEY KEY");
+        }
+        self.read_own_writes();
+        self.plan
+    }
+
+    fn below(&mut self, end: usize) -> usize {
+        self.random.random_range(0..end)
+    }
+
+    fn any(&mut self, choices: &[&str]) -> String {
+        pick(choices, self.random).into()
+    }
+
+    fn push(&mut self, step: Step) {
+        match self.plan.last_mut() {
+            Some(Action::Pipeline(turn, steps)) if *turn == self.turn => steps.push(step),
+            _ => self.plan.push(Action::Pipeline(self.turn, vec![step])),
+        }
+    }
+
+    fn step(&self, line: &str) -> Step {
+        let words = line.split(' ').map(|word| match word {
+            "KEY" => self.key,
+            "OTHER" => OTHER_KEY,
+            _ => word,
+        });
+        Step::ok(&words.collect::<Vec<_>>())
+    }
+
+    fn send(&mut self, line: &str) {
+        self.push(self.step(line));
+    }
+
+    fn send_all(&mut self, lines: &[&str]) {
+        lines.iter().for_each(|line| self.send(line));
+    }
+
+    fn send_any(&mut self, lines: &[&str]) {
+        let line = self.any(lines);
+        self.send(&line);
+    }
+
+    /// Sends a command. A plain write that a conditional command might miss goes in a block.
+    fn send_ordered(&mut self, line: &str) {
+        let level = self.levels[self.turn].1;
+        let is_weak = !level.is_majority() && !self.settings.is_single_node;
+        if is_weak && is_plain_write(&line.split(' ').collect::<Vec<_>>(), level) {
+            self.send_all(&["MULTI", line, "EXEC"]);
+        } else {
+            self.send(line);
+        }
+    }
+
+    fn pause(&mut self, ms: u64) {
+        self.plan.push(Action::Pause(Duration::from_millis(ms)));
+    }
+
+    fn connect(&mut self) {
+        self.plan.push(Action::Connect(self.turn));
+        self.configure();
+    }
+
+    fn configure(&mut self) {
+        use Level::{All, Linearizable, One, Quorum, Session};
+        let read =
+            pick(&[One, One, Session, Session, Session, Quorum, All, Linearizable], self.random);
+        let write =
+            pick(&[One, Session, Quorum, Quorum, Quorum, All, All, Linearizable], self.random);
+        self.levels[self.turn] = (read, write);
+        self.send(&format!("CONSISTENCY READ {read} WRITE {write}"));
+        if self.random.random_bool(0.3) {
+            self.send("HELLO 3");
+        }
+        // With a small knob, this leaves the session no capacity to track the key.
+        if read == Session && self.random.random_bool(0.3) {
+            self.push(Step::ok(&["EVAL_RO", "EXISTS KEY", "1", OTHER_KEY]));
+        }
+    }
+
+    fn commands(&mut self) {
+        for _ in 0..pick(&[1, 3, 8], self.random) {
+            let line = self.command();
+            self.send_ordered(&line);
+        }
+    }
+
+    fn block(&mut self) {
+        self.send("MULTI");
+        self.finish_block();
+    }
+
+    /// Fills and ends a block. Its commands share one round, so long blocks test many of them cheaply.
+    fn finish_block(&mut self) {
+        let length = pick(&[0, 1, 1, 2, 2, 3, 12, 30], self.random);
+        let rejected_at = self.below(8 * length + 1);
+        for index in 0..length {
+            let line =
+                if self.random.random_bool(0.1) { self.any(&HARMLESS) } else { self.command() };
+            self.send(&line);
+            if index == rejected_at {
+                let line = self.rejected();
+                self.send(&line);
+            }
+            if length > 3 {
+                self.send_any(&["GET KEY", "PEXPIRETIME KEY"]);
+            }
+        }
+        if self.random.random_bool(0.12) {
+            return self.abandon_block();
+        }
+        // A TTL counts from EXEC.
+        if self.random.random_bool(0.1) {
+            self.pause(30);
+        }
+        self.send("EXEC");
+    }
+
+    fn abandon_block(&mut self) {
+        match self.below(6) {
+            0 => self.connect(),
+            1 | 2 => self.reset(),
+            3 => self.send("EXEC now"),
+            _ => self.send("DISCARD"),
+        }
+    }
+
+    fn reset(&mut self) {
+        self.send_all(&["CLIENT DEADLINE 1", "RESET"]);
+        self.configure();
+    }
+
+    fn watched_block(&mut self) {
+        self.send_any(&["WATCH KEY", "WATCH KEY", "WATCH KEY KEY"]);
+        if self.random.random_bool(0.15) {
+            self.send("MULTI");
+            self.interfere_from(1 - self.turn);
+            return self.finish_block();
+        }
+        match self.below(5) {
+            0 => {}
+            1 => self.interfere_from(self.turn),
+            _ => self.interfere_from(1 - self.turn),
+        }
+        // Some of these end the watch, and the others must not.
+        match self.below(20) {
+            0 => self.send("UNWATCH"),
+            1 => self.reset(),
+            2 | 3 => {
+                self.send("MULTI");
+                self.abandon_block();
+            }
+            4 => self.send_all(&["MULTI", "NO-SUCH-COMMAND", "EXEC"]),
+            5 => self.send_all(&["MULTI", "EXEC"]),
+            6 | 7 => self.send_any(&["EXEC", "DISCARD"]),
+            8 | 9 => self.send("WATCH KEY"),
+            10 => self.send_any(&["WATCH OTHER", "WATCH KEY OTHER"]),
+            11..16 => self.send("GET KEY"),
+            _ => {}
+        }
+        self.block();
+    }
+
+    /// Lets a connection use a watched key.
+    fn interfere_from(&mut self, turn: usize) {
+        let watcher = std::mem::replace(&mut self.turn, turn);
+        match self.below(8) {
+            0 => self.script(),
+            1 => self.send_ordered(&format!("SET KEY {}", self.last_value)),
+            2 => self.send_all(&["INCR KEY", "DECR KEY"]),
+            3 => self.send_all(&["SETNX KEY 1", "GETDEL KEY"]),
+            _ => {
+                let line = self.command();
+                self.send_ordered(&line);
+            }
+        }
+        self.turn = watcher;
+    }
+
+    /// Lets a value expire, often while it is watched, and uses the key around or after that time.
+    fn expiry(&mut self) {
+        let (ttl_ms, value) = (pick(&[1, 40, 100], self.random), self.value());
+        let option = self.any(&["", " GET"]);
+        self.send_ordered(&format!("SET KEY {value} PX {ttl_ms}{option}"));
+        let is_watched = self.random.random_bool(0.5);
+        if is_watched {
+            self.send("WATCH KEY");
+        }
+        let expired_ms = (ttl_ms + 2 * self.skew_ms + 3).min(MAX_PAUSE_MS);
+        let pause_ms = pick(&[ttl_ms / 2, expired_ms, expired_ms], self.random);
+        self.pause(pause_ms);
+        match self.below(3) {
+            _ if is_watched => self.send_all(&["MULTI", "GET KEY", "EXEC"]),
+            0 => self.eval("EVAL", "GET KEY"),
+            1 => self.send("GETEX KEY"),
+            _ => self.commands(),
+        }
+        self.turn = 1 - self.turn;
+        self.send_all(&["GET KEY", "PERSIST KEY"]);
+    }
+
+    fn eval(&mut self, verb: &str, script: &str) {
+        let argument = self.operand();
+        self.push(Step::ok(&[verb, script, "1", self.key, &argument]));
+    }
+
+    fn script(&mut self) {
+        let suffix = self.any(&["", "", "", "", "_RO"]);
+        let mut lines = Vec::new();
+        for _ in 0..pick(&[1, 2, 4], self.random) {
+            let is_read = !suffix.is_empty() && self.random.random_bool(0.7);
+            let line = if is_read { self.read() } else { self.command() };
+            lines.push(self.any(&["", "PCALL "]) + &line);
+        }
+        match self.below(16) {
+            0 => return self.eval("EVAL", script_cache::SOURCE),
+            1 | 2 => return self.eval(&format!("EVALSHA{suffix}"), script_cache::ID),
+            3 | 4 => lines.push(self.rejected().replace("OTHER", OTHER_KEY)),
+            5 => lines.push(self.any(&["MULTI", "UNWATCH", "GETSET KEY ARG"])),
+            // The value is new, so the error must not claim that nothing was applied.
+            6 => lines.extend([
+                format!("SET KEY {}", 1_000 + self.below(100_000_000)),
+                format!("ERROR_REPLY {}", self.any(&["BUSY", "UNAVAILABLE", "PAUSED", "CUSTOM"])),
+            ]),
+            _ => {}
+        }
+        self.eval(&format!("EVAL{suffix}"), &lines.join("\n"));
+    }
+
+    /// Runs a script that is likely to time out, and must then leave the next write alone.
+    fn script_with_deadline(&mut self) {
+        let (ms, value) = (pick(&[1, 2, 5, 20], self.random), self.value());
+        // Two batches of another slot hold the reply back, so that only the deadline can cancel the script.
+        if self.random.random_bool(0.5) {
+            let slow = format!("GETEX {}", in_slot(RING_SIZE - 1 - self.below(1_000) as u16, "~"));
+            self.pause(0);
+            self.send_all(&[&slow, &slow]);
+        }
+        self.send(&format!("CLIENT DEADLINE {ms}"));
+        self.eval("EVAL", "SET KEY 404");
+        self.send("CLIENT DEADLINE 0");
+        self.send_ordered(&format!("SET KEY {value}"));
+        self.pause(40);
+        self.send("GETEX KEY");
+    }
+
+    /// Reads at a weak level right after each write, when a replica may still lack it.
+    fn read_own_writes(&mut self) {
+        let read = pick(&[Level::One, Level::Session], self.random);
+        self.levels[self.turn] = (read, Level::All);
+        self.send(&format!("CONSISTENCY READ {read} WRITE {}", Level::All));
+        for _ in 0..2 {
+            self.eval("EVAL", script_cache::SOURCE);
+            if read == Level::One {
+                self.send("WATCH KEY");
+            }
+            self.send_all(&["GET KEY", "UNWATCH", "DEL KEY", "GET KEY"]);
+        }
+    }
+
+    fn oddity(&mut self) {
+        match self.below(8) {
+            // The command has to wait for the read, and must stay silent.
+            0 | 1 => {
+                self.send("GET KEY");
+                self.push(self.step("CLIENT REPLY SKIP").silent());
+                self.push(self.step("INCR KEY").silent());
+                self.send("GETEX KEY");
+            }
+            2 => {
+                let count = self.any(&["0", "2", "3", "-1"]);
+                self.push(Step::ok(&[
+                    "EVAL",
+                    &format!("DEL {}", self.key),
+                    &count,
+                    self.key,
+                    OTHER_KEY,
+                ]));
+                self.push(Step::ok(&["EVAL", "ECHO ARG", "0", "text"]));
+            }
+            3 => {
+                let line = self.oversized();
+                self.send(&line);
+            }
+            4 | 5 => self.read_own_writes(),
+            // An idle connection to an in-memory node has a fast path for these.
+            _ => {
+                self.pause(0);
+                self.send_all(&["INCR KEY"; 4]);
+            }
+        }
+    }
+}

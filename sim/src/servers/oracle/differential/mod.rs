@@ -1,0 +1,311 @@
+//! The differential workload: two connections take turns on a key, with pipelines of conditional commands, plain
+//! commands, transactions and scripts. A sequential model checks every reply.
+//!
+//! Once the guarantees no longer determine a key's state, as after a plain write that timed out, its plan ends.
+
+mod generator;
+mod model;
+mod states;
+mod strings;
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use harness::{random::Random, swarm::pick, violation::Violation};
+use kv::core::{quorum::Level, ring::RING_SIZE};
+use madsim::{
+    task::{JoinHandle, spawn},
+    time::sleep,
+};
+
+use self::{
+    generator::{Action, Generator},
+    model::{Model, Settings, Stop},
+};
+use super::{
+    Oracle, REPLY_TIMEOUT,
+    coverage::SessionEvent,
+    errors::{Outcome, code},
+    session::Session,
+    step::Step,
+};
+use crate::{
+    generate::keys::in_slot,
+    properties::catalog::Guarantee,
+    servers::{
+        client::{P15, reply_parser::Reply},
+        cluster::{Cluster, machine},
+        recorder::{Recorder, wall_us},
+    },
+};
+
+/// The number of keys during the load, and in the healed cluster. Each has a task of its own.
+const KEYS_UNDER_LOAD: usize = 4;
+const KEYS_WHEN_HEALED: usize = 8;
+const KEYS_WHILE_LAGGING: usize = 4;
+/// The latency of the links to a lagging node.
+const LAG_US: u64 = 80_000;
+const PARTS_PER_KEY: usize = 5;
+/// The number of GETEX commands that may try to settle an unknown outcome.
+const SETTLE_ATTEMPTS: usize = 3;
+/// The number of earlier commands that a violation shows.
+const SHOWN_COMMANDS: usize = 16;
+
+/// The two connections of one key.
+struct Pair {
+    cluster: Arc<Cluster>,
+    recorder: Arc<Recorder>,
+    random: Random,
+    key: String,
+    model: Model,
+    sessions: [Session; 2],
+    skew_ms: i64,
+    reply_timeout: Duration,
+    /// The error codes that nothing can explain.
+    unexplained: &'static [&'static str],
+    /// The node of the first connection, if the plan is one of weak reads.
+    weak_reader: Option<u32>,
+    has_deadline: bool,
+    transcript: Vec<String>,
+}
+
+fn now_ms() -> i64 {
+    (wall_us() / 1_000).cast_signed()
+}
+
+impl Oracle {
+    /// Starts the workload's tasks for the load.
+    pub(super) fn start_differential(&mut self) -> Vec<JoinHandle<Result<(), Violation>>> {
+        let start = |_| {
+            let (delay, (pair, plan)) = (self.eventful_time(), self.pair(&[], None));
+            spawn(async move {
+                sleep(delay).await;
+                pair.run(plan, true).await.map(drop)
+            })
+        };
+        (0..KEYS_UNDER_LOAD).map(start).collect()
+    }
+
+    /// Runs the workload in the healed cluster, where no command may fail with an `unexplained` code.
+    pub(super) async fn audit_differential(
+        &mut self,
+        unexplained: &'static [&'static str],
+    ) -> Result<(), Violation> {
+        let pairs = (0..KEYS_WHEN_HEALED).map(|_| self.pair(unexplained, None));
+        let tasks: Vec<_> = pairs.map(|(pair, plan)| spawn(pair.run(plan, false))).collect();
+        let mut is_complete = true;
+        for task in tasks {
+            is_complete &= task.await.expect("a client does not panic")?;
+        }
+        if is_complete {
+            SessionEvent::AllPlansCompleted.count(&self.recorder);
+        }
+        Ok(())
+    }
+
+    /// Runs weak reads while a node gets its messages late, except those of one peer. Otherwise a replica is hardly ever behind when a reply arrives.
+    pub(super) async fn audit_weak_reads(&mut self) -> Result<(), Violation> {
+        let mut nodes = self.cluster.nodes();
+        if !self.cluster.ring_stays() || nodes.len().min(self.setup.replication) < 3 {
+            return Ok(());
+        }
+        let has_spare = nodes.len() > self.setup.replication;
+        let [laggard, peer] =
+            [(); 2].map(|()| nodes.swap_remove(self.session_random.random_range(0..nodes.len())));
+        for node in nodes {
+            self.cluster
+                .network
+                .change(machine(node), machine(laggard), |link| link.latency_us = (LAG_US, LAG_US));
+        }
+        // A replica reads its own copy first, so the peer asks the laggard only for keys that it does not own.
+        let (reader, keys) =
+            if has_spare { (peer, 4 * KEYS_WHILE_LAGGING) } else { (laggard, KEYS_WHILE_LAGGING) };
+        let pairs = (0..keys).map(|_| self.pair(&[], Some(reader)));
+        let tasks: Vec<_> = pairs.map(|(pair, plan)| spawn(pair.run(plan, false))).collect();
+        for task in tasks {
+            task.await.expect("a client does not panic")?;
+        }
+        self.cluster.network.heal();
+        sleep(Duration::from_micros(LAG_US)).await;
+        SessionEvent::LaggingReplica.count(&self.recorder);
+        Ok(())
+    }
+
+    fn pair(
+        &mut self,
+        unexplained: &'static [&'static str],
+        weak_reader: Option<u32>,
+    ) -> (Pair, Vec<Action>) {
+        let (server, nodes) = (self.setup.tuning.server, self.setup.nodes as usize);
+        let settings = Settings {
+            default_levels: (server.default_read, server.default_write),
+            max_value: self.setup.config.limits.value,
+            replicas: self.cluster.ring_stays().then_some(self.setup.replication.min(nodes)),
+            is_single_node: self.cluster.ring_stays() && nodes == 1,
+        };
+        let seed = self.session_random.random_range(0..u64::MAX);
+        let mut random = Random::new(seed, "differential");
+        let slot = random.random_range(0..u32::from(RING_SIZE)) as u16;
+        self.used_slots.insert(slot);
+        let key = in_slot(slot, &format!("~d{:x}", seed >> 40));
+        let generator = Generator::new(&mut random, &key, settings, now_ms(), self.skew_ms);
+        let plan = if weak_reader.is_some() {
+            generator.weak_reads()
+        } else {
+            generator.plan(PARTS_PER_KEY)
+        };
+        let pair = Pair {
+            cluster: self.cluster.clone(),
+            recorder: self.recorder.clone(),
+            random,
+            model: Model::new(&key, settings),
+            key,
+            sessions: [0, 1].map(|number| Session::new(number, 1, settings.default_levels)),
+            skew_ms: self.skew_ms.cast_signed(),
+            reply_timeout: REPLY_TIMEOUT + self.load.unwrap_or_default(),
+            unexplained,
+            weak_reader,
+            has_deadline: false,
+            transcript: Vec::new(),
+        };
+        (pair, plan)
+    }
+}
+
+impl Pair {
+    /// Follows a plan. Returns whether the model could follow it to the end.
+    async fn run(mut self, plan: Vec<Action>, ends_with_load: bool) -> Result<bool, Violation> {
+        for action in plan {
+            match action {
+                _ if ends_with_load && self.recorder.is_load_over.load(Ordering::Relaxed) => {
+                    return Ok(false);
+                }
+                Action::Pause(duration) => sleep(duration).await,
+                Action::Connect(turn) => self.connect(turn).await,
+                Action::Pipeline(turn, steps) => {
+                    self.model.turn = turn;
+                    if !(self.exchange(&steps).await? && self.settle().await?) {
+                        SessionEvent::KeyAbandoned.count(&self.recorder);
+                        return Ok(false);
+                    }
+                    if let Some(value) = self.model.lasting_value() {
+                        self.recorder.exposed(&self.key, value, Level::Quorum);
+                    }
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    async fn connect(&mut self, turn: usize) {
+        let (nodes, session) = (self.cluster.nodes(), &mut self.sessions[turn]);
+        if let (0, Some(node)) = (turn, self.weak_reader) {
+            session.node = node;
+        } else if !nodes.is_empty() {
+            session.node = pick(&nodes, &mut self.random);
+        }
+        session.open().await;
+        self.model.turn = turn;
+        self.model.reset();
+    }
+
+    /// Settles unknown outcomes as the manual advises. Returns whether none is left.
+    async fn settle(&mut self) -> Result<bool, Violation> {
+        for _ in 0..SETTLE_ATTEMPTS {
+            if self.model.is_settled() || self.model.is_in_block() {
+                break;
+            }
+            if !self.exchange(&[Step::ok(&["GETEX", &self.key])]).await? {
+                return Ok(false);
+            }
+        }
+        Ok(self.model.is_settled())
+    }
+
+    /// Sends a pipeline, and checks its replies. Returns whether the model can go on.
+    async fn exchange(&mut self, steps: &[Step]) -> Result<bool, Violation> {
+        let (turn, sent_ms) = (self.model.turn, now_ms());
+        self.sessions[turn].send(steps, &mut self.random).await;
+        let mut is_decidable = true;
+        for step in steps {
+            let reply = if !step.is_silent {
+                let reply = self.sessions[turn].receive(self.reply_timeout).await;
+                reply.map_err(|problem| {
+                    self.violation(P15, &format!("{}: {problem}", step.describe()))
+                })?
+            } else if step.words[0] == "CLIENT" {
+                continue;
+            } else {
+                Some(Reply::Error("TIMEOUT (stands for a skipped reply)".into()))
+            };
+            let Some(reply) = reply else { return Ok(false) };
+            // The remaining replies are read in any case, so that no command outlives the workload.
+            is_decidable = is_decidable && self.check(step, &reply, sent_ms)?;
+        }
+        Ok(is_decidable)
+    }
+
+    fn check(&mut self, step: &Step, reply: &Reply, sent_ms: i64) -> Result<bool, Violation> {
+        let words: Vec<&str> = step.words.iter().map(String::as_str).collect();
+        let Session { number, node, .. } = self.sessions[self.model.turn];
+        let line = format!("#{number} -> n{node}: {:?} {reply:?}", words.join(" "));
+        self.recorder.log(format!("differential {} {line}", self.key));
+        self.transcript.push(line);
+        if let ["CLIENT", "DEADLINE", ms] = words[..] {
+            self.has_deadline = ms != "0";
+        }
+        self.has_deadline &= words != ["RESET"];
+        // A script runs again for as long as two clocks disagree on whether its value has expired.
+        let may_fail = self.has_deadline || step.is_silent || self.model.may_expire();
+        let is_failure = Outcome::of(reply) != Outcome::Answered;
+        if is_failure && !may_fail && code(reply).is_some_and(|it| self.unexplained.contains(&it)) {
+            return Err(self.violation(P15, "nothing has failed"));
+        }
+        let (event, was_settled) = (self.event(&words, reply), self.model.is_settled());
+        let now = (sent_ms - self.skew_ms, now_ms() + self.skew_ms + 1);
+        match self.model.apply(&words, reply, now) {
+            Ok(()) => {}
+            Err(Stop::Undecidable) => return Ok(false),
+            Err(Stop::Mismatch(expected)) => {
+                return Err(self.violation("P19", &format!("the last must be one of {expected:?}")));
+            }
+        }
+        Guarantee::ConditionalWrites.count_checks(usize::from(!is_failure));
+        if let Some(event) = event {
+            event.count(&self.recorder);
+        }
+        if !was_settled && self.model.is_settled() {
+            SessionEvent::Settled.count(&self.recorder);
+        }
+        Ok(true)
+    }
+
+    fn event(&self, words: &[&str], reply: &Reply) -> Option<SessionEvent> {
+        Some(match (words[0], Outcome::of(reply), reply) {
+            ("EVAL", Outcome::Unknown, _) if self.has_deadline => SessionEvent::ScriptTimedOut,
+            (_, Outcome::Unknown, _) => SessionEvent::Unknown,
+            (_, Outcome::NotApplied, _) => SessionEvent::NotApplied,
+            ("EXEC", _, Reply::Null(_)) if self.model.may_expire() => {
+                SessionEvent::WatchedKeyExpired
+            }
+            ("EXEC", _, Reply::Null(_)) => SessionEvent::Conflict,
+            ("EXEC", _, Reply::Array(_)) if self.model.is_watching() => SessionEvent::WatchHeld,
+            ("EXEC", ..) if code(reply) == Some("EXECABORT") => SessionEvent::Aborted,
+            _ if self.model.is_in_block() || !words.contains(&&*self.key) => return None,
+            ("EVAL" | "EVAL_RO", _, Reply::Error(_)) => SessionEvent::ScriptFailed,
+            _ => SessionEvent::Answered,
+        })
+    }
+
+    fn violation(&self, property: &'static str, problem: &str) -> Violation {
+        let shown = &self.transcript[self.transcript.len().saturating_sub(SHOWN_COMMANDS)..];
+        shown.iter().for_each(|line| self.recorder.narrate("client", line.clone()));
+        let last = shown.last().map_or("", String::as_str);
+        Violation::new(
+            property,
+            format!("wrong reply: the commands on {:?} end with {last}; {problem}", self.key),
+        )
+    }
+}

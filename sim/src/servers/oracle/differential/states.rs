@@ -1,0 +1,163 @@
+//! The states that a key may be in, and the atomic steps that lead from one to the next. There are several while a value
+//! is about to expire, and after a timeout.
+
+use super::strings::{Cell, Entry, Failure, Pattern, READS};
+
+/// A key that the connections never write.
+pub const OTHER_KEY: &str = "{other}~";
+
+/// Whether a watched key has been written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    None,
+    /// It has been rewritten as it was, so EXEC may fail.
+    Possible,
+    Certain,
+}
+
+/// A WATCH that has read the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Guard {
+    was_live: bool,
+    change: Change,
+}
+
+/// A key, and the guard of each connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct State {
+    pub entry: Option<Entry>,
+    pub guards: [Option<Guard>; 2],
+}
+
+/// An atomic step on the key.
+#[derive(Clone, Copy, Debug)]
+pub enum Access<'a> {
+    Read(&'a [&'a str]),
+    /// A plain write.
+    Write(&'a [&'a str]),
+    /// A single conditional command.
+    Update(&'a [&'a str]),
+    Watch,
+    Exec(&'a [Vec<&'a str>]),
+    Script(Script<'a>),
+}
+
+/// A call of a script for the stand-in interpreter.
+#[derive(Clone, Copy, Debug)]
+pub struct Script<'a> {
+    pub source: &'a str,
+    pub argument: &'a str,
+    pub is_read_only: bool,
+}
+
+impl State {
+    /// Returns the replies that a connection's step may get, each with the state that it leaves, or `None` if they are
+    /// undecidable. `empty` has the time and the limit.
+    pub fn successors(
+        &self,
+        connection: usize,
+        access: Access<'_>,
+        empty: &Cell,
+    ) -> Option<Vec<(Pattern, Self)>> {
+        let (mut views, mut successors) = (Vec::new(), Vec::new());
+        if self.entry.as_ref().is_some_and(|entry| empty.now.0 <= entry.expiry.1) {
+            views.push(self.entry.clone());
+        }
+        if self.entry.as_ref().is_none_or(|entry| entry.expiry.0 <= empty.now.1) {
+            views.push(None);
+        }
+        for view in views {
+            let (mut next, is_live) = (self.clone(), view.is_some());
+            if let (Access::Exec(_), Some(guard)) = (access, self.guards[connection]) {
+                let change = if guard.was_live == is_live { guard.change } else { Change::Certain };
+                if change >= Change::Possible {
+                    successors.push((Pattern::Null, self.clone()));
+                }
+                if change == Change::Certain {
+                    continue;
+                }
+            }
+            let mut cell = Cell { entry: view.clone(), ..empty.clone() };
+            let pattern = access.run(&mut cell)?;
+            match access {
+                // A value that a read finds expired may be live by another clock.
+                Access::Read(_) => {}
+                Access::Watch => {
+                    next.guards[connection] =
+                        Some(Guard { was_live: is_live, change: Change::None })
+                }
+                _ => next.commit(view.as_ref(), cell),
+            }
+            successors.push((pattern, next));
+        }
+        Some(successors)
+    }
+
+    fn commit(&mut self, before: Option<&Entry>, cell: Cell) {
+        let may_be_equal = |old: &Entry, new: &Entry| {
+            old.bytes == new.bytes && old.expiry.0 <= new.expiry.1 && new.expiry.0 <= old.expiry.1
+        };
+        let change = match (before, &cell.entry) {
+            (Some(_), Some(_)) if !cell.is_stored => Change::None,
+            (Some(old), Some(new)) if may_be_equal(old, new) => Change::Possible,
+            // A command that finds no value may write a tombstone.
+            (None, None) => Change::Possible,
+            _ => Change::Certain,
+        };
+        for guard in self.guards.iter_mut().flatten() {
+            guard.change = guard.change.max(change);
+        }
+        self.entry = cell.entry;
+    }
+}
+
+/// Runs a command. Returns `None` if its reply is undecidable.
+pub fn reply_to(words: &[&str], cell: &mut Cell) -> Option<Pattern> {
+    match cell.run(words) {
+        Ok(pattern) => Some(pattern),
+        Err(Failure::Undecidable) => None,
+        Err(_) => Some(Pattern::error("ERR")),
+    }
+}
+
+impl Access<'_> {
+    fn run(self, cell: &mut Cell) -> Option<Pattern> {
+        match self {
+            Self::Read(words) | Self::Write(words) | Self::Update(words) => reply_to(words, cell),
+            Self::Watch => Some(Pattern::status("OK")),
+            Self::Exec(block) => {
+                let replies = block.iter().map(|words| reply_to(words, cell));
+                replies.collect::<Option<_>>().map(Pattern::Array)
+            }
+            Self::Script(script) => script.run(cell),
+        }
+    }
+}
+
+impl Script<'_> {
+    /// Runs the script. One that raises an error writes nothing, and one that returns an error keeps its writes.
+    fn run(self, cell: &mut Cell) -> Option<Pattern> {
+        let (mut draft, mut last) = (cell.clone(), None);
+        for line in self.source.split('\n') {
+            let words =
+                line.split(' ').map(|word| if word == "ARG" { self.argument } else { word });
+            last = Some(match words.collect::<Vec<_>>()[..] {
+                ["ERROR_REPLY", code] => Pattern::error(code),
+                ["PCALL", ref words @ ..] => self.call(words, &mut draft)?,
+                ref words => match self.call(words, &mut draft)? {
+                    error @ Pattern::Error(_) => return Some(error),
+                    reply => reply,
+                },
+            });
+        }
+        *cell = draft;
+        last
+    }
+
+    fn call(self, words: &[&str], cell: &mut Cell) -> Option<Pattern> {
+        let is_forbidden = words.contains(&OTHER_KEY)
+            || words == ["UNWATCH"]
+            || self.is_read_only && !READS.contains(&words[0]);
+        if is_forbidden { Some(Pattern::error("ERR")) } else { reply_to(words, cell) }
+    }
+}

@@ -1,0 +1,78 @@
+//! The audit of the script caches: a node fetches a script that it lacks, and SCRIPT FLUSH reaches every member.
+
+use std::time::Duration;
+
+use harness::{swarm::pick, violation::Violation};
+use kv::core::quorum::Level;
+use madsim::time::sleep;
+
+use super::{
+    Oracle,
+    coverage::SessionEvent,
+    session::Session,
+    step::{Expect, Step},
+};
+use crate::servers::client::reply_parser::Reply;
+
+/// A script that writes its key, and its SHA-1 digest.
+pub const SOURCE: &str = "GETSET KEY ARG";
+pub const ID: &str = "8201e752e321e8682797231ca0fd1c00462626af";
+/// A script without a key, which no request timeout can fail, and its digest.
+const KEYLESS_SOURCE: &str = "ECHO cached";
+const KEYLESS_ID: &str = "7169d92a2d819824e92e087495aa723034fe1808";
+
+/// The time for which a node waits for its peers to supply a script.
+const FETCH_TIMEOUT: Duration = Duration::from_millis(250);
+/// The time after which all members of a healed cluster are connected.
+const CONNECTED_AFTER: Duration = Duration::from_secs(60);
+/// The number of rounds that must pass after that time.
+const STRICT_ROUNDS: usize = 10;
+
+fn bulk(text: &str) -> Expect {
+    Expect::Reply(Reply::Bulk(text.into()))
+}
+
+fn exists(is_cached: bool) -> Step {
+    let flags = vec![Reply::Integer(0), Reply::Integer(is_cached.into())];
+    Step::new(&["SCRIPT", "EXISTS", "no-digest", KEYLESS_ID], Expect::Reply(Reply::Array(flags)))
+}
+
+impl Oracle {
+    /// Audits the caches. The promises cover only connected members, so a failure counts once all must be connected.
+    pub(super) async fn audit_script_caches(&mut self) -> Result<(), Violation> {
+        if self.timing.shard_round() >= FETCH_TIMEOUT {
+            return Ok(());
+        }
+        if self.script_cache_round().await.is_err() {
+            self.recorder.log("oracle: waits for all members to connect");
+            sleep(CONNECTED_AFTER).await;
+            for _ in 0..STRICT_ROUNDS {
+                self.script_cache_round().await?;
+            }
+        }
+        SessionEvent::ScriptCaches.count(&self.recorder);
+        Ok(())
+    }
+
+    async fn script_cache_round(&mut self) -> Result<(), Violation> {
+        let nodes = self.cluster.nodes();
+        let [loader, caller, flusher] = [(); 3].map(|()| pick(&nodes, &mut self.session_random));
+        let loads = [
+            Step::new(&["SCRIPT", "LOAD", KEYLESS_SOURCE], bulk(KEYLESS_ID)),
+            Step::new(&["EVAL", KEYLESS_SOURCE, "0"], bulk("cached")),
+        ];
+        let load = pick(&loads, &mut self.session_random);
+        let call = |expect| Step::new(&["EVALSHA", &KEYLESS_ID.to_uppercase(), "0"], expect);
+        self.exchange_with(loader, &[load.clone(), call(bulk("cached")), exists(true)]).await?;
+        self.exchange_with(caller, &[call(bulk("cached")), exists(true)]).await?;
+        self.exchange_with(flusher, &[load, Step::ok(&["SCRIPT", "FLUSH"]), exists(false)]).await?;
+        sleep(self.timing.shard_round()).await;
+        self.exchange_with(caller, &[call(Expect::Error("NOSCRIPT")), exists(false)]).await
+    }
+
+    async fn exchange_with(&mut self, node: u32, steps: &[Step]) -> Result<(), Violation> {
+        self.session = Session::new(self.session.number + 1, node, (Level::Quorum, Level::Quorum));
+        self.session.open().await;
+        self.exchange(steps, usize::MAX).await.map(drop)
+    }
+}
