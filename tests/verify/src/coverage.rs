@@ -155,14 +155,14 @@ fn tools() -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Writes a rustc wrapper that instruments only the store, and returns its path.
+/// Writes a rustc wrapper that instruments only the store and the programs that link it, and returns its path.
 fn wrapper(target: &Path) -> Result<PathBuf> {
     let path = target.join("rustc");
     // Memory-map the counters, so that they survive a killed process. Stable Rust counts branches only in bootstrap mode.
     let flags =
         "-Cinstrument-coverage -Cllvm-args=-runtime-counter-relocation -Zcoverage-options=branch";
     let script = format!(
-        "#!/bin/sh\n[ \"$CARGO_PKG_NAME\" = kv ] || exec \"$@\"\nRUSTC_BOOTSTRAP=1 exec \"$@\" {flags}\n"
+        "#!/bin/sh\ncase $* in *'--crate-name kv '*) ;; *'--crate-type lib'*) exec \"$@\" ;; esac\nRUSTC_BOOTSTRAP=1 exec \"$@\" {flags}\n"
     );
     fs::write(&path, script)?;
     let status = Command::new("chmod").arg("+x").arg(&path).status().context("chmod")?;
