@@ -164,7 +164,9 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
     bar.enable_steady_tick(TICK);
     // A sweep reruns seeds to check their determinism.
     let reported = Mutex::new(BTreeSet::new());
-    let run_seed = |seed, keep_text| {
+    let run_seed = |seed: u64, keep_text| {
+        // A failure is reported as text, so rendering it must be tested before there is one.
+        let keep_text = keep_text || args.mix_scale().is_some() && seed.is_multiple_of(16);
         let verdict = settings.world().run_plan(&settings.scenario(seed), keep_text);
         if let Some(violation) = &verdict.violation
             && reported.lock().expect("lock is not poisoned").insert(seed)

@@ -8,6 +8,7 @@ mod registers;
 mod replica;
 mod ring_paxos;
 mod shadow;
+mod tombstone_gc;
 mod transfer;
 
 use kv::core::{env::Entry, types::NodeId};
@@ -20,6 +21,7 @@ use self::{
     replica::Replica,
     ring_paxos::RingPaxos,
     shadow::Shadow,
+    tombstone_gc::GcQueries,
     transfer::Transfers,
 };
 use crate::adapter::exchange::Exchange;
@@ -32,6 +34,7 @@ pub(super) struct Monitors {
     ring_paxos: RingPaxos,
     registers: Registers,
     transfers: Transfers,
+    gc_queries: GcQueries,
     /// Whether any node has purged a tombstone.
     pub(super) has_purged: bool,
 }
@@ -72,11 +75,13 @@ impl Monitors {
                 self.replicas.entry(step.me).or_default().sent(cx, *to, message)?;
                 self.ring_paxos.sent(cx, message)?;
                 self.transfers.sent(cx, *to, message)?;
+                self.gc_queries.sent(cx, *to, message)?;
                 self.registers.sent(cx, message)
             }
             Exchange::Appended(position, entry) => {
                 self.has_purged |= matches!(**entry, Entry::Collected(..));
                 journal::check_appended(context(), entry)?;
+                self.transfers.appended(context(), entry);
                 self.registers.appended(context(), entry)?;
                 self.shadows.entry(step.me).or_default().append(*position, entry);
                 Ok(())

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::core::{
+    compat::JournalItem,
+    env::Entry,
     message::{
         Body, Message, Paxos, PulledPage, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody,
     },
@@ -26,6 +28,8 @@ struct Transfer {
     first_pull: Option<u64>,
     /// The slots whose last page each source has sent it.
     pulled: BTreeSet<(Slot, NodeId)>,
+    /// The attempts that have had a response, and whether it has dropped records of their slot since.
+    attempts: BTreeMap<(Slot, u32), bool>,
     register_pages: Vec<(NodeId, Page)>,
     has_reported: bool,
 }
@@ -42,6 +46,18 @@ impl Transfers {
     pub(super) fn restarted(&mut self, node: NodeId) {
         let own = self.0.iter_mut().filter(|((_, other), _)| *other == node);
         own.for_each(|(_, transfer)| transfer.first_pull = None);
+    }
+
+    /// Discounts the pages of a slot whose leftovers are dropped, because they describe what the node held before.
+    pub(super) fn appended(&mut self, cx: Context<'_>, entry: &Entry) {
+        if let JournalItem::Purged(slot, _, [_, ..]) = entry.item()
+            && let Some(epoch) = cx.own.epoch.latest(&())
+            && let Some(transfer) = self.0.get_mut(&(*epoch, cx.me))
+        {
+            transfer.pulled.retain(|(other, _)| *other != slot);
+            let attempts = transfer.attempts.range_mut((slot, 0)..=(slot, u32::MAX));
+            attempts.for_each(|(_, is_outdated)| *is_outdated = true);
+        }
     }
 
     pub(super) fn received(&mut self, cx: Context<'_>, from: NodeId, message: &Message) {
@@ -64,8 +80,12 @@ impl Transfers {
                 }),
                 _,
             ) => {
-                let complete = parts.iter().filter(|page| page.is_last && page.slot.0 < MAX_SLOTS);
-                transfer.pulled.extend(complete.map(|page| (page.slot, from)));
+                for page in parts.iter().filter(|page| page.slot.0 < MAX_SLOTS) {
+                    let is_outdated = transfer.attempts.entry((page.slot, page.begun)).or_default();
+                    if page.is_last && !*is_outdated {
+                        transfer.pulled.insert((page.slot, from));
+                    }
+                }
             }
             (_, Some(RegisterBody::Pulled(page))) => transfer.register_pages.push((from, page)),
             _ => {}

@@ -48,6 +48,10 @@ impl Registers {
             Some(RegisterBody::Accepted(slot, round)) => {
                 self.proposers.voted(cx, from, slot, round)?
             }
+            Some(RegisterBody::Submit { slot, coordinator, id, commands }) => {
+                let keys = commands.into_iter().map(|command| command.key).collect();
+                self.proposers.submitted(cx, slot, (coordinator, id), keys);
+            }
             Some(RegisterBody::Pulled(page)) => self.acceptors.pulled(cx, &page),
             _ => {}
         }

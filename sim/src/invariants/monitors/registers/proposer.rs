@@ -17,6 +17,8 @@ use crate::invariants::monitors::{
     register_format::{Ballot, Contents, Process, Proposal, Round},
 };
 
+type BatchId = (Process, Timestamp);
+
 /// What the proposer of a ballot has received.
 #[derive(Default)]
 struct Promises {
@@ -36,10 +38,13 @@ pub(super) struct Proposers {
     results: Agreement<(Key, Version), Record>,
     /// The processes that ballots and batches have named, and whether each is still running.
     processes: BTreeMap<Process, bool>,
+    /// The keys of each batch that a proposer has received, and the number of rounds that it had begun by then.
+    batches: BTreeMap<(NodeId, Slot, BatchId), (Vec<Key>, usize)>,
 }
 
 impl Proposers {
     pub(super) fn restarted(&mut self, node: NodeId) {
+        self.batches.retain(|(proposer, ..), _| *proposer != node);
         self.processes
             .iter_mut()
             .for_each(|(process, is_running)| *is_running &= process.0 != node);
@@ -55,6 +60,10 @@ impl Proposers {
         let is_running = *self.processes.entry(process).or_insert(true);
         require!(is_running && process.0 == cx.me, "reused process id", "acts as {process:?}");
         Ok(())
+    }
+
+    pub(super) fn submitted(&mut self, cx: Context<'_>, slot: Slot, id: BatchId, keys: Vec<Key>) {
+        self.batches.entry((cx.me, slot, id)).or_insert((keys, cx.rounds.begun()));
     }
 
     pub(super) fn promised(
@@ -158,19 +167,18 @@ impl Proposers {
         let check = |base: Option<Round>| {
             let base = base.and_then(|base| self.proposals.get(&(slot, base))).unwrap_or(&empty);
             check_extends(cx, ballot.epoch, base, contents)?;
-            for (key, _) in
-                contents.pending.iter().filter(|(key, it)| base.pending.get(*key) != Some(it))
-            {
-                let has_read = cx.rounds.has_read(
-                    cx.me,
-                    cx.rings,
-                    key,
-                    (ballot.epoch, promises.reads_from.unwrap_or(0)),
-                );
+            let results =
+                contents.pending.iter().filter(|(key, it)| base.pending.get(*key) != Some(it));
+            let batches = (contents.applied.iter())
+                .filter(|(from, (id, _))| base.applied.get(*from).is_none_or(|(old, _)| old != id))
+                .filter_map(|(from, (id, _))| self.batches.get(&(cx.me, slot, (*from, *id))))
+                .flat_map(|(keys, arrival)| keys.iter().map(|key| (key, *arrival)));
+            for (key, arrival) in results.map(|(key, _)| (key, 0)).chain(batches) {
+                let since = (ballot.epoch, promises.reads_from.unwrap_or(0).max(arrival));
                 require!(
-                    has_read,
+                    cx.rounds.has_read(cx.me, cx.rings, key, since),
                     "unread key",
-                    "computed a result of {key:?} without a quorum read after its promises"
+                    "ran a command on {key:?} without a quorum read after its promises and the command's arrival"
                 );
             }
             Ok(())
@@ -190,7 +198,7 @@ impl Proposers {
         &self,
         cx: Context<'_>,
         slot: Slot,
-        (coordinator, id): (Process, Timestamp),
+        (coordinator, id): BatchId,
         replies: &[Reply],
     ) -> Checked {
         let mut own = self

@@ -53,6 +53,13 @@ const SETTLE_ATTEMPTS: usize = 3;
 /// The number of earlier commands that a violation shows.
 const SHOWN_COMMANDS: usize = 16;
 
+/// What a pair does while a node lags.
+#[derive(Clone, Copy)]
+enum LagPlan {
+    WeakReads,
+    SlowReads,
+}
+
 /// The two connections of one key.
 struct Pair {
     cluster: Arc<Cluster>,
@@ -65,8 +72,8 @@ struct Pair {
     reply_timeout: Duration,
     /// The error codes that nothing can explain.
     unexplained: &'static [&'static str],
-    /// The node of the first connection, if the plan is one of weak reads.
-    weak_reader: Option<u32>,
+    /// The node of the first connection, while a node lags.
+    reader: Option<u32>,
     has_deadline: bool,
     transcript: Vec<String>,
 }
@@ -114,6 +121,7 @@ impl Oracle {
         let has_spare = nodes.len() > self.setup.replication;
         let [laggard, peer] =
             [(); 2].map(|()| nodes.swap_remove(self.session_random.random_range(0..nodes.len())));
+        let distant = nodes[0];
         for node in nodes {
             self.cluster
                 .network
@@ -122,7 +130,9 @@ impl Oracle {
         // A replica reads its own copy first, so the peer asks the laggard only for keys that it does not own.
         let (reader, keys) =
             if has_spare { (peer, 4 * KEYS_WHILE_LAGGING) } else { (laggard, KEYS_WHILE_LAGGING) };
-        let pairs = (0..keys).map(|_| self.pair(&[], Some(reader)));
+        let slow = [laggard, peer, distant, distant].map(|node| (node, LagPlan::SlowReads));
+        let plans = std::iter::repeat_n((reader, LagPlan::WeakReads), keys).chain(slow);
+        let pairs = plans.map(|plan| self.pair(&[], Some(plan)));
         let tasks: Vec<_> = pairs.map(|(pair, plan)| spawn(pair.run(plan, false))).collect();
         for task in tasks {
             task.await.expect("a client does not panic")?;
@@ -136,7 +146,7 @@ impl Oracle {
     fn pair(
         &mut self,
         unexplained: &'static [&'static str],
-        weak_reader: Option<u32>,
+        lag_plan: Option<(u32, LagPlan)>,
     ) -> (Pair, Vec<Action>) {
         let (server, nodes) = (self.setup.tuning.server, self.setup.nodes as usize);
         let settings = Settings {
@@ -151,10 +161,10 @@ impl Oracle {
         self.used_slots.insert(slot);
         let key = in_slot(slot, &format!("~d{:x}", seed >> 40));
         let generator = Generator::new(&mut random, &key, settings, now_ms(), self.skew_ms);
-        let plan = if weak_reader.is_some() {
-            generator.weak_reads()
-        } else {
-            generator.plan(PARTS_PER_KEY)
+        let plan = match lag_plan {
+            Some((_, LagPlan::WeakReads)) => generator.weak_reads(),
+            Some((_, LagPlan::SlowReads)) => generator.slow_reads(),
+            None => generator.plan(PARTS_PER_KEY),
         };
         let pair = Pair {
             cluster: self.cluster.clone(),
@@ -166,7 +176,7 @@ impl Oracle {
             skew_ms: self.skew_ms.cast_signed(),
             reply_timeout: REPLY_TIMEOUT + self.load.unwrap_or_default(),
             unexplained,
-            weak_reader,
+            reader: lag_plan.map(|(node, _)| node),
             has_deadline: false,
             transcript: Vec::new(),
         };
@@ -201,7 +211,7 @@ impl Pair {
 
     async fn connect(&mut self, turn: usize) {
         let (nodes, session) = (self.cluster.nodes(), &mut self.sessions[turn]);
-        if let (0, Some(node)) = (turn, self.weak_reader) {
+        if let (0, Some(node)) = (turn, self.reader) {
             session.node = node;
         } else if !nodes.is_empty() {
             session.node = pick(&nodes, &mut self.random);

@@ -140,6 +140,35 @@ impl<'a> Generator<'a> {
         self.plan
     }
 
+    /// Plans commands that follow a slow read on its node. None may overtake that read, or use its result.
+    pub fn slow_reads(mut self) -> Vec<Action> {
+        for (turn, read) in [(1, Level::Quorum), (0, Level::All)] {
+            self.turn = turn;
+            self.plan.push(Action::Connect(turn));
+            self.send(&format!("CONSISTENCY READ {read} WRITE {}", Level::Quorum));
+        }
+        for round in 1..=3 {
+            if self.random.random_bool(0.5) {
+                self.send("CLIENT DEADLINE 10");
+                self.eval("EVAL_RO", "GET KEY");
+                self.send("CLIENT DEADLINE 0");
+                self.turn = 1;
+                self.send(&format!("SET KEY {round}00"));
+                self.turn = 0;
+            } else {
+                self.send("GET KEY");
+            }
+            match self.below(4) {
+                0 => self.send_any(&["INCR KEY", "GETEX KEY", "SET KEY 7"]),
+                1 => self.send_all(&["MULTI", "INCR KEY", "EXEC"]),
+                2 => self.eval("EVAL_RO", "GET KEY"),
+                _ => self.eval("EVAL", "INCR KEY"),
+            }
+            self.pause(0);
+        }
+        self.plan
+    }
+
     fn below(&mut self, end: usize) -> usize {
         self.random.random_range(0..end)
     }
