@@ -1,5 +1,5 @@
 //! Dense scenarios: many clients contend for a few keys in short bursts, while the ring changes back to back and nodes
-//! restart in the middle of it. Each seed enables a random subset of the features, so that they meet in every combination.
+//! restart in the middle of it. Each seed enables a random subset of the features, so that they meet in many combinations.
 
 use harness::{
     fault::{Fault, FaultKind},

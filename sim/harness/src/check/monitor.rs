@@ -73,7 +73,8 @@ impl<K: Ord, V: PartialEq> Agreement<K, V> {
 }
 
 /// The values that a node has journaled for each key, to check that it reports only durable ones. Each key starts with the
-/// default value, at position 0. After a crash, rebuild it from the entries that survived.
+/// default value, at position 0, so the position of an entry is its index plus one.
+/// After a crash, rebuild it from the entries that survived.
 #[derive(Clone, Debug)]
 #[derive_where(Default; V)]
 pub struct Journaled<K, V> {
@@ -103,7 +104,7 @@ impl<K: Ord, V: Clone + PartialEq> Journaled<K, V> {
         &self.since(key, position)[0].1
     }
 
-    /// Iterates over a key's values that are durable if the journal is so up to a position, the newest first.
+    /// Iterates over a key's values up to and including a durable position, the newest first.
     pub fn durable(&self, key: &K, upto: u64) -> impl Iterator<Item = &V> + use<'_, K, V> {
         self.durable_since(key, 0, upto)
     }
@@ -123,7 +124,7 @@ impl<K: Ord, V: Clone + PartialEq> Journaled<K, V> {
             .map(|(_, value)| value)
     }
 
-    /// Iterates over the keys that have had another value than the default.
+    /// Iterates over the keys that have had a value other than the default.
     pub fn keys(&self) -> impl Iterator<Item = &K> {
         self.histories.keys()
     }

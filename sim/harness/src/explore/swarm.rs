@@ -31,7 +31,8 @@ pub fn subset<T: Clone>(items: &[T], random: &mut Random) -> Vec<T> {
 }
 
 /// Draws the features of a run, in their order. Some runs get few, so that no feature masks another's bug, and some get many,
-/// so that they interact. [`Novelty::missing_pairs`](crate::novelty::Novelty::missing_pairs) checks that they did.
+/// so that they interact. The list may be empty. Give each feature a counter, and
+/// [`Novelty::missing_pairs`](crate::novelty::Novelty::missing_pairs) names the pairs that never met.
 pub fn features<T: Clone>(all: &[T], random: &mut Random) -> Vec<T> {
     let share = pick(&[0.2, 0.35, 0.5], random);
     all.iter().filter(|_| random.random_bool(share)).cloned().collect()

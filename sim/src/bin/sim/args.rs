@@ -49,6 +49,7 @@ struct FixedArgs {
     #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level"])]
     focused: bool,
     /// Generate short scenarios in which many clients contend for a few keys, each with a random subset of the features.
+    /// They choose their own sizes and levels. A sweep of them needs the node simulation.
     #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level", "focused"])]
     dense: bool,
     /// Add gray failures, and faults right after steps of rare kinds. Only in the node simulation.

@@ -23,7 +23,7 @@ use self::{
 
 /// Simulates Orrery clusters under faults, one for each seed, and checks the store's guarantees.
 ///
-/// Without options that select seeds or scenarios, it runs a mix: plain, focused, aimed and full-server seeds, and a few
+/// Without options that select seeds or scenarios, it runs a mix: plain, dense, focused, aimed and full-server seeds, and a few
 /// large clusters.
 #[derive(Parser)]
 #[command(name = "cargo sim", version, args_conflicts_with_subcommands = true)]

@@ -165,7 +165,7 @@ impl Run<'_> {
         let (FullCluster { ring, max_bytes, .. }, config) = (full, &self.scenario.cluster.config);
         let [(node, id), .., (dead_node, dead)] = full.members[..] else { return Ok(()) };
         let hints = async || self.info_field(node, "everything", "hints_waiting").await;
-        let before = hints().await;
+        let (before, bytes_before) = (hints().await, self.used_bytes(node).await);
         self.cluster.crash(dead_node);
         // The hint of a coordinator that is not a replica holds the record.
         let is_hinted = |key: &&String| is_replica(ring, dead, key) && !is_replica(ring, id, key);
@@ -191,8 +191,10 @@ impl Run<'_> {
             return Err(violated(format!("unsafe eviction: full members evicted {dead}")));
         }
         self.recorder.once(Sometimes::EvictionSuspended);
-        if key.is_some() && before.is_some() && self.used_bytes(node).await > Some(*max_bytes) {
-            if hints().await > before {
+        let bytes = self.used_bytes(node).await;
+        if key.is_some() && before.is_some() && bytes > Some(*max_bytes) {
+            // A hint may stay if it only refers to a record in the store, because it takes no bytes.
+            if hints().await > before && bytes > bytes_before {
                 return Err(violated(format!(
                     "memory limit not enforced: the full n{node} keeps a hint"
                 )));
