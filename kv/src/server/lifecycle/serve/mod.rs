@@ -346,7 +346,8 @@ fn check_may_rejoin(me: NodeId, records: usize) -> Result<()> {
 /// it.
 fn join_addresses(server: &Server, before: Vec<String>) -> Vec<String> {
     let (ring, peers) = (server.node.ring(), server.node.ports().directory().peers());
-    let members = ring.members().values().map(|member| member.address.clone());
+    // A member may have moved without this ring recording it.
+    let members = ring.members().iter().map(|(id, it)| server.links.address_of(*id, &it.address));
     let met = peers.values().map(|peer| peer.address.clone());
     let mut all: Vec<String> = members.chain(met).chain(before).collect();
     let mut seen = BTreeSet::new();
