@@ -122,15 +122,7 @@ impl Draft {
                 }
             }
             Feature::PowerFailure => self.fault(FaultKind::CrashAll, 20, random),
-            Feature::Partitions => {
-                // A coordinator that cannot reach the proposer turns to another, which then competes with it.
-                let one_way = FaultKind::OneWay(vec![node], vec![node % self.nodes() + 1]);
-                for kind in
-                    subset(&[one_way, FaultKind::Partition(vec![self.node(random)])], random)
-                {
-                    self.fault(kind, 1_200, random);
-                }
-            }
+            Feature::Partitions => self.partition(node, random),
             Feature::SlowNode => self.fault(
                 FaultKind::Slow(node, random.random_range(50_000..400_000)),
                 1_200,
@@ -148,6 +140,14 @@ impl Draft {
             Feature::FailureDetector => self.cluster.config.detect_every = Micros::from_millis(200),
             // These concern the contenders.
             Feature::Expiry | Feature::Aging => {}
+        }
+    }
+
+    fn partition(&mut self, node: u32, random: &mut Random) {
+        // A coordinator that cannot reach the proposer turns to another, which then competes with it.
+        let one_way = FaultKind::OneWay(vec![node], vec![node % self.nodes() + 1]);
+        for kind in subset(&[one_way, FaultKind::Partition(vec![self.node(random)])], random) {
+            self.fault(kind, 1_200, random);
         }
     }
 

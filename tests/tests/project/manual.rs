@@ -11,7 +11,7 @@ use tests::{
 };
 
 /// The directories from which the manual names source paths.
-const SOURCE_ROOTS: [&str; 2] = ["", "kv/src"];
+const SOURCE_ROOTS: [&str; 4] = ["", "kv/src", "sim/src", "sim/src/invariants"];
 
 fn page(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap()

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     scenario::{TunedScenario, Upgrade},
-    servers::{cluster::CLIENT_PORT, coverage::Sometimes, recorder::Recorder},
+    servers::{cluster::addresses::CLIENT_PORT, coverage::Sometimes, recorder::Recorder},
 };
 
 /// How far the operator has got with `RING UPGRADE`.

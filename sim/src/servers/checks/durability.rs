@@ -9,7 +9,6 @@ use harness::{disk::Disk, violation::Violation, world::INVARIANT};
 use kv::{
     core::{
         env::Entry,
-        quorum::Level,
         record::Version,
         ring::{MemberState, RING_SIZE, Ring, slot_of},
         time::Timestamp,
@@ -26,17 +25,8 @@ use super::compatibility::Compatibility;
 use crate::{
     adapter::{disk::SimDisk, journal::journals_equivalent},
     properties::{catalog::Guarantee, durability::copies},
+    servers::recorder::Exposure,
 };
-
-/// A value that a client has seen acknowledged, or has read.
-#[derive(Debug)]
-pub struct Exposure {
-    pub key: String,
-    pub value: String,
-    /// The level that determines how many disks must have it.
-    pub level: Level,
-    pub at: Instant,
-}
 
 /// The durable contents of one journal.
 #[derive(Debug)]

@@ -18,7 +18,6 @@ use kv::{
 };
 
 use super::{
-    durability::Exposure,
     pipeline_order,
     version_inference::{EmptyRead, Time, Versions},
 };
@@ -36,7 +35,7 @@ use crate::{
         Converged, Run,
         coverage::Sometimes,
         eligibility::{durability_delay, may_lose_writes},
-        recorder::{Pause, Recording},
+        recorder::{Exposure, Pause, Recording},
     },
     system::{Done, Verdict, history::History},
 };

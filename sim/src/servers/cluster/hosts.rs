@@ -1,58 +1,15 @@
 //! The nodes' hosts: their addresses, and the release and the memory limit that each has.
 
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, Ipv4Addr},
-    sync::MutexGuard,
-    time::Duration,
-};
+use std::{sync::MutexGuard, time::Duration};
 
 use kv::server::{Options, Settings, Start, set_protocol_cap};
 use madsim::time::sleep;
 
-use super::Cluster;
-
-pub const CLIENT_PORT: u16 = 7_000;
-const PEER_PORT: u16 = 17_000;
-/// A node moves to another port of its host, so that the faults of its links, disk and clock still apply.
-const MOVED_PEER_PORT: u16 = 17_001;
-
-/// Returns the IP address of a node's host.
-pub fn machine(node: u32) -> IpAddr {
-    let [_, _, high, low] = node.to_be_bytes();
-    IpAddr::V4(Ipv4Addr::new(10, 0, high, low))
-}
-
-/// Returns a node's client address.
-pub fn client_address(node: u32) -> String {
-    format!("{}:{CLIENT_PORT}", machine(node))
-}
-
-/// Returns a node's initial peer address.
-pub fn peer_address(node: u32) -> String {
-    format!("{}:{PEER_PORT}", machine(node))
-}
-
-/// Returns the node on a host, if any.
-pub fn node_on(machine: IpAddr) -> Option<u32> {
-    match machine {
-        IpAddr::V4(address) => match address.octets() {
-            [10, 0, high, low] => Some(u32::from_be_bytes([0, 0, high, low])),
-            _ => None,
-        },
-        IpAddr::V6(_) => None,
-    }
-}
-
-/// The progress of an upgrade.
-#[derive(Default)]
-pub struct Hosts {
-    /// The nodes that have the earlier release.
-    old: BTreeSet<u32>,
-    /// Those of them that have never had another, so that no peer can take them for upgraded.
-    never_upgraded: BTreeSet<u32>,
-    is_rolled_out: bool,
-}
+use super::{
+    Cluster,
+    addresses::{MOVED_PEER_PORT, machine, peer_address},
+    rollout::Hosts,
+};
 
 impl Cluster {
     fn hosts(&self) -> MutexGuard<'_, Hosts> {

@@ -1,8 +1,10 @@
 //! The server processes of a run. Each has its own host, and a data directory that outlives it.
 
+pub(super) mod addresses;
 mod hosts;
 mod journals;
 mod outages;
+mod rollout;
 
 use std::{
     collections::BTreeMap,
@@ -28,8 +30,8 @@ use madsim::{
 };
 use pipes::{Network, end_process, watch};
 
-use self::hosts::Hosts;
-pub use self::hosts::{CLIENT_PORT, client_address, machine, node_on, peer_address};
+pub use self::addresses::{client_address, machine, node_on, peer_address};
+use self::rollout::Hosts;
 use super::{
     bit_rot::has_records,
     checks::{compatibility::Compatibility, durability::Ledger},

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use harness::{fault::FaultKind, random::Random, swarm::pick};
 use kv::core::time::Micros;
 
-use super::full_memory::FILLER_BYTES;
 use crate::{
     scenario::{ChangeKind, FullMemory, MovedAddress, Storage, TunedScenario, Upgrade},
     servers::eligibility::is_possible,
 };
+
+/// The size of a value that fills memory. It is large, so that tombstones take little of the limit.
+pub const FILLER_BYTES: usize = 2_000;
 
 /// Adds an upgrade, a moved address and full memory to a generated scenario, each in some seeds.
 pub fn add_server_faults(scenario: &mut TunedScenario) {

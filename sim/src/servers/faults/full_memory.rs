@@ -9,6 +9,7 @@ use harness::{random::Random, swarm::pick, violation::Violation};
 use kv::core::{ring::Ring, types::NodeId};
 use madsim::time::{Instant, sleep};
 
+use super::draw::FILLER_BYTES;
 use crate::{
     scenario::FullMemory,
     servers::{
@@ -19,8 +20,6 @@ use crate::{
     },
 };
 
-/// The size of a value. It is large, so that tombstones take little of the limit.
-pub const FILLER_BYTES: usize = 2_000;
 /// The writes in one pipeline.
 const BURST: usize = 8;
 /// Bounds the tombstones that the load leaves behind.

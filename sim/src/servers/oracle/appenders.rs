@@ -239,8 +239,8 @@ impl Appender {
 
     fn claim(&self, claim: Claim) {
         match claim {
-            Claim::Appended(..) => SessionEvent::Appended.count(&self.recorder),
-            Claim::Refused(_) => SessionEvent::AppendRefused.count(&self.recorder),
+            Claim::Appended(..) => self.recorder.session_event(SessionEvent::Appended),
+            Claim::Refused(_) => self.recorder.session_event(SessionEvent::AppendRefused),
             Claim::Prefix(_) => {}
         }
         self.claims.with(|claims| claims.push(claim));

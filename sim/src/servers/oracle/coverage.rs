@@ -1,9 +1,6 @@
 //! Coverage assertions of the workloads for client sessions.
 
-use harness::tally::Topic;
 use strum::{IntoStaticStr, VariantArray};
-
-use crate::servers::recorder::Recorder;
 
 /// Events that should occur in some runs of a full-server sweep.
 #[derive(Clone, Copy, Debug, VariantArray, IntoStaticStr)]
@@ -41,10 +38,4 @@ pub enum SessionEvent {
     Appended,
     #[strum(serialize = "session: a contended append was refused")]
     AppendRefused,
-}
-
-impl SessionEvent {
-    pub(super) fn count(self, recorder: &Recorder) {
-        recorder.count(Topic::Event, <&str>::from(self));
-    }
 }

@@ -50,7 +50,7 @@ impl Oracle {
                 self.script_cache_round().await?;
             }
         }
-        SessionEvent::ScriptCaches.count(&self.recorder);
+        self.recorder.session_event(SessionEvent::ScriptCaches);
         Ok(())
     }
 

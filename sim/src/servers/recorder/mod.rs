@@ -27,11 +27,21 @@ use madsim::time::Instant;
 
 pub use self::journals::JournalEvent;
 use self::{journals::Journal, pipelines::Pipeline};
-use super::{checks::durability::Exposure, coverage::Sometimes};
+use super::{coverage::Sometimes, oracle::coverage::SessionEvent};
 use crate::{
     scenario::Action,
     system::{Done, Happened, Store},
 };
+
+/// A value that a client has seen acknowledged, or has read.
+#[derive(Debug)]
+pub struct Exposure {
+    pub key: String,
+    pub value: String,
+    /// The level that determines how many disks must have it.
+    pub level: Level,
+    pub at: Instant,
+}
 
 /// The placeholder outcome of a successful operation whose version is not yet inferred.
 pub const ANSWERED: &str = "answered";
@@ -223,6 +233,11 @@ impl Recorder {
         let name = <&str>::from(event);
         self.log(name);
         self.count(Topic::Event, name);
+    }
+
+    /// Counts an event of the workloads for client sessions.
+    pub fn session_event(&self, event: SessionEvent) {
+        self.count(Topic::Event, <&str>::from(event));
     }
 
     /// Like [`Recorder::sometimes`], but at most once in a run, so that a sweep counts seeds.

@@ -107,7 +107,7 @@ impl Oracle {
             is_complete &= task.await.expect("a client does not panic")?;
         }
         if is_complete {
-            SessionEvent::AllPlansCompleted.count(&self.recorder);
+            self.recorder.session_event(SessionEvent::AllPlansCompleted);
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Oracle {
         }
         self.cluster.network.heal();
         sleep(Duration::from_micros(LAG_US)).await;
-        SessionEvent::LaggingReplica.count(&self.recorder);
+        self.recorder.session_event(SessionEvent::LaggingReplica);
         Ok(())
     }
 
@@ -197,7 +197,7 @@ impl Pair {
                 Action::Pipeline(turn, steps) => {
                     self.model.turn = turn;
                     if !(self.exchange(&steps).await? && self.settle().await?) {
-                        SessionEvent::KeyAbandoned.count(&self.recorder);
+                        self.recorder.session_event(SessionEvent::KeyAbandoned);
                         return Ok(false);
                     }
                     if let Some(value) = self.model.lasting_value() {
@@ -284,10 +284,10 @@ impl Pair {
         }
         Guarantee::ConditionalWrites.count_checks(usize::from(!is_failure));
         if let Some(event) = event {
-            event.count(&self.recorder);
+            self.recorder.session_event(event);
         }
         if !was_settled && self.model.is_settled() {
-            SessionEvent::Settled.count(&self.recorder);
+            self.recorder.session_event(SessionEvent::Settled);
         }
         Ok(true)
     }
