@@ -3,10 +3,7 @@
 //! The final value lists the appends in their order. So the check needs no search, however many outcomes are unknown,
 //! and it finds an append whose error promised that nothing was applied.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use harness::{random::Random, swarm::pick, violation::Violation};
 use kv::core::quorum::Level;
@@ -17,6 +14,7 @@ use madsim::{
 
 use super::{
     Oracle, REPLY_TIMEOUT,
+    claims::{Claim, Claims},
     coverage::SessionEvent,
     errors::{Outcome, code},
     session::Session,
@@ -33,37 +31,6 @@ use crate::{
 const KEY: &str = "{shared}~log";
 /// The tokens of each client.
 const TOKENS: [&str; 6] = ["abcd", "efgh", "ijkl", "mnop", "qrst", "uvwx"];
-
-/// What a reply claims about the final value.
-#[derive(Clone, Debug)]
-enum Claim {
-    /// The token made the value this long.
-    Appended(char, usize),
-    /// The token was not appended, and never will be.
-    Refused(char),
-    /// The value was this at some time.
-    Prefix(String),
-}
-
-/// The claims of all appenders, in the order of their replies.
-#[derive(Clone, Debug, Default)]
-pub struct Claims(Arc<Mutex<Vec<Claim>>>);
-
-impl Claims {
-    fn with<T>(&self, change: impl FnOnce(&mut Vec<Claim>) -> T) -> T {
-        change(&mut self.0.lock().expect("no appender panics"))
-    }
-
-    /// Returns the greatest length that a reply has shown.
-    fn length(&self) -> usize {
-        let length = |claim: &Claim| match claim {
-            Claim::Appended(_, length) => *length,
-            Claim::Refused(_) => 0,
-            Claim::Prefix(value) => value.len(),
-        };
-        self.with(|claims| claims.iter().map(length).max().unwrap_or(0))
-    }
-}
 
 /// Describes how the final value contradicts the claims, if it does.
 fn contradiction(claims: &[Claim], value: &str) -> Option<String> {

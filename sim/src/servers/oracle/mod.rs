@@ -7,6 +7,7 @@
 mod appenders;
 mod audit;
 mod check;
+mod claims;
 mod commands;
 mod conditional;
 pub(super) mod contenders;
@@ -36,7 +37,7 @@ use kv::{
 use madsim::time::sleep;
 
 use self::{
-    appenders::Claims,
+    claims::Claims,
     errors::is_transient,
     model::{Model, Window},
     session::Session,
