@@ -113,7 +113,6 @@ pub(crate) fn monitored(message: &Message) -> Option<Box<Message>> {
                     | ShardBody::SlotsRequest {
                         request: SlotsRequest::Compare { .. }
                             | SlotsRequest::Groups { .. }
-                            | SlotsRequest::Versions { .. }
                             | SlotsRequest::Offer { .. },
                         ..
                     }

@@ -136,6 +136,9 @@ impl Draft {
             Feature::FaultyDisks => {
                 self.cluster.journal = journal(self.cluster.nodes, random);
                 self.faults.extend(disk_faults(&self.cluster, &self.changes, self.load_ms));
+                if random.random_bool(0.15) {
+                    self.stall_disk(random);
+                }
             }
             Feature::FailureDetector => self.cluster.config.detect_every = Micros::from_millis(200),
             // These concern the contenders.

@@ -259,6 +259,12 @@ impl Draft {
         self.cut_off(self.load_ms, random);
         let levels = vec![Level::One, Level::Quorum];
         self.add(&Clients { count: 4, operations: 30, keys: 8, levels, kinds: (2, 3, 1) }, random);
+        // Coordinators that follow a fast clock give simultaneous writes the same timestamp.
+        if random.random_bool(0.4) {
+            (self.cluster.config.max_hints, self.link.loss) = (0, 250);
+            self.cluster.clocks = clocks(self.cluster.nodes, &self.cluster.config, 1.0, random);
+            workload::add_ties(&mut self.operations, self.cluster.nodes, self.load_ms, random);
+        }
     }
 
     /// Puts all keys in one slot, with few overwrites, and purges tombstones as early as possible.
@@ -269,7 +275,18 @@ impl Draft {
         self.lag(random);
         let levels = vec![Level::One, pick(&[Level::One, Level::Quorum], random)];
         let clients = Clients { count: 4, operations: 30, keys: 24, levels, kinds: (1, 1, 0) };
-        workload::colocate_keys(self.add(&clients, random), 1.0, random);
+        let first = self.operations.len();
+        self.add(&clients, random);
+        // Reads that start after the first purges find such records before anti-entropy does.
+        if random.random_bool(0.5) {
+            let readers =
+                Clients { count: 24, levels: vec![Level::Quorum], kinds: (0, 0, 1), ..clients };
+            let load_us = self.load_ms * 1_000;
+            for operation in self.add(&readers, random) {
+                operation.after_us = random.random_range(load_us / 3..load_us);
+            }
+        }
+        workload::colocate_keys(&mut self.operations[first..], 1.0, random);
     }
 
     fn restarts(&mut self, random: &mut Random) {
@@ -324,6 +341,11 @@ impl Draft {
         for _ in 0..random.random_range(1..=3) {
             self.cut_off(15 * period_ms, random);
         }
+        if random.random_bool(0.2) {
+            self.cluster.config.pull_every = Micros::from_millis(400);
+            let kinds = [ChangeKind::Join, ChangeKind::KillJoiner];
+            self.changes.extend(kinds.map(|kind| ChangeAsked { at_ms: 0, kind }));
+        }
         // A wrong verdict may appear long after its cause.
         self.calm_ms = pick(&[0, 20 * period_ms], random);
         // Write some data that an eviction could lose.
@@ -346,7 +368,7 @@ impl Draft {
     }
 
     /// Makes one fsync so slow that the node sheds load. Clients go on for long enough to see how it recovers.
-    fn stall_disk(&mut self, random: &mut Random) {
+    pub(super) fn stall_disk(&mut self, random: &mut Random) {
         // Only a simulated disk can be slow.
         self.cluster.journal.get_or_insert(JournalSpec {
             segment_pages: 24,

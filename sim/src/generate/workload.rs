@@ -142,6 +142,8 @@ pub(super) fn enlarge(operations: &mut [Operation], random: &mut Random) -> Opti
         return None;
     }
     let longest = pick(&[500, 5_000], random);
+    // Values beyond the store's largest size class are slow to simulate, so only short runs have them.
+    let longest = if longest > 500 && operations.len() <= 30 { 100_000 } else { longest };
     for operation in operations {
         if let Some(value) = operation.action.value_mut()
             && !value.is_empty()
@@ -153,6 +155,25 @@ pub(super) fn enlarge(operations: &mut [Operation], random: &mut Random) -> Opti
         }
     }
     Some(longest)
+}
+
+/// Adds pairs of a put and a delete, each for a key of its own, which arrive at two nodes at the same moment.
+pub(super) fn add_ties(
+    operations: &mut Vec<Operation>,
+    nodes: u32,
+    load_ms: u64,
+    random: &mut Random,
+) {
+    let mut client = operations.iter().map(|operation| operation.client).max().unwrap_or(0);
+    for key in (0..12).map(|number| format!("tie{number}")) {
+        let (after_us, first) =
+            (random.random_range(0..load_ms * 1_000), random.random_range(1..=nodes));
+        let put = Action::Put(key.clone(), key.clone(), Level::One);
+        for (node, action) in [(first, put), (first % nodes + 1, Action::Delete(key, Level::One))] {
+            client += 1;
+            operations.push(Operation { client, after_us, node, action });
+        }
+    }
 }
 
 /// In some seeds, gives some values a TTL.

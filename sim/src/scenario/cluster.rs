@@ -204,6 +204,12 @@ pub enum Drill {
     /// A member misses writes, and restarts.
     #[strum(serialize = "readiness")]
     Readiness(u32),
+    /// Records from a backup are restored through a member.
+    #[strum(serialize = "restore")]
+    Restore(u32),
+    /// All members but this one are lost, and evicted without consensus.
+    #[strum(serialize = "forced eviction")]
+    ForcedEviction(u32),
 }
 
 impl Drill {
@@ -216,6 +222,8 @@ impl Drill {
         | Self::AbandonedRequests(node)
         | Self::AddressChange { node, .. }
         | Self::Readiness(node)
+        | Self::Restore(node)
+        | Self::ForcedEviction(node)
         | Self::AccessControl(node)) = self;
         node
     }

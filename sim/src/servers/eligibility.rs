@@ -55,7 +55,7 @@ pub fn durability_delay(scenario: &TunedScenario) -> Option<Duration> {
 pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
     let random = &mut Random::new(scenario.seed, "drill");
     let node = random.random_range(1..=scenario.cluster.nodes);
-    let drill = match random.random_range(0..10_u32) {
+    let drill = match random.random_range(0..12_u32) {
         0 => Drill::FullMemory(node),
         1 => Drill::ClockSkew(node),
         2 => Drill::ClientLimits(node),
@@ -63,6 +63,8 @@ pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
         4 => Drill::AccessControl(node),
         5 => Drill::Readiness(node),
         6 | 7 => Drill::AddressChange { node, moves_all: random.random_bool(0.5) },
+        8 => Drill::Restore(node),
+        9 => Drill::ForcedEviction(node),
         _ => Drill::ClonedDisk {
             node,
             while_running: random.random_bool(0.5),
@@ -83,8 +85,14 @@ pub fn is_possible(drill: Drill, scenario: &TunedScenario) -> bool {
         {
             return false;
         }
-        Drill::FullMemory(_) | Drill::ClientLimits(_) | Drill::AccessControl(_) => 1,
-        Drill::ClonedDisk { .. } | Drill::AbandonedRequests(_) | Drill::AddressChange { .. } => 2,
+        Drill::FullMemory(_)
+        | Drill::ClientLimits(_)
+        | Drill::AccessControl(_)
+        | Drill::Restore(_) => 1,
+        Drill::ClonedDisk { .. }
+        | Drill::AbandonedRequests(_)
+        | Drill::AddressChange { .. }
+        | Drill::ForcedEviction(_) => 2,
         // Writes must succeed without the member.
         Drill::Readiness(_) if cluster.replication < 3 => return false,
         Drill::Readiness(_) => 3,

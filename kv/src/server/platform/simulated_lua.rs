@@ -1,7 +1,10 @@
 //! The scripts of a simulated server, which has no Lua. A script is a list of commands, one on each line, in which `KEY`
 //! stands for the declared key and `ARG` for the first argument. Its reply is that of the last line.
 //!
-//! A command that fails raises its error, unless `PCALL` precedes it. `ERROR_REPLY code` stands for `redis.error_reply`.
+//! A command that fails raises its error, unless `PCALL` precedes it. `ERROR_REPLY code` stands for `redis.error_reply`,
+//! and `SLEEP ms` for a computation.
+
+use std::{cell::Cell, time::Duration};
 
 use crate::resp::codec::{
     args::OwnedArgs,
@@ -9,11 +12,20 @@ use crate::resp::codec::{
     reply_parser::RespValue,
 };
 
-/// Runs the work inline, because it takes no simulated time.
+thread_local! {
+    /// The time that the scripts of the current work have taken.
+    static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Runs the work inline, and returns when the time that its scripts take has passed.
 pub async fn on_script_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    Some(work())
+    let (result, elapsed) = (work(), ELAPSED.take());
+    if !elapsed.is_zero() {
+        madsim::time::sleep(elapsed).await;
+    }
+    Some(result)
 }
 
 /// Accepts any source.
@@ -38,6 +50,10 @@ pub(in crate::server) fn run_script(
         });
         last = if let Some(code) = line.strip_prefix(b"ERROR_REPLY ") {
             RespValue::Error(String::from_utf8_lossy(code).into())
+        } else if let Some(ms) = line.strip_prefix(b"SLEEP ") {
+            let ms = String::from_utf8_lossy(ms).parse().map_err(|_| "ERR invalid duration")?;
+            ELAPSED.set(ELAPSED.get() + Duration::from_millis(ms));
+            RespValue::Nothing
         } else if line.starts_with(b"PCALL ") {
             call(&OwnedArgs::new(words.skip(1)))
         } else {

@@ -2,6 +2,7 @@
 //! They use the store's types, but none of its logic. `docs/testing/monitors.md` lists the rules.
 
 mod context;
+mod horizon;
 mod journal;
 mod register_format;
 mod registers;
@@ -17,6 +18,7 @@ use rustc_hash::FxHashMap;
 pub(super) use self::{context::Step, journal::check_recovery};
 use self::{
     context::{Checked, Context},
+    horizon::HorizonEvidence,
     registers::Registers,
     replica::Replica,
     ring_paxos::RingPaxos,
@@ -35,6 +37,7 @@ pub(super) struct Monitors {
     registers: Registers,
     transfers: Transfers,
     gc_queries: GcQueries,
+    horizons: FxHashMap<NodeId, HorizonEvidence>,
     /// Whether any node has purged a tombstone.
     pub(super) has_purged: bool,
 }
@@ -43,6 +46,7 @@ impl Monitors {
     /// Begins an incarnation, on the entries that it has recovered.
     pub(super) fn started(&mut self, node: NodeId, entries: &[Entry]) {
         self.replicas.remove(&node);
+        self.horizons.remove(&node);
         self.registers.restarted(node);
         self.transfers.restarted(node);
         self.shadows.insert(node, Shadow::of(entries));
@@ -61,12 +65,16 @@ impl Monitors {
     /// Follows an exchange.
     pub(super) fn check(&mut self, step: Step<'_>, exchange: &Exchange) -> Checked {
         let context = || Context::new(step, &self.shadows);
+        let horizon = self.has_purged.then(|| self.horizons.entry(step.me).or_default());
         match exchange {
             Exchange::Incoming(from, message) => {
                 let cx = context();
                 self.replicas.entry(step.me).or_default().received(cx, *from, message);
                 self.ring_paxos.received(cx, *from, message);
                 self.transfers.received(cx, *from, message);
+                if let Some(horizon) = horizon {
+                    horizon.received(cx, *from, message);
+                }
                 self.registers.received(cx, *from, message)
             }
             Exchange::Outgoing(to, message) => {
@@ -76,11 +84,17 @@ impl Monitors {
                 self.ring_paxos.sent(cx, message)?;
                 self.transfers.sent(cx, *to, message)?;
                 self.gc_queries.sent(cx, *to, message)?;
+                if let Some(horizon) = horizon {
+                    horizon.sent(cx, *to, message);
+                }
                 self.registers.sent(cx, message)
             }
             Exchange::Appended(position, entry) => {
                 self.has_purged |= matches!(**entry, Entry::Collected(..));
                 journal::check_appended(context(), entry)?;
+                if let Some(horizon) = horizon {
+                    horizon.appended(context(), entry)?;
+                }
                 self.transfers.appended(context(), entry);
                 self.registers.appended(context(), entry)?;
                 self.shadows.entry(step.me).or_default().append(*position, entry);

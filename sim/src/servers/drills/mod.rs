@@ -9,9 +9,11 @@ mod address_change;
 mod client_limits;
 mod clock_skew;
 mod cloned_disk;
+mod forced_eviction;
 mod full_memory;
 pub(super) mod process;
 mod readiness;
+mod restore;
 
 use std::{sync::Arc, time::Duration};
 
@@ -68,6 +70,8 @@ impl Run<'_> {
             Drill::AccessControl(node) => self.restrict_access(node).await,
             Drill::AddressChange { node, moves_all } => self.move_members(node, moves_all).await,
             Drill::Readiness(node) => self.probe_readiness(node).await,
+            Drill::Restore(node) => self.restore_records(node).await,
+            Drill::ForcedEviction(node) => self.force_eviction(node).await,
             Drill::ClockSkew(node) => self.skew_clock(node).await,
         }
     }
@@ -107,6 +111,17 @@ impl Run<'_> {
         expect(async || {
             let reply = self.text(node, words).await;
             (reply != "OK").then(|| format!("n{node} does not accept writes: {reply:?}"))
+        })
+        .await
+    }
+
+    /// Repeats a command until its reply starts with `prefix`.
+    async fn await_reply(&self, node: u32, words: &[&str], prefix: &str) -> Result<(), Violation> {
+        expect(async || {
+            let reply = self.text(node, words).await;
+            (!reply.starts_with(prefix)).then(|| {
+                format!("wrong reply: n{node} answers {words:?} with {reply:?}, not {prefix:?}")
+            })
         })
         .await
     }

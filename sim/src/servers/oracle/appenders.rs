@@ -116,6 +116,7 @@ impl Appender {
 
     async fn append_by_script(&mut self, token: char) -> Result<(), Violation> {
         let eval = |source| Step::ok(&["EVAL", source, "1", KEY, &token.to_string()]);
+        let deadline = |ms| Step::ok(&["CLIENT", "DEADLINE", ms]);
         match self.random.random_range(0..8_u32) {
             0 => self.read(&[Step::ok(&["EVAL_RO", "GET KEY", "1", KEY])]).await.map(drop),
             // The value is not a number, so the script fails after its write.
@@ -124,10 +125,15 @@ impl Appender {
                 self.exchange(&[eval("APPEND KEY ARG\nINCR KEY")]).await.map(drop)
             }
             2 => {
-                let deadline = |ms| Step::ok(&["CLIENT", "DEADLINE", ms]);
                 let ms = pick(&["2", "10", "40"], &mut self.random);
                 self.append(token, &[deadline(ms), eval("APPEND KEY ARG")], None).await?;
                 self.exchange(&[deadline("0")]).await.map(drop)
+            }
+            // The deadline passes while the script runs, or earlier, so the commit has not started.
+            3 => {
+                self.claim(Claim::Refused(token));
+                let slow = eval("APPEND KEY ARG\nSLEEP 100");
+                self.exchange(&[deadline("90"), slow, deadline("0")]).await.map(drop)
             }
             _ => self.append(token, &[eval("APPEND KEY ARG")], None).await,
         }

@@ -14,6 +14,9 @@ use crate::servers::{
     cluster::client_address,
 };
 
+/// Seven words of this length fit in an inline command.
+const MAX_INLINE_WORD: usize = 8_192;
+
 /// The state of a connection, as the server must have it.
 #[derive(Debug)]
 pub struct Session {
@@ -65,8 +68,10 @@ impl Session {
         let mut bytes = Vec::new();
         for step in steps {
             let words: Vec<&str> = step.words.iter().map(String::as_str).collect();
-            let is_plain =
-                |word: &&str| !word.is_empty() && word.bytes().all(|it| it.is_ascii_graphic());
+            let is_plain = |word: &&str| {
+                (1..=MAX_INLINE_WORD).contains(&word.len())
+                    && word.bytes().all(|it| it.is_ascii_graphic())
+            };
             match words.len() < 8 && words.iter().all(is_plain) && random.random_bool(0.03) {
                 true => bytes.extend((words.join(" ") + "\r\n").bytes()),
                 false => reply_parser::command(&mut bytes, &words),

@@ -1,0 +1,90 @@
+//! The rule of the GC horizon: a replica stores a record at or below it, for a key that it does not hold, only on evidence that
+//! no purged tombstone has deleted the record.
+
+use std::collections::BTreeMap;
+
+use kv::core::{
+    compat::JournalItem,
+    env::Entry,
+    message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer, SlotsRequest},
+    record::{Record, Version},
+    time::Timestamp,
+    types::{NodeId, Slot},
+};
+
+use super::context::{Checked, Context, require};
+use crate::text::messages::records;
+
+/// Stands for evidence that holds at every horizon.
+const ANY_HORIZON: Timestamp = Timestamp(u64::MAX);
+
+/// The evidence that one incarnation has received.
+#[derive(Default)]
+pub(super) struct HorizonEvidence {
+    /// The slot's horizon when an anti-entropy pass requested it from a peer.
+    requested: BTreeMap<(NodeId, u64, Slot), Timestamp>,
+    /// The horizon up to which no tombstone has deleted a version.
+    verified: BTreeMap<Version, Timestamp>,
+}
+
+impl HorizonEvidence {
+    pub(super) fn sent(&mut self, cx: Context<'_>, to: NodeId, message: &Message) {
+        if let Body::Shard(ShardBody::SlotsRequest { request, .. }) = &message.body
+            && let SlotsRequest::Versions { pass, ranges } = request
+        {
+            for slot in ranges.iter().map(|range| range.slot) {
+                self.requested.insert((to, *pass, slot), *cx.own.horizons.latest(&slot));
+            }
+        }
+    }
+
+    pub(super) fn received(&mut self, cx: Context<'_>, from: NodeId, message: &Message) {
+        let mut verify = |record: &Record, horizon: Timestamp| {
+            let known = self.verified.entry(record.version).or_default();
+            *known = horizon.max(*known);
+        };
+        let is_joint = cx.rings.at(message.epoch).is_some_and(|ring| ring.is_joint());
+        match &message.body {
+            Body::KeyRequest(KeyRequest::Write { record, sure_upto, .. }) => {
+                verify(record, *sure_upto)
+            }
+            // The coordinator repeats such a read before it repairs itself.
+            Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found {
+                record: Some(record), ..
+            })) => {
+                verify(record, ANY_HORIZON);
+            }
+            Body::Shard(ShardBody::SlotsAnswer {
+                answer: SlotsAnswer::Newer { pass, parts },
+                ..
+            }) => {
+                for part in parts {
+                    let Some(horizon) = self.requested.get(&(from, *pass, part.slot)) else {
+                        continue;
+                    };
+                    part.records.iter().for_each(|(_, record)| verify(record, *horizon));
+                }
+            }
+            // Nothing is purged on a joint ring.
+            body @ Body::Shard(ShardBody::SlotsAnswer { .. } | ShardBody::Delta { .. })
+                if is_joint =>
+            {
+                records(body).into_iter().for_each(|(_, record)| verify(record, ANY_HORIZON));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn appended(&self, cx: Context<'_>, entry: &Entry) -> Checked {
+        let JournalItem::Record(key, record) = entry.item() else { return Ok(()) };
+        let horizon = cx.own.horizons.latest(&cx.slot_of(key));
+        require!(
+            record.version.timestamp > *horizon
+                || cx.own.versions.latest(key).is_some()
+                || self.verified.get(&record.version) >= Some(horizon),
+            "unverified record",
+            "stored {key:?} = {record} below its GC horizon, from no request sent after the purge"
+        );
+        Ok(())
+    }
+}

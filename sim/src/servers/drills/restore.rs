@@ -1,0 +1,59 @@
+//! An operator restores records from a backup.
+//!
+//! Invariant: a restored record replaces no newer write, is not from the future, and resurrects no key whose tombstone has been
+//! purged.
+
+use harness::violation::Violation;
+use kv::{
+    core::{
+        quorum::Level,
+        time::{Micros, Timestamp},
+    },
+    server::Options,
+};
+
+use super::{expect, process::DrillProcess};
+use crate::{
+    generate::keys::in_slot,
+    servers::{Run, recorder::wall_us},
+};
+
+const HOUR_US: u64 = 3_600_000_000;
+const SLOT: u16 = 7;
+
+impl Run<'_> {
+    pub(super) async fn restore_records(&self, node: u32) -> Result<(), Violation> {
+        let nodes = 1..=self.scenario.cluster.nodes;
+        let restart = |id| {
+            let mut settings = self.cluster.take(id);
+            settings.node.gc_grace = Micros::from_millis(200);
+            (settings.default_read, settings.default_write) = (Level::Quorum, Level::All);
+            DrillProcess::start(&self.network, id, settings, Options::default())
+        };
+        let _processes: Vec<_> = nodes.clone().map(restart).collect();
+        let (key, slot) = (&in_slot(SLOT, "restored"), &SLOT.to_string());
+        let [past, future] = [wall_us() - HOUR_US, wall_us() + HOUR_US]
+            .map(|us| Timestamp::from_micros(us).0.to_string());
+        let restore = |time| ["RECORDS", "RESTORE", key, time, "1", "backup"];
+        self.write(node, &["SET", key, "current"]).await?;
+        self.write(node, &restore(&past)).await?;
+        if self.scenario.cluster.config.max_clock_drift != Micros(0) {
+            self.await_reply(node, &restore(&future), "CLOCK ").await?;
+        }
+        self.await_reply(node, &["GET", key], "current").await?;
+        self.write(node, &["SET", key, "expiring", "PX", "1"]).await?;
+        for id in nodes.clone() {
+            expect(async || {
+                let records = self.command(id, &["RECORDS", "LIST", slot, slot, "1000"]).await;
+                let is_purged =
+                    records.is_some_and(|records| !format!("{records:?}").contains(key));
+                (!is_purged).then(|| format!("n{id} does not purge {key:?}"))
+            })
+            .await?;
+        }
+        for id in nodes {
+            self.await_reply(id, &restore(&past), "TOOLATE ").await?;
+        }
+        Ok(())
+    }
+}
