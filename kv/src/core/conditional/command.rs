@@ -68,13 +68,14 @@ impl Command {
     ) -> (Option<Record>, Reply) {
         let (version, before) =
             current.map_or((None, None), |record| (Some(record.version), record.value));
-        let mut value = before.clone();
+        // An equal value gets a new version too, because that is how a watching transaction detects the write.
+        let (mut value, mut has_write) = (before.clone(), false);
         for operation in self.operations.iter() {
-            // The caller meets the same error when it applies the operation.
-            let _ = operation.apply(&mut value, limits);
+            // The caller meets any error when it applies the operation.
+            has_write |= operation.write(&mut value, limits);
         }
         // A record without a live value may be one that has expired by this clock only. A tombstone makes that final.
-        let is_written = value != before || version.is_some() && before.is_none();
+        let is_written = has_write || version.is_some() && before.is_none();
         let version = if is_written { Some(next) } else { version };
         let found = |value| Reply::Found(version.map(|version| Record { version, value }));
         let reply = match self.mode {
@@ -90,5 +91,46 @@ impl Command {
         let operations =
             self.operations.iter().map(|operation| size_of::<u64>() + operation.weight(limits));
         self.key.as_bytes().len() + operations.sum::<usize>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::operation::{Condition, Ttl, TtlCondition},
+        *,
+    };
+
+    fn has_result(value: Option<&str>, operations: &[Operation]) -> bool {
+        let record = |text| Record { version: NO_VERSION, value: Some(Value::trusted(text)) };
+        let command =
+            Command { key: Key::trusted("k"), operations: operations.into(), mode: Mode::Value };
+        command.run(value.map(record), NO_VERSION.next_step(), &Limits::default()).0.is_some()
+    }
+
+    fn set(condition: Condition) -> Operation {
+        Operation::Set(Value::trusted("1").into(), Ttl::Never, condition)
+    }
+
+    #[test]
+    fn write_of_an_equal_value_gets_a_new_version() {
+        assert!(has_result(Some("1"), &[set(Condition::Present)]));
+        assert!(has_result(Some("1"), &[Operation::Increment(0), Operation::Read]));
+        assert!(has_result(Some("1"), &[Operation::Increment(1), Operation::Increment(-1)]));
+        assert!(has_result(None, &[set(Condition::Absent), Operation::Delete]));
+    }
+
+    #[test]
+    fn operation_that_redis_counts_as_no_write_stores_nothing() {
+        for operation in [
+            Operation::Read,
+            set(Condition::Absent),
+            Operation::Increment(i64::MAX),
+            Operation::Overwrite(0, Value::trusted("").into()),
+            Operation::Expire(Ttl::Never, TtlCondition::default()),
+        ] {
+            assert!(!has_result(Some("1"), std::slice::from_ref(&operation)), "{operation:?}");
+        }
+        assert!(!has_result(None, &[set(Condition::Present), Operation::Delete]));
     }
 }

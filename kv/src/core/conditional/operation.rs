@@ -146,6 +146,16 @@ impl Operation {
         Ok(true)
     }
 
+    /// Applies the operation. Returns whether Redis counts that as a write, which it may although the value stays the same.
+    pub(crate) fn write(&self, value: &mut Option<Value>, limits: &Limits) -> bool {
+        let is_read = match self {
+            Self::Read => true,
+            Self::Expire(Ttl::Never, _) => value.as_ref().and_then(Value::deadline).is_none(),
+            _ => false,
+        };
+        !is_read && self.apply(value, limits) == Ok(true)
+    }
+
     /// Returns whether the operation can store more bytes than the key had.
     pub fn may_grow(&self) -> bool {
         !matches!(self, Self::Read | Self::Delete | Self::Expire(..))

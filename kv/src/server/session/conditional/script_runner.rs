@@ -83,6 +83,29 @@ const ERROR_AFTER_WRITE: &[u8] = b" (returned by a script that wrote its key)\r\
 /// An encoded reply, or the text of an error.
 type Outcome = Result<Vec<u8>, String>;
 
+/// The uncommitted state of the key on which scripts run.
+#[derive(Clone, Default)]
+struct Draft {
+    values: Values,
+    /// Whether a command has written the key, even if it left the value as it was.
+    is_written: bool,
+}
+
+impl Draft {
+    /// Returns the operation that stores this state over the record that was read.
+    fn into_operation(self, read: Option<&Record>) -> Operation {
+        match self.values.into_values().next() {
+            Some(value) => {
+                let ttl = value.deadline().map_or(Ttl::Never, Ttl::At);
+                Operation::Set(value.into(), ttl, Condition::Always)
+            }
+            None if read.is_some() => Operation::Delete,
+            // Deleting a key without a record would leave no tombstone for a watcher to detect.
+            None => Operation::Set(Value::trusted("").into(), Ttl::Past, Condition::Always),
+        }
+    }
+}
+
 /// Delivers a reply to its session, as the value of a record with the key's latest version.
 pub(super) fn answer(server: &Server, request: RequestId, outcome: Outcome, version: Version) {
     let encoded = outcome.unwrap_or_else(|error| {
@@ -147,7 +170,8 @@ pub(super) async fn submit(server: &Arc<Server>, key: Option<Key>, call: ScriptC
         let is_wanted = || keeps_waiting(server, &call.caller);
         let Some(permit) = wait_for_thread(server, is_wanted).await else { return };
         let (request, owner) = (call.caller.request, server.clone());
-        let outcome = on_thread(permit, move || run(&owner, &call, None, &mut Values::new())).await;
+        let outcome =
+            on_thread(permit, move || run(&owner, &call, None, &mut Draft::default())).await;
         return answer(server, request, outcome.flatten(), NO_VERSION);
     };
     if !server.scripts.waiting.push(&key, call) {
@@ -183,20 +207,17 @@ async fn run_group(mut handle: NodeHandle, key: &Key, mut calls: Vec<ScriptCall>
         let Some(permit) = wait_for_thread(&server, is_wanted).await else { return };
         let before = record.as_ref().and_then(|record| record.value.clone());
         let (outcomes, after) = run_all(&server, permit, key, &mut calls, before.clone()).await;
-        if after != before && calls.iter().any(|call| call.caller.is_gone()) {
+        if after.is_written && calls.iter().any(|call| call.caller.is_gone()) {
             // The others may have seen its writes, so they run again without it.
             reply = Reply::Found(record);
             continue;
         }
         // A value that has expired by this node's clock only needs the tombstone that a command leaves.
-        let is_unchanged = after == before && (record.is_none() || before.is_some());
+        let is_unchanged = !after.is_written && (record.is_none() || before.is_some());
         reply = if is_unchanged {
             Reply::Written(record.map_or(NO_VERSION, |record| record.version))
         } else {
-            let operation = after.map_or(Operation::Delete, |value| {
-                let ttl = value.deadline().map_or(Ttl::Never, Ttl::At);
-                Operation::Set(value.into(), ttl, Condition::Always)
-            });
+            let operation = after.into_operation(record.as_ref());
             let mode = Mode::Guarded(Snapshot::of(record.as_ref()));
             let command = Command { key: key.clone(), operations: [operation].into(), mode };
             request(&mut handle, |batch, id| server.node.command(batch, id, command)).await
@@ -240,7 +261,7 @@ async fn request(handle: &mut NodeHandle, add: impl FnOnce(&mut Batch, RequestId
     }
 }
 
-/// Runs scripts one after another on a value. Returns their outcomes, and the value that they leave.
+/// Runs scripts one after another on a value. Returns their outcomes, and the state that they leave.
 ///
 /// The scripts that do not get their turn within a request timeout go back to the queue, so that slow ones commit too.
 async fn run_all(
@@ -249,31 +270,33 @@ async fn run_all(
     key: &Key,
     calls: &mut Vec<ScriptCall>,
     value: Option<Value>,
-) -> (Vec<Outcome>, Option<Value>) {
+) -> (Vec<Outcome>, Draft) {
+    let values = value.map(|value| (key.clone(), value)).into_iter().collect();
+    let first = Draft { values, is_written: false };
     let shared = Arc::new(std::mem::take(calls));
-    let (owner, own_key, all, first) = (server.clone(), key.clone(), shared.clone(), value.clone());
+    let (owner, own_key, all, mut draft) =
+        (server.clone(), key.clone(), shared.clone(), first.clone());
     let work = move || {
         let until = Instant::now() + owner.settings.node.request_timeout.duration();
-        let mut values: Values = first.map(|value| (own_key.clone(), value)).into_iter().collect();
         let due =
             all.iter().enumerate().take_while(|(index, _)| *index == 0 || Instant::now() < until);
         let outcomes: Vec<_> =
-            due.map(|(_, call)| run(&owner, call, Some(&own_key), &mut values)).collect();
-        (outcomes, values.into_values().next())
+            due.map(|(_, call)| run(&owner, call, Some(&own_key), &mut draft)).collect();
+        (outcomes, draft)
     };
-    let (outcomes, value) = on_thread(permit, work)
+    let (outcomes, draft) = on_thread(permit, work)
         .await
-        .unwrap_or_else(|error| (vec![Err(error); shared.len()], value));
+        .unwrap_or_else(|error| (vec![Err(error); shared.len()], first));
     *calls = Arc::into_inner(shared).expect("the work has ended, and dropped what it held");
     server.scripts.waiting.put_back(key, calls.split_off(outcomes.len()));
-    (outcomes, value)
+    (outcomes, draft)
 }
 
-/// Runs a script. One that does not return leaves the values as they were.
-fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, values: &mut Values) -> Outcome {
+/// Runs a script. One that does not return leaves the draft as it was.
+fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, draft: &mut Draft) -> Outcome {
     // As in Redis, the clock is frozen during a script.
-    let (limits, now, mut changed) =
-        (server.node.ring().limits(), server.node.ports().now(), values.clone());
+    let (limits, now) = (server.node.ring().limits(), server.node.ports().now());
+    let mut changed = Draft { values: draft.values.clone(), is_written: false };
     let mut command = |args: &OwnedArgs| {
         let parse = |spec, args| {
             Statement::parse(spec, args, &limits, &|| now).map_err(|error| error.to_string())
@@ -294,12 +317,12 @@ fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, values: &mut Value
         &mut command,
         &is_permitted,
     )?;
-    let encoded = if changed == *values { encoded } else { reply_after_write(encoded) };
-    *values = changed;
-    Ok(encoded)
+    draft.values = changed.values;
+    draft.is_written |= changed.is_written;
+    Ok(if changed.is_written { reply_after_write(encoded) } else { encoded })
 }
 
-/// Returns the reply of a script that has changed its key, which must not claim that nothing was applied.
+/// Returns the reply of a script that has written its key, which must not claim that nothing was applied.
 fn reply_after_write(encoded: Vec<u8>) -> Vec<u8> {
     let Some(error) = encoded.strip_prefix(b"-") else { return encoded };
     let code = error.split(u8::is_ascii_whitespace).next().unwrap_or_default();
@@ -361,7 +384,7 @@ fn run_statement(
     statement: &Statement,
     key: Option<&Key>,
     limits: &Limits,
-    values: &mut Values,
+    Draft { values, is_written }: &mut Draft,
 ) -> Result<RespValue, String> {
     if statement.operations().iter().any(|part| Some(&part.key) != key) {
         return Err("ERR a script may access only the key that it declares".into());
@@ -369,6 +392,12 @@ fn run_statement(
     let growing =
         key.filter(|_| statement.operations().iter().any(|part| part.operation.may_grow()));
     write_guard::check_values(server, growing).map_err(|full| full.to_string())?;
+    // Up to the first write, each operation finds the value that the statement found.
+    *is_written = *is_written
+        || statement
+            .operations()
+            .iter()
+            .any(|part| part.operation.write(&mut values.get(&part.key).cloned(), limits));
     let mut out = Vec::new();
     let fits = statement.run(values, limits, (&mut out, MAX_CALL_REPLY_BYTES), Dialect::Resp2);
     let parsed = RespValue::read(&out).ok().flatten().filter(|_| fits);

@@ -10,7 +10,7 @@ pub const OTHER_KEY: &str = "{other}~";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     None,
-    /// It has been rewritten as it was, so EXEC may fail.
+    /// Its tombstone may have been renewed, so EXEC may fail.
     Possible,
     Certain,
 }
@@ -94,12 +94,9 @@ impl State {
     }
 
     fn commit(&mut self, before: Option<&Entry>, cell: Cell) {
-        let may_be_equal = |old: &Entry, new: &Entry| {
-            old.bytes == new.bytes && old.expiry.0 <= new.expiry.1 && new.expiry.0 <= old.expiry.1
-        };
         let change = match (before, &cell.entry) {
-            (Some(_), Some(_)) if !cell.is_stored => Change::None,
-            (Some(old), Some(new)) if may_be_equal(old, new) => Change::Possible,
+            _ if cell.is_stored => Change::Certain,
+            (Some(_), Some(_)) => Change::None,
             // A command that finds no value may write a tombstone.
             (None, None) => Change::Possible,
             _ => Change::Certain,

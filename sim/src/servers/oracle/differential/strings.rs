@@ -309,7 +309,7 @@ impl Cell {
     fn getex(&mut self, options: &[&str]) -> Result<(), Failure> {
         let expiry = match *options {
             [] => return Ok(()),
-            ["PERSIST"] => NEVER,
+            ["PERSIST"] => return self.expire(NEVER, &["XX"]).map(drop),
             [name, count] => self.time_option(name, count)?,
             _ => return Err(Failure::Invalid),
         };

@@ -332,6 +332,7 @@ impl<'a> Generator<'a> {
         match self.below(8) {
             0 => self.script(),
             1 => self.send_ordered(&format!("SET KEY {}", self.last_value)),
+            2 if turn != watcher => self.send_all(&["MULTI", "INCR KEY", "DECR KEY", "EXEC"]),
             2 => self.send_all(&["INCR KEY", "DECR KEY"]),
             3 => self.send_all(&["SETNX KEY 1", "GETDEL KEY"]),
             _ => {
