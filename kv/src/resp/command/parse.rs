@@ -177,11 +177,12 @@ fn command_list(args: Args<'_>) -> Result<Command<'_>, CommandError> {
 
 fn usage<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError> {
     let options: Vec<&[u8]> = args.from(3).collect();
-    match options[..] {
-        [] => {}
-        // SAMPLES is ignored, because a string has no elements to sample.
-        [word, count] if word.eq_ignore_ascii_case(b"SAMPLES") && integer(count)? >= 0 => {}
-        _ => return Err(CommandError::Syntax),
+    for option in options.chunks(2) {
+        match option {
+            // SAMPLES is ignored, because a string has no elements to sample.
+            [word, count] if word.eq_ignore_ascii_case(b"SAMPLES") && integer(count)? >= 0 => {}
+            _ => return Err(CommandError::Syntax),
+        }
     }
     let key = Key::new(args.get(2), limits)?;
     let usage = ValueQuery::Usage(key.as_bytes().len());
@@ -216,20 +217,22 @@ fn on_or_off(word: &[u8]) -> Result<Command<'_>, CommandError> {
 }
 
 fn set<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError> {
-    let (mut expiry, mut options): (Option<(&[u8], Expiry)>, _) = (None, args.from(3));
+    let (mut expiry, mut options): (Option<(&[u8], _)>, _) = (None, args.from(3));
     while let Some(word) = options.next() {
         if is_conditional_option(word) {
             let option = excerpt(word).to_uppercase();
             return Err(CommandError::Option { command: "SET", option });
         }
-        let parsed = Expiry::option(word, options.next()).ok_or(CommandError::Syntax)??;
+        let time = options.next().ok_or(CommandError::Syntax)?;
+        let parsed = Expiry::option(word, Some(time)).ok_or(CommandError::Syntax)?;
         // As in Redis, the same option may be repeated, and the last one wins.
-        if expiry.is_some_and(|(before, _)| !before.eq_ignore_ascii_case(word)) {
+        if expiry.as_ref().is_some_and(|(before, _)| !before.eq_ignore_ascii_case(word)) {
             return Err(CommandError::Syntax);
         }
         expiry = Some((word, parsed));
     }
-    let expiry = expiry.map(|(_, expiry)| expiry);
+    // Only the time that wins must be valid, and a syntax error takes precedence.
+    let expiry = expiry.map(|(_, expiry)| expiry).transpose()?;
     Ok(Command::Set(Key::new(args.get(1), limits)?, Value::new(args.get(2), limits)?, expiry))
 }
 
