@@ -1,6 +1,7 @@
 //! The server's [`Ports`]: connect a node to the system clocks, the journal, the peer links and the sessions.
 
 use std::{
+    panic::RefUnwindSafe,
     sync::Arc,
     time::{Duration, Instant, UNIX_EPOCH},
 };
@@ -62,6 +63,9 @@ pub struct Pauses {
     unconfirmed_since: Option<Instant>,
 }
 
+/// A substitute for the system's wall clock.
+pub type WallClock = Arc<dyn Fn() -> Timestamp + Send + Sync + RefUnwindSafe>;
+
 /// A node on the server's ports.
 pub type ServerNode = Node<ServerPorts>;
 
@@ -75,6 +79,7 @@ pub struct ServerPorts {
     journal: ReleasePolicy,
     /// Milliseconds added to the wall clock, to test clock skew.
     clock_offset_ms: i64,
+    clock: Option<WallClock>,
     pauses: OrderedMutex<Pauses>,
     notes: [Statistic; Counter::VARIANTS.len()],
     events: [Statistic; Event::VARIANTS.len()],
@@ -105,10 +110,16 @@ impl ServerPorts {
             delivery: Delivery::new(me, knob!(PEER_QUEUE)),
             journal,
             clock_offset_ms,
+            clock: None,
             pauses: OrderedMutex::default(),
             notes: std::array::from_fn(|_| Statistic::new(0)),
             events: std::array::from_fn(|_| Statistic::new(0)),
         }
+    }
+
+    /// Reads the wall clock from a substitute, if there is one.
+    pub fn with_clock(self, clock: Option<WallClock>) -> Self {
+        Self { clock, ..self }
     }
 
     /// Returns the table of peers.
@@ -153,6 +164,9 @@ impl Ports for ServerPorts {
     type Lock<T> = crate::node::sync::locks::Mutex<T>;
 
     fn now(&self) -> Timestamp {
+        if let Some(clock) = &self.clock {
+            return clock();
+        }
         Timestamp::from_micros(wall_us().saturating_add_signed(self.clock_offset_ms * 1_000))
     }
 

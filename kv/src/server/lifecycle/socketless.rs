@@ -1,6 +1,6 @@
 //! A single in-memory node without sockets, for testing clients and for fuzzing.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, panic::RefUnwindSafe, sync::Arc};
 
 use anyhow::Result;
 use tokio::io::{DuplexStream, duplex};
@@ -9,6 +9,7 @@ use crate::{
     core::{
         quorum::Level,
         ring::{RING_SIZE, Ring},
+        time::Timestamp,
         types::NodeId,
     },
     log::DroppedLines,
@@ -20,7 +21,7 @@ use crate::{
             options::Options,
             settings::{Durability, Settings, Start},
         },
-        host::timers::Timers,
+        host::{ports::WallClock, timers::Timers},
         session::{Session, admission::Admission},
         state::{ProcessState, Server, security::Security},
     },
@@ -44,9 +45,27 @@ impl SocketlessNode {
     ///
     /// There is no current tokio runtime.
     pub fn start(config: NodeConfig) -> Result<Self> {
-        let (server, timers) = first_of(1, 1, config)?;
+        first_of(1, 1, config).map(Self::spawn)
+    }
+
+    /// Like [`SocketlessNode::start`], for fuzzing commands on keys. Values expire by `clock`, whose steps must stay below
+    /// [`NodeConfig::pause_after`]. A ring with few `slots` starts faster, but listings and CLUSTER need [`RING_SIZE`].
+    ///
+    /// # Errors
+    ///
+    /// The limits in `config` or the number of slots are invalid.
+    #[doc(hidden)]
+    pub fn start_with_clock(
+        config: NodeConfig,
+        slots: u16,
+        clock: impl Fn() -> Timestamp + Send + Sync + RefUnwindSafe + 'static,
+    ) -> Result<Self> {
+        create(1, 1, config, slots, Some(Arc::new(clock))).map(Self::spawn)
+    }
+
+    fn spawn((server, timers): (Arc<Server>, Arc<Timers>)) -> Self {
         tokio::spawn(timers.run(server.node.clone()));
-        Ok(Self(server))
+        Self(server)
     }
 
     /// Opens a connection, which behaves like one to a server's client port.
@@ -68,9 +87,19 @@ pub(crate) fn first_of(
     replication: usize,
     config: NodeConfig,
 ) -> Result<(Arc<Server>, Arc<Timers>)> {
+    create(nodes, replication, config, RING_SIZE, None)
+}
+
+fn create(
+    nodes: u16,
+    replication: usize,
+    config: NodeConfig,
+    slots: u16,
+    clock: Option<WallClock>,
+) -> Result<(Arc<Server>, Arc<Timers>)> {
     let members: Vec<String> = (1..=nodes).map(|n| format!("host{n}:1")).collect();
     let ring = Arc::new(
-        Ring::form(&members, replication, RING_SIZE)?
+        Ring::form(&members, replication, slots)?
             .with_limits(config.limits)?
             .with_conditional_writes(),
     );
@@ -95,7 +124,9 @@ pub(crate) fn first_of(
     };
     let (options, addresses) = (Options::default(), [SocketAddr::from(([127, 0, 0, 1], 0)); 2]);
     let security = Security::load(&options, &settings)?;
-    let process = Arc::new(ProcessState::new(settings, &options, security, addresses));
+    let mut process = ProcessState::new(settings, &options, security, addresses);
+    process.clock = clock;
+    let process = Arc::new(process);
     let (server, timers, _) =
         Server::new(process.clone(), Identity { ring, me: NodeId(1), instance: 1 }, None)?;
     server.set_serves(true);

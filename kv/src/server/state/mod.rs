@@ -96,6 +96,8 @@ pub struct ProcessState {
     /// The wall clock at the start.
     #[allow(dead_code, reason = "only the HTTP endpoint reads it, and the simulation builds none")]
     pub started_at: SystemTime,
+    /// The node's wall clock, if it is not the system's.
+    pub(super) clock: Option<ports::WallClock>,
     /// The current membership, which may not be serving yet. Weak, because the server holds this state.
     pub(super) node: OrderedMutex<Weak<Server>>,
     pub(super) opened: Statistic,
@@ -138,6 +140,7 @@ impl ProcessState {
             rate: Rate::default(),
             started,
             started_at: wall_clock(),
+            clock: None,
             node: OrderedMutex::default(),
             opened: Statistic::new(0),
             rejected: Statistic::new(0),
@@ -240,7 +243,8 @@ impl Server {
         let offset = settings.clock_offset_ms;
         let was_evicted = open_journal.as_ref().is_some_and(|journal| journal.was_evicted);
         let ports =
-            ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted);
+            ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted)
+                .with_clock(process.clock.clone());
         let client = settings.advertised_client_address(process.client_address);
         let directory =
             open_journal.as_ref().map_or_else(Weak::new, |journal| Arc::downgrade(&journal.lock));
