@@ -73,7 +73,7 @@ fn mutated_acl_files_are_rejected_or_list_as_themselves() {
 
 #[test]
 fn pipeline_replies_match_sequential_execution() {
-    run_random_inputs(tests::fuzz::session, 300);
+    run_random_inputs(tests::fuzz::session, 2_000);
 }
 
 /// Returns the payload of the single frame that `encode` produces.

@@ -17,6 +17,9 @@
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
 mod ifeq;
+#[path = "../../src/fuzz/session/reference/mod.rs"]
+mod reference;
+mod sequences;
 
 use std::{
     collections::BTreeSet,
