@@ -2,6 +2,11 @@
 //! Implemented in `sim::commands::fuzz`, where stable Rust replays the corpus. Simulations are built with `--cfg
 //! madsim`: `RUSTFLAGS='--cfg madsim' cargo fuzz run cluster`.
 
+/// Runs make many small allocations.
+#[cfg(madsim)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[cfg(madsim)]
 libfuzzer_sys::fuzz_target!(|data: &[u8]| sim::commands::fuzz::cluster(data));
 

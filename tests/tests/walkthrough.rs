@@ -386,6 +386,15 @@ const STANDALONE: &[Entry] = &[
         "the shortest step: that one is run by cargo verify itself",
     ),
     entry("cargo install cargo-fuzz --locked", &[], Expect::Skip, "it installs a program"),
+    entry("cargo verify --fuzz cluster", &[], Expect::Skip, "it needs cargo-fuzz"),
+    entry("cargo verify --fuzz cluster --seconds 600", &[], Expect::Skip, "it needs cargo-fuzz"),
+    entry("cargo fuzz init --target counter", &[], Expect::Skip, "it needs cargo-fuzz"),
+    entry(
+        "cargo fuzz run --sanitizer none --no-trace-compares counter -- -entropic=0 -max_total_time=60",
+        &[],
+        Expect::Skip,
+        "it needs cargo-fuzz; the tutorial's tests run its body",
+    ),
     entry("cargo fuzz list", &[], Expect::Skip, "it needs cargo-fuzz"),
     entry(
         "cargo fuzz run --sanitizer none resp",

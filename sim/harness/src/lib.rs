@@ -3,7 +3,8 @@
 //! Implement [`Node`] for your protocol: a state machine that takes one [`Input`] at a time, and acts only through its
 //! [`Io`]. [`Sim`] then runs clusters of it under seeded faults, and checks linearizability against a sequential [`Spec`],
 //! liveness, determinism and your invariants. It shrinks a failure, saves it as a regression, and draws it as an HTML
-//! page. With the cargo feature `model`, `Model` explores every state of a small cluster of the same node.
+//! page. With the cargo feature `model`, `Model` explores every state of a small cluster of the same node. With `fuzz`,
+//! `Sim::fuzz` lets a coverage-guided fuzzer choose the runs.
 //!
 //! # Example
 //!
@@ -55,6 +56,8 @@ pub mod story;
 mod util;
 pub mod world;
 
+#[cfg(feature = "fuzz")]
+pub use self::explore::fuzz;
 #[cfg(feature = "model")]
 pub use self::model::Model;
 pub use self::{

@@ -98,6 +98,15 @@ mod page {
     }
 
     #[test]
+    fn fuzz_target_finds_the_bug_and_its_scenario_is_a_regression() {
+        let directory = tempfile::tempdir().unwrap();
+        let sim = Sim::<Server<false>>::new().nodes(2..=3).directory(directory.path());
+        let failure = (0..=u8::MAX).find_map(|byte| sim.run_input(&[byte]).err()).unwrap();
+        assert_eq!(failure.violation.property, "linearizability");
+        assert_eq!(sim.run().unwrap_err().scenario, failure.scenario);
+    }
+
+    #[test]
     fn model_finds_the_bug_in_the_same_node() {
         let directory = tempfile::tempdir().unwrap();
         let model = Model::<Server<false>>::new().nodes(2).duplicates(1).crashes(1);

@@ -1,14 +1,13 @@
 //! The fuzz targets for clusters and scenario files. Stable Rust replays their corpora.
 
-use std::time::Duration;
+use std::{env, panic, time::Duration};
 
-use harness::shrink::Budget;
+use harness::{panics::quiet_panics, shrink::Budget, sweep::is_nondeterministic, text};
 
 use super::shrink;
 use crate::{
-    generate::from_bytes,
-    runner::{World, nodes::run_caught},
-    scenario::Plan,
+    generate,
+    scenario::{Plan, TunedScenario},
 };
 
 /// The body of a fuzz target.
@@ -17,24 +16,44 @@ pub type Body = fn(&[u8]);
 /// All targets by name.
 pub const TARGETS: [(&str, Body); 2] = [("cluster", cluster), ("scenario", scenario)];
 
-/// The time budget for shrinking a failing input.
-const SHRINK_FOR: Duration = Duration::from_secs(60);
+/// The time budget for shrinking a failing input, unless the environment variable of this name has another.
+const SHRINK_SECONDS: u64 = 60;
 
-/// Decodes client operations, faults and ring changes from the input, runs them, and checks the properties.
+/// Decodes an input of the `cluster` target. Any bytes give a bounded plan within the fault budget.
+pub fn plan(input: &[u8]) -> Plan {
+    let plan = generate::fuzz::plan(input);
+    let mut scenario = TunedScenario::clone(&plan);
+    // Only a scenario that moves to full servers gets server settings and a drill.
+    let world = std::mem::take(&mut scenario.cluster.world);
+    plan.with_scenario(world.fit_tuned(scenario))
+}
+
+/// Runs the [`plan`] of an input, and checks the properties.
 ///
 /// # Panics
 ///
 /// If a property is violated, after saving the shrunk scenario and printing its story.
 pub fn cluster(input: &[u8]) {
-    let Some(scenario) = from_bytes::scenario(input) else { return };
-    // Use a fresh thread, so that the run does not depend on earlier ones.
-    let run = || run_caught(&scenario, false).violation;
-    let ran = std::thread::scope(|scope| scope.spawn(run).join());
-    let Ok(None) = ran else {
-        let budget = Budget { time: SHRINK_FOR, jobs: 1 };
-        let result = shrink::command(World::Node, &scenario, budget, None, false);
-        panic!("this input violates a property; shrinking returned {result:?}");
+    let plan = plan(input);
+    let world = plan.cluster.world;
+    let Some(violation) = harness::fuzz::check(input, |keep_text| world.run_plan(&plan, keep_text))
+    else {
+        return;
     };
+    let seconds = env::var("SHRINK_SECONDS").ok().and_then(|it| it.parse::<u16>().ok());
+    let time = Duration::from_secs(seconds.map_or(SHRINK_SECONDS, u64::from));
+    if !time.is_zero() && !is_nondeterministic(&violation) {
+        // libFuzzer's hook would abort at the first candidate that panics.
+        let hook = panic::take_hook();
+        quiet_panics();
+        if let Err(error) =
+            shrink::plan_command(world, &plan, Budget { time, jobs: 1 }, None, false)
+        {
+            text::tell(&format!("error: {error:#}"));
+        }
+        panic::set_hook(hook);
+    }
+    panic!("FAILED {violation}");
 }
 
 /// Checks that any text that parses as a scenario survives a round trip.

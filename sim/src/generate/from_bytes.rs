@@ -1,5 +1,5 @@
-//! Scenario generation from fuzzer input. Each byte makes one small decision, so a small mutation of the input changes
-//! the run only a little. Any input decodes to a scenario, though it may exceed the fault budget.
+//! The released decoder from bytes to scenarios of plain requests. Each byte makes one small decision. The `cluster` fuzzer
+//! uses [`crate::commands::fuzz::plan`], which has every operation.
 
 use harness::fault::{Fault, FaultKind, FaultName};
 use kv::core::quorum::Level;
@@ -129,7 +129,11 @@ fn fault(nodes: u32, bytes: &mut Bytes<'_>) -> Fault {
 
 fn change(nodes: u32, bytes: &mut Bytes<'_>) -> ChangeAsked {
     let (at_ms, node) = (bytes.at_ms(), bytes.node(nodes));
-    let kind = match bytes.pick(ChangeName::VARIANTS) {
+    ChangeAsked { at_ms, kind: change_of(bytes.pick(ChangeName::VARIANTS), node) }
+}
+
+pub(super) fn change_of(name: ChangeName, node: u32) -> ChangeKind {
+    match name {
         ChangeName::Join => ChangeKind::Join,
         ChangeName::Leave => ChangeKind::Leave(node),
         ChangeName::Kill => ChangeKind::Kill(node),
@@ -138,6 +142,5 @@ fn change(nodes: u32, bytes: &mut Bytes<'_>) -> ChangeAsked {
         ChangeName::Accuse => ChangeKind::Accuse(node),
         ChangeName::Cancel => ChangeKind::Cancel,
         ChangeName::Client => ChangeKind::Client(node),
-    };
-    ChangeAsked { at_ms, kind }
+    }
 }

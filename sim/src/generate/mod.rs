@@ -9,6 +9,7 @@ pub mod explore;
 mod fault_budget;
 pub mod focus;
 pub mod from_bytes;
+pub(crate) mod fuzz;
 mod incidents;
 pub(crate) mod keys;
 pub(super) mod simplify;

@@ -1,32 +1,49 @@
-//! Scenarios decoded from fuzzer input: most inputs decode, and the store's guarantees hold in them.
+//! Scenarios decoded from fuzzer input: they have every kind of the simulation, and the store's guarantees hold in them.
 
-use std::{cell::Cell, fs, path::Path};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
 
+use harness::{fault::FaultName, random::Random};
 use proptest::{
     collection::vec,
-    prelude::any,
-    test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner},
+    prelude::*,
+    test_runner::{Config, RngSeed},
 };
-use sim::{commands::fuzz, generate::from_bytes, runner::nodes::run_caught};
+use sim::{
+    commands::fuzz,
+    generate::{self, Fixed, dense, focus, from_bytes, unfair},
+    runner::nodes::run_caught,
+    scenario::{Action, ChangeName, Drill, Plan, Storage, World},
+};
+use strum::{VariantArray as _, VariantNames as _};
 
-/// proptest shrinks a failing input, which is then saved as a scenario file like any other failure.
+proptest! {
+    #![proptest_config(Config { cases: 300, failure_persistence: None, rng_seed: RngSeed::Fixed(15), ..Config::default() })]
+
+    #[test]
+    fn plans_from_arbitrary_bytes_are_valid_and_pass(input in vec(any::<u8>(), 0..300)) {
+        let plan = fuzz::plan(&input);
+        prop_assert!(plan.check().is_ok());
+        prop_assert_eq!(unfair(&plan), None);
+        prop_assert_eq!(plan.cluster.world.run_plan(&plan, false).violation, None);
+    }
+}
+
+fn random_input(seed: u64, length: usize) -> Vec<u8> {
+    let mut random = Random::new(seed, "input");
+    (0..length).map(|_| random.random_range(0..256_u32) as u8).collect()
+}
+
 #[test]
-fn scenarios_from_arbitrary_bytes_pass() {
-    let rng_seed = RngSeed::Fixed(15);
-    let config = Config { cases: 300, failure_persistence: None, rng_seed, ..Config::default() };
-    let decoded = Cell::new(0);
-    let result = TestRunner::new(config).run(&vec(any::<u8>(), 1..600), |input| {
-        let Some(scenario) = from_bytes::scenario(&input) else { return Ok(()) };
-        decoded.set(decoded.get() + 1);
-        let violation = run_caught(&scenario, false).violation;
-        violation.map_or(Ok(()), |failure| Err(TestCaseError::fail(failure.to_string())))
-    });
-    match result {
-        Ok(()) => {
-            assert!(decoded.get() > 150, "{} of 300 inputs decoded to scenarios", decoded.get())
-        }
-        Err(TestError::Fail(_, input)) => fuzz::cluster(&input),
-        Err(abort) => panic!("{abort}"),
+fn released_decoder_accepts_most_inputs_and_its_scenarios_pass() {
+    let inputs = (0..300).map(|seed| random_input(seed, 2 * seed as usize));
+    let decoded: Vec<_> = inputs.filter_map(|input| from_bytes::scenario(&input)).collect();
+    assert!(decoded.len() > 150, "{} of 300 inputs decoded to scenarios", decoded.len());
+    for scenario in decoded {
+        assert_eq!(run_caught(&scenario, false).violation, None, "{}", scenario.text());
     }
 }
 
@@ -46,13 +63,83 @@ fn fuzz_corpus_files_pass_their_targets() {
     }
 }
 
-/// Corpus entries that run no operations give the fuzzer no cluster coverage.
+fn cluster_corpus() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/cluster")
+}
+
+/// Returns the kinds of a plan: its drill and storage, and the variants, fields and conditional commands in its text.
+fn kinds(plan: &Plan) -> BTreeSet<String> {
+    let text = plan.text().replace("\\\\", "").replace("\\\"", "");
+    let words = text
+        .split('"')
+        .step_by(2)
+        .flat_map(|code| code.split(|c: char| !c.is_alphabetic() && c != '_'));
+    let commands = plan.operations.iter().filter_map(|operation| match &operation.action {
+        Action::Put(key, command, _) if key.starts_with("conditional:") => {
+            command.split(' ').next()
+        }
+        _ => None,
+    });
+    let tuning = &plan.cluster.tuning;
+    let settings =
+        plan.cluster.drill.map(<&str>::from).into_iter().chain([tuning.server.storage.into()]);
+    words
+        .chain(commands)
+        .chain(settings)
+        .chain(tuning.knobs.keys().map(String::as_str))
+        .map(String::from)
+        .collect()
+}
+
+/// Fails if the simulation gains a kind that the fuzzer lacks, or if a change of the generators outdates the corpus.
 #[test]
-fn cluster_corpus_decodes_to_nonempty_scenarios() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus/cluster");
-    for entry in fs::read_dir(corpus).unwrap() {
-        let file = entry.unwrap().path();
-        let scenario = from_bytes::scenario(&fs::read(&file).unwrap());
-        assert!(scenario.is_some_and(|scenario| !scenario.operations.is_empty()), "{file:?}");
+#[cfg_attr(not(madsim), ignore = "full servers need madsim")]
+fn cluster_corpus_has_every_kind_of_the_simulation() {
+    let mut missing =
+        BTreeSet::from_iter(FaultName::VARIANTS.iter().map(|name| format!("{name:?}")));
+    missing.extend(ChangeName::VARIANTS.iter().map(|name| format!("{name:?}")));
+    missing.extend([Drill::VARIANTS, Storage::VARIANTS].concat().into_iter().map(String::from));
+    for seed in 0..200 {
+        for scenario in [
+            generate::scenario(seed, &Fixed::default()),
+            focus::scenario(seed),
+            dense::scenario(seed),
+        ] {
+            missing.extend(kinds(&World::Full.fit_tuned(scenario.clone()).into()));
+            missing.extend(kinds(&harness::aimed::plan(scenario)));
+        }
+    }
+    for entry in fs::read_dir(cluster_corpus()).unwrap() {
+        missing = &missing - &kinds(&fuzz::plan(&fs::read(entry.unwrap().path()).unwrap()));
+    }
+    assert!(
+        missing.is_empty(),
+        "{missing:?}; docs/testing/fuzzing.md describes how to renew the corpus"
+    );
+}
+
+/// Covers the kinds and the counters of many inputs with a few, by the greedy algorithm for set cover.
+#[test]
+#[ignore = "rewrites the corpus"]
+fn renew_cluster_corpus() {
+    let measure = |seed: u64| {
+        let input = random_input(seed, 8 * (1 + seed as usize % 3));
+        let plan = fuzz::plan(&input);
+        let verdict = std::thread::scope(|scope| {
+            scope.spawn(|| plan.cluster.world.run_plan(&plan, false)).join().unwrap()
+        });
+        assert_eq!(verdict.violation, None, "{input:?}");
+        (input, BTreeSet::from_iter(verdict.tally.names().chain(kinds(&plan))))
+    };
+    let mut candidates = Vec::from_iter((0..3_000).map(measure));
+    fs::remove_dir_all(cluster_corpus()).unwrap();
+    fs::create_dir(cluster_corpus()).unwrap();
+    for number in 0.. {
+        candidates.retain(|(_, features)| !features.is_empty());
+        let Some((input, covered)) = candidates.iter().max_by_key(|it| it.1.len()).cloned() else {
+            break;
+        };
+        fs::write(cluster_corpus().join(format!("{number:02}")), input).unwrap();
+        candidates.iter_mut().for_each(|(_, features)| *features = &*features - &covered);
     }
 }

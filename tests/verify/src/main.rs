@@ -2,6 +2,7 @@
 
 mod cargo;
 mod coverage;
+mod fuzz;
 mod mix_coverage;
 mod output;
 mod run;
@@ -34,7 +35,9 @@ const MAX_SKIPS_SHOWN: usize = 5;
 /// models and loom.
 #[derive(Parser)]
 #[command(name = "cargo verify", version)]
-#[command(override_usage = "cargo verify [--all | --long | --only <STEP>] [OPTIONS]")]
+#[command(
+    override_usage = "cargo verify [--all | --long | --only <STEP> | --fuzz <TARGET>] [OPTIONS]"
+)]
 struct Cli {
     /// Run what CI runs: also the large models, longer sweeps, planted bugs, third-party clients and tools, benchmarks,
     /// and the lints and docs of every build.
@@ -57,6 +60,12 @@ struct Cli {
     /// With --coverage: measure only the lines and branches of the core, the node and the journal that `cargo sim` reaches.
     #[arg(long, requires = "coverage")]
     mix: bool,
+    /// Fuzz this target instead, such as cluster or session. Needs cargo-fuzz.
+    #[arg(long, value_name = "TARGET", conflicts_with_all = ["all", "long", "only", "list", "json", "coverage"])]
+    fuzz: Option<String>,
+    /// With --fuzz: how long to run after the build, at most 30 days.
+    #[arg(long, requires = "fuzz", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=2_592_000))]
+    seconds: u32,
     /// Also print each step's command when it starts, and in the summary.
     #[arg(long, short)]
     verbose: bool,
@@ -78,6 +87,9 @@ fn main() -> ExitCode {
 
 /// Returns whether every selected step passed.
 fn verify(cli: &Cli) -> Result<bool> {
+    if let Some(target) = &cli.fuzz {
+        return fuzz::run(Path::new(ROOT), target, cli.seconds, cli.verbose);
+    }
     if cli.mix {
         return mix_coverage::run(Path::new(ROOT));
     }

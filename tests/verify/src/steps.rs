@@ -192,7 +192,7 @@ fn ci_tier(sim: &str, lints: &str) -> Vec<Step> {
         clippy("clippy-sim", Harness, &format!("{checked} {SIMULATED} --all-targets")),
         Step::new("doc-sim", Harness, format!("doc --quiet --no-deps {checked} {SIMULATED}"))
             .env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),
-        fuzz("fuzz-sim", Harness, &format!("{checked} --bin cluster --bin scenario"))
+        fuzz("fuzz-sim", Harness, &format!("{checked} --bin cluster --bin scenario --bin raft"))
             .part_of("fuzz"),
         Step::new("patches", Harness, "sim bugs --check"),
         Step::new("bugs", Harness, "sim bugs --quick"),

@@ -168,3 +168,26 @@ fn default_output_fits_one_screen_and_verbose_adds_commands() {
     let (_, summary, _) = verify("true", &["--verbose"], &[]);
     assert!(summary.contains("cargo fmt --all --check"), "{summary}");
 }
+
+#[test]
+fn fuzz_errors_name_their_remedy() {
+    for (target, remedy) in
+        [("clutser", "choose from acl, cluster,"), ("resp", "cargo install cargo-fuzz")]
+    {
+        let (code, _, stderr) = verify("exit 101", &["--fuzz", target], &[]);
+        assert!(code == Some(2) && stderr.contains(remedy), "{stderr}");
+    }
+}
+
+#[test]
+fn fuzz_sets_the_flags_and_grows_the_corpus_under_target() {
+    let script = r#"[ "$2" != run ] || { echo "[$RUSTFLAGS] $*" >&2; exit $CODE; }"#;
+    for (target, flags, code) in [("cluster", "[--cfg madsim]", "0"), ("resp", "[]", "1")] {
+        let env = [("CODE", code), ("RUSTFLAGS", "-g")];
+        let (exit, _, stderr) = verify(script, &["--fuzz", target, "--seconds", "7"], &env);
+        let corpora =
+            format!("target/fuzz/corpus/{target} fuzz/corpus/{target} -- -max_total_time=7");
+        assert!(stderr.contains(flags) && stderr.contains(&corpora), "{stderr}");
+        assert_eq!(exit, code.parse().ok());
+    }
+}

@@ -76,7 +76,7 @@ fn partial_partition(nodes: u32, load_ms: u64, random: &mut Random) -> [PlannedF
     })
 }
 
-fn gray_failures(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<PlannedFault> {
+pub(super) fn gray_failures(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<PlannedFault> {
     let failures = subset(<GrayFailure as strum::VariantArray>::VARIANTS, random);
     let all: Vec<u32> = (1..=nodes).collect();
     // The same nodes fail together each time, as those of a rack do.

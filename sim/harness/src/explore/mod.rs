@@ -3,6 +3,8 @@
 pub mod aimed;
 pub mod breed;
 pub(crate) mod determinism;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
 pub mod hunt;
 pub mod novelty;
 pub mod report;

@@ -126,7 +126,12 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
         .collect()
 }
 
-fn fault(name: FaultName, nodes: u32, wrong_clock: u32, random: &mut Random) -> FaultKind {
+pub(super) fn fault(
+    name: FaultName,
+    nodes: u32,
+    wrong_clock: u32,
+    random: &mut Random,
+) -> FaultKind {
     let node = random.random_range(1..=nodes);
     let mut side = |share: f64| -> Vec<u32> {
         let chosen: Vec<u32> = (1..=nodes).filter(|_| random.random_bool(share)).collect();

@@ -96,13 +96,15 @@ pub(crate) struct Output {
     pub(crate) directory: Option<PathBuf>,
     /// Whether the failure is replayed by the `replay` subcommand of this program.
     pub(crate) is_command_line: bool,
+    /// Whether a fuzzer finds the failure, which a test of unknown name then replays.
+    pub(crate) is_fuzzer: bool,
 }
 
 impl Output {
     /// Returns the output of the calling test, whose thread the test runner names after it.
     pub(crate) fn of_current_test() -> Self {
         let test = std::thread::current().name().filter(|name| *name != "main").map(String::from);
-        Self { test, directory: None, is_command_line: false }
+        Self { test, directory: None, is_command_line: false, is_fuzzer: false }
     }
 
     fn name(&self) -> String {
@@ -132,6 +134,7 @@ impl Output {
             env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}")).unwrap_or_default();
         let value = quoted(value);
         match (&self.test, self.is_command_line) {
+            _ if self.is_fuzzer => format!("{variable}={value} cargo test"),
             (_, true) => format!("{program} {arguments} {value}"),
             (Some(test), false) => {
                 format!("{variable}={value} cargo test{package} {test} -- --exact")

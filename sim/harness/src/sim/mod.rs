@@ -1,6 +1,8 @@
 //! The simulation builder.
 
 mod cli;
+#[cfg(feature = "fuzz")]
+mod fuzz;
 mod search;
 pub(crate) mod summary;
 

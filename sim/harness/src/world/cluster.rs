@@ -126,7 +126,8 @@ impl<S: Watched> World<S> {
             queue: Queue::default(),
             hosts: Hosts((1..=setup.nodes()).map(host).collect()),
             setup: setup.clone(),
-            network: SimNetwork::new(&scenario.network, Random::new(scenario.seed, "network")),
+            network: SimNetwork::new(&scenario.network, Random::new(scenario.seed, "network"))
+                .with_fates(&extension.fates),
             disks: Random::new(scenario.seed, "disks"),
             disk_faults: setup.disks().map(|disks| DiskFaults::new(scenario.seed, disks)),
             exited: Vec::new(),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::schedule::Schedule;
+use super::schedule::{Schedule, indexed};
 pub use crate::input::network::{Counted, Fate, Link, Network, Sent};
 use crate::util::random::Random;
 
@@ -74,6 +74,12 @@ impl SimNetwork {
         }
     }
 
+    /// Replaces the random fates of these messages, until the network heals.
+    pub(crate) fn with_fates(mut self, fates: &[Sent]) -> Self {
+        self.schedule.overrides = indexed(fates);
+        self
+    }
+
     /// Starts recording the fate of each message.
     pub(crate) fn record_fates(&mut self) {
         self.schedule.recorded = Some(Vec::new());
@@ -128,6 +134,7 @@ impl SimNetwork {
     /// messages are delivered.
     pub fn heal(&mut self) {
         self.cuts.clear();
+        self.schedule.overrides.clear();
         self.islands.clear();
         self.slow.clear();
         self.storm = (0, 0, 0);
@@ -226,6 +233,19 @@ mod tests {
     fn network(loss: u32) -> SimNetwork {
         let usual = Link { latency_us: (10, 20), loss, duplicate: 0, reorder: 0 };
         SimNetwork::new(&Network::of(usual), Random::new(1, "network"))
+    }
+
+    #[test]
+    fn planned_fate_replaces_one_draw_until_healing() {
+        let fates = [1, 3].map(|after| Sent { from: 1, to: 2, after, fate: Fate::HeldBack(900) });
+        let (mut plain, mut planned) = (network(0), network(0).with_fates(&fates));
+        for after in 0..4 {
+            if after == 3 {
+                planned.heal();
+            }
+            let drawn = plain.fate(1, 2);
+            assert_eq!(planned.fate(1, 2), if after == 1 { fates[0].fate } else { drawn });
+        }
     }
 
     /// Regression test: shrinking once turned an audit failure into a different one, caused by a slow node's delay.

@@ -7,27 +7,34 @@ use std::collections::BTreeMap;
 
 use crate::input::network::{Fate, Sent};
 
+/// Fates by sender, receiver and sequence number.
+type Fates = BTreeMap<(u32, u32, u64), Fate>;
+
+pub(super) fn indexed(all: &[Sent]) -> Fates {
+    all.iter().map(|sent| ((sent.from, sent.to, sent.after), sent.fate)).collect()
+}
+
 /// The state of replaying or recording a schedule.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     /// The number of messages sent on each link.
     counts: BTreeMap<(u32, u32), u64>,
     /// The fates to replay. With `None`, fates are random.
-    replayed: Option<BTreeMap<(u32, u32, u64), Fate>>,
+    replayed: Option<Fates>,
+    /// The fates that replace random ones.
+    pub(super) overrides: Fates,
     /// The fates so far, if recording is enabled.
     pub(super) recorded: Option<Vec<Sent>>,
 }
 
 impl Schedule {
     pub(super) fn new(replayed: Option<&[Sent]>) -> Self {
-        let entry = |sent: &Sent| ((sent.from, sent.to, sent.after), sent.fate);
-        let replayed = replayed.map(|all| all.iter().map(entry).collect());
-        Self { replayed, ..Self::default() }
+        Self { replayed: replayed.map(indexed), ..Self::default() }
     }
 
-    /// Returns whether the schedule is neither replayed nor recorded.
+    /// Returns whether no fate is replayed, replaced or recorded.
     pub(super) fn is_unused(&self) -> bool {
-        self.replayed.is_none() && self.recorded.is_none()
+        self.replayed.is_none() && self.recorded.is_none() && self.overrides.is_empty()
     }
 
     /// Returns whether fates come from a list rather than from chance.
@@ -48,7 +55,8 @@ impl Schedule {
         let fate = match &self.replayed {
             _ if is_cut => Some(Fate::Cut),
             Some(replayed) => replayed.get(&(from, to, after)).copied(),
-            None => Some(draw()),
+            // The draw happens in any case, so that later messages get the same numbers.
+            None => Some(*self.overrides.get(&(from, to, after)).unwrap_or(&draw())),
         };
         // A cut is not recorded, so that shrinking keeps the partition that a failure needs.
         if let (Some(recorded), Some(fate), false) = (&mut self.recorded, fate, is_cut) {

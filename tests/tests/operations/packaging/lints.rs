@@ -11,13 +11,13 @@ fn conda(package: &str) -> String {
 }
 
 #[test]
-fn shellcheck_accepts_every_script_under_deploy() {
+fn shellcheck_accepts_the_scripts() {
     let Some(shellcheck) = find_or_install("shellcheck", &conda("shellcheck")) else { return };
     let files = WalkDir::new(deploy("")).into_iter().map(|entry| entry.unwrap().into_path());
     let is_script = |path: &_| fs::read(path).is_ok_and(|text| text.starts_with(b"#!/bin/sh"));
     let scripts: Vec<_> = files.filter(is_script).collect();
     assert!(scripts.len() >= 4, "{scripts:?}");
-    run(Command::new(shellcheck).args(scripts));
+    run(Command::new(shellcheck).args(scripts).arg(deploy("../fuzz/benchmark.sh")));
 }
 
 #[test]

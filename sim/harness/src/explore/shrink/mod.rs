@@ -245,6 +245,11 @@ where
             take: |s, range| drop(s.extension.faults.drain(range)),
         };
         self.remove_chunks(&planned, pieces);
+        let fates = ListAccess {
+            count: |s| s.extension.fates.len(),
+            take: |s, range| drop(s.extension.fates.drain(range)),
+        };
+        self.remove_chunks(&fates, pieces);
         self.shrink_schedule(pieces);
     }
 

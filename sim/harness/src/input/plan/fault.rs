@@ -38,6 +38,7 @@ impl PlannedFault {
 
 /// A kind of fault, with its parameters: the extensible successor of [`FaultKind`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(strum::EnumCount))]
 #[non_exhaustive]
 pub enum PlannedKind {
     /// A kind that a scenario can hold too.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub use self::fault::{PlannedFault, PlannedKind};
 use super::{
     fault::FaultName,
+    network::Sent,
     scenario::{
         Action, Scenario, ScenarioError, Setup, Wish, check_each, location, parse_checked,
         sense::{MAX_US, Sense, no_sense_of, within},
@@ -35,6 +36,9 @@ pub struct Plan<C, A, W> {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Extension {
     pub(crate) faults: Vec<PlannedFault>,
+    /// The fates that replace those which the network draws, until it heals. A schedule takes precedence.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) fates: Vec<Sent>,
     /// Whether links behave like TCP connections.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ordered_links: bool,
@@ -150,6 +154,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Plan<C, A, W> 
             self.extension.pipeline_after_us.unwrap_or(1),
             1..=MAX_US,
         )?;
+        check_each("extension.fates", &self.extension.fates, |sent| sent.fate.check())?;
         within("the number of faults", self.extension.faults.len(), 0..=MAX_FAULTS)?;
         check_each("extension.faults", &self.extension.faults, |fault| {
             for node in fault.kind.nodes() {

@@ -1,0 +1,120 @@
+//! The simulation as the body of a fuzz target.
+
+use std::collections::BTreeSet;
+
+use super::Sim;
+use crate::{
+    check::spec::Spec as _,
+    explore::{
+        fuzz::{self, Generator, MAX_EDITS},
+        sweep::is_nondeterministic,
+    },
+    input::{fault::FaultKind, network::Fate},
+    node::{
+        failure::Failure,
+        interface::Node,
+        workload::{Call, Cluster, Plan},
+    },
+    util::{panics::quiet_this_thread, random::Random},
+};
+
+/// Fuzzing, with the cargo feature `fuzz`.
+impl<N: Node> Sim<N> {
+    /// Runs one input of a coverage-guided fuzzer. See [`run_input`](Self::run_input).
+    ///
+    /// ```no_run
+    /// # fn fuzz_target<MyNode: harness::Node>(data: &[u8]) {
+    /// harness::Sim::<MyNode>::new().nodes(3..=5).fuzz(data);
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// Panics on a failure, with its story and the command that replays it.
+    #[track_caller]
+    pub fn fuzz(&self, input: &[u8]) {
+        if let Err(failure) = self.run_input(input) {
+            panic!("\n{failure}\n");
+        }
+    }
+
+    /// [Decodes](crate::fuzz) any bytes into one run with this simulation's options, and checks it. The checks that need an entire
+    /// sweep, such as [`sometimes`](Self::sometimes), do not apply.
+    ///
+    /// # Errors
+    ///
+    /// Returns the failure, which is shrunk and saved with an HTML report, in the [`directory`](Self::directory) or else under
+    /// the target directory.
+    pub fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
+        self.validate()?;
+        let (plan, input) = (fuzz::decode(&Plans(self), input), input.to_vec());
+        let mut sim = self.clone();
+        sim.output.is_fuzzer = true;
+        sim.guard(move |sim, runner| {
+            quiet_this_thread();
+            match fuzz::check(&input, |keep_text| runner.run(plan.clone(), None, keep_text)) {
+                None => Ok(()),
+                Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
+                Some(violation) => Err(sim.minimize(
+                    runner,
+                    &runner.pinned(&plan),
+                    &violation,
+                    &sim.output.scratch(),
+                )),
+            }
+        })
+    }
+}
+
+/// The plans that a simulation's options allow.
+struct Plans<'a, N: Node>(&'a Sim<N>);
+
+impl<N: Node> Generator for Plans<'_, N> {
+    type Cluster = Cluster<N>;
+    type Action = Call<N::Spec>;
+    type Change = ();
+
+    fn plan(&self, seed: u64) -> Plan<N> {
+        let Sim { workload, checks, aimed_runs, .. } = self.0;
+        let round = Random::new(seed, "round").random_range(0..=aimed_runs.unwrap_or(3));
+        let mut plan = workload.plan(seed, round, checks);
+        if let Some(highest) = &mut plan.cluster.final_writes_above {
+            *highest += MAX_EDITS;
+        }
+        plan
+    }
+
+    fn action(&self, _: &Self::Action, edit: u32, random: &mut Random) -> Self::Action {
+        Call(N::Spec::generate(random, u64::from(self.0.workload.operations + edit)))
+    }
+
+    fn is_within_budget(&self, plan: &Plan<N>) -> bool {
+        let (workload, has_gray_failures) = (&self.0.workload, self.0.aimed_runs != Some(0));
+        let mut wrong_clocks = BTreeSet::new();
+        let mut allows_fault = |kind: &FaultKind| match *kind {
+            _ if !workload.allows(kind.name()) => false,
+            FaultKind::Rot(_) | FaultKind::FullDisk(_) => false,
+            FaultKind::SlowDisk(..) => has_gray_failures,
+            FaultKind::Storm { loss, duplicate, .. } => {
+                (loss == 0 || workload.message_loss)
+                    && (duplicate == 0 || workload.message_duplication)
+            }
+            FaultKind::ClockJump(node, _) => {
+                wrong_clocks.insert(node);
+                wrong_clocks.len() == 1
+            }
+            _ => true,
+        };
+        let allows_fate = |fate| match fate {
+            Fate::Lost => workload.message_loss,
+            Fate::Twice(..) => workload.message_duplication,
+            _ => true,
+        };
+        plan.faults.iter().all(|fault| allows_fault(&fault.kind))
+            && plan
+                .planned_faults()
+                .iter()
+                .all(|it| has_gray_failures && workload.allows(it.kind.name()))
+            && plan.extension.fates.iter().all(|sent| allows_fate(sent.fate))
+    }
+}

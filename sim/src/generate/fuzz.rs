@@ -1,0 +1,79 @@
+//! The plans of the `cluster` fuzzer: a seed of any kind that the default mix has, with the harness's edits.
+
+use harness::{
+    aimed,
+    fuzz::{Generator, decode},
+    random::Random,
+    swarm::pick,
+};
+use kv::core::quorum::Level;
+use strum::VariantArray as _;
+
+use super::{
+    Fixed, conditional::Workload, dense, fault_budget::is_fair, focus, from_bytes::change_of,
+};
+use crate::scenario::{
+    Action, ChangeKind, ChangeName, Plan, TunedCluster, World, conditional::is_conditional_key,
+};
+
+/// The values that edits write to keys of conditional commands lie above those of any seed.
+const FIRST_NUMBER: i64 = 100_000_000;
+
+/// Decodes any bytes into a plan within the fault budget. If it names full servers as its world, it has yet to be adapted to them.
+pub(crate) fn plan(input: &[u8]) -> Plan {
+    decode(&Plans, input)
+}
+
+struct Plans;
+
+impl Generator for Plans {
+    type Cluster = TunedCluster;
+    type Action = Action;
+    type Change = ChangeKind;
+
+    fn plan(&self, seed: u64) -> Plan {
+        let random = &mut Random::new(seed, "kind of scenario");
+        // The slower a kind, the rarer it is.
+        let scenario = match random.random_range(0..100_u32) {
+            0..60 => focus::scenario(seed),
+            60..90 => dense::scenario(seed),
+            90..95 => super::scenario(seed, &Fixed::default()),
+            _ => {
+                let mut scenario = focus::scenario(seed);
+                if cfg!(madsim) {
+                    scenario.cluster.world = World::Full;
+                }
+                return scenario.into();
+            }
+        };
+        if random.random_bool(0.2) { aimed::plan(scenario) } else { scenario.into() }
+    }
+
+    fn action(&self, neighbor: &Action, edit: u32, random: &mut Random) -> Action {
+        let key = neighbor.key().to_string();
+        if is_conditional_key(&key) {
+            let unique = FIRST_NUMBER + 1_000 * i64::from(edit);
+            let workload = pick(&[Workload::Lock, Workload::Mixed(Level::Linearizable)], random);
+            let (op, level) = workload.draw(unique, &mut (unique - 1_000), random);
+            return op.to_action(key, unique, level);
+        }
+        let (value, level) =
+            (format!("edit{edit}"), pick(&[neighbor.level(), pick(&Level::EVERY, random)], random));
+        match random.random_range(0..8_u32) {
+            0 | 1 => Action::Put(key, value, level),
+            2 => Action::PutFor(key, value, pick(&[1, 50, 500], random), level),
+            3 | 4 => Action::Delete(key, level),
+            5 => Action::List(key),
+            _ => Action::Get(key, level),
+        }
+    }
+
+    fn change(&self, node: u32, random: &mut Random) -> Option<ChangeKind> {
+        Some(change_of(pick(ChangeName::VARIANTS, random), node))
+    }
+
+    fn is_within_budget(&self, plan: &Plan) -> bool {
+        // Full servers run only a plan's scenario.
+        is_fair(plan) && !(plan.cluster.world == World::Full && plan.is_extended())
+    }
+}
