@@ -77,12 +77,12 @@ pub fn draw(root: &Path, words: &[String], count: usize, seed: u64) -> Result<Sa
     let (mut all, mut texts) = (Vec::new(), BTreeMap::new());
     let is_selected =
         |file: &String| words.is_empty() || words.iter().any(|word| file.contains(word));
-    for file in files(root, CORE)?.into_iter().filter(is_selected) {
+    for file in files(root, CORE)? {
         let text = fs::read_to_string(root.join(&file)).with_context(|| file.clone())?;
         let sites = sites::find(&text).with_context(|| file.clone())?;
         let without_tests = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
         let (lines, number) = (text.lines().collect::<Vec<_>>(), number(without_tests));
-        all.extend(sites.into_iter().map(|site| Mutant {
+        all.extend(sites.into_iter().filter(|_| is_selected(&file)).map(|site| Mutant {
             number: 0,
             file: file.clone(),
             line: lines[site.lines.start() - 1].trim().to_string(),
@@ -202,4 +202,20 @@ fn compile_error_lines(checked: &Output) -> BTreeMap<String, BTreeSet<usize>> {
         }
     }
     error_lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sample_of_some_files_still_declares_the_switch() {
+        let sample = draw(&planted::tree::root().unwrap(), &["detach".into()], 3, 0).unwrap();
+        assert!(sample.mutants.iter().all(|mutant| mutant.file.contains("detach")));
+        assert!(
+            changed(&sample.texts, &sample.mutants)
+                .iter()
+                .any(|(_, text)| text.contains("pub mod mutants;"))
+        );
+    }
 }

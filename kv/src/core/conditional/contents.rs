@@ -185,3 +185,47 @@ fn size_of_replies(replies: &[Reply]) -> usize {
     };
     replies.iter().map(|reply| ITEM_OVERHEAD_BYTES + value_bytes(reply)).sum()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::{command::Mode, operation::Operation},
+        *,
+    };
+
+    fn circumstances() -> Circumstances {
+        Circumstances {
+            now: Timestamp(0),
+            gc_grace: Micros(0),
+            write_lifetime: Micros(1_000_000),
+            horizon: Timestamp(0),
+            limits: Limits::default(),
+        }
+    }
+
+    #[test]
+    fn step_pacing_starts_halfway_and_ends_at_the_write_lifetime() {
+        let may_follow = |step, age_us| {
+            let version = (1..step).fold(Version::first_step(Timestamp(0)), |it, _| it.next_step());
+            circumstances().may_follow(version, Timestamp::from_micros(age_us))
+        };
+        assert!(may_follow(MAX_STEP / 2, 0) && !may_follow(MAX_STEP / 2 + 1, 0));
+        assert!(may_follow(MAX_STEP, 1_000_000) && !may_follow(MAX_STEP, 999_999));
+    }
+
+    #[test]
+    fn batch_at_the_high_water_mark_is_refused() {
+        let command = Command {
+            key: Key::trusted("k"),
+            operations: [Operation::Read].into(),
+            mode: Mode::Value,
+        };
+        let coordinator = Process { node: NodeId(1), incarnation: Incarnation(1) };
+        let mut contents = Contents { floor: Timestamp(7), ..Contents::default() };
+        for (id, runs) in [(7, false), (8, true)] {
+            let batch = Batch { coordinator, id: Timestamp(id), commands: vec![command.clone()] };
+            let replies = contents.run(&batch, (&BTreeMap::new(), Timestamp(0)), &circumstances());
+            assert_eq!((replies.is_some(), contents.is_empty()), (runs, !runs));
+        }
+    }
+}

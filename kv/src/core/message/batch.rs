@@ -268,3 +268,23 @@ fn answer_of(first: OpId, (index, fetched): (usize, Fetched<'_>)) -> KeyAnswer {
         horizon: fetched.summary().1,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batch_ack_ends_at_an_index_beyond_the_batch() {
+        let ack = BatchAck {
+            first: OpId { shard: 0, sequence: 0 },
+            items: 0,
+            is_write: false,
+            horizon: Timestamp(0),
+        };
+        let mut bytes = postcard::to_stdvec(&ack).unwrap();
+        for index in [MAX_BATCH_ITEMS - 1, MAX_BATCH_ITEMS, 0] {
+            Fetched::Absent(Timestamp(0)).encode(index as u8, &mut bytes);
+        }
+        assert_eq!(EncodedBatchAck(&bytes).decode().unwrap().1.count(), 1);
+    }
+}
