@@ -155,14 +155,15 @@ fn tools() -> Result<PathBuf> {
     Ok(directory)
 }
 
-/// Writes a rustc wrapper that instruments only the store and the programs that link it, and returns its path.
+/// Writes a rustc wrapper that instruments only the store and what links it, and returns its path. A generic function is counted
+/// only if the crate that instantiates it is instrumented.
 fn wrapper(target: &Path) -> Result<PathBuf> {
     let path = target.join("rustc");
     // Memory-map the counters, so that they survive a killed process. Stable Rust counts branches only in bootstrap mode.
     let flags =
         "-Cinstrument-coverage -Cllvm-args=-runtime-counter-relocation -Zcoverage-options=branch";
     let script = format!(
-        "#!/bin/sh\ncase $* in *'--crate-name kv '*) ;; *'--crate-type lib'*) exec \"$@\" ;; esac\nRUSTC_BOOTSTRAP=1 exec \"$@\" {flags}\n"
+        "#!/bin/sh\ncase $* in *'--crate-name kv '*|*'--crate-name sim '*|*'--crate-name model '*) ;; *'--crate-type lib'*) exec \"$@\" ;; esac\nRUSTC_BOOTSTRAP=1 exec \"$@\" {flags}\n"
     );
     fs::write(&path, script)?;
     let status = Command::new("chmod").arg("+x").arg(&path).status().context("chmod")?;
