@@ -1,8 +1,26 @@
 //! The journal's disk traits, implemented on the harness's simulated disk.
 
-use std::io;
+use std::{cell::Cell, io};
 
-use kv::journal::disk::{Disk, DiskFile};
+use kv::journal::{
+    disk::{Disk, DiskFile},
+    format::PAGE,
+};
+
+const EIO: i32 = 5;
+
+thread_local! {
+    static HAS_WEAK_SECTORS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Calls `read`. If `are_weak`, each read that starts within a page and crosses its end fails meanwhile, although
+/// the pages are readable one by one. The scan of a batch is such a read, and must retry.
+pub(super) fn with_weak_sectors<T>(are_weak: bool, read: impl FnOnce() -> T) -> T {
+    HAS_WEAK_SECTORS.set(are_weak);
+    let result = read();
+    HAS_WEAK_SECTORS.set(false);
+    result
+}
 
 /// A simulated disk.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +64,10 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize> {
+        let offset = at as usize % PAGE;
+        if offset > 0 && offset + into.len() > PAGE && HAS_WEAK_SECTORS.get() {
+            return Err(io::Error::from_raw_os_error(EIO));
+        }
         self.0.read_at(at, into)
     }
 

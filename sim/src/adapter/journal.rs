@@ -18,7 +18,7 @@ use kv::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::disk::SimDisk;
+use super::disk::{SimDisk, with_weak_sectors};
 
 /// The journal settings and disk faults of a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,7 +104,10 @@ pub fn open(
 ) -> Result<Opened<Entry>, Unopened<Entry>> {
     let settings = spec.settings();
     let mut entries = Vec::new();
-    let opened = Log::open(SimDisk(disk), settings, u64::from(node), |entry| entries.push(entry));
+    // Recovery must give the same result when it has to retry its reads, as that of every third node does.
+    let opened = with_weak_sectors(node.is_multiple_of(3), || {
+        Log::open(SimDisk(disk), settings, u64::from(node), |entry| entries.push(entry))
+    });
     let log = match opened {
         Ok(log) => log,
         Err(error @ (Error::Disk { .. } | Error::Full { .. } | Error::Failed)) => {

@@ -277,13 +277,19 @@ impl Draft {
         let clients = Clients { count: 4, operations: 30, keys: 24, levels, kinds: (1, 1, 0) };
         let first = self.operations.len();
         self.add(&clients, random);
-        // Reads that start after the first purges find such records before anti-entropy does.
+        // Reads and scans between two rounds of anti-entropy meet such records.
         if random.random_bool(0.5) {
-            let readers =
-                Clients { count: 24, levels: vec![Level::Quorum], kinds: (0, 0, 1), ..clients };
-            let load_us = self.load_ms * 1_000;
-            for operation in self.add(&readers, random) {
-                operation.after_us = random.random_range(load_us / 3..load_us);
+            let (round_us, levels) = (self.load_ms * 500, vec![Level::Quorum]);
+            self.cluster.config.sync_every = Micros(round_us);
+            self.link.loss = 200;
+            self.cut_off(self.load_ms / 4, random);
+            for read in
+                self.add(&Clients { count: 60, levels, kinds: (0, 0, 1), ..clients }, random)
+            {
+                read.after_us = random.random_range(round_us..2 * round_us);
+                if random.random_bool(0.2) {
+                    read.action = Action::List(read.action.key().into());
+                }
             }
         }
         workload::colocate_keys(&mut self.operations[first..], 1.0, random);
@@ -342,7 +348,10 @@ impl Draft {
             self.cut_off(15 * period_ms, random);
         }
         if random.random_bool(0.2) {
-            self.cluster.config.pull_every = Micros::from_millis(400);
+            // The joiner dies while it pulls, and the operator leaves its eviction to the members.
+            let config = &mut self.cluster.config;
+            (config.pull_every, config.bounds.slots_pulled) = (Micros::from_millis(200), 4);
+            config.evict_after = Micros::from_millis(20 * period_ms);
             let kinds = [ChangeKind::Join, ChangeKind::KillJoiner];
             self.changes.extend(kinds.map(|kind| ChangeAsked { at_ms: 0, kind }));
         }

@@ -144,10 +144,55 @@ fn single_event_scenarios() -> Vec<(&'static str, TunedScenario)> {
     ]
 }
 
+/// Returns scenarios of batches and of conditional commands, in which all clients use one coordinator.
+fn contended_scenarios() -> Vec<(&'static str, TunedScenario)> {
+    let at_one_node = |later: fn(String) -> Action| {
+        let mut scenario = small_cluster(later);
+        scenario.operations.iter_mut().for_each(|operation| operation.node = 1);
+        scenario.cluster.tuning.scheduling.batch_us = 2_000;
+        scenario
+    };
+    let writes = |max_hints| {
+        let mut scenario = at_one_node(|key| Action::Put(key, "second".into(), Level::Quorum));
+        scenario.cluster.config.max_hints = max_hints;
+        scenario.faults.push(Fault {
+            at_ms: EVENT_AT_MS,
+            for_ms: 5_000,
+            kind: FaultKind::Crash(vec![2]),
+        });
+        scenario
+    };
+    let counters = |change: Option<ChangeKind>, fault: Option<FaultKind>| {
+        let mut scenario = at_one_node(|name| {
+            let key = format!("conditional:{}", &name[name.len() - 1..]);
+            Action::Put(key, format!("incr {name}"), Level::Quorum)
+        });
+        // The first command enables conditional writes.
+        scenario.operations[0].action =
+            Action::Put("conditional:first".into(), "incr".into(), Level::Quorum);
+        scenario.cluster.config.gc_grace = Micros(0);
+        let knobs = [("MAX_BATCH_COMMANDS".into(), 2), ("MAX_PAGE_REGISTERS".into(), 1)];
+        scenario.cluster.tuning.knobs.extend(knobs);
+        let at_ms = EVENT_AT_MS + 400;
+        scenario.changes.extend(change.map(|kind| ChangeAsked { at_ms, kind }));
+        scenario.faults.extend(fault.map(|kind| Fault { at_ms, for_ms: 5_000, kind }));
+        scenario
+    };
+    vec![
+        ("batched reads", at_one_node(|key| Action::Get(key, Level::Quorum))),
+        ("batched writes without hints", writes(0)),
+        ("batched writes with one hint", writes(1)),
+        ("counters", counters(None, None)),
+        ("counters and a join", counters(Some(ChangeKind::Join), None)),
+        ("counters and a leave", counters(Some(ChangeKind::Leave(2)), None)),
+        ("counters and a pause", counters(None, Some(FaultKind::Pause(2)))),
+    ]
+}
+
 #[test]
 fn single_event_costs_match_baseline() {
     let mut all = Counts::new();
-    for (name, scenario) in single_event_scenarios() {
+    for (name, scenario) in single_event_scenarios().into_iter().chain(contended_scenarios()) {
         let (verdict, counts) = run_counting_messages(&scenario, EVENT_AT_MS * 1_000);
         assert!(verdict.violation.is_none(), "{name}: {:?}", verdict.violation);
         let notes =

@@ -27,7 +27,7 @@ impl Run<'_> {
         let restart = |id| {
             let mut settings = self.cluster.take(id);
             settings.node.gc_grace = Micros::from_millis(200);
-            (settings.default_read, settings.default_write) = (Level::Quorum, Level::All);
+            (settings.default_read, settings.default_write) = (Level::Quorum, Level::Quorum);
             DrillProcess::start(&self.network, id, settings, Options::default())
         };
         let _processes: Vec<_> = nodes.clone().map(restart).collect();
