@@ -37,7 +37,7 @@ cp "target/fuzz/$(rustc --print host-tuple)/release/$target" "$scratch/fuzzer"
 fuzzer() {
     mkdir corpus
     [[ $target == raft ]] || cp "$root/fuzz/corpus/$target"/?? corpus
-    "$scratch/fuzzer" corpus -seed=1 -max_len=264 -entropic=0 -print_funcs=0
+    "$scratch/fuzzer" corpus -seed=1 -max_len=264 -len_control=0 -entropic=0 -print_funcs=0
 }
 
 # Repeats the default sweep with new seeds. A second process may overrun the limit, and is then not counted.

@@ -390,7 +390,7 @@ const STANDALONE: &[Entry] = &[
     entry("cargo verify --fuzz cluster --seconds 600", &[], Expect::Skip, "it needs cargo-fuzz"),
     entry("cargo fuzz init --target counter", &[], Expect::Skip, "it needs cargo-fuzz"),
     entry(
-        "cargo fuzz run --sanitizer none --no-trace-compares counter -- -entropic=0 -max_total_time=60",
+        "cargo fuzz run --sanitizer none --no-trace-compares counter -- -entropic=0 -len_control=0 -max_len=264 -max_total_time=60",
         &[],
         Expect::Skip,
         "it needs cargo-fuzz; the tutorial's tests run its body",

@@ -18,9 +18,9 @@ use crate::{
 
 /// The targets that need `--cfg madsim`.
 const SIMULATED: [&str; 3] = ["cluster", "raft", "scenario"];
-/// The options of the targets that decode plans, which ignore longer inputs. A run has so many features that the entropic
-/// schedule would take most of the time.
-const PLAN_OPTIONS: [&str; 2] = ["-max_len=264", "-entropic=0"];
+/// The options of the targets that decode plans, which ignore longer inputs. Their runs are too slow to wait for the length
+/// limit to grow, and have so many features that the entropic schedule would take most of the time.
+const PLAN_OPTIONS: [&str; 3] = ["-max_len=264", "-len_control=0", "-entropic=0"];
 /// The number of status lines that a run prints.
 const STATUS_LINES: u32 = 10;
 
