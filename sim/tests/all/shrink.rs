@@ -121,7 +121,9 @@ fn shrunk_trace_fits_a_screen() {
         let run = |scenario: &TunedScenario, keep_text| {
             let mut verdict = run_caught(scenario, keep_text);
             if verdict.tally.count(Topic::Event, event) > 0 {
-                let key = scenario.operations[0].action.key();
+                let mut actions = scenario.operations.iter().map(|operation| &operation.action);
+                let weak_read = actions.find(|action| matches!(action, Action::Get(_, Level::One)));
+                let key = weak_read.unwrap_or(&scenario.operations[0].action).key();
                 verdict.violation =
                     Some(Violation::new("not promised", event.to_string()).about(key));
             }
