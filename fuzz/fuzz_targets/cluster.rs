@@ -2,8 +2,8 @@
 //! Implemented in `sim::commands::fuzz`, where stable Rust replays the corpus. Simulations are built with `--cfg
 //! madsim`: `RUSTFLAGS='--cfg madsim' cargo fuzz run cluster`.
 
-/// Runs make many small allocations.
-#[cfg(madsim)]
+/// Runs make many small allocations. `sim` sets the allocator in any other build.
+#[cfg(all(madsim, fuzzing))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
