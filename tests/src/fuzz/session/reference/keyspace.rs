@@ -20,7 +20,7 @@ pub struct Entry {
     expiry: Option<i64>,
 }
 
-/// What has happened to a key so far. WATCH compares two of these.
+/// The modification state of a key. WATCH compares two of these.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub struct History {
     /// Its writes and expiries.
