@@ -41,7 +41,7 @@ pub(crate) fn recheck<S: Judged>(
     }
     let difference = (0..ATTEMPTS).find_map(|_| first_difference(&fresh(true).2?, &fresh(true).2?));
     let difference = difference.unwrap_or_else(|| "further runs did not show where".into());
-    let explanation = format!("two runs of this seed differ: {difference}\n{CAUSES}");
+    let explanation = format!("two runs of the same scenario differ: {difference}\n{CAUSES}");
     Some(match violation {
         None => Violation::new(DETERMINISM, explanation),
         Some(mut violation) => {

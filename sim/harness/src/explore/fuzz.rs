@@ -19,7 +19,10 @@ use crate::{
         scenario::{Action, Operation, Setup, Wanted, Wish},
     },
     run::{Verdict, property::Judged},
-    util::{panics::quiet_this_thread, random::Random},
+    util::{
+        panics::{add_panic_location, quiet_this_thread},
+        random::Random,
+    },
 };
 
 /// The maximum number of edits in an input. Further bytes are ignored.
@@ -198,7 +201,10 @@ pub fn check<S: Judged>(
         caught(|| run(keep_text))
     };
     let first = || {
-        let verdict = run(false);
+        let mut verdict = run(false);
+        if let Some(violation) = &mut verdict.violation {
+            add_panic_location(&mut violation.what);
+        }
         (verdict.hash, verdict.violation)
     };
     // A fresh thread, so that the run does not depend on earlier ones.

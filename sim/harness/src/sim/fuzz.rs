@@ -15,7 +15,10 @@ use crate::{
         interface::Node,
         workload::{Call, Cluster, Plan},
     },
-    util::{panics::quiet_this_thread, random::Random},
+    util::{
+        panics::{add_panic_location, quiet_this_thread},
+        random::Random,
+    },
 };
 
 /// Fuzzing, with the cargo feature `fuzz`.
@@ -55,12 +58,14 @@ impl<N: Node> Sim<N> {
             match fuzz::check(&input, |keep_text| runner.run(plan.clone(), None, keep_text)) {
                 None => Ok(()),
                 Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
-                Some(violation) => Err(sim.minimize(
-                    runner,
-                    &runner.pinned(&plan),
-                    &violation,
-                    &sim.output.scratch(),
-                )),
+                Some(violation) => {
+                    let (plan, directory) = (runner.pinned(&plan), sim.output.scratch());
+                    let mut failure = sim.minimize(runner, &plan, &violation, &directory);
+                    add_panic_location(
+                        failure.story.as_mut().unwrap_or(&mut failure.violation.what),
+                    );
+                    Err(failure)
+                }
             }
         })
     }

@@ -74,6 +74,8 @@ fn fuzzer_injects_only_the_enabled_faults_and_its_failures_replay() {
     ] {
         let failure = fuzz(&sim).unwrap_err();
         assert_eq!(failure.violation.property, property, "{failure}");
+        let has_location = failure.to_string().contains(&format!("The panic is at {}:", file!()));
+        assert_eq!(has_location, property == "invariant", "{failure}");
         assert!(
             failure.report.unwrap().exists() && failure.replay.unwrap().ends_with(" cargo test")
         );
