@@ -78,11 +78,13 @@ impl Properties<(&Evidence, &[Done])> for Guarantee {
             }
             Self::ScanCompleteness => scan_completeness::check(history, &evidence.written, tally),
             Self::ConditionalWrites => conditional::check_history(all),
-            // These are checked after each step, or only on full servers.
+            // These are checked after each step, with the run's plan, or only on full servers.
             Self::MonotonicReplica
             | Self::SafeReconfiguration
             | Self::Expiry
-            | Self::PipelineOrder => Ok(()),
+            | Self::PipelineOrder
+            | Self::SlowMinority
+            | Self::BoundedResends => Ok(()),
         }
     }
 }

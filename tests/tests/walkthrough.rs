@@ -697,6 +697,12 @@ const BENCHMARKS: &[Entry] = &[
         DEBUG,
     ),
     entry(
+        "cargo run --release -p kv --example bench -- valkey",
+        &["example bench valkey --quick"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
+    entry(
         "cargo run --release -p kv --example bench -- security",
         &["example bench security --quick"],
         Expect::Exits(0),
@@ -823,8 +829,9 @@ const BENCHMARKS: &[Entry] = &[
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Benchmarks that need redis-server and redis-benchmark.
-const NEED_REDIS: [&str; 8] = [
+const NEED_REDIS: [&str; 9] = [
     "-- conditional",
+    "-- valkey",
     "-- replicated",
     "-- redis",
     "-- security",

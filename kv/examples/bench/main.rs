@@ -35,6 +35,8 @@ enum Benchmark {
     Throughput(suites::throughput::Options),
     /// One node against redis-server, under redis-benchmark
     Redis(suites::redis::Options),
+    /// One node against valkey-server: counters and large values
+    Valkey(suites::valkey::Options),
     /// The cost of a user, and TLS against redis-server with TLS
     Security(suites::security::Options),
     /// The cost of scraping metrics every second
@@ -70,6 +72,7 @@ fn main() -> support::Result<()> {
     match cli.benchmark.unwrap_or(Benchmark::Throughput(cli.throughput)) {
         Benchmark::Throughput(options) => suites::throughput::run(options),
         Benchmark::Redis(options) => suites::redis::run(options),
+        Benchmark::Valkey(options) => suites::valkey::run(&options),
         Benchmark::Security(options) => suites::security::run(&options),
         Benchmark::Metrics(options) => suites::metrics::run(&options),
         Benchmark::Memory(options) => suites::memory::run(options),

@@ -15,7 +15,7 @@ use super::{
     disk_faults,
     fault_budget::is_fair,
     focus::{Clients, Draft},
-    journal, ring_changes,
+    journal, ring_changes, slow_member,
 };
 use crate::{
     compat::conditional_key,
@@ -51,6 +51,9 @@ enum Feature {
 
 /// Generates the dense scenario of a seed.
 pub fn scenario(seed: u64) -> TunedScenario {
+    if Random::new(seed, "has a slow member").random_bool(0.03) {
+        return slow_member::scenario(seed);
+    }
     let random = &mut Random::new(seed, "dense scenario");
     let draw = || {
         let (enabled, mut draft) =

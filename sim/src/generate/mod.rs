@@ -13,6 +13,7 @@ pub(crate) mod fuzz;
 mod incidents;
 pub(crate) mod keys;
 pub(super) mod simplify;
+pub(crate) mod slow_member;
 pub(crate) mod tuning;
 mod workload;
 

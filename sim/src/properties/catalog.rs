@@ -35,6 +35,8 @@ pub enum Guarantee {
     Expiry,
     ScanCompleteness,
     ConditionalWrites,
+    SlowMinority,
+    BoundedResends,
 }
 
 impl Guarantee {

@@ -13,6 +13,7 @@ pub mod no_resurrection;
 pub(crate) mod observations;
 pub mod read_validity;
 pub mod scan_completeness;
+pub(crate) mod slow_minority;
 pub mod unique_versions;
 
 use strum::{IntoStaticStr, VariantArray};

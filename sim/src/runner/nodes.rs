@@ -5,7 +5,7 @@ use harness::{run::Run, sweep::caught};
 use kv::core::message::Message;
 
 use crate::{
-    properties::catalog::counted,
+    properties::{catalog::counted, slow_minority},
     scenario::{Plan, Scenario, TunedScenario, untuned},
     system::{
         Store, Verdict,
@@ -36,7 +36,10 @@ fn run_with(plan: &Plan, keep_text: bool, prepare: impl FnOnce(&mut Run<'_, Stor
         run.tune(plan.cluster.tuning.scheduling);
         run.operator_mut().tune(plan);
         prepare(&mut run);
-        drive(base, run)
+        let mut verdict = drive(base, run);
+        verdict.violation =
+            verdict.violation.or_else(|| slow_minority::check(plan, &verdict.history).err());
+        verdict
     };
     plan.cluster.tuning.with_knobs(|| counted(run))
 }
@@ -88,4 +91,46 @@ fn drive(scenario: &Scenario, mut run: Run<'_, Store>) -> Verdict {
         }
         run.close()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use harness::{
+        fault::FaultKind,
+        plan::{PlannedFault, PlannedKind},
+    };
+
+    use super::*;
+    use crate::{generate::slow_member, properties::catalog::Guarantee};
+
+    #[test]
+    fn slow_member_does_not_slow_the_others_under_any_gray_failure() {
+        for seed in 0..8 {
+            let mut scenario = slow_member::scenario(seed);
+            let fault = scenario.faults.remove(0);
+            let node = fault.kind.nodes()[0];
+            let others = Vec::from_iter((1..=scenario.cluster.nodes).filter(|it| *it != node));
+            for kind in [
+                FaultKind::Slow(node, 2_000 << seed).into(),
+                FaultKind::SlowDisk(node, 2_000 << seed).into(),
+                FaultKind::Pause(node).into(),
+                PlannedKind::StalledFsync(node),
+                PlannedKind::Clog(vec![node], others.clone()),
+                PlannedKind::Clog(others.clone(), vec![node]),
+            ] {
+                let fault =
+                    PlannedFault::new(fault.at_ms * 1_000, fault.for_ms * 1_000, kind.clone());
+                let verdict = run_plan(&Plan::from(scenario.clone()).with_fault(fault), false);
+                assert!(
+                    verdict.violation.is_none(),
+                    "seed {seed}, {kind:?}: {:?}",
+                    verdict.violation
+                );
+                assert!(
+                    Guarantee::SlowMinority.checks(&verdict.tally) > 0,
+                    "seed {seed}, {kind:?}"
+                );
+            }
+        }
+    }
 }

@@ -210,6 +210,9 @@ pub enum Drill {
     /// All members but this one are lost, and evicted without consensus.
     #[strum(serialize = "forced eviction")]
     ForcedEviction(u32),
+    /// A member's client runs transactions on a key that other clients keep incrementing.
+    #[strum(serialize = "hot key")]
+    HotKey(u32),
 }
 
 impl Drill {
@@ -217,6 +220,7 @@ impl Drill {
     pub fn node(self) -> u32 {
         let (Self::ClonedDisk { node, .. }
         | Self::FullMemory(node)
+        | Self::HotKey(node)
         | Self::ClockSkew(node)
         | Self::ClientLimits(node)
         | Self::AbandonedRequests(node)

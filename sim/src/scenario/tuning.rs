@@ -189,7 +189,7 @@ impl Tuning {
 
     fn check_server_faults(&self) -> Sense {
         if let Some(Upgrade { from_protocol, step_ms, .. }) = self.upgrade {
-            within("cluster.tuning.upgrade.from_protocol", from_protocol, 16..=19)?;
+            within("cluster.tuning.upgrade.from_protocol", from_protocol, 16..=20)?;
             within("cluster.tuning.upgrade.step_ms", step_ms, 1..=60_000)?;
         }
         if let Some(MovedAddress { at_ms, for_ms, .. }) = self.moved_address {

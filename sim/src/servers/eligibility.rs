@@ -55,7 +55,7 @@ pub fn durability_delay(scenario: &TunedScenario) -> Option<Duration> {
 pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
     let random = &mut Random::new(scenario.seed, "drill");
     let node = random.random_range(1..=scenario.cluster.nodes);
-    let drill = match random.random_range(0..12_u32) {
+    let drill = match random.random_range(0..13_u32) {
         0 => Drill::FullMemory(node),
         1 => Drill::ClockSkew(node),
         2 => Drill::ClientLimits(node),
@@ -65,6 +65,7 @@ pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
         6 | 7 => Drill::AddressChange { node, moves_all: random.random_bool(0.5) },
         8 => Drill::Restore(node),
         9 => Drill::ForcedEviction(node),
+        12 => Drill::HotKey(node),
         _ => Drill::ClonedDisk {
             node,
             while_running: random.random_bool(0.5),
@@ -85,7 +86,9 @@ pub fn is_possible(drill: Drill, scenario: &TunedScenario) -> bool {
         {
             return false;
         }
+        Drill::HotKey(_) if cluster.tuning.upgrade.is_some() => return false,
         Drill::FullMemory(_)
+        | Drill::HotKey(_)
         | Drill::ClientLimits(_)
         | Drill::AccessControl(_)
         | Drill::Restore(_) => 1,

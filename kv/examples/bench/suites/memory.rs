@@ -27,6 +27,9 @@ pub struct Options {
     /// Seconds between the last delete and the last measurement.
     #[arg(long, default_value_t = 5)]
     wait: u64,
+    /// The server to compare with.
+    #[arg(long, default_value = "redis-server", value_parser = ["redis-server", "valkey-server"])]
+    against: String,
 }
 
 /// Resident bytes of a server: empty, with idle connections, with all records, and after deleting them.
@@ -66,23 +69,24 @@ fn measure(server: &Server, options: &Options) -> Result<Measurement> {
 }
 
 pub fn run(options: Options) -> Result<()> {
-    require("redis-server", "redis-server")?;
+    require(&options.against, &options.against)?;
     raise_file_limit(u64::from(options.connections) + 100)?;
     let [client, peer, redis] = free_ports()?;
     let mut orrery = Command::new(binary()?);
     orrery.args(["serve", "--in-memory", "--client", &format!("127.0.0.1:{client}")]);
     // Purge tombstones after a second instead of a day.
     orrery.args(["--peer", &format!("127.0.0.1:{peer}"), "--gc-grace", "1"]);
-    let mut baseline = Command::new("redis-server");
+    let mut baseline = Command::new(&options.against);
     baseline.args(["--port", &redis.to_string(), "--save", "", "--appendonly", "no"]);
     baseline.args(["--maxclients", &(options.connections + 100).to_string()]);
     let orrery = measure(&Server::start("orrery", orrery, client)?, &options)?;
-    let baseline = measure(&Server::start("redis-server", baseline, redis)?, &options)?;
+    let baseline = measure(&Server::start(&options.against, baseline, redis)?, &options)?;
 
     let mut out = io::stdout();
     let (records, connections) = (options.records, options.connections);
     writeln!(out, "{connections} idle connections, then {records} records of 16 and 100 bytes")?;
-    writeln!(out, "{:<28} {:>9} {:>9} {:>9}", "", "orrery", "redis", "ratio")?;
+    let other = options.against.trim_end_matches("-server");
+    writeln!(out, "{:<28} {:>9} {other:>9} {:>9}", "", "orrery", "ratio")?;
     let record_count = f64::from(options.records);
     let rows: [(&str, Figure, f64); 6] = [
         ("MB, empty", |usage| usage.empty, 1e6),
@@ -102,6 +106,6 @@ pub fn run(options: Options) -> Result<()> {
         writeln!(out, "{name:<28} {shown:>9.1} {redis:>9.1} {:>9.2}", orrery / baseline)?;
     }
     let ratio = orrery.deleted as f64 / baseline.full as f64;
-    writeln!(out, "orrery after deletes / redis-server with all records: {ratio:.2}")?;
+    writeln!(out, "orrery after deletes / {} with all records: {ratio:.2}", options.against)?;
     Ok(())
 }

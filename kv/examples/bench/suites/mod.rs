@@ -14,3 +14,4 @@ pub mod redis;
 pub mod replicated;
 pub mod security;
 pub mod throughput;
+pub mod valkey;

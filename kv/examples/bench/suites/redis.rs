@@ -67,9 +67,15 @@ pub(super) struct Test {
     pipeline: u32,
     /// Number of keys. `None` means a single key.
     keys: Option<u32>,
+    /// Value size in bytes.
+    value: usize,
 }
 
 impl Test {
+    pub(super) fn with_value(self, value: usize) -> Self {
+        Self { value, ..self }
+    }
+
     pub(super) fn label(self) -> String {
         let keys = self.keys.map(|keys| format!(" -r {keys}")).unwrap_or_default();
         format!("{} -P {}{keys}", self.name, self.pipeline)
@@ -104,7 +110,7 @@ pub(super) fn measure(
     let before = server.cpu_us()?;
     let mut command = Command::new("redis-benchmark");
     command.args(["-p", &server.port().to_string(), "-t", test.name, "--csv"]).args(flags);
-    command.args(["-P", &test.pipeline.to_string(), "-d", &VALUE.to_string()]);
+    command.args(["-P", &test.pipeline.to_string(), "-d", &test.value.to_string()]);
     command.args(["-n", &operations.to_string()]);
     command.args(test.keys.iter().flat_map(|keys| ["-r".into(), keys.to_string()]));
     let output = command.output()?;
@@ -233,7 +239,7 @@ pub fn run(options: Options) -> Result<()> {
 }
 
 pub(super) const fn test(name: &'static str, pipeline: u32, keys: Option<u32>) -> Test {
-    Test { name, pipeline, keys }
+    Test { name, pipeline, keys, value: VALUE }
 }
 
 /// Ordered by number of keys, because a test's keys remain for the next test.

@@ -12,11 +12,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     pairs::{self, PIPELINE},
     redis::{VALUE, fill, measure, test},
+    valkey::{VALKEY, has_valkey},
 };
 use crate::support::{
     Result, Server, binary,
     load::{self, Batch},
-    require, require_or_skip,
+    require,
 };
 
 #[derive(Args)]
@@ -47,8 +48,6 @@ enum Part {
     Keys,
 }
 
-const VALKEY: &str = "valkey-server";
-
 /// The settings of all parts.
 struct Suite<'a> {
     pairs: &'a pairs::Options,
@@ -65,8 +64,7 @@ pub fn run(Options { parts, pairs, workers }: &Options) -> Result<()> {
     pairs.print_heading(&format!("QUORUM, R = 3, workers per node: {workers}"))?;
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         match part {
-            Part::Memory | Part::Disk | Part::Wait
-                if !require_or_skip(VALKEY, "conda install -c conda-forge valkey-server")? => {}
+            Part::Memory | Part::Disk | Part::Wait if !has_valkey()? => {}
             Part::Memory => suite.memory()?,
             Part::Disk => suite.disk()?,
             Part::Wait => suite.wait()?,

@@ -23,7 +23,10 @@ use crate::core::{
 /// | 18 | links from a member at a new address; `Vitals` with each status; `RingSettings` in a join request |
 /// | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
 /// | 20 | fetches: batched reads from a coordinator that is not a replica |
-pub(crate) const NEWEST_PROTOCOL: u16 = 20;
+/// | 21 | latency probes; split batches of conditional commands; acknowledged bytes; the largest record with each status |
+pub(crate) const NEWEST_PROTOCOL: u16 = 21;
+/// The version that added flow control, latency probes and split batches.
+pub(crate) const WITH_FLOW_CONTROL: u16 = 21;
 /// The bytes to reserve for a short tagged message.
 const TYPICAL_MESSAGE_BYTES: usize = 32;
 
@@ -47,6 +50,8 @@ pub enum Payload<'a> {
     Batch(EncodedBatch<'a>),
     /// Replica to coordinator: the answers to a batch.
     BatchAck(EncodedBatchAck<'a>),
+    /// Between register machines: a probe of a member's latency, or its answer.
+    Latency(Encoded<'a>),
 }
 
 /// The byte that identifies each tagged message.
@@ -58,6 +63,7 @@ pub(crate) enum MessageTag {
     Script = 2,
     Batch = 3,
     BatchAck = 4,
+    Latency = 5,
 }
 
 /// The content of a tagged message, which is decoded on demand.
@@ -84,6 +90,7 @@ impl Body {
                 None => Payload::Swim(bytes),
                 Some((MessageTag::Register, content)) => Payload::Register(Encoded(content)),
                 Some((MessageTag::Script, content)) => Payload::Script(Encoded(content)),
+                Some((MessageTag::Latency, content)) => Payload::Latency(Encoded(content)),
                 Some((MessageTag::Batch, content)) => Payload::Batch(EncodedBatch(content)),
                 Some((MessageTag::BatchAck, content)) => {
                     Payload::BatchAck(EncodedBatchAck(content))
@@ -102,6 +109,7 @@ impl Body {
             Payload::Register(_) | Payload::Script(_) | Payload::BatchAck(_) => 19,
             // Protocol 19 has batches, but no fetches in them.
             Payload::Batch(_) => 20,
+            Payload::Latency(_) => WITH_FLOW_CONTROL,
         }
     }
 

@@ -7,7 +7,7 @@ mod journal;
 mod message;
 
 #[cfg(feature = "server")]
-pub(crate) use self::message::NEWEST_PROTOCOL;
+pub(crate) use self::message::{NEWEST_PROTOCOL, WITH_FLOW_CONTROL};
 pub(crate) use self::{journal::ItemTag, message::MessageTag};
 pub use self::{
     journal::{EncodedItem, JournalItem},

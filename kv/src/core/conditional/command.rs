@@ -86,8 +86,9 @@ impl Command {
         (is_written.then_some(Record { version: next, value }), reply)
     }
 
-    /// Returns the size of the key, plus the weight of the operations.
-    pub(super) fn weight(&self, limits: &Limits) -> usize {
+    /// Returns the size of the key, plus the weight of the operations on a value of this length.
+    pub(super) fn weight(&self, value: usize) -> usize {
+        let limits = &Limits { value, ..Limits::MAX };
         let operations =
             self.operations.iter().map(|operation| size_of::<u64>() + operation.weight(limits));
         self.key.as_bytes().len() + operations.sum::<usize>()

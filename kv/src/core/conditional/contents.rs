@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Command;
+use super::{command::Command, operation::max_value_bytes};
 use crate::core::{
     env::Reply,
     record::{MAX_STEP, Record, Version},
@@ -20,6 +20,9 @@ pub(super) const BATCH_LIFETIME: Micros = Micros::from_millis(5_000);
 
 /// Replies beyond this size are not kept in the register. A batch that is submitted again then times out.
 const MAX_KEPT_REPLY_BYTES: usize = 8 * 1024;
+/// A batch is split once its results or replies reach this size. Coordinators of earlier releases need every reply, and their
+/// batches stay below it.
+const SPLIT_BATCH_BYTES: usize = 512 * 1024;
 /// The approximate size of a reply or a pending record, without its bytes.
 const ITEM_OVERHEAD_BYTES: usize = 16;
 
@@ -30,7 +33,8 @@ pub struct Process {
     pub incarnation: Incarnation,
 }
 
-/// Commands of one coordinator on keys of one slot. They run together, in order, at most once.
+/// Commands of one coordinator on keys of one slot. They run together, in order, at most once. If their values are
+/// too large for one message, only the first ones run, and the batch has fewer replies than commands.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Batch {
     pub coordinator: Process,
@@ -151,21 +155,30 @@ impl Contents {
         if !records.all(|record| at.may_follow(record.version, read_at)) {
             return None;
         }
-        let mut changed = BTreeSet::new();
-        let run = |command: &Command| {
+        let (mut changed, mut size) = (BTreeSet::new(), BatchSize::default());
+        let mut replies = Vec::with_capacity(batch.commands.len());
+        for command in &batch.commands {
+            if !size.has_room_for(command, &at.limits) {
+                break;
+            }
             let (key, current) = (&command.key, newest(&self.pending, &command.key));
             // A batch leaves one result for each key.
             let own = current.as_ref().filter(|_| changed.contains(key));
             let next = own.map_or_else(|| at.version_after(current.as_ref()), |it| it.version);
-            let (result, reply) =
-                command.admits(current.as_ref()).then(|| command.run(current, next, &at.limits))?;
+            let before = value_bytes(current.as_ref());
+            if !command.admits(current.as_ref()) {
+                size.add_conflict(before);
+                replies.push(None);
+                continue;
+            }
+            let (result, reply) = command.run(current, next, &at.limits);
+            size.add(command, before.max(value_bytes(result.as_ref())), &at.limits);
             if let Some(result) = result {
                 changed.insert(key.clone());
                 self.pending.insert(key.clone(), result);
             }
-            Some(reply)
-        };
-        let replies: Vec<_> = batch.commands.iter().map(run).collect();
+            replies.push(Some(reply));
+        }
         // A conflict names the record that the batch leaves, because the ones before it share its version.
         let conflict = |command: &Command| Reply::Found(newest(&self.pending, &command.key));
         let replies = replies.into_iter().zip(&batch.commands);
@@ -178,20 +191,55 @@ impl Contents {
     }
 }
 
+/// The size of what a batch has produced so far, in bytes.
+#[derive(Default)]
+struct BatchSize {
+    bytes: usize,
+    /// The reply to each conflict has the value that the batch leaves, which is at most the largest so far.
+    conflicts: usize,
+    largest_value: usize,
+}
+
+impl BatchSize {
+    fn has_room_for(&self, command: &Command, limits: &Limits) -> bool {
+        let growth = command.operations.iter().map(|operation| operation.growth(limits));
+        let largest = (self.largest_value + growth.sum::<usize>()).min(max_value_bytes(limits));
+        self.bytes + self.conflicts * largest < knob!(SPLIT_BATCH_BYTES)
+    }
+
+    fn add(&mut self, command: &Command, value_bytes: usize, limits: &Limits) {
+        self.bytes += command.weight(value_bytes.min(limits.value)).max(value_bytes);
+        self.largest_value = self.largest_value.max(value_bytes);
+    }
+
+    fn add_conflict(&mut self, value_bytes: usize) {
+        self.conflicts += 1;
+        self.largest_value = self.largest_value.max(value_bytes);
+    }
+}
+
+fn value_bytes(record: Option<&Record>) -> usize {
+    record.and_then(|record| record.value.as_ref()).map_or(0, |value| value.as_bytes().len())
+}
+
 fn size_of_replies(replies: &[Reply]) -> usize {
-    let value_bytes = |reply: &Reply| match reply {
-        Reply::Found(Some(Record { value: Some(value), .. })) => value.as_bytes().len(),
-        Reply::Found(_) | Reply::Written(_) | Reply::Listed(..) | Reply::Failed(_) => 0,
+    let bytes = |reply: &Reply| match reply {
+        Reply::Found(record) => value_bytes(record.as_ref()),
+        Reply::Written(_) | Reply::Listed(..) | Reply::Failed(_) => 0,
     };
-    replies.iter().map(|reply| ITEM_OVERHEAD_BYTES + value_bytes(reply)).sum()
+    replies.iter().map(|reply| ITEM_OVERHEAD_BYTES + bytes(reply)).sum()
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{command::Mode, operation::Operation},
+        super::{
+            command::{Mode, Snapshot},
+            operation::Operation,
+        },
         *,
     };
+    use crate::core::types::Value;
 
     fn circumstances() -> Circumstances {
         Circumstances {
@@ -211,6 +259,34 @@ mod tests {
         };
         assert!(may_follow(MAX_STEP / 2, 0) && !may_follow(MAX_STEP / 2 + 1, 0));
         assert!(may_follow(MAX_STEP, 1_000_000) && !may_follow(MAX_STEP, 999_999));
+    }
+
+    /// Returns the number of commands that run on a value of this length.
+    fn commands_run(commands: Vec<(Operation, Mode)>, length: usize) -> usize {
+        let key = Key::trusted("k");
+        let command =
+            |(operation, mode)| Command { key: key.clone(), operations: [operation].into(), mode };
+        let coordinator = Process { node: NodeId(1), incarnation: Incarnation(1) };
+        let commands = commands.into_iter().map(command).collect();
+        let value = Some(Value::trusted(&"1".repeat(length)));
+        let read = [(key, Record { version: Version::first_step(Timestamp(1)), value })].into();
+        let at = Circumstances { limits: Limits::MAX, ..circumstances() };
+        let batch = Batch { coordinator, id: Timestamp(1), commands };
+        Contents::default().run(&batch, (&read, Timestamp(1)), &at).unwrap().len()
+    }
+
+    #[test]
+    fn batch_is_split_by_the_size_of_its_values_and_not_by_their_limit() {
+        let increments = || vec![(Operation::Increment(1), Mode::Value); 200];
+        assert_eq!(commands_run(increments(), 1), 200);
+        assert_eq!(commands_run(increments(), 200 * 1024), 3);
+    }
+
+    #[test]
+    fn batch_is_split_before_a_write_that_would_enlarge_the_replies_to_conflicts() {
+        let mut commands = vec![(Operation::Read, Mode::Guarded(Snapshot::of(None))); 100];
+        commands.push((Operation::Overwrite(100_000, Value::trusted("1").into()), Mode::Presence));
+        assert_eq!(commands_run(commands, 1), 100);
     }
 
     #[test]

@@ -1,14 +1,14 @@
 //! The coordinator role: batches the commands of a slot, and submits each batch until it is answered or times out.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{cmp::Reverse, collections::VecDeque, mem, slice, sync::Arc};
 
 use super::{
-    command::Command,
+    command::{Command, Mode},
     contents::Batch,
     env::RegisterEnv,
     message::RegisterBody,
     operation::max_value_bytes,
-    state::{Backoff, Registers, Submission, elapsed, max_message_bytes},
+    state::{Backoff, QueuedCommand, Registers, Submission, client_of, elapsed, max_message_bytes},
 };
 use crate::core::{
     env::{Event, Failure, Reply},
@@ -38,11 +38,51 @@ impl Registers {
             return env.answer(id, Reply::Failed(Failure::Clock(error)));
         }
         self.in_flight += 1;
-        let (slot, queued) =
-            (self.ring.slot_of(command.key.as_bytes()), (id, command, env.uptime()));
+        let slot = self.ring.slot_of(command.key.as_bytes());
+        if self.client_turns.release_if_expired(slot, env.uptime()) {
+            self.enqueue_held(slot, None, env);
+        }
+        let holder = self.client_turns.holder(slot, slice::from_ref(&command));
+        let queued = (id, command, env.uptime());
+        match holder {
+            None => self.enqueue(slot, [queued], env),
+            Some(holder) if holder == client_of(id) => {
+                self.client_turns.release(slot);
+                self.enqueue_held(slot, Some(queued), env);
+            }
+            Some(_) => self.held.entry(slot).or_default().push(queued),
+        }
+    }
+
+    fn enqueue(
+        &mut self,
+        slot: Slot,
+        commands: impl IntoIterator<Item = QueuedCommand>,
+        env: &mut impl RegisterEnv,
+    ) {
         match self.submissions.get_mut(&slot) {
-            Some(submission) => submission.queued.push_back(queued),
-            None => self.submit_next(slot, [queued].into(), env),
+            Some(submission) => submission.queued.extend(commands),
+            None => self.submit_next(slot, commands.into_iter().collect(), env),
+        }
+    }
+
+    /// Queues the commands that have waited for a reservation, behind that of its holder.
+    fn enqueue_held(
+        &mut self,
+        slot: Slot,
+        first: Option<QueuedCommand>,
+        env: &mut impl RegisterEnv,
+    ) {
+        let held = self.held.remove(&slot).unwrap_or_default();
+        self.enqueue(slot, first.into_iter().chain(held), env);
+    }
+
+    /// Ends the reservations whose clients have not returned in time.
+    pub(super) fn expire_client_turns(&mut self, env: &mut impl RegisterEnv) {
+        for slot in Vec::from_iter(self.client_turns.reserved_slots()) {
+            if self.client_turns.release_if_expired(slot, env.uptime()) {
+                self.enqueue_held(slot, None, env);
+            }
         }
     }
 
@@ -50,44 +90,52 @@ impl Registers {
     fn submit_next(
         &mut self,
         slot: Slot,
-        mut queued: VecDeque<(RequestId, Command, Micros)>,
+        mut queued: VecDeque<QueuedCommand>,
         env: &mut impl RegisterEnv,
     ) {
-        let (mut requests, mut commands, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let limits = self.ring.limits();
+        if queued.is_empty() {
+            return;
+        }
+        let (proposer, limits) = (self.proposer_of(slot, env), self.ring.limits());
+        let (mut requests, mut commands, mut may_overflow) = (Vec::new(), Vec::new(), false);
+        let (mut bytes, mut max_result_bytes) = (0, 0);
         while commands.len() < knob!(MAX_BATCH_COMMANDS)
             && bytes < max_message_bytes()
-            && let Some((id, command, _)) = queued.pop_front()
+            && (max_result_bytes < max_message_bytes()
+                || may_overflow
+                || env.splits_batches(proposer))
+            && let Some((id, command, arrived_at)) = queued.pop_front()
         {
-            // Any command may leave a result of the largest size.
-            bytes += command.weight(&limits).max(max_value_bytes(&limits));
-            requests.push(id);
+            may_overflow = max_result_bytes >= max_message_bytes();
+            bytes += command.weight(0);
+            max_result_bytes += command.weight(limits.value).max(max_value_bytes(&limits));
+            requests.push((id, arrived_at));
             commands.push(command);
         }
-        if !commands.is_empty() {
-            env.count_register_event(Event::ConditionalBatchSubmitted, 1);
-            env.count_register_event(Event::ConditionalCommandSubmitted, commands.len());
-            self.last_batch_id = env.now().max(self.last_batch_id.successor());
-            let batch =
-                Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
-            let (since, resend) = (env.uptime(), self.backoff(&batch, env));
-            let turn = (self.proposer_of(slot, env), since);
-            let submission = Submission { batch, requests, since, turn, resend, queued };
-            self.submit(slot, &submission, env);
-            self.submissions.insert(slot, submission);
-        }
+        env.count_register_event(Event::ConditionalBatchSubmitted, 1);
+        env.count_register_event(Event::ConditionalCommandSubmitted, commands.len());
+        self.last_batch_id = env.now().max(self.last_batch_id.successor());
+        let batch =
+            Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
+        let (since, resend) = (env.uptime(), self.backoff(&batch, env));
+        let turn = (proposer, since);
+        let submission = Submission { batch, requests, may_overflow, since, turn, resend, queued };
+        self.submit(slot, &submission, env);
+        self.submissions.insert(slot, submission);
     }
 
     fn backoff(&self, batch: &Batch, env: &impl RegisterEnv) -> Backoff {
-        let bytes = batch.commands.iter().map(|command| command.weight(&self.ring.limits())).sum();
-        Backoff::new(&self.config, bytes, env)
+        Backoff::new(&self.config, batch.commands.iter().map(|it| it.weight(0)).sum(), env)
     }
 
     fn submit(&self, slot: Slot, submission: &Submission, env: &mut impl RegisterEnv) {
-        self.send(submission.turn.0, RegisterBody::Submit(slot, submission.batch.clone()), env);
+        let Submission { batch, turn: (proposer, _), may_overflow, .. } = submission;
+        if !may_overflow || env.splits_batches(*proposer) {
+            self.send(*proposer, RegisterBody::Submit(slot, batch.clone()), env);
+        }
     }
 
-    /// Replies to the commands of a batch, and submits the next one.
+    /// Replies to the commands of a batch that have run, and submits the next one.
     pub(super) fn on_answer(
         &mut self,
         slot: Slot,
@@ -95,10 +143,48 @@ impl Registers {
         replies: &[Reply],
         env: &mut impl RegisterEnv,
     ) {
-        let is_ours = |it: &Submission| it.batch.id == id && it.requests.len() == replies.len();
-        if self.submissions.get(&slot).is_some_and(is_ours) {
-            self.complete(slot, |index| replies[index].clone(), env);
+        let is_ours =
+            |it: &&mut Submission| it.batch.id == id && it.requests.len() >= replies.len();
+        let Some(Submission { batch, requests, queued, .. }) =
+            self.submissions.get_mut(&slot).filter(is_ours)
+        else {
+            return;
+        };
+        if replies.len() < requests.len() {
+            env.count_register_event(Event::ConditionalBatchSplit, 1);
+            let rest = requests.drain(replies.len()..).zip(&batch.commands[replies.len()..]);
+            rest.rev().for_each(|((id, at), command)| queued.push_front((id, command.clone(), at)));
+            self.drop_queued(slot, self.config.request_timeout, Failure::Unavailable, env);
         }
+        self.take_turns(slot, replies, env.uptime());
+        self.complete(slot, |index| replies[index].clone(), env);
+    }
+
+    /// Reserves a key for the client of a batch with the most conflicts, and holds the others' queued commands.
+    fn take_turns(&mut self, slot: Slot, replies: &[Reply], now: Micros) {
+        let Some(Submission { batch, requests, queued, .. }) = self.submissions.get_mut(&slot)
+        else {
+            return;
+        };
+        let clients = requests.iter().map(|(id, _)| client_of(*id));
+        let outcomes = clients.zip(batch.commands.iter().zip(replies));
+        let mut guarded =
+            Vec::from_iter(outcomes.filter(|(_, (it, _))| matches!(it.mode, Mode::Guarded(_))));
+        let turns = &mut self.client_turns;
+        guarded.sort_by_key(|(client, (it, _))| Reverse(turns.conflicts(&it.key, *client)));
+        for (client, outcome) in guarded {
+            turns.on_reply((slot, client), outcome, now);
+        }
+        if !turns.is_reserved(slot) {
+            return;
+        }
+        let must_wait = |(id, command, _): &QueuedCommand| {
+            turns.holder(slot, slice::from_ref(command)).is_some_and(|it| it != client_of(*id))
+        };
+        let (older, rest): (VecDeque<_>, _) = mem::take(queued).into_iter().partition(must_wait);
+        *queued = rest;
+        // The rest of a split batch precedes the commands that are held already.
+        self.held.entry(slot).or_default().splice(..0, older);
     }
 
     fn complete(&mut self, slot: Slot, reply: impl Fn(usize) -> Reply, env: &mut impl RegisterEnv) {
@@ -106,7 +192,7 @@ impl Registers {
             return;
         };
         self.in_flight -= requests.len();
-        requests.into_iter().enumerate().for_each(|(index, id)| env.answer(id, reply(index)));
+        requests.into_iter().enumerate().for_each(|(index, (id, _))| env.answer(id, reply(index)));
         self.submit_next(slot, queued, env);
     }
 
@@ -141,13 +227,17 @@ impl Registers {
 
     /// Fails all commands. Their clients may have given up during a pause, and written something newer since.
     pub(super) fn abandon_commands(&mut self, env: &mut impl RegisterEnv) {
+        for (id, ..) in mem::take(&mut self.held).into_values().flatten() {
+            self.in_flight -= 1;
+            env.answer(id, Reply::Failed(Failure::Paused));
+        }
         for slot in Vec::from_iter(self.submissions.keys().copied()) {
             self.drop_queued(slot, Micros(0), Failure::Paused, env);
             self.complete(slot, |_| Reply::Failed(Failure::Timeout), env);
         }
     }
 
-    /// Fails the commands of a slot that have waited this long for a batch. No other node has seen them.
+    /// Fails the commands of a slot that have waited this long for a batch. None of them has run, or can still run.
     fn drop_queued(
         &mut self,
         slot: Slot,

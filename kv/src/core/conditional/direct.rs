@@ -1,10 +1,14 @@
 //! The direct path: a slot's only replica runs a command in one step of its shard, without a round.
 
-use super::{command::Command, state::Registers};
+use super::{
+    command::Command,
+    state::{Registers, client_of},
+};
 use crate::core::{
     env::{Env, Reply},
     shard::Shard,
-    types::Slot,
+    time::Micros,
+    types::{RequestId, Slot},
 };
 
 impl Registers {
@@ -18,6 +22,17 @@ impl Registers {
             && self.ring.owners(slot).are_only(self.config.node)
             && !self.submissions.contains_key(&slot)
             && is_settled()
+            && !self.client_turns.is_reserved(slot)
+    }
+
+    /// Records the outcome of a command that ran on the direct path.
+    pub(crate) fn on_direct_reply(
+        &mut self,
+        (slot, id): (Slot, RequestId),
+        outcome: (&Command, &Reply),
+        now: Micros,
+    ) {
+        self.client_turns.on_reply((slot, client_of(id)), outcome, now);
     }
 
     /// Runs a command of a slot for which [`Registers::is_direct`] holds. Returns `None` if nothing was applied, and the
@@ -34,12 +49,7 @@ impl Registers {
         }
         let at = self.circumstances(env.now(), shard.horizon(slot));
         let current = shard.record_in(slot, &command.key).map(|record| record.at(at.now));
-        // Only another member can have a plain write in flight.
-        let is_alone = self.ring.members().len() == 1;
-        if current
-            .as_ref()
-            .is_some_and(|record| !is_alone && !at.may_follow(record.version, at.now))
-        {
+        if current.as_ref().is_some_and(|record| !at.may_follow(record.version, at.now)) {
             return None;
         }
         if !command.admits(current.as_ref()) {

@@ -1,16 +1,21 @@
-//! Proposer failover: a coordinator passes over a replica that falls silent, but not one that is merely slow.
+//! The choice of a proposer. A coordinator passes over a replica that falls silent, and all of them over one that is
+//! [slow](super::latency).
 //!
-//! A rival would take a slow proposer's ballot, and then be as slow. So a proposer sends progress reports.
+//! A coordinator that left a busy proposer on its own would start a duel. So a proposer sends progress reports.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     contents::BATCH_LIFETIME,
     env::RegisterEnv,
+    latency::{LatencyMessage, LatencyMonitor},
     message::RegisterBody,
     state::{Registers, elapsed},
 };
 use crate::core::{
+    compat::MessageTag,
+    env::Event,
+    message::{Body, Message},
     time::Micros,
     types::{NodeId, Slot},
 };
@@ -24,7 +29,7 @@ impl Registers {
         let rank = |owner: &NodeId| {
             let skipped_at = self.failover.skipped_at.get(owner);
             let recently = skipped_at.filter(|at| elapsed(**at, env) < BATCH_LIFETIME);
-            (self.silent.contains(owner), recently.copied())
+            (self.silent.contains(owner), recently.copied(), self.slow.contains(owner))
         };
         self.ring.owners(slot).all().iter().copied().min_by_key(rank).expect("a slot has a replica")
     }
@@ -37,6 +42,52 @@ impl Registers {
     ) -> bool {
         let heard_at = self.failover.heard_at.get(&proposer).map_or(since, |at| since.max(*at));
         elapsed(heard_at, env) >= FAILOVER_AFTER.max(Micros(self.config.request_timeout.0 / 4))
+    }
+
+    /// Updates the slow members after a tick, and returns the probes that are due. `fsync` measures the disk. `is_current`
+    /// returns false for a member of an earlier release, whose coordinator would not follow the others' choice.
+    pub(crate) fn probe_latency(
+        &mut self,
+        fsync: impl FnOnce() -> Micros,
+        is_current: impl Fn(NodeId) -> bool,
+        env: &mut impl RegisterEnv,
+    ) -> Vec<(NodeId, Message)> {
+        let (me, now, mut probes) = (self.config.node, env.uptime(), Vec::new());
+        if !self.is_tick_armed {
+            // Without further ticks, no suspicion would end.
+            self.latency = LatencyMonitor::default();
+        } else if self.latency.is_due(now) {
+            let mut peers = Vec::from_iter(self.ring.states().keys().filter(|id| *id != me));
+            if !peers.iter().copied().all(is_current) {
+                peers.clear();
+            }
+            let probe = self.latency.begin_round(&peers, fsync(), now);
+            probes.extend(peers.into_iter().map(|peer| (peer, self.latency_message(probe))));
+        }
+        let slow = self.latency.slow_members(me, now);
+        if slow != *self.slow {
+            env.count_register_event(
+                Event::SlowMemberSuspected,
+                slow.difference(&self.slow).count(),
+            );
+            self.slow = Arc::new(slow);
+        }
+        probes
+    }
+
+    /// Handles a peer's probe or report, which is valid at any epoch. Returns the reply to a probe.
+    pub(crate) fn on_latency_message(
+        &mut self,
+        (from, message): (NodeId, LatencyMessage),
+        fsync: Micros,
+        now: Micros,
+    ) -> Option<Message> {
+        let reply = self.latency.on_message(from, message, fsync, now)?;
+        Some(self.latency_message(reply))
+    }
+
+    fn latency_message(&self, message: LatencyMessage) -> Message {
+        Message { epoch: self.ring.epoch(), body: Body::tagged(MessageTag::Latency, &message) }
     }
 
     /// Notifies the coordinators whose batches are in progress here, and forgets old observations.

@@ -18,13 +18,16 @@ mod direct;
 mod env;
 mod failover;
 mod float;
+mod latency;
 mod message;
 mod operation;
 mod proposer;
 mod state;
 mod step;
 mod transfer;
+mod turns;
 
+pub(crate) use self::latency::LatencyMessage;
 pub use self::{
     command::{Command, Mode, NO_VERSION, Snapshot},
     contents::Contents,

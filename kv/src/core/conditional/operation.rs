@@ -92,7 +92,7 @@ pub enum OperationError {
 
 /// The size that a floating-point increment counts as, because converting the largest numbers is slow.
 const FLOAT_WEIGHT: usize = 4 * 1024;
-/// An operation that copies the value counts as this fraction of the largest value.
+/// An operation that copies the value counts as this fraction of its length.
 const COPY_WEIGHT_DIVISOR: usize = 64;
 
 impl Operation {
@@ -113,7 +113,10 @@ impl Operation {
             Self::Delete => return Ok(value.take().is_some()),
             Self::Set(_, _, condition) if !condition.holds(current) => return Ok(false),
             Self::Set(new, ttl, _) => (new.0.clone(), *ttl),
-            Self::Increment(by) => (Some(checked(increment(current, *by)?.as_bytes())?), Ttl::Keep),
+            Self::Increment(by) => {
+                let sum = increment(current, *by)?;
+                (Some(checked(itoa::Buffer::new().format(sum).as_bytes())?), Ttl::Keep)
+            }
             Self::IncrementFloat(by) => {
                 let sum =
                     float::add(current.unwrap_or(b"0"), by.bytes()).map_err(
@@ -159,6 +162,14 @@ impl Operation {
     /// Returns whether the operation can store more bytes than the key had.
     pub fn may_grow(&self) -> bool {
         !matches!(self, Self::Read | Self::Delete | Self::Expire(..))
+    }
+
+    /// Returns the approximate number of bytes by which the operation can lengthen a value.
+    pub(crate) fn growth(&self, limits: &Limits) -> usize {
+        let padding = if let Self::Overwrite(offset, _) = self { *offset } else { 0 };
+        self.weight(&Limits { value: 0, ..*limits })
+            .saturating_add(padding)
+            .min(max_value_bytes(limits))
     }
 
     /// Returns whether the effect depends on the bytes of the value, rather than only on its presence and expiry time.
@@ -229,7 +240,7 @@ pub(super) fn max_value_bytes(limits: &Limits) -> usize {
     limits.value.saturating_mul(4).min(MAX_VALUE_BYTES)
 }
 
-fn increment(value: Option<&[u8]>, by: i64) -> Result<String, OperationError> {
+fn increment(value: Option<&[u8]>, by: i64) -> Result<i64, OperationError> {
     let number = match value.unwrap_or(b"0") {
         b"0" => Some(0),
         // As in Redis, `+1`, `01` and `-0` are not integers.
@@ -238,8 +249,7 @@ fn increment(value: Option<&[u8]>, by: i64) -> Result<String, OperationError> {
         }
         _ => None,
     };
-    let sum = number.ok_or(OperationError::NotAnInteger)?.checked_add(by);
-    Ok(sum.ok_or(OperationError::Overflow)?.to_string())
+    number.ok_or(OperationError::NotAnInteger)?.checked_add(by).ok_or(OperationError::Overflow)
 }
 
 fn overwrite(

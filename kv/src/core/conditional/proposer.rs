@@ -5,7 +5,7 @@
 //! the coordinators submit again.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
     mem,
     sync::Arc,
 };
@@ -18,6 +18,7 @@ use super::{
         Answer, Backoff, ChosenRound, Phase, Proposer, Purpose, REQUEST_PREFIX, Registers,
         ShardRequest, WaitingBatch, Write, elapsed, max_message_bytes,
     },
+    turns::Turns,
 };
 use crate::core::{
     env::{Event, Reply, Request},
@@ -49,7 +50,7 @@ impl Registers {
         self.advance(slot, proposer, env);
     }
 
-    fn prepare(&mut self, slot: Slot, env: &mut impl RegisterEnv) -> Proposer {
+    fn prepare(&mut self, slot: Slot, env: &mut impl RegisterEnv) -> Box<Proposer> {
         let epoch = self.ring.epoch();
         let promised = self.registers.get(&slot).and_then(|register| register.promised);
         let promised =
@@ -67,7 +68,7 @@ impl Registers {
             chosen: VecDeque::new(),
         };
         self.request_votes(slot, &proposer, env);
-        proposer
+        Box::new(proposer)
     }
 
     /// Sends the current phase's request to the acceptors that have not answered it.
@@ -178,13 +179,23 @@ impl Registers {
         }
     }
 
-    fn take_proposer(&mut self, slot: Slot, ballot: Ballot) -> Option<Proposer> {
-        self.proposers.get(&slot).filter(|proposer| proposer.round.ballot == ballot)?;
-        self.proposers.remove(&slot)
+    /// Resumes the batches that have waited long enough for a reservation.
+    pub(super) fn expire_coordinator_turns(&mut self, env: &mut impl RegisterEnv) {
+        for slot in Vec::from_iter(self.coordinator_turns.reserved_slots()) {
+            self.coordinator_turns.release_if_expired(slot, env.uptime());
+            if let Some(proposer) = self.proposers.remove(&slot) {
+                self.advance(slot, proposer, env);
+            }
+        }
+    }
+
+    fn take_proposer(&mut self, slot: Slot, ballot: Ballot) -> Option<Box<Proposer>> {
+        let Entry::Occupied(entry) = self.proposers.entry(slot) else { return None };
+        (entry.get().round.ballot == ballot).then(|| entry.remove())
     }
 
     /// Answers the rounds whose results are written, starts the next round if one is due, and puts the proposer back.
-    fn advance(&mut self, slot: Slot, mut proposer: Proposer, env: &mut impl RegisterEnv) {
+    fn advance(&mut self, slot: Slot, mut proposer: Box<Proposer>, env: &mut impl RegisterEnv) {
         while let Some(round) = proposer.chosen.pop_front_if(|round| round.unwritten.is_empty()) {
             for (coordinator, id, replies) in round.answers {
                 self.send(
@@ -194,7 +205,8 @@ impl Registers {
                 );
             }
         }
-        let is_due = proposer.waiting.values().any(|waiting| waiting.unread.is_empty());
+        let (turns, now) = (&self.coordinator_turns, env.now());
+        let is_due = proposer.waiting.values().any(|waiting| waiting.is_ready(slot, turns, now));
         // A register that is full waits for its writes.
         let has_room =
             proposer.chosen.is_empty() || proposer.contents.pending_bytes() < max_message_bytes();
@@ -204,7 +216,7 @@ impl Registers {
                 return;
             }
             let at = self.circumstances(env.now(), env.horizon(slot));
-            let answers = proposer.compute(&at);
+            let answers = proposer.compute(&at, (slot, &mut self.coordinator_turns), env.uptime());
             proposer.phase = Phase::Accepting(Tally::new(self.ring.owners(slot).clone()), answers);
             proposer.resend = Backoff::new(&self.config, proposer.contents.bytes(), env);
             self.request_votes(slot, &proposer, env);
@@ -297,7 +309,12 @@ impl Proposer {
     }
 
     /// Computes the next round from the batches whose reads have ended, as far as the register has room.
-    fn compute(&mut self, at: &Circumstances) -> Vec<Answer> {
+    fn compute(
+        &mut self,
+        at: &Circumstances,
+        (slot, turns): (Slot, &mut Turns<Process>),
+        uptime: Micros,
+    ) -> Vec<Answer> {
         let mut contents = Contents::clone(&self.contents);
         contents.expire(at);
         let is_written = |key: &Key, record: &mut Record| {
@@ -308,21 +325,26 @@ impl Proposer {
             self.waiting.values_mut().for_each(|waiting| waiting.learn(&key, record.clone()));
         }
         self.writes.retain(|key, _| contents.pending.contains_key(key));
-        // The oldest first, so that no coordinator starves while the register is full.
-        let ready = self.waiting.values().filter(|waiting| waiting.unread.is_empty());
-        let mut ready: Vec<_> = ready.map(|it| (it.batch.id, it.batch.coordinator)).collect();
-        ready.sort_unstable();
+        // The holder of a reservation, and then the oldest, so that no coordinator starves.
+        let is_holder = |it: &Batch| turns.holder(slot, &it.commands) == Some(it.coordinator);
+        let batches = self.waiting.values().map(|waiting| &*waiting.batch);
+        let mut order = Vec::from_iter(batches.map(|it| (!is_holder(it), it.id, it.coordinator)));
+        order.sort_unstable();
         let mut answers = Vec::new();
-        for (id, coordinator) in ready {
+        for (_, id, coordinator) in order {
             if contents.pending_bytes() < max_message_bytes()
+                && self.waiting[&coordinator].is_ready(slot, turns, at.now)
                 && let Some(WaitingBatch { batch, arrived_at, read, .. }) =
                     self.waiting.remove(&coordinator)
+                && let Some(replies) = contents.run(&batch, (&read, arrived_at), at)
             {
-                answers.extend(
-                    contents
-                        .run(&batch, (&read, arrived_at), at)
-                        .map(|replies| (coordinator, id, replies)),
-                );
+                if turns.holder(slot, &batch.commands) == Some(coordinator) {
+                    turns.release(slot);
+                }
+                for outcome in batch.commands.iter().zip(&*replies) {
+                    turns.on_reply((slot, coordinator), outcome, uptime);
+                }
+                answers.push((coordinator, id, replies));
             }
         }
         self.contents = Arc::new(contents);
@@ -332,6 +354,14 @@ impl Proposer {
 }
 
 impl WaitingBatch {
+    /// Returns whether the reads have ended, and the batch need not wait for another coordinator's turn.
+    fn is_ready(&self, slot: Slot, turns: &Turns<Process>, now: Timestamp) -> bool {
+        let holder = turns.holder(slot, &self.batch.commands);
+        self.unread.is_empty()
+            && (holder.is_none_or(|holder| holder == self.batch.coordinator)
+                || now >= self.arrived_at.plus(turns.max_delay()))
+    }
+
     /// Takes note of a record, if the batch names its key.
     fn learn(&mut self, key: &Key, record: Record) {
         if self.batch.commands.iter().any(|command| command.key == *key) {

@@ -9,7 +9,9 @@ use super::{
     command::Command,
     contents::{Batch, Circumstances, Contents, Process},
     env::{RegisterConfig, RegisterEnv},
+    latency::LatencyMonitor,
     message::{Ballot, Proposal, Register, RegisterBody, RegisterMessage, Round},
+    turns::Turns,
 };
 use crate::core::{
     env::Reply,
@@ -36,9 +38,15 @@ pub struct Registers {
     pub(super) config: RegisterConfig,
     pub(super) ring: Arc<Ring>,
     pub(crate) silent: Arc<BTreeSet<NodeId>>,
+    pub(super) latency: LatencyMonitor,
+    /// The members that seemed slow at the last tick.
+    pub(crate) slow: Arc<BTreeSet<NodeId>>,
     pub(super) is_tick_armed: bool,
     /// The coordinator's commands, by slot.
     pub(super) submissions: BTreeMap<Slot, Submission>,
+    /// The turns of this node's clients, and the commands that wait for each reservation to end.
+    pub(super) client_turns: Turns<ClientId>,
+    pub(super) held: BTreeMap<Slot, Vec<QueuedCommand>>,
     pub(super) in_flight: usize,
     pub(super) failover: Failover,
     pub(super) last_batch_id: Timestamp,
@@ -46,7 +54,8 @@ pub struct Registers {
     pub(super) registers: BTreeMap<Slot, Register>,
     /// The registers with contents, each with the uptime of its last change.
     pub(super) occupied: BTreeMap<Slot, Micros>,
-    pub(super) proposers: BTreeMap<Slot, Proposer>,
+    pub(super) proposers: BTreeMap<Slot, Box<Proposer>>,
+    pub(super) coordinator_turns: Turns<Process>,
     /// The highest ballot number that this node has used or been refused for.
     pub(super) last_ballot: u64,
     /// The proposers' requests to the shards.
@@ -57,19 +66,26 @@ pub struct Registers {
     pub(super) pulls: Option<BTreeMap<NodeId, Slot>>,
 }
 
+/// The high half of a request id, which all requests of one connection share.
+pub(super) type ClientId = u32;
+
+/// A client's command, with the uptime at which it arrived.
+pub(super) type QueuedCommand = (RequestId, Command, Micros);
+
 /// A coordinator's batch in flight for a slot, and the commands that wait for the next one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Submission {
     pub(super) batch: Arc<Batch>,
-    /// The request of each command in the batch.
-    pub(super) requests: Vec<RequestId>,
+    /// The request of each command in the batch, and the uptime at which it arrived.
+    pub(super) requests: Vec<(RequestId, Micros)>,
+    /// Whether the results could exceed a message, so that only a proposer that splits batches may get it.
+    pub(super) may_overflow: bool,
     /// The uptime at which the batch was formed.
     pub(super) since: Micros,
     /// The proposer, and the uptime at which its turn began.
     pub(super) turn: (NodeId, Micros),
     pub(super) resend: Backoff,
-    /// Each with the uptime at which it arrived.
-    pub(super) queued: VecDeque<(RequestId, Command, Micros)>,
+    pub(super) queued: VecDeque<QueuedCommand>,
 }
 
 /// The uptimes that decide when a batch goes to another proposer.
@@ -194,9 +210,14 @@ impl Registers {
             |register: &Register| register.contents().is_some_and(|it| !it.is_empty());
         let occupied = registers.iter().filter(|(_, register)| is_occupied(register));
         Self {
+            client_turns: Turns::new(config.request_timeout),
+            coordinator_turns: Turns::new(config.request_timeout),
             config,
             ring,
             silent: Arc::default(),
+            latency: LatencyMonitor::default(),
+            slow: Arc::default(),
+            held: BTreeMap::new(),
             is_tick_armed: false,
             submissions: BTreeMap::new(),
             in_flight: 0,
@@ -237,6 +258,9 @@ impl Registers {
     /// Returns the inputs of a round at this time, in a slot with this GC horizon.
     pub(super) fn circumstances(&self, now: Timestamp, horizon: Timestamp) -> Circumstances {
         let RegisterConfig { gc_grace, write_lifetime, .. } = self.config;
+        // Only another member can have a plain write in flight.
+        let write_lifetime =
+            if self.ring.members().len() == 1 { Micros(0) } else { write_lifetime };
         Circumstances { now, gc_grace, write_lifetime, horizon, limits: self.ring.limits() }
     }
 
@@ -258,6 +282,10 @@ impl Registers {
 
 pub(super) fn max_message_bytes() -> usize {
     knob!(MAX_MESSAGE_BYTES)
+}
+
+pub(super) fn client_of(request: RequestId) -> ClientId {
+    (request.0 >> u32::BITS) as u32
 }
 
 /// Returns the time that has passed since an uptime.

@@ -22,6 +22,8 @@ impl Registers {
             RegisterInput::Reply(id, reply) => self.on_reply(id, reply, env),
             RegisterInput::Tick => {
                 self.is_tick_armed = false;
+                self.expire_client_turns(env);
+                self.expire_coordinator_turns(env);
                 self.resubmit(false, env);
                 self.retry_proposals(env);
                 self.report_progress(env);
@@ -85,6 +87,7 @@ impl Registers {
     /// Arms the timer while there is anything to retry or to empty.
     fn arm_tick(&mut self, env: &mut impl RegisterEnv) {
         let is_idle = self.submissions.is_empty()
+            && self.held.is_empty()
             && self.proposers.is_empty()
             && self.pulls.is_none()
             && self.occupied.is_empty();

@@ -27,6 +27,10 @@ pub enum Event {
     ResultAdopted,
     /// A register was received from an old replica of its slot.
     RegisterPulled,
+    /// A proposer ran only the first commands of a batch, because their values were large.
+    ConditionalBatchSplit,
+    /// A member began to seem slow, so other replicas propose in its place.
+    SlowMemberSuspected,
 }
 
 impl Event {

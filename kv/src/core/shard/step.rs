@@ -110,6 +110,7 @@ impl Shard {
                 | Payload::Topology(_)
                 | Payload::Swim(_)
                 | Payload::Register(_)
+                | Payload::Latency(_)
                 | Payload::Script(_) => {}
             }
         }

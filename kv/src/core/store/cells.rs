@@ -93,6 +93,8 @@ pub(super) struct Cells {
     cells: usize,
     /// The total bytes of the large cells, whose sizes vary.
     large_bytes: usize,
+    /// An upper bound on the size of one of them.
+    max_large_bytes: usize,
 }
 
 impl Cells {
@@ -106,6 +108,14 @@ impl Cells {
         let classes = self.classes.iter().take(LARGE_CLASS).enumerate();
         classes.map(|(size, class)| class.cells * class_bytes(size)).sum::<usize>()
             + self.large_bytes
+    }
+
+    /// Returns an upper bound on the size of one cell, in bytes.
+    pub(super) fn largest(&self) -> usize {
+        match self.classes.iter().rposition(|class| class.cells > 0) {
+            Some(LARGE_CLASS) => self.max_large_bytes,
+            class => class.map_or(0, class_bytes),
+        }
     }
 
     /// Returns the record in a cell.
@@ -157,6 +167,7 @@ impl Cells {
         if size == LARGE_CLASS {
             let cell = header.encode_exact(record);
             self.large_bytes += cell.len();
+            self.max_large_bytes = self.max_large_bytes.max(cell.len());
             class.chunks.push(cell);
             return CellId::new(size, class.cells - 1);
         }
@@ -189,6 +200,7 @@ impl Cells {
         if cell_id.size() == LARGE_CLASS {
             let cell = header.encode_exact(record);
             self.large_bytes += cell.len();
+            self.max_large_bytes = self.max_large_bytes.max(cell.len());
             let before =
                 std::mem::replace(&mut self.classes[LARGE_CLASS].chunks[cell_id.number()], cell);
             self.large_bytes -= before.len();
@@ -220,6 +232,7 @@ impl Cells {
                 std::mem::swap(&mut class.chunks[cell_id.number()], &mut chunk);
             }
             self.large_bytes -= chunk.len();
+            self.max_large_bytes = self.max_large_bytes.min(self.large_bytes);
             return moved.then_some(last);
         }
         let bytes = class_bytes(size);

@@ -80,6 +80,11 @@ impl Store {
         self.cells.total_bytes()
     }
 
+    /// Returns an upper bound on the size of one record, in bytes.
+    pub(crate) fn largest_record(&self) -> usize {
+        self.cells.largest()
+    }
+
     /// Returns whether the store has no records.
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -36,6 +36,8 @@ struct Waiting {
     outboxes: Vec<(Position, Outbox)>,
     /// Approximate bytes of the values in their messages.
     bytes: usize,
+    /// How long the journal took to make the progress that last released an outbox.
+    last_wait: Micros,
 }
 
 /// Limit on the bytes of values in held messages, because peers keep retrying their reads while the disk is slow.
@@ -61,6 +63,15 @@ impl DurabilityBarrier {
     #[inline]
     pub(crate) fn waits_since(&self) -> Option<Micros> {
         self.since.load(Relaxed).checked_sub(1).map(Micros)
+    }
+
+    fn waited(&self, now: Micros) -> Micros {
+        Micros(self.waits_since().map_or(0, |since| now.0.saturating_sub(since.0)))
+    }
+
+    /// Returns the duration of the last fsync that an output waited for, or of the current one if that is longer.
+    pub(crate) fn fsync_latency(&self, now: Micros) -> Micros {
+        self.waiting.lock().last_wait.max(self.waited(now))
     }
 
     /// Holds an outbox until `upto` is durable. Returns the outbox if that is already so.
@@ -118,6 +129,9 @@ impl DurabilityBarrier {
         let ready = waiting.outboxes.extract_if(.., |(at, _)| *at <= upto);
         let ready: Vec<Outbox> = ready.map(|(_, outbox)| outbox).collect();
         waiting.bytes -= ready.iter().map(bytes).sum::<usize>();
+        if !ready.is_empty() {
+            waiting.last_wait = self.waited(now);
+        }
         self.since.store(if waiting.outboxes.is_empty() { 0 } else { now.0 + 1 }, Relaxed);
         ready
     }
@@ -125,7 +139,7 @@ impl DurabilityBarrier {
     /// Checks the barrier while no thread uses it.
     #[cfg(loom)]
     pub(crate) fn assert_at_rest(&self, durable: Position) {
-        let Waiting { outboxes, bytes: counted } = &*self.waiting.lock();
+        let Waiting { outboxes, bytes: counted, .. } = &*self.waiting.lock();
         assert!(outboxes.iter().all(|(at, _)| *at > durable), "a stranded output");
         assert_eq!(self.waits_since().is_none(), outboxes.is_empty(), "the start of the wait");
         assert_eq!(*counted, outboxes.iter().map(|(_, outbox)| bytes(outbox)).sum::<usize>());

@@ -1,6 +1,10 @@
 //! The node's part of conditional commands: runs the register machine, and connects it to the shards.
 
-use std::{collections::VecDeque, mem};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    mem,
+    sync::Arc,
+};
 
 use super::{
     env::{ShardTag, StepEnv},
@@ -8,7 +12,11 @@ use super::{
 };
 use crate::{
     core::{
-        conditional::{Command, Register, RegisterEnv, RegisterInput, RegisterMessage, Registers},
+        compat::WITH_FLOW_CONTROL,
+        conditional::{
+            Command, LatencyMessage, Register, RegisterEnv, RegisterInput, RegisterMessage,
+            Registers,
+        },
         env::{Clients as _, Clock, Counter, Event, Failure, Journal as _, Reply, Request},
         time::{ClockError, Micros, Timestamp},
         types::{Epoch, NodeId, RequestId, Slot},
@@ -69,6 +77,29 @@ impl<P: Ports> Node<P> {
         }
     }
 
+    /// Runs and empties the peers' latency probes and reports.
+    pub(super) fn run_latency(
+        &self,
+        messages: &mut Vec<(NodeId, LatencyMessage)>,
+        times: Times,
+        outputs: &mut StepOutputs<'_>,
+    ) {
+        let fsync = self.barrier.fsync_latency(times.1);
+        let run = |registers: &mut Registers, env: &mut RegisterStep<'_, '_, P>| {
+            for (from, message) in messages.drain(..) {
+                let reply = registers.on_latency_message((from, message), fsync, times.1);
+                env.early().messages.extend(reply.map(|reply| (from, reply)));
+            }
+        };
+        self.step_registers(times, outputs, run, self.era());
+    }
+
+    /// Returns the members that seem slow, which may include this one. They are measured only while conditional commands run.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn slow_members(&self) -> Arc<BTreeSet<NodeId>> {
+        self.registers.lock().machine.slow.clone()
+    }
+
     /// Starts the register machine.
     pub(super) fn start_registers(&self, times: Times, outputs: &mut StepOutputs<'_>) {
         self.step_registers(times, outputs, |registers, env| registers.start(env), self.era());
@@ -96,6 +127,10 @@ impl<P: Ports> Node<P> {
                         self.ports.note(Counter::RefusedAfterPause);
                         env.answer(id, Reply::Failed(Failure::Paused));
                     }
+                    RegisterInput::Tick => {
+                        registers.handle(input, &mut env);
+                        env.probe_latency(registers);
+                    }
                     input => registers.handle(input, &mut env),
                 }
             }
@@ -111,7 +146,7 @@ impl<P: Ports> Node<P> {
         times: Times,
         outputs: &mut StepOutputs<'_>,
     ) {
-        let registers = &self.registers.lock().machine;
+        let registers = &mut self.registers.lock().machine;
         // Once a shard has declined a command, no later one may overtake it.
         let mut has_declined = false;
         inputs.retain(|input| {
@@ -125,7 +160,10 @@ impl<P: Ports> Node<P> {
                 let is_admitted = self.pauses.admits(era, shard.epoch());
                 match is_admitted.then(|| registers.run_direct(shard, slot, command, env)).flatten()
                 {
-                    Some(reply) => env.reply(*id, reply),
+                    Some(reply) => {
+                        registers.on_direct_reply((slot, *id), (command, &reply), times.1);
+                        env.reply(*id, reply);
+                    }
                     None => has_declined = true,
                 }
             });
@@ -146,24 +184,23 @@ impl<P: Ports> Node<P> {
         let guard = self.registers.lock();
         let registers = &guard.machine;
         let direct = commands.iter().take_while(|(slot, _)| registers.is_direct(*slot)).count();
-        let (commands, shard_of) =
-            (&commands[..direct], |(slot, _): &(Slot, _)| self.shard_of(*slot));
-        for (at, first) in commands.iter().enumerate().filter(|_| direct > 1) {
-            let is_alike = |other: &&(Slot, Command)| shard_of(other) == shard_of(first);
-            if !commands[..at].iter().any(|other| is_alike(&other)) {
-                let keys =
-                    commands.iter().filter(is_alike).map(|(slot, it)| (*slot, it.key.as_bytes()));
-                self.shards[shard_of(first)].lock().machine.prefetch_keys(keys);
+        let shards =
+            Vec::from_iter(commands[..direct].iter().map(|(slot, _)| self.shard_of(*slot)));
+        for (at, index) in shards.iter().enumerate().filter(|_| direct > 1) {
+            if !shards[..at].contains(index) {
+                let own =
+                    commands.iter().zip(&shards).skip(at).filter(|(_, shard)| *shard == index);
+                let keys = own.map(|((slot, command), _)| (*slot, command.key.as_bytes()));
+                self.shards[*index].lock().machine.prefetch_keys(keys);
             }
         }
-        let mut goes_on = true;
-        for run in commands.chunk_by(|left, right| shard_of(left) == shard_of(right)) {
-            let index = shard_of(&run[0]);
-            let name = ShardTag(u16::try_from(index).expect("at most 2^16 shards"));
-            self.step(name, times, &self.shards[index], &mut outputs, |shard, env| {
+        let (mut goes_on, mut commands) = (true, commands.iter());
+        for run in shards.chunk_by(|left, right| left == right) {
+            let name = ShardTag(u16::try_from(run[0]).expect("at most 2^16 shards"));
+            self.step(name, times, &self.shards[run[0]], &mut outputs, |shard, env| {
                 goes_on = goes_on
                     && self.pauses.admits(era, shard.epoch())
-                    && run.iter().all(|(slot, command)| {
+                    && commands.by_ref().take(run.len()).all(|(slot, command)| {
                         registers.run_direct(shard, *slot, command, env).is_some_and(&mut on_reply)
                     });
             });
@@ -198,6 +235,20 @@ impl<P: Ports> Node<P> {
 impl<P: Ports> RegisterStep<'_, '_, P> {
     fn early(&mut self) -> &mut Outbox {
         self.early.as_deref_mut().unwrap_or(self.held.outbox)
+    }
+
+    /// Sends the latency probes that are due, and passes any change of the slow members to the shards.
+    fn probe_latency(&mut self, registers: &mut Registers) {
+        let (node, now, before) = (self.node, self.held.uptime, registers.slow.clone());
+        let is_current =
+            |peer| node.ports.peer_protocol(peer).is_none_or(|it| it >= WITH_FLOW_CONTROL);
+        let probes = registers.probe_latency(|| node.barrier.fsync_latency(now), is_current, self);
+        self.early().messages.extend(probes);
+        if before != registers.slow {
+            for shard in &node.shards {
+                shard.lock().machine.slow = registers.slow.clone();
+            }
+        }
     }
 }
 
@@ -238,7 +289,9 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
     }
 
     fn persist_register(&mut self, slot: Slot, register: Option<&Register>) {
-        self.held.persist(Register::to_entry(slot, register));
+        if self.node.ports.has_journal() {
+            self.held.persist(Register::to_entry(slot, register));
+        }
     }
 
     fn request(&mut self, id: RequestId, _: Slot, request: Request) {
@@ -251,6 +304,10 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
 
     fn registers_synced(&mut self, epoch: Epoch) {
         self.held.outbox.internal().synced.push((NO_SHARD, epoch));
+    }
+
+    fn splits_batches(&self, member: NodeId) -> bool {
+        member == self.node.id || self.node.ports.peer_protocol(member) >= Some(WITH_FLOW_CONTROL)
     }
 
     fn count_register_event(&mut self, event: Event, count: usize) {

@@ -102,6 +102,7 @@ impl<P: Ports> Node<P> {
             topology,
             detector,
             registers: Vec::new(),
+            latency: Vec::new(),
             sends_batches: false,
             era: self.era(),
             outbox,
@@ -184,6 +185,9 @@ impl<P: Ports> Node<P> {
         }
         if !batch.registers.is_empty() {
             self.run_registers(&mut batch.registers, batch.era, times, &mut outputs);
+        }
+        if !batch.latency.is_empty() {
+            self.run_latency(&mut batch.latency, times, &mut outputs);
         }
         if !batch.topology.is_empty() {
             self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {

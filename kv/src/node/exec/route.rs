@@ -55,6 +55,9 @@ impl<P: Ports> Node<P> {
                 let decoded = RegisterMessage::decode(&message);
                 batch.registers.extend(decoded.map(|it| RegisterInput::Message(from, it)));
             }
+            Payload::Latency(content) => {
+                batch.latency.extend(content.decode().map(|message| (from, message)));
+            }
             Payload::Batch(encoded) => {
                 let Some(header) = encoded.decode().map(|(header, _)| header) else { return };
                 self.route_batch(batch, from, header, message);

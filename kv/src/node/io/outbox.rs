@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     core::{
-        conditional::{RegisterInput, Registers},
+        conditional::{LatencyMessage, RegisterInput, Registers},
         detector::DetectorInput,
         env::{Reply, Request},
         message::Message,
@@ -154,6 +154,8 @@ pub struct Batch {
     pub(crate) topology: Vec<TopologyInput>,
     pub(crate) detector: Vec<DetectorInput>,
     pub(crate) registers: Vec<RegisterInput>,
+    /// The peers' latency probes and reports, for the register machine.
+    pub(crate) latency: Vec<(NodeId, LatencyMessage)>,
     /// The era of the client requests in the batch.
     pub(crate) era: Era,
     /// Empty between runs; kept only for its capacity.
@@ -176,7 +178,7 @@ impl Batch {
     /// Returns the number of inputs.
     pub fn len(&self) -> usize {
         let others = self.topology.len() + self.detector.len() + self.registers.len();
-        let others = others + usize::from(self.sends_batches);
+        let others = others + self.latency.len() + usize::from(self.sends_batches);
         self.shards
             .iter()
             .map(Vec::len)

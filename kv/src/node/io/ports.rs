@@ -5,11 +5,12 @@ use std::sync::Arc;
 use super::outbox::Outbox;
 use crate::{
     core::{
+        compat::NEWEST_PROTOCOL,
         env::{Counter, Entry, Event, ShardTimer, TopologyTimer},
         record::RecordRef,
         ring::Ring,
         time::{Micros, Timestamp},
-        types::Epoch,
+        types::{Epoch, NodeId},
     },
     node::{
         pause::era::{Era, Pause},
@@ -47,6 +48,14 @@ pub trait Ports {
     /// collect the requests of several clients in one message to each peer.
     fn defers_batches(&self) -> bool {
         false
+    }
+    /// Returns the protocol version of the link to a peer, or `None` if the link is down.
+    fn peer_protocol(&self, _peer: NodeId) -> Option<u16> {
+        Some(NEWEST_PROTOCOL)
+    }
+    /// Returns whether appended entries are kept. If not, the node may omit those that are costly to encode.
+    fn has_journal(&self) -> bool {
+        true
     }
     /// Appends to the commit buffer. Called under a state machine's lock, so it must do no I/O.
     fn append(&self, entry: Entry) -> Position;

@@ -14,6 +14,12 @@ const HEAVY: usize = 1024;
 /// One poll dequeues heavy items until their total weight reaches this.
 const HEAVY_WEIGHT_PER_POLL: usize = 64 * 1024;
 
+/// Returns whether lighter items overtake one of this weight.
+#[inline]
+pub(crate) fn is_heavy(weight: usize) -> bool {
+    weight > knob!(HEAVY)
+}
+
 /// A bounded queue that drops items when it is full, and wakes its consumer.
 #[derive(Debug)]
 pub struct Queue<T> {
@@ -71,7 +77,7 @@ impl<T> Queue<T> {
                     continue;
                 }
                 inner.weight = weight;
-                if item_weight > knob!(HEAVY) {
+                if is_heavy(item_weight) {
                     inner.heavy.push_back((item_weight, item));
                 } else {
                     inner.items.push_back(item);
@@ -126,6 +132,18 @@ impl<T> Queue<T> {
             inner.waker.take()
         };
         waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Returns the limit on the total weight.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn max_weight(&self) -> usize {
+        self.max_weight
+    }
+
+    /// Counts an item that the consumer has dropped, because its own backlog is full.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn count_dropped(&self) {
+        self.inner.lock().dropped += 1;
     }
 
     /// Returns the number of items dropped because the queue was full.

@@ -40,6 +40,8 @@ pub fn signed(out: &mut Vec<u8>, value: i64) {
 /// Encodes a bulk string: `$length`, then the bytes.
 pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     header(out, b'$', bytes.len());
+    // Otherwise the line end could make the buffer grow again, and copy the value.
+    out.reserve(bytes.len() + 2);
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }

@@ -124,6 +124,7 @@ pub async fn monitor(server: Arc<Server>) {
         }
         server.serving.set_condition(condition(&server));
         server.count_memory();
+        server.measure_values();
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -280,10 +280,12 @@ fn node_section(server: &Server, lines: &mut Lines) {
     lines.add("joins_waiting", server.pending_joins.count());
     // After a pause, the node coordinates nothing until a majority confirms its ring.
     lines.add("coordinates", u8::from(node.is_confirmed()));
+    lines.add("slow", u8::from(node.slow_members().contains(&node.id())));
     lines.add("clock_offset_us", clock_skew::measured(node).format_offset(node.id()));
     lines.add("replication", ring.replication());
     lines.add("max_key", ring.limits().key);
     lines.add("max_value", ring.limits().value);
+    lines.add("largest_value", server.largest_value.get(ring.limits().value));
     lines.add("default_read", server.settings.default_read);
     lines.add("default_write", server.settings.default_write);
     lines.add("shards", node.shards());
@@ -305,7 +307,7 @@ fn peers_section(server: &Server, lines: &mut Lines) {
     let node = &server.node;
     let ring = node.ring();
     let (peers, health) = (node.ports().directory().peers(), node.health());
-    let clocks = clock_skew::measured(node);
+    let (clocks, slow) = (clock_skew::measured(node), node.slow_members());
     for (id, member) in ring.members().iter().filter(|(id, _)| **id != node.id()) {
         let (address, link) = (&member.address, server.links.state(*id));
         let dropped = peers.get(id).map_or(0, |peer| peer.queue.dropped());
@@ -314,11 +316,12 @@ fn peers_section(server: &Server, lines: &mut Lines) {
         let status = server.links.status(*id).filter(|_| health.get(id) != Some(&Health::Down));
         let condition = status.map_or("unreachable".into(), |value| value.condition.to_string());
         let oom = u8::from(status.is_some_and(|value| value.memory >= Pressure::Full));
+        let slow = u8::from(slow.contains(id));
         let protocol =
             server.links.version(*id).map_or("unknown".into(), |value| value.to_string());
         let fields = format_args!(
             "address={address},client={client},link={link},seems={seems},dropped={dropped},clock_offset_us={clock},\
-             health={condition},oom={oom},protocol={protocol}"
+             health={condition},oom={oom},protocol={protocol},slow={slow}"
         );
         lines.add(&format!("peer_{id}"), fields);
     }

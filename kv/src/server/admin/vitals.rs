@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use super::readiness;
 use crate::server::{
-    shared::{memory_limit::dataset_bytes, status::Vitals},
+    shared::{
+        memory_limit::{dataset_bytes, largest_record},
+        status::Vitals,
+    },
     state::Server,
 };
 
@@ -27,6 +30,7 @@ pub fn measure(server: &Server) -> Vitals {
         hints: node.hints().0 as u64,
         slots_to_pull: lag.slots_to_pull as u64,
         slots_to_hand_over: lag.slots_to_hand_over as u64,
+        largest_record: Some(largest_record(node)),
     }
 }
 

@@ -2,7 +2,13 @@
 //!
 //! Delivery is not guaranteed: a full queue drops messages, and a broken connection loses those in flight.
 
-use std::{collections::BTreeMap, future::poll_fn, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::poll_fn,
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::BytesMut;
@@ -13,9 +19,17 @@ use tokio::{
 };
 use tracing::{debug, error, info, warn};
 
-use super::handshake::{self, LinkReply, WITH_CONDITIONAL_WRITES, WITH_MOVES};
+use super::{
+    feedback::{self, Feedback},
+    flow_control::SendWindow,
+    handshake::{self, LinkReply},
+};
 use crate::{
-    core::{compat::NEWEST_PROTOCOL, message::Message, types::NodeId},
+    core::{
+        compat::{NEWEST_PROTOCOL, WITH_FLOW_CONTROL},
+        message::Message,
+        types::NodeId,
+    },
     node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
     server::{
         net::{
@@ -26,7 +40,7 @@ use crate::{
         shared::status::Status,
         state::Server,
     },
-    wire::{self, Greeting, PROTOCOL, Purpose, Refusal, Welcome},
+    wire::{self, Greeting, Purpose, Refusal, Welcome},
 };
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
@@ -295,6 +309,7 @@ async fn send_all(
     queue: &Queue<Message>,
 ) -> anyhow::Error {
     let (mut messages, mut out) = (Vec::<Message>::new(), Vec::new());
+    let mut window = SendWindow::new(queue.max_weight());
     let mut claimed = std::pin::pin!(server.links.claimed(peer));
     loop {
         tokio::select! {
@@ -303,33 +318,52 @@ async fn send_all(
             () = &mut claimed => return anyhow!("another process connected as {peer}"),
             // Before the queue, which is never empty under load.
             frame = read_frame(&mut stream, &mut input, wire::MAX_GREETING) => {
-                let gc_grace = server.settings.node.gc_grace;
-                let decode = |frame: &[u8]| match version {
-                    WITH_CONDITIONAL_WRITES.. => wire::decode(frame).map(|(status, vitals, theirs)| (status, Some(vitals), theirs)),
-                    WITH_MOVES => wire::decode(frame).map(|(status, vitals)| (status, Some(vitals), gc_grace)),
-                    _ => wire::decode(frame).map(|status| (status, None, gc_grace)),
-                };
-                match frame.map(|frame| frame.map(|frame| decode(&frame))) {
-                    Ok(Some(Ok((status, vitals, theirs)))) if version > PROTOCOL => {
-                        server.links.reported(peer, status, vitals, theirs != gc_grace);
+                match frame.map(|frame| frame.map(|frame| feedback::decode(version, &frame))) {
+                    Ok(Some(Some(Feedback::Acknowledged(offset)))) => window.acknowledge(offset, Instant::now()),
+                    Ok(Some(Some(Feedback::Status { status, vitals, gc_grace }))) => {
+                        let has_other_gc_grace = gc_grace.is_some_and(|it| it != server.settings.node.gc_grace);
+                        server.links.reported(peer, status, vitals, has_other_gc_grace);
                     }
-                    Ok(Some(_)) => return anyhow!("unexpected frame from the peer"),
+                    Ok(Some(None)) => return anyhow!("unexpected frame from the peer"),
                     Ok(None) => return anyhow!("closed by the peer"),
                     Err(error) => return error,
                 }
-                continue;
             }
             _ = poll_fn(|cx| queue.poll_take(cx, &mut messages)) => {}
         }
         if version < NEWEST_PROTOCOL {
             messages = messages.drain(..).flat_map(|it| it.for_protocol(version)).collect();
         }
-        wire::encode_messages(&messages, &mut out);
-        messages.clear();
-        if let Err(error) = framing::send(&mut stream, &out).await {
+        for message in messages.drain(..) {
+            if !window.push(message) {
+                queue.count_dropped();
+            }
+        }
+        if let Err(error) = send_window(&mut stream, version, &mut window, &mut out).await {
             return error.into();
         }
+    }
+}
+
+/// Writes what the window allows. `out` is a buffer.
+async fn send_window(
+    stream: &mut Stream,
+    version: u16,
+    window: &mut SendWindow,
+    out: &mut Vec<u8>,
+) -> io::Result<()> {
+    loop {
+        window.encode(out, Instant::now);
+        if out.is_empty() {
+            return Ok(());
+        }
+        framing::send(stream, out).await?;
         out.clear();
         out.shrink_to(256 * 1024);
+        if version >= WITH_FLOW_CONTROL {
+            return Ok(());
+        }
+        // An earlier release acknowledges nothing, so only TCP holds messages back.
+        window.acknowledge(u64::MAX, Instant::now());
     }
 }

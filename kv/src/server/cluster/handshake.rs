@@ -176,6 +176,7 @@ mod tests {
         assert_eq!(decode_greeting(&frame[4..]).unwrap().expected, expected);
 
         let vitals = Vitals {
+            largest_record: None,
             epoch: 1,
             commands_per_second: 2,
             records: 3,
@@ -207,7 +208,7 @@ mod tests {
 
     #[test]
     fn acceptor_offers_the_nearest_version_that_it_speaks() {
-        for (requested, offered) in [(15, 16), (21, 20), (u16::MAX, 20)] {
+        for (requested, offered) in [(15, 16), (22, 21), (u16::MAX, 21)] {
             let frame = greeting(requested, "a:1", &Lineage::first());
             assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
         }

@@ -4,6 +4,8 @@ pub(super) mod advertise;
 pub(super) mod bootstrap;
 pub(super) mod clock_skew;
 pub(super) mod dialer;
+mod feedback;
+mod flow_control;
 pub(super) mod handshake;
 pub(super) mod join;
 pub(super) mod membership_log;

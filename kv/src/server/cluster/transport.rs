@@ -1,42 +1,42 @@
 //! The incoming side of peer links. Each pair of nodes has one connection each way: a node receives a peer's messages on
-//! the connection that the peer dialed, and sends only its own status back on it.
+//! the connection that the peer dialed, and sends only [feedback] back on it.
 
-use std::sync::Arc;
+use std::{future::pending, pin::Pin, sync::Arc};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{Buf as _, BytesMut};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite},
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
+    time::{Sleep, sleep, timeout},
 };
 use tracing::{debug, info, warn};
 
 pub use super::dialer::{greet, manage};
 use super::{
     dialer::probe_clock,
-    handshake::{self, LinkReply, Request, WITH_CONDITIONAL_WRITES, WITH_MOVES},
+    feedback,
+    flow_control::{ACK_DELAY, is_ack_due},
+    handshake::{self, LinkReply, Request, WITH_MOVES},
     join,
 };
 use crate::{
     core::{
-        compat::Payload,
-        message::{Message, TopologyBody, batch::MAX_BATCH_ITEMS},
-        time::Micros,
+        compat::{Payload, WITH_FLOW_CONTROL},
+        message::{
+            KeyAnswer, KeyRequest, Message, ShardBody, TopologyBody, batch::MAX_BATCH_ITEMS,
+        },
         types::{Epoch, NodeId},
     },
-    node::{Batch, Outbox},
+    node::{Batch, Outbox, sync::queue::is_heavy},
     server::{
         config::ring_settings::RingSettings,
         net::{
             accept::{Acceptor, accept_peer},
-            framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
+            framing::{self, HANDSHAKE_TIMEOUT, read_frame, write_frame},
         },
         platform::{TcpListener, watch},
-        shared::{
-            peers::lineage::Lineage,
-            status::{Status, Vitals},
-        },
+        shared::{peers::lineage::Lineage, status::Status},
         state::Server,
     },
     wire::{self, Hello, Join, Purpose, Refusal, Welcome},
@@ -246,23 +246,29 @@ async fn receive_messages(
     mut buffer: BytesMut,
 ) -> Result<()> {
     let mut inbox = Inbox {
-        max_messages: (knob!(MAX_REPLY_BYTES) / server.node.ring().limits().value.max(1)).max(1),
+        max_value: server.node.ring().limits().value,
         messages: 0,
+        has_heavy: false,
         batch: server.node.batch(),
         outbox: Outbox::default(),
     };
     let (mut is_first, mut has_client) = (true, false);
     let mut vitals = server.vitals.subscribe();
-    let mut has_news = version >= WITH_MOVES;
+    let (mut has_news, mut receipts) = (version >= WITH_MOVES, Receipts::default());
     loop {
-        if has_news {
+        if std::mem::take(&mut has_news) {
             let news = (*status.borrow_and_update(), *vitals.borrow_and_update());
-            report(&mut io, version, news, server.settings.node.gc_grace).await?;
+            let gc_grace = server.settings.node.gc_grace;
+            report(&mut io, &feedback::encode_status(version, news, gc_grace)).await?;
         }
         let frame = tokio::select! {
             biased;
             Ok(()) = status.changed(), if lineage.is_some() => None,
             Ok(()) = vitals.changed(), if version >= WITH_MOVES => None,
+            () = receipts.due() => {
+                receipts.acknowledge(&mut io).await?;
+                continue;
+            }
             frame = read_frame(&mut io, &mut buffer, wire::MAX_FRAME) => Some(frame?),
         };
         has_news = frame.is_none();
@@ -277,7 +283,7 @@ async fn receive_messages(
             // Its replies now reach us. If our link to it is not up yet, the dialer probes when it is.
             probe_clock(server, hello.from);
         }
-        let received = frame.len() + buffer.len();
+        let received = wire::FRAME_HEADER_BYTES + frame.len() + buffer.len();
         inbox.push(server, hello.from, &frame)?;
         // Run all other buffered frames in the same batch.
         while let Some((content, used)) = wire::frame(&buffer)? {
@@ -286,31 +292,76 @@ async fn receive_messages(
         }
         inbox.run(server);
         server.charge_memory(received - buffer.len());
+        if version >= WITH_FLOW_CONTROL {
+            let has_heavy = std::mem::take(&mut inbox.has_heavy);
+            receipts.add(received - buffer.len(), has_heavy, &mut io).await?;
+        }
     }
 }
 
-/// Sends this node's status to a peer, with what the link's version adds to it.
-async fn report(
-    io: &mut (impl AsyncWrite + Unpin),
-    version: u16,
-    (status, vitals): (Status, Vitals),
-    gc_grace: Micros,
-) -> Result<()> {
-    let write = async {
-        match version {
-            WITH_CONDITIONAL_WRITES.. => write_frame(io, &(status, vitals, gc_grace)).await,
-            WITH_MOVES => write_frame(io, &(status, vitals)).await,
-            _ => write_frame(io, &status).await,
+/// Sends a frame of feedback.
+async fn report(io: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> Result<()> {
+    Ok(timeout(HANDSHAKE_TIMEOUT, framing::send(io, frame))
+        .await
+        .context("status write timed out")??)
+}
+
+/// The bytes that a connection has received, for the sender's flow control.
+#[derive(Default)]
+struct Receipts {
+    received: u64,
+    acknowledged: u64,
+    /// Whether the sender awaits an acknowledgement.
+    is_awaited: bool,
+    /// An acknowledgement leaves it running, because a timer for each would cost more than an early one.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl Receipts {
+    /// Counts the bytes of frames that have run, and acknowledges them now or soon if that is awaited.
+    async fn add(
+        &mut self,
+        bytes: usize,
+        has_heavy: bool,
+        io: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<()> {
+        self.received += bytes as u64;
+        self.is_awaited |= has_heavy;
+        if is_ack_due(self.received - self.acknowledged) {
+            self.acknowledge(io).await?;
         }
-    };
-    Ok(timeout(HANDSHAKE_TIMEOUT, write).await.context("status write timed out")??)
+        if self.is_awaited && self.timer.is_none() {
+            self.timer = Some(Box::pin(sleep(ACK_DELAY)));
+        }
+        Ok(())
+    }
+
+    /// Waits until the timer fires.
+    async fn due(&mut self) {
+        match &mut self.timer {
+            Some(timer) => timer.await,
+            None => pending().await,
+        }
+        self.timer = None;
+    }
+
+    async fn acknowledge(&mut self, io: &mut (impl AsyncWrite + Unpin)) -> Result<()> {
+        if std::mem::take(&mut self.is_awaited) {
+            self.acknowledged = self.received;
+            report(io, &feedback::encode_acknowledgement(self.received)).await?;
+        }
+        Ok(())
+    }
 }
 
 /// A peer's messages that were received and have not run yet.
 struct Inbox {
-    /// Maximum number of messages per batch. Each may request a value.
-    max_messages: usize,
+    /// The ring's limit on values.
+    max_value: usize,
+    /// The number of messages in the batch. Each may request a value.
     messages: usize,
+    /// Whether a heavy message has arrived since this was reset.
+    has_heavy: bool,
     batch: Batch,
     outbox: Outbox,
 }
@@ -318,9 +369,16 @@ struct Inbox {
 impl Inbox {
     fn push(&mut self, server: &Server, from: NodeId, frame: &[u8]) -> Result<()> {
         for message in wire::decode_messages(frame)? {
-            if let Payload::Batch(_) = message.body.payload() {
+            let bytes = message.body.bytes();
+            self.has_heavy |= is_heavy(bytes);
+            match message.body.payload() {
                 // Each item may request a value.
-                self.messages += MAX_BATCH_ITEMS.min(message.body.bytes() / MIN_ITEM_BYTES);
+                Payload::Batch(_) => self.messages += MAX_BATCH_ITEMS.min(bytes / MIN_ITEM_BYTES),
+                Payload::KeyRequest(KeyRequest::Write { .. })
+                | Payload::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { .. })) => {
+                    server.largest_value.observe(bytes);
+                }
+                _ => {}
             }
             if let Payload::Script(content) = message.body.payload()
                 && let Some(message) = content.decode()
@@ -330,7 +388,7 @@ impl Inbox {
                 server.node.message(&mut self.batch, from, message);
             }
             self.messages += 1;
-            if self.messages >= self.max_messages {
+            if self.messages * server.largest_value.get(self.max_value) >= knob!(MAX_REPLY_BYTES) {
                 self.run(server);
             }
         }

@@ -33,6 +33,7 @@ use crate::{
         shared::{
             journal::ReleasePolicy,
             membership::{Membership, MembershipSender},
+            peers::links::Links,
         },
     },
 };
@@ -80,6 +81,7 @@ pub struct ServerPorts {
     /// Milliseconds added to the wall clock, to test clock skew.
     clock_offset_ms: i64,
     clock: Option<WallClock>,
+    links: Option<Arc<Links>>,
     pauses: OrderedMutex<Pauses>,
     notes: [Statistic; Counter::VARIANTS.len()],
     events: [Statistic; Event::VARIANTS.len()],
@@ -111,6 +113,7 @@ impl ServerPorts {
             journal,
             clock_offset_ms,
             clock: None,
+            links: None,
             pauses: OrderedMutex::default(),
             notes: std::array::from_fn(|_| Statistic::new(0)),
             events: std::array::from_fn(|_| Statistic::new(0)),
@@ -120,6 +123,11 @@ impl ServerPorts {
     /// Reads the wall clock from a substitute, if there is one.
     pub fn with_clock(self, clock: Option<WallClock>) -> Self {
         Self { clock, ..self }
+    }
+
+    /// Reads the peers' protocol versions from these links. Without them, every link counts as down.
+    pub fn with_links(self, links: Arc<Links>) -> Self {
+        Self { links: Some(links), ..self }
     }
 
     /// Returns the table of peers.
@@ -135,11 +143,6 @@ impl ServerPorts {
     /// Returns the table of client sessions.
     pub fn sessions(&self) -> &Sessions {
         &self.delivery.sessions
-    }
-
-    /// Returns whether the node has a journal.
-    pub(crate) fn has_journal(&self) -> bool {
-        self.journal.commit().is_some()
     }
 
     /// Returns the pause statistics.
@@ -180,6 +183,14 @@ impl Ports for ServerPorts {
 
     fn defers_batches(&self) -> bool {
         true
+    }
+
+    fn has_journal(&self) -> bool {
+        self.journal.commit().is_some()
+    }
+
+    fn peer_protocol(&self, peer: NodeId) -> Option<u16> {
+        self.links.as_ref()?.version(peer)
     }
 
     /// Without a journal, acknowledged writes are only in memory. Peers then reject the process if it restarts.

@@ -231,6 +231,11 @@ fn member_metrics(server: &Server, metrics: &mut Metrics) {
     for id in ring.members().keys() {
         family.add(&[("member", &id.to_string())], (!down.contains(id)).into());
     }
+    let slow = server.node.slow_members();
+    let mut family = metrics.gauge("orrery_member_slow", "1 if the member seems slow.");
+    for id in ring.members().keys() {
+        family.add(&[("member", &id.to_string())], slow.contains(id).into());
+    }
     let mut family = metrics.gauge("orrery_members", "Members of the ring by state.");
     use MemberState::{Active, Evicted, Joining, Leaving};
     for state in [Joining, Active, Leaving, Evicted] {

@@ -66,6 +66,7 @@ pub fn describe(process: &ProcessState) -> Value {
 /// Extends the reply of the `RING` command.
 fn describe_ring(server: &Server, own: Condition) -> Value {
     let (ring, liveness) = (server.node.ring(), server.node.health());
+    let slow = server.node.slow_members();
     let mut described = ring::describe(server, &ring);
     for (index, id) in ring.members().keys().enumerate() {
         let reported = server.links.status(*id).filter(|_| liveness.get(id) != Some(&Health::Down));
@@ -73,6 +74,7 @@ fn describe_ring(server: &Server, own: Condition) -> Value {
             if *id == server.node.id() { Some(own) } else { reported.map(|it| it.condition) };
         let member = &mut described["members"][index];
         member["health"] = condition.map_or("unreachable".into(), |it| it.to_string()).into();
+        member["slow"] = slow.contains(id).into();
         member["vitals"] = json!(condition.and_then(|_| vitals(server, *id)));
     }
     // During a change, draw the ring that it leads to.

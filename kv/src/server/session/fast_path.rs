@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::{
     MAX_OUTPUT, Session,
     admission::Admission,
-    pipeline::{Access, ReplyKind},
+    pipeline::{Access, ReplyKind, throttle::is_throttled},
 };
 use crate::{
     core::{
@@ -18,7 +18,11 @@ use crate::{
     },
     node::{FastPathOutcome, io::delivery::SessionRequest},
     resp::{
-        codec::{fast_path, frame::Parser, reply},
+        codec::{
+            fast_path,
+            frame::Parser,
+            reply::{self, Dialect},
+        },
         command::{Command, client::ReplyMode},
     },
     server::stats::commands::{self, CommandLabel},
@@ -26,6 +30,8 @@ use crate::{
 
 /// Maximum number of commands that run together.
 pub(super) const MAX_BATCH: usize = 32;
+/// While a connection's replies average this many bytes, its commands run one by one, so that each value is copied only once.
+const LARGE_REPLY_BYTES: usize = 4 * 1024;
 
 /// The outcome of one command on the fast path.
 #[derive(Clone, Debug)]
@@ -34,6 +40,8 @@ enum Outcome {
     NotRun,
     /// The write waits at the durability barrier.
     Held,
+    /// The command is complete, and its reply is in the output, as are those of all earlier ones.
+    Answered,
     /// The write is complete; the reply is OK.
     Written,
     /// The read is complete; its reply is at this range of the buffer of encoded replies.
@@ -66,7 +74,15 @@ impl Session {
         }
         let run = self.gather(parser, input, *used);
         let last = run.count.checked_sub(1)?;
+        let before = self.output.len();
         self.run_local(&run);
+        let reply_bytes = self.output.len() - before;
+        self.has_large_replies = reply_bytes >= run.count * knob!(LARGE_REPLY_BYTES);
+        if self.has_large_replies && run.offsets[run.count] < input.len() {
+            // Growing the buffer step by step would copy the values again.
+            self.output
+                .reserve_exact((knob!(MAX_OUTPUT) + reply_bytes).saturating_sub(self.output.len()));
+        }
         self.counters.commands += run.count as u64;
         *used = run.offsets[run.count];
         Some((run.offsets[last], fast_path::NAME))
@@ -85,7 +101,7 @@ impl Session {
             return None;
         }
         let (limits, user) = (&self.handle.as_ref()?.limits, self.auth.user()?);
-        let plain = parser.plain(&input[at..])?;
+        let plain = parser.plain(&input[at..]).filter(|plain| !is_throttled(plain.size))?;
         let key = Key::new(plain.key, limits).ok()?;
         let command = match plain.value {
             _ if !user.may_get_or_set(plain.key, plain.value.is_some()) => return None,
@@ -124,8 +140,9 @@ impl Session {
             count: 0,
         };
         let (Some(handle), Some(user)) = (&self.handle, self.auth.user()) else { return run };
-        let (max_count, is_full) =
-            (knob!(MAX_BATCH).min(self.max_in_flight()), handle.server.is_full());
+        let max_count =
+            if self.has_large_replies { 1 } else { knob!(MAX_BATCH).min(self.max_in_flight()) };
+        let is_full = handle.server.is_full();
         while run.count < max_count
             && let Some(plain) = parser.plain(&input[run.offsets[run.count]..])
             && plain.key.len() <= handle.limits.key
@@ -155,29 +172,28 @@ impl Session {
             |at: usize| SessionRequest { session, sequence: first.wrapping_add(at as u32) }.id();
         // Results arrive shard by shard, not in command order.
         let (mut outcomes, mut encoded) = ([const { Outcome::NotRun }; MAX_BATCH], Vec::new());
-        let (dialect, counts) = (self.dialect, &mut self.counters);
-        let (mut completed, capacity) = (0, knob!(MAX_OUTPUT).saturating_sub(self.output.len()));
+        let (dialect, counts, output) = (self.dialect, &mut self.counters, &mut self.output);
+        let (mut completed, mut answered) = (0, 0);
         handle.server.node.run_local((handle.era, requests), id, &mut self.outbox, |at, ran| {
-            completed += usize::from(matches!(ran, FastPathOutcome::Done(_)));
             outcomes[at] = match ran {
                 FastPathOutcome::Held => Outcome::Held,
-                FastPathOutcome::Done(LocalOutcome::Written(_)) => Outcome::Written,
-                FastPathOutcome::Done(LocalOutcome::Found(value)) => {
-                    counts.hits += u64::from(value.is_some());
-                    counts.misses += u64::from(value.is_none());
-                    let begin = encoded.len() as u32;
-                    if begin == 0 {
-                        encoded.reserve(requests.len() * TYPICAL_REPLY_SIZE);
+                FastPathOutcome::Done(done) => {
+                    completed += 1;
+                    if let LocalOutcome::Found(value) = done {
+                        counts.hits += u64::from(value.is_some());
+                        counts.misses += u64::from(value.is_none());
                     }
-                    match value {
-                        Some(value) => reply::bulk(&mut encoded, value),
-                        None => reply::null(&mut encoded, dialect),
+                    if at == answered {
+                        answered += 1;
+                        encode(output, done, dialect);
+                        Outcome::Answered
+                    } else {
+                        Outcome::buffer(&mut encoded, done, dialect, requests.len())
                     }
-                    Outcome::Found(begin..encoded.len() as u32)
                 }
             };
             // Stop when the output is full. The remaining commands go through the pipeline, which applies backpressure.
-            encoded.len() < capacity
+            output.len() + encoded.len() < knob!(MAX_OUTPUT)
         });
         self.counters.ok += completed as u64;
         self.pipeline.is_muted = false;
@@ -234,6 +250,7 @@ impl Session {
     ) {
         let key = Key::trusted(request.key);
         match outcome {
+            Outcome::Answered => self.pipeline.skip_sequence(),
             Outcome::Written | Outcome::Found(_) => {
                 self.reply_with(|out, _| {
                     out.extend(outcome.encoded_reply(encoded).unwrap_or_default())
@@ -260,14 +277,42 @@ impl Session {
 /// Bytes to reserve for each reply.
 const TYPICAL_REPLY_SIZE: usize = 128;
 
+#[inline]
+fn encode(out: &mut Vec<u8>, done: LocalOutcome<'_>, dialect: Dialect) {
+    match done {
+        LocalOutcome::Written(_) => out.extend_from_slice(b"+OK\r\n"),
+        LocalOutcome::Found(Some(value)) => reply::bulk(out, value),
+        LocalOutcome::Found(None) => reply::null(out, dialect),
+    }
+}
+
 impl Outcome {
-    /// Returns the encoded reply, if the command is complete.
+    /// Keeps the reply to one of `count` commands until those of the earlier ones are in the output.
+    #[inline]
+    fn buffer(
+        encoded: &mut Vec<u8>,
+        done: LocalOutcome<'_>,
+        dialect: Dialect,
+        count: usize,
+    ) -> Self {
+        if let LocalOutcome::Written(_) = done {
+            return Self::Written;
+        }
+        let begin = encoded.len() as u32;
+        if begin == 0 {
+            encoded.reserve(count * TYPICAL_REPLY_SIZE);
+        }
+        encode(encoded, done, dialect);
+        Self::Found(begin..encoded.len() as u32)
+    }
+
+    /// Returns the encoded reply, if the command is complete and the output lacks it.
     #[inline]
     fn encoded_reply<'a>(&self, encoded: &'a [u8]) -> Option<&'a [u8]> {
         match self {
             Outcome::Written => Some(b"+OK\r\n"),
             Outcome::Found(range) => Some(&encoded[range.start as usize..range.end as usize]),
-            Outcome::NotRun | Outcome::Held => None,
+            Outcome::NotRun | Outcome::Held | Outcome::Answered => None,
         }
     }
 }

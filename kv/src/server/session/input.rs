@@ -1,16 +1,20 @@
 //! Session input: parses commands, and admits or rejects each one.
 
-use std::{fmt, ops::Range, time::Instant};
+use std::{fmt, io, ops::Range, time::Instant};
 
 use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tracing::warn;
 
 use super::{
     MAX_IN_FLIGHT_BYTES, MAX_OUTPUT, Session, Stop,
-    socket::{LARGE_READ, SMALL_READ},
+    socket::{LARGE_READ, SMALL_READ, idle_timeout, next_read_size, next_replies, sleep_until},
 };
 use crate::{
-    core::{quorum::Level, types::Key},
+    core::{
+        quorum::Level,
+        types::{Key, Limits},
+    },
     resp::{
         codec::{
             args::Args,
@@ -25,8 +29,9 @@ use crate::{
     server::{
         session::{
             admission::{self, Admission, CommandClass},
-            pipeline::unsent::MAX_IN_FLIGHT,
-            write_guard,
+            node_handle::NodeHandle,
+            pipeline::{throttle::Permission, unsent::MAX_IN_FLIGHT},
+            write_guard::{self, OVERLOADED, is_write},
         },
         stats::commands::{CommandLabel, Outcome},
     },
@@ -39,8 +44,37 @@ const IDLE_CAPACITY: usize = 128;
 const MAX_IMMEDIATE: usize = 256;
 /// The weight of one fast-path batch toward that maximum.
 const LOCAL_WEIGHT: usize = 4;
-
 impl Session {
+    /// Waits for input, a reply, a share of the write budget or a deadline. Returns false if the connection must close.
+    pub(super) async fn wait_for_event(
+        &mut self,
+        io: &mut (impl AsyncRead + Unpin),
+        stop: Stop,
+    ) -> io::Result<bool> {
+        let may_read = self.prepare_read(stop);
+        // Until the pipeline is empty, its replies make the session request a share again.
+        let is_idle = self.pipeline.is_empty();
+        let due = if is_idle { self.throttle.due() } else { self.pipeline.due() };
+        let replies =
+            next_replies(self.handle.as_ref().map(|handle| &*handle.replies), &mut self.received);
+        tokio::select! {
+            biased;
+            () = self.memory.close_requested() => return Ok(!self.memory.must_close()),
+            () = sleep_until(self.auth.deadline.or(due)) => {}
+            () = self.throttle.wait(), if is_idle => {}
+            open = replies => self.is_closing |= !open,
+            read = io.read_buf(&mut self.input), if may_read => {
+                let size = read?;
+                self.input_ended = size == 0;
+                self.read_size = next_read_size(self.read_size, size);
+            }
+            () = idle_timeout(self.admission.idle_timeout()) => self.refuse_connection(),
+        }
+        self.coalesce_replies().await;
+        self.try_register();
+        Ok(true)
+    }
+
     /// Returns whether the session may read, and if so reserves space. It also reads ahead while commands wait for
     /// replies: only a read reveals a reset connection, whose requests must be cancelled.
     pub(super) fn prepare_read(&mut self, stop: Stop) -> bool {
@@ -81,21 +115,30 @@ impl Session {
         }
     }
 
-    /// Returns the limit on in-flight requests. It is lower if values can be large, since each request may carry one.
+    /// Returns the number of bytes that each request in flight counts as, since it may carry a value.
+    #[inline]
+    pub(super) fn largest_value(&self) -> usize {
+        let estimate = |it: &NodeHandle| it.server.largest_value.get(it.limits.value);
+        self.handle.as_ref().map_or(Limits::MAX.value, estimate)
+    }
+
+    /// Returns the limit on in-flight requests. It is lower if the cluster has large values.
     pub(in crate::server) fn max_in_flight(&self) -> usize {
-        (knob!(MAX_IN_FLIGHT_BYTES) / self.limits().value.max(1)).clamp(1, knob!(MAX_IN_FLIGHT))
+        (knob!(MAX_IN_FLIGHT_BYTES) / self.largest_value()).clamp(1, knob!(MAX_IN_FLIGHT))
     }
 
     /// Sets the window. One request is always allowed, so no connection waits for another.
     pub(super) fn update_window(&mut self) {
-        let allowed = self.memory.in_flight_allowance() / self.limits().value.max(1);
+        let allowed = self.memory.in_flight_allowance() / self.largest_value();
         self.window = allowed.clamp(1, self.max_in_flight());
     }
 
-    /// Counts each request whose reply has yet to arrive as a value of the maximum size.
+    /// Counts each request whose reply has yet to arrive as the largest value, and returns the shares of the write budget that
+    /// are no longer needed. A client that does not read its replies keeps none.
     pub(super) fn report_in_flight(&mut self) {
         let requests = self.pipeline.awaited().saturating_sub(self.received.len());
-        self.memory.set_in_flight(requests * self.limits().value);
+        self.memory.set_in_flight(requests * self.largest_value());
+        self.throttle.release(if requests == 0 { u64::MAX } else { self.pipeline.first_number });
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -124,6 +167,7 @@ impl Session {
                 break Stop::NeedsReplies;
             }
             if self.is_closing {
+                self.throttle.cancel();
                 break Stop::NeedsInput;
             }
             if let Some((at, name)) = self.try_fast_path(&mut parser, &input, used) {
@@ -202,10 +246,7 @@ impl Session {
             _ if self.multi.is_some() => None,
             Verb::Basic(CommandId::Watch) => Some(self.read_level),
             _ if spec.flags.contains(&"readonly") => Some(self.read_level),
-            // A script may write, though Redis flags it only as taking keys.
-            _ if spec.flags.iter().any(|flag| matches!(*flag, "write" | "movablekeys")) => {
-                Some(self.write_level)
-            }
+            _ if is_write(spec) => Some(self.write_level),
             _ => None,
         };
         CommandLabel { name: spec.name, level }
@@ -278,6 +319,7 @@ impl Session {
     /// must wait.
     fn start(&mut self, search: Search, args: Args<'_>, range: Range<usize>) -> Option<bool> {
         if !self.auth.is_unrestricted() && self.deny(args) {
+            self.throttle.cancel();
             return Some(true);
         }
         let spec = match search {
@@ -285,6 +327,30 @@ impl Session {
             // That parser reports the error, or lists the subcommands.
             _ => return self.start_basic(search, args, range),
         };
+        match self.throttle(spec, args, range.len()) {
+            Permission::Granted => {}
+            Permission::MustWait => return None,
+            Permission::TimedOut => {
+                if spec.verb == Verb::Basic(CommandId::Exec) {
+                    (self.multi, self.watch) = (None, None);
+                }
+                self.refuse_next(&OVERLOADED);
+                return Some(true);
+            }
+        }
+        let number = self.pipeline.next_number();
+        let is_immediate = self.start_valid(spec, args, range)?;
+        self.throttle.hold(number..self.pipeline.next_number());
+        Some(is_immediate)
+    }
+
+    /// Like [`Session::start`], for a command that the user may run, and whose arguments satisfy its arity.
+    fn start_valid(
+        &mut self,
+        spec: &'static CommandDef,
+        args: Args<'_>,
+        range: Range<usize>,
+    ) -> Option<bool> {
         // Only a command that is in flight goes to the slow log, so no password gets there, not even in a mistyped command.
         match spec.verb {
             _ if self.is_conditional(spec, args) => {
@@ -309,7 +375,7 @@ impl Session {
                 self.apply_reply_mode();
                 self.run_admin(verb, args);
             }
-            _ => return self.start_basic(search, args, range),
+            _ => return self.start_basic(Search::Found(spec), args, range),
         }
         Some(true)
     }

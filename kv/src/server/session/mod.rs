@@ -24,7 +24,7 @@ pub(super) mod write_guard;
 use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::{Buf as _, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use self::{
     admission::Admission,
@@ -34,11 +34,10 @@ use self::{
     node_handle::NodeHandle,
     pipeline::{
         Pipeline, ReplyKind,
+        throttle::Throttle,
         unsent::{MAX_IN_FLIGHT, UnsentRequests},
     },
-    socket::{
-        FIRST_READ, idle_timeout, linger, next_read_size, next_replies, sleep_until, value_size,
-    },
+    socket::{FIRST_READ, linger, value_size},
     timing::CommandTimer,
 };
 use super::{
@@ -87,12 +86,15 @@ pub struct Session {
     meter: CommandMeter,
     /// This turn's limit on requests in flight. It falls while other connections use the node's budget.
     window: usize,
+    throttle: Throttle,
     /// Requests of a large command that are not sent yet.
     pub(super) unsent: UnsentRequests,
     /// A command with many requests is in flight, and no other command starts until it completes.
     pub(super) is_exclusive: bool,
     /// This turn has listed keys or run a command of similar cost: the next such work waits for the next turn.
     pub(super) did_bulk_work: bool,
+    /// Whether the last replies on the fast path were large.
+    has_large_replies: bool,
     /// Set from MULTI until EXEC, DISCARD or RESET.
     multi: Option<MultiState>,
     /// Set from WATCH until EXEC, DISCARD, UNWATCH or RESET.
@@ -169,9 +171,11 @@ impl Session {
             timer: CommandTimer::default(),
             meter: CommandMeter::default(),
             window: 1,
+            throttle: Throttle::default(),
             unsent: UnsentRequests::default(),
             is_exclusive: false,
             did_bulk_work: false,
+            has_large_replies: false,
             multi: None,
             watch: None,
             parser: Parser::new(max_bytes),
@@ -294,32 +298,16 @@ impl Session {
             return Ok(true);
         }
         // With no request in flight, no reply can wake the session.
-        let waits_for_nothing = (stop == Stop::NeedsReplies || self.pipeline.has_parked())
-            && self.pipeline.in_flight() == 0;
+        let needs_replies = stop == Stop::NeedsReplies && self.throttle.due().is_none();
+        let waits_for_nothing =
+            (needs_replies || self.pipeline.has_parked()) && self.pipeline.in_flight() == 0;
         if self.pipeline.is_ready() || waits_for_nothing {
             return Ok(true);
         }
         if self.input_ended && self.pipeline.is_empty() && stop == Stop::NeedsInput {
             return Ok(false);
         }
-        let may_read = self.prepare_read(stop);
-        let replies =
-            next_replies(self.handle.as_ref().map(|handle| &*handle.replies), &mut self.received);
-        tokio::select! {
-            biased;
-            () = self.memory.close_requested() => return Ok(!self.memory.must_close()),
-            () = sleep_until(self.auth.deadline.or(self.pipeline.due())) => {}
-            open = replies => self.is_closing |= !open,
-            read = io.read_buf(&mut self.input), if may_read => {
-                let size = read?;
-                self.input_ended = size == 0;
-                self.read_size = next_read_size(self.read_size, size);
-            }
-            () = idle_timeout(self.admission.idle_timeout()) => self.refuse_connection(),
-        }
-        self.coalesce_replies().await;
-        self.try_register();
-        Ok(true)
+        self.wait_for_event(io, stop).await
     }
 
     /// Frees the buffers and leaves CLIENT LIST, so that nothing waits for a connection that only lingers.
@@ -384,6 +372,7 @@ impl Session {
             let before = (self.pipeline.in_flight(), self.pipeline.len());
             requests += before.0;
             self.run();
+            self.throttle.release(self.pipeline.first_number);
             self.timer.begin(self.pipeline.first_number, &self.input);
             // Running the batch may have produced the replies that blocked further commands.
             let is_stuck = (self.pipeline.in_flight(), self.pipeline.len()) == before;

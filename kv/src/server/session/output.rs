@@ -110,7 +110,10 @@ impl Session {
         // A request to close may have arrived meanwhile, and is signaled only once.
         self.is_closing |= self.memory.must_drain();
         self.output.clear();
-        self.output.shrink_to(LARGE_READ);
+        if self.output.capacity() > LARGE_READ {
+            // Shrinking would copy the stale contents.
+            self.output = Vec::new();
+        }
         Ok(is_sent)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::task::{Context, Waker};
 
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 
 use super::*;
 use crate::{
@@ -252,11 +252,13 @@ async fn input_received_during_blocked_write_is_executed() {
 }
 
 #[tokio::test]
-async fn large_value_limit_lowers_requests_in_flight() {
+async fn large_value_lowers_requests_in_flight() {
     let limits = Limits::MAX;
     let (server, _) =
         socketless::first_of(3, 3, NodeConfig { limits, ..NodeConfig::default() }).unwrap();
     let mut session = session_at(&server);
+    assert_eq!(session.max_in_flight(), MAX_IN_FLIGHT, "the limit alone costs nothing");
+    server.largest_value.observe(limits.value);
     session.input.extend_from_slice(b"MGET a b c d e f g h i j k l\r\n");
     session.work();
     assert_eq!(session.max_in_flight(), MAX_IN_FLIGHT_BYTES / limits.value);
@@ -267,6 +269,7 @@ async fn large_value_limit_lowers_requests_in_flight() {
 async fn requests_in_flight_share_one_budget() {
     let config = NodeConfig { limits: Limits::MAX, ..NodeConfig::default() };
     let (server, _) = socketless::first_of(3, 3, config).unwrap();
+    server.largest_value.observe(Limits::MAX.value);
     let budget = server.process.memory.held().1 / 16 / Limits::MAX.value;
     // The second round finds the budget that the first has released.
     for input in ["GET a\r\n".repeat(12), "MGET a b c d e f g h\r\n".into()] {

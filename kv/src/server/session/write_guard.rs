@@ -1,19 +1,28 @@
-//! Write guard: rejects writes while a replica of their keys is above its memory limit.
+//! Write guard: rejects writes while a replica of their keys is above its memory limit, and throttles large ones.
 //!
 //! Every write goes to all replicas, whatever its level, so one full replica is enough to reject it. The coordinator
 //! decides before it sends anything, so `OOM` always means that nothing was written.
 
 use std::{collections::BTreeMap, fmt};
 
+use super::{
+    Session,
+    node_handle::NodeHandle,
+    pipeline::throttle::{Permission, is_throttled, large_arguments},
+};
 use crate::{
-    core::types::{Key, NodeId},
-    resp::command::Command,
+    core::types::{Key, Limits, NodeId},
+    resp::{
+        codec::args::Args,
+        command::{Command, statement::Statement},
+        table::{CommandDef, spec::CommandId, verb::Verb},
+    },
     server::{
         shared::{
             memory_limit::{hard_limit, reclaim_and_count},
             status::Pressure,
         },
-        state::Server,
+        state::{Server, write_budget_bytes},
     },
 };
 
@@ -57,20 +66,22 @@ pub fn check(server: &Server, command: &Command<'_>) -> Result<(), OutOfMemory> 
     }
 }
 
-/// Checks that every replica has memory for new values of these keys. The command is charged for a value of the maximum size,
-/// because a short command, such as SETRANGE or a script, can store a long value.
+/// Checks that every replica has memory for what a statement may write. It is charged for that, because a short command,
+/// such as SETRANGE or a script, can store a long value.
 #[inline]
-pub fn check_values<'a>(
+pub fn check_statement(
     server: &Server,
-    keys: impl IntoIterator<Item = &'a Key>,
+    statement: &Statement,
+    limits: &Limits,
 ) -> Result<(), OutOfMemory> {
-    let mut keys = keys.into_iter().peekable();
-    if keys.peek().is_some() {
-        server.charge_memory(server.node.ring().limits().value);
-    }
-    match server.is_any_member_full() {
-        true => check_keys(server, keys, Pressure::Full),
-        false => Ok(()),
+    let growing = || statement.operations().iter().filter(|part| part.operation.may_grow());
+    let growth = growing().map(|part| part.operation.growth(limits));
+    server.largest_value.observe(growth.clone().max().unwrap_or(0));
+    server.charge_memory(growth.sum::<usize>() + growing().count() * RECORD_BYTES);
+    if server.is_any_member_full() {
+        check_keys(server, growing().map(|part| &part.key), Pressure::Full)
+    } else {
+        Ok(())
     }
 }
 
@@ -129,4 +140,42 @@ fn check_keys<'a>(
     let mut owners =
         keys.into_iter().flat_map(|key| ring.owners(ring.slot_of(key.as_bytes())).all());
     owners.find(|owner| full.contains(owner)).map_or(Ok(()), |owner| Err(OutOfMemory(*owner)))
+}
+
+/// A large write fails once it has waited for the write budget for this many request timeouts.
+const THROTTLE_TIMEOUTS: u32 = 2;
+
+pub(super) const OVERLOADED: &str =
+    "BUSY large writes arrive faster than the replicas store them; nothing was done; retry later";
+
+/// Returns whether a command may write. A script may, though Redis flags it only as taking keys.
+pub(super) fn is_write(spec: &CommandDef) -> bool {
+    spec.flags.iter().any(|flag| matches!(*flag, "write" | "movablekeys"))
+}
+
+impl Session {
+    /// Requests a share of the write budget, if a command needs one. Only large arguments count, because the window bounds
+    /// a command of many small ones. A share is at most half the budget, so that one slow command does not stop all others.
+    pub(super) fn throttle(
+        &mut self,
+        spec: &CommandDef,
+        args: Args<'_>,
+        size: usize,
+    ) -> Permission {
+        let is_exec = spec.verb == Verb::Basic(CommandId::Exec);
+        let (bytes, largest) = match &self.multi {
+            Some(multi) if is_exec && is_throttled(multi.bytes) => large_arguments(multi.args()),
+            // The first argument is a key or a script.
+            None if is_throttled(size) && is_write(spec) => large_arguments(args.from(2)),
+            Some(_) | None => (0, 0),
+        };
+        let Some(NodeHandle { server, .. }) = self.handle.as_ref().filter(|_| bytes > 0) else {
+            return Permission::Granted;
+        };
+        server.largest_value.observe(largest);
+        let timeout = server.settings.node.request_timeout.duration() * THROTTLE_TIMEOUTS;
+        let timeout = self.pipeline.deadline.map_or(timeout, |deadline| deadline.min(timeout));
+        let share = bytes.min(write_budget_bytes() / 2) as u32;
+        self.throttle.request(&server.write_budget, share, timeout)
+    }
 }

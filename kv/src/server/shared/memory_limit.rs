@@ -51,6 +51,12 @@ pub fn dataset_bytes(node: &Node<impl Ports>) -> u64 {
     total(node, |shard| stored_bytes(shard) + shard.hint_bytes())
 }
 
+/// Returns an upper bound on the size of one of a node's records, in bytes.
+#[allow(dead_code, reason = "only the server calls it, and loom builds none")]
+pub(crate) fn largest_record(node: &Node<impl Ports>) -> usize {
+    (0..node.shards()).map(|index| node.inspect(index, Shard::largest_record)).max().unwrap_or(0)
+}
+
 /// Like [`dataset_bytes`], but above the limit `max` it first frees expired values and hints.
 pub fn reclaim_and_count(node: &Node<impl Ports>, max: u64) -> u64 {
     let used = dataset_bytes(node);

@@ -30,6 +30,9 @@ pub struct Vitals {
     pub hints: u64,
     pub slots_to_pull: u64,
     pub slots_to_hand_over: u64,
+    /// An upper bound on the size of one record, in bytes. Protocol 21 sends it separately, and earlier ones not at all.
+    #[serde(skip)]
+    pub largest_record: Option<usize>,
 }
 
 /// Whether a node can coordinate requests, or why not.

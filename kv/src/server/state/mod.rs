@@ -1,5 +1,6 @@
 //! Shared server state: [`ProcessState`] lives as long as the process, and [`Server`] for one membership.
 
+mod largest_value;
 pub(super) mod scripts;
 pub(super) mod security;
 pub(super) mod slot_map;
@@ -12,8 +13,9 @@ use std::{
 };
 
 use anyhow::Result;
+use tokio::sync::Semaphore;
 
-use self::{scripts::Scripts, security::Security, slot_map::SlotMap};
+use self::{largest_value::LargestValue, scripts::Scripts, security::Security, slot_map::SlotMap};
 use super::{
     config::{
         identity::{Identity, random},
@@ -48,7 +50,7 @@ use super::{
     },
 };
 use crate::{
-    core::types::Epoch,
+    core::{compat::WITH_FLOW_CONTROL, types::Epoch},
     node::{
         Node,
         durability::{group_commit::Commit, recovery::Recovered},
@@ -199,6 +201,15 @@ impl ProcessState {
     }
 }
 
+/// Limit on the bytes of large writes that all connections together have in flight. The replicas must be able to receive and
+/// store this much within a request timeout.
+const WRITE_BUDGET_BYTES: usize = 4 * 1024 * 1024;
+
+/// Returns the limit on the bytes of large writes in flight.
+pub(super) fn write_budget_bytes() -> usize {
+    knob!(WRITE_BUDGET_BYTES)
+}
+
 /// The state of one membership of the process.
 pub struct Server {
     pub(super) node: Arc<ServerNode>,
@@ -213,6 +224,9 @@ pub struct Server {
     /// The directory in which the peers' instance ids are persisted, unless the node is in-memory.
     member_dir: Option<PathBuf>,
     pub(super) scripts: Scripts,
+    pub(super) largest_value: LargestValue,
+    /// One permit for each byte of [`write_budget_bytes`].
+    pub(super) write_budget: Arc<Semaphore>,
     /// Weak, so that a task that outlives this server does not keep the directory locked.
     directory: Weak<DirLock>,
     /// The load and lag that peers receive.
@@ -242,9 +256,6 @@ impl Server {
         let journal = commit.clone().map(|commit| (commit, settings.durability));
         let offset = settings.clock_offset_ms;
         let was_evicted = open_journal.as_ref().is_some_and(|journal| journal.was_evicted);
-        let ports =
-            ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted)
-                .with_clock(process.clock.clone());
         let client = settings.advertised_client_address(process.client_address);
         let directory =
             open_journal.as_ref().map_or_else(Weak::new, |journal| Arc::downgrade(&journal.lock));
@@ -253,6 +264,10 @@ impl Server {
         let hello = Hello { cluster, from, to, instance, address, client: client.clone() };
         let member_dir = open_journal.as_ref().map(|journal| journal.dir.clone());
         let links = load_links(hello, member_dir.as_deref());
+        let ports =
+            ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted)
+                .with_clock(process.clock.clone())
+                .with_links(links.clone());
         let (recovered, writer_parts) = match open_journal {
             Some(OpenJournal { recovered, log, pending, lock, .. }) => {
                 (recovered, Some((log, pending, lock)))
@@ -278,6 +293,8 @@ impl Server {
             links,
             member_dir,
             scripts: Scripts::new(),
+            largest_value: LargestValue::default(),
+            write_budget: Arc::new(Semaphore::new(write_budget_bytes())),
             directory,
             slot_map: OrderedMutex::default(),
             started: Instant::now(),
@@ -305,7 +322,21 @@ impl Server {
 
     pub(super) fn set_serves(&self, serves: bool) {
         self.count_memory();
+        self.measure_values();
         self.serving.set_serves(serves);
+    }
+
+    /// Updates the largest value from this node's records and the peers' reports.
+    pub(super) fn measure_values(&self) {
+        let limit = self.node.ring().limits().value;
+        // A peer of an earlier release does not report it.
+        let reported = |peer| match self.links.version(peer) {
+            Some(..WITH_FLOW_CONTROL) => limit,
+            _ => self.links.vitals(peer).and_then(|it| it.largest_record).unwrap_or(0),
+        };
+        let peers = self.links.connected_peers().into_iter().map(reported);
+        self.largest_value
+            .measured(peers.fold(memory_limit::largest_record(&self.node), usize::max));
     }
 
     /// Accounts for input that may have grown the dataset.

@@ -24,8 +24,9 @@ use kv::{
 use pipes::{Tap, tap_connections};
 use serde::{Deserialize, Serialize};
 
+use super::resends::Resends;
 use crate::{
-    scenario::{TunedScenario, Upgrade},
+    scenario::{TunedScenario, Tuning, Upgrade},
     servers::{cluster::addresses::CLIENT_PORT, coverage::Sometimes, recorder::Recorder},
 };
 
@@ -69,16 +70,18 @@ struct Contents {
 }
 
 impl Compatibility {
-    /// Creates the monitor. In a run with an upgrade, it taps all peer connections.
+    /// Creates the monitor. In a run with an upgrade or with heavy messages, it taps all peer connections.
     pub fn install(scenario: &TunedScenario, recorder: Arc<Recorder>) -> Arc<Self> {
         let upgrade = scenario.cluster.tuning.upgrade;
         let monitor = Arc::new(Self { recorder, state: Mutex::default() });
         if !upgrade.is_some_and(Upgrade::starts_disabled) {
             monitor.set_stage(Stage::Enabled);
         }
-        if upgrade.is_some() {
-            let monitor = monitor.clone();
-            tap_connections(move |to| (to.port() != CLIENT_PORT).then(|| monitor.taps(to.ip())));
+        if upgrade.is_some() || Resends::applies_to(&scenario.cluster.tuning) {
+            let (monitor, tuning) = (monitor.clone(), scenario.cluster.tuning.clone());
+            tap_connections(move |to| {
+                (to.port() != CLIENT_PORT).then(|| monitor.taps(to.ip(), &tuning))
+            });
         }
         monitor
     }
@@ -133,13 +136,14 @@ impl Compatibility {
         }
     }
 
-    fn taps(self: &Arc<Self>, acceptor: IpAddr) -> (Tap, Tap) {
+    fn taps(self: &Arc<Self>, acceptor: IpAddr, tuning: &Tuning) -> (Tap, Tap) {
         let connection = Arc::new(Mutex::new(PeerConnection {
             monitor: self.clone(),
             name: format!("{} to {acceptor}", pipes::machine()),
             stage: self.stage(),
             greeting: None,
             is_answered: false,
+            resends: Resends::new(tuning),
         }));
         let tap = |on_frame: fn(&mut PeerConnection, &[u8])| -> Tap {
             let (connection, buffer) = (connection.clone(), Mutex::new(Vec::new()));
@@ -171,6 +175,7 @@ struct PeerConnection {
     /// The version and the purpose.
     greeting: Option<(u8, u8)>,
     is_answered: bool,
+    resends: Resends,
 }
 
 impl PeerConnection {
@@ -188,7 +193,11 @@ impl PeerConnection {
             }
             return;
         };
-        if version >= 20 {
+        if version >= 21 {
+            if let Err(what) = self.resends.on_dialer_frame(frame) {
+                let what = format!("the connection from {} {what}", self.name);
+                self.monitor.recorder.violated(Violation::new("P21", what));
+            }
             return;
         }
         self.monitor.recorder.once(Sometimes::OldLink);
@@ -211,6 +220,9 @@ impl PeerConnection {
             return;
         };
         if purpose == LINK && std::mem::replace(&mut self.is_answered, true) {
+            if version >= 21 {
+                return self.resends.on_acceptor_frame(frame);
+            }
             // Each field is a varint, of which only the last byte lacks the high bit.
             let fields = frame.iter().filter(|byte| **byte < 0x80).count();
             if fields != status_fields(version) {
@@ -228,7 +240,7 @@ impl PeerConnection {
     }
 }
 
-/// Returns the number of fields in a status frame.
+/// Returns the number of fields in a status frame before protocol 21.
 fn status_fields(version: u8) -> usize {
     match version {
         ..=16 => 0,
@@ -244,7 +256,8 @@ fn min_protocol(body: &Body) -> u8 {
         Payload::KeyRequest(_) | Payload::Shard(_) | Payload::Topology(_) | Payload::Swim(_) => 16,
         Payload::Register(_) | Payload::Script(_) | Payload::BatchAck(_) => 19,
         Payload::Batch(_) if read_batch_19(body).is_some() => 19,
-        _ => 20,
+        Payload::Batch(_) => 20,
+        _ => 21,
     }
 }
 

@@ -3,6 +3,7 @@
 pub(super) mod compatibility;
 pub(super) mod durability;
 pub(super) mod pipeline_order;
+mod resends;
 pub(super) mod scan;
 mod verdict;
 pub(super) mod version_inference;

@@ -11,6 +11,7 @@ mod clock_skew;
 mod cloned_disk;
 mod forced_eviction;
 mod full_memory;
+mod hot_key;
 pub(super) mod process;
 mod readiness;
 mod restore;
@@ -70,6 +71,7 @@ impl Run<'_> {
             Drill::AccessControl(node) => self.restrict_access(node).await,
             Drill::AddressChange { node, moves_all } => self.move_members(node, moves_all).await,
             Drill::Readiness(node) => self.probe_readiness(node).await,
+            Drill::HotKey(node) => self.contend(node).await,
             Drill::Restore(node) => self.restore_records(node).await,
             Drill::ForcedEviction(node) => self.force_eviction(node).await,
             Drill::ClockSkew(node) => self.skew_clock(node).await,

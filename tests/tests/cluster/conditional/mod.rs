@@ -1,10 +1,12 @@
 //! Conditional writes, transactions and scripts through several nodes.
 
+mod budgets;
 mod counter;
 mod races;
 mod rust_client;
 mod scripts;
 mod settings;
+mod slow_member;
 
 use std::{panic::resume_unwind, thread};
 

@@ -10,6 +10,7 @@ use clap::{Args, ValueEnum};
 use super::{
     pairs::{self, ONE_WORKER, PIPELINE, medians},
     redis::{fill, measure, test},
+    valkey::{VALKEY, has_valkey},
 };
 use crate::support::{
     Result, Server, binary,
@@ -38,7 +39,7 @@ enum Part {
     Incr,
     /// SET IFEQ and INCR on three nodes on disk, against etcd's compare-and-swap
     Swap,
-    /// DEL against UNLINK, on keys that exist
+    /// DEL against UNLINK, and against a Valkey primary with two replicas, on keys that exist
     Delete,
     /// SET and GET against the baseline
     Plain,
@@ -93,17 +94,31 @@ fn delete(pairs: &pairs::Options, program: &Path, data: &Path) -> Result<()> {
         ("3 nodes on disk", 3, Some(data), 40_000),
     ] {
         let start = || Server::orrery(program, nodes, data, ONE_WORKER);
-        let servers = [start()?, start()?];
-        pairs.compare(name, &format!("-P {PIPELINE}"), |side| {
-            fill(&servers[side], 0..pairs.operations(keys))?;
-            pairs.pipelines(&servers[side], keys, move |batch: &mut Batch, number| {
-                for key in (number * u64::from(PIPELINE)..).take(PIPELINE as usize).map(load::key) {
-                    batch.push(&[["DEL", "UNLINK"][side], &key], ":1\r\n");
-                }
-            })
-        })?;
+        compare_deletes(pairs, name, [(start()?, "DEL"), (start()?, "UNLINK")], keys)?;
+    }
+    if has_valkey()? {
+        let ours = Server::orrery(program, 3, None, ONE_WORKER)?;
+        let sides = [(ours, "DEL"), (Server::redis(VALKEY, 2, data, &[])?, "DEL")];
+        compare_deletes(pairs, "3 nodes / valkey's DEL", sides, 60_000)?;
     }
     Ok(())
+}
+
+fn compare_deletes(
+    pairs: &pairs::Options,
+    name: &str,
+    sides: [(Server, &'static str); 2],
+    keys: u32,
+) -> Result<()> {
+    pairs.compare(name, &format!(" -P {PIPELINE}"), |side| {
+        let (server, command) = (&sides[side].0, sides[side].1);
+        fill(server, 0..pairs.operations(keys))?;
+        pairs.pipelines(server, keys, move |batch: &mut Batch, number| {
+            for key in (number * u64::from(PIPELINE)..).take(PIPELINE as usize).map(load::key) {
+                batch.push(&[command, &key], ":1\r\n");
+            }
+        })
+    })
 }
 
 fn plain(pairs: &pairs::Options, programs: [&Path; 2]) -> Result<()> {

@@ -25,10 +25,6 @@ use crate::core::{
     types::{Key, NodeId, OpId, RequestId, Slot},
 };
 
-/// A cluster that allows larger values sends no fetches. The coordinator does not know their sizes, and the responses to one
-/// batch could overflow the replica's send queue. At four bytes per character, they take at most 1 MiB.
-const MAX_FETCHED_VALUE_CHARS: usize = 4_096;
-
 /// For this long, the reads of all shards prefer the same peers, so that a pipeline's responses arrive together.
 const PEER_ROTATION: Micros = Micros::from_millis(16);
 /// The number of items for which a new batch reserves room.
@@ -76,18 +72,12 @@ impl Shard {
                 self.push_item(item(key, Some(record), Timestamp(0)), (true, level));
             }
             Request::Get { key, level, at_least: None } if !is_owner => {
-                if self.ring.limits().value > MAX_FETCHED_VALUE_CHARS {
-                    return Some(Request::Get { key, level, at_least: None });
-                }
                 let fetch = Item { needs_record: true, ..item(key, None, Timestamp(0)) };
                 self.push_item(fetch, (false, level));
             }
             Request::Get { key, level, at_least: None } if level.is_majority() => {
-                let record = self.store.find(slot, key.as_bytes());
-                if !fits_in_batch(record.and_then(|record| record.value)) {
-                    return Some(Request::Get { key, level, at_least: None });
-                }
-                let record = record.map(|record| record.record());
+                // A replica that agrees sends no value, so its size does not matter.
+                let record = self.store.get_in(slot, key.as_bytes());
                 let horizon = self.horizon_of(slot, record.as_ref());
                 self.push_item(item(key, record, horizon), (false, level));
             }
@@ -230,7 +220,7 @@ impl Shard {
         peers.clear();
         for peer in self.ring.owners(item.slot).all().iter().filter(|peer| **peer != me) {
             let mixed = (salt ^ u64::from(peer.0).wrapping_mul(MIX)).wrapping_mul(MIX);
-            peers.push((u64::from(self.silent.contains(peer)) << 63 | mixed >> 1, *peer));
+            peers.push((u64::from(self.avoided().contains(peer)) << 63 | mixed >> 1, *peer));
         }
         if !is_write {
             peers.sort_unstable_by_key(|(rank, _)| *rank);

@@ -70,7 +70,7 @@ impl Shard {
             return;
         }
         if let GetPhase::Querying { answered, .. } = &get.phase {
-            for owner in answered.select_replicas(get.level, first_choice(op), &self.silent) {
+            for owner in answered.select_replicas(get.level, first_choice(op), self.avoided()) {
                 self.send(owner, KeyRequest::Read { op, key: get.key.clone() }, env);
             }
         }
@@ -199,9 +199,9 @@ impl Shard {
     pub(crate) fn hedge_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) {
         get.hedges += 1;
         let bytes = match &get.phase {
-            // The first hedge is early, to reach other replicas. Later ones allow time for a maximum-size response.
+            // The first hedge is early, to reach other replicas. Later ones allow time for a large response.
             GetPhase::Querying { .. } if get.hedges == 1 => 0,
-            GetPhase::Querying { .. } => self.ring.limits().value,
+            GetPhase::Querying { .. } => self.largest_record(),
             GetPhase::Repairing { record, .. } => record.bytes(&get.key),
         };
         let is_write = matches!(get.phase, GetPhase::Repairing { .. });

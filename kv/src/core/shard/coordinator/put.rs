@@ -321,7 +321,7 @@ impl Shard {
         let bytes = match &put.phase {
             PutPhase::Querying { .. } if put.hedges == 1 => 0,
             // The responses carry the entire record.
-            PutPhase::Querying { .. } => self.ring.limits().value,
+            PutPhase::Querying { .. } => self.largest_record(),
             PutPhase::Writing { record, .. } => record.bytes(&put.key),
         };
         if self.should_hedge(put.hedges, bytes, put.is_writing()) {

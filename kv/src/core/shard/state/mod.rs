@@ -120,6 +120,8 @@ pub struct Shard {
     pub(super) guard: ClockGuard,
     /// Members that are currently unresponsive. They are queried only if the others are too few.
     pub(crate) silent: Arc<BTreeSet<NodeId>>,
+    /// Members that seem slow. Reads avoid them while all others respond.
+    pub(crate) slow: Arc<BTreeSet<NodeId>>,
     /// The smoothed round-trip time to the peers, in microseconds, or zero if not yet measured.
     pub(super) round_trip: u64,
     pub(super) next_op: OpId,
@@ -165,6 +167,7 @@ impl Shard {
             clock: HybridClock::recovered(high_water_mark),
             guard: ClockGuard::new(config.max_clock_drift),
             silent: Arc::default(),
+            slow: Arc::default(),
             round_trip: 0,
             next_op: OpId::first_of(config.shard, incarnation),
             pending: BTreeMap::new(),
@@ -234,6 +237,12 @@ impl Shard {
         op
     }
 
+    /// Returns the members that a read queries only if the others are too few.
+    #[inline]
+    pub(super) fn avoided(&self) -> &BTreeSet<NodeId> {
+        if self.silent.is_empty() { &self.slow } else { &self.silent }
+    }
+
     /// Returns the hedge delay: four round trips, clamped to between a tenth and ten times the configured default. It
     /// is at most a third of the request timeout, which leaves time for the hedged request and a subsequent write.
     pub(super) fn hedge_after(&self) -> Micros {
@@ -256,7 +265,10 @@ impl Shard {
             if is_write { self.config.hedge_after.0.saturating_sub(after) } else { 0 };
         let transit_ticks = (bytes as u64 / BYTES_PER_MICRO + fsync_allowance) / after;
         let overdue_ticks = u64::from(nth).saturating_sub(transit_ticks);
-        overdue_ticks.is_power_of_two()
+        // A large payload backs off in units of its own transfer time.
+        let unit = 1 + bytes as u64 / BYTES_PER_MICRO / after;
+        let units = overdue_ticks.checked_sub(1).filter(|ticks| ticks.is_multiple_of(unit));
+        units.is_some_and(|ticks| (ticks / unit + 1).is_power_of_two())
     }
 
     pub(super) fn send(&self, to: NodeId, body: impl Into<Body>, env: &mut impl Env) {
@@ -353,6 +365,11 @@ impl Shard {
     /// Returns the size of all records in bytes, including tombstones.
     pub fn record_bytes(&self) -> usize {
         self.store.bytes()
+    }
+
+    /// Returns an upper bound on the size of one record, in bytes.
+    pub(crate) fn largest_record(&self) -> usize {
+        self.store.largest_record()
     }
 
     /// Returns whether a response to this operation may still matter: the operation is in flight or has not begun.

@@ -100,13 +100,13 @@ fn fetched_large_value_travels_in_its_own_response() {
 }
 
 #[test]
-fn cluster_that_allows_large_values_sends_no_fetches() {
-    for (value, expected) in [(4_096, "batch"), (4_097, "read")] {
+fn fetches_are_batched_whatever_the_value_limit() {
+    for value in [200, Limits::MAX.value] {
         let (mut world, outsider) = with_outsider();
         let ring = Arc::into_inner(ring(4, 3)).unwrap().with_limits(Limits { key: 50, value });
         world.run(outsider, |shard, _| shard.ring = Arc::new(ring.unwrap()));
         world.read_batch(outsider, 1, Level::One);
-        assert_eq!(world.deliver(|_, _, name| name == expected), 1);
+        assert_eq!(world.deliver(|_, _, name| name == "batch"), 1);
     }
 }
 

@@ -425,7 +425,7 @@ fn hedging_allows_transit_time_for_large_value() {
     let mut world = World::new(3, 3);
     world.put(1, &"v".repeat(10_000), Level::Quorum);
     // A link carries ten bytes per microsecond, and a hedge tick is 100 microseconds.
-    assert_eq!(world.resends_per_tick(1), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
+    assert_eq!(world.resends_per_tick(1), [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0]);
 }
 
 #[test]

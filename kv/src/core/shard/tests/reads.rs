@@ -125,9 +125,13 @@ fn read_hedges_early_then_allows_for_largest_response() {
         [|world| world.get(1, Level::Quorum), |world| world.put(1, "v", Level::Linearizable)];
     for request in requests {
         let mut world = World::new(3, 3);
-        // A value may have 200 bytes, and a link carries ten per microsecond, so a response may take ten ticks.
-        world.shards.get_mut(&NodeId(1)).unwrap().config.hedge_after = Micros(2);
+        // A stored record has 200 bytes, and a link carries ten per microsecond, so a response may take ten ticks.
+        let shard = world.shards.get_mut(&NodeId(1)).unwrap();
+        let version = Version { timestamp: Timestamp::from_micros(1), node: NodeId(1) };
+        let value = Some(Value::trusted(&"x".repeat(199)));
+        shard.restore(&Key::trusted("k"), &Record { version, value });
+        shard.config.hedge_after = Micros(2);
         request(&mut world);
-        assert_eq!(world.resends_per_tick(1), [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 2, 0, 2, 0, 0]);
+        assert_eq!(world.resends_per_tick(1), [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0]);
     }
 }

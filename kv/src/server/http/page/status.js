@@ -19,6 +19,7 @@
  * @property {"Joining" | "Active" | "Leaving" | "Evicted"} state
  * @property {"alive" | "suspect" | "down" | null} seems
  * @property {string} health
+ * @property {boolean} slow
  * @property {number | null} clock_offset_us
  * @property {number} slots
  * @property {number} share
@@ -122,7 +123,8 @@ function health(member) {
   if (isDown(member)) return [member.seems === "down" ? "down" : "unreachable", "bad"];
   if (member.health !== "ok") return [member.health.replaceAll("_", " "), member.health === "loading" ? "warn" : "bad"];
   if (member.seems === "suspect") return ["suspect", "warn"];
-  return memoryTone(member) === "bad" ? ["memory full", "bad"] : ["ok", "good"];
+  if (memoryTone(member) === "bad") return ["memory full", "bad"];
+  return member.slow ? ["slow", "warn"] : ["ok", "good"];
 }
 
 /** @param {Member} member @returns {Tone} */

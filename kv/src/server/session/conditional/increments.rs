@@ -9,6 +9,7 @@ use crate::{
         quorum::Level,
         types::Key,
     },
+    node::Ports as _,
     resp::codec::frame::Parser,
     server::{
         session::{Session, fast_path::MAX_BATCH},

@@ -128,9 +128,8 @@ impl Session {
 
     /// Checks that every replica has memory for the values that a statement may write.
     fn check_memory(&self, statement: &Statement) -> Result<(), write_guard::OutOfMemory> {
-        let growing = statement.operations().iter().filter(|part| part.operation.may_grow());
         self.handle.as_ref().map_or(Ok(()), |handle| {
-            write_guard::check_values(&handle.server, growing.map(|part| &part.key))
+            write_guard::check_statement(&handle.server, statement, &handle.limits)
         })
     }
 

@@ -389,9 +389,7 @@ fn run_statement(
     if statement.operations().iter().any(|part| Some(&part.key) != key) {
         return Err("ERR a script may access only the key that it declares".into());
     }
-    let growing =
-        key.filter(|_| statement.operations().iter().any(|part| part.operation.may_grow()));
-    write_guard::check_values(server, growing).map_err(|full| full.to_string())?;
+    write_guard::check_statement(server, statement, limits).map_err(|full| full.to_string())?;
     // Up to the first write, each operation finds the value that the statement found.
     *is_written = *is_written
         || statement

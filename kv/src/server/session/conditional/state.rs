@@ -20,11 +20,18 @@ pub struct MultiState {
     pub(super) commands: Vec<(&'static CommandDef, OwnedArgs)>,
     /// The weight of each key's operations.
     pub(super) weights: BTreeMap<Key, usize>,
+    /// The bytes by which the operations can lengthen a value.
+    pub(super) growth: usize,
     /// The memory use in bytes.
     pub bytes: usize,
 }
 
 impl MultiState {
+    /// Returns the arguments of all queued commands.
+    pub(in crate::server::session) fn args(&self) -> impl Iterator<Item = &[u8]> {
+        self.commands.iter().flat_map(|(_, args)| args.args().from(1))
+    }
+
     /// Returns whether a user may run all queued commands.
     pub(in crate::server::session) fn is_permitted(&self, user: &User) -> bool {
         self.commands.iter().all(|(spec, args)| user.check(spec, args.args()).is_ok())

@@ -17,7 +17,7 @@ use crate::{
         conditional::{Command as KeyCommand, Mode, Operation},
         env::Request,
         quorum::Level,
-        types::Key,
+        types::{Key, Limits},
     },
     resp::{
         codec::{
@@ -129,6 +129,7 @@ impl Session {
         self.check_memory(&statement)?;
         let (max_bytes, args) =
             (self.process.memory.max_command_bytes(), OwnedArgs::new(args.from(0)));
+        let largest_value = self.largest_value();
         let multi = self.multi.as_mut().expect("the caller is in a block");
         if !multi.is_aborted {
             // The zeros with which SETRANGE may pad each key count as if the client had sent them.
@@ -153,7 +154,9 @@ impl Session {
                     return Err(if self.watch.is_some() { ONE_WATCHED_KEY } else { ONE_KEY }.into());
                 }
                 let weight = multi.weights.entry(part.key.clone()).or_default();
-                *weight += OPERATION_BYTES + part.operation.weight(&limits);
+                multi.growth += part.operation.growth(&limits);
+                let value = (largest_value + multi.growth).min(limits.value);
+                *weight += OPERATION_BYTES + part.operation.weight(&Limits { value, ..limits });
                 if *weight > MAX_KEY_WEIGHT_KIB << 10 {
                     return Err(format!(
                         "ERR a transaction may send {MAX_KEY_WEIGHT_KIB} KiB to one key"

@@ -7,6 +7,7 @@ pub(crate) mod parked;
 mod parking;
 pub(crate) mod reply_kind;
 pub(crate) mod results;
+pub(crate) mod throttle;
 pub(crate) mod unsent;
 
 use std::{

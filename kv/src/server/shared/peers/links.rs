@@ -253,7 +253,7 @@ impl Links {
     }
 
     /// Returns the last vitals of a peer, if the link to it is up and it reports them.
-    #[allow(dead_code, reason = "only the HTTP endpoint calls it, and the simulation builds none")]
+    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn vitals(&self, peer: NodeId) -> Option<Vitals> {
         self.inner.lock().connected.get(&peer)?.vitals
     }

@@ -1,0 +1,100 @@
+//! Feedback: the frames that the receiving side of a peer link sends back, in each version of the protocol.
+
+use serde::{Deserialize, Serialize};
+
+use super::handshake::{WITH_CONDITIONAL_WRITES, WITH_MOVES};
+use crate::{
+    core::{compat::WITH_FLOW_CONTROL, time::Micros},
+    server::shared::status::{Status, Vitals},
+    wire::{self, PROTOCOL},
+};
+
+/// A frame from the acceptor of a link to its dialer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feedback {
+    /// The acceptor's status, with what the link's version adds to it.
+    Status { status: Status, vitals: Option<Vitals>, gc_grace: Option<Micros> },
+    /// The number of bytes since the handshake whose messages have run. Needs protocol 21.
+    Acknowledged(u64),
+}
+
+/// The encoding from protocol 21 on. Append variants, never insert them.
+#[derive(Serialize, Deserialize)]
+enum Frame {
+    Status { status: Status, vitals: Vitals, gc_grace: Micros, largest_record: usize },
+    Acknowledged(u64),
+}
+
+/// Encodes a node's status for a link of this version.
+pub fn encode_status(
+    version: u16,
+    (status, vitals): (Status, Vitals),
+    gc_grace: Micros,
+) -> Vec<u8> {
+    let (mut out, largest_record) = (Vec::new(), vitals.largest_record.unwrap_or_default());
+    match version {
+        WITH_FLOW_CONTROL.. => {
+            wire::encode(&Frame::Status { status, vitals, gc_grace, largest_record }, &mut out);
+        }
+        WITH_CONDITIONAL_WRITES.. => wire::encode(&(status, vitals, gc_grace), &mut out),
+        WITH_MOVES => wire::encode(&(status, vitals), &mut out),
+        _ => wire::encode(&status, &mut out),
+    }
+    out
+}
+
+/// Encodes [`Feedback::Acknowledged`].
+pub fn encode_acknowledgement(bytes: u64) -> Vec<u8> {
+    let mut out = Vec::new();
+    wire::encode(&Frame::Acknowledged(bytes), &mut out);
+    out
+}
+
+/// Decodes a frame, unless a link of this version has no such frame.
+pub fn decode(version: u16, frame: &[u8]) -> Option<Feedback> {
+    let (status, vitals, gc_grace) = match version {
+        WITH_FLOW_CONTROL.. => match wire::decode(frame).ok()? {
+            Frame::Acknowledged(bytes) => return Some(Feedback::Acknowledged(bytes)),
+            Frame::Status { status, vitals, gc_grace, largest_record } => {
+                let vitals = Vitals { largest_record: Some(largest_record), ..vitals };
+                (status, Some(vitals), Some(gc_grace))
+            }
+        },
+        WITH_CONDITIONAL_WRITES.. => {
+            let (status, vitals, gc_grace) = wire::decode(frame).ok()?;
+            (status, Some(vitals), Some(gc_grace))
+        }
+        WITH_MOVES => {
+            let (status, vitals) = wire::decode(frame).ok()?;
+            (status, Some(vitals), None)
+        }
+        ..=PROTOCOL => return None,
+        _ => (wire::decode(frame).ok()?, None, None),
+    };
+    Some(Feedback::Status { status, vitals, gc_grace })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn feedback_keeps_its_bytes_in_each_version() {
+        let vitals = Vitals { epoch: 3, largest_record: Some(9), ..Vitals::default() };
+        let status = |version| encode_status(version, (Status::LOADING, vitals), Micros(7));
+        let released = [1, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7];
+        for (version, length) in [(17, 2), (18, 12), (19, 13), (20, 13)] {
+            assert_eq!(status(version)[4..], released[..length]);
+            assert!(decode(version, &released[..length]).is_some());
+        }
+        assert_eq!(status(21)[4..], [&[0][..], &released, &[9]].concat());
+        let (vitals, gc_grace) = (Some(vitals), Some(Micros(7)));
+        assert_eq!(
+            decode(21, &status(21)[4..]),
+            Some(Feedback::Status { status: Status::LOADING, vitals, gc_grace })
+        );
+        assert_eq!(encode_acknowledgement(5)[4..], [1, 5]);
+        assert_eq!(decode(21, &[1, 5]), Some(Feedback::Acknowledged(5)));
+        assert_eq!(decode(16, &released[..2]), None);
+    }
+}

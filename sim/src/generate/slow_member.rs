@@ -1,0 +1,63 @@
+//! Scenarios for P20: one member becomes slow, while clients increment counters through the others.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+    swarm::pick,
+};
+use kv::{
+    core::{quorum::Level, time::Micros},
+    node::config::NodeConfig,
+};
+
+use super::focus::Draft;
+use crate::{
+    compat::conditional_key,
+    scenario::{Operation, TunedScenario, Tuning, conditional::Op},
+};
+
+const CLIENTS: u32 = 4;
+const SLOW_FROM_MS: u64 = 3_000;
+const HEAL_AT_MS: u64 = 20_000;
+/// Each client's increments and the pause before each, in microseconds: while the cluster is healthy, while it detects the slow
+/// member, and afterwards.
+const PHASES: [(u32, u64); 3] = [(30, 30_000), (22, 330_000), (30, 30_000)];
+
+/// Generates the scenario of a seed.
+pub(crate) fn scenario(seed: u64) -> TunedScenario {
+    let random = &mut Random::new(seed, "slow member");
+    let mut draft = Draft::quiet(seed, random);
+    draft.cluster.nodes = pick(&[3, 3, 3, 5], random);
+    draft.link.latency_us = pick(&[(200, 1_000), (500, 5_000)], random);
+    let mut scenario = draft.finish(random);
+    let cluster = &mut scenario.cluster;
+    cluster.config =
+        NodeConfig { shards: 1, seed, evict_after: Micros(0), ..NodeConfig::default() };
+    cluster.tuning = Tuning::default();
+    let (nodes, slow) = (cluster.nodes, random.random_range(1..=cluster.nodes));
+    let delay_us = pick(&[5_000, 30_000, 150_000], random);
+    let kinds = [
+        FaultKind::Slow(slow, delay_us),
+        FaultKind::SlowDisk(slow, delay_us),
+        FaultKind::Pause(slow),
+    ];
+    let for_ms = HEAL_AT_MS - SLOW_FROM_MS;
+    scenario.faults = vec![Fault { at_ms: SLOW_FROM_MS, for_ms, kind: pick(&kinds, random) }];
+    scenario.heal_at_ms = HEAL_AT_MS;
+    let keys = pick(&[1_u32, 12, 12], random);
+    for client in 0..CLIENTS {
+        let node = (slow + client % (nodes - 1)) % nodes + 1;
+        // The first command makes the node propose the upgrade.
+        let action = Op::Delete.to_action(conditional_key("first"), client, Level::Quorum);
+        scenario.operations.push(Operation { client, after_us: 300_000, node, action });
+        let pauses =
+            PHASES.into_iter().flat_map(|(count, pause_us)| (0..count).map(move |_| pause_us));
+        for (turn, pause_us) in pauses.enumerate() {
+            let key = conditional_key(random.random_range(0..keys));
+            let action = Op::Increment.to_action(key, format!("{client}-{turn}"), Level::Quorum);
+            let after_us = if turn == 0 { 500_000 } else { pause_us };
+            scenario.operations.push(Operation { client, after_us, node, action });
+        }
+    }
+    scenario
+}

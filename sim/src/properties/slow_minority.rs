@@ -1,0 +1,99 @@
+//! P20 slow-minority: five seconds after one member has become slow, the 99th percentile of the increments through the others
+//! is within three times its earlier value.
+//!
+//! It applies to a plan in which nothing else goes wrong.
+
+use harness::{
+    fault::FaultKind,
+    history::Outcome,
+    plan::{PlannedFault, PlannedKind},
+    violation::Violation,
+};
+
+use super::catalog::Guarantee;
+use crate::{
+    scenario::{Plan, TunedScenario, conditional::Op},
+    system::Done,
+};
+
+const DETECTION_US: u64 = 5_000_000;
+const MAX_SLOWDOWN: u64 = 3;
+/// With fewer increments, a percentile says nothing.
+const MIN_SAMPLES: usize = 50;
+
+/// Checks a run's history, if the property applies to its plan.
+pub(crate) fn check(plan: &Plan, history: &[Done]) -> Result<(), Violation> {
+    let Some((fault, slow)) = slow_member(plan) else { return Ok(()) };
+    let end_us = (fault.at_us + fault.for_us).min(plan.heal_at_ms * 1_000);
+    let increments =
+        history.iter().filter(|op| op.node != slow && Op::of(&op.action) == Some(Op::Increment));
+    let before = increments.clone().filter(|op| op.returned_us.is_some_and(|at| at < fault.at_us));
+    let after =
+        increments.filter(|op| (fault.at_us + DETECTION_US..end_us).contains(&op.invoked_us));
+    let (Some((healthy, _)), Some((degraded, count))) = (percentile(before), percentile(after))
+    else {
+        return Ok(());
+    };
+    Guarantee::SlowMinority.count_checks(count);
+    if degraded <= healthy.saturating_mul(MAX_SLOWDOWN) {
+        return Ok(());
+    }
+    let took = match degraded {
+        u64::MAX => "is a failure".into(),
+        us => format!("is {} ms", us / 1_000),
+    };
+    let what = format!(
+        "while n{slow} is slow, the 99th percentile of the increments through the others {took}; before, it was {} ms",
+        healthy / 1_000
+    );
+    Err(Violation::new("P20", what))
+}
+
+/// Returns the 99th percentile of the latencies in microseconds, and their number. A failed operation takes forever.
+fn percentile<'a>(operations: impl Iterator<Item = &'a Done>) -> Option<(u64, usize)> {
+    let latency = |op: &Done| match (&op.outcome, op.returned_us) {
+        (Outcome::Ok(_), Some(returned_us)) => returned_us - op.invoked_us,
+        _ => u64::MAX,
+    };
+    let mut latencies = Vec::from_iter(operations.map(latency));
+    latencies.sort_unstable();
+    let count = Some(latencies.len()).filter(|count| *count >= MIN_SAMPLES)?;
+    Some((latencies[(count * 99).div_ceil(100) - 1], count))
+}
+
+/// Returns a plan's only fault and the member that it slows, if every slot has a majority without that member.
+fn slow_member(plan: &Plan) -> Option<(PlannedFault, u32)> {
+    let TunedScenario { cluster, network, changes, faults, .. } = &**plan;
+    let fault = match (&faults[..], plan.planned_faults()) {
+        ([only], []) if !plan.is_extended() => {
+            PlannedFault::new(only.at_ms * 1_000, only.for_ms * 1_000, only.kind.clone())
+        }
+        ([], [only])
+            if *plan == Plan::from(TunedScenario::clone(plan)).with_fault(only.clone()) =>
+        {
+            only.clone()
+        }
+        _ => return None,
+    };
+    let others = cluster.nodes as usize - 1;
+    let slow = match &fault.kind {
+        PlannedKind::Basic(
+            FaultKind::Slow(node, _) | FaultKind::SlowDisk(node, _) | FaultKind::Pause(node),
+        )
+        | PlannedKind::StalledFsync(node) => *node,
+        PlannedKind::Clog(from, to) => match (&from[..], &to[..]) {
+            ([node], rest) | (rest, [node]) if rest.len() == others && !rest.contains(node) => {
+                *node
+            }
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let is_quiet = changes.is_empty()
+        && network.links.is_empty()
+        && (network.usual.loss, network.usual.reorder) == (0, 0)
+        && cluster.journal.is_none()
+        && cluster.clocks.is_empty()
+        && cluster.tuning == Default::default();
+    (is_quiet && cluster.nodes >= 3 && cluster.replication >= 3).then_some((fault, slow))
+}

@@ -1,0 +1,84 @@
+//! P21 bounded-resends: a link carries no second copy of a heavy message, or of a write in one, before its receiver has
+//! acknowledged the first. The unacknowledged bytes are bounded.
+
+use std::collections::VecDeque;
+
+use kv::{
+    core::{
+        canonical,
+        compat::Payload,
+        message::{KeyRequest, Message},
+    },
+    wire,
+};
+
+use crate::{properties::catalog::Guarantee, scenario::Tuning};
+
+/// The first byte of an acknowledgement.
+const ACKNOWLEDGED: u8 = 1;
+/// The size of a frame's length.
+const HEADER_BYTES: u64 = 4;
+
+/// The monitor of one connection in protocol 21 or later.
+pub struct Resends {
+    /// Messages above this size are heavy.
+    heavy_bytes: usize,
+    max_window_bytes: usize,
+    sent: u64,
+    /// The heavy messages, each with the end of its frame.
+    unacknowledged: VecDeque<(u64, Message)>,
+}
+
+impl Resends {
+    /// Returns whether a run has heavy messages: only a knob makes those of a simulation heavy.
+    pub fn applies_to(tuning: &Tuning) -> bool {
+        tuning.knobs.contains_key("HEAVY")
+    }
+
+    pub fn new(tuning: &Tuning) -> Self {
+        let knob = |name, default| tuning.knobs.get(name).map_or(default, |value| *value as usize);
+        let (heavy_bytes, max_window_bytes) =
+            (knob("HEAVY", 1_024), knob("MAX_WINDOW_BYTES", 8 << 20));
+        Self { heavy_bytes, max_window_bytes, sent: 0, unacknowledged: VecDeque::new() }
+    }
+
+    /// Checks a frame of messages.
+    pub fn on_dialer_frame(&mut self, frame: &[u8]) -> Result<(), String> {
+        self.sent += HEADER_BYTES + frame.len() as u64;
+        for message in wire::decode_messages(frame).unwrap_or_default() {
+            let is_write =
+                matches!(message.body.payload(), Payload::KeyRequest(KeyRequest::Write { .. }));
+            let repeats = |(_, first): &(u64, Message)| {
+                *first == message
+                    || is_write && first.unbatched().is_some_and(|it| it.contains(&message))
+            };
+            if self.unacknowledged.iter().any(repeats) {
+                return Err(format!(
+                    "resent `{}` before the first copy was acknowledged",
+                    message.body
+                ));
+            }
+            if message.body.bytes() > self.heavy_bytes {
+                Guarantee::BoundedResends.count_checks(1);
+                self.unacknowledged.push_back((self.sent, message));
+            }
+        }
+        // Batches and bulk data have a window each, which one message may exceed.
+        let sizes = self.unacknowledged.iter().map(|(_, message)| message.body.bytes());
+        let (total, largest) = (sizes.clone().sum::<usize>(), sizes.max().unwrap_or(0));
+        if total > 2 * (self.max_window_bytes + largest) {
+            return Err(format!(
+                "has {total} unacknowledged bytes, with a window of {}",
+                self.max_window_bytes
+            ));
+        }
+        Ok(())
+    }
+
+    /// Follows a frame of feedback.
+    pub fn on_acceptor_frame(&mut self, frame: &[u8]) {
+        if let Ok(((ACKNOWLEDGED, offset), _)) = canonical::take::<(u8, u64)>(frame) {
+            self.unacknowledged.retain(|(end, _)| *end > offset);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! One client runs optimistic transactions on a key that three others keep incrementing.
+//!
+//! Invariant: each transaction commits within a few attempts, and no increment times out behind it.
+
+use std::time::Duration;
+
+use harness::violation::Violation;
+use kv::{core::time::Micros, server::Options};
+
+use super::{process::DrillProcess, violated};
+use crate::servers::{Run, client::reply_parser::Reply};
+
+const KEY: &str = "hot key";
+const TRANSACTIONS: usize = 3;
+/// Two conflicts earn a turn. The rest allows for attempts whose duration varies.
+const MAX_ATTEMPTS: usize = 8;
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Run<'_> {
+    pub(super) async fn contend(&self, node: u32) -> Result<(), Violation> {
+        let nodes = self.scenario.cluster.nodes;
+        let restart = |id| {
+            let mut settings = self.cluster.take(id);
+            // A turn lasts at most a quarter of the timeout, which must cover an attempt.
+            settings.node.request_timeout = Micros::from_millis(8_000);
+            (settings.node.gc_grace, settings.node.max_in_flight) = (Micros(0), 64);
+            DrillProcess::start(&self.network, id, settings, Options::default())
+        };
+        let _processes: Vec<_> = (1..=nodes).map(restart).collect();
+        self.await_full_mesh().await?;
+        for id in 1..=nodes {
+            self.write(id, &["SET", KEY, "0"]).await?;
+        }
+        tokio::select! {
+            biased;
+            result = self.run_transactions(node) => result,
+            failure = self.keep_incrementing(node) => Err(failure),
+            failure = self.keep_incrementing(node % nodes + 1) => Err(failure),
+            failure = self.keep_incrementing((node + 1) % nodes + 1) => Err(failure),
+        }
+    }
+
+    async fn keep_incrementing(&self, node: u32) -> Violation {
+        let Some(mut connection) = self.connect(node, CLIENT_TIMEOUT).await else {
+            return violated(format!("n{node} takes no connection"));
+        };
+        loop {
+            match connection.request(&["INCR", KEY]).await {
+                Some(Reply::Integer(_)) => {}
+                other => {
+                    return violated(format!("starvation: n{node} answers INCR with {other:?}"));
+                }
+            }
+        }
+    }
+
+    async fn run_transactions(&self, node: u32) -> Result<(), Violation> {
+        let connection = self.connect(node, CLIENT_TIMEOUT).await;
+        let mut connection =
+            connection.ok_or_else(|| violated(format!("n{node} takes no connection")))?;
+        'transactions: for _ in 0..TRANSACTIONS {
+            for _ in 0..MAX_ATTEMPTS {
+                for words in [&["WATCH", KEY][..], &["MULTI"], &["INCR", KEY]] {
+                    connection.request(words).await;
+                }
+                if let Some(Reply::Array(_)) = connection.request(&["EXEC"]).await {
+                    continue 'transactions;
+                }
+            }
+            return Err(violated(format!(
+                "starvation: a transaction through n{node} fails {MAX_ATTEMPTS} times beside increments"
+            )));
+        }
+        Ok(())
+    }
+}

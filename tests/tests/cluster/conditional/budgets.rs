@@ -1,0 +1,65 @@
+//! Budgets follow the sizes of the values, and not their limit.
+
+use tests::{
+    cluster::{Cluster, PATIENT},
+    session::Session,
+};
+
+use super::{number, with_clients};
+
+fn start() -> Cluster {
+    Cluster::start(3, &[&PATIENT[..], &["--max-value", "1MiB"]].concat())
+}
+
+fn field(session: &mut Session, name: &str) -> u64 {
+    let info = session.ask("INFO");
+    number(info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap())
+}
+
+#[test]
+fn raised_value_limit_leaves_batches_of_increments_large() {
+    let cluster = start();
+    let mut session = cluster.session(0);
+    session.expect(&[("CONSISTENCY WRITE all", "OK")]);
+    session.wait_for("SET k 0", "OK");
+    let replies = session.pipeline(&["INCR k"; 300].join("\n"));
+    assert_eq!(replies, Vec::from_iter((1..=300).map(|count| count.to_string())));
+    let batches = field(&mut session, "conditional_batch_submitted");
+    assert!(batches <= 30, "{batches} batches");
+}
+
+/// A batch's replies would be 30 MB, which no frame holds.
+#[test]
+fn batch_on_a_large_value_is_split_and_keeps_its_order() {
+    const LENGTH: u64 = 300_000;
+    let cluster = start();
+    let mut session = cluster.session(0);
+    session.wait_for(&format!("SETRANGE k {} x", LENGTH - 1), &LENGTH.to_string());
+    let lengths = session.pipeline(&["APPEND k x"; 100].join("\n"));
+    assert_eq!(lengths, Vec::from_iter((1..=100).map(|count| (LENGTH + count).to_string())));
+    assert!(field(&mut session, "conditional_batch_split") > 0);
+}
+
+#[test]
+fn pipelines_of_large_values_get_backpressure_and_no_peer_drops_a_message() {
+    const VALUE: usize = 200_000;
+    let cluster = start();
+    cluster.session(0).wait_for("SET ready 1", "OK");
+    std::thread::scope(|scope| {
+        for client in 0..30 {
+            let mut connection = cluster.connect(0);
+            scope.spawn(move || {
+                let mut pipeline = redis::pipe();
+                pipeline.cmd("CONSISTENCY").arg(&["WRITE", "ALL"]);
+                for key in 0..8 {
+                    pipeline.set(format!("{client}:{key}"), vec![b'v'; VALUE]);
+                }
+                pipeline.exec(&mut connection).unwrap();
+            });
+        }
+    });
+    let lengths = with_clients(&cluster, 30, |client, it| it.ask(&format!("STRLEN {client}:7")));
+    assert_eq!(lengths, vec![VALUE.to_string(); 30]);
+    let peers = cluster.session(0).ask("INFO peers");
+    assert_eq!(peers.matches(",dropped=0,").count(), 2, "{peers}");
+}
