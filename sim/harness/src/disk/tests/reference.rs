@@ -169,8 +169,15 @@ impl Model {
                     survived.get(*name).is_some_and(|bytes| self.files[*id].allows(bytes, damaged))
                 })
         };
-        let Some(names) = self.names.iter().rev().find(fits).cloned() else { return false };
+        let fitting: Vec<Names> = self.names.iter().filter(fits).cloned().collect();
+        let Some(names) = fitting.last().cloned() else { return false };
+        let before = self.files.clone();
         for (name, id) in &names {
+            // Corruption can hide which of the files with this name has survived.
+            for other in fitting.iter().map(|names| &before[names[name]]) {
+                let values = self.files[*id].possible.iter_mut().zip(&other.possible);
+                values.for_each(|(ours, theirs)| ours.extend(theirs));
+            }
             let damaged = |at: usize| damaged.contains(&(name.to_string(), at));
             self.files[*id].take(&survived[*name], damaged);
         }
@@ -262,6 +269,31 @@ impl Model {
     fn fail(&mut self, disk: &Disk) -> bool {
         disk.power_off(&mut random(disk.counts().syncs));
         self.take_power_loss(disk)
+    }
+}
+
+#[test]
+fn swap_may_restore_bytes_of_a_file_that_looked_like_its_replacement() {
+    use Operation::{Create, PowerOff, Remove, Sync, Write};
+    let (disk, mut model) = (Disk::with_sectors(8), Model::new());
+    for operation in [
+        Operation::Fault(Fault::Misdirect, 0),
+        Create(2),
+        Write(2, 14, vec![1; 3]),
+        Operation::Fault(Fault::Lose, 0),
+        Sync(2),
+        Create(1),
+        Create(0),
+        PowerOff(3_572_345_372_010_842_961),
+        Create(0),
+        Remove(2),
+        Write(1, 0, vec![1; 18]),
+        Create(2),
+        Write(2, 19, vec![1; 25]),
+        PowerOff(8_430_191_419_042_644_216),
+        Operation::Fault(Fault::Swap, 308_700_805_020_065_598),
+    ] {
+        assert!(model.apply(&disk, operation.clone()) && model.sees(&disk), "{operation:?}");
     }
 }
 
