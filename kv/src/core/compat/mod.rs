@@ -6,7 +6,6 @@
 mod journal;
 mod message;
 
-#[cfg(feature = "server")]
 pub(crate) use self::message::{NEWEST_PROTOCOL, WITH_FLOW_CONTROL};
 pub(crate) use self::{journal::ItemTag, message::MessageTag};
 pub use self::{

@@ -6,7 +6,7 @@ use super::{
     contents::{BATCH_LIFETIME, Batch},
     env::RegisterEnv,
     message::{Ballot, Proposal, Register, RegisterBody},
-    state::{Registers, elapsed},
+    state::{Registers, elapsed, max_message_bytes},
 };
 use crate::core::{
     env::Event,
@@ -84,7 +84,14 @@ impl Registers {
     pub(super) fn empty_idle_registers(&mut self, env: &mut impl RegisterEnv) {
         let idle =
             self.occupied.iter().filter(|(_, since)| elapsed(**since, env) >= BATCH_LIFETIME);
+        let mut bytes = 0;
         for slot in Vec::from_iter(idle.map(|(slot, _)| *slot).take(knob!(MAX_EMPTIED_PER_TICK))) {
+            // A round moves the contents again. After an overload, all of them at once would prolong it.
+            if bytes >= max_message_bytes() {
+                break;
+            }
+            let contents = self.registers.get(&slot).and_then(Register::contents);
+            bytes += contents.map_or(0, |contents| contents.pending_bytes());
             self.occupied.insert(slot, env.uptime());
             let batch =
                 Batch { coordinator: self.process(), id: Timestamp(0), commands: Vec::new() };

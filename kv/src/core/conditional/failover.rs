@@ -34,6 +34,15 @@ impl Registers {
         self.ring.owners(slot).all().iter().copied().min_by_key(rank).expect("a slot has a replica")
     }
 
+    /// Returns whether no other replica of a slot answers this node. It could not finish a round, but if it can still send,
+    /// its prepares would take the ballot from a proposer that can.
+    pub(super) fn is_cut_off(&self, slot: Slot) -> bool {
+        let owners = self.ring.owners(slot).all();
+        let is_unheard =
+            |owner: &NodeId| *owner == self.config.node || self.latency.is_unresponsive(*owner);
+        owners.len() > 1 && owners.iter().all(is_unheard)
+    }
+
     /// Returns whether a proposer has been silent for too long since its turn began.
     pub(super) fn is_turn_over(
         &self,

@@ -136,6 +136,11 @@ impl LatencyMonitor {
         }
     }
 
+    /// Returns whether a peer has left its last probes unanswered.
+    pub(super) fn is_unresponsive(&self, peer: NodeId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.unanswered > MAX_UNANSWERED_PROBES)
+    }
+
     /// Returns the members that seem slow. `me` is this one.
     pub(super) fn slow_members(&self, me: NodeId, now: Micros) -> BTreeSet<NodeId> {
         let slow = self.peers.iter().filter(|(_, peer)| peer.is_slow || now < peer.suspected_until);

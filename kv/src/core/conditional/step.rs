@@ -50,7 +50,7 @@ impl Registers {
         let RegisterMessage { epoch, body } = message;
         match body {
             // These three are valid at any epoch, because they count toward no quorum.
-            RegisterBody::Submit(slot, batch) if self.owns(slot) => {
+            RegisterBody::Submit(slot, batch) if self.owns(slot) && !self.is_cut_off(slot) => {
                 self.on_submit(slot, batch, env)
             }
             RegisterBody::Answer(slot, coordinator, id, replies)

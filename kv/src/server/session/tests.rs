@@ -744,3 +744,25 @@ async fn idle_connection_shrinks_its_input_buffer() {
         assert!(session.input.capacity() <= socket::LARGE_READ, "{}", session.input.capacity());
     }
 }
+
+#[tokio::test]
+async fn short_command_that_writes_a_large_value_takes_a_share_of_the_write_budget() {
+    let config = NodeConfig { limits: Limits::MAX, ..NodeConfig::default() };
+    let (server, _) = socketless::first_of(1, 1, config).unwrap();
+    let mut session = session_at(&server);
+    replies(&mut session, &format!("SET large {}\r\n", "x".repeat(5_000)));
+    let _budget =
+        server.write_budget.try_acquire_many(server.write_budget.available_permits() as u32);
+    for (command, must_wait) in [
+        ("SETRANGE new 5000 x", true),
+        ("APPEND large x", true),
+        ("EXPIRE large 10", true),
+        ("SETRANGE new 5 x", false),
+        ("APPEND new x", false),
+        ("STRLEN large", false),
+    ] {
+        let mut session = session_at(&server);
+        replies(&mut session, &format!("{command}\r\n"));
+        assert_eq!(session.throttle.due().is_some(), must_wait, "{command}");
+    }
+}

@@ -15,7 +15,12 @@ use crate::{
     resp::{
         codec::args::Args,
         command::{Command, statement::Statement},
-        table::{CommandDef, spec::CommandId, verb::Verb},
+        error::integer,
+        table::{
+            CommandDef,
+            spec::CommandId,
+            verb::{UpdateVerb, Verb},
+        },
     },
     server::{
         shared::{
@@ -153,6 +158,17 @@ pub(super) fn is_write(spec: &CommandDef) -> bool {
     spec.flags.iter().any(|flag| matches!(*flag, "write" | "movablekeys"))
 }
 
+/// Returns a size if it needs a share of the write budget, and otherwise zero.
+fn large(bytes: usize) -> usize {
+    if is_throttled(bytes) { bytes } else { 0 }
+}
+
+/// Parses the offset of SETRANGE. The command itself reports an invalid one.
+fn offset(argument: &[u8]) -> usize {
+    let offset = integer(argument).ok().and_then(|offset| usize::try_from(offset).ok());
+    offset.map_or(0, |offset| offset.min(Limits::MAX.value))
+}
+
 impl Session {
     /// Requests a share of the write budget, if a command needs one. Only large arguments count, because the window bounds
     /// a command of many small ones. A share is at most half the budget, so that one slow command does not stop all others.
@@ -162,12 +178,14 @@ impl Session {
         args: Args<'_>,
         size: usize,
     ) -> Permission {
-        let is_exec = spec.verb == Verb::Basic(CommandId::Exec);
         let (bytes, largest) = match &self.multi {
-            Some(multi) if is_exec && is_throttled(multi.bytes) => large_arguments(multi.args()),
-            // The first argument is a key or a script.
-            None if is_throttled(size) && is_write(spec) => large_arguments(args.from(2)),
-            Some(_) | None => (0, 0),
+            Some(multi) if spec.verb == Verb::Basic(CommandId::Exec) => {
+                let (bytes, largest) = large_arguments(multi.args());
+                let stored = multi.keys().map(|key| self.stored_bytes(key.as_bytes())).sum();
+                (bytes.max(large(multi.growth)).max(stored), largest)
+            }
+            Some(_) => (0, 0),
+            None => self.written_bytes(spec, args, size),
         };
         let Some(NodeHandle { server, .. }) = self.handle.as_ref().filter(|_| bytes > 0) else {
             return Permission::Granted;
@@ -176,6 +194,38 @@ impl Session {
         let timeout = server.settings.node.request_timeout.duration() * THROTTLE_TIMEOUTS;
         let timeout = self.pipeline.deadline.map_or(timeout, |deadline| deadline.min(timeout));
         let share = bytes.min(write_budget_bytes() / 2) as u32;
-        self.throttle.request(&server.write_budget, share, timeout)
+        let permission = self.throttle.request(&server.write_budget, share, timeout);
+        self.counters.busy += u64::from(permission == Permission::TimedOut);
+        permission
+    }
+
+    /// Returns the bytes of large values that a command writes, and the size of its largest argument. A conditional write
+    /// stores the entire value again, however little it changes.
+    #[inline]
+    fn written_bytes(&self, spec: &CommandDef, args: Args<'_>, size: usize) -> (usize, usize) {
+        let (key, padding) = match spec.verb {
+            Verb::Update(UpdateVerb::SetRange) => (Some(args.get(1)), offset(args.get(2))),
+            Verb::Update(_) => (args.from(1).next(), 0),
+            Verb::Script(_) => (args.from(3).next(), 0),
+            _ => (None, 0),
+        };
+        let stored = key.map_or(0, |key| self.stored_bytes(key));
+        if !is_throttled(size.max(padding).max(stored)) || !is_write(spec) {
+            return (0, 0);
+        }
+        // The first argument is a key or a script.
+        let (bytes, largest) = large_arguments(args.from(2));
+        (bytes + large(padding).max(stored), largest)
+    }
+
+    /// Returns the size of this node's value of a key, if it is large.
+    #[inline]
+    fn stored_bytes(&self, key: &[u8]) -> usize {
+        let stored = |handle: &NodeHandle| {
+            let key = Key::new(key, &handle.limits).ok()?;
+            Some(handle.server.node.inspect_key(&key, |shard| shard.value_bytes(key.as_bytes())))
+        };
+        let has_large_values = is_throttled(self.largest_value());
+        large(self.handle.as_ref().filter(|_| has_large_values).and_then(stored).unwrap_or(0))
     }
 }

@@ -367,6 +367,13 @@ impl Shard {
         self.store.bytes()
     }
 
+    /// Returns the size of a key's value in bytes, or zero if this shard has none.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn value_bytes(&self, key: &[u8]) -> usize {
+        let record = self.store.find(self.ring.slot_of(key), key);
+        record.and_then(|record| record.value).map_or(0, |value| value.len())
+    }
+
     /// Returns an upper bound on the size of one record, in bytes.
     pub(crate) fn largest_record(&self) -> usize {
         self.store.largest_record()

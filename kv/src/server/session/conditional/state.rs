@@ -21,12 +21,17 @@ pub struct MultiState {
     /// The weight of each key's operations.
     pub(super) weights: BTreeMap<Key, usize>,
     /// The bytes by which the operations can lengthen a value.
-    pub(super) growth: usize,
+    pub growth: usize,
     /// The memory use in bytes.
     pub bytes: usize,
 }
 
 impl MultiState {
+    /// Returns the keys of the queued commands.
+    pub(in crate::server::session) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.weights.keys()
+    }
+
     /// Returns the arguments of all queued commands.
     pub(in crate::server::session) fn args(&self) -> impl Iterator<Item = &[u8]> {
         self.commands.iter().flat_map(|(_, args)| args.args().from(1))
