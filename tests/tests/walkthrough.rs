@@ -441,6 +441,13 @@ const DATA: &[Entry] = &[
 const HARNESS: &[Entry] = &[
     entry("cargo new --lib counter", &[], Expect::Skip, "it creates the reader's package"),
     entry("cargo test counter", &[], Expect::Skip, "raft-example tests the tutorial's code"),
+    entry("cargo async", &[], Expect::Skip, "it is a step of cargo verify --all"),
+    entry(
+        "cargo async-bench",
+        &[],
+        Expect::Skip,
+        "its optimized build takes minutes; clippy checks it",
+    ),
     entry("cargo test -p raft-example", &[], Expect::Skip, "it is in a step of cargo verify"),
     entry(
         "cargo run -p harness --example checker_speed",

@@ -4,7 +4,7 @@
 //! [`Io`]. [`Sim`] then runs clusters of it under seeded faults, and checks linearizability against a sequential [`Spec`],
 //! liveness, determinism and your invariants. It shrinks a failure, saves it as a regression, and draws it as an HTML
 //! page. With the cargo feature `model`, `Model` explores every state of a small cluster of the same node. With `fuzz`,
-//! `Sim::fuzz` lets a coverage-guided fuzzer choose the runs.
+//! `Sim::fuzz` lets a coverage-guided fuzzer choose the runs. With `async`, the module `service` tests async code on tokio.
 //!
 //! # Example
 //!
@@ -60,6 +60,8 @@ pub mod world;
 pub use self::explore::fuzz;
 #[cfg(feature = "model")]
 pub use self::model::Model;
+#[cfg(feature = "async")]
+pub use self::node::service;
 pub use self::{
     check::{linearizability, monitor, order, spec, spec::Spec, violation},
     events::{annotation, log, trace},

@@ -63,7 +63,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
     ),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 10] = [
+const PACKAGES: [&str; 12] = [
     "kv/src",
     "sim/src",
     "sim/harness/src",
@@ -71,6 +71,8 @@ const PACKAGES: [&str; 10] = [
     "sim/planted/src",
     "sim/mutants/src",
     "sim/raft-example/src",
+    "sim/async-example/src",
+    "sim/async-example/benchmark/src",
     "model/src",
     "tests/src",
     "tests/verify/src",

@@ -104,6 +104,14 @@ const SIMULATED: &str = "-p sim -p pipes -p model";
 const LOOM: &str = "--profile loom --config target.'cfg(all())'.rustflags=['--cfg','loom'] --target-dir target/loom \
                     -p kv --no-default-features --test interleavings";
 
+/// The workspace of the async examples.
+const ASYNC: &str =
+    "--locked --manifest-path sim/async-example/Cargo.toml --target-dir target/async";
+const TOKIO_UNSTABLE: &str = "--config target.'cfg(all())'.rustflags=['--cfg','tokio_unstable']";
+/// Their benchmark also runs madsim.
+const BOTH_FLAGS: &str =
+    "--config target.'cfg(all())'.rustflags=['--cfg','tokio_unstable','--cfg','madsim']";
+
 /// The test program of third-party clients.
 const CLIENTS: &str = "real_clients";
 /// The tests that install and run third-party tools, such as browsers, linters and Prometheus.
@@ -129,6 +137,9 @@ pub fn all() -> Result<Vec<Step>> {
         let args = format!("--test {program} -- --ignored --nocapture {filter}");
         steps.push(Step { tier: Tier::Long, ..Step::tests(name, Lane::Last, &args) });
     }
+    let unflagged =
+        Step::tests("async-flag", Lane::Last, "-p harness --features async --lib service::");
+    steps.push(Step { tier: Tier::Long, ..unflagged });
     Ok(steps)
 }
 
@@ -199,6 +210,13 @@ fn ci_tier(sim: &str, lints: &str) -> Vec<Step> {
         Step { evidence: Evidence::Interleavings, ..Step::new("loom-deep", Loom, "loom") }
             .env("LOOM_DEEP", "1"),
         clippy("clippy-loom", Loom, LOOM),
+        Step::new(
+            "format-async",
+            Loom,
+            "fmt --all --check --manifest-path sim/async-example/Cargo.toml",
+        ),
+        Step::tests("async", Loom, &format!("{ASYNC} {TOKIO_UNSTABLE}")),
+        clippy("clippy-async", Loom, &format!("{ASYNC} {BOTH_FLAGS} --workspace --all-targets")),
         // loom has a step of its own.
         processes("commands", Last, format!("--test * -- {ENGINE_TESTS} --skip engine_loom")),
     ]

@@ -118,7 +118,7 @@ fn names(tier: &[&str]) -> Vec<String> {
 fn each_tier_extends_the_one_before_and_keeps_the_released_steps() {
     let (default, all, long) = (names(&[]), names(&["--all"]), names(&["--long"]));
     assert!(all.starts_with(&default) && long.starts_with(&all));
-    assert_eq!(long[all.len()..], ["deb", "manifests", "upgrade", "semver"]);
+    assert_eq!(long[all.len()..], ["deb", "manifests", "upgrade", "semver", "async-flag"]);
     for name in "format clippy unit doctest processes mix simulation model loom".split(' ') {
         assert!(default.contains(&name.into()), "{name}");
     }

@@ -10,7 +10,7 @@ use crate::{
 pub const DETERMINISM: &str = "determinism";
 /// The number of pairs of runs in which to look for the first differing event.
 const ATTEMPTS: usize = 5;
-const CAUSES: &str = "The usual causes are random numbers from outside the harness (thread_rng), the iteration order of \
+pub(crate) const CAUSES: &str = "The usual causes are random numbers from outside the harness (thread_rng), the iteration order of \
      a HashMap or HashSet, the system time, threads, and state that outlives a run.";
 
 /// Returns whether a violation comes from a run that could not be repeated. Such a run has no story, and cannot be shrunk.
@@ -39,9 +39,16 @@ pub(crate) fn recheck<S: Judged>(
     {
         return violation;
     }
-    let difference = (0..ATTEMPTS).find_map(|_| first_difference(&fresh(true).2?, &fresh(true).2?));
-    let difference = difference.unwrap_or_else(|| "further runs did not show where".into());
-    let explanation = format!("two runs of the same scenario differ: {difference}\n{CAUSES}");
+    let difference = (0..ATTEMPTS).find_map(|_| {
+        let (one, other) = (fresh(true).2?, fresh(true).2?);
+        let cause = likely_cause(&one, &other);
+        Some((first_difference(&one, &other)?, cause))
+    });
+    let (difference, cause) =
+        difference.unwrap_or_else(|| ("further runs did not show where".into(), None));
+    let cause = cause.map(|cause| format!("The likely cause is {cause}. ")).unwrap_or_default();
+    let explanation =
+        format!("two runs of the same scenario differ: {difference}\n{cause}{CAUSES}");
     Some(match violation {
         None => Violation::new(DETERMINISM, explanation),
         Some(mut violation) => {
@@ -53,4 +60,59 @@ pub(crate) fn recheck<S: Judged>(
             violation
         }
     })
+}
+
+/// Guesses the source of nondeterminism from two event logs.
+fn likely_cause(one: &str, other: &str) -> Option<&'static str> {
+    let at = one.lines().zip(other.lines()).position(|(one, other)| one != other)?;
+    let (mut left, mut right) = (words_of_instant(one, at), words_of_instant(other, at));
+    let is_clock = left.contains(&"tv_sec") || left.contains(&"tv_nsec");
+    let (&first, &second) = left.iter().zip(&right).find(|(left, right)| left != right)?;
+    left.sort_unstable();
+    right.sort_unstable();
+    let unit = first.trim_start_matches(|it: char| it.is_ascii_digit());
+    let is_timestamp = first.len() >= 10 && first.get(..6) == second.get(..6);
+    let is_long_number = |word: &str| word.len() >= 5 && word.contains(char::is_numeric);
+    if left == right {
+        Some("the iteration order of a HashMap or HashSet, because only the order differs")
+    } else if is_clock || is_timestamp || ["ns", "µs", "ms", "s"].contains(&unit) {
+        Some("a real clock, such as SystemTime or std's Instant")
+    } else if is_long_number(first) && is_long_number(second) {
+        Some("a random number from outside the harness, or a reading of a real clock")
+    } else {
+        None
+    }
+}
+
+/// Returns the words of an event, and of the following ones with the same time.
+fn words_of_instant(log: &str, first: usize) -> Vec<&str> {
+    let mut lines = log.lines().skip(first).peekable();
+    let time = lines.peek().and_then(|line| line.split_whitespace().next());
+    let lines = lines.take_while(|line| line.split_whitespace().next() == time);
+    lines.flat_map(|line| line.split(|it: char| !it.is_alphanumeric() && it != '_')).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn likely_cause_follows_from_the_difference() {
+        for (one, other, expected) in [
+            ("send {1, 2, 3}", "send {3, 1, 2}", Some("the iteration order")),
+            ("send Lease(1798541837123)", "send Lease(1798541837391)", Some("a real clock")),
+            ("send Took(310ns)", "send Took(290ns)", Some("a real clock")),
+            ("send Id(9f3a77c1)", "send Id(02bb41de)", Some("a random number")),
+            (
+                "1.0 send a\n1.0 send b\n2.0 c",
+                "1.0 send b\n1.0 send a",
+                Some("the iteration order"),
+            ),
+            ("send Accept", "send Reject", None),
+        ] {
+            let cause = likely_cause(one, other);
+            assert_eq!(cause.and_then(|cause| cause.get(..expected?.len())), expected, "{one}");
+            assert_eq!(cause.is_some(), expected.is_some(), "{one}");
+        }
+    }
 }

@@ -336,6 +336,7 @@ where
     /// Returns a shortest counterexample, saved as a scenario with an HTML report. Also fails if the exploration is
     /// incomplete, or if no order of events answers every request.
     pub fn run(&self) -> Result<Exploration, Box<Failure>> {
+        N::check_build().map_err(invalid)?;
         self.validate().map_err(invalid)?;
         self.space.checks.validate(self.space.nodes, true).map_err(invalid)?;
         let watched = |progress: Arc<Progress>| {

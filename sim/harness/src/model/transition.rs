@@ -78,6 +78,7 @@ where
     /// Starts or restarts a node with the durable part of its log.
     fn start(&mut self, node: NodeId) -> Result<(), Violation> {
         let (index, mut io) = (node as usize - 1, self.io(node));
+        io.incarnation = (self.space.budget.crashes - self.state.budget.crashes).into();
         let durable = |old: &Arc<Machine<N>>| old.log[..old.process.synced as usize].to_vec();
         let log = self.state.machines.get(index).map(durable).unwrap_or_default();
         let process = Process::start(&mut io, log.clone(), self.state.answers.len() as u64)?;

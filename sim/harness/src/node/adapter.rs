@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     pub(super) seed: u64,
     /// One more than the highest request id so far.
     pub(super) issued: Rc<Cell<u64>>,
+    /// The number of processes that have started.
+    pub(super) starts: Rc<Cell<u32>>,
 }
 
 /// A process with its environment.
@@ -150,6 +152,8 @@ impl<N: Node> System for Adapter<N> {
         };
         // The start time distinguishes the random numbers of a node's incarnations.
         host.io.seed = shared.seed ^ world.now_us().rotate_left(32);
+        shared.starts.update(|starts| starts + 1);
+        host.io.incarnation = shared.starts.get().saturating_sub(setup.nodes);
         host.prepare(&world);
         // Catch a panic here, so that a failed recovery has a story and can be shrunk.
         match catch_unwind(AssertUnwindSafe(|| {

@@ -113,7 +113,7 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
     }
 
     fn birth(&self) -> Shared {
-        Shared { seed: self.seed, issued: Rc::default() }
+        Shared { seed: self.seed, issued: Rc::default(), starts: Rc::default() }
     }
 
     fn compares_replicas(&self) -> bool {

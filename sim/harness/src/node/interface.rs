@@ -12,11 +12,8 @@ use std::{
 use derive_where::derive_where;
 use rustc_hash::FxHashMap;
 
-use super::limits::Progress;
-use crate::{
-    check::spec::Spec,
-    util::{random::Random, text::abridged},
-};
+use super::limits::{Progress, sampled_weight};
+use crate::{check::spec::Spec, util::random::Random};
 
 /// The number of a node. Nodes are numbered from 1.
 pub type NodeId = u32;
@@ -63,6 +60,12 @@ pub trait Node: Sized + 'static {
     /// example if it is a heartbeat.
     fn describe(message: &Self::Message) -> Option<String> {
         Some(format!("{message:?}"))
+    }
+
+    /// Checks that this build can run the node, before any run.
+    #[doc(hidden)]
+    fn check_build() -> Result<(), String> {
+        Ok(())
     }
 }
 
@@ -115,6 +118,8 @@ pub struct Io<N: Node> {
     id: NodeId,
     nodes: u32,
     pub(crate) seed: u64,
+    /// The number of restarts in the run, up to and including the start of this process.
+    pub(crate) incarnation: u32,
     /// The flags that are set, each with whether the node has read it since the last report.
     pub(crate) flags: Vec<(&'static str, Cell<bool>)>,
     pub(crate) now_us: u64,
@@ -143,6 +148,7 @@ impl<N: Node> Io<N> {
             id,
             nodes,
             seed: 0,
+            incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
             now_us: 0,
             uptime_us: 0,
@@ -166,11 +172,9 @@ impl<N: Node> Io<N> {
         &mut self.effects
     }
 
-    /// Counts a sample of a long step's messages by their size, so that the default limit allows about 256 MiB.
     fn weigh(&mut self, message: &N::Message) {
-        if (self.effects.outgoing.len() + self.effects.held.len()) % 64 == 63 {
-            self.effects.count += abridged(message, 64 << 20).len() as u64 / 42;
-        }
+        let earlier = self.effects.outgoing.len() + self.effects.held.len();
+        self.effects.count += sampled_weight(earlier, message);
     }
 
     fn hold(&mut self, output: Outgoing<N>) {

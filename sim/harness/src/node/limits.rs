@@ -103,9 +103,26 @@ impl Progress {
     }
 }
 
+/// Returns the extra weight of a message that follows `earlier` ones in its step. A sample of them counts by size, so that
+/// the default limit on effects allows about 256 MiB.
+pub(super) fn sampled_weight(earlier: usize, message: &dyn Debug) -> u64 {
+    if earlier % 64 == 63 { abridged(message, 64 << 20).len() as u64 / 42 } else { 0 }
+}
+
+/// Returns the violation of a step with more than `limit` effects.
+pub(super) fn too_many_effects(node: u32, limit: u64) -> Violation {
+    let message = format!(
+        "n{node} exceeded {limit} messages, timers, records and other effects in one step, where a large message counts as several"
+    );
+    Violation::new(RUNAWAY, message)
+}
+
 /// Returns the violation of a step that does not return.
 pub(crate) fn hang() -> Violation {
-    Violation::new(RUNAWAY, "a step did not return within `step_timeout`; look for an endless loop")
+    Violation::new(
+        RUNAWAY,
+        "a step did not return within `step_timeout`; look for an endless loop or a blocking call",
+    )
 }
 
 /// A run whose step does not return.

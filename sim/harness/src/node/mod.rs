@@ -13,6 +13,8 @@ pub(crate) mod observer;
 pub(crate) mod process;
 pub(crate) mod requests;
 pub(crate) mod runner;
+#[cfg(feature = "async")]
+pub mod service;
 pub(crate) mod stats;
 pub(crate) mod verdict;
 pub(crate) mod workload;

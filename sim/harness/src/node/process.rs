@@ -10,9 +10,9 @@ use derive_where::derive_where;
 
 use super::{
     interface::{Input, Io, Node, NodeId, Outgoing, RequestId, Response, TooManyEffects},
-    limits::{MAX_TRAFFIC, hang},
+    limits::{MAX_TRAFFIC, hang, too_many_effects},
 };
-use crate::{check::violation::Violation, run::RUNAWAY, util::text::abridged, world::MISUSE};
+use crate::{check::violation::Violation, util::text::abridged, world::MISUSE};
 
 /// The maximum number of messages that a node may send to itself in reaction to one input.
 const MAX_LOOPBACK: usize = 10_000;
@@ -45,14 +45,10 @@ fn limited<N: Node, T>(
         Ok(result) => result.map_err(|message| Violation::new(MISUSE, message)),
         Err(panic) if panic.is::<TooManyEffects>() => {
             io.effects = Default::default();
-            let message = format!(
-                "n{} exceeded {} messages, timers, records and other effects in one step, where a large message counts as several",
-                io.id(),
-                io.max_effects
-            );
-            Err(Violation::new(RUNAWAY, message))
+            Err(too_many_effects(io.id(), io.max_effects))
         }
-        Err(panic) => resume_unwind(panic),
+        // An async node reports a violation by unwinding.
+        Err(panic) => Err(*panic.downcast().unwrap_or_else(|panic| resume_unwind(panic))),
     }
 }
 

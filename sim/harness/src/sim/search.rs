@@ -112,6 +112,7 @@ impl<N: Node> Sim<N> {
 
     /// Checks that the options are within their limits.
     pub(super) fn validate(&self) -> Result<(), Box<Failure>> {
+        N::check_build().map_err(invalid)?;
         let Workload { nodes, clients, operations, load_ms, client_timeout_us, .. } =
             &self.workload;
         let check = || -> Sense {

@@ -20,31 +20,53 @@ pub fn quiet_panics() {
 
 thread_local! {
     static IS_QUIET: Cell<bool> = const { Cell::new(false) };
-    /// The message and the location of the last panic that was not printed.
-    static LAST_QUIET_PANIC: RefCell<Option<(String, String)>> = const { RefCell::new(None) };
+    /// The message and the location of the last panic.
+    static LAST_PANIC: RefCell<Option<(String, String)>> = const { RefCell::new(None) };
 }
 
-/// Stops panics of the current thread from being printed. Other threads keep the existing hook. A search calls this on the
-/// threads of its runs, so that a panic appears once, when its scenario is replayed.
-pub(crate) fn quiet_this_thread() {
+/// The start of the panic with which tokio follows a task's. It hides the cause.
+const TOKIO_SHUTDOWN: &str = "a spawned task panicked and the runtime";
+
+/// Installs a panic hook that keeps each thread's last panic, and passes those of threads that are not quiet to the existing
+/// hook.
+pub(crate) fn track_panics() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
         let previous = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
+            let message = panic_text(panic.payload());
+            if message.starts_with(TOKIO_SHUTDOWN) {
+                return;
+            }
+            if let Some(location) = panic.location() {
+                // The thread may be ending.
+                let _ =
+                    LAST_PANIC.try_with(|last| last.replace(Some((message, location.to_string()))));
+            }
             if !IS_QUIET.get() {
                 previous(panic);
-            } else if let Some(location) = panic.location() {
-                LAST_QUIET_PANIC.set(Some((panic_text(panic.payload()), location.to_string())));
             }
         }));
     });
+}
+
+/// Stops panics of the current thread from being printed. A search calls this on the threads of its runs, so that a panic
+/// appears once, when its scenario is replayed.
+pub(crate) fn quiet_this_thread() {
+    track_panics();
     IS_QUIET.set(true);
 }
 
-/// Adds the location of this thread's last quiet panic to a report that quotes its message.
+/// Removes the message and the location of this thread's last panic.
+#[cfg(any(feature = "fuzz", all(feature = "async", tokio_unstable)))]
+pub(crate) fn take_last_panic() -> Option<(String, String)> {
+    LAST_PANIC.take()
+}
+
+/// Adds the location of this thread's last panic to a report that quotes its message.
 #[cfg(feature = "fuzz")]
 pub(crate) fn add_panic_location(report: &mut String) {
-    if let Some((message, location)) = LAST_QUIET_PANIC.take()
+    if let Some((message, location)) = take_last_panic()
         && report.contains(message.lines().next().unwrap_or_default())
     {
         *report = format!("{}\nThe panic is at {location}", report.trim_end());

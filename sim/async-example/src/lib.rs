@@ -1,0 +1,5 @@
+//! Async services under the harness: a key-value store on openraft, and a counter over HTTP. Each has planted bugs, which
+//! flags select.
+
+pub mod counter;
+pub mod raft;

@@ -1,0 +1,236 @@
+//! openraft's storage traits, on the harness's log. Votes, entries and snapshots are all records of that one log.
+
+use std::{
+    collections::BTreeMap,
+    fmt, io,
+    ops::RangeBounds,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use futures_util::{Stream, TryStreamExt as _};
+use harness::{Spec as _, service::Env, specs::Kv};
+use openraft::{
+    EntryPayload, StoredMembership,
+    alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf},
+    storage::{
+        EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder,
+        RaftStateMachine,
+    },
+};
+
+use super::{Command, EARLY_ACKNOWLEDGEMENT, RaftKv, Types, VOLATILE_VOTE};
+
+type Snapshot = SnapshotOf<Types, Kv>;
+
+/// A record of a node's log.
+#[derive(Clone)]
+pub enum Record {
+    /// The node's vote.
+    Vote(VoteOf<Types>),
+    /// An entry of the Raft log.
+    Entry(EntryOf<Types>),
+    /// Removes the entries from this index on.
+    Truncate(u64),
+    /// Removes the entries up to this one, which a snapshot covers.
+    Purge(LogIdOf<Types>),
+    /// A snapshot of the state machine.
+    Snapshot(Snapshot),
+}
+
+impl fmt::Debug for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Vote(vote) => write!(f, "Vote({vote})"),
+            Self::Entry(entry) => write!(f, "Entry({entry})"),
+            Self::Truncate(index) => write!(f, "Truncate({index})"),
+            Self::Purge(last) => write!(f, "Purge({last})"),
+            Self::Snapshot(snapshot) => write!(f, "{snapshot}"),
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    vote: Option<VoteOf<Types>>,
+    entries: BTreeMap<u64, EntryOf<Types>>,
+    purged: Option<LogIdOf<Types>>,
+    snapshot: Option<Snapshot>,
+    /// The state machine, which a restart rebuilds from the snapshot and the entries.
+    machine: (SnapshotMetaOf<Types>, Kv),
+}
+
+impl State {
+    fn apply(&mut self, record: Record) {
+        match record {
+            Record::Vote(vote) => self.vote = Some(vote),
+            Record::Entry(entry) => drop(self.entries.insert(entry.log_id.index, entry)),
+            Record::Truncate(first) => self.entries.retain(|index, _| *index < first),
+            Record::Purge(last) => {
+                self.entries.retain(|index, _| *index > last.index);
+                self.purged = Some(last);
+            }
+            Record::Snapshot(snapshot) => self.snapshot = Some(snapshot),
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Storage {
+    env: Env<RaftKv>,
+    state: Arc<Mutex<State>>,
+}
+
+impl Storage {
+    pub(super) fn recover(env: Env<RaftKv>, records: Vec<Record>) -> Self {
+        let mut state = State::default();
+        records.into_iter().for_each(|record| state.apply(record));
+        if let Some(Snapshot { meta, snapshot }) = state.snapshot.clone() {
+            env.sometimes("a node restarts from a snapshot", true);
+            state.machine = (meta, snapshot);
+        }
+        Self { env, state: Arc::new(Mutex::new(state)) }
+    }
+
+    pub(super) fn contents(&self) -> Kv {
+        self.lock().machine.1.clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("lock is not poisoned")
+    }
+
+    fn write(&self, record: Record) {
+        self.env.append(record.clone());
+        self.lock().apply(record);
+    }
+
+    async fn persist(&self, record: Record) -> io::Result<()> {
+        self.write(record);
+        self.env.sync().await;
+        Ok(())
+    }
+}
+
+impl RaftLogReader<Types> for Storage {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Send>(
+        &mut self,
+        range: R,
+    ) -> io::Result<Vec<EntryOf<Types>>> {
+        Ok(self.lock().entries.range(range).map(|(_, entry)| entry).cloned().collect())
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
+        Ok(self.lock().vote)
+    }
+}
+
+impl RaftLogStorage<Types> for Storage {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        let state = self.lock();
+        let last = state.entries.values().next_back().map(|entry| entry.log_id);
+        Ok(LogState { last_purged_log_id: state.purged, last_log_id: last.or(state.purged) })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
+        if self.env.has_flag(VOLATILE_VOTE) {
+            self.lock().vote = Some(*vote);
+            return Ok(());
+        }
+        self.persist(Record::Vote(*vote)).await
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types>) -> io::Result<()>
+    where
+        I: IntoIterator<Item = EntryOf<Types>> + Send,
+    {
+        entries.into_iter().for_each(|entry| self.write(Record::Entry(entry)));
+        if self.env.has_flag(EARLY_ACKNOWLEDGEMENT) {
+            flushed.io_completed(Ok(()));
+            return Ok(());
+        }
+        let durable = self.env.sync();
+        tokio::spawn(async {
+            durable.await;
+            flushed.io_completed(Ok(()));
+        });
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, kept: Option<LogIdOf<Types>>) -> io::Result<()> {
+        self.persist(Record::Truncate(kept.map_or(0, |id| id.index + 1))).await
+    }
+
+    async fn purge(&mut self, last: LogIdOf<Types>) -> io::Result<()> {
+        self.write(Record::Purge(last));
+        Ok(())
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for Storage {
+    type SnapshotData = Kv;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let (meta, snapshot) = self.lock().machine.clone();
+        let snapshot = Snapshot { meta, snapshot };
+        self.persist(Record::Snapshot(snapshot.clone())).await?;
+        Ok(snapshot)
+    }
+}
+
+impl RaftStateMachine<Types> for Storage {
+    type SnapshotData = Kv;
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(
+        &mut self,
+    ) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
+        let meta = self.lock().machine.0.clone();
+        Ok((meta.last_log_id, meta.last_membership))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let (meta, contents) = &mut self.lock().machine;
+            meta.last_log_id = Some(entry.log_id);
+            let response = match entry.payload {
+                EntryPayload::Normal(Command(request)) => Some(contents.apply(&request)),
+                EntryPayload::Membership(members) => {
+                    meta.last_membership = StoredMembership::new(meta.last_log_id, members);
+                    None
+                }
+                EntryPayload::Blank => None,
+            };
+            if let Some(responder) = responder {
+                responder.send(response);
+            }
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMetaOf<Types>,
+        contents: Kv,
+    ) -> io::Result<()> {
+        self.env.sometimes("a follower installs a snapshot", true);
+        self.lock().machine = (meta.clone(), contents.clone());
+        self.persist(Record::Snapshot(Snapshot { meta: meta.clone(), snapshot: contents })).await
+    }
+
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        Ok(self.lock().snapshot.clone())
+    }
+}

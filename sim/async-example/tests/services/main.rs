@@ -1,0 +1,28 @@
+//! The tests of the examples, and of the harness's async interface.
+
+mod grpc;
+mod http;
+mod misuse;
+mod model;
+mod raft;
+mod streams;
+mod tutorial;
+
+use harness::{Failure, Node, Sim};
+
+/// Runs a simulation that must fail, and keeps its files out of the checkout.
+fn failure<N: Node>(sim: Sim<N>) -> Box<Failure> {
+    let directory = tempfile::tempdir().unwrap();
+    let failure = sim.directory(directory.path()).run().expect_err("the simulation must fail");
+    println!("{failure}");
+    failure
+}
+
+/// Returns the number of client requests in a failure's story, without those of the final audit.
+fn requests(failure: &Failure) -> usize {
+    let is_request = |line: &&str| {
+        let words: Vec<_> = line.trim_start_matches('>').split_whitespace().collect();
+        matches!(words[..], [_, "op", _, client, "->", ..] if client != "auditor")
+    };
+    failure.story.as_ref().expect("the failure has a story").lines().filter(is_request).count()
+}

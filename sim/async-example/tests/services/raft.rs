@@ -1,0 +1,62 @@
+//! openraft passes, and the mistakes that are planted in its adapter are found.
+
+use std::{env, process::Command};
+
+use async_example::raft::{EARLY_ACKNOWLEDGEMENT, RaftKv, UNCONFIRMED_READ, VOLATILE_VOTE};
+use harness::{Sim, service::Async};
+
+use crate::{failure, requests};
+
+fn sim() -> Sim<Async<RaftKv>> {
+    Sim::new()
+}
+
+#[test]
+fn openraft_is_linearizable() {
+    sim()
+        .seeds(30)
+        .reaches("a node restarts from a snapshot")
+        .reaches("a follower installs a snapshot")
+        .converges(|node| node.service().map(RaftKv::contents))
+        .check();
+}
+
+#[test]
+fn openraft_tolerates_a_lost_node() {
+    sim().seeds(15).tolerates(1).check();
+}
+
+fn assert_found(flag: &'static str) {
+    let failure = failure(sim().flag(flag));
+    assert!(["linearizability", "invariant"].contains(&failure.violation.property), "{failure}");
+    assert!(requests(&failure) <= 5, "{failure}");
+}
+
+#[test]
+fn early_acknowledgement_is_found() {
+    assert_found(EARLY_ACKNOWLEDGEMENT);
+}
+
+#[test]
+fn unconfirmed_read_is_found() {
+    assert_found(UNCONFIRMED_READ);
+}
+
+#[test]
+fn volatile_vote_is_found() {
+    assert_found(VOLATILE_VOTE);
+}
+
+#[test]
+fn seeds_give_the_same_logs_in_another_process() {
+    const CHILD: &str = "ASYNC_EXAMPLE_CHILD";
+    let hash = format!("log hash {:x}", sim().seeds(3).aimed_runs(1).run().unwrap().swept.hash);
+    if env::var_os(CHILD).is_some() {
+        return println!("{hash}");
+    }
+    let mut child = Command::new(env::current_exe().unwrap());
+    let output =
+        child.args(["--nocapture", "in_another_process"]).env(CHILD, "1").output().unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+    assert!(output.contains(&hash), "{hash} is not in {output}");
+}

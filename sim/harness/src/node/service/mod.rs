@@ -1,0 +1,46 @@
+//! Testing of async services that run on tokio. It needs the cargo feature `async`, and `--cfg tokio_unstable`.
+//!
+//! Implement [`Service`], and run it with `Sim::<Async<MyService>>::new().check()`. Each node gets a tokio runtime of its
+//! own, whose clock only the simulation moves, so `tokio::spawn`, `tokio::time` and `tokio::sync` are the real ones. The
+//! service must reach its peers and its disk through its [`Env`], because nothing intercepts `tokio::net` or `tokio::fs`.
+//!
+//! A step moves the clock, delivers one input, and runs tasks in queue order until all of them wait. So the simulation
+//! explores races between nodes and timers, but not between threads. A crash drops the runtime.
+//!
+//! # Limits
+//!
+//! A node that exceeds one of these fails the run.
+//!
+//! | Quantity | Limit |
+//! | --- | --- |
+//! | Live tasks, and tasks spawned in one step | 100,000 |
+//! | Polls in one step | 200,000 |
+//! | Messages, records and notes in one step | 100,000, or about 256 MiB |
+//! | Open streams | 1,024 |
+//!
+//! A stream buffers 64 KiB in each direction, and then its writer waits.
+
+mod connection;
+#[cfg_attr(not(tokio_unstable), path = "no_executor.rs")]
+mod executor;
+#[cfg(feature = "hyper")]
+mod http;
+mod instance;
+mod interface;
+mod node;
+mod packet;
+#[cfg(feature = "model")]
+mod replay;
+mod sockets;
+mod stream;
+
+#[cfg(feature = "hyper")]
+pub use self::http::Connector;
+#[cfg(feature = "model")]
+pub use self::replay::Replayed;
+pub use self::{
+    interface::{Env, Refusal, Service},
+    node::Async,
+    packet::Packet,
+    stream::{Listener, Stream},
+};

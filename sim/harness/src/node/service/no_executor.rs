@@ -1,0 +1,40 @@
+//! The replacement for the executor in a build without `--cfg tokio_unstable`. It cannot be created, and says why.
+
+use std::{panic::resume_unwind, time::Duration};
+
+use crate::{check::violation::Violation, node::interface::NodeId};
+
+const MISSING_FLAG: &str = "an async service needs `--cfg tokio_unstable`, without which tokio's scheduling is random. Add \
+     these lines to .cargo/config.toml:\n\n[build]\nrustflags = [\"--cfg\", \"tokio_unstable\"]\n\n\
+     A RUSTFLAGS variable overrides that file, so if you set one, add the flag to it.";
+
+/// Checks that this build can run services.
+pub(super) fn check_build() -> Result<(), String> {
+    Err(MISSING_FLAG.into())
+}
+
+pub(super) fn abort(violation: Violation) -> ! {
+    resume_unwind(Box::new(violation))
+}
+
+#[cfg_attr(not(feature = "model"), allow(dead_code, reason = "only a model counts polls"))]
+pub(super) struct Turn {
+    pub(super) polls: usize,
+    pub(super) deadline: Option<Duration>,
+}
+
+pub(super) enum Executor {}
+
+impl Executor {
+    pub(super) fn new(_: NodeId, _: u64) -> Self {
+        panic!("{MISSING_FLAG}")
+    }
+
+    pub(super) fn enter<T>(&self, _: impl FnOnce() -> T) -> T {
+        match *self {}
+    }
+
+    pub(super) fn run(&mut self, _: Duration, _: impl FnOnce()) -> Result<Turn, Violation> {
+        match *self {}
+    }
+}

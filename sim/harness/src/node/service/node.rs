@@ -1,0 +1,108 @@
+//! The adapter that presents a [`Service`] as a [`Node`].
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::{
+    executor::check_build,
+    instance::{Event, Instance, Step},
+    interface::{Boot, Service},
+    packet::{self, Packet},
+};
+use crate::node::interface::{Input, Io, Node, NodeId};
+
+/// The [`Node`] that runs the service `S`, for [`Sim`](crate::Sim).
+pub struct Async<S: Service> {
+    instance: Instance<S>,
+    /// The timers that are set. The tag of each is its deadline, in microseconds of uptime.
+    timers: BTreeSet<u64>,
+}
+
+impl<S: Service> Async<S> {
+    /// Returns the service, for invariants and goals, once [`Service::start`] has returned.
+    pub fn service(&self) -> Option<&S> {
+        self.instance.service()
+    }
+
+    fn handle(&mut self, event: Event<S>, io: &mut Io<Self>) {
+        self.instance.prepare(io.now(), io.keeps_notes);
+        let Step { effects, deadline, .. } = self.instance.step(io.uptime(), event);
+        effects.into_iter().for_each(|effect| effect.apply(io));
+        let Some(deadline) = deadline else { return };
+        let tag = u64::try_from(deadline.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
+        // An earlier timer causes a step, which sets this one if it is still needed.
+        if self.timers.first().is_none_or(|earliest| tag < *earliest) {
+            self.timers.insert(tag);
+            io.set_timer(tag, Duration::from_micros(tag).saturating_sub(io.uptime()));
+        }
+    }
+}
+
+impl<S: Service> Node for Async<S> {
+    type Message = Packet<S::Call, S::Answer>;
+    type Record = S::Record;
+    type Spec = S::Spec;
+
+    fn start(io: &mut Io<Self>, recovered: Vec<S::Record>) -> Self {
+        let instance = Instance::new(Boot::of(io), recovered.len());
+        let mut node = Self { instance, timers: BTreeSet::new() };
+        node.handle(Event::Start(recovered), io);
+        node
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        if let Input::Timer(tag) = &input {
+            self.timers.remove(tag);
+        }
+        self.handle(Event::of(input), io);
+    }
+
+    fn disconnected(&mut self, peer: NodeId, io: &mut Io<Self>) {
+        self.handle(Event::Disconnected(peer), io);
+    }
+
+    fn status(&self) -> Option<String> {
+        self.instance.status()
+    }
+
+    fn describe(Packet(payload): &Self::Message) -> Option<String> {
+        packet::describe(payload, S::describe_call, S::describe_answer)
+    }
+
+    fn check_build() -> Result<(), String> {
+        check_build()
+    }
+}
+
+#[cfg(all(test, not(tokio_unstable)))]
+mod tests {
+    use super::{
+        super::interface::{Env, Refusal},
+        *,
+    };
+    use crate::sim::Sim;
+
+    struct Idle;
+
+    impl Service for Idle {
+        type Call = ();
+        type Answer = ();
+        type Record = ();
+        type Spec = ();
+
+        async fn start(_: Env<Self>, _: Vec<()>) -> Self {
+            Self
+        }
+
+        async fn request(&self, (): ()) -> Result<(), Refusal> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn build_without_the_flag_fails_with_the_lines_to_add() {
+        let violation = Sim::<Async<Idle>>::new().run().unwrap_err().violation;
+        assert_eq!(violation.property, "configuration");
+        let lines = "[build]\nrustflags = [\"--cfg\", \"tokio_unstable\"]";
+        assert!(violation.what.contains(lines), "{violation}");
+    }
+}

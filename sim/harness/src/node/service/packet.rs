@@ -1,0 +1,148 @@
+//! The messages between async nodes.
+
+use std::fmt;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::util::text::count;
+
+/// The number of bytes of a segment that a story shows.
+const SHOWN_BYTES: usize = 72;
+
+/// A message between async nodes: a datagram, a call, an answer, or a segment of a stream.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Packet<Call, Answer>(pub(super) Payload<Call, Answer>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Payload<Call, Answer> {
+    Datagram(Call),
+    Call(Id, Call),
+    Answer(Id, Answer),
+    Segment(Segment),
+}
+
+impl<Call: fmt::Debug, Answer: fmt::Debug> fmt::Debug for Packet<Call, Answer> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The id of a call or a stream, unique among those that one node begins. Without the incarnation, an answer from before a
+/// crash would complete a new call.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Id {
+    pub(super) incarnation: u32,
+    pub(super) number: u32,
+}
+
+impl Id {
+    /// Advances to the next id, and returns it.
+    pub(super) fn advance(&mut self) -> Self {
+        self.number += 1;
+        *self
+    }
+}
+
+impl fmt::Debug for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.incarnation {
+            0 => write!(f, "{}", self.number),
+            incarnation => write!(f, "{incarnation}.{}", self.number),
+        }
+    }
+}
+
+/// An end of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Side {
+    Client,
+    Server,
+}
+
+impl Side {
+    pub(super) fn opposite(self) -> Self {
+        match self {
+            Self::Client => Self::Server,
+            Self::Server => Self::Client,
+        }
+    }
+}
+
+/// A segment of a stream.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Segment {
+    pub(super) stream: Id,
+    pub(super) to: Side,
+    pub(super) port: u16,
+    /// The incarnation of the server that accepted the stream.
+    pub(super) server: u32,
+    pub(super) body: Body,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Body {
+    Connect,
+    Accept,
+    /// Bytes with their offset. No bytes are the end of the stream, which takes one offset.
+    Data(Ack, u64, Bytes),
+    Ack(Ack),
+    /// An acknowledgement that asks for one in return.
+    Probe(Ack),
+    Reset(ResetCause),
+}
+
+/// The offsets up to which an end has received the stream, and read it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Ack {
+    pub(super) received: u64,
+    pub(super) read: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum ResetCause {
+    Refused,
+    Restarted,
+    Closed,
+}
+
+/// Bytes that print as escaped text.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Bytes(pub(super) Vec<u8>);
+
+impl fmt::Debug for Bytes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "\"{}\"", self.0.escape_ascii())
+    }
+}
+
+/// Describes a payload for stories. Acknowledgements and probes are omitted.
+pub(super) fn describe<Call, Answer>(
+    payload: &Payload<Call, Answer>,
+    describe_call: fn(&Call) -> Option<String>,
+    describe_answer: fn(&Answer) -> Option<String>,
+) -> Option<String> {
+    let Segment { stream, port, body, .. } = match payload {
+        Payload::Datagram(call) => return describe_call(call),
+        Payload::Call(id, call) => {
+            return Some(format!("call {id:?}: {}", describe_call(call)?));
+        }
+        Payload::Answer(id, answer) => {
+            return Some(format!("answer {id:?}: {}", describe_answer(answer)?));
+        }
+        Payload::Segment(segment) => segment,
+    };
+    let text = match body {
+        Body::Connect => format!("connect to port {port}"),
+        Body::Accept => "accept".into(),
+        Body::Data(_, _, Bytes(bytes)) if bytes.is_empty() => "end".into(),
+        Body::Data(_, _, Bytes(bytes)) if bytes.len() > SHOWN_BYTES => {
+            // The checksum shows where two runs differ, if it is in the omitted part.
+            let (shown, checksum) = (bytes[..SHOWN_BYTES].escape_ascii(), xxh3_64(bytes) as u16);
+            format!("\"{shown}…\", {}, checksum {checksum:04x}", count(bytes.len(), "byte"))
+        }
+        Body::Data(_, _, bytes) => format!("{bytes:?}"),
+        Body::Ack(_) | Body::Probe(_) => return None,
+        Body::Reset(_) => "reset".into(),
+    };
+    Some(format!("stream {stream:?}: {text}"))
+}

@@ -1,0 +1,176 @@
+//! The table of a node's streams and listeners.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    io::{self, ErrorKind},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::Waker,
+    time::Duration,
+};
+
+use super::{
+    connection::{Connection, Phase, StreamError},
+    packet::{Body, Id, ResetCause, Segment, Side},
+};
+use crate::{check::violation::Violation, node::interface::NodeId, run::RUNAWAY};
+
+const MAX_STREAMS: usize = 1_024;
+
+/// The key of a stream's end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct StreamKey {
+    pub(super) peer: NodeId,
+    id: Id,
+    side: Side,
+}
+
+/// The streams that a listener has yet to accept, and the task that waits for one.
+#[derive(Default)]
+pub(super) struct Backlog {
+    pub(super) streams: VecDeque<StreamKey>,
+    pub(super) waker: Option<Waker>,
+}
+
+pub(super) struct SocketTable {
+    pub(super) node: NodeId,
+    pub(super) now: Duration,
+    last_id: Id,
+    has_crashed: bool,
+    connections: BTreeMap<StreamKey, Connection>,
+    pub(super) listeners: BTreeMap<u16, Backlog>,
+    /// Streams that have been closed, and that a late duplicate must not open again.
+    closed: BTreeSet<StreamKey>,
+    /// Responses to segments that belong to no connection.
+    responses: Vec<(NodeId, Segment)>,
+}
+
+/// A shared handle to a [`SocketTable`].
+#[derive(Clone)]
+pub(super) struct Sockets(Arc<Mutex<SocketTable>>);
+
+impl Sockets {
+    pub(super) fn new(node: NodeId, incarnation: u32) -> Self {
+        Self(Arc::new(Mutex::new(SocketTable {
+            node,
+            now: Duration::ZERO,
+            last_id: Id { incarnation, number: 0 },
+            has_crashed: false,
+            connections: BTreeMap::new(),
+            listeners: BTreeMap::new(),
+            closed: BTreeSet::new(),
+            responses: Vec::new(),
+        })))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, SocketTable> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the table, and then wakes tasks. A waker may drop a stream, so the lock must be free by then.
+    pub(super) fn update(&self, change: impl FnOnce(&mut SocketTable, &mut Vec<Waker>)) {
+        let mut wakers = Vec::new();
+        change(&mut self.lock(), &mut wakers);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl SocketTable {
+    pub(super) fn check_alive(&self) -> io::Result<()> {
+        if self.has_crashed {
+            let message = format!("n{} has crashed, which closed all its streams", self.node);
+            return Err(io::Error::new(ErrorKind::ConnectionAborted, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn connection(&mut self, key: StreamKey) -> io::Result<&mut Connection> {
+        self.check_alive()?;
+        Ok(self.connections.get_mut(&key).expect("a connection outlives its handle"))
+    }
+
+    pub(super) fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
+        let key = StreamKey { peer, id: self.last_id.advance(), side: Side::Client };
+        self.connections.insert(key, Connection::new(port, 0, Phase::Connecting, self.now));
+        key
+    }
+
+    pub(super) fn close(&mut self, key: StreamKey) {
+        if let Some(connection) = self.connections.get_mut(&key) {
+            connection.close();
+        }
+    }
+
+    pub(super) fn crash(&mut self) {
+        self.has_crashed = true;
+    }
+
+    /// Moves the clock, and fails the streams whose peers are silent.
+    pub(super) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
+        self.now = now;
+        for connection in self.connections.values_mut().filter(|one| one.has_timed_out(now)) {
+            connection.fail(StreamError::TimedOut, wakers);
+        }
+    }
+
+    pub(super) fn disconnect(&mut self, peer: NodeId, wakers: &mut Vec<Waker>) {
+        for (_, connection) in self.connections.iter_mut().filter(|(key, _)| key.peer == peer) {
+            connection.fail(StreamError::Disconnected, wakers);
+        }
+    }
+
+    pub(super) fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
+        let Segment { stream, to, port, server, body } = segment;
+        let (key, incarnation) =
+            (StreamKey { peer, id: stream, side: to }, self.last_id.incarnation);
+        let owner = if to == Side::Client { stream.incarnation } else { server };
+        let is_open = self.connections.get(&key).map(|connection| connection.error.is_none());
+        let response = match (&body, is_open, self.listeners.get_mut(&port)) {
+            (Body::Connect, None, Some(_)) => Body::Accept,
+            (Body::Connect, None, None) => Body::Reset(ResetCause::Refused),
+            (_, Some(true), _) => {
+                let connection = self.connections.get_mut(&key).expect("it is open");
+                return connection.receive(server, body, self.now, wakers);
+            }
+            (Body::Reset(_) | Body::Accept, ..) => return,
+            _ if owner != incarnation => Body::Reset(ResetCause::Restarted),
+            (_, None, Some(backlog)) if to == Side::Server && !self.closed.contains(&key) => {
+                let mut connection = Connection::new(port, server, Phase::Established, self.now);
+                connection.receive(server, body, self.now, wakers);
+                self.connections.insert(key, connection);
+                backlog.streams.push_back(key);
+                return wakers.extend(backlog.waker.take());
+            }
+            _ => Body::Reset(ResetCause::Closed),
+        };
+        let server = if to == Side::Server { incarnation } else { server };
+        self.responses
+            .push((peer, Segment { stream, to: to.opposite(), port, server, body: response }));
+    }
+
+    /// Sends what is due, and returns when to call this again.
+    pub(super) fn transmit(
+        &mut self,
+        mut send: impl FnMut(NodeId, Segment),
+    ) -> Result<Option<Duration>, Violation> {
+        self.responses.drain(..).for_each(|(peer, segment)| send(peer, segment));
+        let mut next = None::<Duration>;
+        self.connections.retain(|key, connection| {
+            let (stream, to) = (key.id, key.side.opposite());
+            let (port, server) = (connection.port, connection.server);
+            let due = connection.transmit(self.now, |body| {
+                send(key.peer, Segment { stream, to, port, server, body })
+            });
+            if connection.is_finished() {
+                self.closed.extend((key.side == Side::Server).then_some(*key));
+                return false;
+            }
+            next = next.into_iter().chain(due).min();
+            true
+        });
+        if self.connections.len() > MAX_STREAMS {
+            let message = format!("n{} exceeded {MAX_STREAMS} open streams", self.node);
+            return Err(Violation::new(RUNAWAY, message));
+        }
+        Ok(next)
+    }
+}
