@@ -138,6 +138,9 @@ impl Session {
     pub(super) fn report_in_flight(&mut self) {
         let requests = self.pipeline.awaited().saturating_sub(self.received.len());
         self.memory.set_in_flight(requests * self.largest_value());
+        if self.blocked.is_none() {
+            self.throttle.cancel();
+        }
         self.throttle.release(if requests == 0 { u64::MAX } else { self.pipeline.first_number });
     }
 

@@ -765,4 +765,9 @@ async fn short_command_that_writes_a_large_value_takes_a_share_of_the_write_budg
         replies(&mut session, &format!("{command}\r\n"));
         assert_eq!(session.throttle.due().is_some(), must_wait, "{command}");
     }
+    let mut waiting = session_at(&server);
+    replies(&mut waiting, "APPEND large x\r\n");
+    replies(&mut session, "SET large small\r\n");
+    waiting.work();
+    assert_eq!(waiting.throttle.due(), None, "the command no longer needs a share");
 }

@@ -188,6 +188,8 @@ impl Session {
             None => self.written_bytes(spec, args, size),
         };
         let Some(NodeHandle { server, .. }) = self.handle.as_ref().filter(|_| bytes > 0) else {
+            // The large value that made this command wait may be gone.
+            self.throttle.cancel();
             return Permission::Granted;
         };
         server.largest_value.observe(largest);
