@@ -318,7 +318,9 @@ pub fn never() -> Vec<(&'static str, &'static str)> {
         At(_) => None,
         Never(reason) => Some((name, reason)),
     };
-    notes.chain(events).filter_map(reason).collect()
+    let split =
+        (Event::ConditionalBatchSplit.name(), "too rare for a plain sweep; the mix requires it");
+    notes.chain(events).filter_map(reason).chain([split]).collect()
 }
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
@@ -351,7 +353,8 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
     // A sweep at one level has no conditional commands.
-    let counted = Event::VARIANTS.iter().filter(|_| only.is_none());
+    let is_common = |event: &&Event| !matches!(event, Event::ConditionalBatchSplit);
+    let counted = Event::VARIANTS.iter().filter(|_| only.is_none()).filter(is_common);
     gates.extend(counted.map(|event| Gate::new(Topic::Note, event.name())));
     let reached = Reached::VARIANTS.iter();
     gates.extend(reached.map(|event| Gate::new(event.topic(), <&str>::from(event))));

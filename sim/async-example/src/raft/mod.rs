@@ -2,56 +2,29 @@
 
 mod network;
 mod storage;
+mod types;
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use harness::{
     NodeId, Spec as _,
     service::{Env, Refusal, Service},
     specs::{Kv, KvRequest, KvResponse},
 };
-use openraft::{
-    Config, Raft, ReadPolicy, SnapshotPolicy, async_runtime::WatchReceiver as _,
-    impls::TokioRuntime,
-};
-use openraft_rt::deterministic_rng::DeterministicRng;
+use openraft::{Config, Raft, ReadPolicy, SnapshotPolicy, async_runtime::WatchReceiver as _};
 
-use self::{network::Network, storage::Storage};
+use self::{network::Network, storage::Storage, types::SeededRuntime};
 pub use self::{
     network::{Rpc, RpcResponse},
     storage::Record,
+    types::{Command, EARLY_ACKNOWLEDGEMENT, Types, UNCONFIRMED_READ, VOLATILE_VOTE},
 };
-
-/// The flag of a planted bug: entries are acknowledged before their fsync.
-pub const EARLY_ACKNOWLEDGEMENT: &str = "early acknowledgement";
-/// The flag of a planted bug: a leader serves reads without confirming its leadership.
-pub const UNCONFIRMED_READ: &str = "unconfirmed read";
-/// The flag of a planted bug: votes stay in memory.
-pub const VOLATILE_VOTE: &str = "volatile vote";
-
-/// openraft draws its election timeouts from the runtime's generator, which this wrapper seeds.
-type SeededRuntime = DeterministicRng<TokioRuntime>;
-
-openraft::declare_raft_types!(
-    /// The types that openraft is generic over.
-    pub Types: D = Command, R = Option<KvResponse>, NodeId = NodeId, Node = (), AsyncRuntime = SeededRuntime
-);
-
-/// A request in the Raft log.
-#[derive(Clone, Debug)]
-pub struct Command(KvRequest);
-
-impl fmt::Display for Command {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
-    }
-}
 
 /// A node of the store.
 pub struct RaftKv {
     env: Env<Self>,
-    raft: Raft<Types, Storage>,
-    storage: Storage,
+    raft: Raft<Types, Storage<Self>>,
+    storage: Storage<Self>,
 }
 
 /// Returns a configuration in which a run of a few seconds has elections, snapshots and compactions.

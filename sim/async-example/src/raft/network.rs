@@ -2,7 +2,11 @@
 
 use std::{fmt, time::Duration};
 
-use harness::{NodeId, service::Env, specs::Kv};
+use harness::{
+    NodeId,
+    service::{Env, Service},
+    specs::Kv,
+};
 use openraft::{
     RaftNetworkFactory, RaftNetworkV2,
     alias::{SnapshotOf, VoteOf},
@@ -12,7 +16,7 @@ use openraft::{
 };
 use tokio::time::timeout;
 
-use super::{RaftKv, Types};
+use super::types::Types;
 
 /// This must exceed the slowest round trip, fsync included.
 const RPC_TIMEOUT: Duration = Duration::from_millis(300);
@@ -61,29 +65,29 @@ impl fmt::Debug for RpcResponse {
     }
 }
 
-pub(super) struct Network(pub(super) Env<RaftKv>);
+pub(super) struct Network<S: Service>(pub(super) Env<S>);
 
-pub(super) struct Peer {
-    env: Env<RaftKv>,
+pub(super) struct Peer<S: Service> {
+    env: Env<S>,
     id: NodeId,
 }
 
-impl RaftNetworkFactory<Types> for Network {
-    type Network = Peer;
+impl<S: Service<Call = Rpc, Answer = RpcResponse>> RaftNetworkFactory<Types> for Network<S> {
+    type Network = Peer<S>;
 
-    async fn new_client(&mut self, id: NodeId, (): &()) -> Peer {
+    async fn new_client(&mut self, id: NodeId, (): &()) -> Peer<S> {
         Peer { env: self.0.clone(), id }
     }
 }
 
-impl Peer {
+impl<S: Service<Call = Rpc, Answer = RpcResponse>> Peer<S> {
     async fn call(&self, rpc: Rpc) -> Result<RpcResponse, NetworkError<Types>> {
         let response = timeout(RPC_TIMEOUT, self.env.call(self.id, rpc)).await;
         response.map_err(|elapsed| NetworkError::new(&elapsed))
     }
 }
 
-impl RaftNetworkV2<Types> for Peer {
+impl<S: Service<Call = Rpc, Answer = RpcResponse>> RaftNetworkV2<Types> for Peer<S> {
     type SnapshotData = Kv;
 
     async fn append_entries(

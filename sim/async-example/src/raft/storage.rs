@@ -8,7 +8,11 @@ use std::{
 };
 
 use futures_util::{Stream, TryStreamExt as _};
-use harness::{Spec as _, service::Env, specs::Kv};
+use harness::{
+    Spec as _,
+    service::{Env, Service},
+    specs::Kv,
+};
 use openraft::{
     EntryPayload, StoredMembership,
     alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf},
@@ -18,7 +22,7 @@ use openraft::{
     },
 };
 
-use super::{Command, EARLY_ACKNOWLEDGEMENT, RaftKv, Types, VOLATILE_VOTE};
+use super::types::{Command, EARLY_ACKNOWLEDGEMENT, Types, VOLATILE_VOTE};
 
 type Snapshot = SnapshotOf<Types, Kv>;
 
@@ -74,14 +78,19 @@ impl State {
     }
 }
 
-#[derive(Clone)]
-pub(super) struct Storage {
-    env: Env<RaftKv>,
+pub(super) struct Storage<S: Service> {
+    env: Env<S>,
     state: Arc<Mutex<State>>,
 }
 
-impl Storage {
-    pub(super) fn recover(env: Env<RaftKv>, records: Vec<Record>) -> Self {
+impl<S: Service> Clone for Storage<S> {
+    fn clone(&self) -> Self {
+        Self { env: self.env.clone(), state: self.state.clone() }
+    }
+}
+
+impl<S: Service<Record = Record>> Storage<S> {
+    pub(super) fn recover(env: Env<S>, records: Vec<Record>) -> Self {
         let mut state = State::default();
         records.into_iter().for_each(|record| state.apply(record));
         if let Some(Snapshot { meta, snapshot }) = state.snapshot.clone() {
@@ -111,7 +120,7 @@ impl Storage {
     }
 }
 
-impl RaftLogReader<Types> for Storage {
+impl<S: Service<Record = Record>> RaftLogReader<Types> for Storage<S> {
     async fn try_get_log_entries<R: RangeBounds<u64> + Send>(
         &mut self,
         range: R,
@@ -124,7 +133,7 @@ impl RaftLogReader<Types> for Storage {
     }
 }
 
-impl RaftLogStorage<Types> for Storage {
+impl<S: Service<Record = Record>> RaftLogStorage<Types> for Storage<S> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
@@ -172,7 +181,7 @@ impl RaftLogStorage<Types> for Storage {
     }
 }
 
-impl RaftSnapshotBuilder<Types> for Storage {
+impl<S: Service<Record = Record>> RaftSnapshotBuilder<Types> for Storage<S> {
     type SnapshotData = Kv;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
@@ -183,7 +192,7 @@ impl RaftSnapshotBuilder<Types> for Storage {
     }
 }
 
-impl RaftStateMachine<Types> for Storage {
+impl<S: Service<Record = Record>> RaftStateMachine<Types> for Storage<S> {
     type SnapshotData = Kv;
     type SnapshotBuilder = Self;
 
@@ -194,9 +203,9 @@ impl RaftStateMachine<Types> for Storage {
         Ok((meta.last_log_id, meta.last_membership))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    async fn apply<E>(&mut self, mut entries: E) -> io::Result<()>
     where
-        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
+        E: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let (meta, contents) = &mut self.lock().machine;

@@ -95,11 +95,13 @@ pub fn missing_pairs(total: &Swept) -> (usize, Vec<String>) {
     // Only the few full-server seeds vary the storage.
     let storage = gates(Topic::Event, Storage::VARIANTS);
     let basics = [succeeded("put quorum".into()), succeeded("get quorum".into())];
+    let splits = gates(Topic::Note, &["ConditionalBatchSplit"]);
     let groups = [
         (&commands, &[&mechanisms[..], &changes, &faults].concat()),
         (&mechanisms, &[&changes[..], &faults].concat()),
         (&changes, &faults),
         (&storage, &basics.to_vec()),
+        (&splits, &vec![succeeded("conditional".into())]),
     ];
     let missing = groups.iter().flat_map(|(left, right)| total.novelty.missing_pairs(left, right));
     (groups.iter().map(|(left, right)| left.len() * right.len()).sum(), missing.collect())

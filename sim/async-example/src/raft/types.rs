@@ -1,0 +1,35 @@
+//! openraft's type parameters, and the flags of the planted bugs.
+
+use std::fmt;
+
+use harness::{
+    NodeId,
+    specs::{KvRequest, KvResponse},
+};
+use openraft::impls::TokioRuntime;
+use openraft_rt::deterministic_rng::DeterministicRng;
+
+/// The flag of a planted bug: entries are acknowledged before their fsync.
+pub const EARLY_ACKNOWLEDGEMENT: &str = "early acknowledgement";
+/// The flag of a planted bug: a leader serves reads without confirming its leadership.
+pub const UNCONFIRMED_READ: &str = "unconfirmed read";
+/// The flag of a planted bug: votes stay in memory.
+pub const VOLATILE_VOTE: &str = "volatile vote";
+
+/// openraft draws its election timeouts from the runtime's generator, which this wrapper seeds.
+pub(super) type SeededRuntime = DeterministicRng<TokioRuntime>;
+
+openraft::declare_raft_types!(
+    /// The types that openraft is generic over.
+    pub Types: D = Command, R = Option<KvResponse>, NodeId = NodeId, Node = (), AsyncRuntime = SeededRuntime
+);
+
+/// A request in the Raft log.
+#[derive(Clone, Debug)]
+pub struct Command(pub(super) KvRequest);
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.0)
+    }
+}
