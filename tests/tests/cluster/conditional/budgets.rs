@@ -37,7 +37,7 @@ fn batch_on_a_large_value_is_split_and_keeps_its_order() {
     session.wait_for(&format!("SETRANGE k {} x", LENGTH - 1), &LENGTH.to_string());
     let lengths = session.pipeline(&["APPEND k x"; 100].join("\n"));
     // Replies this large are not kept, so a batch whose proposer is replaced times out, and may or may not have run.
-    let (mut length, mut unknown) = (LENGTH as u64, 0);
+    let (mut length, mut unknown) = (LENGTH, 0);
     for reply in &lengths {
         if reply.starts_with("TIMEOUT") {
             unknown += 1;
@@ -46,7 +46,7 @@ fn batch_on_a_large_value_is_split_and_keeps_its_order() {
             (length, unknown) = (number(reply), 0);
         }
     }
-    assert!(length > LENGTH as u64, "{lengths:?}");
+    assert!(length > LENGTH, "{lengths:?}");
     assert!(field(&mut session, "conditional_batch_split") > 0);
 }
 
