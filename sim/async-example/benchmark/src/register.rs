@@ -18,7 +18,7 @@ pub enum Call {
     Store(Versioned),
 }
 
-/// What the service needs from a simulator.
+/// The RPC and timer interface of a simulator.
 pub trait Platform {
     fn call(&self, to: NodeId, call: Call) -> impl Future<Output = Versioned>;
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()>;

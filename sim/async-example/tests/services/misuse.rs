@@ -27,7 +27,7 @@ struct Guard(Env<Faulty>);
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.0.send(99, "nobody may receive this".into());
+        self.0.send(99, "sent after the crash".into());
         tokio::spawn(async {});
     }
 }

@@ -91,7 +91,7 @@ pub(super) struct Connection {
     out_of_order: BTreeMap<u64, Bytes>,
     unread: VecDeque<u8>,
     progress: Ack,
-    /// The read offset that the peer was last told.
+    /// The read offset in the last acknowledgement.
     advertised: u64,
     pub(super) has_ended: bool,
     owes_ack: bool,
@@ -138,7 +138,7 @@ impl Connection {
         self.shut_down();
     }
 
-    /// Returns whether nobody needs this end any more.
+    /// Returns whether the connection can be removed.
     pub(super) fn is_finished(&self) -> bool {
         let is_delivered = self.write_state == WriteState::Closed && self.unacknowledged.is_empty();
         self.is_orphan && (is_delivered || self.error.is_some() || self.phase == Phase::Connecting)

@@ -87,7 +87,7 @@ pub enum Refusal {
 
 pub(super) type PayloadOf<S> = Payload<<S as Service>::Call, <S as Service>::Answer>;
 
-/// What a node knows when it starts.
+/// The startup parameters of a node.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Boot {
     pub(super) id: NodeId,
@@ -141,7 +141,7 @@ impl<S: Service> Effect<S> {
     }
 }
 
-/// What the tasks of a node share with the harness.
+/// The state shared between the tasks of a node and the harness.
 pub(super) struct EnvState<S: Service> {
     pub(super) effects: Vec<Effect<S>>,
     /// The number of effects in this step, where a large one counts as several.
