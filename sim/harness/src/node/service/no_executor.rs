@@ -23,7 +23,7 @@ pub(super) struct Turn {
     pub(super) deadline: Option<Duration>,
 }
 
-pub(super) enum Executor {}
+pub(super) struct Executor;
 
 impl Executor {
     pub(super) fn new(_: NodeId, _: u64) -> Self {
@@ -31,10 +31,10 @@ impl Executor {
     }
 
     pub(super) fn enter<T>(&self, _: impl FnOnce() -> T) -> T {
-        match *self {}
+        unreachable!("no executor is created")
     }
 
     pub(super) fn run(&mut self, _: Duration, _: impl FnOnce()) -> Result<Turn, Violation> {
-        match *self {}
+        unreachable!("no executor is created")
     }
 }
