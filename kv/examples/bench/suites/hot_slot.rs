@@ -69,10 +69,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the ring's epoch, and whether a membership change is in progress.
-    fn ring(&self, node: usize) -> Result<(u64, bool)> {
+    /// Returns the number of members, and whether a membership change is in progress.
+    fn ring(&self, node: usize) -> Result<(usize, bool)> {
         let ring = Client::connect(self.clients[node])?.ring()?;
-        Ok((ring["epoch"].as_u64().ok_or("no epoch")?, ring["joint"] == true))
+        Ok((ring["members"].as_array().ok_or("no members")?.len(), ring["joint"] == true))
     }
 
     fn info(&self, node: usize, name: &str) -> Result<u64> {
@@ -136,7 +136,7 @@ fn join(binary: &Path, keys: u64, tag: Option<u32>) -> Result<Option<String>> {
             let member = format!("127.0.0.1:{}", cluster.peers[0]);
             cluster.add(3, &["--join", &member])?;
             wait_until("the fourth node has joined", || {
-                cluster.ring(1).is_ok_and(|(epoch, joint)| epoch >= 3 && !joint)
+                cluster.ring(1).is_ok_and(|(members, joint)| members == 4 && !joint)
             })?;
             let joined = start_time.elapsed();
             wait_until("the old owners have dropped their slots", || {
