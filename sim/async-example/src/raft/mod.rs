@@ -17,7 +17,9 @@ use self::{network::Network, storage::Storage, types::SeededRuntime};
 pub use self::{
     network::{Rpc, RpcResponse},
     storage::Record,
-    types::{Command, EARLY_ACKNOWLEDGEMENT, Types, UNCONFIRMED_READ, VOLATILE_VOTE},
+    types::{
+        Command, EARLY_ACKNOWLEDGEMENT, SHARED_FIRST_ENTRY, Types, UNCONFIRMED_READ, VOLATILE_VOTE,
+    },
 };
 
 /// A node of the store.

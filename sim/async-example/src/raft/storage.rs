@@ -14,15 +14,19 @@ use harness::{
     specs::Kv,
 };
 use openraft::{
-    EntryPayload, StoredMembership,
-    alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf},
+    EntryPayload, Membership, StoredMembership,
+    alias::{
+        CommittedLeaderIdOf, EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf,
+        VoteOf,
+    },
+    entry::RaftEntry as _,
     storage::{
         EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder,
         RaftStateMachine,
     },
 };
 
-use super::types::{Command, EARLY_ACKNOWLEDGEMENT, Types, VOLATILE_VOTE};
+use super::types::{Command, EARLY_ACKNOWLEDGEMENT, SHARED_FIRST_ENTRY, Types, VOLATILE_VOTE};
 
 type Snapshot = SnapshotOf<Types, Kv>;
 
@@ -92,6 +96,12 @@ impl<S: Service> Clone for Storage<S> {
 impl<S: Service<Record = Record>> Storage<S> {
     pub(super) fn recover(env: Env<S>, records: Vec<Record>) -> Self {
         let mut state = State::default();
+        if env.has_flag(SHARED_FIRST_ENTRY) {
+            let members = Membership::new_with_defaults(vec![env.nodes().collect()], []);
+            let log_id =
+                LogIdOf::<Types>::new(CommittedLeaderIdOf::<Types> { term: 0, node_id: 0 }, 0);
+            state.apply(Record::Entry(EntryOf::<Types>::new_membership(log_id, members)));
+        }
         records.into_iter().for_each(|record| state.apply(record));
         if let Some(Snapshot { meta, snapshot }) = state.snapshot.clone() {
             env.sometimes("a node restarts from a snapshot", true);

@@ -15,6 +15,8 @@ pub const EARLY_ACKNOWLEDGEMENT: &str = "early acknowledgement";
 pub const UNCONFIRMED_READ: &str = "unconfirmed read";
 /// The flag of a planted bug: votes stay in memory.
 pub const VOLATILE_VOTE: &str = "volatile vote";
+/// The flag with which every log starts with the same membership entry, instead of one from the node's own `initialize`.
+pub const SHARED_FIRST_ENTRY: &str = "shared first entry";
 
 /// openraft draws its election timeouts from the runtime's generator, which this wrapper seeds.
 pub(super) type SeededRuntime = DeterministicRng<TokioRuntime>;

@@ -39,6 +39,8 @@ impl Faulty {
             env.send(2, format!("{:?}", (0..9).collect::<HashSet<u32>>()));
         } else if is("thread_rng") {
             env.send(2, rand::random::<u64>().to_string());
+        } else if is("random record") {
+            env.append(rand::random::<u64>().to_string());
         } else if is("system time") {
             env.send(2, format!("{:?}", SystemTime::now()));
         } else if is("instant") {
@@ -141,6 +143,7 @@ fn nondeterminism_is_reported_with_its_likely_cause() {
     for (flag, cause) in [
         ("hash order", "likely cause is the iteration order"),
         ("thread_rng", "likely cause is a random number"),
+        ("random record", "likely cause is a random number"),
         ("system time", "likely cause is a real clock"),
         ("instant", "likely cause is a real clock"),
         ("thread", "thread"),

@@ -2,7 +2,9 @@
 
 use std::{env, process::Command};
 
-use async_example::raft::{EARLY_ACKNOWLEDGEMENT, RaftKv, UNCONFIRMED_READ, VOLATILE_VOTE};
+use async_example::raft::{
+    EARLY_ACKNOWLEDGEMENT, RaftKv, SHARED_FIRST_ENTRY, UNCONFIRMED_READ, VOLATILE_VOTE,
+};
 use harness::{Sim, service::Async};
 
 use crate::{failure, requests};
@@ -23,7 +25,19 @@ fn openraft_is_linearizable() {
 
 #[test]
 fn openraft_tolerates_a_lost_node() {
-    sim().seeds(15).tolerates(1).check();
+    sim().seeds(15).tolerates(1).flag(SHARED_FIRST_ENTRY).check();
+}
+
+/// Each node's `initialize` writes a first entry with its own id. The leader's first append conflicts with it, so the followers
+/// drop their only membership. If the leader is cut off before it sends its own, they stay learners.
+#[test]
+fn openraft_loses_its_membership_if_every_node_initializes_and_the_first_leader_is_cut_off() {
+    let directory = tempfile::tempdir().unwrap();
+    let sim = || sim().tolerates(1).directory(directory.path());
+    let scenario = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/first_leader_cut_off.ron");
+    let failure = sim().replay(scenario).expect_err("two learners elect no leader");
+    assert_eq!(failure.violation.property, "liveness", "{failure}");
+    sim().flag(SHARED_FIRST_ENTRY).replay(scenario).unwrap();
 }
 
 fn assert_found(flag: &'static str) {

@@ -34,6 +34,10 @@ pub trait System: Sized + 'static {
     /// harness then also calls [`System::open_journal`] on copies of the disk.
     const AUDITS_FSYNCS: bool = false;
 
+    /// Whether each journal entry is an event of the log, so that the determinism check covers it.
+    #[doc(hidden)]
+    const LOGS_ENTRIES: bool = false;
+
     /// The cluster configuration, as stored in scenarios.
     type Setup: Setup;
     /// The arguments that a process starts with.

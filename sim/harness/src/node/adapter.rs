@@ -117,6 +117,8 @@ impl<N: Node> Host<N> {
 }
 
 impl<N: Node> System for Adapter<N> {
+    const LOGS_ENTRIES: bool = N::LOGS_RECORDS;
+
     type Setup = Cluster<N>;
     type Birth = Shared;
     type Node = Host<N>;

@@ -62,6 +62,10 @@ pub trait Node: Sized + 'static {
         Some(format!("{message:?}"))
     }
 
+    /// Whether the `Debug` output of each record goes into the event log, as that of a message does.
+    #[doc(hidden)]
+    const LOGS_RECORDS: bool = false;
+
     /// Checks that this build can run the node, before any run.
     #[doc(hidden)]
     fn check_build() -> Result<(), String> {

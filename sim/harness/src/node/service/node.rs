@@ -42,6 +42,8 @@ impl<S: Service> Node for Async<S> {
     type Record = S::Record;
     type Spec = S::Spec;
 
+    const LOGS_RECORDS: bool = true;
+
     fn start(io: &mut Io<Self>, recovered: Vec<S::Record>) -> Self {
         let instance = Instance::new(Boot::of(io), recovered.len());
         let mut node = Self { instance, timers: BTreeSet::new() };
