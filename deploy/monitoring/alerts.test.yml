@@ -328,3 +328,19 @@ tests:
       - expr: *firing
         eval_time: 5m
         exp_samples: [{ labels: '{alertname="OrreryReloadFailed", instance="a"}', value: 1 }]
+
+  - name: one cluster stays in two zones, and the other gets its third in time
+    interval: 1m
+    input_series:
+      - { series: 'up{job="orrery", instance="a"}', values: 1x60 }
+      - { series: 'orrery_node_info{job="orrery", instance="a", cluster="x", node="n1"}', values: 1x60 }
+      - { series: 'orrery_node_info{job="orrery", instance="b", cluster="y", node="n1"}', values: 1x60 }
+      - { series: 'orrery_survives_zone_loss{job="orrery", instance="a"}', values: 0x20 }
+      - { series: 'orrery_survives_zone_loss{job="orrery", instance="b"}', values: 0x13 1x9 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 15m
+        exp_samples: [{ labels: '{alertname="OrreryZoneLossNotSurvived", cluster="x"}', value: 1 }]

@@ -202,6 +202,19 @@ groups:
           summary: Members that are down block membership changes.
           description: "`orrery ring` names them, and the command that resolves it."
 
+      # Only clusters that use zones have the metric.
+      - alert: OrreryZoneLossNotSurvived
+        expr: |
+          count by (job, cluster) (
+            (orrery_survives_zone_loss == 0) * on (job, instance) group_left (cluster) orrery_node_info
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The loss of one zone would leave slots without a quorum.
+          description: "`orrery ring` names the zones. Add members in another zone, or assign zones with `orrery rebalance`."
+
       - alert: OrreryCertificateExpiring
         expr: |
           orrery_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -56,6 +56,7 @@ pub fn all() -> Vec<world::ClusterModel> {
         models::ring_change::both(),
         models::ring_change::paged(),
         models::ring_change::deleted(),
+        models::ring_change::zones(),
     ]
 }
 

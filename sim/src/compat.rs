@@ -2,7 +2,7 @@
 //!
 //! A conditional command travels as a put of a key that starts with [`KEY_PREFIX`]. Its value is the text of the command:
 //! `set 7`, `setnx 7`, `ifeq 7 8`, `del` or `incr`, with any further words that make it unique. The scheduler's timers travel
-//! as those of a shard that no node has.
+//! as those of a shard that no node has, and a [`RingRequest`] as the client address of a member that no ring has.
 
 use std::fmt::Display;
 
@@ -10,13 +10,17 @@ use kv::{
     core::{
         env::{Request, ShardTimer},
         quorum::Level,
+        ring::{Change, Joiner, Placement},
+        types::NodeId,
     },
     node::Alarm,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::scenario::{
     Action,
     conditional::{KEY_PREFIX, Op, is_conditional_key},
+    reconfiguration::ReconfigurationKind,
 };
 
 /// Returns a key for conditional commands.
@@ -88,5 +92,27 @@ impl SchedulerTimer {
             Self::RunBatch => Alarm::Shard(u16::MAX, ShardTimer::Hedge),
             Self::EndPreemption => Alarm::Shard(u16::MAX, ShardTimer::Timeout),
         }
+    }
+}
+
+/// An operator's request that [`Change`] has no variant for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum RingRequest {
+    Join(Joiner, Placement),
+    Reconfigure(ReconfigurationKind),
+}
+
+impl RingRequest {
+    pub(crate) fn to_change(&self) -> Change {
+        Change::Client(
+            NodeId(0),
+            serde_json::to_string(self).expect("a request has a JSON encoding"),
+        )
+    }
+
+    /// Returns the request that a change stands for, unless it is an ordinary one.
+    pub(crate) fn of(change: &Change) -> Option<Self> {
+        let Change::Client(NodeId(0), text) = change else { return None };
+        serde_json::from_str(text).ok()
     }
 }

@@ -160,6 +160,33 @@ pub enum Reached {
     VerdictsChecked,
 }
 
+/// The events of scenarios with zones, which the mix must reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
+#[non_exhaustive]
+pub enum ZoneEvent {
+    /// A rebalance completed.
+    #[strum(serialize = "a rebalance completed")]
+    Rebalanced,
+    /// A rebalance was cancelled.
+    #[strum(serialize = "a rebalance was cancelled")]
+    RebalanceCancelled,
+    /// A member was evicted during a rebalance.
+    #[strum(serialize = "a member was evicted during a rebalance")]
+    EvictedWhileRebalancing,
+    /// A process joined a ring with zones.
+    #[strum(serialize = "a process joined a zone")]
+    JoinedZone,
+    /// The limits on keys and values rose.
+    #[strum(serialize = "the limits were raised")]
+    LimitsRaised,
+}
+
+/// The events that a plain sweep may miss, with the reasons. The mix requires them.
+const MIX_ONLY: [(Event, &str); 2] = [
+    (Event::ConditionalBatchSplit, "too rare for a plain sweep; the mix requires it"),
+    (Event::ZoneLocalRead, "needs --zones; the mix requires it"),
+];
+
 /// The condition under which a sweep must cover an event.
 enum When {
     /// Required if clients use any of these levels.
@@ -318,9 +345,8 @@ pub fn never() -> Vec<(&'static str, &'static str)> {
         At(_) => None,
         Never(reason) => Some((name, reason)),
     };
-    let split =
-        (Event::ConditionalBatchSplit.name(), "too rare for a plain sweep; the mix requires it");
-    notes.chain(events).filter_map(reason).chain([split]).collect()
+    let mix_only = MIX_ONLY.map(|(event, reason)| (event.name(), reason));
+    notes.chain(events).filter_map(reason).chain(mix_only).collect()
 }
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
@@ -353,7 +379,7 @@ pub fn gates(only: Option<Level>) -> Vec<Gate> {
     let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
     gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
     // A sweep at one level has no conditional commands.
-    let is_common = |event: &&Event| !matches!(event, Event::ConditionalBatchSplit);
+    let is_common = |event: &&Event| MIX_ONLY.iter().all(|(rare, _)| rare != *event);
     let counted = Event::VARIANTS.iter().filter(|_| only.is_none()).filter(is_common);
     gates.extend(counted.map(|event| Gate::new(Topic::Note, event.name())));
     let reached = Reached::VARIANTS.iter();

@@ -84,7 +84,9 @@ impl Properties<(&Evidence, &[Done])> for Guarantee {
             | Self::Expiry
             | Self::PipelineOrder
             | Self::SlowMinority
-            | Self::BoundedResends => Ok(()),
+            | Self::BoundedResends
+            | Self::ZonePlacement
+            | Self::ZoneSurvival => Ok(()),
         }
     }
 }

@@ -34,8 +34,7 @@ pub fn linked(instance: u64) -> Vec<u8> {
 
 /// Returns the purpose in the payload of a greeting, if it is a join request without settings.
 pub fn join_request(payload: &[u8]) -> Option<Purpose> {
-    let mut released = payload.strip_suffix(&NO_SETTINGS)?.to_vec();
-    // The version follows the magic number.
-    *released.get_mut(4)? = u8::try_from(wire::PROTOCOL).ok()?;
-    Some(wire::decode_greeting(&released).ok()?.purpose)
+    let (Greeting { purpose, .. }, rest) = kv::core::canonical::take(payload).ok()?;
+    // Later versions append the joiner's options.
+    rest.starts_with(&NO_SETTINGS).then_some(purpose)
 }

@@ -192,6 +192,68 @@ const MEMBERS: &[Entry] = &[
     ),
 ];
 
+/// Zones, weights and limits. Each entry depends on those before it.
+const ZONES: &[Entry] = &[
+    entry(
+        "orrery serve --zone eu-west-1a --initial-cluster 10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --client \
+         10.0.0.1:7001 --peer 10.0.0.1:17001",
+        &[
+            "orrery serve --zone a --initial-cluster {p1},{p2},{p3} --client {n1} --peer {p1}",
+            "orrery serve --zone a --initial-cluster {p1},{p2},{p3} --client {n2} --peer {p2}",
+            "orrery serve --zone b --initial-cluster {p1},{p2},{p3} --client {n3} --peer {p3}",
+        ],
+        Expect::Serves,
+        "local addresses, and other zones",
+    ),
+    entry("orrery ring --wait", &["orrery ring --wait --connect {n1}"], Expect::Exits(0), PORTS),
+    entry(
+        "orrery serve --zone eu-west-1a --initial-cluster 10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --client \
+         10.0.0.1:7001 --peer 10.0.0.1:17001",
+        &["orrery serve --zone c --interim-zone b --join {p1} --client {n4} --peer {p4}"],
+        Expect::Serves,
+        "a joiner that starts a new zone",
+    ),
+    entry("orrery ring --wait", &["orrery ring --wait --connect {n1}"], Expect::Exits(0), PORTS),
+    entry(
+        "orrery rebalance --zone n1,n2=a --zone n3,n4=b --zone n5,n6=c --dry-run",
+        &["orrery rebalance --zone n1,n2=a --zone n3=b --zone n4=c --dry-run --connect {n1}"],
+        Expect::Exits(0),
+        "four members",
+    ),
+    entry(
+        "orrery rebalance --configured",
+        &["orrery rebalance --configured --connect {n1}"],
+        Expect::Exits(0),
+        PORTS,
+    ),
+    entry(
+        "orrery rebalance --weight n1=2",
+        &["orrery rebalance --weight n1=2 --connect {n1}"],
+        Expect::Exits(0),
+        PORTS,
+    ),
+    entry("orrery rebalance", &["orrery rebalance --connect {n1}"], Expect::Exits(0), PORTS),
+    entry(
+        "orrery rebalance --json",
+        &["orrery rebalance --json --connect {n1}"],
+        Expect::Exits(0),
+        PORTS,
+    ),
+    entry("orrery limits", &[], Expect::Skip, "only the name of a command"),
+    entry(
+        "orrery limits --max-key 250 --max-value 64KiB",
+        &["orrery limits --max-key 250 --max-value 64KiB --connect {n1}"],
+        Expect::Exits(0),
+        PORTS,
+    ),
+    entry(
+        "orrery evict --zone c",
+        &["kill n4", "orrery evict --zone c --connect {n1}"],
+        Expect::Exits(0),
+        PORTS,
+    ),
+];
+
 /// A node that was started alone by mistake.
 const STRAY: &[Entry] = &[
     entry(
@@ -505,6 +567,12 @@ const SIMULATIONS: &[Entry] = &[
     entry(
         "cargo sim --seeds 400 --aimed",
         &["cargo sim --seeds 20 --aimed"],
+        Expect::Exits(0),
+        FEWER,
+    ),
+    entry(
+        "cargo sim --seeds 400 --zones",
+        &["cargo sim --seeds 10 --zones"],
         Expect::Exits(0),
         FEWER,
     ),
@@ -870,6 +938,7 @@ fn all() -> impl Iterator<Item = &'static Entry> {
     [
         DEVELOPMENT,
         MEMBERS,
+        ZONES,
         STRAY,
         SECURITY,
         CONFIGURED,
@@ -892,6 +961,11 @@ fn documented_dev_commands_work() {
 #[test]
 fn documented_membership_commands_work() {
     Scene::new(5).play(MEMBERS);
+}
+
+#[test]
+fn documented_zone_commands_work() {
+    Scene::new(4).play(ZONES);
 }
 
 #[test]

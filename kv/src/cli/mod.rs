@@ -8,6 +8,7 @@ mod node;
 pub mod ring;
 mod signals;
 mod transfer;
+mod units;
 
 use std::{
     ffi::OsString, os::unix::ffi::OsStrExt as _, path::PathBuf, process::ExitCode, sync::LazyLock,
@@ -21,7 +22,10 @@ use self::{
     node::config::{check::ConfigCommand, layers::Layers, options::ServeArgs},
     transfer::Direction,
 };
-use crate::{core::types::NodeId, log};
+use crate::{
+    core::{ring::Zone, types::NodeId},
+    log,
+};
 
 /// The version, and the commit if `build.rs` or the builder has supplied it.
 static VERSION: LazyLock<String> = LazyLock::new(|| match option_env!("KV_BUILD_COMMIT") {
@@ -108,9 +112,13 @@ enum Command {
     /// Remove permanently failed members from the ring, and re-replicate their data.
     Evict {
         /// Ids of the members, such as n4.
-        #[arg(required = true)]
+        #[arg(required_unless_present = "zone")]
         nodes: Vec<NodeId>,
-        /// Evict members even if they appear to be alive. They hand over less data than with `leave`, and then rejoin.
+        /// Evict all members of this zone.
+        #[arg(long, value_name = "NAME")]
+        zone: Option<Zone>,
+        /// Evict members even if they appear to be alive, or if the others lack the memory to take over. Live members hand
+        /// over less data than with `leave`, and then rejoin.
         #[arg(long)]
         force: bool,
         /// Let the connected node evict without consensus, when a majority of the members or of some key's replicas has
@@ -120,6 +128,12 @@ enum Command {
         #[command(flatten)]
         change: ChangeArgs,
     },
+    /// Assign zones and weights, and even out the members' shares, while the cluster serves. Every member must run this
+    /// release, and none can be rolled back afterwards.
+    Rebalance(ring::rebalance::RebalanceArgs),
+    /// Raise the cluster's limits on keys and values. Every member must run this release, and none can be rolled back
+    /// afterwards.
+    Limits(ring::limits::LimitsArgs),
     /// Enable conditional writes in a cluster that an earlier release formed. Every member must run this release, and
     /// none can be rolled back afterwards.
     Upgrade {
@@ -171,7 +185,9 @@ impl Command {
             Command::Check(args) => args.wants_json(),
             Command::Backup(args) => args.wants_json(),
             Command::Restore(args) => args.wants_json(),
-            Command::Leave { change, .. }
+            Command::Rebalance(ring::rebalance::RebalanceArgs { change, .. })
+            | Command::Limits(ring::limits::LimitsArgs { change, .. })
+            | Command::Leave { change, .. }
             | Command::Evict { change, .. }
             | Command::Cancel { change }
             | Command::Upgrade { change }
@@ -242,9 +258,11 @@ fn run(command: Command, layers: &Layers) -> Result<bool> {
         Command::Backup(args) => backup::create::run(&args),
         Command::Restore(args) => backup::restore::run(&args),
         Command::Leave { node, change } => ring::membership::leave(node, &change),
-        Command::Evict { nodes, force, accept_loss, change } => {
-            ring::membership::evict(&nodes, force, accept_loss, &change)
+        Command::Evict { nodes, zone, force, accept_loss, change } => {
+            ring::membership::evict((&nodes, zone.as_ref()), force, accept_loss, &change)
         }
+        Command::Rebalance(args) => ring::rebalance::run(&args),
+        Command::Limits(args) => ring::limits::run(&args),
         Command::Upgrade { change } => ring::membership::upgrade(&change),
         Command::Cancel { change } => ring::membership::cancel(&change),
         Command::Join { member, change } => ring::membership::join(&member, &change),

@@ -40,7 +40,7 @@
 //! // By default, a key may have at most 50 characters.
 //! let error = client.put("p".repeat(51), "Jupiter").await.unwrap_err();
 //! assert!(matches!(error, ClientError::Refused(_)));
-//! assert_eq!(error.to_string(), "refused: ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done");
+//! assert!(error.to_string().starts_with("refused: ERR the key has 51 characters, the limit is 50 (--max-key)"));
 //!
 //! node.stop().await?;
 //! # Ok(())

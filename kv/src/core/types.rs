@@ -163,8 +163,15 @@ pub struct LimitError {
     /// `characters` or `bytes`.
     unit: &'static str,
     limit: usize,
-    /// Whether a flag sets the limit.
+    /// Whether the limit can be raised.
     is_configured: bool,
+}
+
+impl LimitError {
+    /// Returns what to do about the error, as the end of a sentence.
+    pub(crate) fn advice(&self) -> &'static str {
+        if self.is_configured { "; `orrery limits` raises the limit" } else { "" }
+    }
 }
 
 /// Returns the length as [`Limits`] count it: in characters for valid UTF-8, otherwise in bytes.
@@ -193,7 +200,7 @@ fn check(
     let (length, unit) = length_and_unit(bytes);
     match length <= limit {
         true => check_bytes(what, bytes, max_bytes),
-        false => Err(LimitError { what, length, unit, limit, is_configured: true }),
+        false => Err(LimitError { what, length, unit, limit, is_configured: limit < max_bytes }),
     }
 }
 

@@ -21,13 +21,16 @@
 
 use crc32c::{crc32c, crc32c_append};
 
-use crate::core::{canonical, env::Entry, record::Version, types::Limits};
+use crate::core::{canonical, env::Entry, record::Version, ring::Ring, types::Limits};
 
 /// The page size in bytes: the unit in which disks write, or a multiple of it.
 pub const PAGE: usize = 4096;
 /// The newest format version. All earlier versions are readable: 1 lacks hints and tombstone purges, 2 lacks the key
-/// and value limits at the end of a ring, 3 lacks expiry times, and 4 lacks registers and versions with a step.
-pub const VERSION: u32 = 5;
+/// and value limits at the end of a ring, 3 lacks expiry times, 4 lacks registers and versions with a step, and 5
+/// lacks zones, weights and raised limits.
+pub const VERSION: u32 = 6;
+/// The version that is written until a ring is [extended](Ring::is_extended).
+const CONDITIONAL_VERSION: u32 = 5;
 /// The version that is written until a ring enables conditional writes, so that the node can be rolled back until then.
 pub(super) const BASE_VERSION: u32 = 4;
 
@@ -134,13 +137,21 @@ impl Pending {
 
     /// Returns the format version that the entries need.
     pub(super) fn version(&self) -> u32 {
-        let has_conditional_writes = |entry: &Entry| match entry {
-            Entry::Acceptor(_, acceptor) => {
-                acceptor.accepted.iter().any(|(_, ring)| ring.has_conditional_writes())
+        let rings = self.states.iter().filter_map(|entry| match entry {
+            Entry::Acceptor(_, acceptor) => acceptor.accepted.as_ref().map(|(_, ring)| &**ring),
+            Entry::Ring(ring) => Some(ring),
+            _ => None,
+        });
+        let version = |ring: &Ring| {
+            if ring.is_extended() {
+                VERSION
+            } else if ring.has_conditional_writes() {
+                CONDITIONAL_VERSION
+            } else {
+                BASE_VERSION
             }
-            other => matches!(other, Entry::Ring(ring) if ring.has_conditional_writes()),
         };
-        if self.states.iter().any(has_conditional_writes) { VERSION } else { BASE_VERSION }
+        rings.map(version).fold(BASE_VERSION, u32::max)
     }
 
     /// Returns the number of entries.

@@ -8,6 +8,7 @@ use super::{
     pause::era::Pauses,
     sync::{
         atomic::{AtomicBool, AtomicU64, Ordering},
+        limit_bounds::LimitBounds,
         ordered::OrderedLock,
     },
 };
@@ -17,7 +18,7 @@ use crate::core::{
     ring::Ring,
     shard::{Lag, Shard},
     topology::Topology,
-    types::{Epoch, Key, NodeId, Slot},
+    types::{Epoch, Key, Limits, NodeId, Slot},
 };
 
 /// A state machine and its journal positions, kept under one lock.
@@ -60,6 +61,7 @@ pub struct Node<P: Ports> {
     pub(super) registers: NodeLock<P, Guarded<Registers>>,
     /// Whether the register machine has a ring with conditional writes.
     pub(super) has_conditional_writes: AtomicBool,
+    pub(super) limits: LimitBounds,
     /// The shards whose open batches wait for [`Timer::Batches`](super::Timer).
     pub(super) deferred: NodeLock<P, Vec<u16>>,
     pub(super) barrier: DurabilityBarrier,
@@ -80,6 +82,16 @@ impl<P: Ports> Node<P> {
     /// Returns the epoch of the ring that all of this node's state machines have adopted. Takes no lock.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Acquire))
+    }
+
+    /// Returns the limits on keys and values that all of this node's state machines have adopted. Takes no lock.
+    pub fn limits(&self) -> Limits {
+        self.limits.lower()
+    }
+
+    /// Returns the highest limits that any of them may have adopted. Takes no lock.
+    pub fn newest_limits(&self) -> Limits {
+        self.limits.upper()
     }
 
     /// Returns the node's interface to its environment.

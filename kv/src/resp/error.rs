@@ -30,7 +30,7 @@ pub enum CommandError {
     #[error("ERR Invalid number of arguments specified for command")]
     ArityToo,
     /// A key or value exceeds its limit.
-    #[error("ERR {0}; nothing was done")]
+    #[error("ERR {0}; nothing was done{advice}", advice = .0.advice())]
     Limit(#[from] LimitError),
     /// An unsupported option.
     #[error("ERR {} does not support option '{option}'; nothing was done", command.to_uppercase())]

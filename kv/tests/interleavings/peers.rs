@@ -10,7 +10,7 @@ use kv::{
     node::io::delivery::Directory,
     server::shared::{
         peers::{duplicates::Claims, lineage::Lineage, links::Links, pending_joins::PendingJoins},
-        status::{Pressure, Status},
+        status::{Pressure, Profile, Status},
     },
     wire::Hello,
 };
@@ -59,6 +59,8 @@ fn loom_link_flags_agree_with_the_links() {
             links.is_up(PEER),
             links.status(PEER),
             links.vitals(PEER),
+            links.profile(PEER),
+            links.set_profile(PEER, Profile::default()),
             links.version(PEER),
             links.is_stopped(NEW_MEMBER),
             links.reported(PEER, FULL, None, true),

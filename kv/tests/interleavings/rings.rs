@@ -1,5 +1,7 @@
 //! Ring publication racing with requests in flight.
 
+use std::sync::Arc;
+
 use loom::thread;
 
 use super::{Setup, TestNode, explore, next, put};
@@ -8,7 +10,7 @@ use kv::core::{
     message::{Body, KeyAnswer, KeyRequest, ShardBody},
     quorum::Level,
     shard::Shard,
-    types::{Epoch, OpId},
+    types::{Epoch, Limits, OpId},
 };
 
 /// Returns the epochs of the matching messages, in the order sent.
@@ -100,5 +102,25 @@ fn loom_next_epoch_message_is_handled_only_at_that_epoch() {
         let behind = node.log(|log| log.notes.contains(&Counter::Behind));
         assert_eq!(acknowledged, if behind { vec![] } else { vec![2] });
         assert_eq!(node.oldest_epoch(), Epoch(2));
+    });
+}
+
+#[test]
+fn loom_limit_bounds_enclose_the_limits_of_every_shard() {
+    let setup = Setup::new(2, 1);
+    explore("ring, raised limits", move || {
+        let node = setup.node();
+        let raised = Arc::new(node.ring().with_raised_limits(Limits::MAX).unwrap().unwrap());
+        let installers = [next(&raised), raised].map(|ring| {
+            let node = node.clone();
+            thread::spawn(move || node.install(ring))
+        });
+        let is_raised = |limits| limits == Limits::MAX;
+        let lower = is_raised(node.limits());
+        let in_shard = node.inspect(0, Shard::epoch) > Epoch(1);
+        let upper = is_raised(node.newest_limits());
+        assert!([lower, in_shard, upper].is_sorted(), "{lower} {in_shard} {upper}");
+        installers.into_iter().for_each(|installer| installer.join().unwrap());
+        assert_eq!([node.limits(), node.newest_limits()], [Limits::MAX; 2]);
     });
 }

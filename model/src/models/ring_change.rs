@@ -4,14 +4,14 @@
 //! replaced node still serves clients on its old ring. [`cancelled`] covers a canceled change, and [`left`] checks that
 //! a leaving member drops nothing that a replica lacks. Below, A to D stand for the nodes n1 to n4.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kv::core::{
     env::Reply,
     message::{Body, KeyAnswer, ShardBody, SlotsAnswer, SlotsRequest},
     quorum::Level,
     record::Version,
-    ring::{Change, Joiner, Ring},
+    ring::{Change, Joiner, Owners, Placement, Ring, Weight},
     types::{Epoch, NodeId},
 };
 
@@ -343,6 +343,39 @@ pub fn crash() -> ClusterModel {
         rings: rings(&[&[join("node4:1"), evict(2)], DONE]),
         budget: Budget { crashes: 1, ..Budget::default() },
         frail: vec![NodeId(3)],
+        ..Setup::default()
+    })
+}
+
+/// Returns the rings of a rebalance of four members into three zones. Two of the key's replicas come to share a zone.
+fn rebalance() -> Vec<Arc<Ring>> {
+    let first = ring_of(4, SLOTS);
+    let replicas = first.owners(first.slot_of(KEY));
+    let zone = |id| replicas.position(id).map_or("c", |at| if at == 0 { "a" } else { "b" });
+    let placement = |id| (id, Placement::new(zone(id).parse().ok(), Weight::default()));
+    let joint = first.rebalanced(&first.states().keys().map(placement).collect());
+    let joint = joint.ok().flatten().expect("the ring gains zones");
+    let last = joint.after(&BTreeSet::new(), true).expect("the final ring");
+    assert!(first.may_be_followed_by(&joint) && joint.may_be_followed_by(&last));
+    [first, joint, last].map(Arc::new).into()
+}
+
+/// ABC -> ABD by a rebalance: all four stay members, and get zones. B and C share one, so C loses the key to D. C writes on
+/// its old ring, and reads from outside the replica set once the change is complete.
+pub(crate) fn zones() -> ClusterModel {
+    let rings = rebalance();
+    let [old, new] = [0, 2].map(|at| rings[at].owners(rings[at].slot_of(KEY)).clone());
+    let only = |of: &Owners, not: &Owners| {
+        of.all().iter().find(|id| not.position(**id).is_none()).expect("a replica is replaced").0
+    };
+    let (loses, gains) = (only(&old, &new), only(&new, &old));
+    base(Setup {
+        name: "ring-zones",
+        about: "the members get zones, so one takes a slot from another",
+        states: 1_727_563,
+        clocks: vec![1; 4],
+        plans: plans(loses, [gains, loses]),
+        rings,
         ..Setup::default()
     })
 }

@@ -31,6 +31,8 @@ const NODE_STAGES: &[Stage] = &[
     ("", 0, 100),
     ("--dense", 0, 1_000),
     ("--focused", 0, 2_000),
+    ("--focused --zones", 0, 400),
+    ("--zones", 0, 100),
     ("", 100, MAX_SEEDS - 100),
     ("--focused", 2_000, 18_000),
 ];

@@ -63,6 +63,9 @@ pub fn simpler_clusters(cluster: &TunedCluster, max_node: u32) -> Vec<TunedClust
     with(&|c| c.tuning.upgrade = None);
     with(&|c| c.tuning.moved_address = None);
     with(&|c| c.tuning.full_memory = None);
+    for index in 0..cluster.tuning.reconfigurations.len() {
+        with(&|c| _ = c.tuning.reconfigurations.remove(index));
+    }
     with(&|c| c.tuning.server = ServerSpec::default());
     with(&|c| c.tuning.scheduling = Scheduling::default());
     with(&|c| c.tuning.knobs.clear());

@@ -16,6 +16,8 @@ pub(super) mod simplify;
 pub(crate) mod slow_member;
 pub(crate) mod tuning;
 mod workload;
+#[doc(hidden)]
+pub mod zones;
 
 use harness::{
     fault::{Fault, FaultKind},

@@ -1,16 +1,55 @@
-//! Slot ownership invariant: each slot is owned by its first R distinct successors on the ring.
+//! Slot ownership invariant: each slot is owned by its first R distinct successors on the ring. With zones it is P22
+//! zone-placement: they are the first R by their rank within their zone, which spreads them as evenly as the zones allow.
 //!
 //! Checked for each ring that a node adopts. To be independent of the ring's own walk over the tokens, the check
 //! computes the distance from the slot to each member's next token.
 
+use std::collections::BTreeMap;
+
 use harness::{violation::Violation, world::INVARIANT};
 use kv::core::{
-    ring::{Member, MemberState, Ring},
+    ring::{MemberState, Placement, Ring},
     types::{NodeId, Slot},
 };
 
+use crate::properties::catalog::Guarantee;
+
 /// The claimed owners of a slot before and after a change. The old ones are in ring order; the new ones are a set.
 type Owners = (Vec<NodeId>, Vec<NodeId>);
+
+/// The members on one side of a change.
+pub(super) type Side<'a> = BTreeMap<NodeId, Seat<'a>>;
+
+/// A member's identity, and all that determines its slots.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Seat<'a> {
+    process: (&'a str, u64),
+    placement: &'a Placement,
+    tokens: &'a [Slot],
+}
+
+fn side(ring: &Ring, include: fn(MemberState) -> bool) -> Side<'_> {
+    let members = ring.members().iter().filter(|(_, member)| include(member.state));
+    members
+        .map(|(id, it)| {
+            let (process, placement) = ((it.address.as_str(), it.instance), ring.placement_of(*id));
+            (*id, Seat { process, placement, tokens: &it.tokens })
+        })
+        .collect()
+}
+
+pub(super) fn old_side(ring: &Ring) -> Side<'_> {
+    side(ring, MemberState::is_old)
+}
+
+pub(super) fn new_side(ring: &Ring) -> Side<'_> {
+    let mut side = side(ring, MemberState::is_new);
+    for (id, seat) in &mut side {
+        (seat.placement, seat.tokens) =
+            ring.target_of(*id).unwrap_or((seat.placement, seat.tokens));
+    }
+    side
+}
 
 /// Checks the owners that a ring reports for its slots.
 ///
@@ -28,17 +67,19 @@ pub fn check(ring: &Ring) -> Result<(), Violation> {
 /// Checks the first and last slots, and the slots on both sides of a sample of each member's tokens.
 fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violation> {
     let last = ring.size() - 1;
-    let is_joint = ring.members().values().any(|member| member.state != MemberState::Active);
-    let tokens = ring.members().values().flat_map(|member| {
-        let stride = member.tokens.len().div_ceil(4).max(1);
-        member.tokens.iter().step_by(stride)
-    });
+    let (old_side, new_side) = (old_side(ring), new_side(ring));
+    let is_joint = old_side != new_side;
+    let members = old_side.values().chain(new_side.values().filter(|_| is_joint));
+    let tokens =
+        members.flat_map(|seat| seat.tokens.iter().step_by(seat.tokens.len().div_ceil(4).max(1)));
+    let has_zones =
+        old_side.values().chain(new_side.values()).any(|it| it.placement.zone.is_some());
+    Guarantee::ZonePlacement.count_checks(has_zones.into());
     let boundary_slots = tokens.flat_map(|token| [token.0, token.0.saturating_add(1).min(last)]);
     for slot in boundary_slots.chain([0, last]).map(Slot) {
         let (actual_old, mut actual_new) = owners(slot);
-        let old = successors(ring, slot, MemberState::is_old);
-        let mut new =
-            if is_joint { successors(ring, slot, MemberState::is_new) } else { old.clone() };
+        let old = successors(ring, slot, &old_side);
+        let mut new = if is_joint { successors(ring, slot, &new_side) } else { old.clone() };
         actual_new.sort_unstable();
         new.sort_unstable();
         if actual_old != old || actual_new != new {
@@ -48,28 +89,27 @@ fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violati
                 ring.epoch(),
                 slot.0
             );
-            return Err(Violation::new(INVARIANT, message));
+            return Err(Violation::new(if has_zones { "P22" } else { INVARIANT }, message));
         }
     }
     Ok(())
 }
 
-/// Returns the R members whose next token is nearest, clockwise from a slot.
-fn successors(ring: &Ring, slot: Slot, include: fn(MemberState) -> bool) -> Vec<NodeId> {
-    let distance = |member: &Member| {
-        let tokens = member.tokens.iter();
-        // Wrapping puts tokens before the slot last, whatever the size of the ring.
-        tokens.map(|token| token.0.wrapping_sub(slot.0)).min()
-    };
-    let members = ring.members().iter().filter(|(_, member)| include(member.state));
-    let mut nearest: Vec<(Option<u16>, NodeId)> =
-        members.map(|(id, member)| (distance(member), *id)).collect();
-    if nearest.len() > ring.replication() {
-        nearest.select_nth_unstable(ring.replication());
-        nearest.truncate(ring.replication());
-    }
+/// Returns the R members with the fewest nearer members in their zone, and among equals those whose next token is nearest,
+/// clockwise from a slot.
+fn successors(ring: &Ring, slot: Slot, side: &Side<'_>) -> Vec<NodeId> {
+    // Wrapping puts tokens before the slot last, whatever the size of the ring.
+    let distance = |tokens: &[Slot]| tokens.iter().map(|token| token.0.wrapping_sub(slot.0)).min();
+    let mut nearest =
+        Vec::from_iter(side.iter().map(|(id, it)| (distance(it.tokens), *id, &it.placement.zone)));
     nearest.sort_unstable();
-    nearest.into_iter().map(|(_, id)| id).collect()
+    let mut earlier = BTreeMap::new();
+    let rank = |(distance, id, zone)| {
+        (*earlier.entry(zone).and_modify(|it| *it += 1).or_insert(0), distance, id)
+    };
+    let mut ranked = Vec::from_iter(nearest.into_iter().map(rank));
+    ranked.sort_unstable();
+    ranked.into_iter().take(ring.replication()).map(|(.., id)| id).collect()
 }
 
 #[cfg(test)]
@@ -82,7 +122,7 @@ mod tests {
         let ring = Ring::form(&addresses, 3, 256).unwrap();
         assert_eq!(check(&ring), Ok(()));
         let owners_of = |slot: Slot| {
-            let all = successors(&ring, slot, MemberState::is_old);
+            let all = successors(&ring, slot, &old_side(&ring));
             (all.clone(), all)
         };
         assert_eq!(check_all(&ring, owners_of), Ok(()));

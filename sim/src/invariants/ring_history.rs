@@ -12,7 +12,7 @@ use kv::core::{
     types::{Epoch, NodeId, Slot},
 };
 
-use super::ownership;
+use super::ownership::{self, new_side, old_side};
 use crate::{coverage::Sometimes, properties::catalog::Guarantee};
 
 /// The rings of a run that are durable on some node.
@@ -21,9 +21,6 @@ pub struct Rings {
     /// The address and instance behind each member id.
     processes: BTreeMap<NodeId, (String, u64)>,
 }
-
-/// The members on one side of a change, with their addresses, instances and tokens.
-type Side<'a> = BTreeMap<NodeId, (&'a str, u64, &'a [Slot])>;
 
 impl Rings {
     /// Starts the history with the initial ring. Also returns that ring's violation, if any.
@@ -133,11 +130,6 @@ fn check_admission(before: &Ring, after: &Ring) -> Result<(), Violation> {
     Ok(())
 }
 
-fn side(ring: &Ring, include: fn(MemberState) -> bool) -> Side<'_> {
-    let members = ring.members().iter().filter(|(_, member)| include(member.state));
-    members.map(|(id, m)| (*id, (m.address.as_str(), m.instance, m.tokens.as_slice()))).collect()
-}
-
 /// Returns each member's client address.
 fn clients(ring: &Ring) -> BTreeMap<NodeId, &str> {
     ring.members().iter().map(|(id, member)| (*id, member.client.as_str())).collect()
@@ -147,21 +139,29 @@ fn clients(ring: &Ring) -> BTreeMap<NodeId, &str> {
 fn transition_events(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     let same = (before.cluster(), before.size(), before.replication())
         == (after.cluster(), after.size(), after.replication());
-    if !same || before.has_conditional_writes() && !after.has_conditional_writes() {
+    let (from, to) = (before.limits(), after.limits());
+    let loses_feature = before.has_conditional_writes() && !after.has_conditional_writes()
+        || before.is_extended() && !after.is_extended();
+    if !same
+        || loses_feature
+        || to.key < from.key
+        || to.value < from.value
+        || from != to && !after.is_extended()
+    {
         return None;
     }
     let has = |ring: &Ring, state| ring.members().values().filter(|m| m.state == state).count();
-    let (old, new) = (side(before, MemberState::is_old), side(before, MemberState::is_new));
+    let (old, new) = (old_side(before), new_side(before));
     let mut events = Vec::new();
     // Whether an existing member keeps its client address.
     let stays =
         |(id, client): (&NodeId, &&str)| clients(before).get(id).is_none_or(|c| c == client);
     let is_moved = !clients(after).iter().all(stays);
-    if is_moved && (before.is_joint() || after.is_joint()) {
+    if (is_moved || from != to) && (before.is_joint() || after.is_joint()) {
         return None;
     }
     if after.is_joint() {
-        if side(after, MemberState::is_old) != old {
+        if old_side(after) != old {
             return None;
         }
         if before.is_joint() {
@@ -171,12 +171,12 @@ fn transition_events(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
             events.push(Sometimes::SeveralJoined);
         }
     } else {
-        let all = side(after, |_| true);
+        let all = old_side(after);
         if !before.is_joint() {
-            // Between two final rings, only client addresses and features may change.
+            // Between two final rings, only client addresses, features and limits may change.
             let is_upgraded = after.has_conditional_writes() && !before.has_conditional_writes();
             events.extend(is_moved.then_some(Sometimes::ClientsMoved));
-            return (all == old && (is_moved || is_upgraded)).then_some(events);
+            return (all == old && (is_moved || is_upgraded || from != to)).then_some(events);
         }
         if all != old && all != new {
             return None;

@@ -20,10 +20,11 @@ const AUDITED_KEYS: usize = 12;
 const AUDITED_COORDINATORS: usize = 5;
 
 impl StoreOperator {
-    /// Allows for the delays that a scenario's tuning adds.
+    /// Takes the reconfigurations of a scenario's tuning, and allows for the delays that it adds.
     pub(crate) fn tune(&mut self, scenario: &TunedScenario) {
         self.audits_increments = fits_conditional_command(scenario);
         self.verdicts = Verdicts::of(scenario);
+        self.reconfigurations.queue = scenario.cluster.tuning.reconfigurations.clone().into();
     }
 
     /// Returns why the cluster has not converged, or `None` if it has.

@@ -4,6 +4,8 @@
 mod convergence;
 mod evictions;
 mod permanent_failures;
+mod reconfiguration;
+mod requests;
 mod verdicts;
 
 use std::{
@@ -22,16 +24,13 @@ use kv::{
         env::Entry,
         node_map::NodeMap,
         quorum::Level,
-        ring::{Change, ChangeError, Joiner, MemberState, Ring},
+        ring::{Change, Joiner, MemberState, Ring},
         types::{Epoch, Key, NodeId},
     },
     node::durability::recovery::Recovered,
 };
 
-use self::{
-    evictions::{can_evict, is_joiner},
-    verdicts::Verdicts,
-};
+use self::{reconfiguration::Reconfigurations, verdicts::Verdicts};
 use crate::{
     coverage::Sometimes,
     generate,
@@ -71,6 +70,7 @@ pub struct StoreOperator {
     /// The newest ring that is durable on any node.
     newest: Arc<Ring>,
     pending: Vec<PendingChange>,
+    reconfigurations: Reconfigurations,
     /// The scheduled permanent failures: time and node.
     deaths: Vec<(u64, NodeId)>,
     /// The number of future joiners that die soon after joining.
@@ -110,6 +110,39 @@ pub struct StoreOperator {
     expects_upgrade: bool,
 }
 
+/// Returns the changes of a scenario, its permanent failures, and the number of joiners that die soon after joining.
+fn scheduled_changes(scenario: &Scenario) -> (Vec<PendingChange>, Vec<(u64, NodeId)>, usize) {
+    let (mut deaths, mut doomed) = (Vec::new(), 0);
+    let mut pending = Vec::new();
+    for (instance, scheduled) in (FIRST_INSTANCE..).zip(&scenario.changes) {
+        let at = scheduled.at_ms * 1_000;
+        let change = match scheduled.kind {
+            ChangeKind::Join => Change::Join(Joiner::new(format!("joiner{instance}:1"), instance)),
+            ChangeKind::Leave(node) => Change::Leave(NodeId(node)),
+            ChangeKind::Accuse(node) => Change::Evict(NodeId(node)),
+            ChangeKind::Kill(node) => {
+                deaths.push((at, NodeId(node)));
+                Change::Evict(NodeId(node))
+            }
+            ChangeKind::Replace(node) => {
+                deaths.push((at, NodeId(node)));
+                let change = Change::Evict(NodeId(node));
+                pending.push(PendingChange { change, at, requested: false, is_dead: true });
+                Change::Join(Joiner::new(format!("node{node}:1"), instance))
+            }
+            ChangeKind::Cancel => Change::Cancel(Epoch(0)),
+            ChangeKind::Client(node) => Change::Client(NodeId(node), format!("client{node}:1")),
+            ChangeKind::KillJoiner => {
+                doomed += 1;
+                continue;
+            }
+        };
+        let is_dead = matches!(scheduled.kind, ChangeKind::Kill(_));
+        pending.push(PendingChange { change, at, requested: false, is_dead });
+    }
+    (pending, deaths, doomed)
+}
+
 impl StoreOperator {
     fn of(scenario: &Scenario) -> Self {
         let Cluster { nodes, replication, slots, .. } = scenario.cluster;
@@ -118,36 +151,7 @@ impl StoreOperator {
             .and_then(|ring| ring.with_limits(scenario.cluster.config.limits))
             .expect("the cluster was validated when the scenario was parsed");
         let first = Arc::new(first);
-        let (mut deaths, mut doomed) = (Vec::new(), 0);
-        let mut pending = Vec::new();
-        for (instance, scheduled) in (FIRST_INSTANCE..).zip(&scenario.changes) {
-            let at = scheduled.at_ms * 1_000;
-            let change = match scheduled.kind {
-                ChangeKind::Join => {
-                    Change::Join(Joiner::new(format!("joiner{instance}:1"), instance))
-                }
-                ChangeKind::Leave(node) => Change::Leave(NodeId(node)),
-                ChangeKind::Accuse(node) => Change::Evict(NodeId(node)),
-                ChangeKind::Kill(node) => {
-                    deaths.push((at, NodeId(node)));
-                    Change::Evict(NodeId(node))
-                }
-                ChangeKind::Replace(node) => {
-                    deaths.push((at, NodeId(node)));
-                    let change = Change::Evict(NodeId(node));
-                    pending.push(PendingChange { change, at, requested: false, is_dead: true });
-                    Change::Join(Joiner::new(format!("node{node}:1"), instance))
-                }
-                ChangeKind::Cancel => Change::Cancel(Epoch(0)),
-                ChangeKind::Client(node) => Change::Client(NodeId(node), format!("client{node}:1")),
-                ChangeKind::KillJoiner => {
-                    doomed += 1;
-                    continue;
-                }
-            };
-            let is_dead = matches!(scheduled.kind, ChangeKind::Kill(_));
-            pending.push(PendingChange { change, at, requested: false, is_dead });
-        }
+        let (mut pending, deaths, doomed) = scheduled_changes(scenario);
         // If members evict dead peers automatically, give them time to do so first.
         let config = &scenario.cluster.config;
         let evicts = config.detect_every.0 > 0 && config.evict_after.0 > 0;
@@ -163,6 +167,7 @@ impl StoreOperator {
             first,
             newest,
             pending,
+            reconfigurations: Reconfigurations::default(),
             deaths,
             doomed,
             died: BTreeSet::new(),
@@ -198,7 +203,8 @@ impl StoreOperator {
 
     /// Returns whether all requested changes are done and none is in progress.
     pub fn is_done(&self) -> bool {
-        self.pending.is_empty() && self.deaths.is_empty() && !self.newest.is_joint()
+        let is_idle = self.pending.is_empty() && self.reconfigurations.queue.is_empty();
+        is_idle && self.deaths.is_empty() && !self.newest.is_joint()
     }
 
     /// Starts new members and stops released ones.
@@ -216,6 +222,7 @@ impl StoreOperator {
             let name = if ring.is_joint() { Sometimes::JointRing } else { Sometimes::FinalRing };
             world.tally.sometimes(name);
             self.count_evictions(&ring, world);
+            reconfiguration::count_events(&self.newest, &ring, world);
             self.newest = ring;
         }
         let last = world.hosts.nodes().last().map(NodeId);
@@ -278,68 +285,6 @@ impl StoreOperator {
             is_dead: false,
         });
     }
-
-    /// Requests the changes that are due, and retries those that have not taken effect.
-    fn request_changes(&mut self, world: &mut World<Store>) {
-        let (now, newest, instances) = (world.at(), self.newest.clone(), &self.instances);
-        let mut pending = std::mem::take(&mut self.pending);
-        let members: Vec<NodeId> = newest.members().keys().copied().collect();
-        pending.retain_mut(|pending| {
-            if pending.at > now {
-                return true;
-            }
-            if let Change::Cancel(epoch) = &mut pending.change
-                && !pending.requested
-            {
-                // Wait until there is a change to cancel.
-                if !newest.is_joint() && now < self.heal_at_us {
-                    return true;
-                }
-                *epoch = newest.epoch();
-            }
-            // A dead node must end up evicted, even if its eviction is cancelled.
-            let is_done = match &pending.change {
-                Change::Evict(node) if pending.is_dead => !newest.members().contains_key(node),
-                Change::Join(joiner) => instances.contains(&joiner.instance),
-                change => newest.reflects(change),
-            };
-            if is_done {
-                return false;
-            }
-            if newest.reflects(&pending.change) && pending.is_dead {
-                return true;
-            }
-            // Leave the eviction to the members if they can do it themselves.
-            let drops_it = self.detects && is_joiner(&newest, &pending.change);
-            if pending.is_dead && (drops_it || self.evicts && can_evict(&newest, &self.died)) {
-                return true;
-            }
-            let refused = newest.allows(&pending.change).err();
-            if matches!(refused, Some(ChangeError::Last(_))) && pending.is_dead {
-                // All other members are leaving, so that change must be cancelled first.
-                let member = members[self.random.random_range(0..members.len())];
-                world.change(member.0, Change::Cancel(newest.epoch()));
-                pending.at = now + RETRY_INTERVAL_US;
-                return true;
-            }
-            if refused.is_some() {
-                world.tally.sometimes(Sometimes::Refused);
-                return false;
-            }
-            if pending.requested {
-                world.tally.sometimes(Sometimes::AskedAgain);
-            }
-            pending.requested = true;
-            if let Change::Leave(node) | Change::Evict(node) = &pending.change {
-                self.removal_requested.insert(*node);
-            }
-            pending.at = now + RETRY_INTERVAL_US;
-            let member = members[self.random.random_range(0..members.len())];
-            world.change(member.0, pending.change.clone());
-            true
-        });
-        self.pending = pending;
-    }
 }
 
 impl Operated for Store {
@@ -359,7 +304,10 @@ impl Operator<Store> for StoreOperator {
     fn first_look(&self) -> Option<u64> {
         let pending = self.pending.iter().map(|pending| pending.at);
         let deaths = self.deaths.iter().map(|(at, _)| *at);
-        let from_start = self.evicts || self.verdicts.is_some() || self.expects_upgrade;
+        let from_start = self.evicts
+            || self.verdicts.is_some()
+            || self.expects_upgrade
+            || !self.reconfigurations.queue.is_empty();
         pending.chain(deaths).chain(from_start.then_some(0)).min()
     }
 
@@ -369,6 +317,7 @@ impl Operator<Store> for StoreOperator {
         self.sync_processes(world);
         self.verdicts.iter_mut().for_each(|verdicts| verdicts.check(world, &self.newest));
         let dead = self.take_due_failures(now);
+        self.reconfigure(world);
         if !self.pending.is_empty() {
             self.request_changes(world);
         }

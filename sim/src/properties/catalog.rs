@@ -37,6 +37,8 @@ pub enum Guarantee {
     ConditionalWrites,
     SlowMinority,
     BoundedResends,
+    ZonePlacement,
+    ZoneSurvival,
 }
 
 impl Guarantee {

@@ -15,6 +15,7 @@ pub mod read_validity;
 pub mod scan_completeness;
 pub(crate) mod slow_minority;
 pub mod unique_versions;
+pub(crate) mod zone_survival;
 
 use strum::{IntoStaticStr, VariantArray};
 

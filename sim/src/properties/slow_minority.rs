@@ -63,7 +63,7 @@ fn percentile<'a>(operations: impl Iterator<Item = &'a Done>) -> Option<(u64, us
 
 /// Returns a plan's only fault and the member that it slows, if every slot has a majority without that member.
 fn slow_member(plan: &Plan) -> Option<(PlannedFault, u32)> {
-    let TunedScenario { cluster, network, changes, faults, .. } = &**plan;
+    let TunedScenario { cluster, faults, .. } = &**plan;
     let fault = match (&faults[..], plan.planned_faults()) {
         ([only], []) if !plan.is_extended() => {
             PlannedFault::new(only.at_ms * 1_000, only.for_ms * 1_000, only.kind.clone())
@@ -89,11 +89,15 @@ fn slow_member(plan: &Plan) -> Option<(PlannedFault, u32)> {
         },
         _ => return None,
     };
-    let is_quiet = changes.is_empty()
+    let is_quiet = is_quiet(plan) && cluster.tuning == Default::default();
+    (is_quiet && cluster.nodes >= 3 && cluster.replication >= 3).then_some((fault, slow))
+}
+
+/// Returns whether a scenario has a fixed membership, and a sound network, sound disks and exact clocks.
+pub(super) fn is_quiet(TunedScenario { cluster, network, changes, .. }: &TunedScenario) -> bool {
+    changes.is_empty()
         && network.links.is_empty()
         && (network.usual.loss, network.usual.reorder) == (0, 0)
         && cluster.journal.is_none()
         && cluster.clocks.is_empty()
-        && cluster.tuning == Default::default();
-    (is_quiet && cluster.nodes >= 3 && cluster.replication >= 3).then_some((fault, slow))
 }

@@ -5,7 +5,7 @@ use harness::{run::Run, sweep::caught};
 use kv::core::message::Message;
 
 use crate::{
-    properties::{catalog::counted, slow_minority},
+    properties::{catalog::counted, slow_minority, zone_survival},
     scenario::{Plan, Scenario, TunedScenario, untuned},
     system::{
         Store, Verdict,
@@ -37,8 +37,10 @@ fn run_with(plan: &Plan, keep_text: bool, prepare: impl FnOnce(&mut Run<'_, Stor
         run.operator_mut().tune(plan);
         prepare(&mut run);
         let mut verdict = drive(base, run);
-        verdict.violation =
-            verdict.violation.or_else(|| slow_minority::check(plan, &verdict.history).err());
+        if verdict.violation.is_none() {
+            let checked = slow_minority::check(plan, &verdict.history);
+            verdict.violation = checked.and_then(|()| zone_survival::check(plan, &verdict)).err();
+        }
         verdict
     };
     plan.cluster.tuning.with_knobs(|| counted(run))

@@ -5,6 +5,7 @@ mod cluster;
 pub mod conditional;
 pub mod file;
 pub(crate) mod knobs;
+pub(crate) mod reconfiguration;
 mod tuning;
 
 use harness::scenario::{self, Wanted};

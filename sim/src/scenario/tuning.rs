@@ -6,7 +6,10 @@ use harness::scenario::sense::{MAX_MS, Sense, no_sense, within};
 use kv::core::quorum::Level;
 use serde::{Deserialize, Serialize};
 
-use super::knobs;
+use super::{
+    knobs,
+    reconfiguration::{self, Reconfiguration, Sites},
+};
 
 /// Size limits, scheduling and server settings. The default is production's, with one input per step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct Tuning {
     /// A memory limit of full servers, which a client exceeds during the load.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) full_memory: Option<FullMemory>,
+    /// Changes of zones, weights and limits, in order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) reconfigurations: Vec<Reconfiguration>,
 }
 
 /// A cluster that an earlier release forms, and whose nodes restart one by one with the current one.
@@ -184,7 +190,13 @@ impl Tuning {
             let range = values().min().unwrap_or(0)..=values().max().unwrap_or(0);
             within(&format!("cluster.tuning.knobs.{name}"), *value, range)?;
         }
+        reconfiguration::check(&self.reconfigurations)?;
         self.check_server_faults()
+    }
+
+    /// Returns the sites of the first rebalance, if there is one.
+    pub(crate) fn first_sites(&self) -> Option<&Sites> {
+        self.reconfigurations.iter().find_map(Reconfiguration::sites)
     }
 
     fn check_server_faults(&self) -> Sense {
@@ -213,15 +225,21 @@ impl Tuning {
                 "cluster.tuning.upgrade and moved_address need `storage: Always`".to_string(),
             );
         }
+        if self.upgrade.is_some() && !self.reconfigurations.is_empty() {
+            return no_sense("cluster.tuning.reconfigurations need the current release on every node, so no upgrade".to_string());
+        }
         if self.oracle && self.refuses_commands() {
-            return no_sense("cluster.tuning.oracle must be off with full_memory, or an upgrade from below protocol 19".to_string());
+            return no_sense("cluster.tuning.oracle must be off with full_memory, raised limits, or an upgrade from below protocol 19".to_string());
         }
         Ok(())
     }
 
-    /// Returns whether servers refuse commands that the oracle expects to work.
+    /// Returns whether servers refuse commands that the oracle expects to work, or the reverse.
     pub(crate) fn refuses_commands(&self) -> bool {
-        self.full_memory.is_some() || self.upgrade.is_some_and(Upgrade::starts_disabled)
+        let raises_limits = self.reconfigurations.iter().any(|it| it.sites().is_none());
+        raises_limits
+            || self.full_memory.is_some()
+            || self.upgrade.is_some_and(Upgrade::starts_disabled)
     }
 
     /// Returns whether a knob lacks the one that must be overridden with it.

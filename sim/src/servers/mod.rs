@@ -180,6 +180,7 @@ impl<'a> Run<'a> {
             self.upgrade(),
             self.move_address(),
             self.exceed_memory(),
+            self.operator.reconfigure(self.scenario, load),
             self.apply_events(load)
         );
         upgraded?;

@@ -8,8 +8,11 @@ use std::{
     time::Duration,
 };
 
-use kv::core::{ring::ChangeError, types::NodeId};
-use madsim::time::sleep;
+use kv::core::{
+    ring::ChangeError,
+    types::{Limits, NodeId},
+};
+use madsim::time::{Instant, sleep, sleep_until};
 use serde_json::Value;
 
 use super::{
@@ -18,7 +21,10 @@ use super::{
     coverage::Sometimes,
     recorder::Recorder,
 };
-use crate::scenario::{self, ChangeKind};
+use crate::scenario::{
+    self, ChangeKind, TunedScenario,
+    reconfiguration::{Reconfiguration, ReconfigurationKind},
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -139,6 +145,39 @@ impl Operator {
         }
     }
 
+    /// Requests the scenario's later reconfigurations, each until a node accepts it or the load ends. Zones stay as they
+    /// are, because a node with another `--zone` would not restart.
+    pub async fn reconfigure(&self, scenario: &TunedScenario, load: Instant) {
+        let end = load + Duration::from_millis(scenario.heal_at_ms);
+        for Reconfiguration { at_ms, kind } in
+            scenario.cluster.tuning.reconfigurations.iter().skip(1)
+        {
+            sleep_until(end.min(load + Duration::from_millis(*at_ms))).await;
+            let command = match kind {
+                ReconfigurationKind::Rebalance(sites) => {
+                    let weight = |node| format!(" WEIGHT {node} {}", sites.placement(node).weight);
+                    format!(
+                        "RING REBALANCE{}",
+                        String::from_iter((1..=scenario.cluster.nodes).map(weight))
+                    )
+                }
+                ReconfigurationKind::RaiseLimits(Limits { key, value }) => {
+                    format!("RING LIMITS MAX-KEY {key} MAX-VALUE {value}")
+                }
+            };
+            for node in
+                self.cluster.nodes().into_iter().cycle().take_while(|_| Instant::now() < end)
+            {
+                let answer = self.request(node, &Vec::from_iter(command.split(' '))).await;
+                if matches!(answer, Some(Reply::Bulk(_) | Reply::Simple(_))) {
+                    self.recorder.narrate("change", format!("n{node} accepts {command}"));
+                    break;
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
     /// Cancels the change in progress, if any.
     async fn cancel(&self) {
         for node in self.cluster.nodes() {
@@ -195,6 +234,9 @@ impl Operator {
             let Some(ring) = parsed else { return Some(format!("n{node} does not report a ring")) };
             if ring["joint"] != Value::Bool(false) {
                 return Some(format!("n{node} is on a joint ring: {}", ring["epoch"]));
+            }
+            if ring["awaits_zones"] == Value::Bool(true) {
+                return Some(format!("n{node} has not applied its zone"));
             }
             let members = ring["members"].as_array().cloned().unwrap_or_default();
             let is_member =

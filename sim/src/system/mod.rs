@@ -3,6 +3,7 @@
 
 pub mod history;
 pub mod journal_view;
+mod ring_requests;
 mod scheduler;
 pub mod trace;
 

@@ -23,12 +23,13 @@ use kv::{
     node::{Alarm, Batch, Era, FastPathOutcome, Node, Outbox, Ports},
 };
 
+use super::ring_requests;
 use crate::{
     adapter::{
         exchange::{Exchange, monitored},
         ports::SimPorts,
     },
-    compat::SchedulerTimer,
+    compat::{RingRequest, SchedulerTimer},
     coverage::Reached,
     scenario::{
         Cluster, Scheduling,
@@ -172,7 +173,10 @@ where
                 }
                 Input::Timer(alarm) => node.timer(&mut self.batch, alarm),
                 Input::Durable(_) => node.durable(),
-                Input::Change(change) => node.change(change),
+                Input::Change(change) => match RingRequest::of(&change) {
+                    Some(request) => ring_requests::propose(node, request),
+                    None => node.change(change),
+                },
             }
         }
         if must_run {

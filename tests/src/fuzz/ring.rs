@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use kv::{
     core::{
-        ring::{Change, Joiner, Member, Ring},
-        types::{NodeId, Slot},
+        ring::{Change, Joiner, Member, Placement, Ring},
+        types::{Limits, NodeId, Slot},
     },
     wire,
 };
@@ -33,6 +33,7 @@ pub fn ring(mut data: &[u8]) {
             return;
         }
         ring = match next(data) % 8 {
+            6 => reconfigure(&ring, data).unwrap_or(ring),
             7 => force(&ring, data).unwrap_or(ring),
             count => {
                 let changes = (0..count % 4).map(|_| change(&ring, step, data)).collect();
@@ -72,6 +73,24 @@ fn advance(ring: &Ring, changes: &BTreeSet<Change>, is_synced: bool) -> Option<R
     Some(next)
 }
 
+/// Begins a rebalance with any zones and weights, or changes the limits.
+fn reconfigure(ring: &Ring, data: &mut &[u8]) -> Option<Ring> {
+    let next = if let zones @ 0..6 = next(data) % 8 {
+        let placement = |id| {
+            let zone = next(data).checked_rem(zones).and_then(|zone| zone.to_string().parse().ok());
+            Some((id, Placement::new(zone, next(data).try_into().ok()?)))
+        };
+        ring.rebalanced(&ring.states().keys().filter_map(placement).collect())
+    } else {
+        let [key, value] = [(); 2].map(|()| 3 * usize::from(next(data)));
+        ring.with_raised_limits(Limits { key, value })
+    };
+    let next = next.ok()??;
+    assert!(ring.may_be_followed_by(&next), "{ring:?}\n{next:?}");
+    check(&next);
+    Some(next)
+}
+
 /// Forces a ring without some permanently failed members.
 fn force(ring: &Ring, data: &mut &[u8]) -> Option<Ring> {
     let failed: BTreeSet<NodeId> = (0..next(data) % 4).map(|_| node(ring, data)).collect();
@@ -100,6 +119,8 @@ fn check(ring: &Ring) {
             "slot {slot} of {ring:?}"
         );
     }
+    let with_zone = ring.states().keys().filter(|id| ring.zone_of(*id).is_some()).count();
+    assert!([0, ring.members().len()].contains(&with_zone), "{ring:?}");
     let mut bytes = Vec::new();
     wire::encode(ring, &mut bytes);
     let (content, _) =

@@ -14,3 +14,4 @@ mod pause;
 mod pipelines;
 mod rejoin;
 mod scan;
+mod zones;

@@ -6,6 +6,7 @@
 
 mod aliases;
 mod format_5;
+mod format_6;
 mod golden;
 mod gossip;
 mod journal;

@@ -50,7 +50,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
         "server",
         "config < platform < shared < host net stats < storage < state < cluster < admin < http session < lifecycle",
     ),
-    ("kv/src", "cli", "args signals < client < backup manual node ring transfer"),
+    ("kv/src", "cli", "args signals units < client < backup manual node ring transfer"),
     (
         "sim/src",
         "",

@@ -7,7 +7,7 @@ use tests::{
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const ONE_KEY: &str = "ERR a transaction is atomic on one key only…";
-const TOO_LONG: &str = "ERR string exceeds maximum allowed size (--max-value); nothing was done";
+const TOO_LONG: &str = "ERR string exceeds maximum allowed size (--max-value); nothing was done; `orrery limits` raises the limit";
 
 fn start(nodes: u16, args: &[&str]) -> Cluster {
     Cluster::start(nodes, &[&PATIENT[..], args].concat())

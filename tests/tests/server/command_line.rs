@@ -91,7 +91,7 @@ fn exit_codes_reflect_the_outcome() {
     assert_eq!(run(&["put", "", "", "--json"]), (Some(0), r#"{"key":"","written":true}"#.into()));
     assert_eq!(run(&["get", "", "--json"]), (Some(0), r#"{"key":"","value":""}"#.into()));
     assert_eq!(run(&["get", "none", "--json"]), (Some(1), r#"{"key":"none","value":null}"#.into()));
-    let message = r#"{"error":"ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done"}"#;
+    let message = r#"{"error":"ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done; `orrery limits` raises the limit"}"#;
     assert_eq!(run(&["get", &"k".repeat(51), "--json"]), (Some(1), message.into()));
     let (code, status) = run(&["status", "--json"]);
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();

@@ -182,7 +182,9 @@ fn large_commands_run_and_oversized_ones_keep_the_connection() {
         (set(2_000_000), "argument of 2000000 bytes exceeds the limit of 1048576"),
     ] {
         let sent = [command.as_slice(), b"PING\r\n"].concat();
-        let expected = format!("-ERR {reason}; nothing was done\r\n+PONG\r\n");
+        let advice =
+            if reason.contains("--max") { "; `orrery limits` raises the limit" } else { "" };
+        let expected = format!("-ERR {reason}; nothing was done{advice}\r\n+PONG\r\n");
         assert_eq!(exchange(&cluster, &sent), expected);
     }
     assert_eq!(connection.exists::<_, usize>("a").unwrap(), 0);

@@ -72,7 +72,7 @@ fn large_binary_values_survive_crash_join_and_backup() {
     let low_limits = Cluster::start(1, &["--max-value", "300"]);
     let error = refused(&["restore", &backup, "--connect", &low_limits.address(0).to_string()]);
     assert!(error.contains("records exceed this cluster's limits (--max-key 50"), "{error}");
-    assert!(error.contains("created with --max-key 512 --max-value 1048576"), "{error}");
+    assert!(error.contains("orrery limits --max-key 512 --max-value 1048576"), "{error}");
     assert_eq!(redis::cmd("DBSIZE").query::<usize>(&mut low_limits.connect(0)).unwrap(), 0);
     let another = Cluster::start(1, &LARGE);
     let (code, _, error) =

@@ -6,7 +6,7 @@ use super::config::options::ServeArgs;
 
 /// The options that `orrery dev` sets itself, or has in its own form. So it has the security options, as `--secure`.
 const MANAGED: &str = "config client advertise-client peer advertise-peer http initial-cluster join replication data \
-     require-data in-memory accept-loss max-key max-value";
+     require-data in-memory accept-loss max-key max-value interim-zone";
 /// The option that is always on.
 const ALLOW_FLUSH: &str = "allow_flush";
 

@@ -6,108 +6,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use comfy_table::{CellAlignment, Table, presets::UTF8_BORDERS_ONLY};
-use serde_json::{Value, json};
 
-use super::status::{MemberView, View};
+use super::{
+    admin_client::{AdminClient, FollowError, POLL_INTERVAL, follow, wait_until_settled},
+    status::{MemberView, View},
+};
 use crate::{
     cli::{
         args::{ChangeArgs, NodeArgs},
-        client::{AccessDenied, Connection, error_message, print_diagnostic, print_line},
+        client::{print_diagnostic, print_line},
     },
-    core::types::NodeId,
-    resp::codec::reply_parser::RespValue,
-    resp::error::MAX_CLIENTS_REACHED,
-    server::NOT_A_MEMBER_YET,
+    core::{ring::Zone, types::NodeId},
 };
 
-/// How often the ring is polled, and how often a change is requested again: the node that received the request may have
-/// died.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// A change that makes no progress for this long may be waiting for a failed member, so a hint is printed.
-const HINT_AFTER: Duration = Duration::from_secs(10);
 /// How long a node may be unreachable while it joins another cluster.
 const JOIN_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A connection to a node, reopened after an error.
-struct AdminClient<'a> {
-    args: &'a NodeArgs,
-    connection: Option<Connection>,
-}
-
-impl<'a> AdminClient<'a> {
-    fn new(args: &'a NodeArgs) -> Self {
-        Self { args, connection: None }
-    }
-
-    fn request(&mut self, command: &[impl AsRef<[u8]>]) -> Result<RespValue> {
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => Connection::connect(&self.args.connect)?,
-        };
-        let reply = connection.request(command)?;
-        self.connection = Some(connection);
-        Ok(reply)
-    }
-
-    fn json(&mut self) -> Result<Value> {
-        match self.request(&["RING"])? {
-            RespValue::Bytes(text) => Ok(serde_json::from_slice(&text)?),
-            other => Err(anyhow!(error_message(other))),
-        }
-    }
-
-    /// Polls a node that may not be up yet. Fails only if waiting longer cannot help.
-    fn poll(&mut self) -> Result<PollResult> {
-        Ok(match self.request(&["RING"]) {
-            Ok(RespValue::Bytes(text)) => PollResult::View(serde_json::from_slice(&text)?),
-            Ok(RespValue::Error(error)) if is_transient(&error) => {
-                self.connection = None;
-                PollResult::NotReady(error)
-            }
-            Ok(other) => bail!(error_message(other)),
-            Err(error) if error.is::<AccessDenied>() => return Err(error),
-            Err(error) => PollResult::NotReady(format!("{error:#}")),
-        })
-    }
-
-    fn view(&mut self) -> Result<View> {
-        Ok(serde_json::from_value(self.json()?)?)
-    }
-
-    /// Requests a membership change and returns the node's reply.
-    fn change(&mut self, command: &[impl AsRef<[u8]>]) -> Result<String> {
-        match self.request(command)? {
-            RespValue::Text(text) => Ok(text),
-            other => Err(anyhow!(error_message(other))),
-        }
-    }
-
-    /// Prints the command's final result.
-    fn finish(&mut self, text: &str) -> Result<bool> {
-        match self.args.json {
-            true => print_line(&json!({ "done": text }))?,
-            false => print_line(&text)?,
-        }
-        Ok(true)
-    }
-}
-
-/// The result of polling a node.
-enum PollResult {
-    View(View),
-    /// The node is unreachable or not serving yet, for this reason.
-    NotReady(String),
-}
-
-/// Returns whether an error reply means that the node is not ready or is out of connections, so that a retry may
-/// succeed.
-fn is_transient(error: &str) -> bool {
-    let reasons = ["LOADING ", MAX_CLIENTS_REACHED.trim_start_matches("ERR "), NOT_A_MEMBER_YET];
-    reasons.iter().any(|reason| error.contains(reason))
-}
 
 /// `orrery ring`.
 pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
@@ -128,27 +43,8 @@ pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
         view.replication,
         view.node
     ))?;
-    let mut table = Table::new();
-    table.load_style(UTF8_BORDERS_ONLY);
-    table.set_header([
-        "member", "clients", "peers", "state", "liveness", "tokens", "slots", "share",
-    ]);
-    for member in &view.members {
-        table.add_row([
-            member.id.clone(),
-            member.client.clone().unwrap_or_default(),
-            member.address.clone(),
-            member.state.clone(),
-            member.seems.clone().unwrap_or_default(),
-            member.tokens.to_string(),
-            member.slots.to_string(),
-            format!("{:.1} %", member.share * 100.0),
-        ]);
-    }
-    for column in table.column_iter_mut().skip(5) {
-        column.set_cell_alignment(CellAlignment::Right);
-    }
-    print_line(&table)?;
+    print_line(&member_table(&view))?;
+    view.zone_notes().iter().try_for_each(|note| print_line(note))?;
     if !view.is_settled() {
         print_line(&view.progress())?;
     }
@@ -156,6 +52,42 @@ pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
         print_line(&format_args!("blocked: {blocker}"))?;
     }
     Ok(true)
+}
+
+/// Lists the members. Zones and weights have columns only in a ring that uses them.
+fn member_table(view: &View) -> Table {
+    let mut table = Table::new();
+    table.load_style(UTF8_BORDERS_ONLY);
+    let is_placed =
+        view.members.iter().any(|member| member.zone.is_some() || member.weight > Some(1));
+    let mut header = vec!["member", "clients", "peers", "state", "liveness"];
+    header.extend(is_placed.then_some(["zone", "weight"]).into_iter().flatten());
+    table.set_header(header.into_iter().chain(["tokens", "slots", "share"]));
+    for member in &view.members {
+        let mut row = vec![
+            member.id.clone(),
+            member.client.clone().unwrap_or_default(),
+            member.address.clone(),
+            member.state.clone(),
+            member.seems.clone().unwrap_or_default(),
+        ];
+        if is_placed {
+            row.extend([
+                member.zone.clone().unwrap_or_default(),
+                member.weight.unwrap_or(1).to_string(),
+            ]);
+        }
+        let share = format!("{:.1} %", member.share * 100.0);
+        table.add_row(row.into_iter().chain([
+            member.tokens.to_string(),
+            member.slots.to_string(),
+            share,
+        ]));
+    }
+    for column in table.column_iter_mut().skip(5 + usize::from(is_placed)) {
+        column.set_cell_alignment(CellAlignment::Right);
+    }
+    table
 }
 
 /// `orrery leave`.
@@ -207,6 +139,7 @@ pub fn leave(leaver: Option<NodeId>, args: &ChangeArgs) -> Result<bool> {
          or, if it is permanently lost, run orrery evict {name}"
     );
     let (epoch, remaining) = (view.epoch, members(view.members.len()));
+    view.zone_notes().iter().for_each(|note| print_diagnostic(note));
     // If the connected node is the one that left, it is about to exit: suggest another.
     let other = view.members.iter().find_map(|member| member.client.as_ref());
     let next = match other.filter(|_| is_connected_node) {
@@ -225,9 +158,20 @@ fn members(count: usize) -> String {
 }
 
 /// `orrery evict`.
-pub fn evict(nodes: &[NodeId], force: bool, accept_loss: bool, args: &ChangeArgs) -> Result<bool> {
+pub fn evict(
+    (nodes, zone): (&[NodeId], Option<&Zone>),
+    force: bool,
+    accept_loss: bool,
+    args: &ChangeArgs,
+) -> Result<bool> {
     let mut node = AdminClient::new(&args.node);
-    let targets: BTreeSet<NodeId> = nodes.iter().copied().collect();
+    let mut targets: BTreeSet<NodeId> = nodes.iter().copied().collect();
+    if let Some(zone) = zone {
+        let members = node.view()?.members_in(zone);
+        ensure!(!members.is_empty(), "no member is in zone {zone}; nothing was done");
+        targets.extend(members);
+    }
+    let nodes = &Vec::from_iter(targets.iter().copied());
     let names: Vec<String> = targets.iter().map(ToString::to_string).collect();
     let command = |names: Vec<&'_ str>| {
         let mut command = [vec!["RING", "EVICT"], names].concat();
@@ -252,6 +196,7 @@ pub fn evict(nodes: &[NodeId], force: bool, accept_loss: bool, args: &ChangeArgs
     let view =
         follow(&mut node, nodes, retry_command, is_complete).map_err(FollowError::into_error)?;
     let (epoch, remaining) = (view.epoch, members(view.members.len()));
+    view.zone_notes().iter().for_each(|note| print_diagnostic(note));
     node.finish(&format!("{list} evicted: epoch {epoch} has {remaining}"))
 }
 
@@ -309,128 +254,5 @@ pub fn join(member: &str, args: &ChangeArgs) -> Result<bool> {
             // The node disconnects its clients before it joins.
             Err(error) => ensure!(absent_since.elapsed() < JOIN_UNREACHABLE_TIMEOUT, "{error:#}"),
         }
-    }
-}
-
-/// The reason why a change could not be followed to completion.
-enum FollowError {
-    /// The node stopped responding.
-    Connection(anyhow::Error),
-    /// The change was rejected or cancelled.
-    Change(anyhow::Error),
-}
-
-impl FollowError {
-    fn into_error(self) -> anyhow::Error {
-        match self {
-            FollowError::Connection(error) => {
-                error.context("lost contact with the node; run orrery ring at another member")
-            }
-            FollowError::Change(error) => error,
-        }
-    }
-}
-
-/// Prints the progress of a change whenever it advances, and a hint when it stalls.
-struct ProgressReporter {
-    last_line: String,
-    hint_at: Instant,
-    last_hint: String,
-}
-
-impl ProgressReporter {
-    fn new() -> Self {
-        let (last_line, last_hint) = (String::new(), String::new());
-        Self { last_line, hint_at: Instant::now() + HINT_AFTER, last_hint }
-    }
-
-    /// Prints a line unless it repeats the previous one.
-    fn report(&mut self, line: String) {
-        if line != self.last_line {
-            print_diagnostic(&line);
-            self.last_line = line;
-            self.hint_at = Instant::now() + HINT_AFTER;
-        }
-    }
-
-    fn report_view(&mut self, view: &View) {
-        self.report(view.progress());
-        // Print each distinct hint once. Hints change, because failures are detected with a delay.
-        if Instant::now() >= self.hint_at && view.hint() != self.last_hint {
-            self.last_hint = view.hint();
-            print_diagnostic(&self.last_hint);
-        }
-    }
-}
-
-/// Waits until the node responds and [`View::is_settled`] holds. A node that was just started may not listen or serve
-/// yet, and may disconnect again to rejoin; none of these ends the wait.
-fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Result<()> {
-    let (until, mut reporter) = (Instant::now() + timeout, ProgressReporter::new());
-    loop {
-        match node.poll()? {
-            PollResult::View(view) if view.is_settled() => {
-                reporter.report(format!("{} is settled", view.node));
-                return Ok(());
-            }
-            PollResult::View(view) => reporter.report_view(&view),
-            PollResult::NotReady(error) => reporter.report(format!("waiting: {error}")),
-        }
-        ensure!(
-            Instant::now() < until,
-            "{} is not settled after {} s (--timeout); last status: {}",
-            node.args.connect.address(),
-            timeout.as_secs(),
-            reporter.last_line
-        );
-        sleep(POLL_INTERVAL);
-    }
-}
-
-/// Polls the ring and prints progress until `is_complete` holds, periodically sending the command that `retry_command`
-/// returns. Fails if a member of `departing` starts to leave and then becomes active again, which means that the change
-/// was cancelled.
-fn follow(
-    node: &mut AdminClient<'_>,
-    departing: &[NodeId],
-    retry_command: impl Fn(&View) -> Vec<String>,
-    is_complete: impl Fn(&View) -> bool,
-) -> Result<View, FollowError> {
-    let (mut reporter, mut last_request) = (ProgressReporter::new(), Instant::now());
-    let mut seen_departing = BTreeSet::new();
-    loop {
-        // Retry once: a broken connection does not mean that the node is gone.
-        let view = node.view().or_else(|_| node.view()).map_err(FollowError::Connection)?;
-        reporter.report_view(&view);
-        if is_complete(&view) {
-            return Ok(view);
-        }
-        for member in view
-            .members
-            .iter()
-            .filter(|member| departing.iter().any(|id| member.id == id.to_string()))
-        {
-            if matches!(&*member.state, "Leaving" | "Evicted") {
-                seen_departing.insert(member.id.clone());
-            } else if seen_departing.contains(&member.id) {
-                let id = &member.id;
-                return Err(FollowError::Change(anyhow!(
-                    "{id} remains a member: change cancelled"
-                )));
-            }
-        }
-        if last_request.elapsed() >= RETRY_INTERVAL {
-            last_request = Instant::now();
-            let command = retry_command(&view);
-            // The retry may be rejected because the change has just completed. Fail only if it is still needed.
-            if !command.is_empty()
-                && let RespValue::Error(error) =
-                    node.request(&command).map_err(FollowError::Connection)?
-                && retry_command(&node.view().map_err(FollowError::Connection)?) == command
-            {
-                return Err(FollowError::Change(anyhow!(error)));
-            }
-        }
-        sleep(POLL_INTERVAL);
     }
 }

@@ -1,8 +1,10 @@
 //! The reply to RING, and the progress lines and hints derived from it.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 
-use crate::core::types::NodeId;
+use crate::core::{ring::Zone, types::NodeId};
 
 /// A node's view of the ring: its reply to RING.
 #[derive(Clone, Debug, Deserialize)]
@@ -24,6 +26,13 @@ pub struct View {
     pub blocked: Option<Blocked>,
     #[serde(default)]
     pub conditional_writes: bool,
+    pub max_key: Option<u64>,
+    pub max_value: Option<u64>,
+    #[serde(default)]
+    pub rebalancing: bool,
+    #[serde(default)]
+    pub awaits_zones: bool,
+    pub zone_summary: Option<String>,
 }
 
 /// Why membership changes cannot finish.
@@ -43,6 +52,10 @@ pub struct MemberView {
     pub tokens: usize,
     pub slots: usize,
     pub share: f64,
+    pub entitled_slots: Option<usize>,
+    pub zone: Option<String>,
+    pub weight: Option<u8>,
+    pub configured_zone: Option<String>,
 }
 
 impl MemberView {
@@ -80,7 +93,8 @@ impl View {
         let is_active = |member: &MemberView| member.id == self.node && member.state == "Active";
         let is_member = self.members.iter().any(is_active);
         let moves_nothing = self.slots_to_pull + self.slots_to_hand_over == 0;
-        is_member && self.serves && !self.joint && moves_nothing && !self.is_behind()
+        let is_final = !self.joint && !self.awaits_zones;
+        is_member && self.serves && is_final && moves_nothing && !self.is_behind()
     }
 
     /// Returns whether the node may lack records that its peers have.
@@ -89,7 +103,52 @@ impl View {
     }
 
     pub fn phase(&self) -> &'static str {
-        if self.joint { "membership change in progress" } else { "stable" }
+        match (self.rebalancing, self.joint) {
+            (true, _) => "rebalance in progress",
+            (false, true) => "membership change in progress",
+            (false, false) => "stable",
+        }
+    }
+
+    pub fn members_in(&self, zone: &Zone) -> Vec<NodeId> {
+        let members = self.members.iter().filter(|it| it.zone.as_deref() == Some(zone.as_str()));
+        members.filter_map(|member| member.id.parse().ok()).collect()
+    }
+
+    /// Returns the zones with more than half of their members down.
+    fn zones_in_outage(&self) -> impl Iterator<Item = &str> {
+        let mut balance = BTreeMap::<&str, isize>::new();
+        for (zone, member) in self.members.iter().filter_map(|it| Some((it.zone.as_ref()?, it))) {
+            *balance.entry(zone).or_default() += if member.is_down() { 1 } else { -1 };
+        }
+        let has_several = balance.len() > 1;
+        balance.into_iter().filter(move |(_, down)| has_several && *down > 0).map(|(zone, _)| zone)
+    }
+
+    /// Returns which losses the cluster survives, and what an operator should do about its zones and shares.
+    pub fn zone_notes(&self) -> Vec<String> {
+        let mut notes =
+            Vec::from_iter(self.zone_summary.iter().map(|it| format!("the cluster {it}")));
+        notes.extend(self.zones_in_outage().map(|zone| {
+            format!("zone {zone} is down, so another zone's loss is not covered; its members are not evicted automatically")
+        }));
+        let unapplied =
+            self.ids(|it| it.configured_zone.is_some() && it.configured_zone != it.zone);
+        if !unapplied.is_empty() && !self.awaits_zones {
+            notes.push(format!(
+                "the --zone of {unapplied} is not in effect; correct it, or apply it with orrery rebalance --configured"
+            ));
+        }
+        let is_uneven = |it: &&MemberView| {
+            it.entitled_slots.is_some_and(|due| 10 * due.abs_diff(it.slots) > due.max(10))
+        };
+        let uneven = self.ids(is_uneven);
+        if !uneven.is_empty() && !self.joint {
+            notes.push(format!(
+                "the share of {uneven} is off by more than 10 %; orrery rebalance evens it out"
+            ));
+        }
+        notes
     }
 
     /// Returns the space-separated ids of the members that match.
@@ -171,6 +230,9 @@ impl View {
             details.map(|m| format!("{} {}", m.id, m.state.to_lowercase())).collect();
         if !self.members.iter().any(|member| member.id == *node) {
             details.push(format!("{node} is not a member"));
+        }
+        if self.awaits_zones {
+            details.push("zones and weights apply once all members are connected".into());
         }
         if !self.serves {
             details.push(format!("{node} is not serving yet"));

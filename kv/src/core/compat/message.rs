@@ -23,7 +23,7 @@ use crate::core::{
 /// | 18 | links from a member at a new address; `Vitals` with each status; `RingSettings` in a join request |
 /// | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
 /// | 20 | fetches: batched reads from a coordinator that is not a replica |
-/// | 21 | latency probes; split batches of conditional commands; acknowledged bytes; the largest record with each status |
+/// | 21 | latency probes; split batches of conditional commands; acknowledged bytes; the largest record with each status; rings with sections; each process's zone, weight and memory limits |
 pub(crate) const NEWEST_PROTOCOL: u16 = 21;
 /// The version that added flow control, latency probes and split batches.
 pub(crate) const WITH_FLOW_CONTROL: u16 = 21;

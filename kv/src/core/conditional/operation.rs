@@ -86,7 +86,9 @@ pub enum OperationError {
     #[error("ERR increment would produce NaN or Infinity")]
     NotFinite,
     /// The result exceeds the limit on values.
-    #[error("ERR string exceeds maximum allowed size (--max-value); nothing was done")]
+    #[error(
+        "ERR string exceeds maximum allowed size (--max-value); nothing was done; `orrery limits` raises the limit"
+    )]
     TooLong,
 }
 

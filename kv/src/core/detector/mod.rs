@@ -413,6 +413,11 @@ impl Detector {
         if 2 * down.iter().filter(is_voter).count() >= self.ring.old_members() {
             self.down_since.values_mut().for_each(|since| *since = now);
         }
+        // Nor does the downtime of a zone. Its members fail and return one by one, so those that are merely silent count.
+        if self.ring.has_zones() && !down.is_empty() {
+            let in_outage = self.ring.members_in_outage(&(&down | &self.silent));
+            self.down_since.extend(in_outage.intersection(&down).map(|node| (*node, now)));
+        }
         down
     }
 

@@ -31,6 +31,8 @@ pub enum Event {
     ConditionalBatchSplit,
     /// A member began to seem slow, so other replicas propose in its place.
     SlowMemberSuspected,
+    /// A read took its record from a replica in the coordinator's zone, and sent the other replicas only its version.
+    ZoneLocalRead,
 }
 
 impl Event {

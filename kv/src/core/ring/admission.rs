@@ -8,13 +8,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{Change, Member, Ring};
+use super::{Change, JoinerPlacements, Member, Ring};
 use crate::core::types::NodeId;
 
 impl Ring {
     /// Returns the ring that a member proposes: [`Ring::after`], limited to the joins that may run at a time. The other
     /// joins wait for a later ring.
-    pub(crate) fn proposal(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
+    pub(crate) fn proposal(
+        &self,
+        changes: &BTreeSet<Change>,
+        joiners: &JoinerPlacements,
+        is_synced: bool,
+    ) -> Option<Ring> {
         let is_pending = |change: &&Change| {
             matches!(change, Change::Join(_))
                 && !self.reflects(change)
@@ -23,7 +28,7 @@ impl Ring {
         let mut joins: Vec<&Change> = changes.iter().filter(is_pending).collect();
         // A joint ring admits no joiner.
         if self.is_joint() || joins.len() <= 1 {
-            return self.after(changes, is_synced);
+            return self.after_with(changes, joiners, is_synced);
         }
         // Each leave, eviction and replacement may take a member out of the new owner sets.
         let departs = |(id, member): &(&NodeId, &Member)| {
@@ -36,7 +41,7 @@ impl Ring {
         let staying = self.members().iter().filter(|member| !departs(member)).count();
         let deferred = joins.split_off(max_joiners(staying, self.replication()).min(joins.len()));
         let admitted = changes.iter().filter(|change| !deferred.contains(change));
-        self.after(&admitted.cloned().collect(), is_synced)
+        self.after_with(&admitted.cloned().collect(), joiners, is_synced)
     }
 }
 
@@ -78,7 +83,7 @@ mod tests {
             for other in others.map(Some).into_iter().chain([None]) {
                 let (before, mut changes) = (ring(members, replication), joins(5));
                 changes.extend(other);
-                let joint = before.proposal(&changes, false).unwrap();
+                let joint = before.proposal(&changes, &JoinerPlacements::new(), false).unwrap();
                 let context = format!("N={members} R={replication} {changes:?}");
                 assert!(before.may_be_followed_by(&joint) && joiners(&joint) > 0, "{context}");
                 for owners in joint.owner_sets() {
@@ -93,7 +98,11 @@ mod tests {
     #[test]
     fn larger_owner_sets_admit_more_joiners_at_a_time() {
         let admitted = |(members, replication)| {
-            joiners(&ring(members, replication).proposal(&joins(5), false).unwrap())
+            joiners(
+                &ring(members, replication)
+                    .proposal(&joins(5), &JoinerPlacements::new(), false)
+                    .unwrap(),
+            )
         };
         let sizes = [(9, 1), (9, 2), (9, 3), (9, 4), (9, 5), (9, 7), (1, 7), (2, 7), (3, 7)];
         assert_eq!(sizes.map(admitted), [1, 1, 1, 1, 2, 3, 1, 1, 2]);
@@ -101,9 +110,11 @@ mod tests {
 
     #[test]
     fn refused_join_does_not_take_the_turn_of_another() {
-        let joint = ring(3, 3).proposal(&joins(1), false).unwrap();
-        let cancelled = joint.proposal(&[Change::Cancel(joint.epoch())].into(), false).unwrap();
-        let next = cancelled.proposal(&joins(3), false).unwrap();
+        let joint = ring(3, 3).proposal(&joins(1), &JoinerPlacements::new(), false).unwrap();
+        let cancelled = joint
+            .proposal(&[Change::Cancel(joint.epoch())].into(), &JoinerPlacements::new(), false)
+            .unwrap();
+        let next = cancelled.proposal(&joins(3), &JoinerPlacements::new(), false).unwrap();
         assert_eq!(next.members()[&NodeId(5)].instance, 2);
     }
 
@@ -112,6 +123,9 @@ mod tests {
         let before = ring(3, 3);
         let joint = before.after(&joins(5), false).unwrap();
         assert!(joiners(&joint) == 5 && before.may_be_followed_by(&joint));
-        assert_eq!(joint.proposal(&BTreeSet::new(), true).unwrap().old_members(), 8);
+        assert_eq!(
+            joint.proposal(&BTreeSet::new(), &JoinerPlacements::new(), true).unwrap().old_members(),
+            8
+        );
     }
 }

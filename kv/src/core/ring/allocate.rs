@@ -13,7 +13,7 @@ use super::{
 use crate::core::types::{NodeId, Slot};
 
 /// The number of tokens per member, if the ring has enough slots.
-const TOKENS_PER_MEMBER: usize = 16;
+pub(super) const TOKENS_PER_MEMBER: usize = 16;
 
 /// The largest initial ring in which one extra slot per token is a negligible part of a member's share.
 const MAX_UNSKEWED_MEMBERS: usize = 32;

@@ -1,7 +1,7 @@
 //! Membership changes: the legal transitions between rings, and the members that must agree and report.
 //!
 //! A final ring is followed by a joint ring whose old replica sets are the final ring's, or by a final ring that
-//! differs only in addresses. A joint ring is followed by its final ring, by the old ring (a cancellation), or
+//! differs only in addresses, features or limits. A joint ring is followed by its final ring, by the old ring (a cancellation), or
 //! by a joint ring with the same old sets, so that a member that dies during a change does not block it.
 
 use std::{
@@ -12,7 +12,11 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{Member, MemberState, NodeSet, Owners, Ring, RingError, RingValue, allocate};
+use super::{
+    JoinerPlacements, Member, MemberState, Placement, Ring, RingError, allocate,
+    value::{RingValue, Sections},
+    zones::Side,
+};
 use crate::core::types::{Ballot, Epoch, NodeId};
 
 /// A requested change of the ring.
@@ -177,20 +181,58 @@ impl Ring {
 
     /// Returns the next ring, if one is due. It either applies as many of `changes` as are possible now, or completes
     /// the change in progress if `is_synced` is set, which means that all required members have reported.
+    ///
+    /// A ring with zones admits no joiner here, because a [`Joiner`] has none.
     pub fn after(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
-        let members = match self.is_joint() {
-            // Ownership changes take priority over client addresses.
-            false => self.begin_change(changes).or_else(|| self.with_clients(changes)),
-            true => self.advance_change(changes, is_synced),
-        };
-        // A change that exceeds the ring's capacity is rejected when it is requested, not here.
-        members.and_then(|members| self.next(members).ok())
+        self.after_with(changes, &JoinerPlacements::new(), is_synced)
+    }
+
+    /// Like [`Ring::after`], for joiners that request these placements.
+    pub(super) fn after_with(
+        &self,
+        changes: &BTreeSet<Change>,
+        joiners: &JoinerPlacements,
+        is_synced: bool,
+    ) -> Option<Ring> {
+        if self.is_joint() {
+            return self.advance_change(changes, is_synced);
+        }
+        // Ownership changes take priority over client addresses.
+        self.begin_change(changes, joiners).or_else(|| self.next(self.with_clients(changes)?).ok())
+    }
+
+    /// Returns the placement that a joiner gets, or `None` if it lacks a zone that the ring requires. A ring without zones
+    /// ignores the joiner's.
+    fn placement_for(&self, joiner: &Joiner, requested: &JoinerPlacements) -> Option<Placement> {
+        let Placement { zone, weight } =
+            requested.get(&joiner.instance).unwrap_or(Placement::DEFAULT);
+        let zone = if self.has_zones() { Some(zone.clone()?) } else { None };
+        Some(Placement { zone, weight: *weight })
+    }
+
+    /// Returns whether a change is the join of a process without a zone that the ring requires.
+    pub(crate) fn lacks_zone(&self, change: &Change, requested: &JoinerPlacements) -> bool {
+        matches!(change, Change::Join(joiner) if self.placement_for(joiner, requested).is_none())
     }
 
     /// Returns whether [`Ring::after`] would return a ring, without building it. Building is expensive, because it
     /// allocates the joiners' tokens and computes the replicas of all slots.
     pub fn is_due(&self, changes: &BTreeSet<Change>, is_synced: bool) -> bool {
-        let begins = |change: &Change| !self.reflects(change) && self.allows(change).is_ok();
+        self.is_due_with(changes, &JoinerPlacements::new(), is_synced)
+    }
+
+    /// Like [`Ring::is_due`], for joiners that request these placements.
+    pub(crate) fn is_due_with(
+        &self,
+        changes: &BTreeSet<Change>,
+        joiners: &JoinerPlacements,
+        is_synced: bool,
+    ) -> bool {
+        let begins = |change: &Change| {
+            !self.reflects(change)
+                && self.allows(change).is_ok()
+                && !self.lacks_zone(change, joiners)
+        };
         let is_client = |change: &&Change| matches!(change, Change::Client(..));
         match self.is_joint() {
             false => {
@@ -208,23 +250,28 @@ impl Ring {
         }
     }
 
-    /// Returns the members of the joint ring that follows this final ring.
-    fn begin_change(&self, changes: &BTreeSet<Change>) -> Option<Members> {
+    /// Returns the joint ring that follows this final ring.
+    fn begin_change(&self, changes: &BTreeSet<Change>, joiners: &JoinerPlacements) -> Option<Ring> {
         let mut ring = Cow::Borrowed(self);
         for change in changes {
             if ring.reflects(change) || ring.allows(change).is_err() {
                 continue;
             }
-            let mut members = ring.members().clone();
+            let (mut members, mut sections) = (ring.members().clone(), ring.value.sections.clone());
             match change {
                 Change::Join(joiner) => {
+                    let Some(placement) = self.placement_for(joiner, joiners) else { continue };
                     // The joiner replaces any other process at its address.
                     let displaced = members.iter().filter(|(id, m)| joiner.displaces(**id, m));
                     for id in displaced.map(|(id, _)| *id).collect::<Vec<_>>() {
                         mark_departing(&mut members, id, MemberState::Evicted);
                     }
-                    let (replication, size) = (ring.replication(), ring.size());
-                    let tokens = allocate::join(&members, 1, replication, size).ok()?.pop()?;
+                    let tokens = if ring.has_placements() || placement != Placement::default() {
+                        ring.tokens_for(&members, &placement)
+                    } else {
+                        allocate::join(&members, 1, ring.replication(), ring.size()).ok()?.pop()?
+                    };
+                    sections.placements.insert(ring.value.next_id, placement);
                     let Joiner { address, client, instance, .. } = joiner.clone();
                     let state = MemberState::Joining;
                     let member = Member { address, client, instance, state, tokens };
@@ -238,11 +285,13 @@ impl Ring {
                 Change::Cancel(_) | Change::Client(..) => {}
             }
             // Only the members of this intermediate ring are used, so the epoch advances just once.
-            if let Ok(next) = ring.next(members) {
+            if let Ok(next) = ring.successor(members, sections) {
                 ring = Cow::Owned(next);
             }
         }
-        ring.is_joint().then(|| ring.members().clone())
+        // A change that exceeds the ring's capacity is rejected when it is requested, not here.
+        let RingValue { members, sections, .. } = ring.is_joint().then_some(&ring.value)?;
+        self.successor(members.clone(), sections.clone()).ok()
     }
 
     /// Returns the members with the requested client addresses, or `None` if nothing changes.
@@ -258,10 +307,10 @@ impl Ring {
         (members != *self.members()).then_some(members)
     }
 
-    /// Returns the members of the ring that follows this joint ring.
-    fn advance_change(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Members> {
+    /// Returns the ring that follows this joint ring.
+    fn advance_change(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
         if changes.contains(&Change::Cancel(self.epoch())) {
-            return Some(self.settled(MemberState::is_old));
+            return self.settled(Side::Old);
         }
         // Apply evictions one by one: each may be allowed alone, but not all together.
         let mut ring = Cow::Borrowed(self);
@@ -277,9 +326,9 @@ impl Ring {
             }
         }
         if ring.members() != self.members() {
-            return Some(ring.members().clone());
+            return self.next(ring.members().clone()).ok();
         }
-        is_synced.then(|| self.settled(MemberState::is_new))
+        is_synced.then(|| self.settled(Side::New))?
     }
 
     /// Reverts leaves as needed to keep R members. A leave was allowed because other members stay or join, and one of
@@ -320,26 +369,13 @@ impl Ring {
         gone
     }
 
-    /// Returns the members whose state satisfies `stays`, all set to Active.
-    fn settled(&self, stays: fn(MemberState) -> bool) -> Members {
-        let members = self.members().iter().filter(|(_, member)| stays(member.state));
+    /// Returns the final ring with one side of this joint ring.
+    fn settled(&self, side: Side) -> Option<Ring> {
+        let members = self.members().iter().filter(|(_, member)| member.state.is_on(side));
         let active = |(id, member): (&NodeId, &Member)| {
             (*id, Member { state: MemberState::Active, ..member.clone() })
         };
-        members.map(active).collect()
-    }
-
-    /// Returns whether two rings have the same [`Ring::settled`] members. It copies nothing, because every member runs
-    /// it on every proposal.
-    fn settles_like(&self, other: &Ring, stays: fn(MemberState) -> bool) -> bool {
-        let [ours, theirs] = [self, other].map(|ring| {
-            let members = ring.members().iter().filter(move |(_, member)| stays(member.state));
-            members.map(|(id, Member { address, client, instance, state: _, tokens })| {
-                // Many client addresses are empty, and `None` compares faster than an empty string.
-                (id, address, Some(client).filter(|client| !client.is_empty()), instance, tokens)
-            })
-        });
-        ours.eq(theirs)
+        self.settle(members.map(active).collect(), side).ok()
     }
 
     /// Returns whether, without these members, every slot keeps enough old replicas for a new replica to pull from. If
@@ -372,45 +408,11 @@ impl Ring {
         }
         let epoch = Epoch(self.epoch().0 + FORCED_AHEAD);
         let given_up = self.cancelled_joins_with(&members);
-        Ok(RingValue { epoch, members, given_up, ..self.value.clone() }.try_into()?)
-    }
-
-    /// Returns whether `next` is a legal successor of this ring.
-    pub fn may_be_followed_by(&self, next: &Ring) -> bool {
-        let (ours, theirs) = (&self.value, &next.value);
-        if !self.has_conditional_writes() && next.has_conditional_writes() {
-            return self.upgraded().as_ref() == Some(next);
-        }
-        let constant = |ring: &RingValue| (ring.cluster, ring.size, ring.policy, ring.limits);
-        let same_cluster = constant(ours) == constant(theirs);
-        let is_reused = |id: &NodeId| !ours.members.contains_key(id) && *id < ours.next_id;
-        if !same_cluster
-            || theirs.epoch.0 != ours.epoch.0 + 1
-            || theirs.next_id < ours.next_id
-            || theirs.members.keys().any(is_reused)
-            || theirs.given_up != self.cancelled_joins_with(&theirs.members)
-        {
-            return false;
-        }
-        let same_old = next.settles_like(self, MemberState::is_old);
-        match (self.is_joint(), next.is_joint()) {
-            (false, false) => self.differs_in_addresses_from(next),
-            (_, true) => same_old,
-            (true, false) => same_old || next.settles_like(self, MemberState::is_new),
-        }
-    }
-
-    /// Returns whether two rings have the same members, and differ in at least one address.
-    fn differs_in_addresses_from(&self, next: &Ring) -> bool {
-        let blank = |member: &Member| Member {
-            address: String::new(),
-            client: String::new(),
-            ..member.clone()
-        };
-        let without_addresses = |ring: &Ring| -> Members {
-            ring.members().iter().map(|(id, member)| (*id, blank(member))).collect()
-        };
-        self.members() != next.members() && without_addresses(self) == without_addresses(next)
+        // A rebalance is abandoned, because only its old side is sure to have the data.
+        let sections = Sections { targets: BTreeMap::new(), ..self.value.sections.clone() };
+        Ok(RingValue { epoch, members, given_up, sections, ..self.value }
+            .normalized()
+            .try_into()?)
     }
 
     /// Returns the members with these peer addresses, or `None` if nothing changes or the ring is joint.
@@ -447,44 +449,6 @@ impl Ring {
             reporters.extend(lost.filter(leaves));
         }
         reporters
-    }
-}
-
-impl Owners {
-    /// Returns whether a node is in the old replica set.
-    #[inline]
-    pub fn is_old(&self, node: NodeId) -> bool {
-        self.position(node).is_some_and(|at| self.old.contains(at))
-    }
-
-    /// Returns whether a node is in the new replica set.
-    #[inline]
-    pub fn is_new(&self, node: NodeId) -> bool {
-        self.position(node).is_some_and(|at| self.new.contains(at))
-    }
-
-    /// Returns the replicas that must pull the slot: those that gain it and, if the set shrinks, also those that stay,
-    /// because only departing replicas may have acknowledged a write.
-    pub fn pullers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members(self.pulling())
-    }
-
-    /// Returns [`Owners::pullers`] as positions in the replica list.
-    fn pulling(&self) -> NodeSet {
-        let shrinks = self.new.len() < self.old.len();
-        if shrinks { self.new } else { self.new.without(self.old) }
-    }
-
-    /// Returns whether a node must pull the slot.
-    pub fn pulls(&self, node: NodeId) -> bool {
-        // Most changes leave most slots untouched.
-        self.old != self.new && self.position(node).is_some_and(|at| self.pulling().contains(at))
-    }
-
-    /// Returns how many old replicas a puller must read from, to intersect every majority of them.
-    #[inline]
-    pub fn pull_quorum(&self) -> usize {
-        self.old.len() - self.old.len() / 2
     }
 }
 

@@ -9,11 +9,12 @@ use strum::VariantArray;
 /// The bits of the replication factor.
 const FACTOR_MASK: usize = 0xffff;
 
-/// A feature, with its bit. Bit 17 is reserved to announce tagged, length-prefixed sections after the ring's last field, for
-/// features that have data.
+/// A feature, with its bit.
 #[derive(Clone, Copy, Debug, VariantArray)]
 pub(super) enum Feature {
     ConditionalWrites = 1 << 16,
+    /// Tagged, length-prefixed sections follow the ring's last field, and the limits may have been raised.
+    Sections = 1 << 17,
 }
 
 /// A replication factor and a set of features.
@@ -66,7 +67,7 @@ mod tests {
     fn features_keep_their_bits_and_unknown_ones_are_rejected() {
         let policy = Policy::new(3).with(Feature::ConditionalWrites);
         assert_eq!((Policy::try_from(0x1_0003), policy.factor()), (Ok(policy), 3));
-        assert!(Policy::try_from(0x2_0003).is_err());
+        assert!(Policy::try_from(0x4_0003).is_err());
         assert!(!Policy::new(0x1_0003).has(Feature::ConditionalWrites));
     }
 }

@@ -44,6 +44,12 @@ impl Layout {
         self.tokens.insert(index, Token { at, member });
     }
 
+    /// Removes a token, and frees its slot.
+    pub fn remove(&mut self, slot: Slot) {
+        self.taken[usize::from(slot.0)] = false;
+        self.tokens.retain(|token| token.at != usize::from(slot.0));
+    }
+
     pub fn size(&self) -> usize {
         self.size
     }

@@ -1,4 +1,4 @@
-//! The ring: an immutable value that lists the members and their tokens, and so determines each slot's replicas.
+//! The ring: an immutable value that lists the members with their tokens and zones, and so determines each slot's replicas.
 //!
 //! Source: DeCandia et al., "Dynamo" (2007), section 4.2, for the ring and its virtual nodes. The old and new replica
 //! sets of a joint ring follow Ongaro and Ousterhout, "Raft" (2014), section 6.
@@ -8,16 +8,19 @@ pub mod allocate;
 mod change;
 mod features;
 mod layout;
+mod member;
 mod owners;
 mod placement;
 pub mod plan;
 mod slot;
+mod succession;
 mod table;
+mod value;
+mod zones;
 
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
-    fmt,
     hash::{Hash, Hasher},
     sync::Arc,
 };
@@ -26,132 +29,21 @@ use serde::{Deserialize, Serialize, Serializer};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 pub use change::{Acceptor, Change, ChangeError, Joiner};
+pub use member::{ClusterId, MAX_MEMBERS, Member, MemberState, RingError};
 pub use owners::{NodeSet, Owners};
 pub use slot::{RING_SIZE, slot_of};
+pub use zones::{Placement, PlacementError, ReconfigurationError, Weight, Zone, ZoneLoss};
 
-use self::features::{Feature, Policy};
+pub(crate) use self::zones::placement::JoinerPlacements;
+use self::{
+    features::Feature,
+    member::MAX_CANCELLED_JOINS,
+    value::{RingValue, Sections},
+};
 use crate::core::{
     node_map::NodeMap,
     types::{Epoch, Limits, NodeId, Slot},
 };
-
-/// The maximum number of members in a ring, including joining and leaving ones.
-pub const MAX_MEMBERS: usize = 200;
-/// The maximum number of tokens per member. The allocator never assigns this many.
-const MAX_TOKENS: usize = 64;
-/// The number of cancelled joins that a ring remembers, to reject joiners that keep retrying. The oldest is dropped
-/// first.
-const MAX_CANCELLED_JOINS: usize = 64;
-/// The highest valid epoch.
-const MAX_EPOCH: Epoch = Epoch(1 << 62);
-
-/// The state of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum MemberState {
-    /// In the new replica sets only, and pulling its slots.
-    Joining,
-    /// In both the old and the new replica sets.
-    Active,
-    /// In the old replica sets only, and handing over its slots.
-    Leaving,
-    /// In the old replica sets only. The member is permanently down, and no step waits for it.
-    Evicted,
-}
-
-impl MemberState {
-    /// Returns whether a member in this state is in the old replica sets.
-    pub fn is_old(self) -> bool {
-        self != Self::Joining
-    }
-
-    /// Returns whether a member in this state is in the new replica sets.
-    pub fn is_new(self) -> bool {
-        matches!(self, Self::Joining | Self::Active)
-    }
-}
-
-/// A member of a ring.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Member {
-    /// The peer address.
-    pub address: String,
-    /// The client address, or empty if the member has not announced one yet.
-    pub client: String,
-    /// The instance id, which distinguishes this process from any other that joined from the same address.
-    pub instance: u64,
-    /// The membership state.
-    pub state: MemberState,
-    /// The member's tokens (virtual nodes), in ascending order.
-    pub tokens: Vec<Slot>,
-}
-
-/// The id of a cluster. It is derived at bootstrap and never changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct ClusterId(pub u64);
-
-impl fmt::Display for ClusterId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-/// The reason that a ring is invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RingError {
-    /// The old or the new set of members is empty.
-    #[error("a ring needs at least one member that is not joining and one that is not leaving")]
-    NoMembers,
-    /// There are more members than [`MAX_MEMBERS`], or than slots.
-    #[error("too many members ({given}): a ring of {size} slots allows at most {limit}")]
-    TooManyMembers {
-        /// The number of members.
-        given: usize,
-        /// The maximum number of members.
-        limit: usize,
-        /// The number of slots.
-        size: u16,
-    },
-    /// The replication factor is not between 1 and [`MAX_MEMBERS`].
-    #[error("replication factor {replication} is not between 1 and {MAX_MEMBERS}")]
-    Replication {
-        /// The replication factor.
-        replication: usize,
-        /// The number of members.
-        members: usize,
-    },
-    /// A member has no tokens, a duplicate token or a token out of range.
-    #[error("the tokens of member {0} are missing, out of range or duplicated")]
-    Tokens(NodeId),
-    /// A member has too many tokens.
-    #[error("member {0} has more than {MAX_TOKENS} tokens")]
-    TooManyTokens(NodeId),
-    /// The epoch is higher than any real cluster reaches.
-    #[error("epoch {} exceeds the maximum of {}", .0.0, MAX_EPOCH.0)]
-    Epoch(Epoch),
-    /// The list of cancelled joins is too long.
-    #[error("the ring lists more than {MAX_CANCELLED_JOINS} cancelled joins")]
-    GivenUp,
-    /// A member has an id that the ring has not yet assigned, or can never assign.
-    #[error("the member id {0} is out of range, or the ring has not yet assigned it")]
-    Id(NodeId),
-    /// There are fewer free slots than joining members.
-    #[error("cannot add {joining} members: only {free} of {size} slots are free for tokens")]
-    Full {
-        /// The number of slots.
-        size: u16,
-        /// The number of slots without a token.
-        free: usize,
-        /// The number of joining members.
-        joining: usize,
-    },
-    /// Two members have the same address.
-    #[error("duplicate member address {0:?}")]
-    Address(String),
-    /// The key or value limit exceeds the hard limit.
-    #[error("the key and value limits may be at most {} and {}, not {} and {}", Limits::MAX.key, Limits::MAX.value, .0.key, .0.value)]
-    Limits(Limits),
-}
 
 /// The membership and data placement that all members agree on. A ring is immutable: a change creates a ring of the
 /// next epoch.
@@ -169,24 +61,8 @@ pub struct Ring {
     is_joint: bool,
     /// The state of each member.
     states: NodeMap<MemberState>,
-}
-
-/// The serialized part of a ring, from which the rest is derived.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct RingValue {
-    cluster: ClusterId,
-    epoch: Epoch,
-    size: u16,
-    #[serde(rename = "replication")]
-    policy: Policy,
-    /// The id of the next member to join. Ids are never reused.
-    next_id: NodeId,
-    members: BTreeMap<NodeId, Member>,
-    /// The instance ids of cancelled joins, oldest first. These processes may still retry, and must be rejected.
-    given_up: Vec<u64>,
-    /// The key and value limits. All members must share them, or one would reject what another accepts. This field must
-    /// stay last, because older journals hold rings without it.
-    limits: Limits,
+    /// For each member with a zone, the lowest id in that zone.
+    zones: NodeMap<NodeId>,
 }
 
 impl PartialEq for Ring {
@@ -232,9 +108,13 @@ impl TryFrom<RingValue> for Ring {
         let states: NodeMap<_> =
             value.members.iter().map(|(id, member)| (*id, member.state)).collect();
         let old_members = states.values().filter(|state| state.is_old()).count();
-        let is_joint = states.values().any(|state| state != MemberState::Active);
-        let fingerprint = hasher.finish();
-        Ok(Self { value, fingerprint, sets, table, old_members, is_joint, states })
+        let (is_joint, fingerprint, zones) =
+            (value.is_joint(), hasher.finish(), NodeMap::default());
+        let ring = Self { value, fingerprint, sets, table, old_members, is_joint, states, zones };
+        let mut firsts = BTreeMap::new();
+        let first_in_zone = |id| Some((id, *firsts.entry(ring.zone_of(id)?).or_insert(id)));
+        let zones = ring.states.keys().filter_map(first_in_zone).collect();
+        Ok(Self { zones, ..ring })
     }
 }
 
@@ -268,10 +148,7 @@ impl Ring {
         }
         let identity = format!("{size}/{replication}/{}", addresses.join(","));
         let cluster = ClusterId(xxh3_64(identity.as_bytes()));
-        let next_id = NodeId(u32::try_from(count + 1).expect("at most MAX_MEMBERS"));
-        let (epoch, given_up, limits) = (Epoch(1), Vec::new(), Limits::default());
-        let policy = Policy::new(replication);
-        RingValue { cluster, epoch, size, policy, next_id, members, given_up, limits }.try_into()
+        RingValue::first(cluster, members, replication, size).try_into()
     }
 
     /// Sets the key and value limits of an initial ring. Different limits yield a different cluster id.
@@ -294,14 +171,24 @@ impl Ring {
         RingValue { cluster, ..self.value }.try_into()
     }
 
-    /// Creates the ring of the next epoch, with these members.
+    /// Creates the ring of the next epoch, with these members. They keep their zones and weights.
     pub fn next(&self, members: BTreeMap<NodeId, Member>) -> Result<Self, RingError> {
+        self.successor(members, self.value.sections.clone())
+    }
+
+    fn successor(
+        &self,
+        members: BTreeMap<NodeId, Member>,
+        sections: Sections,
+    ) -> Result<Self, RingError> {
         let epoch = Epoch(self.value.epoch.0 + 1);
         let after_highest =
             members.keys().max().map_or(NodeId(1), |id| NodeId(id.0.saturating_add(1)));
         let next_id = self.value.next_id.max(after_highest);
         let given_up = self.cancelled_joins_with(&members);
-        RingValue { epoch, next_id, members, given_up, ..self.value.clone() }.try_into()
+        RingValue { epoch, next_id, members, given_up, sections, ..self.value }
+            .normalized()
+            .try_into()
     }
 
     /// Returns whether a process's join was cancelled, by an operator or because the process stopped responding.
@@ -408,58 +295,18 @@ impl Ring {
         self.sets.iter().map(Arc::as_ref)
     }
 
+    /// Returns the distinct replica sets, each with its number of slots.
+    pub(crate) fn set_sizes(&self) -> Vec<(&Owners, usize)> {
+        let mut sizes = Vec::from_iter(self.owner_sets().map(|owners| (owners, 0)));
+        self.table.iter().for_each(|set| sizes[usize::from(*set)].1 += 1);
+        sizes
+    }
+
     /// Returns the replicas of a slot.
     #[inline]
     pub fn owners(&self, slot: Slot) -> &Arc<Owners> {
         let set = self.table[usize::from(slot.0)];
         &self.sets[usize::from(set)]
-    }
-}
-
-impl RingValue {
-    fn check(&self) -> Result<(), RingError> {
-        let limit = MAX_MEMBERS.min(usize::from(self.size));
-        if self.members.len() > limit {
-            let given = self.members.len();
-            return Err(RingError::TooManyMembers { given, limit, size: self.size });
-        }
-        // Leave headroom, so that later epochs cannot overflow.
-        if self.epoch > MAX_EPOCH {
-            return Err(RingError::Epoch(self.epoch));
-        }
-        if self.limits.key > Limits::MAX.key || self.limits.value > Limits::MAX.value {
-            return Err(RingError::Limits(self.limits));
-        }
-        if self.given_up.len() > knob!(MAX_CANCELLED_JOINS) {
-            return Err(RingError::GivenUp);
-        }
-        let has = |in_set: fn(MemberState) -> bool| self.members.values().any(|m| in_set(m.state));
-        if !has(MemberState::is_old) || !has(MemberState::is_new) {
-            return Err(RingError::NoMembers);
-        }
-        if let Some(id) = self.members.keys().find(|id| **id >= self.next_id || !id.is_valid()) {
-            return Err(RingError::Id(*id));
-        }
-        let (replication, members) = (self.policy.factor(), self.members.len());
-        if replication == 0 || replication > MAX_MEMBERS {
-            return Err(RingError::Replication { replication, members });
-        }
-        let mut taken = vec![false; usize::from(self.size)];
-        let mut take = |token: &Slot| {
-            let slot = taken.get_mut(usize::from(token.0));
-            slot.is_some_and(|taken| !std::mem::replace(taken, true))
-        };
-        for (id, member) in &self.members {
-            // Each token costs a replica lookup, so an unbounded number would let a peer's ring keep this node busy.
-            if member.tokens.len() > MAX_TOKENS {
-                return Err(RingError::TooManyTokens(*id));
-            }
-            let all_valid = member.tokens.iter().all(&mut take);
-            if member.tokens.is_empty() || !all_valid {
-                return Err(RingError::Tokens(*id));
-            }
-        }
-        Ok(())
     }
 }
 
@@ -590,7 +437,7 @@ mod tests {
         assert!(first.may_be_followed_by(&next));
         let mutations: [fn(&mut RingValue); 6] = [
             |value| value.cluster.0 ^= 1,
-            |value| value.policy = Policy::new(2),
+            |value| value.policy = features::Policy::new(2),
             |value| value.limits.key += 1,
             |value| value.epoch.0 += 1,
             |value| value.epoch.0 -= 1,

@@ -135,6 +135,42 @@ impl Owners {
     pub fn members(&self, set: NodeSet) -> impl Iterator<Item = NodeId> + '_ {
         self.all.iter().enumerate().filter(move |(at, _)| set.contains(*at)).map(|(_, node)| *node)
     }
+
+    /// Returns whether a node is in the old replica set.
+    #[inline]
+    pub fn is_old(&self, node: NodeId) -> bool {
+        self.position(node).is_some_and(|at| self.old.contains(at))
+    }
+
+    /// Returns whether a node is in the new replica set.
+    #[inline]
+    pub fn is_new(&self, node: NodeId) -> bool {
+        self.position(node).is_some_and(|at| self.new.contains(at))
+    }
+
+    /// Returns the replicas that must pull the slot: those that gain it and, if the set shrinks, also those that stay,
+    /// because only departing replicas may have acknowledged a write.
+    pub fn pullers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members(self.pulling())
+    }
+
+    /// Returns [`Owners::pullers`] as positions in the replica list.
+    fn pulling(&self) -> NodeSet {
+        let shrinks = self.new.len() < self.old.len();
+        if shrinks { self.new } else { self.new.without(self.old) }
+    }
+
+    /// Returns whether a node must pull the slot.
+    pub fn pulls(&self, node: NodeId) -> bool {
+        // Most changes leave most slots untouched.
+        self.old != self.new && self.position(node).is_some_and(|at| self.pulling().contains(at))
+    }
+
+    /// Returns how many old replicas a puller must read from, to intersect every majority of them.
+    #[inline]
+    pub fn pull_quorum(&self) -> usize {
+        self.old.len() - self.old.len() / 2
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{ClusterId, Member, MemberState, Ring, RingError, RingValue, allocate};
-use crate::core::types::{Epoch, Limits, NodeId, Slot};
+use crate::core::types::{NodeId, Slot};
 
 /// The number of random rings that a measurement averages.
 const DRAWS: u64 = 3;
@@ -123,11 +123,7 @@ fn first(
     replication: usize,
     size: u16,
 ) -> Result<Ring, RingError> {
-    let next_id = members.keys().max().map_or(NodeId(1), |id| NodeId(id.0 + 1));
-    let (cluster, epoch) = (ClusterId(0), Epoch(1));
-    let (given_up, limits) = (Vec::new(), Limits::default());
-    let policy = super::Policy::new(replication);
-    RingValue { cluster, epoch, size, policy, next_id, members, given_up, limits }.try_into()
+    RingValue::first(ClusterId(0), members, replication, size).try_into()
 }
 
 /// Returns the joint ring that adds one member.
@@ -151,14 +147,7 @@ fn settled(joint: &Ring) -> Result<Ring, RingError> {
 
 /// Returns the number of slots that each member has in the new replica sets, in ascending order.
 fn shares(ring: &Ring) -> Vec<usize> {
-    let mut shares: BTreeMap<NodeId, usize> = ring.members().keys().map(|id| (*id, 0)).collect();
-    for slot in 0..ring.size() {
-        let owners = ring.owners(Slot(slot));
-        for owner in owners.members(owners.new_set()) {
-            *shares.entry(owner).or_default() += 1;
-        }
-    }
-    let mut shares: Vec<usize> = shares.into_values().collect();
+    let mut shares: Vec<usize> = ring.shares().into_values().collect();
     shares.sort_unstable();
     shares
 }

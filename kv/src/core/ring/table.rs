@@ -1,43 +1,31 @@
-//! The replica table: derives each slot's replicas from the members' tokens.
+//! The replica table: derives each slot's replicas from the members' tokens and zones.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{Member, MemberState, NodeSet, Owners, RingValue};
+use super::{
+    NodeSet, Owners,
+    value::RingValue,
+    zones::{Rule, Side},
+};
 use crate::core::types::{NodeId, Slot};
 
 impl RingValue {
     /// Returns the distinct replica sets, and a table that maps each slot to one of them. Replicas change only at
     /// tokens, so the slots between two tokens share one set.
     pub(super) fn derive(&self) -> (Vec<Arc<Owners>>, Vec<u16>) {
-        let of_member = |(member_index, (id, member)): (usize, (&NodeId, &Member))| {
-            let (id, state) = (*id, member.state);
-            member
-                .tokens
-                .iter()
-                .map(|at| MemberToken { at: *at, id, member_index, state })
-                .collect::<Vec<_>>()
-        };
-        let mut tokens: Vec<MemberToken> =
-            self.members.iter().enumerate().flat_map(of_member).collect();
-        tokens.sort_unstable_by_key(|token| token.at);
-        let is_joint = self.members.values().any(|member| member.state != MemberState::Active);
-        // With fewer than R members, a walk can stop once it has found all of them.
-        let set_size = |in_set: fn(MemberState) -> bool| {
-            self.members
-                .values()
-                .filter(|member| in_set(member.state))
-                .count()
-                .min(self.policy.factor())
-        };
-        let set_size = [set_size(MemberState::is_old), set_size(MemberState::is_new)];
+        let old = TokenRing::new(self, Side::Old);
+        let new = self.is_joint().then(|| TokenRing::new(self, Side::New));
+        let tokens = old.tokens.iter().chain(new.iter().flat_map(|new| &new.tokens));
+        // The ring wraps around: the slots after the last token belong to the first.
+        let mut ends = Vec::from_iter(tokens.map(|(at, _)| at.0).chain([self.size - 1]));
+        ends.sort_unstable();
+        ends.dedup();
         let mut sets: Vec<Arc<Owners>> = Vec::new();
         // Deduplicate the sets by hash, with linear probing on collisions. Hashes are cheaper to compare than sets.
         let mut set_by_hash: BTreeMap<u64, u16> = BTreeMap::new();
-        let mut table = vec![0; usize::from(self.size)];
-        let mut from = 0;
-        // The ring wraps around: the slots after the last token belong to the first.
-        for turn in 0..=tokens.len() {
-            let owners = self.owners_from(&tokens, turn % tokens.len(), is_joint, set_size);
+        let mut table = Vec::with_capacity(usize::from(self.size));
+        for end in ends {
+            let owners = owners_of(Slot(end), &old, new.as_ref());
             let mix = |hash: u64, id: &NodeId| hash.wrapping_mul(0x9e37_79b9) ^ u64::from(id.0);
             let mut hash = owners.all.iter().fold(0, mix);
             let set = loop {
@@ -52,55 +40,54 @@ impl RingValue {
                     }
                 }
             };
-            let upto = tokens.get(turn).map_or(self.size, |token| token.at.0 + 1);
-            table[usize::from(from)..usize::from(upto)].fill(set);
-            from = upto;
+            table.resize(usize::from(end) + 1, set);
         }
         (sets, table)
     }
-
-    /// Returns the first R distinct members clockwise from a token, for the old and the new set. The last argument
-    /// holds the sizes of the two sets.
-    fn owners_from(
-        &self,
-        tokens: &[MemberToken],
-        first: usize,
-        is_joint: bool,
-        [old_size, new_size]: [usize; 2],
-    ) -> Owners {
-        let walk = |in_set: fn(MemberState) -> bool, set_size: usize| {
-            let (mut found, mut member_indexes) =
-                (Vec::with_capacity(set_size), NodeSet::default());
-            for token in tokens[first..].iter().chain(&tokens[..first]) {
-                if found.len() == set_size {
-                    break;
-                }
-                if in_set(token.state) && member_indexes.insert(token.member_index) {
-                    found.push(token);
-                }
-            }
-            (found, member_indexes)
-        };
-        let (mut all, in_old) = walk(MemberState::is_old, old_size);
-        let old: NodeSet = (0..all.len()).collect();
-        let ids = |all: &[&MemberToken]| all.iter().map(|token| token.id).collect();
-        if !is_joint {
-            return Owners { all: ids(&all), old, new: old };
-        }
-        let (new, in_new) = walk(MemberState::is_new, new_size);
-        all.extend(new.into_iter().filter(|token| !in_old.contains(token.member_index)));
-        let is_new =
-            |(at, token): (usize, &&MemberToken)| in_new.contains(token.member_index).then_some(at);
-        let new = all.iter().enumerate().filter_map(is_new).collect();
-        Owners { all: ids(&all), old, new }
-    }
 }
 
-/// A token with its member.
-struct MemberToken {
-    at: Slot,
-    id: NodeId,
-    /// The member's index in id order.
-    member_index: usize,
-    state: MemberState,
+/// Returns the replicas of a slot. A joint ring has a `new` side.
+fn owners_of(slot: Slot, old: &TokenRing, new: Option<&TokenRing>) -> Owners {
+    let mut all = old.replicas(slot);
+    let old: NodeSet = (0..all.len()).collect();
+    let Some(new) = new else { return Owners { all, old, new: old } };
+    let position = |id| {
+        all.iter().position(|known| *known == id).unwrap_or_else(|| {
+            all.push(id);
+            all.len() - 1
+        })
+    };
+    let new = new.replicas(slot).into_iter().map(position).collect();
+    Owners { all, old, new }
+}
+
+/// The tokens on one side of a ring.
+struct TokenRing {
+    ids: Vec<NodeId>,
+    /// In ring order, each with the index of its member.
+    tokens: Vec<(Slot, usize)>,
+    rule: Rule,
+}
+
+impl TokenRing {
+    fn new(ring: &RingValue, side: Side) -> Self {
+        let seats = ring.seats(side);
+        let mut tokens = Vec::new();
+        for (member, seat) in seats.clone().enumerate() {
+            tokens.extend(seat.tokens.iter().map(|at| (*at, member)));
+        }
+        tokens.sort_unstable();
+        let rule = Rule::new(seats.clone().map(|seat| seat.placement), ring.policy.factor());
+        Self { ids: seats.map(|seat| seat.id).collect(), tokens, rule }
+    }
+
+    /// Returns the replicas of a slot, by rank and then in ring order.
+    fn replicas(&self, slot: Slot) -> Vec<NodeId> {
+        let (before, after) =
+            self.tokens.split_at(self.tokens.partition_point(|(at, _)| *at < slot));
+        let mut picks = Vec::with_capacity(self.rule.replicas());
+        self.rule.select(after.iter().chain(before).map(|(_, member)| *member), &mut picks);
+        picks.sort_by_key(|pick| pick.rank);
+        picks.iter().map(|pick| self.ids[pick.member]).collect()
+    }
 }

@@ -27,14 +27,15 @@ impl Topology {
 
     fn is_due(&self) -> bool {
         let (changes, is_synced) = self.changes_to_propose();
-        (!changes.is_empty() || is_synced) && self.ring.is_due(&changes, is_synced)
+        (!changes.is_empty() || is_synced)
+            && self.ring.is_due_with(&changes, &self.joiner_placements, is_synced)
             || self.ring.with_peer_addresses(&self.moved).is_some()
-            || self.wants_upgrade
+            || self.requested.is_some()
     }
 
     fn proposed_ring(&self) -> Option<Ring> {
-        if self.wants_upgrade {
-            return self.ring.upgraded();
+        if let Some(requested) = &self.requested {
+            return Some(Ring::clone(requested));
         }
         // Addresses come first: a joiner replaces the member at its address.
         if let Some(members) = self.ring.with_peer_addresses(&self.moved) {
@@ -43,7 +44,7 @@ impl Topology {
         let (changes, is_synced) = self.changes_to_propose();
         match changes.is_empty() && !is_synced {
             true => None,
-            false => self.ring.proposal(&changes, is_synced),
+            false => self.ring.proposal(&changes, &self.joiner_placements, is_synced),
         }
     }
 
@@ -60,6 +61,8 @@ impl Topology {
         let others =
             self.pending.iter().filter(|(change, requested_at)| !is_late(change, **requested_at));
         changes.extend(others.map(|(change, _)| change.clone()));
+        // The ring may have gained zones since a join was requested.
+        changes.retain(|change| !self.ring.lacks_zone(change, &self.joiner_placements));
         (changes, self.is_synced())
     }
 

@@ -71,7 +71,7 @@ impl Topology {
     }
 
     /// Returns the evictions of members that appear permanently down. An active member is evicted only if another
-    /// member can take over its slots.
+    /// member, of its own zone if it has one, can take over its slots.
     pub(super) fn evictions(&self) -> BTreeSet<Change> {
         if self.gone.is_empty() {
             return BTreeSet::new();
@@ -99,6 +99,7 @@ impl Topology {
             false => 0,
         };
         let is_due = |node: &&NodeId| match members.get(node).map(|member| member.state) {
+            Some(MemberState::Active) if !self.ring.zone_can_replace(**node, &self.gone) => false,
             Some(MemberState::Active) => match spare {
                 0 => false,
                 _ => {

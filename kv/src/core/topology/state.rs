@@ -9,7 +9,7 @@ use super::{config::TopologyConfig, proposer::Proposer};
 use crate::core::{
     env::TopologyEnv,
     message::{Body, Message, TopologyBody},
-    ring::{Acceptor, Change, Ring},
+    ring::{Acceptor, Change, JoinerPlacements, Ring},
     types::{Ballot, Epoch, NodeId},
 };
 
@@ -30,8 +30,10 @@ pub struct Topology {
     pub(super) min_members: usize,
     /// The new peer addresses of members, to be proposed for the next ring.
     pub(super) moved: BTreeMap<NodeId, String>,
-    /// Whether to propose conditional writes for the next ring.
-    pub(super) wants_upgrade: bool,
+    /// The placements of the pending joins.
+    pub(super) joiner_placements: JoinerPlacements,
+    /// The next ring as an operator requested it: a new feature, a rebalance or higher limits.
+    pub(super) requested: Option<Arc<Ring>>,
     /// Whether this node has withdrawn its join. That has no effect once it is active.
     pub(super) has_withdrawn: bool,
     pub(super) acceptor: Acceptor,
@@ -116,7 +118,8 @@ impl Topology {
             min_members: 0,
             dead_joiners: BTreeSet::new(),
             moved: BTreeMap::new(),
-            wants_upgrade: false,
+            joiner_placements: BTreeMap::new(),
+            requested: None,
             has_withdrawn: false,
             acceptor,
             proposer: Proposer::default(),

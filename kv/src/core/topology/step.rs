@@ -12,7 +12,7 @@ use super::{
 use crate::core::{
     env::{Counter, Entry, TopologyEnv, TopologyTimer},
     message::{Message, Paxos, TopologyBody},
-    ring::{Acceptor, Ring},
+    ring::{Acceptor, Change, Joiner, Placement, Ring},
     types::{Epoch, NodeId},
 };
 
@@ -80,7 +80,33 @@ impl Topology {
 
     /// Proposes to enable conditional writes. The request lapses with the next ring.
     pub(crate) fn upgrade(&mut self, env: &mut impl TopologyEnv) {
-        self.wants_upgrade = !self.ring.has_conditional_writes() && !self.ring.is_joint();
+        self.requested = self.ring.upgraded().map(Arc::new);
+        self.propose(env);
+    }
+
+    /// Proposes a ring, if it may follow this node's. The request lapses with the next ring.
+    pub(crate) fn request_ring(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
+        if !self.ring.is_joint() && self.ring.may_be_followed_by(&ring) {
+            self.requested = Some(ring);
+        }
+        self.propose(env);
+    }
+
+    /// Proposes a join with a zone and a weight.
+    pub(crate) fn request_join(
+        &mut self,
+        joiner: Joiner,
+        placement: Placement,
+        env: &mut impl TopologyEnv,
+    ) {
+        self.joiner_placements.insert(joiner.instance, placement);
+        self.request_change(Change::Join(joiner));
+        let pending = &self.pending;
+        self.joiner_placements.retain(|instance, _| {
+            pending
+                .keys()
+                .any(|it| matches!(it, Change::Join(joiner) if joiner.instance == *instance))
+        });
         self.propose(env);
     }
 
@@ -203,8 +229,9 @@ impl Topology {
 
     /// Adopts a newer ring of this cluster: journals it, then publishes it to the shards.
     pub(super) fn adopt(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
-        let identity =
-            |ring: &Ring| (ring.cluster(), ring.size(), ring.replication(), ring.limits());
+        // Only an extended ring can have other limits than the cluster's first.
+        let limits = |of: &Ring| Some(of.limits()).filter(|_| !ring.is_extended());
+        let identity = |of: &Ring| (of.cluster(), of.size(), of.replication(), limits(of));
         if identity(&ring) != identity(&self.ring) || ring.epoch() <= self.ring.epoch() {
             return;
         }
@@ -212,7 +239,7 @@ impl Topology {
             self.newer_epoch = None;
         }
         self.moved.clear();
-        self.wants_upgrade = false;
+        self.requested = None;
         self.ring = ring.clone();
         self.role = Role::for_ring(&ring, self.config.node);
         let is_fresh = |requested_at: Epoch| ring.epoch().0 <= requested_at.0 + PENDING_EPOCHS;

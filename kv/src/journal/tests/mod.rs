@@ -277,7 +277,7 @@ fn foreign_and_newer_segments_are_rejected() {
         segment: 9,
     };
     fs::write(ours.path().join(name_of(9)), super::format::segment_head(head)).unwrap();
-    assert!(refused(ours.path()).contains("has format version 6"));
+    assert!(refused(ours.path()).contains("has format version 7"));
     fs::remove_file(ours.path().join(name_of(9))).unwrap();
     open(ours.path()).unwrap();
     // No segment is readable.

@@ -21,10 +21,13 @@ const MIN_BATCHED_INPUTS: usize = 2;
 const MAX_CLOSED_BATCHES: usize = 3;
 
 impl<P: Ports> Node<P> {
-    /// Returns whether a shard should batch its requests among this many inputs.
+    /// Returns whether a shard should batch its requests among this many inputs. With zones it always does, because only a
+    /// batch lets a replica confirm a version without sending the value.
     #[inline]
     pub(super) fn should_batch(&self, inputs: usize, shard: &Shard) -> bool {
-        inputs >= knob!(MIN_BATCHED_INPUTS) || self.ports.defers_batches() && shard.in_flight() > 0
+        inputs >= knob!(MIN_BATCHED_INPUTS)
+            || self.ports.defers_batches() && shard.in_flight() > 0
+            || shard.has_zones()
     }
 
     /// Ends the requests of a shard's step. A shard whose batch was open before the step is deferred already. Returns

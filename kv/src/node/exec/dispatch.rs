@@ -30,6 +30,7 @@ use crate::{
         state::{Guarded, JournalPositions, Node},
         sync::{
             atomic::{AtomicBool, AtomicU64, Ordering},
+            limit_bounds::LimitBounds,
             ordered::{OrderedLock, Rank},
         },
     },
@@ -68,6 +69,7 @@ impl<P: Ports> Node<P> {
             detector: OrderedLock::new(Rank::Detector, Guarded { machine: detector, positions }),
             registers: OrderedLock::new(Rank::Registers, Guarded { machine: registers, positions }),
             has_conditional_writes: AtomicBool::new(ring.has_conditional_writes()),
+            limits: LimitBounds::new(ring.limits()),
             deferred: OrderedLock::new(Rank::Leaf, Vec::new()),
             barrier: DurabilityBarrier::new(config.request_timeout, opened),
             pauses: Pauses::new(config.pause_after, incarnation, times),

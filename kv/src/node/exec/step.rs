@@ -8,7 +8,7 @@ use crate::{
         conditional::RegisterInput,
         detector::DetectorInput,
         message::Message,
-        ring::Ring,
+        ring::{Joiner, Placement, Ring},
         shard::Input,
         time::{Micros, Timestamp},
         topology::{Topology, TopologyInput},
@@ -146,6 +146,17 @@ impl<P: Ports> Node<P> {
         self.step_topology(|topology, env| topology.upgrade(env));
     }
 
+    /// Proposes the result of [`Ring::rebalanced`] or [`Ring::with_raised_limits`], which every member must support. Does
+    /// nothing if this node's ring has changed since. [`Node::ring`] shows whether it happens.
+    pub fn propose(&self, ring: Arc<Ring>) {
+        self.step_topology(|topology, env| topology.request_ring(ring, env));
+    }
+
+    /// Proposes a join with a zone and a weight. A ring without zones ignores the zone.
+    pub fn propose_join(&self, joiner: Joiner, placement: Placement) {
+        self.step_topology(|topology, env| topology.request_join(joiner, placement, env));
+    }
+
     /// Runs one step of the topology, and sends its outputs.
     fn step_topology(&self, run: impl FnOnce(&mut Topology, &mut StepEnv<'_, P, TopologyTag>)) {
         let mut outbox = Outbox::default();
@@ -157,9 +168,14 @@ impl<P: Ports> Node<P> {
 
     /// Hands a ring to the shards, one by one, each under its lock.
     fn publish(&self, ring: &Arc<Ring>) {
+        let mut raises_limits = false;
         {
             let mut newest = self.ring.lock();
             if ring.epoch() > newest.epoch() {
+                raises_limits = ring.limits() != newest.limits();
+                if raises_limits {
+                    self.limits.begin_raise(ring.limits());
+                }
                 *newest = ring.clone();
             }
         }
@@ -175,6 +191,9 @@ impl<P: Ports> Node<P> {
         self.run_and_flush(&mut batch);
         if ring.has_conditional_writes() {
             self.has_conditional_writes.store(true, Ordering::Release);
+        }
+        if raises_limits {
+            self.limits.complete_raise(ring.limits());
         }
         self.epoch.fetch_max(ring.epoch().0, Ordering::AcqRel);
     }

@@ -1,6 +1,7 @@
 //! Synchronization primitives, which loom explores.
 
 pub(crate) mod atomic;
+pub(crate) mod limit_bounds;
 #[cfg(loom)]
 pub mod lock_sites;
 pub mod locks;

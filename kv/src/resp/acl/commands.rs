@@ -57,7 +57,9 @@ fn needs_admin(command: &CommandSpec) -> bool {
             Verb::Basic(Flush | RecordsList | RecordsRestore)
                 | Verb::Basic(RingCancel | RingEvict | RingJoin | RingLeave)
                 | Verb::Access(AccessVerb::ClientKill)
-                | Verb::Admin(AdminVerb::RingUpgrade)
+                | Verb::Admin(
+                    AdminVerb::RingUpgrade | AdminVerb::RingRebalance | AdminVerb::RingLimits
+                )
         )
     )
 }

@@ -6,6 +6,7 @@ pub mod client;
 pub mod cluster;
 mod hello;
 mod parse;
+pub(crate) mod reconfigure;
 pub mod scan;
 pub mod slowlog;
 #[cfg(feature = "server")]

@@ -472,11 +472,11 @@ mod tests {
         let (key, value) = ("k".repeat(51), "v".repeat(201));
         assert_eq!(
             error(&["GET", &key]),
-            "ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done"
+            "ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done; `orrery limits` raises the limit"
         );
         assert_eq!(
             error(&["MSET", "a", &value]),
-            "ERR the value has 201 characters, the limit is 200 (--max-value); nothing was done"
+            "ERR the value has 201 characters, the limit is 200 (--max-value); nothing was done; `orrery limits` raises the limit"
         );
         assert_eq!(error(&["GET"]), "ERR wrong number of arguments for 'get' command");
         assert_eq!(error(&["MSET", "a"]), "ERR wrong number of arguments for 'mset' command");

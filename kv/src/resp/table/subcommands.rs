@@ -285,6 +285,32 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
     .with_flags(RING_FLAGS, ADMIN, &[])
     .with_complexity("O(N) where N is the number of records that move")
     .with_args(&[NODE]),
+    CommandDef::new(
+        Verb::Admin(AdminVerb::RingLimits),
+        "ring|limits",
+        -4,
+        "Raise the limits on the lengths of keys and values",
+    )
+    .with_flags(RING_FLAGS, ADMIN, &[])
+    .with_args(&[
+        Argument::new("length", "integer").after("MAX-KEY").optional(),
+        Argument::new("length", "integer").after("MAX-VALUE").optional(),
+    ]),
+    CommandDef::new(
+        Verb::Admin(AdminVerb::RingRebalance),
+        "ring|rebalance",
+        -2,
+        "Assign zones and weights, and even out the members' shares; get the plan, as JSON",
+    )
+    .with_flags(RING_FLAGS, ADMIN, &[])
+    .with_complexity("O(N) where N is the number of records that move")
+    .with_args(&[
+        Argument::new("node zone", "string").after("ZONE").optional().multiple(),
+        Argument::new("node weight", "string").after("WEIGHT").optional().multiple(),
+        Argument::new("configured", "pure-token").after("CONFIGURED").optional(),
+        Argument::new("dry-run", "pure-token").after("DRY-RUN").optional(),
+        Argument::new("force", "pure-token").after("FORCE").optional(),
+    ]),
 ];
 
 pub(crate) const RECORDS_SUBCOMMANDS: &[CommandDef] = &[

@@ -77,4 +77,6 @@ pub enum AccessVerb {
 #[non_exhaustive]
 pub enum AdminVerb {
     RingUpgrade,
+    RingRebalance,
+    RingLimits,
 }

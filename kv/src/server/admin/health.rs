@@ -7,10 +7,11 @@ use crate::{
         detector::Health,
         env::Failure,
         quorum::Level,
-        ring::{Owners, Ring},
+        ring::{Change, Owners, Ring},
         types::{NodeId, Slot},
     },
     server::{
+        cluster::capacity::{check_removal, down_members},
         shared::{memory_limit::min_members, status::Condition},
         state::Server,
     },
@@ -107,11 +108,24 @@ fn can_meet(level: Level, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
         .all(|set| set.and(up).len() >= level.count_of(set.len()))
 }
 
+/// Returns the fewest members that an automatic eviction may leave. With zones or weights that depends on which members are
+/// down: it is all of them if the others lack the memory to take over.
+fn members_needed(server: &Server) -> usize {
+    let ring = server.node.ring();
+    if !ring.has_placements() {
+        return min_members(&server.node, server.serving.max_memory());
+    }
+    let down = down_members(server);
+    let evictions = &down - &ring.members_in_outage(&down);
+    let fits = check_removal(server, &ring, evictions.into_iter().map(Change::Evict)).is_ok();
+    if fits { 0 } else { ring.members().len() }
+}
+
 /// Keeps the status that peers receive up to date.
 pub async fn monitor(server: Arc<Server>) {
     let mut before = 0;
     loop {
-        let needed = min_members(&server.node, server.serving.max_memory());
+        let needed = members_needed(&server);
         if std::mem::replace(&mut before, needed) != needed {
             server.node.set_min_members(needed);
             let ring = server.node.ring();

@@ -9,8 +9,13 @@ use std::{
 
 use super::{health, readiness};
 use crate::{
-    core::{detector::Health, shard::Shard},
+    core::{
+        detector::Health,
+        ring::{Ring, Zone},
+        shard::Shard,
+    },
     log::Escaped,
+    node::sync::atomic::Ordering::Relaxed,
     resp::table::REDIS_VERSION,
     server::{
         cluster::clock_skew,
@@ -283,6 +288,7 @@ fn node_section(server: &Server, lines: &mut Lines) {
     lines.add("slow", u8::from(node.slow_members().contains(&node.id())));
     lines.add("clock_offset_us", clock_skew::measured(node).format_offset(node.id()));
     lines.add("replication", ring.replication());
+    zone_fields(server, &ring, lines);
     lines.add("max_key", ring.limits().key);
     lines.add("max_value", ring.limits().value);
     lines.add("largest_value", server.largest_value.get(ring.limits().value));
@@ -303,6 +309,15 @@ fn node_section(server: &Server, lines: &mut Lines) {
     lines.add("messages_dropped", dropped);
 }
 
+fn zone_fields(server: &Server, ring: &Ring, lines: &mut Lines) {
+    let (placement, losses) = (ring.new_placement_of(server.node.id()), ring.zone_losses());
+    lines.add("zone", placement.zone.as_ref().map_or("", Zone::as_str));
+    lines.add("weight", placement.weight);
+    lines.add("zones", Vec::from_iter(losses.iter().map(|loss| loss.zone.as_str())).join(" "));
+    lines.add("survives_zone_loss", u8::from(ring.survives_zone_loss()));
+    lines.add("cross_zone_bytes_sent", server.cross_zone_bytes.load(Relaxed));
+}
+
 fn peers_section(server: &Server, lines: &mut Lines) {
     let node = &server.node;
     let ring = node.ring();
@@ -319,9 +334,11 @@ fn peers_section(server: &Server, lines: &mut Lines) {
         let slow = u8::from(slow.contains(id));
         let protocol =
             server.links.version(*id).map_or("unknown".into(), |value| value.to_string());
+        let (zone, weight) =
+            (ring.zone_of(*id).map_or("", Zone::as_str), ring.new_placement_of(*id).weight);
         let fields = format_args!(
             "address={address},client={client},link={link},seems={seems},dropped={dropped},clock_offset_us={clock},\
-             health={condition},oom={oom},protocol={protocol},slow={slow}"
+             health={condition},oom={oom},protocol={protocol},slow={slow},zone={zone},weight={weight}"
         );
         lines.add(&format!("peer_{id}"), fields);
     }

@@ -141,7 +141,7 @@ async fn check_no_other_cluster(
             bail!(
                 "{address} belongs to another cluster; refusing to bootstrap a second one from --initial-cluster. To \
                  join that cluster, start this process with --join {address}. If all nodes were just started, give them \
-                 the same options. To form a new cluster, first stop that process and empty its data directory"
+                 the same options, including --max-key and --max-value. To form a new cluster, first stop that process and empty its data directory"
             );
         }
     }

@@ -30,6 +30,7 @@ use crate::{
         message::Message,
         types::NodeId,
     },
+    node::sync::atomic::Ordering::Relaxed,
     node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
     server::{
         net::{
@@ -286,7 +287,10 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
         }
     };
     if !handshake::supports(version, &server.node.ring()) {
-        return Err(anyhow!("the peer runs a release without conditional writes, which this cluster uses; upgrade it").into());
+        return Err(anyhow!(
+            "the peer runs a release that lacks a feature of this cluster; upgrade it"
+        )
+        .into());
     }
     if version < handshake::newest() {
         confirm_fallback(server, peer, address, version).await?;
@@ -309,7 +313,7 @@ async fn send_all(
     queue: &Queue<Message>,
 ) -> anyhow::Error {
     let (mut messages, mut out) = (Vec::<Message>::new(), Vec::new());
-    let mut window = SendWindow::new(queue.max_weight());
+    let (mut window, mut ring) = (SendWindow::new(queue.max_weight()), server.node.ring());
     let mut claimed = std::pin::pin!(server.links.claimed(peer));
     loop {
         tokio::select! {
@@ -324,6 +328,7 @@ async fn send_all(
                         let has_other_gc_grace = gc_grace.is_some_and(|it| it != server.settings.node.gc_grace);
                         server.links.reported(peer, status, vitals, has_other_gc_grace);
                     }
+                    Ok(Some(Some(Feedback::Profile(profile)))) => server.links.set_profile(peer, profile),
                     Ok(Some(None)) => return anyhow!("unexpected frame from the peer"),
                     Ok(None) => return anyhow!("closed by the peer"),
                     Err(error) => return error,
@@ -339,29 +344,38 @@ async fn send_all(
                 queue.count_dropped();
             }
         }
-        if let Err(error) = send_window(&mut stream, version, &mut window, &mut out).await {
-            return error.into();
+        if server.node.epoch() > ring.epoch() {
+            ring = server.node.ring();
+        }
+        match send_window(&mut stream, version, &mut window, &mut out).await {
+            Ok(bytes) if ring.crosses_zones(server.node.id(), peer) => {
+                server.cross_zone_bytes.fetch_add(bytes as u64, Relaxed);
+            }
+            Ok(_) => {}
+            Err(error) => return error.into(),
         }
     }
 }
 
-/// Writes what the window allows. `out` is a buffer.
+/// Writes what the window allows, and returns the number of bytes. `out` is a buffer.
 async fn send_window(
     stream: &mut Stream,
     version: u16,
     window: &mut SendWindow,
     out: &mut Vec<u8>,
-) -> io::Result<()> {
+) -> io::Result<usize> {
+    let mut bytes = 0;
     loop {
         window.encode(out, Instant::now);
         if out.is_empty() {
-            return Ok(());
+            return Ok(bytes);
         }
+        bytes += out.len();
         framing::send(stream, out).await?;
         out.clear();
         out.shrink_to(256 * 1024);
         if version >= WITH_FLOW_CONTROL {
-            return Ok(());
+            return Ok(bytes);
         }
         // An earlier release acknowledges nothing, so only TCP holds messages back.
         window.acknowledge(u64::MAX, Instant::now());

@@ -5,17 +5,19 @@ use serde::{Deserialize, Serialize};
 use super::handshake::{WITH_CONDITIONAL_WRITES, WITH_MOVES};
 use crate::{
     core::{compat::WITH_FLOW_CONTROL, time::Micros},
-    server::shared::status::{Status, Vitals},
+    server::shared::status::{Profile, Status, Vitals},
     wire::{self, PROTOCOL},
 };
 
 /// A frame from the acceptor of a link to its dialer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Feedback {
     /// The acceptor's status, with what the link's version adds to it.
     Status { status: Status, vitals: Option<Vitals>, gc_grace: Option<Micros> },
     /// The number of bytes since the handshake whose messages have run. Needs protocol 21.
     Acknowledged(u64),
+    /// The acceptor's options, once after the handshake. Needs protocol 21.
+    Profile(Profile),
 }
 
 /// The encoding from protocol 21 on. Append variants, never insert them.
@@ -23,6 +25,7 @@ pub enum Feedback {
 enum Frame {
     Status { status: Status, vitals: Vitals, gc_grace: Micros, largest_record: usize },
     Acknowledged(u64),
+    Profile(Profile),
 }
 
 /// Encodes a node's status for a link of this version.
@@ -50,11 +53,19 @@ pub fn encode_acknowledgement(bytes: u64) -> Vec<u8> {
     out
 }
 
+/// Encodes [`Feedback::Profile`].
+pub fn encode_profile(profile: &Profile) -> Vec<u8> {
+    let mut out = Vec::new();
+    wire::encode(&Frame::Profile(profile.clone()), &mut out);
+    out
+}
+
 /// Decodes a frame, unless a link of this version has no such frame.
 pub fn decode(version: u16, frame: &[u8]) -> Option<Feedback> {
     let (status, vitals, gc_grace) = match version {
         WITH_FLOW_CONTROL.. => match wire::decode(frame).ok()? {
             Frame::Acknowledged(bytes) => return Some(Feedback::Acknowledged(bytes)),
+            Frame::Profile(profile) => return Some(Feedback::Profile(profile)),
             Frame::Status { status, vitals, gc_grace, largest_record } => {
                 let vitals = Vitals { largest_record: Some(largest_record), ..vitals };
                 (status, Some(vitals), Some(gc_grace))
@@ -95,6 +106,12 @@ mod tests {
         );
         assert_eq!(encode_acknowledgement(5)[4..], [1, 5]);
         assert_eq!(decode(21, &[1, 5]), Some(Feedback::Acknowledged(5)));
+        let (zone, weight) = ("a".parse().ok(), "2".parse().ok());
+        let profile =
+            Profile { zone, interim_zone: None, weight, max_memory: 3, max_client_memory: 4 };
+        let bytes = [2, 1, 1, b'a', 0, 1, 2, 3, 4];
+        assert_eq!(encode_profile(&profile)[4..], bytes);
+        assert_eq!(decode(21, &bytes), Some(Feedback::Profile(profile)));
         assert_eq!(decode(16, &released[..2]), None);
     }
 }

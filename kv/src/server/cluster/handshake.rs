@@ -13,7 +13,10 @@ use crate::{
     server::{
         config::ring_settings::RingSettings,
         platform::protocol_cap,
-        shared::{peers::lineage::Lineage, status::Status},
+        shared::{
+            peers::lineage::Lineage,
+            status::{Profile, Status},
+        },
     },
     wire::{self, Greeting, Hello, Join, PROTOCOL, Purpose, Refusal},
 };
@@ -24,6 +27,8 @@ const WITH_STATUS: u16 = 17;
 pub const WITH_MOVES: u16 = 18;
 /// The version that added conditional writes and batches.
 pub const WITH_CONDITIONAL_WRITES: u16 = 19;
+/// The version that added zones, weights and raised limits.
+pub const WITH_ZONES: u16 = 21;
 
 /// Returns the newest version that this process speaks.
 pub fn newest() -> u16 {
@@ -60,17 +65,27 @@ pub fn encode_hello(version: u16, hello: Hello, lineage: &Lineage, out: &mut Vec
 
 /// Returns whether a node that speaks this version can be a member of a ring.
 pub fn supports(version: u16, ring: &Ring) -> bool {
-    version >= WITH_CONDITIONAL_WRITES || !ring.has_conditional_writes()
+    (version >= WITH_CONDITIONAL_WRITES || !ring.has_conditional_writes())
+        && (version >= WITH_ZONES || !ring.is_extended())
 }
 
-/// Encodes a join request. Before [`WITH_MOVES`] it has no settings for the member to check.
-pub fn encode_join(version: u16, join: Join, expected: RingSettings, out: &mut Vec<u8>) {
+/// Encodes a join request. Before [`WITH_MOVES`] it has no settings for the member to check, and before
+/// [`WITH_ZONES`] no profile.
+pub fn encode_join(
+    version: u16,
+    join: Join,
+    (expected, profile): (RingSettings, &Profile),
+    out: &mut Vec<u8>,
+) {
     let mut greeting = Greeting::new(Purpose::Join(join));
     if version < WITH_MOVES {
         return wire::encode(&greeting, out);
     }
     greeting.protocol = version;
-    wire::encode(&(greeting, expected), out);
+    match version {
+        WITH_ZONES.. => wire::encode(&(greeting, expected, profile), out),
+        _ => wire::encode(&(greeting, expected), out),
+    }
 }
 
 /// A decoded greeting.
@@ -82,6 +97,8 @@ pub struct Request {
     pub lineage: Option<Lineage>,
     /// The settings that a joiner expects.
     pub expected: RingSettings,
+    /// The options of a joiner, from protocol 21.
+    pub profile: Option<Profile>,
 }
 
 /// Decodes a greeting of any supported version.
@@ -89,7 +106,7 @@ pub fn decode_greeting(frame: &[u8]) -> Result<Request, Refusal> {
     let (version, expected) = (wire::version_of(frame)?, RingSettings::default());
     if version <= PROTOCOL {
         let purpose = wire::decode_greeting(frame)?.purpose;
-        return Ok(Request { version, purpose, lineage: None, expected });
+        return Ok(Request { version, purpose, lineage: None, expected, profile: None });
     }
     if !(WITH_STATUS..=newest()).contains(&version) {
         return Err(Refusal::Protocol(newest()));
@@ -97,13 +114,18 @@ pub fn decode_greeting(frame: &[u8]) -> Result<Request, Refusal> {
     let invalid = |_| Refusal::NotOrrery;
     let (Greeting { purpose, .. }, rest) = canonical::take(frame).map_err(invalid)?;
     purpose.check_addresses()?;
-    let (lineage, expected) = match purpose {
-        Purpose::Join(_) => (None, canonical::decode(rest).map_err(invalid)?),
-        Purpose::Link(_) | Purpose::Form(_) => {
-            (Some(canonical::decode(rest).map_err(invalid)?), expected)
+    let mut request = Request { version, purpose, lineage: None, expected, profile: None };
+    match request.purpose {
+        Purpose::Join(_) if version >= WITH_ZONES => {
+            let (expected, profile) = canonical::decode(rest).map_err(invalid)?;
+            (request.expected, request.profile) = (expected, Some(profile));
         }
-    };
-    Ok(Request { version, purpose, lineage, expected })
+        Purpose::Join(_) => request.expected = canonical::decode(rest).map_err(invalid)?,
+        Purpose::Link(_) | Purpose::Form(_) => {
+            request.lineage = Some(canonical::decode(rest).map_err(invalid)?);
+        }
+    }
+    Ok(request)
 }
 
 /// The version to try after a greeting in version `tried` got this reply, if there is one.
@@ -169,7 +191,7 @@ mod tests {
         encode_join(
             if expected == RingSettings::default() { PROTOCOL } else { WITH_MOVES },
             join,
-            expected,
+            (expected, &Profile::default()),
             &mut frame,
         );
         assert_eq!(&frame[4..], b"ORRY\x12\x01\x00\x03a:1\x03b:1\x07\x01\x03\x00\x01\x09");

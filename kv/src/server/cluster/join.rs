@@ -12,10 +12,10 @@ use bytes::BytesMut;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::handshake;
+use super::{handshake, zones};
 use crate::{
     core::{
-        ring::{Change, ChangeError, Joiner, MemberState, Ring},
+        ring::{Change, ChangeError, ClusterId, Joiner, MemberState, Placement, Ring},
         types::{Epoch, NodeId},
     },
     server::{
@@ -25,7 +25,7 @@ use crate::{
             framing::{HANDSHAKE_TIMEOUT, is_tls_rejection, read_frame, send},
         },
         platform::{JoinSet, Tls},
-        shared::peers::pending_joins::CANCELLATION_TTL,
+        shared::{peers::pending_joins::CANCELLATION_TTL, status::Profile},
         state::{ProcessState, Server},
     },
     wire::{self, Join, Refusal, Welcome},
@@ -43,31 +43,55 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it then waits for a majority to confirm that ring. The members that accepted it spread it in any case.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// A process that requests to join, with its options.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    pub join: Join,
+    pub profile: Profile,
+}
+
+impl Candidate {
+    /// Builds this process's request, with a new instance id. A former member keeps its `last` placement, which an operator
+    /// may have changed since the process started.
+    pub fn new(process: &ProcessState, cluster: Option<ClusterId>, last: &Placement) -> Self {
+        let (settings, mut profile) = (&process.settings, process.profile.clone());
+        if *last != Placement::default() {
+            profile.zone = last.zone.clone().or(profile.zone);
+            (profile.interim_zone, profile.weight) = (None, Some(last.weight));
+        }
+        let client = settings.advertised_client_address(process.client_address);
+        Self { join: settings.join_request(client, cluster), profile }
+    }
+}
+
 /// A join request in progress. Dropping a process's last request withdraws its proposal.
 struct JoinRequest<'a> {
     server: &'a Server,
     change: Change,
-    instance: u64,
+    joiner: Joiner,
+    profile: &'a Profile,
+    /// The joiner's peer protocol.
+    version: u16,
 }
 
 impl<'a> JoinRequest<'a> {
-    fn begin(server: &'a Server, joiner: Joiner) -> Self {
+    fn begin(server: &'a Server, joiner: Joiner, profile: &'a Profile, version: u16) -> Self {
         server.pending_joins.begin(joiner.instance, &joiner.address);
-        Self { server, instance: joiner.instance, change: Change::Join(joiner) }
+        Self { server, change: Change::Join(joiner.clone()), joiner, profile, version }
     }
 }
 
 impl Drop for JoinRequest<'_> {
     fn drop(&mut self) {
         let withdraw = || self.server.node.withdraw(self.change.clone());
-        self.server.pending_joins.end(self.instance, withdraw);
+        self.server.pending_joins.end(self.joiner.instance, withdraw);
     }
 }
 
 /// Handles a join request, and returns the reply.
 pub async fn handle_request(
     server: &Server,
-    join: &Join,
+    Candidate { join, profile }: &Candidate,
     (version, expected): (u16, RingSettings),
 ) -> Welcome {
     let ring = server.node.ring();
@@ -77,9 +101,6 @@ pub async fn handle_request(
     let Join { cluster, address, client, instance } = join.clone();
     if let Err(refusal) = cluster.map_or(Ok(()), |theirs| server.links.check_cluster(theirs)) {
         return Welcome::Refused(refusal);
-    }
-    if !handshake::supports(version, &ring) {
-        return Welcome::Refused(Refusal::Protocol(handshake::newest()));
     }
     if let Some(mismatch) = expected.mismatch(&ring) {
         // Of the final refusals, only this one and `Full` carry a text.
@@ -97,11 +118,16 @@ pub async fn handle_request(
         );
         return Welcome::Refused(Refusal::Unreachable(reason));
     }
-    let request = JoinRequest::begin(server, Joiner { address, client, instance, replaces });
+    let request = JoinRequest::begin(
+        server,
+        Joiner { address, client, instance, replaces },
+        profile,
+        version,
+    );
     if let Err(refusal) = check_allowed(server, &ring, &request) {
         return Welcome::Refused(refusal);
     }
-    if server.may_have_grown() {
+    if server.may_have_grown() || zones::is_assignment_due(server, &ring) {
         return Welcome::Wait;
     }
     if !ring.reflects(&request.change)
@@ -129,8 +155,12 @@ async fn await_decision(server: &Server, request: &JoinRequest<'_>) -> Welcome {
             .is_none_or(|(at, epoch)| at.elapsed() >= RETRY_INTERVAL || epoch != ring.epoch())
         {
             proposed = Some((Instant::now(), ring.epoch()));
-            if server.events.unless_moving(|| server.node.change(request.change.clone())).is_none()
-            {
+            let placement = match zones::admit(server, &ring, &request.joiner, request.profile) {
+                Ok(placement) => placement,
+                Err(refusal) => return Welcome::Refused(refusal),
+            };
+            let propose = || server.node.propose_join(request.joiner.clone(), placement);
+            if server.events.unless_moving(propose).is_none() {
                 return Welcome::Wait;
             }
         }
@@ -153,10 +183,13 @@ fn live_member_among(
 
 /// Checks that the ring allows the join, and that no operator has cancelled it.
 fn check_allowed(server: &Server, ring: &Ring, request: &JoinRequest<'_>) -> Result<(), Refusal> {
+    if !handshake::supports(request.version, ring) {
+        return Err(Refusal::Protocol(handshake::newest()));
+    }
     match ring.allows(&request.change) {
         Err(ChangeError::GivenUp) => Err(Refusal::GivenUp),
         Err(error) => Err(Refusal::Full(error.to_string())),
-        Ok(()) if server.pending_joins.is_cancelled(request.instance, Instant::now()) => {
+        Ok(()) if server.pending_joins.is_cancelled(request.joiner.instance, Instant::now()) => {
             Err(Refusal::GivenUp)
         }
         Ok(()) => Ok(()),
@@ -293,12 +326,12 @@ impl<E: Into<anyhow::Error>> From<E> for JoinError {
 /// A member rejects the join permanently, or no address belongs to a compatible node.
 pub async fn join_any(
     process: &Arc<ProcessState>,
-    join: &Join,
+    candidate: &Candidate,
     members: &[String],
 ) -> Result<Arc<Ring>> {
     let mut attempts = JoinSet::new();
-    for member in members.iter().filter(|member| **member != join.address) {
-        attempts.spawn(join_with_retries(process.clone(), join.clone(), member.clone()));
+    for member in members.iter().filter(|member| **member != candidate.join.address) {
+        attempts.spawn(join_with_retries(process.clone(), candidate.clone(), member.clone()));
     }
     let mut error = anyhow!("--join lists only this process; pass the --peer address of a member");
     while let Some(result) = attempts.join_next().await {
@@ -317,12 +350,12 @@ pub async fn join_any(
 
 async fn join_with_retries(
     process: Arc<ProcessState>,
-    join: Join,
+    candidate: Candidate,
     member: String,
 ) -> Result<Arc<Ring>, JoinError> {
     let mut last_error = String::new();
     loop {
-        let error = match request_join(&process, &join, &member).await {
+        let error = match request_join(&process, &candidate, &member).await {
             Ok(Some(ring)) => return Ok(ring),
             Ok(None) => {
                 "the join is not decided yet: another membership change is in progress, or too few members are up; \
@@ -344,15 +377,16 @@ async fn join_with_retries(
 /// Requests a join from one member. Returns `None` if the join is not decided yet.
 pub async fn request_join(
     process: &ProcessState,
-    join: &Join,
+    candidate: &Candidate,
     member: &str,
 ) -> Result<Option<Arc<Ring>>, JoinError> {
     let tls = process.security.tls();
-    let mut welcome = exchange(&tls, join, (handshake::newest(), process.expected), member).await?;
+    let mut welcome =
+        exchange(&tls, candidate, (handshake::newest(), process.expected), member).await?;
     if let Welcome::Refused(Refusal::Protocol(offered)) = welcome
         && offered < handshake::newest()
     {
-        welcome = exchange(&tls, join, (offered, process.expected), member).await?;
+        welcome = exchange(&tls, candidate, (offered, process.expected), member).await?;
     }
     match welcome {
         Welcome::Member(ring) => {
@@ -362,20 +396,20 @@ pub async fn request_join(
             Ok(Some(ring))
         }
         Welcome::Accepted(_) | Welcome::Wait => Ok(None),
-        Welcome::Refused(refusal) => Err(rejection(join, member, &refusal)),
+        Welcome::Refused(refusal) => Err(rejection(&candidate.join, member, &refusal)),
     }
 }
 
 /// Sends one join request, and returns the member's last reply.
 async fn exchange(
     tls: &Tls,
-    join: &Join,
+    Candidate { join, profile }: &Candidate,
     (version, expected): (u16, RingSettings),
     member: &str,
 ) -> Result<Welcome, JoinError> {
     let mut stream = dial::connect_peer(tls, member, member).await?;
     let mut out = Vec::new();
-    handshake::encode_join(version, join.clone(), expected, &mut out);
+    handshake::encode_join(version, join.clone(), (expected, profile), &mut out);
     send(&mut stream, &out).await?;
     let no_peer_port = || {
         JoinError::Incompatible(anyhow!(

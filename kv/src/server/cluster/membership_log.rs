@@ -1,6 +1,6 @@
 //! Log lines for the membership changes of other nodes.
 
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::core::{
     ring::{MemberState, Ring},
@@ -11,6 +11,18 @@ use crate::core::{
 pub fn log_changes(before: &Ring, now: &Ring, me: NodeId) {
     for (node, address, event) in changes(before, now, me) {
         info!(node = %node, address = %address, epoch = now.epoch().0, "{event}");
+    }
+    let epoch = now.epoch().0;
+    match (before.is_rebalancing(), now.is_rebalancing()) {
+        (false, true) => info!(epoch, "rebalance started"),
+        (true, false) => info!(epoch, "rebalance ended"),
+        (false, false) | (true, true) => {}
+    }
+    if before.limits() != now.limits() {
+        info!(epoch, max_key = now.limits().key, max_value = now.limits().value, "limits raised");
+    }
+    if before.epoch() != now.epoch() && before.survives_zone_loss() && !now.survives_zone_loss() {
+        warn!(epoch, "the cluster no longer survives the loss of any one zone; see `orrery ring`");
     }
 }
 

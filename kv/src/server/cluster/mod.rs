@@ -2,6 +2,7 @@
 
 pub(super) mod advertise;
 pub(super) mod bootstrap;
+pub(super) mod capacity;
 pub(super) mod clock_skew;
 pub(super) mod dialer;
 mod feedback;
@@ -11,3 +12,4 @@ pub(super) mod join;
 pub(super) mod membership_log;
 pub(super) mod relocation;
 pub(super) mod transport;
+pub(super) mod zones;

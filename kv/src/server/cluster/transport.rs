@@ -18,7 +18,7 @@ use super::{
     feedback,
     flow_control::{ACK_DELAY, is_ack_due},
     handshake::{self, LinkReply, Request, WITH_MOVES},
-    join,
+    join::{self, Candidate},
 };
 use crate::{
     core::{
@@ -39,7 +39,7 @@ use crate::{
         shared::{peers::lineage::Lineage, status::Status},
         state::Server,
     },
-    wire::{self, Hello, Join, Purpose, Refusal, Welcome},
+    wire::{self, Hello, Purpose, Refusal, Welcome},
 };
 
 /// The error that a node logs when it fences a process.
@@ -131,8 +131,9 @@ async fn receive(
         Ok(Request { purpose: Purpose::Link(hello), version, lineage, .. }) => {
             (hello, version, lineage)
         }
-        Ok(Request { purpose: Purpose::Join(join), version, expected, .. }) => {
-            return answer_join(server, io, &join, (version, expected), joins).await;
+        Ok(Request { purpose: Purpose::Join(join), version, expected, profile, .. }) => {
+            let candidate = Candidate { join, profile: profile.unwrap_or_default() };
+            return answer_join(server, io, &candidate, (version, expected), joins).await;
         }
         Ok(Request { purpose: Purpose::Form(cluster), .. }) => {
             let welcome = match server.links.check_cluster(cluster) {
@@ -172,7 +173,7 @@ async fn receive(
 async fn answer_join(
     server: &Server,
     mut io: impl AsyncRead + AsyncWrite + Unpin,
-    join: &Join,
+    candidate: &Candidate,
     expected: (u16, RingSettings),
     joins: &Semaphore,
 ) -> Result<()> {
@@ -183,12 +184,12 @@ async fn answer_join(
     };
     let welcome = tokio::select! {
         biased;
-        welcome = join::handle_request(server, join, expected) => welcome,
+        welcome = join::handle_request(server, candidate, expected) => welcome,
         () = wait_for_close(&mut io) => return Ok(()),
     };
     write_frame(&mut io, &welcome).await?;
     match welcome {
-        Welcome::Refused(refusal) => bail!("{} may not join: {refusal}", join.address),
+        Welcome::Refused(refusal) => bail!("{} may not join: {refusal}", candidate.join.address),
         Welcome::Accepted(_) | Welcome::Member(_) | Welcome::Wait => Ok(()),
     }
 }
@@ -246,12 +247,14 @@ async fn receive_messages(
     mut buffer: BytesMut,
 ) -> Result<()> {
     let mut inbox = Inbox {
-        max_value: server.node.ring().limits().value,
         messages: 0,
         has_heavy: false,
         batch: server.node.batch(),
         outbox: Outbox::default(),
     };
+    if version >= handshake::WITH_ZONES {
+        report(&mut io, &feedback::encode_profile(&server.process.profile)).await?;
+    }
     let (mut is_first, mut has_client) = (true, false);
     let mut vitals = server.vitals.subscribe();
     let (mut has_news, mut receipts) = (version >= WITH_MOVES, Receipts::default());
@@ -357,7 +360,6 @@ impl Receipts {
 /// A peer's messages that were received and have not run yet.
 struct Inbox {
     /// The ring's limit on values.
-    max_value: usize,
     /// The number of messages in the batch. Each may request a value.
     messages: usize,
     /// Whether a heavy message has arrived since this was reset.
@@ -388,7 +390,9 @@ impl Inbox {
                 server.node.message(&mut self.batch, from, message);
             }
             self.messages += 1;
-            if self.messages * server.largest_value.get(self.max_value) >= knob!(MAX_REPLY_BYTES) {
+            if self.messages * server.largest_value.get(server.node.limits().value)
+                >= knob!(MAX_REPLY_BYTES)
+            {
                 self.run(server);
             }
         }

@@ -5,7 +5,10 @@ use std::{path::PathBuf, sync::Arc};
 use tokio::sync::Notify;
 
 use super::{ring_settings::RingSettings, tls_options::TlsOptions};
-use crate::secrets::Password;
+use crate::{
+    core::ring::{Weight, Zone},
+    secrets::Password,
+};
 
 /// Options for [`serve_with`](crate::server::serve_with) and
 /// [`EmbeddedServer::start_with`](crate::server::EmbeddedServer::start_with).
@@ -32,6 +35,16 @@ pub struct Options {
     pub http: Option<String>,
     /// Let a MULTI block without WATCH name several keys, and run it as one transaction for each. The default is false.
     pub non_atomic_multi: bool,
+    /// The failure domain of this process. Replicas spread over zones. The default is none.
+    ///
+    /// It takes effect when the process forms a cluster in which every member has a zone, or joins one with zones. A member
+    /// whose ring has it in another zone fails at startup.
+    pub zone: Option<Zone>,
+    /// An existing zone to join, until a rebalance moves this member to [`Options::zone`]. The default is none.
+    pub interim_zone: Option<Zone>,
+    /// The capacity of this process, relative to the other members of its zone. It takes effect when the process forms or
+    /// joins a cluster. The default, `None`, is 1, or the weight of the member that the process replaces.
+    pub weight: Option<Weight>,
     /// The settings that a cluster must have for this process to join it.
     pub(crate) expected: RingSettings,
     /// The password of the user `default`, unless there is a file.

@@ -10,7 +10,8 @@ use strum::VariantArray as _;
 
 use super::status::ChangeProgress;
 use crate::{
-    core::ring::MemberState,
+    core::ring::{MemberState, Zone},
+    node::sync::atomic::Ordering::Relaxed,
     server::{
         admin::{health, info::snake_case, readiness, ring::blocker, vitals},
         cluster::clock_skew,
@@ -33,6 +34,7 @@ pub fn render(process: &ProcessState) -> String {
         data_metrics(&server, &mut metrics);
         member_metrics(&server, &mut metrics);
         ring_metrics(&server, &mut metrics);
+        zone_metrics(&server, &mut metrics);
     }
     metrics.0.retain(|family| !family.get_metric().is_empty());
     TextEncoder::new().encode_to_string(&metrics.0).expect("each family has a name and a sample")
@@ -277,4 +279,37 @@ fn ring_metrics(server: &Server, metrics: &mut Metrics) {
     ] {
         metrics.gauge(name, help).set(value);
     }
+}
+
+fn zone_metrics(server: &Server, metrics: &mut Metrics) {
+    let ring = server.node.ring();
+    let mut family = metrics.gauge("orrery_member_weight", "The member's weight, with its zone.");
+    for id in ring.states().keys() {
+        let (zone, weight) =
+            (ring.zone_of(id).map_or("", Zone::as_str), ring.new_placement_of(id).weight);
+        family.add(&[("member", &id.to_string()), ("zone", zone)], weight.get().into());
+    }
+    let losses = ring.zone_losses();
+    let mut family = metrics
+        .gauge("orrery_zone_slots_at_risk", "Slots that would have no quorum without the zone.");
+    for loss in &losses {
+        family.add(&[("zone", loss.zone.as_str())], loss.slots_without_quorum as f64);
+    }
+    let mut family = metrics
+        .gauge("orrery_zone_majority_at_risk", "1 if the ring could not change without the zone.");
+    for loss in &losses {
+        family.add(&[("zone", loss.zone.as_str())], (!loss.keeps_majority).into());
+    }
+    // A cluster that does not use zones has no sample, so that no alert fires for it.
+    if ring.has_zones() || server.process.profile.zone.is_some() {
+        metrics
+            .gauge(
+                "orrery_survives_zone_loss",
+                "1 if every slot keeps its quorum, whichever zone is lost.",
+            )
+            .set(ring.survives_zone_loss());
+    }
+    metrics
+        .counter("orrery_cross_zone_sent_bytes_total", "Bytes sent to members in other zones.")
+        .set(server.cross_zone_bytes.load(Relaxed));
 }

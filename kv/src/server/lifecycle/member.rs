@@ -16,14 +16,14 @@ use tracing::{error, info, warn};
 use crate::{
     core::{
         env::Counter,
-        ring::{MemberState, Ring},
+        ring::{MemberState, Placement, Ring},
         shard::Shard,
         types::{Epoch, NodeId},
     },
     server::{
         admin::ring,
         cluster::{
-            join::{self, JoinError},
+            join::{self, Candidate, JoinError},
             membership_log::log_changes,
         },
         config::{
@@ -347,9 +347,9 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
     async fn join(&self, member: &str) -> Result<Identity> {
         ring::check_can_join(self.server)?;
         // No cluster id: the request is meant for another cluster.
-        let join = self.server.settings.join_request(self.server.client.clone(), None);
+        let candidate = Candidate::new(&self.server.process, None, &Placement::default());
         for _ in 0..JOIN_ATTEMPTS {
-            match join::request_join(&self.server.process, &join, member).await {
+            match join::request_join(&self.server.process, &candidate, member).await {
                 Ok(Some(ring)) => {
                     // Check again: an operation that started before the drain may have completed since.
                     ring::check_can_join(self.server).map_err(|error| {
@@ -357,7 +357,7 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
                             "{error}; run `orrery cancel` in the other cluster to cancel the join"
                         )
                     })?;
-                    return identity(ring, join.instance);
+                    return identity(ring, candidate.join.instance);
                 }
                 // The member may have replied immediately, so wait before retrying.
                 Ok(None) => sleep(JOIN_RETRY_INTERVAL).await,

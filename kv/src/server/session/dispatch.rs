@@ -22,6 +22,7 @@ use crate::{
             args::Args,
             reply::{self, Dialect},
         },
+        command::reconfigure::{RaiseLimits, Rebalance},
         command::{
             Command, RingCommand,
             client::{ClientCommand, ReplyMode},
@@ -259,13 +260,21 @@ impl Session {
     }
 
     /// Parses and runs a command, whose arguments satisfy its arity. An operator's spare connection may run it too.
-    pub(super) fn run_admin(&mut self, verb: AdminVerb, _args: Args<'_>) {
+    pub(super) fn run_admin(&mut self, verb: AdminVerb, args: Args<'_>) {
         let Some(server) = self.server() else { return self.refuse(&health::LOADING) };
-        match verb {
-            AdminVerb::RingUpgrade => match ring::upgrade(&server) {
-                Ok(()) => self.ok(),
-                Err(error) => self.refuse(&format!("ERR {error}")),
-            },
+        let text = |error: ring::RingError| error.to_string();
+        let report = match verb {
+            AdminVerb::RingUpgrade => ring::upgrade(&server).map(|()| None).map_err(text),
+            AdminVerb::RingRebalance => Rebalance::parse(args)
+                .and_then(|request| ring::rebalance(&server, &request).map(Some).map_err(text)),
+            AdminVerb::RingLimits => RaiseLimits::parse(args).and_then(|request| {
+                ring::raise_limits(&server, request).map(|()| None).map_err(text)
+            }),
+        };
+        match report {
+            Ok(None) => self.ok(),
+            Ok(Some(report)) => self.reply_with(|out, _| reply::bulk(out, report.as_bytes())),
+            Err(error) => self.refuse(&format!("ERR {error}")),
         }
     }
 

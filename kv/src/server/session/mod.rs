@@ -364,6 +364,9 @@ impl Session {
             self.process.outcomes.add(&mut self.counters);
             return Stop::Yield;
         }
+        if let Some(handle) = &mut self.handle {
+            handle.limits = handle.server.node.limits();
+        }
         let (mut used, mut requests, mut at_once) = (0, 0, 0);
         let stop = loop {
             self.send_unsent();
@@ -446,6 +449,9 @@ impl Session {
                 Some(written) => _ = versions.on_reply(sequence, written, epoch),
                 None => reply = versions.on_reply(sequence, reply, epoch),
             }
+        }
+        if let Some(handle) = &self.handle {
+            self.pipeline.newest_limits = handle.server.node.newest_limits();
         }
         if let Reply::Listed(keys, _) = &mut reply {
             self.auth.hide_keys(keys);

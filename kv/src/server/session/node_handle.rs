@@ -18,7 +18,7 @@ pub struct NodeHandle {
     pub batch: Batch,
     /// The pause generation in which the handle was opened.
     pub era: Era,
-    /// The maximum key and value lengths.
+    /// The maximum key and value lengths. They are never above those under which a command runs.
     pub limits: Limits,
     pub routes: RouteCache,
 }
@@ -32,7 +32,7 @@ impl NodeHandle {
         let era = server.node.era();
         let mut batch = server.node.batch();
         batch.set_era(era);
-        let (limits, routes) = (server.node.ring().limits(), RouteCache::of(&server.node));
+        let (limits, routes) = (server.node.limits(), RouteCache::of(&server.node));
         Self { session, replies, batch, era, limits, routes, server }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::watch;
 use crate::core::{
-    ring::{Member, MemberState, Ring},
+    ring::{Member, MemberState, Placement, Ring},
     types::NodeId,
 };
 
@@ -16,6 +16,8 @@ pub struct Membership {
     /// have been active in that ring, so it counts as evicted.
     pub last: MemberState,
     pub is_member: bool,
+    /// The node's zone and weight in the last ring that contained it.
+    pub(crate) placement: Placement,
 }
 
 /// The sending side of a node's [`Membership`].
@@ -34,7 +36,8 @@ impl MembershipSender {
             false if was_evicted => MemberState::Evicted,
             false => MemberState::Leaving,
         };
-        let membership = Membership { ring, last, is_member };
+        let placement = ring.placement_of(me).clone();
+        let membership = Membership { ring, last, is_member, placement };
         Self { me, membership: watch::Sender::new(membership) }
     }
 
@@ -62,6 +65,9 @@ impl MembershipSender {
                     (None, last) => last,
                 };
                 membership.is_member = member.is_some();
+                if membership.is_member {
+                    membership.placement.clone_from(ring.placement_of(self.me));
+                }
                 membership.ring = ring.clone();
             }
             !is_older

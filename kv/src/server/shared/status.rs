@@ -4,6 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::core::ring::{Placement, Weight, Zone};
+
 /// A node's own view of whether it can serve. Advice only: safety never depends on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
@@ -33,6 +35,26 @@ pub struct Vitals {
     /// An upper bound on the size of one record, in bytes. Protocol 21 sends it separately, and earlier ones not at all.
     #[serde(skip)]
     pub largest_record: Option<usize>,
+}
+
+/// The options of a process on which ring decisions depend. Part of peer protocol 21.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Profile {
+    pub zone: Option<Zone>,
+    /// The zone that the process joins, until a rebalance moves it to `zone`.
+    pub interim_zone: Option<Zone>,
+    pub weight: Option<Weight>,
+    pub max_memory: u64,
+    pub max_client_memory: u64,
+}
+
+impl Profile {
+    /// Returns the configured placement, with `current` for the options that are not set.
+    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
+    pub fn placement_or(&self, current: &Placement) -> Placement {
+        let zone = self.zone.as_ref().or(current.zone.as_ref());
+        Placement::new(zone.cloned(), self.weight.unwrap_or(current.weight))
+    }
 }
 
 /// Whether a node can coordinate requests, or why not.

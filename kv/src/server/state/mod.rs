@@ -37,7 +37,7 @@ use super::{
         memory_limit::{self, reclaim_and_count},
         peers::{lineage::Lineage, links::Links, pending_joins::PendingJoins},
         serving::ServingState,
-        status::{Pressure, Vitals},
+        status::{Pressure, Profile, Vitals},
     },
     stats::{
         commands::CommandStats, histogram::Histogram, ops_per_sec::Rate, process, requests::Totals,
@@ -50,7 +50,10 @@ use super::{
     },
 };
 use crate::{
-    core::{compat::WITH_FLOW_CONTROL, types::Epoch},
+    core::{
+        compat::WITH_FLOW_CONTROL,
+        types::{Epoch, NodeId},
+    },
     node::{
         Node,
         durability::{group_commit::Commit, recovery::Recovered},
@@ -85,6 +88,8 @@ pub struct ProcessState {
     pub fsyncs: Arc<OrderedMutex<Histogram>>,
     /// The settings that a cluster must have for this process to join it.
     pub expected: RingSettings,
+    /// The options that peers receive.
+    pub profile: Profile,
     /// Whether a MULTI block may name several keys.
     pub non_atomic_multi: bool,
     /// Commands per second.
@@ -120,6 +125,16 @@ impl ProcessState {
         [client_address, peer_address]: [SocketAddr; 2],
     ) -> Self {
         let started = Instant::now();
+        let max_memory = options
+            .max_memory
+            .unwrap_or_else(|| process::available_memory().map_or(0, memory_limit::default_limit));
+        let profile = Profile {
+            zone: options.zone.clone(),
+            interim_zone: options.interim_zone.clone(),
+            weight: options.weight,
+            max_memory,
+            max_client_memory: settings.most_client_memory as u64,
+        };
         Self {
             pauses: PauseCounter::new(settings.node.pause_after, ports::clocks(started)),
             clients: ConnectionLimit::new(settings.places.clients),
@@ -127,9 +142,8 @@ impl ProcessState {
             memory: ClientMemory::new(settings.most_client_memory),
             connections: Connections::default(),
             slowlog: SlowLog::default(),
-            max_memory: options.max_memory.unwrap_or_else(|| {
-                process::available_memory().map_or(0, memory_limit::default_limit)
-            }),
+            max_memory,
+            profile,
             settings,
             client_address,
             peer_address,
@@ -233,6 +247,10 @@ pub struct Server {
     pub(super) vitals: watch::Sender<Vitals>,
     /// Whether the node has been ready. It does not have to catch up again.
     pub(super) has_caught_up: AtomicBool,
+    /// Whether this node has formed its cluster with a zone or a weight that is not in effect yet.
+    pub(super) awaits_placement: AtomicBool,
+    /// The bytes sent to members in other zones.
+    pub(super) cross_zone_bytes: Statistic,
     /// The cached slot map for cluster clients.
     pub(super) slot_map: OrderedMutex<Option<Arc<SlotMap>>>,
     pub(super) started: Instant,
@@ -275,6 +293,9 @@ impl Server {
             None => (Recovered::default(), None),
         };
         let recovered = recovered.with_nonce(random());
+        let is_placed =
+            process.profile.placement_or(ring.placement_of(me)) == *ring.placement_of(me);
+        let awaits_placement = AtomicBool::new(ring.epoch() == FIRST_RING && !is_placed);
         let node = Arc::new(Node::start(me, &settings.node, ring, recovered, ports));
         let writer = commit.zip(writer_parts).map(|(commit, (log, pending, lock))| {
             let fsyncs = process.fsyncs.clone();
@@ -288,6 +309,8 @@ impl Server {
             serving: ServingState::new(process.max_memory),
             vitals: watch::Sender::new(Vitals::default()),
             has_caught_up: AtomicBool::new(false),
+            awaits_placement,
+            cross_zone_bytes: Statistic::new(0),
             process,
             client,
             links,
@@ -389,6 +412,15 @@ impl Server {
             Err("conditional writes need the same --gc-grace on every member")
         } else {
             Ok(())
+        }
+    }
+
+    /// Returns the options of a member, unless it is not connected or runs an earlier release.
+    pub(super) fn profile_of(&self, member: NodeId) -> Option<Profile> {
+        if member == self.node.id() {
+            Some(self.process.profile.clone())
+        } else {
+            self.links.profile(member)
         }
     }
 

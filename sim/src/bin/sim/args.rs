@@ -55,14 +55,18 @@ struct FixedArgs {
     /// Add gray failures, and faults right after steps of rare kinds. Only in the node simulation.
     #[arg(long)]
     aimed: bool,
+    /// Add zones: rebalances, changes of weights and limits, and outages of entire zones.
+    #[arg(long)]
+    zones: bool,
 }
 
 impl FixedArgs {
     fn scenario(&self, seed: u64) -> TunedScenario {
-        if self.dense {
-            generate::dense::scenario(seed)
-        } else {
-            generate::scenario(seed, &self.fixed())
+        match (self.dense, self.zones) {
+            (true, true) => generate::zones::add(generate::dense::scenario(seed)),
+            (true, false) => generate::dense::scenario(seed),
+            (false, true) => generate::zones::scenario(seed, &self.fixed()),
+            (false, false) => generate::scenario(seed, &self.fixed()),
         }
     }
 
@@ -99,6 +103,11 @@ impl Settings {
         self.fixed.fixed()
     }
 
+    /// Returns whether the generator chooses all sizes.
+    pub fn leaves_sizes(&self) -> bool {
+        self.fixed().leaves_sizes() && !self.fixed.zones
+    }
+
     /// Checks that the options can be combined.
     pub fn check(&self) -> Result<()> {
         ensure!(!self.fixed.aimed || self.world() == World::Node, "--aimed needs --world node");
@@ -113,7 +122,7 @@ impl Settings {
 
     /// Iterates over the name and value of each option that differs from its default.
     fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let FixedArgs { nodes, replication, ops, level, focused, dense, aimed } = self.fixed;
+        let FixedArgs { nodes, replication, ops, level, focused, dense, aimed, zones } = self.fixed;
         let world = Some(self.world()).filter(|world| *world != World::default());
         let options = [
             ("nodes", nodes.map(|nodes| nodes.to_string())),
@@ -123,6 +132,7 @@ impl Settings {
             ("focused", focused.then(|| SWITCH_ON.to_string())),
             ("dense", dense.then(|| SWITCH_ON.to_string())),
             ("aimed", aimed.then(|| SWITCH_ON.to_string())),
+            ("zones", zones.then(|| SWITCH_ON.to_string())),
             ("world", world.and_then(|world| Some(world.to_possible_value()?.get_name().into()))),
         ];
         options.into_iter().filter_map(|(name, value)| Some((name, value?)))
@@ -171,7 +181,7 @@ pub struct WhichArgs {
     #[arg(long, allow_negative_numbers = true)]
     seed: Option<u64>,
     /// A scenario file.
-    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed"])]
+    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed", "zones"])]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     world: WorldArgs,

@@ -7,20 +7,26 @@ use harness::{
     tally::{Gate, Topic},
 };
 use kv::core::quorum::Level;
-use sim::{coverage::Sometimes, scenario::Storage};
-use strum::VariantNames as _;
+use sim::{
+    coverage::{Sometimes, ZoneEvent},
+    scenario::Storage,
+};
+use strum::{VariantArray as _, VariantNames as _};
 
 use crate::args::Settings;
 
 /// The flags and the number of seeds of each part. The first part has the coverage assertions. Together they take about
 /// a minute on two cores.
-const PARTS: [(&str, u64); 9] = [
+const PARTS: [(&str, u64); 12] = [
     ("", 400),
     ("--dense", 500),
     ("--focused", 2_000),
     ("--aimed", 40),
     ("--dense --aimed", 100),
     ("--focused --aimed", 500),
+    ("--zones", 40),
+    ("--focused --zones", 200),
+    ("--world full --focused --zones", 12),
     ("--world full --focused", 100),
     ("--world full", 12),
     ("--nodes 40 --replication 9", 4),
@@ -96,7 +102,11 @@ pub fn missing_pairs(total: &Swept) -> (usize, Vec<String>) {
     let storage = gates(Topic::Event, Storage::VARIANTS);
     let basics = [succeeded("put quorum".into()), succeeded("get quorum".into())];
     let splits = gates(Topic::Note, &["ConditionalBatchSplit"]);
+    let mut zones =
+        gates(Topic::Event, &Vec::from_iter(ZoneEvent::VARIANTS.iter().map(<&str>::from)));
+    zones.extend(gates(Topic::Note, &["ZoneLocalRead"]));
     let groups = [
+        (&zones, &basics.to_vec()),
         (&commands, &[&mechanisms[..], &changes, &faults].concat()),
         (&mechanisms, &[&changes[..], &faults].concat()),
         (&changes, &faults),

@@ -102,7 +102,7 @@ impl Report<'_> {
         }
         let Part { settings, sweep, .. } = &self.parts[0];
         let requires_coverage = sweep.seeds >= MIN_SEEDS_FOR_COVERAGE
-            && settings.fixed().leaves_sizes()
+            && settings.leaves_sizes()
             && !sweep.stop_at_first;
         match requires_coverage && !missing.is_empty() {
             true => (false, format!("not covered, so not tested: {}", missing.join(", "))),

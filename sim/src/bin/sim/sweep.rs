@@ -35,7 +35,7 @@ pub struct SweepArgs {
     seeds: Option<u64>,
     /// Run the mix with this many times its seeds. Combines with --from and --fresh.
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u64).range(1..=100_000))]
-    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused", "aimed"])]
+    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused", "aimed", "zones"])]
     mix: Option<u64>,
     /// The first seed [default: 0].
     #[arg(long)]

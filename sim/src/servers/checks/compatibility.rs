@@ -295,6 +295,12 @@ fn has_upgraded_ring(body: &Body) -> bool {
 fn min_format(entry: &Entry) -> (u32, &'static str) {
     match entry.item() {
         JournalItem::Register(_) => (5, "a register"),
+        JournalItem::Ring(ring) if ring.is_extended() => (6, "an extended ring"),
+        JournalItem::Acceptor(_, acceptor)
+            if acceptor.accepted.iter().any(|(_, ring)| ring.is_extended()) =>
+        {
+            (6, "a vote for an extended ring")
+        }
         JournalItem::Ring(ring) if ring.has_conditional_writes() => (5, "an upgraded ring"),
         JournalItem::Acceptor(_, acceptor)
             if acceptor.accepted.iter().any(|(_, ring)| ring.has_conditional_writes()) =>

@@ -16,9 +16,14 @@ impl Cluster {
         self.hosts.lock().expect("the lock is not poisoned")
     }
 
-    pub(super) fn options(&self) -> Options {
+    /// Returns a node's options. Its zone and weight are those of the scenario's first rebalance.
+    pub(super) fn options(&self, node: u32) -> Options {
         let mut options = Options::default();
         options.max_memory = self.setup.tuning.full_memory.map(|fault| fault.max_bytes);
+        if let Some(placement) = self.setup.tuning.first_sites().map(|sites| sites.placement(node))
+        {
+            (options.zone, options.weight) = (placement.zone, Some(placement.weight));
+        }
         options
     }
 

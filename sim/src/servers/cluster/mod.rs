@@ -308,7 +308,7 @@ impl Cluster {
                 node,
                 ring_stays: self.ring_stays,
                 settings: process.settings.clone(),
-                options: self.options(),
+                options: self.options(node),
                 member: process.member.clone(),
                 is_to_leave: process.is_to_leave.clone(),
                 has_reported_exit: process.has_reported_exit.clone(),

@@ -16,7 +16,8 @@ pub const FILLER_BYTES: usize = 2_000;
 /// Adds an upgrade, a moved address and full memory to a generated scenario, each in some seeds.
 pub fn add_server_faults(scenario: &mut TunedScenario) {
     if scenario.cluster.tuning.server.storage == Storage::Always && scenario.cluster.nodes > 1 {
-        scenario.cluster.tuning.upgrade = upgrade(scenario);
+        scenario.cluster.tuning.upgrade =
+            upgrade(scenario).filter(|_| scenario.cluster.tuning.reconfigurations.is_empty());
         scenario.cluster.tuning.moved_address = moved_address(scenario);
     }
     if scenario.cluster.tuning.upgrade.is_some_and(Upgrade::starts_disabled)

@@ -18,8 +18,10 @@ use sim::{
 #[test]
 fn scenario_round_trips_through_text() {
     for seed in 0..100 {
-        let scenario = generate::scenario(seed, &Fixed::default());
-        assert_eq!(TunedScenario::parse(&scenario.text()).unwrap(), scenario, "seed {seed}");
+        for generate in [generate::scenario, generate::zones::scenario] {
+            let scenario = generate(seed, &Fixed::default());
+            assert_eq!(TunedScenario::parse(&scenario.text()).unwrap(), scenario, "seed {seed}");
+        }
     }
 }
 

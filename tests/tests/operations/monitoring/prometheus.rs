@@ -218,6 +218,7 @@ fn secure_cluster(directory: &Path) -> ([Node; 2], String) {
         ["--acl-file", &path("users.acl")],
         ["--client-tls", "optional"],
         ["--max-memory", "256MiB"],
+        ["--zone", "a"],
     ];
     let config = shipped("prometheus.yml").replace("    # For ", "#").replace("    # ", "    ");
     (cluster(args.as_flattened()), config.replace("/etc/prometheus/", ""))

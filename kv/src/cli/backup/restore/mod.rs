@@ -188,11 +188,11 @@ impl SizeCheck {
         ensure!(
             records == 0,
             "{records} records exceed this cluster's limits (--max-key {}, --max-value {}); nothing was \
-             restored; use a cluster created with --max-key {} --max-value {}",
+             restored; first run `orrery limits --max-key {} --max-value {}`",
             limits.key,
             limits.value,
-            required.key,
-            required.value
+            required.key.max(limits.key),
+            required.value.max(limits.value)
         );
         Ok(())
     }

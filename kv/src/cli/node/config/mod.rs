@@ -6,4 +6,3 @@ pub mod layers;
 pub mod options;
 mod security;
 pub mod settings;
-mod units;

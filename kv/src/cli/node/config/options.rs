@@ -4,15 +4,16 @@ use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 use clap::Args;
 
-use super::{
-    security::SecurityArgs,
-    units::{duration_in, size_in},
-};
+use super::security::SecurityArgs;
 use crate::{
-    cli::args::AddressError,
+    cli::{
+        args::AddressError,
+        units::{duration_in, size_in},
+    },
     core::{
         quorum::Level,
-        types::{MAX_VALUE_BYTES, is_address},
+        ring::{Weight, Zone},
+        types::{Limits, is_address},
     },
     log::LogFormat,
     server::Durability,
@@ -57,6 +58,17 @@ pub struct ServeArgs {
     /// [default: 3]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub replication: Option<u16>,
+    /// Rack or availability zone of this node: up to 63 letters, digits, '-', '_' and '.', in any letter case. Replicas
+    /// spread over zones. Applies when the node forms or joins a cluster; `orrery rebalance` changes it later [default: none]
+    #[arg(long, value_name = "NAME")]
+    pub zone: Option<Zone>,
+    /// Join this existing zone until `orrery rebalance --configured`, so that several nodes can start a new zone together
+    /// [default: none]
+    #[arg(long, value_name = "NAME", requires = "zone")]
+    pub interim_zone: Option<Zone>,
+    /// Capacity of this node relative to the others in its zone, from 1 to 100. Applies like --zone [default: 1]
+    #[arg(long, value_name = "NUMBER")]
+    pub weight: Option<Weight>,
     /// Data directory, created if missing and locked while the node runs. A node that restarts with it remains the same
     /// member [default: orrery-data, or orrery-data-HOST-PORT (from the peer address) if that belongs to another node]
     #[arg(long, value_name = "DIR")]
@@ -139,11 +151,11 @@ pub struct ServeArgs {
 /// Size limits of keys and values.
 #[derive(Args)]
 pub struct LimitArgs {
-    /// Maximum key length: in characters for UTF-8, otherwise in bytes, and never more than 512 bytes. Fixed when the
-    /// cluster is created, and must be the same on every node.
+    /// Maximum key length: in characters for UTF-8, otherwise in bytes, and never more than 512 bytes. Applies when the
+    /// cluster is created, and must be the same on every node; `orrery limits` raises it later.
     #[arg(long, value_name = "LENGTH", default_value_t = 50, value_parser = size_in("1", "512", None))]
     pub max_key: u64,
-    /// Maximum value length, counted and fixed like --max-key, and never more than 1 MiB.
+    /// Maximum value length, counted and applied like --max-key, and never more than 1 MiB.
     #[arg(long, value_name = "LENGTH", default_value_t = 200, value_parser = size_in("1", "1MiB", None))]
     pub max_value: u64,
 }
@@ -154,10 +166,8 @@ impl LimitArgs {
         [format!("--max-key={}", self.max_key), format!("--max-value={}", self.max_value)]
     }
 
-    /// Returns the maximum size of a value, in bytes.
-    pub fn max_value_bytes(&self) -> u64 {
-        // A UTF-8 character takes up to four bytes.
-        (4 * self.max_value).min(MAX_VALUE_BYTES as u64)
+    pub fn to_limits(&self) -> Limits {
+        Limits { key: self.max_key as usize, value: self.max_value as usize }
     }
 }
 

@@ -9,9 +9,12 @@ use super::{
     options::{ServeArgs, is_wildcard},
 };
 use crate::{
-    core::{time::Micros, types::Limits},
+    core::time::Micros,
     node::config::NodeConfig,
-    server::{DEFAULT_REPLICATION, Options, Settings, Start, config::ring_settings::RingSettings},
+    server::{
+        DEFAULT_REPLICATION, Options, Settings, Start,
+        config::ring_settings::{RingSettings, min_client_memory},
+    },
 };
 
 /// The default data directory, relative to the working directory.
@@ -39,8 +42,7 @@ impl ServeArgs {
                  add --advertise-{name} HOST:PORT"
             );
         }
-        // A command may use an eighth of the client memory, and must fit the largest value plus some overhead.
-        let needed = 8 * (self.limits.max_value_bytes() + 64 * 1024);
+        let needed = min_client_memory(self.limits.to_limits());
         ensure!(
             self.max_client_memory >= needed,
             "--max-client-memory {} is too small for --max-value {}; at least {needed} is required",
@@ -96,6 +98,8 @@ impl ServeArgs {
         let mut options = Options::default();
         (options.max_memory, options.require_data) = (self.max_memory, self.require_data);
         options.non_atomic_multi = self.non_atomic_multi;
+        (options.zone, options.interim_zone) = (self.zone.clone(), self.interim_zone.clone());
+        options.weight = self.weight;
         options.http.clone_from(&self.http);
         options.expected = RingSettings {
             replication: self.replication.map(usize::from),
@@ -130,10 +134,7 @@ impl ServeArgs {
         NodeConfig {
             // More shards mean fewer commands per lock acquisition, so the default is capped.
             shards: self.shards.unwrap_or((2 * self.worker_count()).min(64) as u16),
-            limits: Limits {
-                key: self.limits.max_key as usize,
-                value: self.limits.max_value as usize,
-            },
+            limits: self.limits.to_limits(),
             request_timeout: micros(self.request_timeout),
             max_clock_drift: micros(self.max_clock_drift),
             evict_after: micros(self.evict_after),

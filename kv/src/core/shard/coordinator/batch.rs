@@ -26,7 +26,7 @@ use crate::core::{
 };
 
 /// For this long, the reads of all shards prefer the same peers, so that a pipeline's responses arrive together.
-const PEER_ROTATION: Micros = Micros::from_millis(16);
+pub(super) const PEER_ROTATION: Micros = Micros::from_millis(16);
 /// The number of items for which a new batch reserves room.
 const INITIAL_ITEMS: usize = 16;
 
@@ -105,6 +105,7 @@ impl Shard {
                 shares,
                 attached: 0,
                 unanswered: 0,
+                zone_local: 0,
                 bytes: 0,
                 hedges: 0,
             }
@@ -177,12 +178,17 @@ impl Shard {
             }
             .encode(&mut encoded);
             ends[index + 1] = encoded.len() as u32;
-            self.select_peers(item, (batch.is_write, turn), &mut peers);
+            self.rank_peers(item.slot, turn, &mut peers);
+            if !batch.is_write {
+                peers.sort_unstable_by_key(|(rank, _)| *rank);
+                peers.truncate(item.missing.into());
+            }
+            if item.needs_record && peers.len() > 1 && self.is_zone_peer(peers[0].1) {
+                peers.truncate(1);
+                batch.zone_local |= 1 << index;
+            }
             for &(_, peer) in &peers {
-                match batch.shares.iter_mut().find(|share| share.peer == peer) {
-                    Some(share) => share.sent |= 1 << index,
-                    None => batch.shares.push(Share { peer, sent: 1 << index, acknowledged: 0 }),
-                }
+                Share::of(peer, &mut batch.shares).sent |= 1 << index;
             }
         }
         let header = BatchHeader { first, shards: self.config.shards };
@@ -205,26 +211,19 @@ impl Shard {
         self.limit_trailing_batches(env);
     }
 
-    /// Lists the peers of an item, with their ranks: all replicas for a write, and as few as needed for a read. The reads of
-    /// one turn prefer the same responsive peers.
+    /// Lists the other replicas of a slot, with their ranks. The reads of one turn prefer the same peers: responsive ones, and
+    /// among them those in this zone.
     #[inline]
-    fn select_peers(
-        &self,
-        item: &Item,
-        (is_write, turn): (bool, u64),
-        peers: &mut Vec<(u64, NodeId)>,
-    ) {
+    pub(super) fn rank_peers(&self, slot: Slot, turn: u64, peers: &mut Vec<(u64, NodeId)>) {
         const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
         let me = self.config.node;
         let salt = (turn + u64::from(me.0)).wrapping_mul(MIX) >> 32;
         peers.clear();
-        for peer in self.ring.owners(item.slot).all().iter().filter(|peer| **peer != me) {
+        for peer in self.ring.owners(slot).all().iter().filter(|peer| **peer != me) {
             let mixed = (salt ^ u64::from(peer.0).wrapping_mul(MIX)).wrapping_mul(MIX);
-            peers.push((u64::from(self.avoided().contains(peer)) << 63 | mixed >> 1, *peer));
-        }
-        if !is_write {
-            peers.sort_unstable_by_key(|(rank, _)| *rank);
-            peers.truncate(item.missing.into());
+            let is_remote = self.ring.crosses_zones(me, *peer);
+            let class = u64::from(self.avoided().contains(peer)) << 1 | u64::from(is_remote);
+            peers.push((class << 62 | mixed >> 2, *peer));
         }
     }
 
@@ -287,7 +286,11 @@ impl Shard {
                 batch.shares.iter().fold(0, |all, share| all | share.sent & !share.acknowledged);
             let kept = batch.unanswered
                 | if batch.is_write && self.config.max_hints > 0 { awaited } else { 0 };
+            let fetched = fresh & batch.zone_local;
             self.batches.release(ack.first, !kept);
+            if fetched != 0 {
+                self.confirm_items(ack.first, fetched, from, env);
+            }
         }
         for op in indices(detached).map(|index| ack.first.plus(index)) {
             if ack.is_write {
@@ -298,15 +301,15 @@ impl Shard {
         }
     }
 
-    /// Counts a replica that agrees with this node's own response to a detached read.
+    /// Counts a replica that agrees with the first response to a detached read: this node's own, or one from its zone.
     fn on_agreement(&mut self, from: NodeId, op: OpId, env: &mut impl Env) {
-        let own = match self.pending.get(&op) {
+        let first = match self.pending.get(&op) {
             Some(Pending::Get(Get { phase: GetPhase::Querying { answers, .. }, .. })) => {
-                answers.iter().find(|answer| answer.from == self.config.node)
+                answers.first()
             }
             Some(Pending::Get(_) | Pending::Put(_) | Pending::Scan(_)) | None => None,
         };
-        match own.map(|own| own.record.clone()) {
+        match first.map(|first| first.record.clone()) {
             // The acknowledgement has the highest horizon of several slots, which must not count as this slot's.
             Some(record) => self.on_read_response(from, op, record, Timestamp(0), env),
             None => env.note(Counter::LateAnswer),

@@ -35,7 +35,17 @@ impl Shard {
         }
         let phase = GetPhase::querying(owners.clone());
         let verified_upto = Timestamp::default();
-        let get = Get { request, key, slot, level, at_least, verified_upto, phase, hedges: 0 };
+        let get = Get {
+            request,
+            key,
+            slot,
+            level,
+            at_least,
+            verified_upto,
+            phase,
+            is_zone_local: false,
+            hedges: 0,
+        };
         self.begin_read_round(op, get, env);
     }
 
@@ -57,6 +67,7 @@ impl Shard {
 
     fn begin_read_round(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
         let me = self.config.node;
+        get.is_zone_local = false;
         let is_owner = match &get.phase {
             GetPhase::Querying { answered, .. } => answered.owners().position(me).is_some(),
             GetPhase::Repairing { .. } => false,
@@ -70,7 +81,9 @@ impl Shard {
             return;
         }
         if let GetPhase::Querying { answered, .. } = &get.phase {
-            for owner in answered.select_replicas(get.level, first_choice(op), self.avoided()) {
+            let first =
+                answered.missing().position(|it| self.is_zone_peer(it)).unwrap_or(first_choice(op));
+            for owner in answered.select_replicas(get.level, first, self.avoided()) {
                 self.send(owner, KeyRequest::Read { op, key: get.key.clone() }, env);
             }
         }
@@ -98,6 +111,9 @@ impl Shard {
         };
         Self::add_read_response(&mut get, ReadResponse { from, record, horizon }, env);
         if !self.advance_get(op, &mut get, env) {
+            if std::mem::take(&mut get.is_zone_local) {
+                self.confirm_get(op, &get, env);
+            }
             self.pending.insert(op, Pending::Get(get));
         }
     }
@@ -211,6 +227,7 @@ impl Shard {
         match &get.phase {
             GetPhase::Querying { answered, .. } => {
                 env.note(Counter::ReadHedged);
+                get.is_zone_local = false;
                 self.send_reads(op, &get.key, answered, env);
             }
             GetPhase::Repairing { record, holding } => {

@@ -6,3 +6,4 @@ pub(super) mod get;
 pub(super) mod put;
 mod read_repair;
 pub(super) mod scan;
+mod zone_local;

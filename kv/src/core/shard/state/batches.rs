@@ -34,6 +34,18 @@ pub(crate) struct Share {
     pub(crate) acknowledged: u64,
 }
 
+impl Share {
+    /// Returns a peer's share, which it adds if there is none.
+    #[inline]
+    pub(crate) fn of(peer: NodeId, shares: &mut Vec<Self>) -> &mut Self {
+        let at = shares.iter().position(|share| share.peer == peer).unwrap_or(shares.len());
+        if at == shares.len() {
+            shares.push(Self { peer, sent: 0, acknowledged: 0 });
+        }
+        &mut shares[at]
+    }
+}
+
 /// Reads or writes at one level, on a final ring.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Batch {
@@ -44,6 +56,8 @@ pub(crate) struct Batch {
     /// The items that still belong to the batch, and those among them that have no reply yet.
     pub(crate) attached: u64,
     pub(crate) unanswered: u64,
+    /// The reads that wait for a replica in this zone, before they query the others.
+    pub(crate) zone_local: u64,
     /// The size of the records, in bytes.
     pub(crate) bytes: usize,
     /// The number of hedge ticks so far.

@@ -81,6 +81,7 @@ impl Shard {
             at_least: None,
             verified_upto: Timestamp(0),
             phase,
+            is_zone_local: batch.zone_local >> index & 1 == 1,
             hedges,
         })
     }

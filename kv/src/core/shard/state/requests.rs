@@ -193,6 +193,8 @@ pub(crate) struct Get {
     /// A value up to this timestamp that a replica still holds is known not to have been deleted.
     pub(crate) verified_upto: Timestamp,
     pub(crate) phase: GetPhase,
+    /// Whether only a replica in this zone has been queried, although the level needs more.
+    pub(crate) is_zone_local: bool,
     /// The number of hedge ticks so far.
     pub(crate) hedges: u32,
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use super::value_query::ValueQuery;
 use crate::{
     core::{
-        conditional::{Mode, Operation},
+        conditional::{Mode, Operation, OperationError},
         types::{Key, LimitError, Limits, Value},
     },
     resp::{
@@ -92,6 +92,12 @@ impl KeyOperation {
             Form::Previous | Form::Text | Form::Integer | Form::Query(_) => true,
         };
         if shows_bytes || self.operation.reads_bytes() { Mode::Value } else { Mode::Presence }
+    }
+
+    /// Applies the operation to a value. Returns whether it fails because its result is too long.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn exceeds(&self, value: &mut Option<Value>, limits: &Limits) -> bool {
+        self.operation.apply(value, limits) == Err(OperationError::TooLong)
     }
 
     /// Applies the operation to a value, and encodes the reply.

@@ -1,22 +1,33 @@
 //! The `RING` command: reports this node's ring, and starts an operator's membership changes.
 
 mod blocker;
+mod reconfigure;
+mod zones;
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Instant};
+use std::{fmt, sync::Arc, time::Instant};
 
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
-use self::blocker::Blocker;
+use self::{blocker::Blocker, reconfigure::ReconfigureError};
 use crate::{
     core::{
         detector::Health,
-        ring::{Change, ChangeError, MemberState, Owners, Ring},
-        types::{NodeId, Slot},
+        ring::{Change, ChangeError, MemberState, Ring},
+        types::NodeId,
     },
-    resp::command::RingCommand,
+    node::sync::atomic::Ordering::Acquire,
+    resp::command::{
+        RingCommand,
+        reconfigure::{RaiseLimits, Rebalance},
+    },
     server::{
-        cluster::{clock_skew, handshake::WITH_CONDITIONAL_WRITES, join::evict_if_admitted},
+        cluster::{
+            capacity::{Overflow, check_removal, slots_per_member},
+            clock_skew,
+            handshake::WITH_CONDITIONAL_WRITES,
+            join::evict_if_admitted,
+        },
         config::settings::NOT_A_MEMBER_YET,
         state::Server,
     },
@@ -67,6 +78,15 @@ pub enum RingError {
     /// A membership change is in progress.
     #[error("a membership change is in progress; retry when it has completed")]
     Changing,
+    /// A rebalance or a change of limits was rejected.
+    #[error("{0}; nothing was changed")]
+    Reconfigure(#[from] ReconfigureError),
+    /// The remaining members lack the memory to take over from a leaving one.
+    #[error("{0}; nothing was changed; add members or memory first")]
+    NoRoomAfterLeave(Overflow),
+    /// The same, for an eviction.
+    #[error("{0}; nothing was changed; add members or memory first, or use --force")]
+    NoRoomAfterEviction(Overflow),
     /// The address to join is this node's own.
     #[error("{member} is {me} itself; give the peer address of another member")]
     JoinsSelf {
@@ -194,10 +214,33 @@ pub fn upgrade(server: &Server) -> Result<(), RingError> {
     Ok(())
 }
 
+/// Runs `RING REBALANCE`, and returns its plan as JSON.
+///
+/// # Errors
+///
+/// The command was rejected, and nothing was changed.
+pub fn rebalance(server: &Server, request: &Rebalance) -> Result<String, RingError> {
+    let ring = server.node.ring();
+    check_is_member(server, &ring)?;
+    Ok(format!("{:#}", reconfigure::rebalance(server, &ring, request)?))
+}
+
+/// Runs `RING LIMITS`.
+///
+/// # Errors
+///
+/// The command was rejected, and nothing was changed.
+pub fn raise_limits(server: &Server, request: RaiseLimits) -> Result<(), RingError> {
+    let ring = server.node.ring();
+    check_is_member(server, &ring)?;
+    Ok(reconfigure::raise_limits(server, &ring, request)?)
+}
+
 fn leave(server: &Server, ring: &Ring, node: NodeId) -> Result<String, RingError> {
     check_is_member(server, ring)?;
     let change = Change::Leave(node);
     ring.allows(&change)?;
+    check_removal(server, ring, [change.clone()]).map_err(RingError::NoRoomAfterLeave)?;
     server.node.change(change);
     Ok("OK".into())
 }
@@ -215,6 +258,7 @@ fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<
         // Members that are already being evicted passed this check earlier.
         let stays = |node: &&NodeId| !ring.reflects(&Change::Evict(**node));
         check_not_alive(server, ring, nodes.iter().filter(stays))?;
+        check_removal(server, ring, changes.clone()).map_err(RingError::NoRoomAfterEviction)?;
     }
     changes.into_iter().for_each(|change| server.node.change(change));
     Ok("OK".into())
@@ -332,19 +376,6 @@ pub fn check_can_join(server: &Server) -> Result<(), WouldLose> {
     Ok(())
 }
 
-/// Returns the number of slots of which each member is an old or a new replica.
-fn slots_per_member(ring: &Ring) -> BTreeMap<NodeId, usize> {
-    let mut counts: BTreeMap<NodeId, usize> = ring.members().keys().map(|id| (*id, 0)).collect();
-    // All slots between two tokens share one replica set.
-    let slots: Vec<&Arc<Owners>> = (0..ring.size()).map(|slot| ring.owners(Slot(slot))).collect();
-    for group in slots.chunk_by(|one, next| Arc::ptr_eq(one, next)) {
-        for owner in group[0].all() {
-            *counts.entry(*owner).or_default() += group.len();
-        }
-    }
-    counts
-}
-
 /// Returns the blocker of membership changes, as this node sees it.
 pub(in crate::server) fn blocker(server: &Server, ring: &Ring) -> Option<Blocker> {
     let mut health = server.node.health();
@@ -352,17 +383,17 @@ pub(in crate::server) fn blocker(server: &Server, ring: &Ring) -> Option<Blocker
     Blocker::find(ring, &health.into_keys().collect())
 }
 
-/// Describes a ring, and this node's part in it.
-pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
-    let counts = slots_per_member(ring);
+/// Describes the members of a ring.
+fn describe_members(server: &Server, ring: &Ring) -> Vec<Value> {
+    let (counts, entitlements) = (slots_per_member(ring), ring.entitlements());
     let health = server.node.health();
     let clocks = clock_skew::measured(&server.node).ahead_us;
     let total: usize = counts.values().sum();
-    let members: Vec<Value> = ring
-        .members()
+    ring.members()
         .iter()
         .map(|(id, member)| {
-            let slots = counts[id];
+            let (slots, placement) = (counts[id], ring.new_placement_of(*id));
+            let profile = server.profile_of(*id).unwrap_or_default();
             json!({
                 "id": id.to_string(),
                 "address": member.address,
@@ -375,9 +406,19 @@ pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
                 "tokens": member.tokens.len(),
                 "slots": slots,
                 "share": slots as f64 / total.max(1) as f64,
+                "entitled_slots": entitlements.get(id).map_or(0, |slots| slots.round() as usize),
+                "zone": placement.zone,
+                "weight": placement.weight,
+                "configured_zone": profile.zone,
+                "configured_weight": profile.weight,
             })
         })
-        .collect();
+        .collect()
+}
+
+/// Describes a ring, and this node's part in it.
+pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
+    let clocks = clock_skew::measured(&server.node).ahead_us;
     let (to_pull, to_hand_over) = server.node.moving();
     let behind = server.node.lag();
     let to_compare: Vec<String> = behind.peers_to_compare.iter().map(ToString::to_string).collect();
@@ -393,7 +434,12 @@ pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
         "clock_offset_us": clocks.get(&server.node.id()),
         "released": server.node.is_released(),
         "serves": server.serves(),
-        "members": members,
+        "members": describe_members(server, ring),
+        "zones": zones::describe(ring),
+        "survives_zone_loss": ring.survives_zone_loss(),
+        "zone_summary": zones::summary(ring),
+        "rebalancing": ring.is_rebalancing(),
+        "awaits_zones": server.awaits_placement.load(Acquire),
         "slots_to_pull": to_pull,
         "slots_to_hand_over": to_hand_over,
         "peers_to_compare": to_compare,

@@ -23,6 +23,8 @@
  * @property {number | null} clock_offset_us
  * @property {number} slots
  * @property {number} share
+ * @property {string | null} zone
+ * @property {number} weight
  * @property {Vitals | null} vitals Null if the member is unreachable or runs an older release.
  *
  * @typedef {object} Ring
@@ -35,6 +37,9 @@
  * @property {{slots_total: number, slots_remaining: number} | null} change
  * @property {{message: string, command: string | null} | null} blocked
  * @property {Member[]} members
+ * @property {boolean} rebalancing
+ * @property {boolean} survives_zone_loss
+ * @property {string | null} zone_summary Null if the members have no zones.
  *
  * @typedef {object} Status
  * @property {string} version
@@ -171,6 +176,9 @@ function drawIdentity(row, member) {
   find(".self", row).hidden = member.id !== ring?.node;
   write(find(".address", row), member.client ?? member.address);
   find(".address", row).title = `client ${member.client ?? "unknown"}\npeer ${member.address}`;
+  const weight = ring?.members.some((other) => other.weight > 1) ? `weight ${member.weight}` : "";
+  write(find(".placement", row), [member.zone && `zone ${member.zone}`, weight].filter(Boolean).join(" · "));
+  find(".placement", row).title = find(".placement", row).textContent ?? "";
   write(find(".state", row), member.state);
   find(".state", row).classList.toggle("changing", member.state !== "Active");
   const handover = vitals?.slots_to_hand_over ? `${count(vitals.slots_to_hand_over)} to hand over` : "";
@@ -271,11 +279,20 @@ function drawSummary(members) {
 }
 
 /** @param {Ring} ring */
-function drawChange({ change, members }) {
+function drawZones({ zone_summary: summary, survives_zone_loss: survives }) {
+  find("#zones-tile").hidden = !summary;
+  find("#zones-tile").title = summary ? `The cluster ${summary}.` : "";
+  write(find("#zones"), survives ? "survived" : "not survived", survives ? "good" : "warn");
+  banner("#zone-risk", summary && !survives ? `The cluster ${summary}.` : "");
+}
+
+/** @param {Ring} ring */
+function drawChange({ change, members, rebalancing }) {
   find("#change").hidden = !change;
   if (!change) return;
   const causes = members.filter(({ state }) => state !== "Active").map(({ id, state }) => `${id} ${state.toLowerCase()}`);
-  write(find("#change-title"), causes.length ? `Membership change: ${causes.join(", ")}` : "Membership change");
+  const title = rebalancing ? "Rebalance" : "Membership change";
+  write(find("#change-title"), causes.length ? `${title}: ${causes.join(", ")}` : title);
   const moved = Math.max(0, change.slots_total - change.slots_remaining);
   const ratio = change.slots_total ? moved / change.slots_total : 1;
   write(find("#change-count"), `${count(moved)} of ${plural(change.slots_total, "slot")} moved (${Math.floor(100 * ratio)}%)`);
@@ -304,6 +321,7 @@ function draw(status) {
   if (!ring) return;
   drawChange(ring);
   drawSummary(ring.members);
+  drawZones(ring);
   drawTable(ring.members);
   drawRing(ring);
   drawSelection();

@@ -20,10 +20,14 @@ use super::{
     watchdog,
 };
 use crate::{
-    core::types::NodeId,
+    core::{ring::Placement, types::NodeId},
     server::{
         admin::{health, info, vitals},
-        cluster::{advertise, bootstrap, clock_skew, join, relocation, transport},
+        cluster::{
+            advertise, bootstrap, clock_skew,
+            join::{self, Candidate},
+            relocation, transport, zones,
+        },
         config::fatal::FatalError,
         config::{
             identity::{Identity, identity},
@@ -40,7 +44,7 @@ use crate::{
         state::{ProcessState, Server, security::Security},
         storage::data_dir::{DataDir, OpenJournal},
     },
-    wire::{self, Join, Refusal, Welcome},
+    wire::{self, Refusal, Welcome},
 };
 
 /// Runs a server until `stop` completes, the node leaves its cluster, or its join is cancelled.
@@ -103,8 +107,9 @@ pub async fn serve_with(
     tokio::spawn(info::sample_ops_per_sec(Arc::downgrade(&process)));
     tokio::spawn(watchdog::run(Arc::downgrade(&process)));
     let ended = async {
-        let (settings, task_dir) = (process.settings.clone(), dir.clone());
-        let plan = move || plan_startup(&settings, task_dir.as_ref(), options.require_data, formed);
+        let (task_process, task_dir) = (process.clone(), dir.clone());
+        let plan =
+            move || plan_startup(&task_process, task_dir.as_ref(), options.require_data, formed);
         let plan = blocking(plan).await?;
         run_memberships(&process, dir, plan, peer_listener.clone(), stop, &mut ready).await
     };
@@ -162,6 +167,7 @@ async fn run_memberships(
             () = &mut stop => return Ok(Ended::Drained),
         }
     }
+    let mut placement = Placement::default();
     loop {
         let (is_restart, records) = (open_journal.is_some(), std::mem::take(&mut salvaged));
         let (identity, open_journal) = match next.take() {
@@ -172,13 +178,10 @@ async fn run_memberships(
                 (identity, open_journal.take())
             }
             None => {
-                let join = settings.join_request(
-                    settings.advertised_client_address(process.client_address),
-                    cluster,
-                );
+                let candidate = Candidate::new(process, cluster, &placement);
                 let joined = join_as_new_member(
                     process,
-                    &join,
+                    &candidate,
                     &known,
                     dir,
                     records,
@@ -198,6 +201,7 @@ async fn run_memberships(
         server.end().await;
         dir.iter().try_for_each(|dir| dir.lock.check())?;
         known = join_addresses(&server, known);
+        placement = server.node.ports().membership().borrow().placement.clone();
         next = match exit? {
             MemberExit::Ended(ended) => return Ok(ended),
             MemberExit::Refused => {
@@ -250,7 +254,7 @@ async fn reload_records(dir: Option<&DataDir>, settings: &Settings) -> Result<Sa
 /// first.
 async fn join_as_new_member(
     process: &Arc<ProcessState>,
-    join: &Join,
+    candidate: &Candidate,
     known: &[String],
     dir: Option<&DataDir>,
     salvaged: SalvagedRecords,
@@ -259,7 +263,7 @@ async fn join_as_new_member(
 ) -> Result<Option<(Identity, Option<OpenJournal>)>> {
     // Write the journal before joining: that can take long, and the cluster cancels the join of a silent node.
     let (origin, records) = salvaged.for_join();
-    let instance = join.instance;
+    let instance = candidate.join.instance;
     let staged = match dir {
         Some(dir) => Some(dir.blocking(move |dir| dir.stage(instance, records)).await?),
         None => None,
@@ -267,7 +271,7 @@ async fn join_as_new_member(
     let joined = tokio::select! {
         biased;
         () = &mut stop => None,
-        joined = request_membership(process, join, known) => Some(joined),
+        joined = request_membership(process, candidate, known) => Some(joined),
         never = reject_handshakes(&process.security, peers) => match never {},
     };
     let is_ours = |identity: Identity| origin.check(&identity.ring).map(|()| identity);
@@ -330,6 +334,8 @@ fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<Tcp
     server.spawn(transport::manage(server.clone()));
     server.spawn(advertise::announce(server.clone()));
     server.spawn(relocation::run(server.clone()));
+    zones::warn_about_ignored_options(server);
+    server.spawn(zones::assign_initial(server.clone()));
 }
 
 /// Checks that a process whose id was rejected may rejoin as a new member. It may not if its journal has records,
@@ -358,12 +364,12 @@ fn join_addresses(server: &Server, before: Vec<String>) -> Vec<String> {
 /// Joins a cluster as a new member, through any of `members`.
 async fn request_membership(
     process: &Arc<ProcessState>,
-    join: &Join,
+    candidate: &Candidate,
     members: &[String],
 ) -> Result<Identity> {
     info!(members = %members.join(","), "requesting to join");
-    let ring = join::join_any(process, join, members).await?;
-    identity(ring, join.instance)
+    let ring = join::join_any(process, candidate, members).await?;
+    identity(ring, candidate.join.instance)
 }
 
 #[cfg(test)]

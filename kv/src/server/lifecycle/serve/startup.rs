@@ -12,12 +12,13 @@ use crate::{
     },
     node::durability::recovery::Recovered,
     server::{
-        cluster::bootstrap,
+        cluster::{bootstrap, zones},
         config::fatal::FatalError,
         config::{
             identity::Identity,
             settings::{DEFAULT_REPLICATION, Settings, Start},
         },
+        state::ProcessState,
         storage::data_dir::{DataDir, LastMember, OpenJournal, record_owner},
     },
 };
@@ -95,7 +96,7 @@ impl RecordOrigin {
 
 /// Determines the initial state of a process from its settings and its data directory.
 pub fn plan_startup(
-    settings: &Settings,
+    ProcessState { settings, profile, .. }: &ProcessState,
     dir: Option<&DataDir>,
     require_data: bool,
     formed: Option<Result<Identity>>,
@@ -121,6 +122,7 @@ pub fn plan_startup(
             plan.known.extend(ring.members().values().map(|member| member.address.clone()));
         }
         Some(LastMember::Member(identity, journal)) => {
+            zones::check_restart(&identity.ring, identity.me, profile)?;
             check_member(settings, &identity, &journal)?;
             warn_about_ignored_settings(settings, &identity.ring);
             (plan.next, plan.open_journal) = (Some(identity), Some(*journal));
@@ -166,13 +168,15 @@ fn warn_about_ignored_settings(settings: &Settings, ring: &Ring) {
         );
     }
     let (configured, agreed) = (settings.node.limits, ring.limits());
-    if configured != agreed && configured != Limits::default() {
+    let may_be_raised =
+        ring.is_extended() && configured.key <= agreed.key && configured.value <= agreed.value;
+    if configured != agreed && configured != Limits::default() && !may_be_raised {
         warn!(
             max_key = configured.key,
             max_value = configured.value,
             cluster_max_key = agreed.key,
             cluster_max_value = agreed.value,
-            "ignoring --max-key and --max-value; they are fixed when a cluster is formed"
+            "ignoring --max-key and --max-value; they apply when a cluster is formed, and `orrery limits` raises them"
         );
     }
 }

@@ -1,6 +1,6 @@
 //! The reply to EXEC, computed from the values on which the block ran.
 
-use super::results::CommandResults;
+use super::results::{CommandResults, LIMITS_RAISED};
 use crate::{
     core::types::{Key, Limits, Value},
     resp::{
@@ -34,20 +34,28 @@ impl Block {
         }
     }
 
-    /// Encodes the reply, given that no request failed.
-    pub fn encode(self, mut results: CommandResults, out: &mut Vec<u8>, dialect: Dialect) {
-        let found = match self.watched {
+    /// Encodes the reply, given that no request failed, and that the block ran under limits of at most `newest`.
+    pub fn encode(
+        mut self,
+        mut results: CommandResults,
+        out: &mut Vec<u8>,
+        dialect: Dialect,
+        newest: &Limits,
+    ) {
+        let found = match self.watched.take() {
             Some(_) if !results.is_written => return Self::encode_conflict(out, dialect),
             Some(value) => vec![value],
             None if results.is_too_large => return reply::error(out, TOO_LARGE),
             None => std::mem::take(&mut results.bulk().values),
         };
-        let mut values: Values = self
-            .keys
+        let mut values: Values = std::mem::take(&mut self.keys)
             .into_iter()
             .zip(found)
             .filter_map(|(key, value)| Some((key, value?)))
             .collect();
+        if self.limits != *newest && self.exceeds_limits(values.clone()) {
+            return reply::error(out, LIMITS_RAISED);
+        }
         let start = out.len();
         reply::array(out, self.statements.len());
         let mut statements = self.statements.iter();
@@ -57,5 +65,15 @@ impl Block {
             out.truncate(start);
             reply::error(out, TOO_LARGE);
         }
+    }
+
+    /// Returns whether any operation fails because its result is too long.
+    fn exceeds_limits(&self, mut values: Values) -> bool {
+        self.statements.iter().flat_map(Statement::operations).any(|part| {
+            let mut value = values.remove(&part.key);
+            let exceeds = part.exceeds(&mut value, &self.limits);
+            values.extend(value.map(|value| (part.key.clone(), value)));
+            exceeds
+        })
     }
 }

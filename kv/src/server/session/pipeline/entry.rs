@@ -3,13 +3,14 @@
 use super::{
     reply_kind::{FollowUp, ReplyKind},
     results::{
-        CommandResults, REPLY_TOO_LARGE, TOO_MANY_KEYS, bulk_or_null, encode_scan, size_of_keys,
+        CommandResults, LIMITS_RAISED, REPLY_TOO_LARGE, TOO_MANY_KEYS, bulk_or_null, encode_scan,
+        size_of_keys,
     },
 };
 use crate::{
     core::{
         env::Reply,
-        types::{Key, Slot, Value},
+        types::{Key, Limits, Slot, Value},
     },
     resp::codec::reply::{self, Dialect},
 };
@@ -177,7 +178,13 @@ impl Entry {
     }
 
     /// Encodes the reply. For MGET, encodes only the array header, and returns the values for the caller to encode.
-    pub(crate) fn encode(self, out: &mut Vec<u8>, dialect: Dialect) -> Option<Vec<Option<Value>>> {
+    /// The command ran under limits of at most `newest`.
+    pub(crate) fn encode(
+        self,
+        out: &mut Vec<u8>,
+        dialect: Dialect,
+        newest: &Limits,
+    ) -> Option<Vec<Option<Value>>> {
         let (mut results, kind) = (self.results, self.kind);
         match kind {
             ReplyKind::Literal(bytes) => out.extend_from_slice(&bytes),
@@ -198,8 +205,14 @@ impl Entry {
                 reply::error(out, TOO_MANY_KEYS)
             }
             ReplyKind::Flush => {}
+            ReplyKind::Update(update)
+                if update.1 != *newest
+                    && update.0.exceeds(&mut results.value.clone(), &update.1) =>
+            {
+                reply::error(out, LIMITS_RAISED);
+            }
             ReplyKind::Update(update) => update.0.run(&mut results.value, &update.1, out, dialect),
-            ReplyKind::Block(block) => block.encode(results, out, dialect),
+            ReplyKind::Block(block) => block.encode(results, out, dialect, newest),
             ReplyKind::Encoded(_) => {
                 results.value.iter().for_each(|value| out.extend_from_slice(value.as_bytes()))
             }

@@ -24,7 +24,7 @@ use self::{entry::Entry, parked::Parked};
 use crate::{
     core::{
         env::{Failure, Reply},
-        types::{Key, Value},
+        types::{Key, Limits, Value},
     },
     resp::codec::reply::{self, Dialect},
     server::stats::commands::Outcome,
@@ -68,6 +68,8 @@ pub struct Pipeline {
     deletes: Vec<(u64, u32)>,
     /// The error for a DEL that finds no value, while a replica has no memory for tombstones that free nothing.
     pub(crate) idle_delete_error: Option<Box<str>>,
+    /// The highest limits under which the commands that have their replies may have run.
+    pub(crate) newest_limits: Limits,
     /// The number of in-flight commands that list keys.
     lists: usize,
     /// The numbers and codes of the error replies that were encoded, until the session takes them.
@@ -96,6 +98,7 @@ impl Pipeline {
             due: VecDeque::new(),
             deletes: Vec::new(),
             idle_delete_error: None,
+            newest_limits: Limits::default(),
             lists: 0,
             errors: Vec::new(),
         }
@@ -404,7 +407,7 @@ impl Pipeline {
                 continue;
             }
             let start = out.len();
-            match entry.encode(out, dialect) {
+            match entry.encode(out, dialect, &self.newest_limits) {
                 Some(values) => {
                     self.remainder = ReplyRemainder { values: values.into_iter(), held_bytes }
                 }
@@ -466,6 +469,44 @@ mod tests {
         let mut out = Vec::new();
         pipeline.drain(&mut out, Dialect::Resp2, MAX_BYTES);
         String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn update_that_only_the_raised_limit_admits_has_an_unknown_outcome() {
+        use crate::resp::{
+            codec::args::OwnedArgs,
+            command::statement::Statement,
+            table::{CommandDef, Search},
+        };
+        let (old, new) = (Limits { key: 9, value: 4 }, Limits { key: 9, value: 8 });
+        let words = OwnedArgs::new(["APPEND", "k", "cd"]);
+        let Search::Found(spec) = CommandDef::search(b"APPEND", std::iter::empty()) else {
+            panic!()
+        };
+        for (held, newest, reply) in
+            [("ab", new, ":4"), ("abc", old, "-ERR"), ("abc", new, "-TIMEOUT")]
+        {
+            let append = Statement::parse(spec, words.args(), &old, &|| Timestamp(1)).unwrap();
+            let block = block::Block {
+                statements: Vec::new(),
+                keys: vec![Key::trusted("k")],
+                watched: None,
+                limits: old,
+                max_reply_bytes: MAX_BYTES,
+                bytes: 0,
+            };
+            let update = ReplyKind::Update(Box::new((append.operations()[0].clone(), old)));
+            for kind in [
+                update,
+                ReplyKind::Block(Box::new(block::Block { statements: vec![append], ..block })),
+            ] {
+                let mut pipeline = Pipeline::new(MAX_BYTES);
+                let sequence = begin(&mut pipeline, kind, &["k"], Access::Write);
+                pipeline.newest_limits = newest;
+                pipeline.on_reply(sequence, found(held));
+                assert!(drained(&mut pipeline).contains(reply), "{held} under {newest:?}");
+            }
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ use crate::{
     },
     server::shared::{
         signal::Signal,
-        status::{Pressure, Status, Vitals},
+        status::{Pressure, Profile, Status, Vitals},
     },
     wire::{Hello, Refusal},
 };
@@ -73,6 +73,7 @@ struct Connected {
     status: Status,
     vitals: Option<Vitals>,
     has_other_gc_grace: bool,
+    profile: Option<Profile>,
 }
 
 /// The processes that have run as one instance of a peer.
@@ -191,10 +192,9 @@ impl Links {
     pub fn connected(&self, peer: NodeId, version: u16, status: Status) {
         self.update(|inner| {
             inner.stopped.remove(&peer);
-            inner.connected.insert(
-                peer,
-                Connected { version, status, vitals: None, has_other_gc_grace: false },
-            );
+            let (vitals, profile) = (None, None);
+            let link = Connected { version, status, vitals, has_other_gc_grace: false, profile };
+            inner.connected.insert(peer, link);
         });
     }
 
@@ -256,6 +256,20 @@ impl Links {
     #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn vitals(&self, peer: NodeId) -> Option<Vitals> {
         self.inner.lock().connected.get(&peer)?.vitals
+    }
+
+    /// Records the options of a peer, if the link to it is up.
+    pub fn set_profile(&self, peer: NodeId, profile: Profile) {
+        self.update(|inner| {
+            if let Some(link) = inner.connected.get_mut(&peer) {
+                link.profile = Some(profile);
+            }
+        });
+    }
+
+    /// Returns the options of a peer, if the link to it is up and it reports them.
+    pub fn profile(&self, peer: NodeId) -> Option<Profile> {
+        self.inner.lock().connected.get(&peer)?.profile.clone()
     }
 
     /// Returns the current address of a peer, given the one in the ring.

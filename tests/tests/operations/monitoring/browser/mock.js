@@ -145,6 +145,24 @@ async function hostileTextStaysTextAtEveryWidth() {
   }
 }
 
+async function zonesAndWeightsShowWhatIsSurvived() {
+  const status = cluster(6, 96);
+  const zones = ["eu-west-1a", "eu-west-1b", HOSTILE];
+  status.ring.members.forEach((member, index) => Object.assign(member, { zone: zones[index % 3], weight: 1 + (index % 2) }));
+  Object.assign(status.ring, { survives_zone_loss: true, zone_summary: "survives the loss of any one zone" });
+  await page.setViewportSize({ width: 1360, height: 900 });
+  await open(status);
+  await shows(`${row("n2")} .placement`, /^zone eu-west-1b · weight 2$/);
+  await shows("#zones", /^survived$/);
+  await hides("#zone-risk");
+  assert.equal(await page.locator("img, body script").count(), 0);
+  Object.assign(status.ring, { survives_zone_loss: false, zone_summary: "may NOT survive the loss of a zone" });
+  Object.assign(status.ring, { rebalancing: true, change: { slots_total: 9000, slots_remaining: 3000 } });
+  await shows("#zone-risk", /The cluster may NOT survive the loss of a zone/);
+  await shows("#change-title", /^Rebalance$/);
+  await screenshot("mock-zones");
+}
+
 async function bannersComeAndGo() {
   await open({ ...cluster(1, 1), health: "loading", ready: false, not_ready: "replaying the journal", ring: null });
   await shows("#notice", /not in a ring yet.*replaying the journal/);
@@ -162,5 +180,6 @@ await run(async () => {
   await hundredMembersListProblemsFirstInBothThemes();
   await highlightFollowsPointerAndFocusAcrossPolls();
   await hostileTextStaysTextAtEveryWidth();
+  await zonesAndWeightsShowWhatIsSurvived();
   await bannersComeAndGo();
 });

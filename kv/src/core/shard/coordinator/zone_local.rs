@@ -1,0 +1,88 @@
+//! Zone-local reads: a coordinator that is not a replica fetches the record from a replica in its own zone, and then sends
+//! the others only its version, as a coordinator that is a replica does. No value crosses zones unless the replicas disagree.
+
+use super::{batch::PEER_ROTATION, get::first_choice};
+use crate::core::{
+    compat::MessageTag,
+    env::{Env, Event},
+    message::{
+        Body,
+        batch::{BatchHeader, BatchItem, ItemRequest, indices},
+    },
+    node_map::NodeMap,
+    record::Record,
+    shard::state::{
+        Shard,
+        batches::Share,
+        requests::{Get, GetPhase},
+    },
+    types::{Key, NodeId, OpId},
+};
+
+impl Shard {
+    /// Returns whether this shard's ring has zones.
+    #[inline]
+    pub(crate) fn has_zones(&self) -> bool {
+        self.ring.has_zones()
+    }
+
+    /// Returns whether a peer is in this node's zone, and responsive.
+    #[inline]
+    pub(super) fn is_zone_peer(&self, peer: NodeId) -> bool {
+        self.ring.has_zones()
+            && !self.ring.crosses_zones(self.config.node, peer)
+            && !self.avoided().contains(&peer)
+    }
+
+    /// Asks the other replicas to confirm the records that `source` has returned for items of a batch.
+    pub(super) fn confirm_items(
+        &mut self,
+        first: OpId,
+        items: u64,
+        source: NodeId,
+        env: &mut impl Env,
+    ) {
+        let Some(mut batch) = self.batches.all.remove(&first) else { return };
+        let turn = env.uptime().0 / PEER_ROTATION.0;
+        let (mut peers, mut requests) = (Vec::new(), NodeMap::<Vec<u8>>::default());
+        for index in indices(items & batch.unanswered) {
+            env.count_event(Event::ZoneLocalRead, 1);
+            let item = &batch.items[index];
+            self.rank_peers(item.slot, turn, &mut peers);
+            peers.sort_unstable();
+            let others = peers.iter().map(|(_, peer)| *peer).filter(|peer| *peer != source);
+            for peer in others.take(item.missing.into()) {
+                Share::of(peer, &mut batch.shares).sent |= 1 << index;
+                let mut encoded = requests.remove(peer).unwrap_or_default();
+                comparison(index, &item.key, item.record.as_ref()).encode(&mut encoded);
+                requests.insert(peer, encoded);
+            }
+        }
+        batch.zone_local &= !items;
+        self.batches.all.insert(first, batch);
+        requests.into_iter().for_each(|(peer, items)| self.send_items(peer, first, &items, env));
+    }
+
+    /// Does the same for a detached read, such as one of a value that is too large for a batch.
+    pub(super) fn confirm_get(&self, op: OpId, get: &Get, env: &mut impl Env) {
+        let GetPhase::Querying { answered, answers } = &get.phase else { return };
+        let Some(response) = answers.first() else { return };
+        env.count_event(Event::ZoneLocalRead, 1);
+        let mut encoded = Vec::new();
+        comparison(0, &get.key, response.record.as_ref()).encode(&mut encoded);
+        for peer in answered.select_replicas(get.level, first_choice(op), self.avoided()) {
+            self.send_items(peer, op, &encoded, env);
+        }
+    }
+
+    fn send_items(&self, peer: NodeId, first: OpId, items: &[u8], env: &mut impl Env) {
+        let header = BatchHeader { first, shards: self.config.shards };
+        self.send(peer, Body::tagged_with(MessageTag::Batch, &header, [items]), env);
+    }
+}
+
+/// Returns the read that a replica only acknowledges if it has the same record.
+fn comparison<'a>(index: usize, key: &'a Key, record: Option<&Record>) -> BatchItem<'a> {
+    let request = ItemRequest::Read(record.map(|record| record.version));
+    BatchItem { index: index as u8, key: key.as_bytes(), request }
+}

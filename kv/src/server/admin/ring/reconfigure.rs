@@ -1,0 +1,126 @@
+//! `RING REBALANCE` and `RING LIMITS`.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use serde_json::{Value, json};
+use tracing::info;
+
+use super::zones as report;
+use crate::{
+    core::{
+        ring::{ReconfigurationError, Ring},
+        types::{Limits, NodeId},
+    },
+    resp::command::reconfigure::{RaiseLimits, Rebalance},
+    server::{
+        cluster::{
+            capacity::{Capacity, Overflow, slots_per_member},
+            zones::{self, NotUpgraded},
+        },
+        config::ring_settings::min_client_memory,
+        state::Server,
+    },
+};
+
+/// The reason why a request was rejected. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReconfigureError {
+    #[error(transparent)]
+    NotAllowed(#[from] ReconfigurationError),
+    #[error(transparent)]
+    NotUpgraded(#[from] NotUpgraded),
+    #[error("{0}; add members or memory first, or use --force")]
+    Overflow(#[from] Overflow),
+    #[error(
+        "{member} has --max-client-memory {actual}, but this --max-value needs {needed}; restart it with more first"
+    )]
+    ClientMemory { member: NodeId, actual: u64, needed: u64 },
+}
+
+/// Plans a rebalance and, unless it is a dry run, proposes it. Returns the plan.
+pub fn rebalance(
+    server: &Server,
+    ring: &Ring,
+    request: &Rebalance,
+) -> Result<Value, ReconfigureError> {
+    let mut placements =
+        if request.is_configured { zones::configured(server, ring)? } else { Default::default() };
+    for id in request.zones.keys().chain(request.weights.keys()) {
+        let placement = placements.entry(*id).or_insert_with(|| ring.placement_of(*id).clone());
+        placement.zone = request.zones.get(id).cloned().or(placement.zone.take());
+        placement.weight = request.weights.get(id).copied().unwrap_or(placement.weight);
+    }
+    if !request.is_dry_run {
+        zones::profiles(server, ring)?;
+    }
+    let (joint, capacity) = (ring.rebalanced(&placements)?, Capacity::measure(server, ring));
+    let plan = describe(server, (ring, joint.as_ref().unwrap_or(ring)), &capacity);
+    if let Some(joint) = joint.filter(|_| !request.is_dry_run) {
+        if !request.is_forced {
+            capacity.check(&joint)?;
+        }
+        info!(epoch = joint.epoch().0, "operator requested a rebalance");
+        server.node.propose(Arc::new(joint));
+    }
+    Ok(plan)
+}
+
+/// Describes the rebalance from a final ring to a joint one. They are the same if there is nothing to do.
+fn describe(server: &Server, (before, joint): (&Ring, &Ring), capacity: &Capacity) -> Value {
+    let after = joint.after(&BTreeSet::new(), true);
+    let after = after.as_ref().unwrap_or(joint);
+    let (old, peak, new) = (before.shares(), slots_per_member(joint), after.shares());
+    let total: usize = new.values().sum();
+    let moved: usize = peak.iter().map(|(id, slots)| slots - old[id]).sum();
+    let member = |(id, slots): (&NodeId, &usize)| {
+        let placement = after.placement_of(*id);
+        json!({
+            "id": id.to_string(),
+            "zone": placement.zone,
+            "weight": placement.weight,
+            "configured_zone": server.profile_of(*id).and_then(|profile| profile.zone),
+            "slots_before": old[id],
+            "slots": slots,
+            "share": *slots as f64 / total as f64,
+            "bytes": capacity.bytes(*slots),
+            "peak_bytes": capacity.bytes(peak[id]),
+            "max_memory": capacity.limits.get(id),
+        })
+    };
+    json!({
+        "epoch": before.epoch().0,
+        "changes": joint.is_joint(),
+        "slots_moved": moved,
+        "slots_total": total,
+        "bytes_moved": capacity.bytes(moved),
+        "members": Value::from_iter(new.iter().map(member)),
+        "overflow": capacity.check(joint).err().map(|overflow| overflow.to_string()),
+        "unavailable": zones::profiles(server, before).err().map(|error| error.to_string()),
+        "zones": report::describe(after),
+        "survives_zone_loss": after.survives_zone_loss(),
+        "zone_summary": report::summary(after),
+    })
+}
+
+/// Proposes higher limits on keys and values.
+pub fn raise_limits(
+    server: &Server,
+    ring: &Ring,
+    request: RaiseLimits,
+) -> Result<(), ReconfigureError> {
+    let Limits { key, value } = ring.limits();
+    let limits = Limits { key: request.key.unwrap_or(key), value: request.value.unwrap_or(value) };
+    let Some(next) = ring.with_raised_limits(limits)? else { return Ok(()) };
+    let needed = min_client_memory(limits);
+    for (member, profile) in zones::profiles(server, ring)? {
+        if limits.value > value && profile.max_client_memory < needed {
+            return Err(ReconfigureError::ClientMemory {
+                member,
+                actual: profile.max_client_memory,
+                needed,
+            });
+        }
+    }
+    server.node.propose(Arc::new(next));
+    Ok(())
+}

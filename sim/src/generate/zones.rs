@@ -1,0 +1,129 @@
+//! Scenarios with zones: changes of zones, weights and limits under faults, and outages of entire zones.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+    swarm::pick,
+};
+use kv::{
+    core::{quorum::Level, time::Micros, types::Limits},
+    node::config::NodeConfig,
+};
+
+use super::{Fixed, focus::Draft};
+use crate::{
+    compat::conditional_key,
+    scenario::{
+        Action, Operation, TunedScenario, Tuning,
+        conditional::Op,
+        reconfiguration::{Reconfiguration, ReconfigurationKind, Sites},
+    },
+};
+
+/// The further time for convergence that each reconfiguration gets.
+const CONVERGENCE_MS: u64 = 30_000;
+const OUTAGE_FROM_MS: u64 = 4_000;
+const OUTAGE_HEALS_AT_MS: u64 = 20_000;
+
+/// Generates the scenario of a seed with zones.
+pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
+    let random = &mut Random::new(seed, "zoned cluster");
+    if fixed.leaves_sizes() && fixed.level.is_none() && random.random_bool(0.1) {
+        return outage(seed, random);
+    }
+    // Zones make a difference only with more nodes than replicas.
+    let nodes = fixed.nodes.or(Some(pick(&[4, 4, 5, 6, 6, 9], random)));
+    add(super::scenario(seed, &Fixed { nodes, ..fixed.clone() }))
+}
+
+/// Adds zones to a scenario, with up to three later reconfigurations and up to two outages.
+pub fn add(mut scenario: TunedScenario) -> TunedScenario {
+    let random = &mut Random::new(scenario.seed, "zones");
+    let (nodes, load_ms) = (scenario.cluster.nodes, scenario.heal_at_ms.max(2));
+    let mut times = Vec::from_iter((0..random.random_range(1..=4)).map(|_| {
+        // Some begin just before a membership change, which then meets them.
+        if scenario.changes.is_empty() || random.random_bool(0.5) {
+            random.random_range(0..load_ms * 3 / 4 + 1)
+        } else {
+            pick(&scenario.changes, random).at_ms.saturating_sub(random.random_range(0..200))
+        }
+    }));
+    times.sort_unstable();
+    times[0] *= u64::from(random.random_bool(0.5));
+    let mut limits = scenario.cluster.config.limits;
+    for (turn, at_ms) in times.into_iter().enumerate() {
+        let kind = if turn > 0 && random.random_bool(0.3) {
+            limits.key = (limits.key + turn).min(Limits::MAX.key);
+            limits.value = (2 * limits.value).min(Limits::MAX.value);
+            ReconfigurationKind::RaiseLimits(limits)
+        } else {
+            let sites = sites(nodes, pick(&[1, 2, 3, 3, 3, 4], random), random);
+            if sites.zones(nodes) > 1 && random.random_bool(0.4) {
+                let (at_ms, for_ms) = (
+                    (at_ms + random.random_range(0..1_000)).min(load_ms - 1),
+                    random.random_range(50..3_000),
+                );
+                scenario.faults.push(Fault {
+                    at_ms,
+                    for_ms,
+                    kind: lose_zone(&sites, nodes, random),
+                });
+            }
+            ReconfigurationKind::Rebalance(sites)
+        };
+        scenario.cluster.tuning.reconfigurations.push(Reconfiguration { at_ms, kind });
+        scenario.converge_within_ms += CONVERGENCE_MS;
+    }
+    scenario
+}
+
+/// Draws sites in which the first nodes cover all zones, in any order.
+fn sites(nodes: u32, zones: u8, random: &mut Random) -> Sites {
+    let weights: &[u8] = if random.random_bool(0.5) { &[1] } else { &[1, 1, 2, 5] };
+    let mut all = Vec::from_iter((0..nodes as u8).map(|node| node % zones));
+    for at in 1..all.len() {
+        all.swap(at, random.random_range(0..=at));
+    }
+    let weight =
+        |random: &mut Random| pick(weights, random).try_into().expect("the weight is in range");
+    Sites(all.into_iter().map(|zone| (zone, weight(random))).collect())
+}
+
+fn lose_zone(sites: &Sites, nodes: u32, random: &mut Random) -> FaultKind {
+    let zone = sites.zone_of(random.random_range(1..=nodes), nodes);
+    if random.random_bool(0.5) { FaultKind::Crash(zone) } else { FaultKind::Partition(zone) }
+}
+
+/// Generates a scenario for P23: one zone of three or four is lost for longer than the eviction delay, and nothing else goes
+/// wrong.
+fn outage(seed: u64, random: &mut Random) -> TunedScenario {
+    let mut draft = Draft::quiet(seed, random);
+    (draft.cluster.nodes, draft.cluster.replication) = (pick(&[4, 6, 6, 7, 9], random), 3);
+    draft.link.latency_us = (200, 2_000);
+    let mut scenario = draft.finish(random);
+    let (cluster, evict_after) = (&mut scenario.cluster, Micros::from_millis(2_000));
+    cluster.config = NodeConfig { shards: 1, seed, evict_after, ..NodeConfig::default() };
+    let (nodes, sites) = (cluster.nodes, sites(cluster.nodes, pick(&[3, 3, 3, 4], random), random));
+    let kind = lose_zone(&sites, nodes, random);
+    let others = Vec::from_iter((1..=nodes).filter(|node| !kind.nodes().contains(node)));
+    let rebalance = Reconfiguration { at_ms: 0, kind: ReconfigurationKind::Rebalance(sites) };
+    cluster.tuning = Tuning { reconfigurations: vec![rebalance], ..Tuning::default() };
+    let for_ms = OUTAGE_HEALS_AT_MS - OUTAGE_FROM_MS;
+    scenario.faults = vec![Fault { at_ms: OUTAGE_FROM_MS, for_ms, kind }];
+    scenario.heal_at_ms = OUTAGE_HEALS_AT_MS;
+    for (client, turn) in (0..3).flat_map(|client| (0..60).map(move |turn| (client, turn))) {
+        let (key, label) = (format!("k{}", random.random_range(0..20)), format!("{client}-{turn}"));
+        let action = match turn % 3 {
+            0 => Op::Increment.to_action(conditional_key(key), label, Level::Quorum),
+            1 => Action::Put(key, label, Level::Quorum),
+            _ => Action::Get(key, Level::Quorum),
+        };
+        scenario.operations.push(Operation {
+            client,
+            after_us: 280_000,
+            node: pick(&others, random),
+            action,
+        });
+    }
+    scenario
+}

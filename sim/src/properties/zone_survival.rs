@@ -1,0 +1,67 @@
+//! P23 zone-survival: with three replicas in three or more zones, the loss of one zone costs no request its quorum, and none of
+//! its members is evicted.
+//!
+//! It applies to a plan in which nothing else goes wrong.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    history::Outcome,
+    tally::Topic,
+    violation::Violation,
+};
+use kv::core::quorum::Level;
+
+use super::{catalog::Guarantee, slow_minority::is_quiet};
+use crate::{
+    coverage::Sometimes,
+    scenario::{Plan, Tuning},
+    system::Verdict,
+};
+
+/// The time that the cluster has to assign its zones before the outage, and to detect the outage.
+const ASSIGNMENT_MS: u64 = 3_000;
+const DETECTION_MS: u64 = 5_000;
+
+/// Checks a run, if the property applies to its plan.
+pub(crate) fn check(plan: &Plan, verdict: &Verdict) -> Result<(), Violation> {
+    let Some(Fault { at_ms, for_ms, kind }) = outage(plan) else { return Ok(()) };
+    let (zone, end_ms) = (kind.nodes(), (at_ms + for_ms).min(plan.heal_at_ms));
+    let names = Vec::from_iter(zone.iter().map(|node| format!("n{node}"))).join(", ");
+    let during = verdict.history.iter().filter(|op| {
+        (at_ms + DETECTION_MS..end_ms).contains(&(op.invoked_us / 1_000))
+            && !zone.contains(&op.node)
+            && op.action.level() != Level::All
+    });
+    Guarantee::ZoneSurvival.count_checks(during.clone().count());
+    if let Some(op) = during.clone().find(|op| !matches!(op.outcome, Outcome::Ok(_))) {
+        let what = format!(
+            "without the zone of {names}, {:?} fails at n{}: {:?}",
+            op.action, op.node, op.outcome
+        );
+        return Err(Violation::new("P23", what));
+    }
+    if verdict.tally.count(Topic::Event, Sometimes::EvictedAlive.into()) > 0 {
+        return Err(Violation::new(
+            "P23",
+            format!("a member was evicted while the zone of {names} was down"),
+        ));
+    }
+    Ok(())
+}
+
+/// Returns a plan's only fault, if it takes away one zone of at least three.
+fn outage(plan: &Plan) -> Option<&Fault> {
+    let (cluster, [fault]) = (&plan.cluster, &plan.faults[..]) else { return None };
+    let [rebalance] = &cluster.tuning.reconfigurations[..] else { return None };
+    let (FaultKind::Crash(nodes) | FaultKind::Partition(nodes)) = &fault.kind else { return None };
+    let (sites, reconfigurations) = (rebalance.sites()?, vec![rebalance.clone()]);
+    let applies = *nodes == sites.zone_of(*nodes.first()?, cluster.nodes)
+        && sites.zones(cluster.nodes) >= 3
+        && cluster.replication == 3
+        && rebalance.at_ms + ASSIGNMENT_MS <= fault.at_ms
+        && cluster.config.detect_every.0 > 0
+        && !plan.is_extended()
+        && is_quiet(plan)
+        && cluster.tuning == Tuning { reconfigurations, ..Tuning::default() };
+    applies.then_some(fault)
+}

@@ -1,0 +1,80 @@
+//! Changes of zones, weights and limits in a scenario.
+
+use harness::scenario::sense::{MAX_MS, Sense, within};
+use kv::core::{
+    ring::{Placement, Weight},
+    types::Limits,
+};
+use serde::{Deserialize, Serialize};
+
+/// The maximum length of a scenario's lists of reconfigurations and of sites.
+const MAX_LENGTH: usize = 100;
+
+/// A ring change that the operator requests, once the earlier ones have begun.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Reconfiguration {
+    pub at_ms: u64,
+    pub kind: ReconfigurationKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ReconfigurationKind {
+    /// The members get these sites, and so do later joiners.
+    Rebalance(Sites),
+    /// The limits rise to at least these.
+    RaiseLimits(Limits),
+}
+
+/// The zone number and the weight of n1, n2 and so on. The list repeats for further nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Sites(pub Vec<(u8, Weight)>);
+
+impl Sites {
+    fn site(&self, node: u32) -> (u8, Weight) {
+        self.0[(node as usize).saturating_sub(1) % self.0.len()]
+    }
+
+    pub fn placement(&self, node: u32) -> Placement {
+        let (zone, weight) = self.site(node);
+        Placement::new(format!("z{zone}").parse().ok(), weight)
+    }
+
+    /// Returns those of the first `nodes` that share a zone with `node`.
+    pub fn zone_of(&self, node: u32, nodes: u32) -> Vec<u32> {
+        (1..=nodes).filter(|other| self.site(*other).0 == self.site(node).0).collect()
+    }
+
+    /// Returns the number of zones among the first `nodes`.
+    pub fn zones(&self, nodes: u32) -> usize {
+        (1..=nodes).filter(|node| self.zone_of(*node, nodes)[0] == *node).count()
+    }
+}
+
+impl Reconfiguration {
+    pub fn sites(&self) -> Option<&Sites> {
+        match &self.kind {
+            ReconfigurationKind::Rebalance(sites) => Some(sites),
+            ReconfigurationKind::RaiseLimits(_) => None,
+        }
+    }
+}
+
+pub(super) fn check(all: &[Reconfiguration]) -> Sense {
+    const NAME: &str = "cluster.tuning.reconfigurations";
+    within(&format!("the length of {NAME}"), all.len(), 0..=MAX_LENGTH)?;
+    for Reconfiguration { at_ms, kind } in all {
+        within(&format!("at_ms in {NAME}"), *at_ms, 0..=MAX_MS)?;
+        match kind {
+            ReconfigurationKind::Rebalance(Sites(sites)) => {
+                within(&format!("the number of sites in {NAME}"), sites.len(), 1..=MAX_LENGTH)?;
+            }
+            ReconfigurationKind::RaiseLimits(Limits { key, value }) => {
+                within(&format!("a key limit in {NAME}"), *key, 0..=Limits::MAX.key)?;
+                within(&format!("a value limit in {NAME}"), *value, 0..=Limits::MAX.value)?;
+            }
+        }
+    }
+    Ok(())
+}

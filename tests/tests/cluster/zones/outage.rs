@@ -1,0 +1,211 @@
+//! The loss of a zone under load, automatic eviction within a zone, and traffic between zones.
+
+#![allow(clippy::print_stdout, reason = "the test runner captures the output")]
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    thread::{self, sleep},
+    time::Duration,
+};
+
+use tests::{
+    cluster::Cluster,
+    process::{Process, eventually, orrery},
+    rings::{ask, assert_filled, fill, ring, wait_for_members, wait_until_ready},
+    session::Session,
+};
+
+use super::{column, grow, start};
+
+const EVICT_SOON: [&str; 2] = ["--evict-after", "1s"];
+/// Longer than it takes the members to evict one that is down.
+const OUTAGE: Duration = Duration::from_secs(4);
+const COUNTERS: usize = 8;
+
+/// What the clients of one outage share.
+#[derive(Default)]
+struct Load {
+    rounds: AtomicUsize,
+    is_detected: AtomicBool,
+    is_over: AtomicBool,
+}
+
+/// What a client has observed.
+#[derive(Default)]
+struct Observed {
+    written: Vec<String>,
+    /// The counter and the result of each increment; `None` if its outcome is unknown.
+    increments: Vec<(usize, Option<usize>)>,
+    /// The errors of requests that began after the outage was detected.
+    errors: Vec<String>,
+}
+
+impl Load {
+    fn client(&self, mut session: Session) -> Observed {
+        let mut observed = Observed::default();
+        while !self.is_over.load(SeqCst) {
+            let (round, must_succeed) =
+                (self.rounds.fetch_add(1, SeqCst), self.is_detected.load(SeqCst));
+            let (key, counter) = (format!("key{round}"), round % COUNTERS);
+            let replies =
+                session.pipeline(&format!("SET {key} {key}\nGET {key}\nINCR count{counter}"));
+            let count = replies[2].parse().ok();
+            if must_succeed && (replies[..2] != ["OK", &key] || count.is_none()) {
+                observed.errors.push(replies.join(", "));
+            }
+            observed.written.extend((replies[0] == "OK").then_some(key));
+            observed.increments.push((counter, count));
+            sleep(Duration::from_millis(5));
+        }
+        observed
+    }
+
+    fn wait_for_rounds(&self, count: usize) {
+        let goal = self.rounds.load(SeqCst) + count;
+        eventually("requests", || (self.rounds.load(SeqCst) >= goal).then_some(()));
+    }
+}
+
+/// Ends the load when it is dropped, so that a failure does not leave the clients running.
+struct Running<'a>(&'a Load);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, SeqCst);
+    }
+}
+
+fn wait_until_down(cluster: &Cluster, observer: u16, nodes: &[u16]) {
+    eventually("the zone is down", || {
+        let ring = ring(observer, cluster)?;
+        nodes
+            .iter()
+            .all(|node| ring["members"][usize::from(*node)]["seems"] == "down")
+            .then_some(())
+    });
+}
+
+/// Kills a zone while clients use the other nodes, and restarts it.
+fn outage(cluster: &mut Cluster, (lost, others): (&[u16], &[u16]), load: &Load) -> Vec<Observed> {
+    let sessions = Vec::from_iter(others.iter().map(|node| cluster.session(*node)));
+    let observed = thread::scope(|scope| {
+        let running = Running(load);
+        let clients =
+            Vec::from_iter(sessions.into_iter().map(|it| scope.spawn(|| load.client(it))));
+        load.wait_for_rounds(100);
+        lost.iter().for_each(|node| cluster.nodes[usize::from(*node)].kill_without_waiting());
+        others.iter().for_each(|node| wait_until_down(cluster, *node, lost));
+        load.is_detected.store(true, SeqCst);
+        sleep(OUTAGE);
+        load.wait_for_rounds(100);
+        drop(running);
+        Vec::from_iter(clients.into_iter().map(|client| client.join().unwrap()))
+    });
+    for node in lost {
+        cluster.nodes[usize::from(*node)].wait();
+        cluster.nodes[usize::from(*node)] = start(cluster, *node, &EVICT_SOON);
+    }
+    for node in lost {
+        assert_eq!(
+            wait_until_ready(&mut cluster.nodes[usize::from(*node)]),
+            format!("n{}", node + 1)
+        );
+        ask(cluster, *node, &["ring", "--wait"]);
+    }
+    observed
+}
+
+fn assert_survives_each_zone(zones: &str) {
+    let (mut cluster, mut all, mut first_round) = (grow(zones, &EVICT_SOON), Vec::new(), 0);
+    let (members, epoch) = (column(&cluster, 0, "id"), ring(0, &cluster).unwrap()["epoch"].clone());
+    for zone in *b"abc" {
+        let (lost, others): (Vec<u16>, Vec<u16>) =
+            (0..zones.len() as u16).partition(|node| zones.as_bytes()[usize::from(*node)] == zone);
+        let load = Load { rounds: first_round.into(), ..Load::default() };
+        all.extend(outage(&mut cluster, (&lost, &others), &load));
+        first_round = load.rounds.into_inner();
+    }
+    assert_eq!(Vec::from_iter(all.iter().flat_map(|it| &it.errors)), [""; 0]);
+    assert_eq!(column(&cluster, 0, "id"), members, "no member is evicted after epoch {epoch}");
+    let mut session = cluster.session(0);
+    session.ask("CONSISTENCY READ ALL");
+    all.iter()
+        .flat_map(|it| &it.written)
+        .for_each(|key| session.wait_for(&format!("GET {key}"), key));
+    let increments = || all.iter().flat_map(|it| &it.increments);
+    for counter in 0..COUNTERS {
+        let results = Vec::from_iter(increments().filter(|it| it.0 == counter).map(|it| it.1));
+        let acknowledged = BTreeSet::from_iter(results.iter().flatten());
+        assert_eq!(acknowledged.len(), results.iter().flatten().count(), "a result repeats");
+        let count: usize = session.ask(&format!("INCRBY count{counter} 0")).parse().unwrap();
+        assert!((acknowledged.len()..=results.len()).contains(&count), "count{counter} is {count}");
+    }
+    let unknown = increments().filter(|it| it.1.is_none()).count();
+    println!(
+        "{zones}: {first_round} rounds, none failed after detection, {unknown} increments failed before"
+    );
+}
+
+#[test]
+fn six_nodes_survive_the_loss_of_each_zone() {
+    assert_survives_each_zone("aabbcc");
+}
+
+#[test]
+fn nine_nodes_survive_the_loss_of_each_zone() {
+    assert_survives_each_zone("baacbcabc");
+}
+
+#[test]
+fn dead_member_is_evicted_into_its_zone_but_the_last_one_only_by_an_operator() {
+    let mut cluster = grow("abcac", &EVICT_SOON);
+    fill(&cluster, 0, 1_000);
+    cluster.nodes[4].kill();
+    wait_for_members(&cluster, 0, &["n1", "n2", "n3", "n4"]);
+    cluster.nodes[2].kill();
+    wait_until_down(&cluster, 0, &[2]);
+    sleep(OUTAGE);
+    assert_eq!(column(&cluster, 0, "id").len(), 4);
+    let (code, _, notes) =
+        orrery(&["evict", "--zone", "C", "--connect", &cluster.address(0).to_string()]);
+    assert!(code == Some(0) && notes.contains("may NOT survive the loss of a zone"), "{notes}");
+    wait_for_members(&cluster, 0, &["n1", "n2", "n4"]);
+    assert_filled(&mut cluster.connect(1), 1_000);
+}
+
+#[test]
+fn read_fetches_its_value_from_the_zone_of_its_coordinator() {
+    const KEYS: usize = 100;
+    let cluster = grow("abca", &["--max-value", "64KiB"]);
+    let sent_across = || -> usize {
+        let field = |node| {
+            cluster
+                .session(node)
+                .ask("INFO node")
+                .split_once("cross_zone_bytes_sent:")
+                .unwrap()
+                .1
+                .lines()
+                .next()
+                .unwrap()
+                .trim()
+                .parse::<usize>()
+        };
+        (0..cluster.nodes.len() as u16).map(|node| field(node).unwrap()).sum()
+    };
+    // The first size travels in batches, and the second alone.
+    for size in [2_000, 50_000] {
+        let (mut session, value, start) = (cluster.session(0), "v".repeat(size), sent_across());
+        session.ask("CONSISTENCY WRITE ALL");
+        (0..KEYS).for_each(|key| session.wait_for(&format!("SET key{key} {value}"), "OK"));
+        eventually("the writes count", || (sent_across() - start >= 2 * KEYS * size).then_some(()));
+        // On a busy machine a read may be hedged, which fetches from all replicas.
+        eventually("reads that leave the values in their zone", || {
+            let before = sent_across();
+            (0..KEYS).for_each(|key| assert_eq!(session.ask(&format!("GET key{key}")), value));
+            (sent_across() - before < KEYS * size / 4).then_some(())
+        });
+    }
+    cluster.nodes.iter().map(Process::log).for_each(|log| assert!(!log.contains("ERROR"), "{log}"));
+}
