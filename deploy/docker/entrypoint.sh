@@ -45,6 +45,25 @@ if [ -z "$config" ]; then
     esac
 fi
 
+# In Kubernetes, take the zone from the label of the pod's machine. Starting without it could form a cluster without zones.
+if [ -z "${ORRERY_ZONE:-}" ] && [ -n "${ZONE_OF_NODE:-}" ]; then
+    account=${SERVICE_ACCOUNT_DIR:-/var/run/secrets/kubernetes.io/serviceaccount}
+    case ${KUBERNETES_SERVICE_HOST:?} in
+        *:*) api="[$KUBERNETES_SERVICE_HOST]:${KUBERNETES_SERVICE_PORT:?}" ;;
+        *) api="$KUBERNETES_SERVICE_HOST:${KUBERNETES_SERVICE_PORT:?}" ;;
+    esac
+    # The token goes through standard input, to keep it out of the process list.
+    ORRERY_ZONE=$(echo "Authorization: Bearer $(cat "$account/token")" |
+        curl --silent --show-error --fail --max-time 5 --retry 2 --noproxy '*' --header @- --cacert "$account/ca.crt" \
+            "https://$api/api/v1/nodes/$ZONE_OF_NODE" |
+        jq -r '.metadata.labels["topology.kubernetes.io/zone"] // empty') || ORRERY_ZONE=
+    if [ -z "$ORRERY_ZONE" ]; then
+        echo "error: cannot read the label topology.kubernetes.io/zone of the node $ZONE_OF_NODE" >&2
+        exit 1
+    fi
+    export ORRERY_ZONE
+fi
+
 # A member that has left cannot start again from its directory, which a StatefulSet keeps for the next scale-up. The
 # marker of the preStop hook shows only that a leave began, so the directory goes only if it is intact and has no records.
 data=${ORRERY_DATA:-}

@@ -45,6 +45,14 @@ spec:
               labelSelector:
                 matchLabels:
                   app.kubernetes.io/name: orrery
+      # DoNotSchedule would enforce this, but would leave the pods pending on machines without a zone label.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: orrery
       containers:
         - name: orrery
           image: orrery
@@ -54,6 +62,11 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # Empty unless Kubernetes copies its machine's label to the pod. If it does not, add the component node-zone.
+            - name: ORRERY_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: ORRERY_CONFIG
               value: /etc/orrery/config/orrery.toml
             # Below the volume's root, where the preStop hook puts its marker.

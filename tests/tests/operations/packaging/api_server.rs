@@ -1,4 +1,4 @@
-//! A mock of the Kubernetes API on loopback. It serves one StatefulSet to one service account, over TLS.
+//! A mock of the Kubernetes API on loopback. It serves one StatefulSet, or the node `machine`, to one service account, over TLS.
 
 use std::{
     fs,
@@ -86,7 +86,7 @@ fn respond(socket: TcpStream, config: Arc<ServerConfig>, body: &str) -> io::Resu
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
     let request = format!("GET /apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/orrery HTTP/1.1");
     let status = match head.contains(&format!("Authorization: Bearer {TOKEN}")) {
-        true if head[0] == request => "200 OK",
+        true if head[0] == request || head[0] == "GET /api/v1/nodes/machine HTTP/1.1" => "200 OK",
         true => "403 Forbidden",
         false => "401 Unauthorized",
     };

@@ -2,7 +2,10 @@
 
 use std::{fs, process::Command};
 
-use super::tools::{link_binary, run, script};
+use super::{
+    api_server::ApiServer,
+    tools::{link_binary, require, run, script},
+};
 
 fn entrypoint(variables: &[(&str, &str)], args: &[&str]) -> String {
     let dir = tempfile::tempdir().unwrap();
@@ -43,4 +46,31 @@ fn leading_flag_selects_serve_and_other_commands_pass_through() {
     assert!(entrypoint(&[], &["--in-memory", "--help"]).contains("orrery serve [OPTIONS]"));
     assert!(entrypoint(&[], &["ring", "--help"]).contains("orrery ring [OPTIONS]"));
     assert!(entrypoint(&[], &["--version"]).starts_with("orrery "));
+}
+
+#[test]
+fn zone_comes_from_the_label_of_the_machine_or_the_pod_does_not_start() {
+    if !require(&["curl", "jq"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    link_binary(dir.path());
+    let api = ApiServer::start(dir.path());
+    let start = |machine: &str, zone: &str| {
+        let mut command = script("docker/entrypoint.sh", dir.path());
+        api.configure(command.env("ZONE_OF_NODE", machine).env("ORRERY_ZONE", zone));
+        let output = command.args(["config", "check"]).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.success(), text)
+    };
+    api.set_body(r#"{"metadata":{"labels":{"topology.kubernetes.io/zone":"eu-west-1b"}}}"#);
+    assert!(matches!(start("machine", ""), (true, text) if text.contains("eu-west-1b")));
+    assert!(matches!(start("machine", "own-label"), (true, text) if text.contains("own-label")));
+    assert!(
+        matches!(start("forbidden", ""), (false, text) if text.contains("cannot read the label"))
+    );
+    api.set_body(r#"{"metadata":{"labels":{}}}"#);
+    assert!(
+        matches!(start("machine", ""), (false, text) if text.contains("cannot read the label"))
+    );
 }

@@ -1,6 +1,6 @@
 //! Static checks of the shell scripts and the manifests.
 
-use std::{fs, process::Command};
+use std::{fs, os::unix::fs::symlink, process::Command};
 
 use walkdir::WalkDir;
 
@@ -29,11 +29,17 @@ fn manifests_match_the_schemas_of_the_kubernetes_api() {
     let Some(validate) = find_or_install("kubernetes-validate", pip) else { return };
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("all.yaml");
-    for overlay in ["kubernetes/base", "kubernetes/secure"] {
-        let rendered = run(Command::new(&kubectl).arg("kustomize").arg(deploy(overlay)));
+    // kustomize takes only relative paths.
+    symlink(deploy("kubernetes"), dir.path().join("kubernetes")).unwrap();
+    let with_component = "resources: [kubernetes/base]\ncomponents: [kubernetes/node-zone]\n";
+    fs::write(dir.path().join("kustomization.yaml"), with_component).unwrap();
+    for (overlay, objects) in
+        [(deploy("kubernetes/base"), 8), (deploy("kubernetes/secure"), 8), (dir.path().into(), 10)]
+    {
+        let rendered = run(Command::new(&kubectl).arg("kustomize").arg(overlay));
         assert!(rendered.contains("resourceNames:\n  - orrery\n"), "the Role names another object");
         fs::write(&file, rendered).unwrap();
         let report = run(Command::new(&validate).arg("--strict").arg(&file));
-        assert_eq!(report.matches(" passed ").count(), 8, "{report}");
+        assert_eq!(report.matches(" passed ").count(), objects, "{report}");
     }
 }
