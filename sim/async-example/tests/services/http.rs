@@ -3,7 +3,7 @@
 use async_example::counter::{HttpCounter, NEW_KEY_FOR_RETRY};
 use harness::{Sim, service::Async};
 
-use crate::{failure, requests};
+use crate::{minimal_failure, requests};
 
 #[test]
 fn retries_with_an_idempotency_key_are_safe() {
@@ -12,7 +12,7 @@ fn retries_with_an_idempotency_key_are_safe() {
 
 #[test]
 fn retry_with_a_new_key_is_found() {
-    let failure = failure(Sim::<Async<HttpCounter>>::new().flag(NEW_KEY_FOR_RETRY));
+    let failure = minimal_failure(Sim::<Async<HttpCounter>>::new().flag(NEW_KEY_FOR_RETRY));
     assert_eq!(failure.violation.property, "linearizability");
     assert!(requests(&failure) <= 5);
     assert!(failure.story.unwrap().contains("\"POST /"), "the story shows the requests");

@@ -18,6 +18,11 @@ fn failure<N: Node>(sim: Sim<N>) -> Box<Failure> {
     failure
 }
 
+/// Like [`failure`], but lets shrinking finish, so that the size of the result does not depend on the machine's speed.
+fn minimal_failure<N: Node>(sim: Sim<N>) -> Box<Failure> {
+    failure(sim.shrink_for(std::time::Duration::from_secs(600)))
+}
+
 /// Returns the number of client requests in a failure's story, without those of the final audit.
 fn requests(failure: &Failure) -> usize {
     let is_request = |line: &&str| {

@@ -7,7 +7,7 @@ use async_example::raft::{
 };
 use harness::{Sim, service::Async};
 
-use crate::{failure, requests};
+use crate::{minimal_failure, requests};
 
 fn sim() -> Sim<Async<RaftKv>> {
     Sim::new()
@@ -41,7 +41,7 @@ fn openraft_loses_its_membership_if_every_node_initializes_and_the_first_leader_
 }
 
 fn assert_found(flag: &'static str) {
-    let failure = failure(sim().flag(flag));
+    let failure = minimal_failure(sim().flag(flag));
     assert!(["linearizability", "invariant"].contains(&failure.violation.property), "{failure}");
     assert!(requests(&failure) <= 5, "{failure}");
 }

@@ -68,7 +68,7 @@ fn counter_is_linearizable() {
 
 #[test]
 fn retry_without_deduplication_is_found() {
-    let failure = crate::failure(Sim::<Async<Server>>::new().nodes(2..=3));
+    let failure = crate::minimal_failure(Sim::<Async<Server>>::new().nodes(2..=3));
     assert_eq!(failure.violation.property, "linearizability");
     assert_eq!(crate::requests(&failure), 1);
 }
