@@ -1,4 +1,4 @@
-//! What a node does with an operator's request for zones, weights or limits. It mirrors `RING REBALANCE` and `RING LIMITS`.
+//! A node's handling of an operator's request for zones, weights or limits. It mirrors `RING REBALANCE` and `RING LIMITS`.
 
 use std::sync::Arc;
 

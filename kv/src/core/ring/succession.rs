@@ -1,4 +1,4 @@
-//! Succession: the check by which an acceptor tells whether a proposed ring may follow its own.
+//! Succession: an acceptor's check that a proposed ring may follow its own.
 
 use std::collections::BTreeMap;
 

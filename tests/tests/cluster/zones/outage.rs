@@ -23,7 +23,7 @@ const EVICT_SOON: [&str; 2] = ["--evict-after", "1s"];
 const OUTAGE: Duration = Duration::from_secs(4);
 const COUNTERS: usize = 8;
 
-/// What the clients of one outage share.
+/// The shared state of the clients of one outage.
 #[derive(Default)]
 struct Load {
     rounds: AtomicUsize,
@@ -31,7 +31,7 @@ struct Load {
     is_over: AtomicBool,
 }
 
-/// What a client has observed.
+/// A client's observations.
 #[derive(Default)]
 struct Observed {
     written: Vec<String>,

@@ -11,7 +11,7 @@ use crate::core::{
     types::NodeId,
 };
 
-/// What the loss of one zone would cost.
+/// The cost of losing one zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ZoneLoss {
