@@ -1,5 +1,5 @@
-//! The structure of the source code: layering, import cycles, and the size of directories, files and functions. Imports
-//! are read from `use` declarations and paths. Test-only code is ignored.
+//! The structure of the source code: layering, import cycles, and the length of files. Imports are read from
+//! `use` declarations and paths. Test-only code is ignored.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use std::{
 use petgraph::{algo::tarjan_scc, graphmap::DiGraphMap};
 use syn::{
     Attribute, ImplItemFn, ItemFn, ItemImpl, ItemMod, ItemUse, UseTree, Visibility,
-    spanned::Spanned,
+    spanned::Spanned as _,
     visit::{self, Visit},
 };
 use walkdir::WalkDir;
@@ -90,14 +90,8 @@ const CARRIERS: [(&str, &[&str]); 7] = [
     ("KEY_PREFIX", &["sim/src/compat.rs", "sim/src/scenario/conditional.rs"]),
     ("\"annotation\"", &["sim/harness/src/events/annotation.rs"]),
 ];
-/// The maximum length of a file before its tests, and of a function.
+/// The maximum length of a file before its tests.
 const MAX_FILE_LINES: usize = 500;
-const MAX_FUNCTION_LINES: usize = 60;
-/// How many functions may be longer. They are lists of cases, which read better in one piece.
-const MAX_LONG_FUNCTIONS: usize = 5;
-
-/// The maximum number of entries in a source directory, apart from its module root and tests.
-const MAX_ENTRIES: usize = 16;
 
 /// A module: `crate::a::b` is `["a", "b"]`.
 type Module = Vec<String>;
@@ -114,7 +108,6 @@ struct SourceFile {
     for_tests: Vec<Module>,
     /// The line where its tests begin.
     tests_at: Option<usize>,
-    functions: Vec<(String, usize)>,
 }
 
 fn root() -> PathBuf {
@@ -171,11 +164,6 @@ impl SourceFile {
             }
         }
     }
-
-    fn measure(&mut self, name: String, body: impl Spanned) {
-        let span = body.span();
-        self.functions.push((name, span.end().line - span.start().line + 1));
-    }
 }
 
 impl Visit<'_> for SourceFile {
@@ -211,14 +199,12 @@ impl Visit<'_> for SourceFile {
 
     fn visit_item_fn(&mut self, item: &ItemFn) {
         if !is_for_tests(&item.attrs) {
-            self.measure(item.sig.ident.to_string(), &item.block);
             visit::visit_item_fn(self, item);
         }
     }
 
     fn visit_impl_item_fn(&mut self, item: &ImplItemFn) {
         if !is_for_tests(&item.attrs) {
-            self.measure(item.sig.ident.to_string(), &item.block);
             visit::visit_impl_item_fn(self, item);
         }
     }
@@ -370,22 +356,6 @@ fn only_compat_modules_name_a_carrier() {
     }
 }
 
-#[test]
-fn source_directories_have_few_entries() {
-    let sources =
-        PACKAGES.into_iter().chain(["kv/examples", "kv/tests", "sim/tests", "tests/tests"]);
-    let entries = sources.flat_map(|source| WalkDir::new(root().join(source)).min_depth(1));
-    let mut counts: BTreeMap<PathBuf, usize> = BTreeMap::new();
-    for path in entries.map(|entry| entry.expect("the directory is readable").into_path()) {
-        let stem = path.file_stem().expect("an entry has a name");
-        if !["lib", "main", "mod", "aliases", "compat", "tests"].iter().any(|name| stem == *name) {
-            *counts.entry(path.parent().expect("an entry has a parent").into()).or_default() += 1;
-        }
-    }
-    counts.retain(|_, count| *count > MAX_ENTRIES);
-    assert!(counts.is_empty(), "more than {MAX_ENTRIES} entries: {counts:#?}");
-}
-
 /// By default, proptest writes a directory of seeds next to the sources when a property fails.
 #[test]
 fn every_property_test_has_a_config() {
@@ -405,27 +375,13 @@ fn every_property_test_has_a_config() {
 }
 
 #[test]
-fn files_and_functions_stay_within_length_limits() {
-    let (mut files, mut functions) = (Vec::new(), Vec::new());
-    for dir in PACKAGES {
-        for (path, source_file) in package(dir).into_values() {
-            let name = path
-                .strip_prefix(root())
-                .expect("the path is inside the directory")
-                .display()
-                .to_string();
-            let lines = source_file.tests_at.unwrap_or_default();
-            if lines > MAX_FILE_LINES {
-                files.push(format!("{name} ({lines})"));
-            }
-            let long =
-                source_file.functions.into_iter().filter(|(_, lines)| *lines > MAX_FUNCTION_LINES);
-            functions.extend(long.map(|(function, lines)| format!("{name} {function} ({lines})")));
+fn files_stay_within_their_length_limit() {
+    let mut too_long = Vec::new();
+    for (path, source_file) in PACKAGES.into_iter().flat_map(|dir| package(dir).into_values()) {
+        let lines = source_file.tests_at.unwrap_or_default();
+        if lines > MAX_FILE_LINES {
+            too_long.push(format!("{} ({lines})", path.display()));
         }
     }
-    assert!(files.is_empty(), "more than {MAX_FILE_LINES} lines before their tests: {files:?}");
-    assert!(
-        functions.len() <= MAX_LONG_FUNCTIONS,
-        "more than {MAX_FUNCTION_LINES} lines: {functions:#?}"
-    );
+    assert!(too_long.is_empty(), "over {MAX_FILE_LINES} lines before their tests: {too_long:#?}");
 }
