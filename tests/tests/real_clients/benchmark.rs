@@ -21,6 +21,7 @@ const OVERLOAD: [&str; 7] = [
 ];
 
 #[test]
+#[ignore = "runs redis-benchmark; run by `cargo verify --all`"]
 fn redis_benchmark_runs_set_get_incr_and_mset() {
     if Command::new("redis-benchmark").arg("--version").output().is_err() {
         return tests::skip("redis-benchmark is not installed");

@@ -4,7 +4,7 @@
 //! The checks are in the `libraries` directory, and all of them pass on redis-server. A program there takes a library's
 //! name and three URLs, and prints a [`Report`] as JSON. The libraries share a cluster, so their keys must differ.
 //!
-//! To see the results, run `cargo test -p tests --test real_clients libraries -- --nocapture`.
+//! To see the results, run `cargo test --test real_clients libraries -- --ignored --nocapture`.
 
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
@@ -92,10 +92,12 @@ const fn scripted(name: &'static str, runtime: Runtime) -> Library {
 
 const ONE_KEY: &str = "a script may declare one key at most";
 
-const LIBRARIES: [Library; 15] = [
+const LIBRARIES: [Library; 17] = [
     plain("Django sessions", Runtime::Python),
     plain("connect-redis", Runtime::Node),
     plain("cachelib", Runtime::Python),
+    plain("Flask-Caching", Runtime::Python),
+    plain("Flask-Session", Runtime::Python),
     plain("tower-sessions-redis-store", Runtime::Rust),
     plain("Django cache", Runtime::Python),
     plain("@keyv/redis", Runtime::Node),
@@ -299,6 +301,7 @@ fn check_despite_overload(
 }
 
 #[test]
+#[ignore = "installs libraries; run by `cargo verify --all`"]
 fn libraries_work_through_three_nodes_except_for_listed_gaps() {
     let directory = installed::directory().join("libraries");
     installed::copy_files("tests/real_clients/libraries", &directory);
@@ -324,5 +327,5 @@ fn libraries_work_through_three_nodes_except_for_listed_gaps() {
         "{working} of {total} libraries work: {whole} without gaps, {scoped} in the stated scope"
     );
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
-    assert!(working >= 13 || runtimes.len() < 3, "only {working} libraries work");
+    assert!(working >= 15 || runtimes.len() < 3, "only {working} libraries work");
 }

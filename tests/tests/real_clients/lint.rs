@@ -32,6 +32,7 @@ fn lint(linter: &str, list: &str, install: &str, check: &str) {
 }
 
 #[test]
+#[ignore = "installs a linter; run by `cargo verify --all`"]
 fn python_scripts_pass_ruff() {
     let check =
         "python/bin/ruff check sources/*/*.py && python/bin/ruff format --diff sources/*/*.py";
@@ -39,6 +40,7 @@ fn python_scripts_pass_ruff() {
 }
 
 #[test]
+#[ignore = "installs a linter; run by `cargo verify --all`"]
 fn javascript_passes_eslint() {
     let check = "node node_modules/eslint/bin/eslint.js --max-warnings=0 sources/*/*.js";
     lint("eslint", "package.json", NPM_INSTALL, check);

@@ -1,10 +1,9 @@
 //! Unmodified third-party Redis clients, as released in their registries. The tables of `docs/reference/clients.md` are
-//! generated from their behavior: `RENEW_DOCS=1 cargo test -p tests --test real_clients`.
+//! generated from their behavior: `RENEW_DOCS=1 cargo test --test real_clients -- --include-ignored`.
 //!
 //! The clients are installed under `target/`. If that fails, the tests report them as skipped.
 
 mod benchmark;
-mod frameworks;
 mod installed;
 mod libraries;
 mod lint;
@@ -102,6 +101,7 @@ fn write_through_changes(kind: &str, size: u16) -> Vec<(Writer, String)> {
 }
 
 #[test]
+#[ignore = "installs clients; run by `cargo verify --all`"]
 fn clients_lose_no_write_across_node_replacement_and_failure() {
     // The results by client and version: in standalone mode, and in cluster mode.
     let mut table: BTreeMap<(&str, &str, String), [Vec<String>; 2]> = BTreeMap::new();

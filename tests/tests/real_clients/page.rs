@@ -20,5 +20,5 @@ pub fn compare(name: &str, header: &str, rows: &[String]) {
         return fs::write(path, new).expect("a file");
     }
     drop(guard);
-    assert_eq!(old, text, "stale table: run RENEW_DOCS=1 cargo test -p tests --test real_clients");
+    assert_eq!(old, text, "stale table: run this test with RENEW_DOCS=1");
 }

@@ -248,11 +248,13 @@ fn check_clients(is_cluster: bool) {
 }
 
 #[test]
+#[ignore = "installs clients; run by `cargo verify --all`"]
 fn standalone_clients_work_with_tls_and_a_limited_user() {
     check_clients(false);
 }
 
 #[test]
+#[ignore = "installs clients; run by `cargo verify --all`"]
 fn cluster_clients_work_with_tls_and_a_limited_user() {
     check_clients(true);
 }

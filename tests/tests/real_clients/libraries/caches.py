@@ -268,6 +268,66 @@ def cachelib():
     return [set_get_delete, add, many, inc_and_dec, clear]
 
 
+def flask_caching():
+    from flask import Flask
+    from flask_caching import Cache
+
+    def cache(url):
+        return Cache(Flask("app"), config={"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": url})
+
+    a, b, c = caches = [cache(url) for url in URLS]
+
+    def set_get_delete():
+        a.set("value", VALUE, timeout=LONG)
+        equal(b.get("value"), VALUE)
+        equal((c.delete("value"), a.get("value")), (True, None))
+
+    def add():
+        one_succeeds(caches, lambda cache: cache.add("added", 1, timeout=LONG))
+
+    def memoize():
+        calls = []
+
+        @a.memoize(LONG)
+        def square(number):
+            calls.append(number)
+            return number**2
+
+        equal((square(2), square(2), calls), (4, 4, [2]))
+
+    def clear():
+        a.set("cleared", 1, timeout=LONG)
+        b.clear()
+        equal(c.get("cleared"), None)
+
+    return [set_get_delete, add, memoize, clear]
+
+
+def flask_session():
+    from flask import Flask, session
+    from flask_session import Session
+
+    app = Flask("app")
+    app.config.update(SESSION_TYPE="redis", SESSION_REDIS=NODES[0])
+    Session(app)
+
+    @app.route("/")
+    def view():
+        session["views"] = session.get("views", 0) + 1
+        return str(session["views"])
+
+    @app.route("/logout")
+    def logout():
+        session.clear()
+        return "gone"
+
+    def save_load_and_clear():
+        client = app.test_client()
+        equal([client.get(path).text for path in ["/", "/", "/logout", "/"]], ["1", "2", "gone", "1"])
+
+    return [save_load_and_clear]
+
+
 def dogpile():
     from dogpile.cache import make_region
     from dogpile.cache.api import NO_VALUE

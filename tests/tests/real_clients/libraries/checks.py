@@ -16,6 +16,8 @@ LIBRARIES = {
     "Django sessions": (["Django"], caches.django_sessions),
     "django-redis": (["django-redis"], caches.django_redis),
     "cachelib": (["cachelib"], caches.cachelib),
+    "Flask-Caching": (["Flask-Caching"], caches.flask_caching),
+    "Flask-Session": (["Flask-Session"], caches.flask_session),
     "dogpile.cache": (["dogpile.cache"], caches.dogpile),
     "redis-py Lock": (["redis"], locks.redis_py),
     "limits": (["limits", "Flask-Limiter"], limiters.limits),
