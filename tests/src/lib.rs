@@ -10,6 +10,7 @@
 #[macro_use]
 mod aliases;
 
+mod cargo;
 pub mod cluster;
 pub mod damage;
 pub mod documents;

@@ -13,6 +13,8 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
+pub use crate::cargo::cargo;
+
 /// Timeout of every wait in a test. Generous, because test machines are shared.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -51,25 +53,12 @@ pub fn binary() -> &'static Path {
     })
 }
 
-/// Returns a cargo command without the variables that cargo sets for a program that it runs. Some build scripts watch them,
-/// so their crates, and all that depends on those, would be rebuilt.
-pub fn cargo() -> Command {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
-            cargo.env_remove(&name);
-        }
-    }
-    cargo
-}
-
 fn build() -> PathBuf {
     let output = cargo()
         // Select the entire workspace and a small example too. Otherwise cargo would rebuild the binary's dependencies
         // with fewer features than the tests enable.
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
-        .args(["build", "--quiet", "--bin", "orrery", "--example", "client"])
+        .args(["build", "--bin", "orrery", "--example", "client"])
         .arg("--message-format=json")
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

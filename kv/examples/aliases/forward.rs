@@ -4,7 +4,7 @@
 
 use std::{env, io, os::unix::process::CommandExt as _};
 
-#[path = "../bench/support/cargo.rs"]
+#[path = "../../../tests/src/cargo.rs"]
 mod cargo;
 
 /// Replaces this process with `bench SUBCOMMAND ARGS...`, keeping the profile, the target directory and the working

@@ -108,12 +108,13 @@ impl Options {
         for bug in &bugs {
             let search = Search { programs: &programs, bug, witnesses: &dir.join(WITNESSES) };
             results.push(self.test(&search, &bar));
-            if !self.quick && self.dir.is_none() {
-                write_page(&root, &results, &all)?;
-            }
             bar.inc(1);
         }
         bar.finish_and_clear();
+
+        if !self.quick && self.is_full_run() {
+            write_page(&root, &results)?;
+        }
         self.report(&results, &engines(&bugs))
     }
 
@@ -185,7 +186,7 @@ impl Options {
 
     /// Prints the results, and returns whether every bug was found.
     fn report(&self, results: &[BugResult], engines: &[Engine]) -> Result<bool> {
-        let is_full_run = self.only.is_empty() && self.dir.is_none();
+        let is_full_run = self.is_full_run();
         let missed: Vec<&str> =
             results.iter().filter(|result| !result.is_found()).map(|result| &*result.id).collect();
         if self.quick && !missed.is_empty() {
@@ -201,6 +202,10 @@ impl Options {
             text::print(&report::totals(results, is_full_run))?;
         }
         Ok(report::verdict(results, is_full_run).0)
+    }
+
+    fn is_full_run(&self) -> bool {
+        self.only.is_empty() && self.dir.is_none()
     }
 
     /// Returns the command for this set of bugs.
@@ -234,11 +239,9 @@ fn engines(bugs: &[&Bug]) -> Vec<Engine> {
     Engine::ALL.into_iter().filter(is_needed).collect()
 }
 
-fn write_page(root: &Path, results: &[BugResult], all: &[Bug]) -> Result<()> {
+fn write_page(root: &Path, results: &[BugResult]) -> Result<()> {
     let path = root.join("docs/reports/bugs.md");
-    let known: Vec<String> = all.iter().map(|bug| bug.id.clone()).collect();
-    let page = report::page(&fs::read_to_string(&path).unwrap_or_default(), results, &known);
-    fs::write(&path, page).with_context(|| path.display().to_string())
+    fs::write(&path, report::page(results)).with_context(|| path.display().to_string())
 }
 
 /// Selects the bugs in `only`, by number or name, or all if it is empty.

@@ -2,6 +2,8 @@
 //! copy of the source tree, behind a switch. Every engine (a bug finder, such as the simulation or the model checker)
 //! that a patch lists must find its bug, with a failure that does not occur while the bug is switched off.
 
+#[path = "../../../tests/src/cargo.rs"]
+mod cargo;
 mod cli;
 mod combine;
 mod engine;

@@ -228,90 +228,18 @@ fn engine_line(results: &[BugResult], engine: Engine) -> Option<String> {
     Some(line + "\n")
 }
 
-/// Renders `docs/reports/bugs.md`, with a row per bug and engine. Rows of bugs that were not run are copied from
-/// `before`, unless the bug no longer exists.
-pub fn page(before: &str, results: &[BugResult], known: &[String]) -> String {
+/// Renders `docs/reports/bugs.md` from the results of a search for all bugs.
+pub fn page(results: &[BugResult]) -> String {
     let mut page = String::from(
         "# Planted bugs\n\n\
-         Each row is a [planted bug](../testing/effectiveness.md#planted-bugs) and an engine that must find it. `cargo sim bugs`\n\
-         generates this page; with `--only` it updates only those rows. *After* is the effort needed: seeds, model states or tests.\n\
-         *s* is seconds without the build: CPU time for the simulation, otherwise elapsed time. *Shrunk to* is the size of the first\n\
-         failing scenario after shrinking, with membership changes counted as faults.\n\n\
-         | bug | what it does | seen in | found by | what failed | after | s | shrunk to |\n\
-         | --- | --- | --- | --- | --- | --- | --- | --- |\n",
+         How many of its [planted bugs](../testing/effectiveness.md#planted-bugs) each engine finds. `cargo sim bugs` generates\n\
+         this page, and with `--verbose` prints a row for each bug.\n\n",
     );
-    let is_kept = |row: &&str| {
-        let id = cells(row)[0];
-        known.iter().any(|known| known == id) && results.iter().all(|result| result.id != id)
-    };
-    let mut rows: Vec<String> =
-        before.lines().filter(|line| is_row(line)).filter(is_kept).map(str::to_string).collect();
-    rows.extend(results.iter().flat_map(rows_of));
-    rows.sort_by(|a, b| cells(a)[0].cmp(cells(b)[0]));
-    rows.iter().for_each(|row| page += &format!("{row}\n"));
-    let lines = Engine::ALL.iter().filter_map(|engine| summary(&rows, *engine));
-    page + &lines.collect::<Vec<_>>().join("")
-}
-
-fn rows_of(result: &BugResult) -> Vec<String> {
-    let cell = |text: &str| text.replace('|', "\\|");
-    let row = |rest: String| {
-        let (id, title, source) = (cell(&result.id), cell(&result.title), cell(&result.source));
-        format!("| {id} | {title} | {source} | {rest} |")
-    };
-    let of_engine = |(engine, found): &(Engine, Option<Found>)| {
-        let name = engine.name();
-        let Some(found) = found else { return row(format!("{name} | NOT FOUND | | | ")) };
-        let shrunk = found.shrunk.as_ref().map(size).unwrap_or_default();
-        let (what, after) = (cell(&what(result, found)), &found.effort);
-        row(format!("{name} | {what} | {after} | {:.1} | {shrunk}", found.seconds))
-    };
-    match &result.outcome {
-        Outcome::Impossible(reason) => {
-            vec![row(format!("impossible by design: {} | | | | ", cell(reason)))]
-        }
-        Outcome::Searched(all) => all.iter().map(of_engine).collect(),
+    for line in Engine::ALL.into_iter().filter_map(|engine| engine_line(results, engine)) {
+        page += "- ";
+        page += &line;
     }
-}
-
-/// Returns whether a line of the page is a bug's row.
-fn is_row(line: &str) -> bool {
-    line.starts_with("| ") && !line.starts_with("| bug |") && !line.starts_with("| --- |")
-}
-
-/// Splits a row into its cells.
-fn cells(row: &str) -> Vec<&str> {
-    row.trim_start_matches("| ").trim_end_matches('|').split(" | ").map(str::trim).collect()
-}
-
-/// Summarizes an engine's results from the rows of the page.
-fn summary(rows: &[String], engine: Engine) -> Option<String> {
-    let ours: Vec<Vec<&str>> = rows
-        .iter()
-        .map(|row| cells(row))
-        .filter(|row| row.get(3) == Some(&engine.name()))
-        .collect();
-    if ours.is_empty() {
-        return None;
-    }
-    let found = ours.iter().filter(|row| !row[4].starts_with("NOT FOUND")).count();
-    let numbers = |cell: usize, index: usize| {
-        let parse_row = |row: &Vec<&str>| {
-            let words = row.get(cell)?.split(' ').filter_map(|word| word.parse::<u64>().ok());
-            words.take(index + 1).nth(index)
-        };
-        let mut all: Vec<u64> = ours.iter().filter_map(parse_row).collect();
-        all.sort_unstable();
-        all.get(all.len().saturating_sub(1) / 2).copied()
-    };
-    let mut line = format!("\n{}: {found} of {} found", engine.name(), ours.len());
-    if let (Some(seeds), Some(operations), Some(faults)) =
-        (numbers(5, 0), numbers(7, 0), numbers(7, 1))
-    {
-        let sizes = sizes(operations, faults);
-        line += &format!("; median seeds {seeds}; median shrunk size {sizes}");
-    }
-    Some(line + "\n")
+    page
 }
 
 /// Returns the report as JSON.
@@ -388,18 +316,11 @@ mod tests {
     }
 
     #[test]
-    fn page_keeps_rows_of_bugs_that_were_not_run() {
-        let known = ["one".to_string(), "two".to_string()];
-        let both = [result("P3", 4), BugResult { id: "two".into(), ..result("P3", 8) }];
-        let first = page("", &both, &known);
-        assert!(first.contains("| two | a mistake | our own | simulation | P3 | 8 seeds | 0.0 |"));
-        assert!(first.ends_with(
-            "\nsimulation: 2 of 2 found; median seeds 4; median shrunk size 2 operations, 1 fault\n"
-        ));
-        let again = page(&first, &[result("P0", 6)], &known);
-        assert!(again.contains("| two |") && again.contains("NOT FOUND: P0"));
-        assert!(again.contains("simulation: 1 of 2 found; median seeds 6"), "{again}");
-        assert!(!page(&first, &[result("P3", 6)], &known[..1]).contains("| two |"));
+    fn page_has_the_totals_of_each_engine() {
+        let page = page(&[result("P3", 4), result("P0", 6)]);
+        let totals = "\n- simulation: 1 of 2 found; median seeds 4 (limit 20); \
+                      median shrunk size 2 operations, 1 fault\n";
+        assert!(page.ends_with(totals), "{page}");
     }
 
     #[test]

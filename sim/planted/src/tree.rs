@@ -159,6 +159,11 @@ impl Build {
         args: &["--profile=bench", "--config=target.'cfg(all())'.rustflags=['--cfg','madsim']"],
         dir: "target/sim",
     };
+    /// As for the lints of the simulation in `cargo verify`.
+    const LINTS: Self = Self {
+        args: &["--config=target.'cfg(all())'.rustflags=['--cfg','madsim']"],
+        dir: "target/sim",
+    };
     /// As for `cargo loom`.
     pub(crate) const LOOM: Self = Self {
         args: &["--profile=loom", "--config=target.'cfg(all())'.rustflags=['--cfg','loom']"],
@@ -180,27 +185,22 @@ impl Build {
     }
 }
 
-/// Checks that the store and the simulation compile in a tree, with the build that the other commands then reuse.
+/// Checks that the store and the simulation compile in a tree, without generating code.
 ///
 /// # Errors
 ///
 /// They do not compile.
 pub fn check(root: &Path, tree: &Path) -> Result<()> {
-    let mut command = Build::SIMULATION.cargo(root, tree, "build");
+    let mut command = Build::LINTS.cargo(root, tree, "check");
     let checked = command.args(["--quiet", "-p", "sim", "--bin", "sim"]).output();
     succeeds(checked.context("cannot run cargo")?).map(drop)
 }
 
 fn cargo_in(tree: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = crate::cargo::cargo();
     command.current_dir(tree).stdin(Stdio::null());
-    // Build scripts watch the variables that cargo sets for this program, and the flags would override ours.
-    for (name, _) in std::env::vars_os() {
-        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"];
-        if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
-            command.env_remove(name);
-        }
-    }
+    // These would override our flags.
+    command.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
     command
 }
 

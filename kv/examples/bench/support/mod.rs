@@ -1,5 +1,6 @@
 //! Support code shared by the benchmarks: process control, clients, polling and statistics.
 
+#[path = "../../../../tests/src/cargo.rs"]
 mod cargo;
 mod client;
 pub mod etcd;

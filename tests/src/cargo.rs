@@ -1,4 +1,5 @@
-//! The command that runs cargo.
+//! The command that runs cargo. `verify`, `planted` and the benchmarks include this file by its path, because they must
+//! build without this crate.
 
 use std::{env, process::Command};
 
