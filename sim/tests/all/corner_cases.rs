@@ -2,6 +2,7 @@
 
 use harness::{
     fault::{Fault, FaultKind},
+    plan::{PlannedFault, PlannedKind},
     story::story,
     tally::{Sometimes, Topic},
     world::network::{Link, Network},
@@ -9,8 +10,9 @@ use harness::{
 use kv::core::quorum::Level;
 use sim::{
     generate::{self, Fixed},
+    properties::catalog::Guarantee,
     runner::nodes::run,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario, untuned},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Plan, TunedScenario, World, untuned},
     system::{Store, Verdict},
 };
 
@@ -140,4 +142,38 @@ fn repeated_restarts_during_one_way_partition() {
         restarts += assert_passes(&scenario).tally.count(Topic::Event, Sometimes::Restarted.into());
     }
     assert!(restarts > 1_000, "only {restarts} of 2000 restarts recovered journal entries");
+}
+
+/// Returns whether a dense scenario is one of those for P20, whose only fault makes one member slow.
+fn has_slow_member(scenario: &TunedScenario) -> bool {
+    matches!(scenario.faults[..], [Fault { at_ms: 3_000, for_ms: 17_000, .. }])
+}
+
+#[test]
+fn slow_member_does_not_slow_the_others_under_any_gray_failure() {
+    let scenarios = (0..1_000).map(generate::dense::scenario).filter(has_slow_member);
+    let scenarios: Vec<_> = scenarios.take(8).collect();
+    assert_eq!(scenarios.len(), 8);
+
+    for (index, mut scenario) in scenarios.into_iter().enumerate() {
+        let fault = scenario.faults.remove(0);
+        let node = fault.kind.nodes()[0];
+        let others = Vec::from_iter((1..=scenario.cluster.nodes).filter(|it| *it != node));
+        for kind in [
+            FaultKind::Slow(node, 2_000 << index).into(),
+            FaultKind::SlowDisk(node, 2_000 << index).into(),
+            FaultKind::Pause(node).into(),
+            PlannedKind::StalledFsync(node),
+            PlannedKind::Clog(vec![node], others.clone()),
+            PlannedKind::Clog(others.clone(), vec![node]),
+        ] {
+            let case = format!("scenario {index}, {kind:?}");
+            let fault = PlannedFault::new(fault.at_ms * 1_000, fault.for_ms * 1_000, kind);
+            let plan = Plan::from(scenario.clone()).with_fault(fault);
+
+            let verdict = World::Node.run_plan(&plan, false);
+            assert_eq!(verdict.violation, None, "{case}");
+            assert!(Guarantee::SlowMinority.checks(&verdict.tally) > 0, "{case}");
+        }
+    }
 }

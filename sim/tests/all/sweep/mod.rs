@@ -10,25 +10,18 @@ use sim::{
     runner::nodes::run,
 };
 
-fn assert_sweep_passes_with_coverage(level: Option<Level>) {
-    let fixed = Fixed { level, ..Fixed::default() };
-    let options = Sweep { from: 0, seeds: 400, jobs: 2, stop_at_first: false, logs: None };
-    let report =
-        sweep(&options, |seed, _| run(&generate::scenario(seed, &fixed), false), |_| {}).unwrap();
-    assert_eq!(report.seeds, 400);
-    assert!(report.failed.is_empty(), "{:?}", report.failed);
-    assert_eq!(report.tally.missing(&gates(level)), Vec::<String>::new());
-}
-
-#[test]
-fn sweep_passes_and_meets_coverage_assertions() {
-    assert_sweep_passes_with_coverage(None);
-}
-
+/// The first part of the mix does the same with a mix of levels.
 #[test]
 fn sweep_at_each_level_meets_its_coverage_assertions() {
     for level in Level::EVERY {
-        assert_sweep_passes_with_coverage(Some(level));
+        let fixed = Fixed { level: Some(level), ..Fixed::default() };
+        let options = Sweep { from: 0, seeds: 400, jobs: 2, stop_at_first: false, logs: None };
+        let run_seed = |seed, _| run(&generate::scenario(seed, &fixed), false);
+        let report = sweep(&options, run_seed, |_| {}).unwrap();
+
+        assert_eq!(report.seeds, 400);
+        assert!(report.failed.is_empty(), "{:?}", report.failed);
+        assert_eq!(report.tally.missing(&gates(Some(level))), Vec::<String>::new());
     }
 }
 
