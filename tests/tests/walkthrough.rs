@@ -1,16 +1,15 @@
-//! Runs every command that the manual shows, either as written or scaled down.
+//! Runs the commands that the manual shows, either as written or scaled down. [`NOT_RUN`] lists the exceptions.
 //!
-//! `cargo test -p tests --test walkthrough -- --nocapture` prints each command, and how and why it was changed.
+//! `cargo test --test walkthrough -- --nocapture` prints each command, and how and why it was changed.
 //! Commands that need a program that is not installed are reported as SKIPPED.
 
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::TcpListener,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::OnceLock,
     thread,
     time::{Duration, Instant},
 };
@@ -46,8 +45,6 @@ enum Expect {
     Prints(&'static str),
     /// Prints this text, and keeps running in the background until the scene ends.
     Background(&'static str),
-    /// Is not run. `changed` gives the reason.
-    Skip,
 }
 
 const fn entry(
@@ -70,7 +67,6 @@ const DEVELOPMENT: &[Entry] = &[
         Expect::Background("Ctrl-C stops the cluster"),
         PORTS,
     ),
-    entry("orrery dev --nodes 3", &[], Expect::Skip, "same as the command above"),
     entry(
         "target/release/orrery put greeting hello",
         &["orrery put greeting hello --connect {n1}"],
@@ -239,7 +235,6 @@ const ZONES: &[Entry] = &[
         Expect::Exits(0),
         PORTS,
     ),
-    entry("orrery limits", &[], Expect::Skip, "only the name of a command"),
     entry(
         "orrery limits --max-key 250 --max-value 64KiB",
         &["orrery limits --max-key 250 --max-value 64KiB --connect {n1}"],
@@ -365,28 +360,13 @@ const CONFIGURED: &[Entry] = &[
 
 /// Installation and packaging.
 const INSTALLATION: &[Entry] = &[
-    entry("cargo install --locked --path kv", &[], Expect::Skip, "it installs a release build"),
-    entry("cargo install cargo-deb --locked", &[], Expect::Skip, "it installs a program"),
-    entry(
-        "cargo test --test operations packaging::",
-        &[],
-        Expect::Skip,
-        "it is in a step of cargo verify",
-    ),
     entry("orrery completions bash", &["orrery completions bash"], Expect::Exits(0), ""),
-    entry(
-        "orrery completions bash > ~/.local/share/bash-completion/completions/orrery",
-        &[],
-        Expect::Skip,
-        "same as the command above",
-    ),
     entry(
         "orrery man DIR",
         &["orrery man {dir}/man1"],
         Expect::Outputs(""),
         "a temporary directory",
     ),
-    entry("orrery man ~/.local/share/man/man1", &[], Expect::Skip, "same as the command above"),
     entry(
         "orrery certs \"orrery.orrery.svc,$(seq -s, -f 'orrery-%g.orrery-peers.orrery.svc' 0 19),127.0.0.1\"",
         &["orrery certs orrery.orrery.svc,orrery-0.orrery-peers.orrery.svc,127.0.0.1 --dir {dir}"],
@@ -402,67 +382,17 @@ const STANDALONE: &[Entry] = &[
         Expect::Prints("Ctrl-C stops the cluster"),
         "one node, on another port",
     ),
-    entry("cargo verify --list", &["cargo verify --list"], Expect::Exits(0), ""),
     entry(
-        "cargo verify --long",
-        &["cargo verify --long --list"],
+        "cargo verify --list",
+        &["program verify --list"],
         Expect::Exits(0),
-        "only lists the steps",
+        "reuses the test build",
     ),
-    entry(
-        "cargo verify --all",
-        &["cargo verify --all --list"],
-        Expect::Exits(0),
-        "only lists the steps",
-    ),
-    entry("orrery dev", &[], Expect::Skip, "only the name of a command"),
-    entry("orrery backup", &[], Expect::Skip, "only the name of a command"),
-    entry("orrery restore", &[], Expect::Skip, "only the name of a command"),
-    entry("orrery import", &[], Expect::Skip, "only the name of a command"),
-    entry("orrery export", &[], Expect::Skip, "only the name of a command"),
-    entry("cargo test", &[], Expect::Skip, "this test is part of it"),
-    entry("cargo verify --only unit", &[], Expect::Skip, "it is a step of cargo verify"),
-    entry("cargo verify --only processes", &[], Expect::Skip, "this test is part of it"),
     entry(
         "orrery ring plan --nodes 1..100 --replication 3 --svg plan.svg",
         &["orrery ring plan --nodes 1..20 --replication 3 --svg {dir}/plan.svg"],
         Expect::Exits(0),
         "20 nodes, and a temporary directory",
-    ),
-    entry(
-        "cargo verify",
-        &["cargo verify --list"],
-        Expect::Exits(0),
-        "only lists the steps: these tests are one of its steps, and the others would take an hour",
-    ),
-    entry(
-        "cargo verify --only simulation",
-        &["cargo verify --only format"],
-        Expect::Exits(0),
-        "the shortest step: that one is run by cargo verify itself",
-    ),
-    entry(
-        "cargo verify --only model",
-        &["cargo verify --only format"],
-        Expect::Exits(0),
-        "the shortest step: that one is run by cargo verify itself",
-    ),
-    entry("cargo install cargo-fuzz --locked", &[], Expect::Skip, "it installs a program"),
-    entry("cargo verify --fuzz cluster", &[], Expect::Skip, "it needs cargo-fuzz"),
-    entry("cargo verify --fuzz cluster --seconds 600", &[], Expect::Skip, "it needs cargo-fuzz"),
-    entry("cargo fuzz init --target counter", &[], Expect::Skip, "it needs cargo-fuzz"),
-    entry(
-        "cargo fuzz run --sanitizer none --no-trace-compares counter -- -entropic=0 -len_control=0 -max_len=264 -max_total_time=60",
-        &[],
-        Expect::Skip,
-        "it needs cargo-fuzz; the tutorial's tests run its body",
-    ),
-    entry("cargo fuzz list", &[], Expect::Skip, "it needs cargo-fuzz"),
-    entry(
-        "cargo fuzz run --sanitizer none resp",
-        &[],
-        Expect::Skip,
-        "it needs cargo-fuzz, and never exits; the corpus tests run its body",
     ),
 ];
 
@@ -500,45 +430,47 @@ const DATA: &[Entry] = &[
     ),
 ];
 
-const HARNESS: &[Entry] = &[
-    entry("cargo new --lib counter", &[], Expect::Skip, "it creates the reader's package"),
-    entry("cargo test counter", &[], Expect::Skip, "raft-example tests the tutorial's code"),
-    entry("cargo async", &[], Expect::Skip, "it is a step of cargo verify --all"),
+/// The examples, and the soak tests.
+const PROGRAMS: &[Entry] = &[
     entry(
-        "cargo async-bench",
-        &[],
-        Expect::Skip,
-        "its optimized build takes minutes; clippy checks it",
-    ),
-    entry("cargo test -p raft-example", &[], Expect::Skip, "it is in a step of cargo verify"),
-    entry(
-        "cargo run -p harness --example checker_speed",
-        &["cargo run --example checker_speed -- --operations 2000"],
+        "cargo run -p kv --example client",
+        &["example client"],
         Expect::Exits(0),
-        "fewer operations, and reuses the test build",
+        "reuses the test build",
     ),
     entry(
-        "cargo test -p harness",
-        &["cargo check -p harness --tests --examples"],
+        "cargo run -p kv --example embedded",
+        &["example embedded"],
         Expect::Exits(0),
-        "only checks that it compiles alone: its tests are in a step of cargo verify",
-    ),
-    entry(
-        "cargo doc -p harness",
-        &["cargo check -p harness --tests --examples"],
-        Expect::Exits(0),
-        "only checks that it compiles alone: its docs are built in a step of cargo verify",
+        "reuses the test build",
     ),
     entry(
         "cargo run -p harness --example register",
-        &["cargo run --example register"],
+        &["example register"],
         Expect::Exits(1),
         "reuses the test build",
+    ),
+    entry(
+        "cargo run --release -p tests --bin kills",
+        &["kills --rounds 2"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
+    entry(
+        "cargo run --release -p tests --bin rolling -- --data --nodes 5",
+        &["rolling --data --nodes 5 --rounds 2 --records 1000"],
+        Expect::Exits(0),
+        DEBUG,
+    ),
+    entry(
+        "cargo run --release -p tests --bin clocks",
+        &["clocks --ahead 2000 --keys 100 --writes 200"],
+        Expect::Exits(0),
+        DEBUG,
     ),
 ];
 
 const SIMULATIONS: &[Entry] = &[
-    entry("cargo sim", &["cargo sim --help"], Expect::Exits(0), "the step `mix` of verify runs it"),
     entry("cargo sim --seeds 400", &["cargo sim --seeds 20"], Expect::Exits(0), FEWER),
     entry(
         "cargo sim --seeds 5000 --nodes 5 --replication 3",
@@ -594,9 +526,6 @@ const SIMULATIONS: &[Entry] = &[
         Expect::Exits(0),
         FEWER,
     ),
-    entry("cargo sim bugs --quick", &[], Expect::Skip, "it is a step of cargo verify"),
-    entry("cargo sim-long", &[], Expect::Skip, "only the name of a command"),
-    entry("cargo sim-long --mix 100 --fresh", &[], Expect::Skip, "it needs a build of its own"),
     entry(
         "cargo sim --seeds 5000 --fresh",
         &["cargo sim --seeds 20 --fresh"],
@@ -645,56 +574,6 @@ const SIMULATIONS: &[Entry] = &[
     ),
     entry("cargo sim shrink --seed 7", &["cargo sim shrink --seed 7"], Expect::Exits(0), ""),
     entry(
-        "cargo sim bugs",
-        &["cargo sim bugs --help"],
-        Expect::Exits(0),
-        "help only: it searches for every bug, and rewrites the report",
-    ),
-    entry(
-        "cargo sim bugs --only 30,62",
-        &["cargo sim bugs --only 30,6200"],
-        Expect::Exits(2),
-        "an unknown bug: a search rewrites the report",
-    ),
-    entry(
-        "cargo sim bugs --with canary -- --seeds 20",
-        &["cargo sim bugs --with canary -- --seeds 20 --json"],
-        Expect::Exits(1),
-        "JSON, so that nothing is shrunk",
-    ),
-    entry(
-        "cargo sim bugs --dir blind",
-        &["cargo sim bugs --dir sim/bugs --only canary"],
-        Expect::Exits(0),
-        "the planted bugs, which need no other build",
-    ),
-    entry(
-        "cargo run --release -p mutants",
-        &["program mutants --help"],
-        Expect::Exits(0),
-        "help only: each mutant takes seconds, and there are a thousand",
-    ),
-    entry(
-        "cargo verify --coverage",
-        &["cargo verify --help"],
-        Expect::Exits(0),
-        "help only: it rebuilds and reruns all tests",
-    ),
-    entry(
-        "cargo verify --coverage --mix",
-        &["cargo verify --help"],
-        Expect::Exits(0),
-        "help only: it rebuilds the simulation",
-    ),
-    entry("cargo sim bench", &["cargo sim bench"], Expect::Exits(0), ""),
-    entry(
-        "cargo sim cost",
-        &["cargo sim cost --help"],
-        Expect::Exits(0),
-        "help only: clusters of up to 100 nodes take minutes",
-    ),
-    entry("cargo model", &["cargo model session"], Expect::Exits(0), "the smallest of the models"),
-    entry(
         "cargo model quorum --write paths",
         &["cargo model session --write {dir}/paths"],
         Expect::Exits(0),
@@ -718,17 +597,21 @@ const SIMULATIONS: &[Entry] = &[
         Expect::Prints("serving quorum at"),
         "another port",
     ),
+];
+
+/// The commands that build the tree with the planted bugs.
+const PLANTED_BUGS: &[Entry] = &[
     entry(
-        "cargo loom client_memory",
-        &["cargo loom client_memory"],
-        Expect::Exits(0),
-        "as documented",
+        "cargo sim bugs --with canary -- --seeds 20",
+        &["cargo sim bugs --with canary -- --seeds 20 --json"],
+        Expect::Exits(1),
+        "JSON, so that nothing is shrunk",
     ),
     entry(
-        "cargo loom",
-        &["cargo loom --list"],
+        "cargo sim bugs --dir blind",
+        &["cargo sim bugs --dir sim/bugs --only canary"],
         Expect::Exits(0),
-        "list only: exploring all interleavings takes minutes, and is a step of cargo verify",
+        "the planted bugs, which need no other build",
     ),
 ];
 
@@ -736,29 +619,12 @@ const DEBUG: &str = "scaled down, and reuses the test build";
 
 const BENCHMARKS: &[Entry] = &[
     entry(
-        "cargo build --release -p kv",
-        &["cargo check -p kv"],
+        "cargo run -p harness --example checker_speed",
+        &["example checker_speed --operations 2000"],
         Expect::Exits(0),
-        "only checks that it compiles alone: a release build takes minutes",
+        "fewer operations, and reuses the test build",
     ),
-    entry(
-        "cargo run --release -p tests --bin kills",
-        &["kills --rounds 2"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p tests --bin rolling -- --data --nodes 5",
-        &["rolling --data --nodes 5 --rounds 2 --records 1000"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p tests --bin clocks",
-        &["clocks --ahead 2000 --keys 100 --writes 200"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
+    entry("cargo sim bench", &["cargo sim bench"], Expect::Exits(0), ""),
     entry(
         "cargo run --release -p kv --example bench",
         &["example bench --quick --out {dir}"],
@@ -887,18 +753,49 @@ const BENCHMARKS: &[Entry] = &[
         Expect::Exits(0),
         DEBUG,
     ),
-    entry(
-        "cargo run -p kv --example client",
-        &["example client"],
-        Expect::Exits(0),
-        "reuses the test build",
-    ),
-    entry(
-        "cargo run -p kv --example embedded",
-        &["example embedded"],
-        Expect::Exits(0),
-        "reuses the test build",
-    ),
+];
+
+/// The documented commands that have no entry.
+const NOT_RUN: &[&str] = &[
+    // They differ from an entry only in a path.
+    "orrery dev --nodes 3",
+    "orrery completions bash > ~/.local/share/bash-completion/completions/orrery",
+    "orrery man ~/.local/share/man/man1",
+    // `cargo verify` runs them, or is run by them.
+    "cargo async",
+    "cargo doc -p harness",
+    "cargo loom client_memory",
+    "cargo nextest run",
+    "cargo sim bugs --quick",
+    "cargo test --test operations packaging::",
+    "cargo test -p harness",
+    "cargo test -p raft-example",
+    "cargo verify --all",
+    "cargo verify --long",
+    "cargo verify --only model",
+    "cargo verify --only processes",
+    "cargo verify --only simulation",
+    "cargo verify --only unit",
+    // They take minutes, or need a build of their own.
+    "cargo async-bench",
+    "cargo build --release -p kv",
+    "cargo run --release -p mutants",
+    "cargo sim bugs --only 30,62",
+    "cargo sim cost",
+    "cargo sim-long --mix 100 --fresh",
+    "cargo verify --coverage --mix",
+    // They install a program, or need cargo-fuzz.
+    "cargo fuzz list",
+    "cargo fuzz run --sanitizer none resp",
+    "cargo install --locked --path kv",
+    "cargo install cargo-deb --locked",
+    "cargo install cargo-fuzz --locked",
+    "cargo verify --fuzz cluster --seconds 600",
+    // They run in the reader's package. The tutorials' tests cover its code.
+    "cargo fuzz init --target counter",
+    "cargo fuzz run --sanitizer none --no-trace-compares counter -- -entropic=0 -len_control=0 -max_len=264 -max_total_time=60",
+    "cargo new --lib counter",
+    "cargo test counter",
 ];
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -918,12 +815,21 @@ const NEED_REDIS: [&str; 9] = [
 
 #[test]
 fn entries_match_the_documented_commands() {
-    let entries: BTreeSet<String> = all().map(|entry| entry.documented.to_string()).collect();
+    let known: BTreeSet<&str> =
+        all().map(|entry| entry.documented).chain(NOT_RUN.iter().copied()).collect();
     let shown = commands();
-    let missing: Vec<_> = shown.difference(&entries).collect();
-    let stale: Vec<_> = entries.difference(&shown).collect();
+
+    // The beginning of a known command, such as `orrery backup`, only names it.
+    let is_known = |command: &str| {
+        let name = format!("{command} ");
+        known.iter().any(|known| *known == command || known.starts_with(&name))
+    };
+    let missing: Vec<_> = shown.iter().filter(|command| !is_known(command)).collect();
     assert!(missing.is_empty(), "documented commands without an entry: {missing:#?}");
+
+    let stale: Vec<_> = known.iter().filter(|known| !shown.contains(**known)).collect();
     assert!(stale.is_empty(), "entries for commands that are no longer documented: {stale:#?}");
+
     for entry in all() {
         let is_same = entry.runs == [entry.documented];
         assert!(
@@ -945,8 +851,9 @@ fn all() -> impl Iterator<Item = &'static Entry> {
         INSTALLATION,
         STANDALONE,
         DATA,
-        HARNESS,
+        PROGRAMS,
         SIMULATIONS,
+        PLANTED_BUGS,
         BENCHMARKS,
     ]
     .into_iter()
@@ -1006,17 +913,26 @@ fn documented_standalone_commands_work() {
 }
 
 #[test]
-fn engine_harness_commands_work() {
-    Scene::new(1).play(HARNESS);
+#[ignore = "runs soak tests; run by `cargo verify --all`"]
+fn engine_examples_and_soak_tests_work() {
+    Scene::new(1).play(PROGRAMS);
 }
 
 #[test]
-fn engine_simulation_model_and_loom_commands_work() {
+#[ignore = "builds the engines; run by `cargo verify --all`"]
+fn engine_simulation_and_model_commands_work() {
     Scene::new(1).play(SIMULATIONS);
 }
 
 #[test]
-fn engine_benchmark_commands_work() {
+#[ignore = "builds the tree with the bugs; run by `cargo verify --long`"]
+fn planted_bug_commands_work() {
+    Scene::new(1).play(PLANTED_BUGS);
+}
+
+#[test]
+#[ignore = "runs benchmarks; run by `cargo verify --long`"]
+fn benchmark_commands_work() {
     Scene::new(4).play(BENCHMARKS);
 }
 
@@ -1076,10 +992,6 @@ impl Scene {
     fn play(mut self, entries: &[Entry]) {
         for Entry { documented, runs, expect, changed } in entries {
             let changed = if changed.is_empty() { "" } else { &format!("  ({changed})") };
-            if let Expect::Skip = expect {
-                println!("not run: {documented}{changed}");
-                continue;
-            }
             if let Some(program) = missing_program(documented) {
                 // Write to stderr directly, because the test runner captures the output of passing tests.
                 let message =
@@ -1167,7 +1079,6 @@ impl Scene {
             }
             Expect::Prints(text) => drop(start(words, text)),
             Expect::Background(text) => self.background.push(start(words, text)),
-            Expect::Skip => unreachable!("skipped entries are not run"),
         }
     }
 }
@@ -1196,27 +1107,25 @@ fn redis_cli_has_tls() -> bool {
     })
 }
 
-/// Returns the path of a workspace example or binary, all of which are built together. `cargo run` would rebuild the
-/// dependencies, because a single package enables fewer features.
-fn built(name: &str) -> &'static Path {
-    static BUILT: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
-    let built = BUILT.get_or_init(|| {
-        let built = cargo()
-            // In the package's directory, cargo would build only that package.
-            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
-            .args(["build", "--quiet", "--bins", "--examples", "--message-format=json"])
-            .stdin(Stdio::null())
-            .stderr(Stdio::inherit())
-            .output()
-            .unwrap();
-        let program = |line: &str| {
-            let message: serde_json::Value = serde_json::from_str(line).ok()?;
-            let path = PathBuf::from(message["executable"].as_str()?);
-            Some((message["target"]["name"].as_str()?.to_string(), path))
-        };
-        String::from_utf8_lossy(&built.stdout).lines().filter_map(program).collect()
+/// Builds a target with `--example` or `--bin`, and returns its path. `cargo run -p` would rebuild the dependencies,
+/// because a single package enables fewer features.
+fn built(kind: &str, name: &str) -> PathBuf {
+    let output = cargo()
+        // In the package's directory, cargo would build only that package.
+        .current_dir(tests::documents::root())
+        // Naming an example gives the dependencies their test features.
+        .args(["build", kind, name, "--example", "client", "--message-format=json"])
+        .stdin(Stdio::null())
+        .stderr(Stdio::inherit())
+        .output()
+        .unwrap();
+    let messages = String::from_utf8_lossy(&output.stdout);
+    let executable = messages.lines().find_map(|line| {
+        let message: serde_json::Value = serde_json::from_str(line).ok()?;
+        let path = PathBuf::from(message["executable"].as_str()?);
+        (message["target"]["name"] == name).then_some(path)
     });
-    built.get(name).unwrap_or_else(|| panic!("cargo built no executable named {name}"))
+    executable.unwrap_or_else(|| panic!("cargo built no executable named {name}"))
 }
 
 /// Builds a command that runs in the workspace root.
@@ -1226,7 +1135,8 @@ fn command(words: &[String]) -> Command {
         "kills" => (Command::new(env!("CARGO_BIN_EXE_kills")), 1),
         "rolling" => (Command::new(env!("CARGO_BIN_EXE_rolling")), 1),
         "clocks" => (Command::new(env!("CARGO_BIN_EXE_clocks")), 1),
-        "example" | "program" => (Command::new(built(&words[1])), 2),
+        "example" => (Command::new(built("--example", &words[1])), 2),
+        "program" => (Command::new(built("--bin", &words[1])), 2),
         "cargo" => (cargo(), 1),
         other => (Command::new(other), 1),
     };

@@ -1,9 +1,7 @@
-//! Line coverage of the store: reruns its tests and simulations with instrumented builds.
+//! `cargo verify --coverage`: line coverage of the store, measured by cargo-llvm-cov.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write as _,
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -11,323 +9,156 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 
 use crate::{
-    cargo::{MADSIM, OVERRIDES},
+    cargo::cargo,
     output::{log, print},
+    workspace::OVERRIDES,
 };
 
-/// The source directory that is measured.
-const SOURCES: &str = "kv/src/";
-/// Test code, which is excluded: files with these path fragments, and everything from `TESTS_BEGIN` on in the others.
-const FOR_TESTS: [&str; 2] = ["/tests/", "/tests.rs"];
-const TESTS_BEGIN: &str = "#[cfg(test)]\nmod tests {";
-/// The reasons why some files have uncovered lines.
-const REASONS: &str = include_str!("../uncovered.txt");
+const TOOL_VERSION: &str = "0.8.5";
+/// The directory of the instrumented builds and of the HTML report.
+const TARGET: &str = "target/coverage";
+const PAGE: &str = "docs/reports/coverage.md";
+/// Selects the files that are not the store's, and its tests.
+const IGNORED: &str = "--ignore-filename-regex=/(sim|model|tests|examples)/|/tests\\.rs$";
 
-/// A test suite or simulation that exercises the store.
-struct Engine {
-    name: &'static str,
-    /// The cargo arguments that build it, and those that run it.
-    build: &'static [&'static str],
-    run: &'static [&'static str],
-    is_simulated: bool,
-}
+/// The protocol code, of which the mix must reach `MIN_PERCENT`.
+const PROTOCOL: [&str; 3] = ["kv/src/core/", "kv/src/node/", "kv/src/journal/"];
+const MIN_PERCENT: f64 = 95.0;
 
-const ENGINES: [Engine; 5] = [
-    Engine {
-        name: "unit tests",
-        build: &["test", "--no-run", "-p", "kv", "--lib"],
-        run: &["test", "-p", "kv", "--lib"],
-        is_simulated: false,
-    },
-    Engine {
-        name: "real processes",
-        build: &["test", "--no-run", "-p", "tests"],
-        // Skip the tests that build and run other programs, which add no coverage.
-        run: &["test", "--no-fail-fast", "-p", "tests", "--", "--skip", "engine_"],
-        is_simulated: false,
-    },
-    Engine {
-        name: "simulation",
-        build: &["build", "-p", "sim", "--bin", "sim"],
-        run: &["run", "-p", "sim", "--bin", "sim", "--", "--seeds", "1000"],
-        is_simulated: true,
-    },
-    Engine {
-        name: "a story of the simulation",
-        build: &["build", "-p", "sim", "--bin", "sim"],
-        run: &["run", "-p", "sim", "--bin", "sim", "--", "replay", "--seed", "1"],
-        is_simulated: true,
-    },
-    Engine {
-        name: "simulation of whole servers",
-        build: &["build", "-p", "sim", "--bin", "sim"],
-        run: &["run", "-p", "sim", "--bin", "sim", "--", "--world", "full", "--seeds", "400"],
-        is_simulated: true,
-    },
-];
-
-/// Whether each line ran, by file and line number.
-pub type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
-
-/// Runs all engines, and writes the coverage report.
+/// Runs the tests and the simulations, and writes the report.
 ///
 /// # Errors
 ///
-/// A build fails, or the LLVM tools cannot be installed.
-pub fn run(root: &Path) -> Result<()> {
-    let root = &root.canonicalize().context("the workspace")?;
-    let target = fresh_target(root)?;
-    let tools = tools()?;
-    let instrumented = InstrumentedBuild { root, target: &target, wrapper: wrapper(&target)? };
-    let orrery =
-        instrumented.programs(&["build", "-p", "kv", "--bin", "orrery"], false, "build")?;
-    let orrery = orrery.first().context("cargo reported no executable")?.clone();
-    let (mut all, mut objects) = (Lines::new(), BTreeSet::from([orrery.clone()]));
-    let mut rows = Vec::new();
-    for (at, engine) in ENGINES.iter().enumerate() {
-        log(&format!("{}: compiling", engine.name));
-        objects.extend(instrumented.programs(engine.build, engine.is_simulated, "build")?);
-        log(&format!("{}: running", engine.name));
-        let name = format!("engine{at}");
-        let mut command = instrumented.cargo(engine.run, engine.is_simulated, &name);
-        let status = command.env("ORRERY_BIN", &orrery).stdout(Stdio::null()).status()?;
-        if !status.success() {
-            log(&format!("{}: failed; its coverage is still counted", engine.name));
-        }
-        let lines = instrumented.parse(&instrumented.export(&tools, &name, &objects)?, "DA:")?;
-        rows.push((engine.name, count(&lines)));
-        for (file, lines) in lines {
-            let of_file = all.entry(file).or_default();
-            for (line, ran) in lines {
-                *of_file.entry(line).or_default() |= ran;
-            }
-        }
+/// The tools cannot be installed, or a build fails.
+pub fn of_all(root: &Path) -> Result<()> {
+    let tool = Tool::prepare(root)?;
+    succeed(&mut tool.command("run --no-report --bin orrery -- --version", ""))?;
+
+    let mut tests = tool.command("--no-report --no-fail-fast -- --skip engine_", "");
+    measure(tests.env("ORRERY_BIN", tool.root.join(TARGET).join("debug/orrery")))?;
+    for args in ["--seeds 1000", "replay --seed 1", "--world full --seeds 400"] {
+        measure(&mut tool.simulation("dev", args))?;
     }
-    let page = page(&all, &rows);
-    fs::write(root.join("docs/reports/coverage.md"), &page).context("docs/reports/coverage.md")?;
+
+    let table = tool.report("--show-missing-lines")?;
+    let page = format!(
+        "# Coverage\n\nThe lines of the store that its tests and simulations execute. `cargo verify --coverage` generates \
+         this page.\n\n```text\n{table}```\n"
+    );
+    fs::write(tool.root.join(PAGE), &page).context(PAGE)?;
     print(&page);
     Ok(())
 }
 
-/// Runs the default mix. Returns whether each line ran, and whether each line's branches all went both ways.
-pub fn of_mix(root: &Path) -> Result<(Lines, Lines)> {
-    let (tools, target) = (tools()?, fresh_target(root)?);
-    let instrumented = InstrumentedBuild { root, target: &target, wrapper: wrapper(&target)? };
-    let programs = instrumented.programs(&["build", "-p", "sim", "--bin", "sim"], true, "build")?;
+/// Runs the default mix of `cargo sim`, and returns whether it reaches enough of the protocol code.
+///
+/// # Errors
+///
+/// As for [`of_all`].
+pub fn of_mix(root: &Path) -> Result<bool> {
+    let tool = Tool::prepare(root)?;
     // One job, because threads would contend for the counters, and lose counts.
-    let mut sweep =
-        instrumented.cargo(&["run", "-p", "sim", "--bin", "sim", "--", "--jobs", "1"], true, "mix");
-    if !sweep.stdout(Stdio::null()).status()?.success() {
-        log("the mix failed; its coverage is still counted");
+    measure(&mut tool.simulation("bench", "--jobs 1"))?;
+    let lcov = tool.report("--profile bench --lcov")?;
+    tool.report(&format!("--profile bench --html --output-dir {TARGET}"))?;
+
+    print("| Directory | Lines that ran |\n| --- | --- |");
+    for directory in PROTOCOL {
+        print_row(directory, &lines(&lcov, &[directory]));
     }
-    let exported = instrumented.export(&tools, "mix", &programs.into_iter().collect())?;
-    Ok((instrumented.parse(&exported, "DA:")?, instrumented.parse(&exported, "BRDA:")?))
+    let percent = print_row("all three", &lines(&lcov, &PROTOCOL));
+    print(&format!("\nThe target is {MIN_PERCENT}%. {TARGET}/html shows what did not run."));
+    Ok(percent >= MIN_PERCENT)
 }
 
-/// Returns the directory of the instrumented builds, without the profiles of an earlier run.
-fn fresh_target(root: &Path) -> Result<PathBuf> {
-    let target = root.join("target/coverage");
-    let profiles = target.join("profiles");
-    let _ = fs::remove_dir_all(&profiles);
-    fs::create_dir_all(&profiles).with_context(|| profiles.display().to_string())?;
-    Ok(target)
-}
-
-/// Returns the directory of the LLVM tools: that in LLVM_TOOLS, or else the toolchain's, which are installed if needed.
-fn tools() -> Result<PathBuf> {
-    if let Some(directory) = std::env::var_os("LLVM_TOOLS") {
-        return Ok(directory.into());
-    }
-    let rustc_print = |item: &str| -> Result<String> {
-        let out = Command::new("rustc").args(["--print", item]).output().context("rustc")?;
-        Ok(String::from_utf8_lossy(&out.stdout).trim().to_string())
-    };
-    let host = rustc_print("host-tuple")?;
-    let directory = Path::new(&rustc_print("sysroot")?).join("lib/rustlib").join(host).join("bin");
-    if !directory.join("llvm-cov").exists() {
-        let added = Command::new("rustup").args(["component", "add", "llvm-tools"]).status();
-        let is_added = added.is_ok_and(|status| status.success());
-        ensure!(
-            is_added,
-            "llvm-cov is missing: run `rustup component add llvm-tools`, or set LLVM_TOOLS to a directory with the tools of rustc's LLVM version"
-        );
-    }
-    Ok(directory)
-}
-
-/// Writes a rustc wrapper that instruments only the store and what links it, and returns its path. A generic function is counted
-/// only if the crate that instantiates it is instrumented.
-fn wrapper(target: &Path) -> Result<PathBuf> {
-    let path = target.join("rustc");
-    // Memory-map the counters, so that they survive a killed process. Stable Rust counts branches only in bootstrap mode.
-    let flags =
-        "-Cinstrument-coverage -Cllvm-args=-runtime-counter-relocation -Zcoverage-options=branch";
-    let script = format!(
-        "#!/bin/sh\ncase $* in *'--crate-name kv '*|*'--crate-name sim '*|*'--crate-name model '*) ;; *'--crate-type lib'*) exec \"$@\" ;; esac\nRUSTC_BOOTSTRAP=1 exec \"$@\" {flags}\n"
-    );
-    fs::write(&path, script)?;
-    let status = Command::new("chmod").arg("+x").arg(&path).status().context("chmod")?;
-    ensure!(status.success(), "failed to make {} executable", path.display());
-    Ok(path)
-}
-
-struct InstrumentedBuild<'a> {
-    root: &'a Path,
-    target: &'a Path,
-    wrapper: PathBuf,
-}
-
-impl InstrumentedBuild<'_> {
-    fn cargo(&self, args: &[&str], is_simulated: bool, profile: &str) -> Command {
-        let mut command = crate::cargo::cargo();
-        command.current_dir(self.root).stdin(Stdio::null()).arg(args[0]);
-        if is_simulated {
-            command.args(["--config", MADSIM, "--profile", "bench"]);
+/// Returns whether each line in these directories ran, from the records `SF:file` and `DA:line,count`.
+fn lines(lcov: &str, directories: &[&str]) -> Vec<bool> {
+    let mut lines = Vec::new();
+    let mut is_selected = false;
+    for record in lcov.lines() {
+        if let Some(file) = record.strip_prefix("SF:") {
+            is_selected = directories.iter().any(|directory| file.contains(directory));
+        } else if is_selected && record.starts_with("DA:") {
+            lines.push(!record.ends_with(",0"));
         }
+    }
+    lines
+}
+
+/// Prints the percentage of lines that ran, and returns it.
+fn print_row(name: &str, lines: &[bool]) -> f64 {
+    let ran = lines.iter().filter(|has_run| **has_run).count();
+    let percent = 100.0 * ran as f64 / lines.len().max(1) as f64;
+    print(&format!("| {name} | {percent:.1}% of {} |", lines.len()));
+    percent
+}
+
+/// cargo-llvm-cov in a workspace.
+struct Tool {
+    root: PathBuf,
+}
+
+impl Tool {
+    /// Installs the tool under `target` if cargo lacks it, and drops the counts of an earlier run.
+    fn prepare(root: &Path) -> Result<Self> {
+        let tool = Self { root: root.canonicalize().context("the workspace")? };
+        if !tool.command("--version", "").output().is_ok_and(|it| it.status.success()) {
+            log("installing cargo-llvm-cov in target/tools");
+            let mut install = cargo();
+            install.args(["install", "cargo-llvm-cov", "--locked", "--version", TOOL_VERSION]);
+            succeed(install.arg("--root").arg(tool.root.join("target/tools")))
+                .context("SKIPPED: coverage needs `cargo install cargo-llvm-cov --locked`")?;
+        }
+        succeed(&mut tool.command("clean --workspace", ""))?;
+        Ok(tool)
+    }
+
+    fn command(&self, args: &str, rustflags: &str) -> Command {
+        let mut command = cargo();
+        command.arg("llvm-cov").args(args.split(' ')).current_dir(&self.root).stdin(Stdio::null());
+        command.env("CARGO_LLVM_COV_TARGET_DIR", self.root.join(TARGET));
+
+        let path = env::var_os("PATH").unwrap_or_default();
+        let path = env::split_paths(&path).chain([self.root.join("target/tools/bin")]);
+        command.env("PATH", env::join_paths(path).unwrap_or_default());
+        if let Some(directory) = env::var_os("LLVM_TOOLS").map(PathBuf::from) {
+            command.env("LLVM_COV", directory.join("llvm-cov"));
+            command.env("LLVM_PROFDATA", directory.join("llvm-profdata"));
+        }
+        // Without them it adds rustup's llvm-tools, and must not prompt.
+        command.env("CARGO_LLVM_COV_SETUP", "yes");
+
+        // The counters are mapped to their file, so that they survive a killed process.
         for name in OVERRIDES {
             command.env_remove(name);
         }
-        let directory =
-            if is_simulated { self.target.join("sim") } else { self.target.to_path_buf() };
-        let profile = self.target.join("profiles").join(format!("{profile}-%m%c.profraw"));
-        command.args(&args[1..]).env("CARGO_TARGET_DIR", directory);
-        command.env("RUSTC_WORKSPACE_WRAPPER", &self.wrapper).env("LLVM_PROFILE_FILE", profile);
+        command.env("RUSTFLAGS", format!("-Cllvm-args=-runtime-counter-relocation {rustflags}"));
+        command.env("LLVM_PROFILE_FILE_NAME", "%m%c.profraw");
         command
     }
 
-    /// Runs a build, and returns the paths of its executables.
-    fn programs(&self, args: &[&str], is_simulated: bool, profile: &str) -> Result<Vec<PathBuf>> {
-        let args = [args, &["--message-format=json"]].concat();
-        let built = self.cargo(&args, is_simulated, profile).stderr(Stdio::inherit()).output()?;
-        ensure!(built.status.success(), "cargo {} failed", args.join(" "));
-        let messages = String::from_utf8_lossy(&built.stdout);
-        let program = |line: &str| {
-            let messages: serde_json::Value = serde_json::from_str(line).ok()?;
-            messages["executable"].as_str().map(PathBuf::from)
-        };
-        Ok(messages.lines().filter_map(program).collect())
+    fn simulation(&self, profile: &str, args: &str) -> Command {
+        let args = format!("run --no-report --profile {profile} -p sim --bin sim -- {args}");
+        self.command(&args, "--cfg madsim")
     }
 
-    /// Returns the coverage of an engine, in the LCOV format.
-    fn export(&self, tools: &Path, engine: &str, objects: &BTreeSet<PathBuf>) -> Result<String> {
-        let profiles = self.target.join("profiles");
-        let merged = profiles.join(format!("{engine}.profdata"));
-        let mut merge = Command::new(tools.join("llvm-profdata"));
-        merge.args(["merge", "-sparse", "-o"]).arg(&merged);
-        for entry in fs::read_dir(&profiles)? {
-            let path = entry?.path();
-            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            if name.starts_with(&format!("{engine}-")) {
-                merge.arg(path);
-            }
-        }
-        ensure!(merge.status().context("llvm-profdata")?.success(), "llvm-profdata failed");
-        let mut export = Command::new(tools.join("llvm-cov"));
-        export.args(["export", "--format=lcov", "--instr-profile"]).arg(&merged);
-        for object in objects {
-            export.arg("-object").arg(object);
-        }
-        let out = export.stderr(Stdio::null()).output().context("llvm-cov")?;
-        ensure!(out.status.success(), "llvm-cov failed");
-        Ok(String::from_utf8_lossy(&out.stdout).into())
-    }
-
-    /// Parses the LCOV records `SF:file` and those of one kind, `DA:line,count` or `BRDA:line,block,branch,count`. A line is
-    /// covered if all its records have a count.
-    fn parse(&self, exported: &str, kind: &str) -> Result<Lines> {
-        let mut lines = Lines::new();
-        let mut file = None;
-        for line in exported.lines() {
-            if let Some(path) = line.strip_prefix("SF:") {
-                file = None;
-                let Ok(name) = Path::new(path).strip_prefix(self.root) else { continue };
-                let name = name.display().to_string();
-                if name.starts_with(SOURCES) && !FOR_TESTS.iter().any(|part| name.contains(part)) {
-                    let text = fs::read_to_string(path).with_context(|| path.to_string())?;
-                    file = Some((name, before_tests(&text)));
-                }
-            } else if let (Some((name, end)), Some(counted)) = (&file, line.strip_prefix(kind))
-                && let Some((line, count)) = counted.split_once(',')
-            {
-                let line: usize = line.parse().context("invalid line number")?;
-                if line <= *end {
-                    *lines.entry(name.clone()).or_default().entry(line).or_insert(true) &=
-                        !matches!(count.rsplit(',').next(), Some("0" | "-"));
-                }
-            }
-        }
-        Ok(lines)
+    fn report(&self, args: &str) -> Result<String> {
+        succeed(self.command(&format!("report {args}"), "").arg(IGNORED))
     }
 }
 
-/// Returns the number of lines before a file's test module.
-fn before_tests(text: &str) -> usize {
-    text.find(TESTS_BEGIN).map_or(usize::MAX, |at| text[..at].lines().count())
+/// Runs an instrumented program, whose failure does not void its coverage.
+fn measure(command: &mut Command) -> Result<()> {
+    if !command.stdout(Stdio::null()).status().context("cannot run cargo")?.success() {
+        log("the run failed; its coverage is still counted");
+    }
+    Ok(())
 }
 
-/// Returns the number of lines that ran, and the total.
-pub fn count(lines: &Lines) -> (usize, usize) {
-    let all = lines.values().flat_map(BTreeMap::values);
-    (all.clone().filter(|ran| **ran).count(), all.count())
-}
-
-pub fn percent((ran, all): (usize, usize)) -> f64 {
-    100.0 * ran as f64 / all.max(1) as f64
-}
-
-fn page(all: &Lines, rows: &[(&str, (usize, usize))]) -> String {
-    let mut page = String::from(
-        "# Coverage\n\n\
-         The lines of the store that its tests and simulations execute, excluding test code. `cargo verify --coverage` generates this\n\
-         page. A line that ran was not necessarily checked; [mutants](mutants.md) measure that.\n\n\
-         | engine | lines of kv/src that ran |\n| --- | --- |\n",
-    );
-    for (name, counted) in rows {
-        let _ = writeln!(page, "| {name} | {:.1} % |", percent(*counted));
-    }
-    let total = count(all);
-    let _ = writeln!(page, "| all together | {:.1} % of {} |", percent(total), total.1);
-    page += "\n## Lines that did not run\n\n| file | lines | why |\n| --- | --- | --- |\n";
-    let reasons: BTreeMap<&str, &str> =
-        REASONS.lines().filter_map(|line| line.split_once('\t')).collect();
-    for (file, lines) in all {
-        let missing: Vec<usize> = lines.iter().filter(|(_, ran)| !**ran).map(|(n, _)| *n).collect();
-        if !missing.is_empty() {
-            let reason = reasons.get(file.as_str()).copied().unwrap_or("");
-            let _ = writeln!(page, "| {file} | {} | {reason} |", ranges(&missing));
-        }
-    }
-    page
-}
-
-/// Formats line numbers as ranges: `3-5, 9`.
-pub fn ranges(lines: &[usize]) -> String {
-    let mut ranges: Vec<(usize, usize)> = Vec::new();
-    for line in lines {
-        match ranges.last_mut() {
-            Some((_, end)) if *end + 1 == *line => *end = *line,
-            _ => ranges.push((*line, *line)),
-        }
-    }
-    let formatted = ranges.iter().map(|(from, to)| match from == to {
-        true => from.to_string(),
-        false => format!("{from}-{to}"),
-    });
-    formatted.collect::<Vec<_>>().join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn line_numbers_are_formatted_as_ranges() {
-        assert_eq!(ranges(&[3, 4, 5, 9]), "3-5, 9");
-    }
-
-    #[test]
-    fn test_module_is_excluded_from_coverage() {
-        assert_eq!(before_tests("a\nb\n#[cfg(test)]\nmod tests {\n}\n"), 2);
-        assert_eq!(before_tests("a\n"), usize::MAX);
-    }
+/// Runs a command that must succeed, and returns its standard output.
+fn succeed(command: &mut Command) -> Result<String> {
+    let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
+    let args: Vec<_> = command.get_args().map(|arg| arg.to_string_lossy()).collect();
+    ensure!(output.status.success(), "`cargo {}` failed; nothing was measured", args.join(" "));
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

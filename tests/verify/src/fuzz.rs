@@ -12,8 +12,9 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 
 use crate::{
-    cargo::{OVERRIDES, cargo},
+    cargo::cargo,
     output::{log, print},
+    workspace::OVERRIDES,
 };
 
 /// The targets that need `--cfg madsim`.

@@ -1,12 +1,13 @@
 //! `cargo verify`: runs a tier of checks, and prints a summary.
 
+#[path = "../../src/cargo.rs"]
 mod cargo;
 mod coverage;
 mod fuzz;
-mod mix_coverage;
 mod output;
 mod run;
 mod steps;
+mod workspace;
 
 use std::{
     collections::BTreeSet,
@@ -20,10 +21,10 @@ use clap::Parser;
 use serde_json::json;
 
 use self::{
-    cargo::{OVERRIDES, ROOT},
     output::{STATUS, log, print},
     run::Outcome,
     steps::{Step, Tier},
+    workspace::{OVERRIDES, ROOT},
 };
 
 /// The reasons for skipped checks that the summary shows for each step.
@@ -39,12 +40,12 @@ const MAX_SKIPS_SHOWN: usize = 5;
     override_usage = "cargo verify [--all | --long | --only <STEP> | --fuzz <TARGET>] [OPTIONS]"
 )]
 struct Cli {
-    /// Run what CI runs: also the large models, longer sweeps, planted bugs, third-party clients and tools, benchmarks,
-    /// and the lints and docs of every build.
+    /// Run what CI runs: also third-party clients and tools, the async examples, the public API, the documented
+    /// commands of the engines, and the lints and docs of every build.
     #[arg(long)]
     all: bool,
-    /// Run --all, and then check the Debian package, the Kubernetes manifests, and compatibility with the releases:
-    /// rolling upgrades, and the public API. The first run builds the releases from the git history and installs tools,
+    /// Run --all, and also the large searches, planted bugs, benchmarks, the Debian package, the Kubernetes manifests,
+    /// and compatibility with the releases. The first run builds the releases from the git history and installs tools,
     /// all under target/.
     #[arg(long)]
     long: bool,
@@ -54,10 +55,10 @@ struct Cli {
     /// Print the steps with their commands, without running them.
     #[arg(long)]
     list: bool,
-    /// Measure the store's line coverage instead, and write docs/reports/coverage.md.
+    /// Measure the store's line coverage with cargo-llvm-cov instead, and write docs/reports/coverage.md.
     #[arg(long, conflicts_with_all = ["all", "long", "only", "list", "json"])]
     coverage: bool,
-    /// With --coverage: measure only the lines and branches of the core, the node and the journal that `cargo sim` reaches.
+    /// With --coverage: measure only the lines of the core, the node and the journal that `cargo sim` reaches.
     #[arg(long, requires = "coverage")]
     mix: bool,
     /// Fuzz this target instead, such as cluster or session. Needs cargo-fuzz.
@@ -91,10 +92,10 @@ fn verify(cli: &Cli) -> Result<bool> {
         return fuzz::run(Path::new(ROOT), target, cli.seconds, cli.verbose);
     }
     if cli.mix {
-        return mix_coverage::run(Path::new(ROOT));
+        return coverage::of_mix(Path::new(ROOT));
     }
     if cli.coverage {
-        return coverage::run(Path::new(ROOT)).map(|()| true);
+        return coverage::of_all(Path::new(ROOT)).map(|()| true);
     }
     let steps = select(cli)?;
     if cli.list {
@@ -135,7 +136,7 @@ fn select(cli: &Cli) -> Result<Vec<Step>> {
     if let Some(only) = cli.only.as_deref() {
         let names: Vec<&str> = steps.iter().map(|step| step.name).collect();
         ensure!(names.contains(&only), "unknown step {only:?}; choose from {}", names.join(", "));
-        steps.retain(|step| step.name == only || step.part_of == Some(only));
+        steps.retain(|step| step.name == only || step.part_of.contains(&only));
     } else if !cli.long {
         let tier = if cli.all { Tier::All } else { Tier::Default };
         steps.retain(|step| step.tier <= tier);

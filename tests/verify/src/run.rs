@@ -12,9 +12,10 @@ use std::{
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use crate::{
-    cargo::{OVERRIDES, ROOT, cargo},
+    cargo::cargo,
     output::{log, update_status},
     steps::{Lane, Step},
+    workspace::{OVERRIDES, ROOT},
 };
 
 /// The marker that a test prints when it is skipped.
@@ -72,7 +73,7 @@ pub fn all(steps: &[Step], verbose: bool) -> Vec<(&Step, Outcome)> {
                 run_lane(lane)
             })
         };
-        let lanes = [(Lane::Store, 0), (Lane::Harness, 10), (Lane::Loom, 19)].map(spawn_lane);
+        let lanes = Lane::PARALLEL.map(spawn_lane);
         lanes.into_iter().flat_map(|lane| lane.join().expect("no step panics")).collect()
     });
     results.extend(run_lane(Lane::Last));

@@ -103,7 +103,7 @@ fn skipped_checks_are_reported_and_do_not_fail() {
     assert_eq!(last_line(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
     assert!(out.lines().any(|line| line == "processes: SKIPPED: no network"), "{out}");
     let (code, out, stderr) = verify(script, &["--only", "processes", "--json"], &[]);
-    assert_eq!((code, last_line(&stderr)), (Some(0), "4 passed, 0 failed, 1 skipped"));
+    assert_eq!((code, last_line(&stderr)), (Some(0), "6 passed, 0 failed, 1 skipped"));
     let result: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(result["skipped"], 1);
     assert_eq!(result["steps"][0]["skipped"][0], "SKIPPED: no network");
@@ -117,16 +117,24 @@ fn names(tier: &[&str]) -> Vec<String> {
 #[test]
 fn each_tier_extends_the_one_before_and_keeps_the_released_steps() {
     let (default, all, long) = (names(&[]), names(&["--all"]), names(&["--long"]));
-    assert!(all.starts_with(&default) && long.starts_with(&all));
-    assert_eq!(long[all.len()..], ["deb", "manifests", "upgrade", "semver", "async-flag"]);
-    for name in "format clippy unit doctest processes mix simulation model loom".split(' ') {
-        assert!(default.contains(&name.into()), "{name}");
-    }
-    let in_ci =
-        "clippy-core clippy-sim clippy-loom doc doc-sim sweep hunt patches servers bugs fuzz";
-    for name in in_ci.split(' ') {
-        assert!(all.contains(&name.into()), "{name}");
-    }
+    assert!(all.starts_with(&default));
+    assert!(long.starts_with(&all));
+
+    let assert_has = |tier: &[String], names: &str| {
+        for name in names.split_whitespace() {
+            assert!(tier.contains(&name.into()), "{name}");
+        }
+    };
+    assert_has(&default, "format clippy unit doctest processes mix simulation model loom");
+    assert_has(
+        &all,
+        "clients tools commands sweep-tests patches async api fuzz fuzz-sim doc doc-sim \
+         format-async clippy-core clippy-sim clippy-loom clippy-async",
+    );
+    assert_has(
+        &long[all.len()..],
+        "model-large sweep hunt servers bugs loom-deep deb manifests upgrade semver async-flag",
+    );
 }
 
 #[test]
@@ -140,7 +148,7 @@ fn unknown_tier_lists_the_valid_ones() {
 
 #[test]
 fn queue_runs_every_test_program_and_names_each_that_fails() {
-    let script = r#"case "$*" in *"--test corpora"* | *"--test tutorial"*) exit 1;; esac"#;
+    let script = r#"case "$*" in *"--test corpora"* | *"--test storage"*) exit 1;; esac"#;
     let (code, out, _) = verify(script, &[], &[]);
     assert_eq!(code, Some(1));
     assert_eq!(out.matches("processes failed; to rerun it").count(), 2, "{out}");
@@ -148,7 +156,9 @@ fn queue_runs_every_test_program_and_names_each_that_fails() {
 
 #[test]
 fn filtered_step_fails_if_no_test_ran() {
-    for step in ["model-large", "tools", "commands", "deb", "manifests", "upgrade", "semver"] {
+    for step in
+        ["model-large", "tools", "api", "benchmarks", "deb", "manifests", "upgrade", "semver"]
+    {
         let (code, out, _) = verify("true", &["--only", step], &[]);
         assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
         let (code, _, stderr) = verify("true", &["--only", step], &[("TESTS", "0")]);
@@ -190,4 +200,22 @@ fn fuzz_sets_the_flags_and_grows_the_corpus_under_target() {
         assert!(stderr.contains(flags) && stderr.contains(&corpora), "{stderr}");
         assert_eq!(exit, code.parse().ok());
     }
+}
+
+#[test]
+fn mix_coverage_fails_below_its_target_and_counts_only_protocol_code() {
+    let script =
+        r"printf 'SF:/kv/src/cli/a.rs\nDA:1,0\nSF:/kv/src/core/a.rs\nDA:1,10\nDA:2,%s\n' $RUNS";
+    for (runs, code, row) in [("3", 0, "100.0% of 2"), ("0", 1, "50.0% of 2")] {
+        let (exit, out, _) = verify(script, &["--coverage", "--mix"], &[("RUNS", runs)]);
+        assert_eq!(exit, Some(code));
+        assert!(out.contains(&format!("| all three | {row} |")), "{out}");
+    }
+}
+
+#[test]
+fn coverage_without_its_tool_names_the_remedy() {
+    let (code, _, stderr) = verify("exit 101", &["--coverage"], &[]);
+    assert_eq!(code, Some(2));
+    assert!(stderr.contains("cargo install cargo-llvm-cov"), "{stderr}");
 }

@@ -31,7 +31,7 @@ fn name_failures() {
 /// The interleavings of all searches so far, and their time in milliseconds.
 static TOTALS: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
 
-/// Returns whether the larger searches were requested, as `cargo verify --all` does.
+/// Returns whether the larger searches were requested, as `cargo verify --long` does.
 pub fn is_deep() -> bool {
     std::env::var_os("LOOM_DEEP").is_some_and(|value| !value.is_empty() && value != "0")
 }

@@ -11,6 +11,7 @@ use super::{
 };
 
 #[test]
+#[ignore = "downloads the Redis exporter; run by `cargo verify --all`"]
 fn redis_exporter_reports_command_counts_errors_and_network_bytes() {
     let Some(mut exporter) = program("prometheus-redis-exporter") else { return };
     let [node] = &cluster(&["--max-value", "50000"]);

@@ -14,6 +14,7 @@ use super::{
 };
 
 #[test]
+#[ignore = "installs npm packages; run by `cargo verify --all`"]
 fn open_page_follows_node_failures_and_a_join() {
     let (Some(chromium), Some(mut script)) = (chromium(), script("live.js")) else { return };
     let [n1, _n2, _n3, n4, n5] = &cluster(&["--max-memory", "256MiB"]);
@@ -48,12 +49,14 @@ fn open_page_follows_node_failures_and_a_join() {
 }
 
 #[test]
+#[ignore = "installs npm packages; run by `cargo verify --all`"]
 fn page_shows_a_hundred_members_and_hostile_text() {
     let (Some(chromium), Some(mut script)) = (chromium(), script("mock.js")) else { return };
     succeeds(script.arg(chromium));
 }
 
 #[test]
+#[ignore = "installs npm packages; run by `cargo verify --all`"]
 fn scripts_pass_eslint_and_the_type_checker() {
     let Some(mut eslint) = script("node_modules/eslint/bin/eslint.js") else { return };
     succeeds(eslint.args(["--max-warnings=0", "."]));

@@ -135,6 +135,7 @@ fn dashboard_queries() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "downloads Prometheus; run by `cargo verify --all`"]
 fn promtool_accepts_the_rules_and_each_passes_its_test() {
     let checks =
         ["check config prometheus.yml", "check rules alerts.yml", "test rules alerts.test.yml"];
@@ -149,6 +150,7 @@ fn promtool_accepts_the_rules_and_each_passes_its_test() {
 }
 
 #[test]
+#[ignore = "downloads Prometheus; run by `cargo verify --all`"]
 fn promtool_accepts_the_metrics_of_a_node_after_commands() {
     let Some(mut promtool) = program("promtool") else { return };
     let [node] = &cluster(&[]);
@@ -163,6 +165,7 @@ fn promtool_accepts_the_metrics_of_a_node_after_commands() {
 }
 
 #[test]
+#[ignore = "downloads Prometheus; run by `cargo verify --all`"]
 fn killing_nodes_fires_the_matching_alerts_in_prometheus() {
     let Some(command) = program("prometheus") else { return };
     let directory = tempfile::tempdir().unwrap();
@@ -225,6 +228,7 @@ fn secure_cluster(directory: &Path) -> ([Node; 2], String) {
 }
 
 #[test]
+#[ignore = "downloads Prometheus; run by `cargo verify --all`"]
 fn every_metric_of_the_dashboard_and_rules_exists_over_tls() {
     let Some(command) = program("prometheus") else { return };
     let directory = tempfile::tempdir().unwrap();

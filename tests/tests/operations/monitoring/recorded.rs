@@ -64,6 +64,7 @@ fn assert_firing(mut promtool: Command, scrapes: &[Scrape], expected: &[(u64, &s
 }
 
 #[test]
+#[ignore = "downloads Prometheus; run by `cargo verify --all`"]
 fn dead_member_raises_an_alert_before_and_after_its_eviction() {
     let Some(promtool) = program("promtool") else { return };
     let [n1, _, _, n4] = &mut cluster(&[]);
@@ -85,6 +86,7 @@ fn dead_member_raises_an_alert_before_and_after_its_eviction() {
 }
 
 #[test]
+#[ignore = "downloads Prometheus; run by `cargo verify --all`"]
 fn slow_scripts_raise_the_latency_and_error_alerts() {
     const SCRAPES: u64 = 11 * 60 / INTERVAL_SECONDS;
     let Some(promtool) = program("promtool") else { return };

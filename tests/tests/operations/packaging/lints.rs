@@ -11,6 +11,7 @@ fn conda(package: &str) -> String {
 }
 
 #[test]
+#[ignore = "installs shellcheck; run by `cargo verify --all`"]
 fn shellcheck_accepts_the_scripts() {
     let Some(shellcheck) = find_or_install("shellcheck", &conda("shellcheck")) else { return };
     let files = WalkDir::new(deploy("")).into_iter().map(|entry| entry.unwrap().into_path());
