@@ -63,7 +63,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
     ),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 12] = [
+const PACKAGES: [&str; 13] = [
     "kv/src",
     "sim/src",
     "sim/harness/src",
@@ -71,6 +71,7 @@ const PACKAGES: [&str; 12] = [
     "sim/planted/src",
     "sim/mutants/src",
     "sim/raft-example/src",
+    "sim/redis-model/src",
     "sim/async-example/src",
     "sim/async-example/benchmark/src",
     "model/src",

@@ -11,6 +11,7 @@ use std::{
 
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use redis_model::Replies;
 use tests::cluster::{Cluster, PATIENT, stream};
 
 use crate::{
@@ -19,7 +20,6 @@ use crate::{
         arguments::Setup,
         generator::{Pipeline, STEP_BYTES, decode},
         model::Model,
-        reply::Replies,
     },
 };
 

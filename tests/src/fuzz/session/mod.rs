@@ -19,6 +19,7 @@ use kv::{
     node::config::NodeConfig,
     server::SocketlessNode,
 };
+use redis_model::Replies;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream},
     runtime::Builder,
@@ -30,7 +31,6 @@ use self::reference::{
     arguments::{EPOCH_MS, Setup},
     generator::{Pipeline, decode},
     model::Model,
-    reply::Replies,
 };
 
 /// Generous, because test machines are shared.

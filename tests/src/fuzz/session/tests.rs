@@ -5,12 +5,12 @@ use std::{collections::BTreeSet, fs, path::Path};
 use kv::resp::table::{COMMANDS, spec::Argument};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use redis_model::Reply;
 
 use super::reference::{
     arguments::{EPOCH_MS, Setup},
     generator::{STEP_BYTES, decode},
     model::Model,
-    reply::Reply,
 };
 
 /// They take a key but Redis cannot check them: one only hashes it in cluster mode, and the others serve backups.

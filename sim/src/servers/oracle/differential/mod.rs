@@ -19,6 +19,7 @@ use madsim::{
     task::{JoinHandle, spawn},
     time::sleep,
 };
+use redis_model::Time;
 
 use self::{
     generator::{Action, Generator},
@@ -274,7 +275,7 @@ impl Pair {
             return Err(self.violation(P15, "nothing has failed"));
         }
         let (event, was_settled) = (self.event(&words, reply), self.model.is_settled());
-        let now = (sent_ms - self.skew_ms, now_ms() + self.skew_ms + 1);
+        let now = Time { min: sent_ms - self.skew_ms, max: now_ms() + self.skew_ms + 1 };
         match self.model.apply(&words, reply, now) {
             Ok(()) => {}
             Err(Stop::Undecidable) => return Ok(false),

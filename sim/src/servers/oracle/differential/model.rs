@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use kv::core::quorum::Level;
+use redis_model::Time;
 
 use super::{
     states::{Access, OTHER_KEY, Script, State, reply_to},
-    strings::{Bounds, Cell, Failure, Pattern, READS},
+    strings::{Cell, Failure, Pattern, READS},
 };
 use crate::servers::{
     client::reply_parser::Reply,
@@ -102,7 +103,7 @@ pub struct Model {
     connections: [Connection; 2],
     /// The connection whose turn it is. It may change only while the key is settled.
     pub turn: usize,
-    now: Bounds,
+    now: Time,
     unsettled: Unsettled,
     /// Whether every replica has the latest write.
     is_everywhere: bool,
@@ -133,7 +134,7 @@ impl Model {
             states: [State::default()].into(),
             connections: [settings.default_levels; 2].map(Connection::new),
             turn: 0,
-            now: (0, 0),
+            now: Time::default(),
             unsettled: Unsettled::None,
             is_everywhere: true,
         }
@@ -153,14 +154,14 @@ impl Model {
 
     /// Returns whether the value may expire during the run.
     pub fn may_expire(&self) -> bool {
-        let mut entries = self.states.iter().filter_map(|state| state.entry.as_ref());
-        entries.any(|entry| entry.expiry.0 < self.now.1 + LONG_TTL_MS)
+        let mut expiries = self.states.iter().filter_map(|state| state.entry.as_ref()?.expiry);
+        expiries.any(|expiry| expiry.min < self.now.max + LONG_TTL_MS)
     }
 
     /// Returns the value, if it is certain, is text, and has no expiry time.
     pub fn lasting_value(&self) -> Option<&str> {
         let entry = self.states.first()?.entry.as_ref()?;
-        let is_lasting = self.states.len() == 1 && self.is_settled() && !entry.expires();
+        let is_lasting = self.states.len() == 1 && self.is_settled() && entry.expiry.is_none();
         str::from_utf8(&entry.bytes).ok().filter(|_| is_lasting)
     }
 
@@ -175,7 +176,7 @@ impl Model {
     }
 
     fn empty_cell(&self) -> Cell {
-        Cell { entry: None, is_stored: false, now: self.now, max_value: self.settings.max_value }
+        Cell { entry: None, is_written: false, now: self.now, max_value: self.settings.max_value }
     }
 
     fn expect(&mut self, pattern: Pattern, reply: &Reply) -> Result<(), Stop> {
@@ -189,7 +190,7 @@ impl Model {
     }
 
     /// Checks the reply to the next command, which ran within `now`.
-    pub fn apply(&mut self, words: &[&str], reply: &Reply, now: Bounds) -> Result<(), Stop> {
+    pub fn apply(&mut self, words: &[&str], reply: &Reply, now: Time) -> Result<(), Stop> {
         self.now = now;
         let pattern = match (words, self.is_in_block()) {
             // The node has not looked at the command, not even to note a failed WATCH.

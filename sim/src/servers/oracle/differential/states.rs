@@ -1,7 +1,9 @@
 //! The states that a key may be in, and the atomic steps that lead from one to the next. There are several while a value
 //! is about to expire, and after a timeout.
 
-use super::strings::{Cell, Entry, Failure, Pattern, READS};
+use redis_model::Entry;
+
+use super::strings::{Cell, Failure, Pattern, READS};
 
 /// A key that the connections never write.
 pub const OTHER_KEY: &str = "{other}~";
@@ -60,12 +62,14 @@ impl State {
         empty: &Cell,
     ) -> Option<Vec<(Pattern, Self)>> {
         let (mut views, mut successors) = (Vec::new(), Vec::new());
-        if self.entry.as_ref().is_some_and(|entry| empty.now.0 <= entry.expiry.1) {
+        let expiry = self.entry.as_ref().and_then(|entry| entry.expiry);
+        if self.entry.is_some() && expiry.is_none_or(|at| !at.is_surely_before(empty.now)) {
             views.push(self.entry.clone());
         }
-        if self.entry.as_ref().is_none_or(|entry| entry.expiry.0 <= empty.now.1) {
+        if self.entry.is_none() || expiry.is_some_and(|at| !empty.now.is_surely_before(at)) {
             views.push(None);
         }
+
         for view in views {
             let (mut next, is_live) = (self.clone(), view.is_some());
             if let (Access::Exec(_), Some(guard)) = (access, self.guards[connection]) {
@@ -77,7 +81,7 @@ impl State {
                     continue;
                 }
             }
-            let mut cell = Cell { entry: view.clone(), ..empty.clone() };
+            let mut cell = Cell { entry: view, ..empty.clone() };
             let pattern = access.run(&mut cell)?;
             match access {
                 // A value that a read finds expired may be live by another clock.
@@ -86,20 +90,19 @@ impl State {
                     next.guards[connection] =
                         Some(Guard { was_live: is_live, change: Change::None })
                 }
-                _ => next.commit(view.as_ref(), cell),
+                _ => next.commit(cell),
             }
             successors.push((pattern, next));
         }
         Some(successors)
     }
 
-    fn commit(&mut self, before: Option<&Entry>, cell: Cell) {
-        let change = match (before, &cell.entry) {
-            _ if cell.is_stored => Change::Certain,
-            (Some(_), Some(_)) => Change::None,
+    fn commit(&mut self, cell: Cell) {
+        let change = match cell.entry {
+            _ if cell.is_written => Change::Certain,
+            Some(_) => Change::None,
             // A command that finds no value may write a tombstone.
-            (None, None) => Change::Possible,
-            _ => Change::Certain,
+            None => Change::Possible,
         };
         for guard in self.guards.iter_mut().flatten() {
             guard.change = guard.change.max(change);

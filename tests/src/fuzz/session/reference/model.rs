@@ -2,13 +2,9 @@
 
 use std::{collections::BTreeMap, mem};
 
-use super::{
-    generator::Pipeline,
-    keyspace::{History, Keyspace},
-    reply::{Replies, Reply},
-    script,
-    syntax::{Command, Failure},
-};
+use redis_model::{Command, Failure, History, Keyspace, Replies, Reply};
+
+use super::{generator::Pipeline, script};
 
 #[derive(Default)]
 pub struct Model {

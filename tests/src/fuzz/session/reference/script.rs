@@ -1,6 +1,6 @@
 //! The model of scripts. There is one, which runs the commands in its arguments.
 
-use super::{keyspace::Keyspace, reply::Reply, syntax::Command};
+use redis_model::{Command, Keyspace, Reply};
 
 pub const SOURCE: &str = include_str!("script.lua");
 /// The SHA-1 digest of [`SOURCE`].

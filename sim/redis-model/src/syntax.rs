@@ -1,6 +1,6 @@
 //! The model's parser: the names, arities, keys and options of commands.
 
-use super::reply::Reply;
+use crate::reply::Reply;
 
 pub const NOT_AN_INTEGER: &str = "value is not an integer or out of range";
 
@@ -10,28 +10,38 @@ pub enum Failure {
     Argument(String),
     /// The operation does not apply to the value.
     Value(&'static str),
+    /// The new value would exceed the limit.
     TooLong,
+    /// The result depends on where a [`Time`](crate::Time) lies within its bounds. An exact clock never causes this.
+    Undecidable,
 }
 
 impl Failure {
-    pub fn syntax() -> Self {
+    pub(crate) fn syntax() -> Self {
         Self::Argument("syntax error".into())
     }
 
+    /// Creates the failure of a command with too few or too many arguments.
     pub fn arity(name: &str) -> Self {
         Self::Argument(format!("wrong number of arguments for '{name}' command"))
     }
 
-    pub fn expiry(name: &str) -> Self {
+    pub(crate) fn expiry(name: &str) -> Self {
         Self::Argument(format!("invalid expire time in '{name}' command"))
     }
 
+    /// Returns the error that a server sends.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the failure is [`Self::Undecidable`].
     pub fn reply(self) -> Reply {
         match self {
             Self::Argument(text) => Reply::error(&text),
             Self::Value(text) => Reply::error(text),
             // Each server names its own limit.
             Self::TooLong => Reply::ErrorPrefix("ERR string exceeds maximum allowed size (".into()),
+            Self::Undecidable => panic!("the reply depends on the exact time"),
         }
     }
 }
@@ -40,11 +50,18 @@ impl Failure {
 pub struct Command<'a> {
     /// In lowercase, and `command|subcommand` for a subcommand.
     pub name: String,
+    /// The words after the name.
     pub args: Vec<&'a str>,
+    /// Whether it may change a key.
     pub is_write: bool,
 }
 
 impl<'a> Command<'a> {
+    /// Parses the name, and checks the number of arguments.
+    ///
+    /// # Errors
+    ///
+    /// The model does not know the command, or the number is wrong.
     pub fn parse(words: &'a [impl AsRef<str>]) -> Result<Self, Failure> {
         const ANY: usize = usize::MAX;
         let mut args: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
@@ -79,6 +96,7 @@ impl<'a> Command<'a> {
         }
     }
 
+    /// Returns whether it is EVAL or one of its variants.
     pub fn is_script(&self) -> bool {
         self.name.starts_with("eval")
     }

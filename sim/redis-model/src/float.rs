@@ -5,7 +5,7 @@ use rustc_apfloat::{
     ieee::{Quad, X87DoubleExtended},
 };
 
-use super::syntax::Failure;
+use crate::syntax::Failure;
 
 const DECIMALS: usize = 17;
 

@@ -2,22 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use super::{
+use crate::{
     float,
     reply::Reply,
     syntax::{Command, Failure, NOT_AN_INTEGER, Options, integer},
+    time::Time,
 };
 
 /// Orrery's default limit on values, in characters.
-const MAX_VALUE: usize = 200;
+const DEFAULT_MAX_VALUE: usize = 200;
 const MAX_REDIS_BYTES: usize = 512 << 20;
 
 type Outcome = Result<Reply, Failure>;
 
-#[derive(Clone)]
+/// The content of a key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    bytes: Vec<u8>,
-    expiry: Option<i64>,
+    /// The value.
+    pub bytes: Vec<u8>,
+    /// The last millisecond in which the value is live.
+    pub expiry: Option<Time>,
 }
 
 /// The modification state of a key. WATCH compares two of these.
@@ -30,16 +34,24 @@ pub struct History {
 }
 
 /// The keys of a server. Times are Unix times in milliseconds.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Keyspace {
     /// Whether the server is Redis. Each use stands for an entry in `docs/reference/redis-differences.md`.
     pub is_redis: bool,
+    /// The live keys.
     pub entries: BTreeMap<String, Entry>,
     /// The number of writes of all keys.
     pub writes: u64,
     histories: BTreeMap<String, History>,
-    now: i64,
+    now: Time,
     clock_error: i64,
+    max_value: usize,
+}
+
+impl Default for Keyspace {
+    fn default() -> Self {
+        Self::new(Time::EPOCH, DEFAULT_MAX_VALUE)
+    }
 }
 
 /// Returns the milliseconds in the time unit of a command or an option.
@@ -48,16 +60,33 @@ fn unit(name: &str) -> i64 {
 }
 
 impl Keyspace {
-    /// Sets the clock, which has always been within `clock_error` of the server's.
+    /// Creates the empty keyspace of an Orrery cluster, whose values have at most `max_value` characters.
+    pub fn new(now: Time, max_value: usize) -> Self {
+        Self {
+            is_redis: false,
+            entries: BTreeMap::new(),
+            writes: 0,
+            histories: BTreeMap::new(),
+            now,
+            clock_error: 0,
+            max_value,
+        }
+    }
+
+    /// Sets an exact clock, which decides every expiry. It has always been within `clock_error` of the server's, so a reply
+    /// with a time may be off by that much.
     pub fn set_time(&mut self, now: i64, clock_error: i64) {
-        (self.now, self.clock_error) = (now, clock_error);
-        for (key, _) in
-            self.entries.extract_if(.., |_, entry| entry.expiry.is_some_and(|at| at < now))
-        {
+        self.now = Time::exactly(now);
+        self.clock_error = clock_error;
+
+        let has_expired =
+            |entry: &Entry| entry.expiry.is_some_and(|at| at.is_surely_before(self.now));
+        for (key, _) in self.entries.extract_if(.., |_, entry| has_expired(entry)) {
             self.histories.entry(key).or_default().changes += 1;
         }
     }
 
+    /// Returns what has happened to a key so far.
     pub fn history(&self, key: &str) -> History {
         self.histories.get(key).copied().unwrap_or_default()
     }
@@ -73,13 +102,14 @@ impl Keyspace {
 
     /// Returns the keys of a command, or none if its arguments are invalid.
     pub fn accessed_keys<'a>(&self, command: &Command<'a>) -> Vec<&'a str> {
-        let mut empty = Self { is_redis: self.is_redis, now: self.now, ..Self::default() };
+        let mut empty = Self { is_redis: self.is_redis, ..Self::new(self.now, self.max_value) };
         match empty.apply(command) {
             Err(Failure::Argument(_)) => Vec::new(),
             _ => command.keys(),
         }
     }
 
+    /// Runs a command on an exact clock, and records the tombstones that it may write.
     pub fn run(&mut self, command: &Command<'_>) -> Reply {
         if command.name == "unlink" {
             // It leaves a tombstone even for a key that never existed.
@@ -93,7 +123,12 @@ impl Keyspace {
         self.apply(command).unwrap_or_else(Failure::reply)
     }
 
-    fn apply(&mut self, command: &Command<'_>) -> Outcome {
+    /// Runs a command on keys, PING or ECHO.
+    ///
+    /// # Errors
+    ///
+    /// The command has changed nothing.
+    pub fn apply(&mut self, command: &Command<'_>) -> Result<Reply, Failure> {
         let name = &*command.name;
         match (name, &command.args[..]) {
             ("set", [key, value, options @ ..]) => self.set(name, key, value, options),
@@ -106,7 +141,9 @@ impl Keyspace {
             }
             ("mset", pairs) if pairs.len() % 2 == 1 => Err(Failure::arity(name)),
             ("mset", pairs) => {
-                pairs.chunks(2).for_each(|pair| self.store(pair[0], pair[1].into(), None));
+                for pair in pairs.chunks(2) {
+                    self.store(pair[0], pair[1].into(), None);
+                }
                 Ok(Reply::OK)
             }
             ("del" | "unlink", keys) => {
@@ -151,7 +188,9 @@ impl Keyspace {
                 self.range(key, integer(start)?, integer(end)?)
             }
             ("ttl" | "pttl", [key]) => self.expiry_since(key, self.now, unit(name)),
-            ("expiretime" | "pexpiretime", [key]) => self.expiry_since(key, 0, unit(name)),
+            ("expiretime" | "pexpiretime", [key]) => {
+                self.expiry_since(key, Time::EPOCH, unit(name))
+            }
             ("object|encoding", [key]) => self.encoding(key),
             ("memory|usage", [key, options @ ..]) => self.usage(key, options)?,
             ("ping", []) => Reply::Status("PONG"),
@@ -165,7 +204,7 @@ impl Keyspace {
         self.entries.get(key).map(|entry| &entry.bytes[..])
     }
 
-    fn expiry(&self, key: &str) -> Option<i64> {
+    fn expiry(&self, key: &str) -> Option<Time> {
         self.entries.get(key)?.expiry
     }
 
@@ -184,11 +223,13 @@ impl Keyspace {
         Reply::Bulk(bytes.iter().take(end as usize + 1).skip(start as usize).copied().collect())
     }
 
-    fn expiry_since(&self, key: &str, origin: i64, unit: i64) -> Reply {
+    fn expiry_since(&self, key: &str, origin: Time, unit: i64) -> Reply {
         let Some(entry) = self.entries.get(key) else { return Reply::Integer(-2) };
         let Some(at) = entry.expiry else { return Reply::Integer(-1) };
-        let rounded = |at: i64| (0.max(at - origin) + unit / 2) / unit;
-        Reply::Between(rounded(at - self.clock_error), rounded(at + self.clock_error))
+        let rounded = |ms: i64| (ms.max(0) + unit / 2) / unit;
+        let shortest = at.min - origin.max - self.clock_error;
+        let longest = at.max - origin.min + self.clock_error;
+        Reply::Between(rounded(shortest), rounded(longest))
     }
 
     fn encoding(&self, key: &str) -> Reply {
@@ -233,9 +274,9 @@ impl Keyspace {
         Some(entry.bytes)
     }
 
-    fn store(&mut self, key: &str, bytes: Vec<u8>, expiry: Option<i64>) {
+    fn store(&mut self, key: &str, bytes: Vec<u8>, expiry: Option<Time>) {
         self.count_write(key);
-        if expiry.is_some_and(|at| at < self.now) {
+        if expiry.is_some_and(|at| at.is_surely_before(self.now)) {
             self.entries.remove(key);
         } else {
             self.entries.insert(key.into(), Entry { bytes, expiry });
@@ -245,7 +286,7 @@ impl Keyspace {
     /// Replaces the value, and keeps the expiry time.
     fn edit(&mut self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
         let length = str::from_utf8(&bytes).map_or(bytes.len(), |text| text.chars().count());
-        if length > MAX_VALUE && !self.is_redis {
+        if length > self.max_value && !self.is_redis {
             return Err(Failure::TooLong);
         }
         self.store(key, bytes, self.expiry(key));
@@ -277,11 +318,14 @@ impl Keyspace {
     }
 
     /// Returns the time that a command or an option names, unless it overflows.
-    fn time(&self, name: &str, count: i64) -> Option<i64> {
-        count.checked_mul(unit(name))?.checked_add(if name.ends_with("at") { 0 } else { self.now })
+    fn time(&self, name: &str, count: i64) -> Option<Time> {
+        // A TTL that is not positive has ended by every clock, which an offset from the bounds of `now` would not show.
+        let has_ended = count <= 0 && !self.now.is_exact();
+        let origin = if name.ends_with("at") || has_ended { Time::EPOCH } else { self.now };
+        origin.checked_add(count.checked_mul(unit(name))?)
     }
 
-    fn option_time(&self, command: &str, (name, count): (&str, &str)) -> Result<i64, Failure> {
+    fn option_time(&self, command: &str, (name, count): (&str, &str)) -> Result<Time, Failure> {
         let count = integer(count)?;
         self.time(name, count).filter(|_| count > 0).ok_or_else(|| Failure::expiry(command))
     }
@@ -319,7 +363,7 @@ impl Keyspace {
     }
 
     /// Returns whether the key had a value.
-    fn set_expiry(&mut self, key: &str, expiry: Option<i64>) -> bool {
+    fn set_expiry(&mut self, key: &str, expiry: Option<Time>) -> bool {
         let Some(bytes) = self.take(key) else { return false };
         self.store(key, bytes, expiry);
         true
@@ -349,10 +393,10 @@ impl Keyspace {
         let new = self.time(name, integer(count)?).ok_or_else(|| Failure::expiry(name))?;
         let is_refused = match self.expiry(key) {
             None => xx || gt,
-            Some(old) => nx || gt && new <= old || lt && new >= old,
+            Some(old) => nx || gt && !old.is_before(new)? || lt && !new.is_before(old)?,
         };
         // Unlike in SET, the current millisecond counts as past.
-        let new = if new == self.now { 0 } else { new };
+        let new = if new == self.now { Time::EPOCH } else { new };
         Ok(Reply::Integer((!is_refused && self.set_expiry(key, Some(new))).into()))
     }
 }

@@ -3,24 +3,35 @@
 /// The replies that a command may get.
 #[derive(Clone, Debug)]
 pub enum Reply {
+    /// A simple string.
     Status(&'static str),
+    /// An error with this text.
     Error(String),
+    /// An error whose text starts with this.
     ErrorPrefix(String),
+    /// This integer.
     Integer(i64),
     /// An integer within these inclusive bounds.
     Between(i64, i64),
+    /// A bulk string.
     Bulk(Vec<u8>),
+    /// The null that stands for a string.
     Null,
+    /// The null that stands for an array.
     NullArray,
+    /// An array with these elements.
     Array(Vec<Reply>),
     /// A map with any contents.
     Map,
+    /// Any of these.
     OneOf(Vec<Reply>),
 }
 
 impl Reply {
+    /// The status `OK`.
     pub const OK: Self = Self::Status("OK");
 
+    /// Creates an error with the code `ERR`.
     pub fn error(text: &str) -> Self {
         Self::Error(format!("ERR {text}"))
     }
@@ -57,11 +68,14 @@ impl Reply {
 /// The bytes that a server has sent, split into replies.
 #[derive(Default)]
 pub struct Replies {
+    /// The bytes of each complete reply.
     pub complete: Vec<Vec<u8>>,
+    /// The bytes after the last of them.
     pub partial: Vec<u8>,
 }
 
 impl Replies {
+    /// Appends bytes.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.partial.extend_from_slice(bytes);
         let mut unread = &self.partial[..];
