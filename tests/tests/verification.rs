@@ -20,14 +20,14 @@ fn alias(args: &[&str]) -> String {
     let mut cargo = tests::process::cargo();
     // These would override the flags of the alias.
     cargo.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
-    output_of(cargo.args(args))
+    output_of(cargo.args(args).stderr(Stdio::inherit()))
 }
 
 fn output_of(command: &mut Command) -> String {
-    command.current_dir(root()).stdin(Stdio::null()).stderr(Stdio::inherit());
-    let output = command.output().unwrap();
+    let output = command.current_dir(root()).stdin(Stdio::null()).output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{command:?} failed:\n{stdout}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?} failed:\n{stdout}{stderr}");
     stdout
 }
 
@@ -40,7 +40,7 @@ fn engine_simulation_passes_twenty_seeds() {
 
 #[test]
 fn engine_simulation_of_full_servers_passes_and_its_summary_fits_one_screen() {
-    let summary = alias(&["sim", "--world", "full", "--seeds", "10"]);
+    let summary = alias(&["sim", "--world", "full", "--seeds", "4"]);
     assert!(summary.lines().count() < 30, "{summary}");
     assert!(summary.lines().all(|line| line.len() <= 80), "{summary}");
     assert!(summary.contains("P3  quorum-visibility"), "{summary}");

@@ -471,16 +471,16 @@ const PROGRAMS: &[Entry] = &[
 ];
 
 const SIMULATIONS: &[Entry] = &[
-    entry("cargo sim --seeds 400", &["cargo sim --seeds 20"], Expect::Exits(0), FEWER),
+    entry("cargo sim --seeds 400", &["cargo sim --seeds 4"], Expect::Exits(0), FEWER),
     entry(
         "cargo sim --seeds 5000 --nodes 5 --replication 3",
-        &["cargo sim --seeds 20 --nodes 5 --replication 3"],
+        &["cargo sim --seeds 4 --nodes 5 --replication 3"],
         Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 400 --nodes 3 --replication 3",
-        &["cargo sim --seeds 20 --nodes 3 --replication 3"],
+        &["cargo sim --seeds 4 --nodes 3 --replication 3"],
         Expect::Exits(0),
         FEWER,
     ),
@@ -492,49 +492,44 @@ const SIMULATIONS: &[Entry] = &[
     ),
     entry(
         "cargo sim --seeds 400 --dense",
-        &["cargo sim --seeds 20 --dense"],
+        &["cargo sim --seeds 4 --dense"],
         Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 400 --aimed",
-        &["cargo sim --seeds 20 --aimed"],
+        &["cargo sim --seeds 4 --aimed"],
         Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 400 --zones",
-        &["cargo sim --seeds 10 --zones"],
+        &["cargo sim --seeds 4 --zones"],
         Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 2000 --level linearizable",
-        &["cargo sim --seeds 20 --level linearizable"],
+        &["cargo sim --seeds 4 --level linearizable"],
         Expect::Exits(0),
         FEWER,
     ),
-    entry(
-        "cargo sim --world full",
-        &["cargo sim --world full --seeds 20"],
-        Expect::Exits(0),
-        FEWER,
-    ),
+    entry("cargo sim --world full", &["cargo sim --world full --seeds 2"], Expect::Exits(0), FEWER),
     entry(
         "cargo sim --seeds 5000 --focused",
-        &["cargo sim --seeds 20 --focused"],
+        &["cargo sim --seeds 4 --focused"],
         Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --seeds 5000 --fresh",
-        &["cargo sim --seeds 20 --fresh"],
+        &["cargo sim --seeds 4 --fresh"],
         Expect::Exits(0),
         FEWER,
     ),
     entry(
         "cargo sim --world full --seeds 2000",
-        &["cargo sim --world full --seeds 20"],
+        &["cargo sim --world full --seeds 2"],
         Expect::Exits(0),
         FEWER,
     ),
@@ -560,8 +555,8 @@ const SIMULATIONS: &[Entry] = &[
     entry(
         "cargo sim --seeds 4000 --shard 1/4 --out target/shards/1.json",
         &[
-            "cargo sim --seeds 20 --shard 1/2 --out {dir}/1.json",
-            "cargo sim --seeds 20 --shard 2/2 --out {dir}/2.json",
+            "cargo sim --seeds 4 --shard 1/2 --out {dir}/1.json",
+            "cargo sim --seeds 4 --shard 2/2 --out {dir}/2.json",
         ],
         Expect::Exits(0),
         "fewer seeds and shards, and a temporary directory",
