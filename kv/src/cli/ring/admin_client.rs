@@ -215,11 +215,11 @@ pub fn follow(
         if last_request.elapsed() >= RETRY_INTERVAL {
             last_request = Instant::now();
             let command = retry_command(&view);
-            // The retry may be rejected because the change has just completed. Fail only if it is still needed.
+            // The retry may be rejected because the ring has just changed. Fail only if it has not.
             if !command.is_empty()
                 && let RespValue::Error(error) =
                     node.request(&command).map_err(FollowError::Connection)?
-                && retry_command(&node.view().map_err(FollowError::Connection)?) == command
+                && node.view().map_err(FollowError::Connection)?.epoch == view.epoch
             {
                 return Err(FollowError::Change(anyhow!(error)));
             }

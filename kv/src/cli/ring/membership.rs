@@ -229,7 +229,10 @@ pub fn upgrade(args: &ChangeArgs) -> Result<bool> {
     if args.no_wait {
         return node.finish("requested to enable conditional writes");
     }
-    follow(&mut node, &[], |_| command.to_vec(), |view| view.conditional_writes)
+
+    // A membership change that was decided first only delays this one.
+    let retry = |view: &View| if view.joint { Vec::new() } else { command.to_vec() };
+    follow(&mut node, &[], retry, |view| view.conditional_writes)
         .map_err(FollowError::into_error)?;
     node.finish("conditional writes are enabled")
 }

@@ -1,8 +1,15 @@
 //! `orrery rebalance`: assigns zones and weights, and evens out the members' shares.
+//!
+//! A plan builds on one ring, and lapses if the members decide on another successor, as they do when they publish their
+//! addresses after a start. The command then plans again. It never does so after a cancellation.
 
-use std::{fmt::Display, str::FromStr};
+use std::{
+    fmt::Display,
+    str::FromStr,
+    time::{Duration, Instant},
+};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use comfy_table::{CellAlignment, Table, presets::UTF8_BORDERS_ONLY};
 use indicatif::HumanBytes;
@@ -11,7 +18,7 @@ use serde_json::Value;
 
 use super::{
     admin_client::{AdminClient, FollowError, follow},
-    status::View,
+    status::{MemberView, View},
 };
 use crate::{
     cli::{
@@ -24,6 +31,11 @@ use crate::{
     },
     resp::codec::reply_parser::RespValue,
 };
+
+/// Maximum number of plans that one command requests.
+const MAX_PLANS: usize = 5;
+/// How long the command waits for a change that was decided first.
+const OTHER_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 pub struct RebalanceArgs {
@@ -154,18 +166,69 @@ impl Plan {
         }
     }
 
-    /// Returns whether a ring is the one that the plan leads to.
-    fn is_reached(&self, view: &View) -> bool {
+    /// Returns whether the members that remain have their planned zones and weights, or are getting them.
+    fn has_placements_of(&self, view: &View) -> bool {
         self.members.iter().all(|planned| {
-            // A member may have died, and others may have joined since. Either changes the shares.
-            let member = view.members.iter().find(|member| member.id == planned.id);
-            let is_same_ring = view.epoch <= self.epoch + 2;
-            member.is_none_or(|member| {
-                (&member.zone, member.weight) == (&planned.zone, Some(planned.weight))
-                    && (!is_same_ring || member.slots == planned.slots)
-            })
+            view.member(&planned.id).is_none_or(|member| planned.is_placed_like(member))
         })
     }
+
+    /// Returns whether a ring that is not rebalancing has the result of the plan.
+    fn is_in_force(&self, before: &View, view: &View) -> bool {
+        if !self.has_placements_of(view) {
+            return false;
+        }
+
+        if !view.joint && self.has_members_of(view) {
+            return self.members.iter().all(|planned| {
+                view.member(&planned.id).is_some_and(|member| member.slots == planned.slots)
+            });
+        }
+
+        // A later join or departure has changed the shares. New placements prove that the rebalance completed; a plan
+        // without any was only meant to even out the shares.
+        !self.has_placements_of(before) || !view.members.iter().any(MemberView::is_uneven)
+    }
+
+    fn has_members_of(&self, view: &View) -> bool {
+        let planned = self.members.iter().map(|member| &member.id);
+        planned.eq(view.members.iter().map(|member| &member.id))
+    }
+
+    /// Returns what became of the request, from the first ring seen after the plan's. Rings in between may have been missed,
+    /// so a rebalance counts as superseded only if they cannot have included its start and its cancellation.
+    fn outcome(&self, before: &View, view: &View) -> Outcome {
+        let missed_rebalance = view.unexplained_epochs_since(before) >= 2;
+        let is_next = view.epoch == self.epoch + 1;
+
+        if view.rebalancing && self.has_placements_of(view) {
+            Outcome::Started
+        } else if !view.rebalancing && !is_next && self.is_in_force(before, view) {
+            Outcome::InForce
+        } else if missed_rebalance && !is_next {
+            Outcome::Cancelled
+        } else {
+            Outcome::Superseded
+        }
+    }
+}
+
+impl PlannedMember {
+    fn is_placed_like(&self, member: &MemberView) -> bool {
+        member.zone == self.zone && member.weight == Some(self.weight)
+    }
+}
+
+/// What became of a requested rebalance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// The members are moving their slots.
+    Started,
+    InForce,
+    /// It was cancelled, or may have been. Another request could override an operator's decision.
+    Cancelled,
+    /// Another ring change took its epoch, so it never started.
+    Superseded,
 }
 
 impl RebalanceArgs {
@@ -182,40 +245,167 @@ impl RebalanceArgs {
 }
 
 pub fn run(args: &RebalanceArgs) -> Result<bool> {
-    let (mut node, command) = (AdminClient::new(&args.change.node), args.command());
-    let mut reply: Value = match node.request(&command)? {
-        RespValue::Bytes(text) => serde_json::from_slice(&text)?,
-        other => bail!(error_message(other)),
-    };
-    let plan = Plan::deserialize(&reply)?;
-    if !args.change.node.json {
-        plan.print()?;
+    let mut node = AdminClient::new(&args.change.node);
+    let mut before = node.view()?;
+
+    for _ in 0..MAX_PLANS {
+        let mut reply: Value = match node.request(&args.command())? {
+            RespValue::Bytes(text) => serde_json::from_slice(&text)?,
+            // The change that caused the rejection began after this command did.
+            RespValue::Error(_) if !before.joint && node.view()?.epoch > before.epoch => {
+                before = wait_for_final_ring(&mut node)?;
+                continue;
+            }
+            other => bail!(error_message(other)),
+        };
+        let plan = Plan::deserialize(&reply)?;
+        if !args.change.node.json {
+            plan.print()?;
+        }
+        plan.print_warnings();
+
+        let done = if !plan.changes {
+            "the ring is balanced already; nothing to do".into()
+        } else if args.dry_run {
+            "dry run; nothing was changed".into()
+        } else if args.change.no_wait {
+            "requested the rebalance".into()
+        } else if let Some(epoch) = wait_for(&mut node, &before, &plan)? {
+            format!("rebalanced: epoch {epoch}")
+        } else {
+            print_diagnostic(&"another ring change was decided first; planning again");
+            before = wait_for_final_ring(&mut node)?;
+            continue;
+        };
+
+        if args.change.node.json {
+            reply["done"] = done.into();
+            print_line(&reply)?;
+        } else {
+            print_line(&done)?;
+        }
+        return Ok(true);
     }
-    plan.print_warnings();
-    let outcome = match (plan.changes, args.dry_run, args.change.no_wait) {
-        (false, ..) => "the ring is balanced already; nothing to do".into(),
-        (true, true, _) => "dry run; nothing was changed".into(),
-        (true, false, true) => "requested the rebalance".into(),
-        (true, false, false) => wait_for(&mut node, &plan)?,
-    };
-    if args.change.node.json {
-        reply["done"] = outcome.into();
-        print_line(&reply)?;
-    } else {
-        print_line(&outcome)?;
-    }
-    Ok(true)
+
+    bail!(
+        "another ring change was decided first, {MAX_PLANS} times in a row; nothing was changed; see `orrery ring`, and retry"
+    )
 }
 
-/// Waits for a rebalance to end, and describes the result.
-fn wait_for(node: &mut AdminClient<'_>, plan: &Plan) -> Result<String> {
-    // Never repeat the request: it could undo a cancellation.
-    let has_ended = |view: &View| view.epoch > plan.epoch && !view.rebalancing;
-    let view = follow(node, &[], |_| Vec::new(), has_ended).map_err(FollowError::into_error)?;
-    if view.epoch == plan.epoch + 1 || !plan.is_reached(&view) {
-        bail!(
-            "the rebalance was cancelled, or another ring change was decided first; see `orrery ring`, and retry"
-        );
+/// Waits for a rebalance to end. Returns the epoch at which it is in force, or `None` if it was superseded.
+fn wait_for(node: &mut AdminClient<'_>, before: &View, plan: &Plan) -> Result<Option<u64>> {
+    let mut view = watch(node, |view| view.epoch > plan.epoch)?;
+    let mut outcome = plan.outcome(before, &view);
+
+    if outcome == Outcome::Started {
+        view = watch(node, |view| !view.rebalancing)?;
+        outcome =
+            if plan.is_in_force(before, &view) { Outcome::InForce } else { Outcome::Cancelled };
     }
-    Ok(format!("rebalanced: epoch {}", view.epoch))
+
+    match outcome {
+        Outcome::InForce => Ok(Some(view.epoch)),
+        Outcome::Superseded => Ok(None),
+        Outcome::Started | Outcome::Cancelled => bail!(
+            "the rebalance was cancelled, or another ring change replaced it; see `orrery ring`, and retry"
+        ),
+    }
+}
+
+/// Waits for the change that superseded a rebalance to complete.
+fn wait_for_final_ring(node: &mut AdminClient<'_>) -> Result<View> {
+    let deadline = Instant::now() + OTHER_CHANGE_TIMEOUT;
+    let view = watch(node, |view| !view.joint || Instant::now() >= deadline)?;
+    ensure!(
+        !view.joint,
+        "another ring change was decided first, and is still in progress after {} s; nothing was changed; run `orrery ring \
+         --wait`, and retry",
+        OTHER_CHANGE_TIMEOUT.as_secs()
+    );
+    Ok(view)
+}
+
+/// Follows the ring without repeating the request, which could undo a cancellation.
+fn watch(node: &mut AdminClient<'_>, is_complete: impl Fn(&View) -> bool) -> Result<View> {
+    follow(node, &[], |_| Vec::new(), is_complete).map_err(FollowError::into_error)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns a final ring of two members with equal shares, and without client addresses.
+    fn ring(epoch: u64) -> View {
+        let member = |id: &str| {
+            json!({
+                "id": id, "address": id, "state": "Active", "tokens": 1, "slots": 100, "share": 0.5,
+                "entitled_slots": 100, "weight": 1,
+            })
+        };
+        let view = json!({
+            "cluster": "c", "epoch": epoch, "joint": false, "replication": 1, "node": "n1", "serves": true,
+            "released": false, "members": [member("n1"), member("n2")], "slots_to_pull": 0, "slots_to_hand_over": 0,
+            "peers_to_compare": [], "records_behind": 0,
+        });
+        serde_json::from_value(view).unwrap()
+    }
+
+    /// Returns a plan at epoch 1 that gives n1 this weight, and 150 of the 200 slots.
+    fn plan(weight: u8) -> Plan {
+        let member = |id: &str, weight: u8, slots: usize| {
+            json!({
+                "id": id, "weight": weight, "slots_before": 100, "slots": slots, "share": 0.5, "bytes": 0,
+                "peak_bytes": 0,
+            })
+        };
+        let plan = json!({
+            "epoch": 1, "changes": true, "slots_moved": 50, "slots_total": 200, "bytes_moved": 0,
+            "members": [member("n1", weight, 150), member("n2", 1, 50)],
+        });
+        serde_json::from_value(plan).unwrap()
+    }
+
+    fn announced(mut view: View) -> View {
+        view.members[0].client = Some("client".into());
+        view
+    }
+
+    fn rebalanced(mut view: View, weight: u8) -> View {
+        view.members[0].weight = Some(weight);
+        view.members[0].slots = 150;
+        view.members[1].slots = 50;
+        view
+    }
+
+    fn in_progress(view: View) -> View {
+        View { joint: true, rebalancing: true, ..view }
+    }
+
+    #[test]
+    fn rebalance_is_superseded_only_if_no_missed_rings_could_have_cancelled_it() {
+        for (view, expected) in [
+            (announced(ring(2)), Outcome::Superseded),
+            (announced(ring(3)), Outcome::Superseded),
+            (in_progress(rebalanced(ring(2), 7)), Outcome::Superseded),
+            (rebalanced(ring(3), 7), Outcome::Superseded),
+            (announced(rebalanced(ring(4), 7)), Outcome::Superseded),
+            (ring(3), Outcome::Cancelled),
+            (announced(ring(4)), Outcome::Cancelled),
+            (in_progress(rebalanced(ring(2), 3)), Outcome::Started),
+            (rebalanced(ring(3), 3), Outcome::InForce),
+            (announced(rebalanced(ring(4), 3)), Outcome::InForce),
+        ] {
+            assert_eq!(plan(3).outcome(&ring(1), &view), expected, "{view:?}");
+        }
+    }
+
+    #[test]
+    fn plan_that_only_moves_tokens_is_in_force_only_with_its_shares() {
+        let plan = plan(1);
+
+        assert!(plan.is_in_force(&ring(1), &announced(rebalanced(ring(4), 1))));
+        assert!(!plan.is_in_force(&ring(1), &announced(ring(4))));
+    }
 }

@@ -62,6 +62,11 @@ impl MemberView {
     pub fn is_down(&self) -> bool {
         self.seems.as_deref() == Some("down")
     }
+
+    /// Returns whether its share is off by more than 10 %.
+    pub(super) fn is_uneven(&self) -> bool {
+        self.entitled_slots.is_some_and(|due| 10 * due.abs_diff(self.slots) > due.max(10))
+    }
 }
 
 impl View {
@@ -76,6 +81,43 @@ impl View {
             _ => !is_member(member),
         };
         self.members.iter().any(is_done)
+    }
+
+    /// Returns how many of the epochs since an earlier ring have left no trace in this one. A change that is cancelled takes
+    /// two, and leaves none.
+    pub(super) fn unexplained_epochs_since(&self, before: &View) -> u64 {
+        let differs = |is_different: fn(&MemberView, &MemberView) -> bool| {
+            self.members
+                .iter()
+                .any(|new| before.member(&new.id).is_some_and(|old| is_different(old, new)))
+        };
+
+        // Each of these takes an epoch of its own.
+        let settings = [
+            differs(|old, new| old.client != new.client),
+            differs(|old, new| old.address != new.address),
+            self.max_key != before.max_key || self.max_value != before.max_value,
+            self.conditional_writes != before.conditional_writes,
+        ];
+        let mut explained: u64 = settings.into_iter().map(u64::from).sum();
+
+        // A change of owners takes a joint ring, and then a final one.
+        let has_other_owners = self.members.len() != before.members.len()
+            || self.members.iter().any(|member| before.member(&member.id).is_none())
+            || differs(|old, new| {
+                old.slots != new.slots || old.zone != new.zone || old.weight != new.weight
+            });
+        if self.joint {
+            explained += 1;
+        } else if has_other_owners {
+            explained += if before.joint { 1 } else { 2 };
+        }
+
+        self.epoch.saturating_sub(before.epoch + explained)
+    }
+
+    pub(super) fn member(&self, id: &str) -> Option<&MemberView> {
+        self.members.iter().find(|member| member.id == id)
     }
 
     pub fn has_member(&self, node: NodeId) -> bool {
@@ -139,10 +181,7 @@ impl View {
                 "the --zone of {unapplied} is not in effect; correct it, or apply it with orrery rebalance --configured"
             ));
         }
-        let is_uneven = |it: &&MemberView| {
-            it.entitled_slots.is_some_and(|due| 10 * due.abs_diff(it.slots) > due.max(10))
-        };
-        let uneven = self.ids(is_uneven);
+        let uneven = self.ids(|it| it.is_uneven());
         if !uneven.is_empty() && !self.joint {
             notes.push(format!(
                 "the share of {uneven} is off by more than 10 %; orrery rebalance evens it out"

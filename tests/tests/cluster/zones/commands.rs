@@ -1,5 +1,6 @@
 //! `--zone`, `--weight`, `orrery rebalance` and `orrery limits`.
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tests::{
     cluster::{Cluster, PATIENT},
@@ -24,6 +25,21 @@ fn wait_until_connected(cluster: &Cluster) {
     let args =
         ["rebalance", "--configured", "--dry-run", "--connect", &cluster.address(0).to_string()];
     eventually("all members are connected", || (orrery(&args).0 == Some(0)).then_some(()));
+}
+
+/// Waits for the ring change that a new cluster makes by itself.
+fn wait_for_client_addresses(cluster: &Cluster, node: u16) {
+    eventually("client addresses", || {
+        column(cluster, node, "client").iter().all(Value::is_string).then_some(())
+    });
+}
+
+/// Starts `orrery rebalance` at n1, and waits until n1 has proposed it.
+fn start_rebalance(cluster: &Cluster) -> Process {
+    let args = ["rebalance", "--weight=n1=3", "--connect", &cluster.address(0).to_string()];
+    let rebalance = Process::start("rebalance", &args.map(String::from));
+    cluster.nodes[0].logs("operator requested a rebalance");
+    rebalance
 }
 
 #[test]
@@ -77,8 +93,44 @@ fn rebalance_assigns_zones_and_weights_under_load_as_its_dry_run_says() {
 }
 
 #[test]
+fn rebalance_that_loses_its_epoch_to_another_change_plans_again() {
+    let cluster = Cluster::start(2, &[&PATIENT[..], &["--replication", "1"]].concat());
+    wait_for_client_addresses(&cluster, 0);
+    wait_until_connected(&cluster);
+
+    // Nothing is decided while n2 is paused, and the later request takes the place of the rebalance.
+    cluster.nodes[1].signal(Signal::STOP);
+    let mut rebalance = start_rebalance(&cluster);
+    cluster.session(0).expect(&[("RING LIMITS MAX-KEY 60", "OK")]);
+    cluster.nodes[1].signal(Signal::CONT);
+
+    assert_eq!(rebalance.wait().code(), Some(0));
+    rebalance.logs("planning again");
+    assert_eq!(column(&cluster, 0, "weight"), [3, 1]);
+    assert_eq!(ring(0, &cluster).unwrap()["max_key"], 60);
+}
+
+#[test]
+fn cancelled_rebalance_fails_and_is_not_requested_again() {
+    let cluster = Cluster::start(3, &[&PATIENT[..], &["--replication", "1"]].concat());
+    wait_for_client_addresses(&cluster, 0);
+    wait_until_connected(&cluster);
+
+    // A majority starts the rebalance, which cannot complete while n3 is paused.
+    cluster.nodes[2].signal(Signal::STOP);
+    let rebalance = start_rebalance(&cluster);
+    eventually("a rebalance", || ring(0, &cluster).filter(|ring| ring["rebalancing"] == true));
+    ask(&cluster, 0, &["cancel"]);
+    cluster.nodes[2].signal(Signal::CONT);
+
+    assert_exits(rebalance, "the rebalance was cancelled");
+    assert_eq!(column(&cluster, 0, "weight"), [1, 1, 1]);
+}
+
+#[test]
 fn bad_zones_and_weights_get_an_error_and_change_nothing() {
     let mut cluster = grow("ab", &[]);
+    wait_for_client_addresses(&cluster, 0);
     let epoch = || ring(0, &cluster).unwrap()["epoch"].clone();
     let (before, long) = (epoch(), "z".repeat(64));
     for (option, value, reason) in [
@@ -117,9 +169,7 @@ fn bad_zones_and_weights_get_an_error_and_change_nothing() {
 #[test]
 fn restart_with_a_zone_changes_nothing_until_a_rebalance() {
     let mut cluster = Cluster::start_with_data(2, &PATIENT);
-    eventually("client addresses", || {
-        column(&cluster, 1, "client").iter().all(Value::is_string).then_some(())
-    });
+    wait_for_client_addresses(&cluster, 1);
     cluster.nodes[1].kill();
     eventually("a refusal", || {
         refusal(&cluster, &["rebalance", "--configured"]).contains("n2").then_some(())
