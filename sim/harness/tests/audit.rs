@@ -5,7 +5,7 @@ use harness::{
     operator::{Operated, Operator},
     property::{Judged, Property},
     register::Action,
-    run::run,
+    run::Run,
     scenario::Plain,
     swarm,
     system::{DoneOf, Input, Io, ScenarioOf, System},
@@ -16,10 +16,12 @@ use harness::{
 };
 use strum::VariantArray;
 
-/// Two nodes, of which n2 never replies. `DEPARTED` is whether the operator knows that n2 has left.
-struct Pair<const DEPARTED: bool>;
+/// Two nodes, of which n2 never replies. As their operator, it may know that n2 has left.
+struct Pair {
+    knows_of_departure: bool,
+}
 
-impl<const DEPARTED: bool> System for Pair<DEPARTED> {
+impl System for Pair {
     type Setup = Plain;
     type Birth = ();
     type Node = u32;
@@ -57,17 +59,17 @@ impl<const DEPARTED: bool> System for Pair<DEPARTED> {
     }
 }
 
-impl<const DEPARTED: bool> Watched for Pair<DEPARTED> {
+impl Watched for Pair {
     type Watch = ();
 }
 
-impl<const DEPARTED: bool> Operated for Pair<DEPARTED> {
+impl Operated for Pair {
     type Operator = Self;
 }
 
-impl<const DEPARTED: bool> Operator<Self> for Pair<DEPARTED> {
+impl Operator<Self> for Pair {
     fn new(_: &ScenarioOf<Self>) -> Self {
-        Self
+        Self { knows_of_departure: false }
     }
 
     fn birth(&self) {}
@@ -77,7 +79,7 @@ impl<const DEPARTED: bool> Operator<Self> for Pair<DEPARTED> {
     }
 
     fn may_be_audited(&self, node: u32) -> bool {
-        node == 1 || !DEPARTED
+        node == 1 || !self.knows_of_departure
     }
 }
 
@@ -90,7 +92,7 @@ impl Property<()> for NoProperties {
     }
 }
 
-impl<const DEPARTED: bool> Judged for Pair<DEPARTED> {
+impl Judged for Pair {
     type Evidence = ();
     type Property = NoProperties;
     type Held = ();
@@ -102,7 +104,15 @@ impl<const DEPARTED: bool> Judged for Pair<DEPARTED> {
 fn audit_skips_a_departed_node_but_not_a_silent_member() {
     let mut scenario = swarm::scenario(0, 2, 1, &[Action::Get]);
     scenario.faults.clear();
-    assert_eq!(run::<Pair<true>>(&scenario, false).violation, None);
-    let violation = run::<Pair<false>>(&scenario, false).violation;
-    assert_eq!(violation.map(|violation| violation.property), Some("liveness"));
+    let violated_property = |knows_of_departure| {
+        let mut run = Run::<Pair>::new(&scenario, false);
+        run.operator_mut().knows_of_departure = knows_of_departure;
+        while let Some(at) = run.next_at() {
+            run.advance(at);
+        }
+        run.close().violation.map(|violation| violation.property)
+    };
+
+    assert_eq!(violated_property(true), None);
+    assert_eq!(violated_property(false), Some("liveness"));
 }

@@ -114,7 +114,7 @@ fn sim_finds_shrinks_and_saves_the_register_bug() {
     let command = failure.replay.clone().unwrap();
     assert!(
         command.ends_with(
-            "cargo test -p harness sim_finds_shrinks_and_saves_the_register_bug -- --exact"
+            "cargo test -p harness node::sim_finds_shrinks_and_saves_the_register_bug -- --exact"
         ),
         "{command}"
     );

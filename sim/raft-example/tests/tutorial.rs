@@ -15,12 +15,12 @@ enum Message {
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Server<const FIXED: bool> {
+struct Server {
     /// The ids of the increments, in order. The count is their number.
     log: Vec<RequestId>,
 }
 
-impl<const FIXED: bool> Node for Server<FIXED> {
+impl Node for Server {
     type Message = Message;
     type Record = RequestId;
     type Spec = Counter;
@@ -33,7 +33,9 @@ impl<const FIXED: bool> Node for Server<FIXED> {
         match input {
             Input::Request(id, request) => io.send(PRIMARY, Message::Forward(id, request)),
             Input::Message(from, Message::Forward(id, request)) => {
-                if FIXED && let Some(index) = self.log.iter().position(|&logged| logged == id) {
+                if io.has_flag("fixed")
+                    && let Some(index) = self.log.iter().position(|&logged| logged == id)
+                {
                     return io.send_after_sync(from, Message::Answer(id, index as u64 + 1));
                 }
                 if request == CounterRequest::Increment {
@@ -50,12 +52,13 @@ impl<const FIXED: bool> Node for Server<FIXED> {
 
 #[test]
 fn counter_is_linearizable() {
-    Sim::<Server<true>>::new().nodes(2..=3).check();
+    Sim::<Server>::new().flag("fixed").nodes(2..=3).check();
 }
 
 #[test]
 fn counter_is_linearizable_in_every_order() {
-    Model::<Server<true>>::new()
+    Model::<Server>::new()
+        .flag("fixed")
         .nodes(2)
         .request(2, CounterRequest::Increment)
         .request(1, CounterRequest::Read)
@@ -74,7 +77,7 @@ mod page {
     #[test]
     fn simulation_finds_the_bug_and_the_fix_passes_its_regression() {
         let directory = tempfile::tempdir().unwrap();
-        let sim = Sim::<Server<false>>::new().nodes(2..=3).directory(directory.path());
+        let sim = Sim::<Server>::new().nodes(2..=3).directory(directory.path());
         let failure = sim.run().unwrap_err();
         println!("{failure}");
         assert_eq!(failure.violation.property, "linearizability");
@@ -86,7 +89,7 @@ mod page {
                 "only in the README: {line}"
             );
         }
-        let fixed = Sim::<Server<true>>::new().nodes(2..=3).directory(directory.path());
+        let fixed = Sim::<Server>::new().flag("fixed").nodes(2..=3).directory(directory.path());
         let summary = fixed.run().unwrap();
         println!("{summary}");
         assert_eq!(summary.regressions, 1);
@@ -100,7 +103,7 @@ mod page {
     #[test]
     fn fuzz_target_finds_the_bug_and_its_scenario_is_a_regression() {
         let directory = tempfile::tempdir().unwrap();
-        let sim = Sim::<Server<false>>::new().nodes(2..=3).directory(directory.path());
+        let sim = Sim::<Server>::new().nodes(2..=3).directory(directory.path());
         let failure = (0..=u8::MAX).find_map(|byte| sim.run_input(&[byte]).err()).unwrap();
         assert_eq!(failure.violation.property, "linearizability");
         assert_eq!(sim.run().unwrap_err().scenario, failure.scenario);
@@ -109,7 +112,7 @@ mod page {
     #[test]
     fn model_finds_the_bug_in_the_same_node() {
         let directory = tempfile::tempdir().unwrap();
-        let model = Model::<Server<false>>::new().nodes(2).duplicates(1).crashes(1);
+        let model = Model::<Server>::new().nodes(2).duplicates(1).crashes(1);
         let model = model.request(2, CounterRequest::Increment).request(1, CounterRequest::Read);
         let failure = model.directory(directory.path()).run().unwrap_err();
         println!("{failure}");
@@ -123,10 +126,13 @@ mod page {
         let blocks: Vec<&str> =
             [PAGE, README].iter().flat_map(|page| page.split("```rust\n").skip(1)).collect();
         assert!(!blocks.is_empty());
+        // The page shows the tests before the fix.
+        let sources = sources.map(|source| {
+            source.replace("        .flag(\"fixed\")\n", "").replace(".flag(\"fixed\")", "")
+        });
         for block in blocks {
-            // The page shows the test before the fix.
-            let code = block.split("```").next().unwrap().replace("<false>", "<true>");
-            assert!(sources.iter().any(|source| source.contains(&code)), "not tested:\n{code}");
+            let code = block.split("```").next().unwrap();
+            assert!(sources.iter().any(|source| source.contains(code)), "not tested:\n{code}");
         }
     }
 }

@@ -342,6 +342,26 @@ fn harness_imports_bypass_the_crate_root() {
     }
 }
 
+/// Code that is generic over a node is compiled again in each user's test, after each edit.
+#[test]
+fn only_the_typed_layer_of_the_harness_is_generic_over_a_node() {
+    const TYPED_LAYER: [&str; 7] = [
+        "model/boxed_process.rs",
+        "model/mod.rs",
+        "node/boxed_node.rs",
+        "node/interface.rs",
+        "node/process.rs",
+        "node/service",
+        "sim/mod.rs",
+    ];
+    let source = root().join("sim/harness/src");
+    for (path, _) in package("sim/harness/src").into_values() {
+        let is_generic = fs::read_to_string(&path).unwrap().contains("N: Node");
+        let is_allowed = TYPED_LAYER.iter().any(|typed| path.starts_with(source.join(typed)));
+        assert!(is_allowed || !is_generic, "{path:?} is generic over a node: use its boxes");
+    }
+}
+
 #[test]
 fn only_compat_modules_name_a_carrier() {
     for (path, _) in PACKAGES.into_iter().flat_map(|dir| package(dir).into_values()) {

@@ -73,6 +73,26 @@ fn retry_without_deduplication_is_found() {
     assert_eq!(crate::requests(&failure), 1);
 }
 
+/// Commit c9aa626 wrote these files. Never edit them.
+#[test]
+fn format_2_scenario_of_c9aa626_keeps_its_verdict_and_its_event_log() {
+    let stored = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/c9aa626");
+    let scenario = stored.join("retry.ron");
+    let dir = tempfile::tempdir().unwrap();
+    let sim = || Sim::<Async<Server>>::new().directory(dir.path());
+
+    let failure = sim().replay(&scenario).unwrap_err();
+    assert_eq!(failure.violation.property, "linearizability", "{failure}");
+    sim().flag("fixed").replay(&scenario).expect("the fixed service passes");
+
+    let log = dir.path().join("log");
+    let _ =
+        sim().main_with(["counter".into(), "replay".into(), scenario, "--log".into(), log.clone()]);
+    let expected = std::fs::read_to_string(stored.join("retry.log")).unwrap();
+    let actual = std::fs::read_to_string(log).unwrap();
+    assert_eq!(harness::log::first_difference(&expected, &actual), None);
+}
+
 #[test]
 fn page_shows_this_code() {
     let page = include_str!("../../../../docs/testing/async.md");

@@ -11,6 +11,10 @@ use crate::util::random::Random;
 /// The harness generates the clients' requests from it, and checks that the replicated system is linearizable with
 /// respect to it. A system that replicates a log can also use it as its state machine. [`crate::specs`] has ready-made
 /// ones.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a sequential specification",
+    note = "implement `harness::Spec`, choose one from `harness::specs`, or use `()` for a system without clients"
+)]
 pub trait Spec: Clone + Debug + Default + Eq + Hash + Send + Sync + 'static {
     /// A client request. Scenario files store it.
     type Request: Clone + Debug + Eq + Hash + Serialize + DeserializeOwned + Send + Sync;

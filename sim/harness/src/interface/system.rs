@@ -79,6 +79,13 @@ pub trait System: Sized + 'static {
         io: Io<Self>,
     ) -> Self::Node;
 
+    /// Like [`System::LOGS_ENTRIES`], for a system in which that depends on the cluster.
+    #[doc(hidden)]
+    fn logs_entries(setup: &Self::Setup) -> bool {
+        let _ = setup;
+        Self::LOGS_ENTRIES
+    }
+
     /// Opens the system's own journal implementation on the host's disk, instead of the harness's built-in journal.
     /// Called only if [`Setup::disks`] returns `Some`.
     ///

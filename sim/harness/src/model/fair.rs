@@ -3,8 +3,6 @@
 //! An exploration has a budget of timers, so its last states need not have converged. Each state is therefore continued by one
 //! such schedule, as in MaceMC (Killian et al., "Life, Death, and the Critical Transition", 2007).
 
-use std::hash::Hash;
-
 use super::{
     state::{Event, NodeSet},
     transition::Transition,
@@ -14,8 +12,10 @@ use crate::{
     node::{
         adapter::Adapter,
         auditor::not_quiet,
+        boxed_spec::BoxedRequest,
         checks::STABLE_US,
-        interface::{Input, Node, NodeId, Request},
+        context::NodeId,
+        process::ProcessInput,
         requests::{always_changes, final_reads, final_writes},
     },
     run::{LIVENESS, operator::Operated as _},
@@ -32,17 +32,14 @@ pub(super) const INCOMPLETE: &str = "incomplete exploration";
 pub(super) const USED_VALUES: u32 = 100;
 
 /// A fair schedule of the nodes outside `down`.
-struct Schedule<'a, 'b, N: Node> {
-    transition: &'a mut Transition<'b, N>,
+struct Schedule<'a, 'b> {
+    transition: &'a mut Transition<'b>,
     down: NodeSet,
     last_message_us: u64,
 }
 
 /// Checks that the nodes outside `down` reach the goals and, if any are down, serve.
-pub(super) fn settle<N: Node<Message: Hash> + Clone>(
-    transition: &mut Transition<'_, N>,
-    down: NodeSet,
-) -> Result<(), Violation> {
+pub(super) fn settle(transition: &mut Transition<'_>, down: NodeSet) -> Result<(), Violation> {
     transition.fair_steps = Some(0);
     let (space, checks) = (transition.space, &transition.space.checks);
     let mut schedule = Schedule { transition, down, last_message_us: 0 };
@@ -54,15 +51,15 @@ pub(super) fn settle<N: Node<Message: Hash> + Clone>(
     };
     // In a replay, the simulation sends the final requests itself.
     schedule.transition.script = None;
-    let read = final_reads::<N::Spec>(0, USED_VALUES.into(), &[]).into_iter().next();
-    let write = final_writes::<N::Spec>(0, USED_VALUES.into(), &[])
+    let read = final_reads(checks.spec(), 0, USED_VALUES.into(), &[]).into_iter().next();
+    let write = final_writes(checks.spec(), 0, USED_VALUES.into(), &[])
         .into_iter()
-        .find(|write| always_changes::<N::Spec>(write, space.requests.iter().map(|it| &it.1)));
+        .find(|write| always_changes(checks.spec(), write, space.requests.iter().map(|it| &it.1)));
     read.into_iter().chain(write).try_for_each(|request| schedule.serve(&request, limit_us))
 }
 
-impl<N: Node<Message: Hash> + Clone> Schedule<'_, '_, N> {
-    fn nodes(&self) -> impl Iterator<Item = NodeId> + Clone + use<N> {
+impl Schedule<'_, '_> {
+    fn nodes(&self) -> impl Iterator<Item = NodeId> + Clone + use<> {
         let down = self.down;
         (1..=self.transition.space.nodes).filter(move |node| !down.contains(*node))
     }
@@ -116,10 +113,10 @@ impl<N: Node<Message: Hash> + Clone> Schedule<'_, '_, N> {
         let quiet_us = checks.quiet_us.filter(|_| self.down.0 == 0).unwrap_or(0);
         let (mut stable_at, mut unmet) = (None, String::new());
         loop {
-            let (machines, now_us) = (&self.transition.state.machines, self.transition.now_us);
-            let nodes = self.nodes().map(|id| (id, &machines[id as usize - 1].process.node));
+            let now_us = self.transition.now_us;
+            let nodes: Vec<_> = self.nodes().map(|id| self.transition.state.running(id)).collect();
             let mut until_us = limit_us;
-            if let Some(goal) = checks.unmet_goal(nodes) {
+            if let Some(goal) = checks.unmet_goal(&nodes) {
                 (stable_at, unmet) = (None, goal);
             } else {
                 // The goals must outlast the timers that are set, and a few hops of their messages.
@@ -140,20 +137,20 @@ impl<N: Node<Message: Hash> + Clone> Schedule<'_, '_, N> {
             }
             if self.is_over(limit_us) {
                 let message = format!("after a fair schedule without faults, {unmet}");
-                return Err(Violation::new(Adapter::<N>::CONVERGENCE, message));
+                return Err(Violation::new(Adapter::CONVERGENCE, message));
             }
             self.advance(until_us)?;
         }
     }
 
     /// Sends a request to the nodes in turn, until it succeeds.
-    fn serve(&mut self, request: &Request<N>, limit_us: u64) -> Result<(), Violation> {
+    fn serve(&mut self, request: &BoxedRequest, limit_us: u64) -> Result<(), Violation> {
         let (deadline_us, last) = (self.transition.now_us + limit_us, self.nodes().last());
         for node in self.nodes().cycle() {
             let (id, timeout_us) =
                 (self.transition.state.answers.len(), self.transition.now_us + CLIENT_TIMEOUT_US);
             self.transition.state.answers.push(None);
-            self.transition.step(node, Input::Request(id as u64, request.clone()))?;
+            self.transition.step(node, ProcessInput::Request(id as u64, request.clone()))?;
             loop {
                 match self.transition.state.answers[id] {
                     Some((_, Some(_))) => return Ok(()),

@@ -1,9 +1,6 @@
 //! The state space as stateright sees it: the events of each state, and the properties.
 
-use std::{
-    hash::Hash,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use stateright::Property;
 
@@ -13,8 +10,8 @@ use super::{
     transition::Transition,
 };
 use crate::{
-    check::violation::Violation, input::scenario::script::ScriptStep, node::interface::Node,
-    util::panics::panic_text, world::INVARIANT,
+    check::violation::Violation, input::scenario::script::ScriptStep, util::panics::panic_text,
+    world::INVARIANT,
 };
 
 /// The property that no state has a violation.
@@ -30,16 +27,13 @@ pub(super) struct Counterexample {
     pub(super) violation: Violation,
 }
 
-impl<N: Node + Clone> Space<N>
-where
-    N::Message: Hash,
-{
+impl Space {
     /// Returns the state after an event, or the initial state, with its violation if it has one.
     fn next(
         &self,
-        from: Option<(&State<N>, Event)>,
+        from: Option<(&State, Event)>,
         script: Option<&mut Vec<ScriptStep>>,
-    ) -> (State<N>, Option<Violation>) {
+    ) -> (State, Option<Violation>) {
         let state = from.map_or_else(
             || State {
                 machines: Vec::new(),
@@ -81,20 +75,15 @@ where
     }
 }
 
-impl<N> stateright::Model for Space<N>
-where
-    N: Node + Clone + Eq + Hash,
-    N::Message: Eq + Hash,
-    N::Record: Eq + Hash,
-{
-    type State = State<N>;
+impl stateright::Model for Space {
+    type State = State;
     type Action = Event;
 
-    fn init_states(&self) -> Vec<State<N>> {
+    fn init_states(&self) -> Vec<State> {
         vec![self.next(None, None).0]
     }
 
-    fn actions(&self, state: &State<N>, events: &mut Vec<Event>) {
+    fn actions(&self, state: &State, events: &mut Vec<Event>) {
         if state.is_violated {
             return;
         }
@@ -123,15 +112,15 @@ where
         }
     }
 
-    fn next_state(&self, state: &State<N>, event: Event) -> Option<State<N>> {
+    fn next_state(&self, state: &State, event: Event) -> Option<State> {
         let (next, _) = self.next(Some((state, event)), None);
         (next.is_violated || !matches!(event, Event::Settle(_))).then_some(next)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(SAFETY, |_, state: &State<N>| !state.is_violated),
-            Property::sometimes(ALL_ANSWERED, |space: &Self, state: &State<N>| {
+            Property::always(SAFETY, |_, state: &State| !state.is_violated),
+            Property::sometimes(ALL_ANSWERED, |space: &Self, state: &State| {
                 let succeeded =
                     state.answers.iter().flatten().filter(|(_, response)| response.is_some());
                 succeeded.count() == space.requests.len()

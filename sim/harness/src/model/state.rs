@@ -5,12 +5,12 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
 };
 
-use derive_where::derive_where;
-
+use super::boxed_process::{BoxedProcess, Start};
 use crate::node::{
+    boxed_node::RunningNode,
+    boxed_spec::{BoxedRequest, BoxedValue},
     checks::Checks,
-    interface::{Node, NodeId, Request, Response},
-    process::Process,
+    context::{NodeId, Reply},
 };
 
 /// The number of faults and timer firings that may still occur.
@@ -23,12 +23,13 @@ pub(super) struct Budget {
 }
 
 /// The definition of a state space.
-#[derive_where(Clone)]
-pub(super) struct Space<N: Node> {
+#[derive(Clone)]
+pub(super) struct Space {
+    pub(super) start: Start,
     pub(super) nodes: u32,
-    pub(super) requests: Vec<(NodeId, Request<N>)>,
+    pub(super) requests: Vec<(NodeId, BoxedRequest)>,
     pub(super) budget: Budget,
-    pub(super) checks: Checks<N>,
+    pub(super) checks: Checks,
     pub(super) ordered_links: bool,
     /// The flags that a node has read in any state.
     pub(super) read_flags: Arc<Mutex<BTreeSet<&'static str>>>,
@@ -36,7 +37,7 @@ pub(super) struct Space<N: Node> {
     pub(super) may_deadlock: Arc<OnceLock<()>>,
 }
 
-impl<N: Node> Space<N> {
+impl Space {
     /// Returns whether any check needs a fair schedule.
     pub(super) fn settles(&self) -> bool {
         self.checks.convergence_us().is_some() || self.checks.tolerated > 0
@@ -68,39 +69,45 @@ pub(super) enum Event {
 }
 
 /// A process with its log and timers.
-#[derive_where(Clone; N: Clone)]
-#[derive_where(PartialEq, Hash; N, N::Message, N::Record)]
-pub(super) struct Machine<N: Node> {
-    pub(super) process: Process<N>,
-    pub(super) log: Vec<N::Record>,
+#[derive(Clone, PartialEq, Hash)]
+pub(super) struct Machine {
+    pub(super) process: BoxedProcess,
+    pub(super) log: Vec<BoxedValue>,
     /// The tags, with their delays in microseconds if a fair schedule needs them.
     pub(super) timers: BTreeMap<u64, u64>,
 }
 
-/// The answer to a request: the number of requests that had started by then, and the response, or `None` for a rejection.
+/// The answer to a request: the number of requests that had started by then, and the reply.
 /// The order among answers does not affect linearizability, so states do not record it.
-type Answer<N> = (usize, Option<Response<N>>);
+type Answer = (usize, Reply);
 
 /// A state of the cluster.
-#[derive_where(Clone; N: Clone)]
-#[derive_where(PartialEq, Hash; N, N::Message, N::Record)]
-pub(super) struct State<N: Node> {
-    pub(super) machines: Vec<Arc<Machine<N>>>,
+#[derive(Clone, PartialEq, Hash)]
+pub(super) struct State {
+    pub(super) machines: Vec<Arc<Machine>>,
     /// The messages in flight with their senders and receivers, in the order of their hashes, or of their links if
     /// those are ordered.
-    pub(super) network: Vec<(NodeId, NodeId, N::Message)>,
+    pub(super) network: Vec<(NodeId, NodeId, BoxedValue)>,
     /// One entry for each request that has started.
-    pub(super) answers: Vec<Option<Answer<N>>>,
+    pub(super) answers: Vec<Option<Answer>>,
     pub(super) budget: Budget,
     pub(super) is_violated: bool,
 }
 
-impl<N: Node> State<N> {
+impl State {
+    /// Returns a node for the checks.
+    pub(super) fn running(&self, id: NodeId) -> RunningNode<'_> {
+        RunningNode { id, node: self.machines[id as usize - 1].process.view().node() }
+    }
+
     /// Returns the nodes that have records to fsync.
     pub(super) fn unsynced(&self) -> impl Iterator<Item = NodeId> {
         let machines = (1..).zip(&self.machines);
         machines
-            .filter(|(_, machine)| machine.process.synced < machine.process.appended)
+            .filter(|(_, machine)| {
+                let ledger = machine.process.view().ledger();
+                ledger.synced < ledger.appended
+            })
             .map(|(node, _)| node)
     }
 }

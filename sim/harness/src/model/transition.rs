@@ -8,14 +8,18 @@ use std::{
 
 use rustc_hash::FxBuildHasher;
 
-use super::state::{Event, Machine, Space, State};
+use super::{
+    boxed_process::Step,
+    state::{Event, Machine, Space, State},
+};
 use crate::{
-    check::{linearizability::Entry, violation::Violation},
+    check::{linearizability::Operation, violation::Violation},
     input::scenario::script::{ScriptStep, Wire},
     node::{
         adapter::Timer,
-        interface::{Input, Io, Node, NodeId, Outgoing},
-        process::Process,
+        boxed_spec::BoxedValue,
+        context::{Context, NodeId, Outgoing},
+        process::ProcessInput,
         verdict::deadlock,
     },
     run::RUNAWAY,
@@ -43,9 +47,9 @@ impl Hasher for Size {
 }
 
 /// A state that an event is changing, and the script steps that reproduce the change.
-pub(super) struct Transition<'a, N: Node> {
-    pub(super) space: &'a Space<N>,
-    pub(super) state: State<N>,
+pub(super) struct Transition<'a> {
+    pub(super) space: &'a Space,
+    pub(super) state: State,
     pub(super) script: Option<&'a mut Vec<ScriptStep>>,
     /// The steps of a fair schedule so far, which seed its random numbers.
     pub(super) fair_steps: Option<u64>,
@@ -53,47 +57,52 @@ pub(super) struct Transition<'a, N: Node> {
     pub(super) now_us: u64,
 }
 
-impl<N: Node + Clone> Transition<'_, N>
-where
-    N::Message: Hash,
-{
-    fn record(&mut self, step: impl FnOnce(&State<N>) -> ScriptStep) {
+impl Transition<'_> {
+    fn record(&mut self, step: impl FnOnce(&State) -> ScriptStep) {
         self.fair_steps = self.fair_steps.map(|steps| steps + 1);
         if let Some(script) = &mut self.script {
             script.push(step(&self.state));
         }
     }
 
-    fn io(&self, node: NodeId) -> Io<N> {
-        let mut io = self.space.checks.io(node, self.space.nodes);
-        io.seed = self.fair_steps.unwrap_or(0);
-        io.keeps_notes = false;
-        io
+    fn context(&self, node: NodeId) -> Context {
+        let mut context = self.space.checks.context(node, self.space.nodes);
+        context.seed = self.fair_steps.unwrap_or(0);
+        context.issued = self.state.answers.len() as u64;
+        context.keeps_notes = false;
+        context
     }
 
-    fn machine(&mut self, node: NodeId) -> &mut Machine<N> {
+    fn machine(&mut self, node: NodeId) -> &mut Machine {
         Arc::make_mut(&mut self.state.machines[node as usize - 1])
     }
 
     /// Starts or restarts a node with the durable part of its log.
     fn start(&mut self, node: NodeId) -> Result<(), Violation> {
-        let (index, mut io) = (node as usize - 1, self.io(node));
-        io.incarnation = (self.space.budget.crashes - self.state.budget.crashes).into();
-        let durable = |old: &Arc<Machine<N>>| old.log[..old.process.synced as usize].to_vec();
+        let index = node as usize - 1;
+        let mut context = self.context(node);
+        context.incarnation = (self.space.budget.crashes - self.state.budget.crashes).into();
+        let durable =
+            |old: &Arc<Machine>| old.log[..old.process.view().ledger().synced as usize].to_vec();
         let log = self.state.machines.get(index).map(durable).unwrap_or_default();
-        let process = Process::start(&mut io, log.clone(), self.state.answers.len() as u64)?;
+
+        let (process, step) = (self.space.start)(context, &log)?;
         let machine = Arc::new(Machine { process, log, timers: BTreeMap::new() });
         match self.state.machines.get_mut(index) {
             Some(old) => *old = machine,
             None => self.state.machines.push(machine),
         }
-        self.apply(io)
+        self.apply(step)
     }
 
-    pub(super) fn step(&mut self, node: NodeId, input: Input<N>) -> Result<(), Violation> {
-        let (mut io, issued) = (self.io(node), self.state.answers.len() as u64);
-        self.machine(node).process.step(input, &mut io, issued)?;
-        self.apply(io)
+    pub(super) fn step(
+        &mut self,
+        node: NodeId,
+        input: ProcessInput<BoxedValue>,
+    ) -> Result<(), Violation> {
+        let context = self.context(node);
+        let step = self.machine(node).process.step(input, context)?;
+        self.apply(step)
     }
 
     /// Resets the connection between two nodes, if links are ordered, and notifies the first `ends` of them.
@@ -103,26 +112,28 @@ where
         }
         let links = [(one, other), (other, one)];
         self.state.network.retain(|(from, to, _)| !links.contains(&(*from, *to)));
-        links[..ends].iter().try_for_each(|&(node, peer)| {
-            let (mut io, issued) = (self.io(node), self.state.answers.len() as u64);
-            self.machine(node).process.disconnected(peer, &mut io, issued)?;
-            self.apply(io)
-        })
+        for &(node, peer) in &links[..ends] {
+            self.step(node, ProcessInput::Disconnected(peer))?;
+        }
+        Ok(())
     }
 
     /// Applies the effects of a step, and checks the resulting state.
-    fn apply(&mut self, io: Io<N>) -> Result<(), Violation> {
-        for (flag, _) in io.flags.iter().filter(|(_, is_read)| is_read.get()) {
+    fn apply(&mut self, Step { context, outputs }: Step) -> Result<(), Violation> {
+        for (flag, _) in context.flags.iter().filter(|(_, is_read)| is_read.get()) {
             self.space.read_flags.lock().expect("lock is not poisoned").insert(flag);
         }
+
         let now_us = self.space.settles().then_some(self.now_us);
-        let (node, effects, mut has_answered) = (io.id(), io.effects, false);
+        let node = context.id;
         let machine = self.machine(node);
-        machine.log.extend(effects.records);
-        for (tag, after_us) in effects.timers {
+        machine.log.extend(outputs.records);
+        for (tag, after_us) in context.effects.timers {
             machine.timers.entry(tag).or_insert(now_us.map_or(0, |now_us| now_us + after_us));
         }
-        for output in effects.outgoing {
+
+        let mut has_answered = false;
+        for output in outputs.outgoing {
             match output {
                 Outgoing::Message(to, message) => self.send(node, to, message)?,
                 Outgoing::Reply(request, response) => {
@@ -132,8 +143,9 @@ where
                 }
             }
         }
-        let nodes: Vec<&N> =
-            self.state.machines.iter().map(|machine| &machine.process.node).collect();
+
+        let started = self.state.machines.len() as u32;
+        let nodes: Vec<_> = (1..=started).map(|id| self.state.running(id)).collect();
         if let Some(name) = self.space.checks.violated_invariant(&nodes) {
             return Err(Violation::new(
                 name,
@@ -148,7 +160,7 @@ where
         }
     }
 
-    fn send(&mut self, from: NodeId, to: NodeId, message: N::Message) -> Result<(), Violation> {
+    fn send(&mut self, from: NodeId, to: NodeId, message: BoxedValue) -> Result<(), Violation> {
         let mut size = Size(0);
         message.hash(&mut size);
         let limit = if size.0 > MAX_MESSAGE_BYTES {
@@ -178,7 +190,7 @@ where
                 }
                 None => None,
             };
-            entries.push(Entry { request, invoked: 64 * (number as u64 + 1), completion });
+            entries.push(Operation { request, invoked: 64 * (number as u64 + 1), completion });
             numbers.push(number);
         }
         self.space.checks.check_history(&entries, &numbers)
@@ -186,8 +198,8 @@ where
 
     fn sync(&mut self, node: NodeId) -> Result<(), Violation> {
         self.record(|_| ScriptStep::Fire(node, format!("{:?}", Timer::Fsync)));
-        let position = self.machine(node).process.appended;
-        self.step(node, Input::Synced(position))
+        let position = self.machine(node).process.view().ledger().appended;
+        self.step(node, ProcessInput::Synced(position))
     }
 
     /// Runs an event, or the initial start of all nodes.
@@ -237,7 +249,7 @@ where
     }
 
     pub(super) fn handle(&mut self, event: Event) -> Result<(), Violation> {
-        let wire = |state: &State<N>, index: usize| {
+        let wire = |state: &State, index: usize| {
             let (from, to, message) = &state.network[index];
             Wire { from: *from, to: *to, says: format!("{message:?}"), after: 0 }
         };
@@ -247,18 +259,18 @@ where
                 self.record(|_| ScriptStep::Ask(number));
                 self.state.answers.push(None);
                 let (node, request) = self.space.requests[number].clone();
-                self.step(node, Input::Request(number as u64, request))
+                self.step(node, ProcessInput::Request(number as u64, request))
             }
             Event::Deliver(index) => {
                 self.record(|state| ScriptStep::Deliver(wire(state, index)));
                 let (from, to, message) = self.state.network.remove(index);
-                self.step(to, Input::Message(from, message))
+                self.step(to, ProcessInput::Message(from, message))
             }
             Event::Duplicate(index) => {
                 self.record(|state| ScriptStep::Double(wire(state, index)));
                 self.state.budget.duplicates -= 1;
                 let (from, to, message) = self.state.network[index].clone();
-                self.step(to, Input::Message(from, message))
+                self.step(to, ProcessInput::Message(from, message))
             }
             Event::Lose(index) => {
                 self.record(|state| ScriptStep::Lose(wire(state, index)));
@@ -270,7 +282,7 @@ where
                 self.record(|_| ScriptStep::Fire(node, format!("{:?}", Timer::Tag(tag))));
                 self.state.budget.timeouts -= u8::from(self.fair_steps.is_none());
                 self.machine(node).timers.remove(&tag);
-                self.step(node, Input::Timer(tag))
+                self.step(node, ProcessInput::Timer(tag))
             }
             Event::Sync(node) => self.sync(node),
             Event::Crash(node) => {

@@ -1,16 +1,17 @@
-//! The adapter that presents a [`Node`] as a [`System`].
+//! The adapter that presents a boxed [`Node`](super::interface::Node) as a [`System`].
 
 use std::{
     cell::{Cell, RefCell},
-    marker::PhantomData,
     panic::{AssertUnwindSafe, catch_unwind},
     rc::Rc,
 };
 
 use super::{
-    interface::{self, Effects, Node, Outgoing, RequestId, Response},
+    boxed_node::{BoxedData, BoxedMessage, BoxedNode, RunningNode},
+    boxed_spec::BoxedValue,
+    context::{Context, Effects, NodeId, Outgoing, Reply, RequestId},
     limits::Hashed,
-    process::Process,
+    process::{Outputs, ProcessInput, ProcessView},
     workload::{Call, Cluster},
 };
 use crate::{
@@ -19,16 +20,11 @@ use crate::{
     input::{clock::START_US, scenario::Setup as _},
     interface::system::{DoneOf, Input, Io, System},
     record::{history::Outcome, tally::Tally},
-    util::{panics::panic_text, text::abridged},
+    util::panics::panic_text,
 };
 
-/// Describes a message in the node's words. A story has no use for more than a few lines of it.
-pub(super) fn describe<N: Node>(message: &N::Message) -> Option<String> {
-    N::describe(message).map(|text| abridged(&format_args!("{text}"), 2_000))
-}
-
-/// The [`System`] whose nodes are `N`.
-pub(crate) struct Adapter<N>(PhantomData<N>);
+/// The one [`System`] for all node types.
+pub(crate) struct Adapter;
 
 /// A timer of a process.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,16 +46,16 @@ pub(crate) struct Shared {
 }
 
 /// A process with its environment.
-pub(crate) struct Host<N: Node> {
-    /// `None` if the node panicked at its start.
-    pub(super) process: Option<Process<N>>,
-    pub(super) io: interface::Io<N>,
+pub(crate) struct Host {
+    node: Box<dyn BoxedNode>,
+    /// Empty between steps.
+    outputs: Outputs<BoxedMessage, BoxedData>,
     issued: Rc<Cell<u64>>,
     is_counterexample: bool,
     fair_from: Option<u64>,
     drift_ppm: i64,
     pub(super) has_timers: bool,
-    unsynced: Vec<N::Record>,
+    unsynced: Vec<BoxedData>,
     /// What the last step reported, until the observer takes it.
     pub(super) report: RefCell<StepReport>,
     pub(super) keeps_notes: Cell<bool>,
@@ -73,33 +69,68 @@ pub(super) struct StepReport {
     pub(super) violation: Option<Violation>,
 }
 
-impl<N: Node> Host<N> {
+impl Host {
+    /// Returns the process, unless the node has failed at its start.
+    pub(super) fn process(&self) -> Option<&dyn ProcessView> {
+        self.node.process()
+    }
+
+    pub(super) fn context(&self) -> &Context {
+        self.node.context()
+    }
+
+    /// Returns the node for the checks, unless it has failed at its start.
+    pub(super) fn running(&self, id: NodeId) -> Option<RunningNode<'_>> {
+        Some(RunningNode { id, node: self.process()?.node() })
+    }
+
     /// Sets the clocks for a step. A counterexample gets the model's environment: no time, and a restarted generator.
-    fn prepare(&mut self, world: &Io<Adapter<N>>) {
-        self.io.keeps_notes = self.keeps_notes.get();
+    fn prepare(&mut self, world: &Io<Adapter>) {
+        let context = self.node.context_mut();
+        context.keeps_notes = self.keeps_notes.get();
+        context.issued = self.issued.get();
+
         if self.is_counterexample {
             // A script takes a microsecond for each step.
             let steps = world.now_us().saturating_sub(START_US);
-            self.io.seed = self.fair_from.map_or(0, |first| steps.saturating_sub(first));
-            self.io.random = None;
+            context.seed = self.fair_from.map_or(0, |first| steps.saturating_sub(first));
+            context.random = None;
         } else {
-            (self.io.now_us, self.io.uptime_us) = (world.now_us(), world.uptime_us());
+            context.now_us = world.now_us();
+            context.uptime_us = world.uptime_us();
         }
     }
 
+    fn step(&mut self, input: ProcessInput<BoxedMessage>, world: &Io<Adapter>) {
+        if self.process().is_none() {
+            return;
+        }
+        self.prepare(world);
+        let result = self.node.step(input);
+        self.flush(result, world);
+    }
+
     /// Passes the effects of a step to the simulated world.
-    fn flush(&mut self, result: Result<(), Violation>, world: &Io<Adapter<N>>) {
-        let Effects { outgoing, records, timers, notes, assertions, hints, conflicts, .. } =
-            std::mem::take(&mut self.io.effects);
+    fn flush(&mut self, result: Result<(), Violation>, world: &Io<Adapter>) {
+        self.node.move_outputs(&mut self.outputs);
+        let Outputs { outgoing, records } = &mut self.outputs;
+        let Effects { timers, notes, assertions, hints, conflicts, .. } =
+            std::mem::take(&mut self.node.context_mut().effects);
         *self.report.get_mut() =
             StepReport { notes, assertions, conflicts, violation: result.err() };
-        hints.into_iter().for_each(|hint| world.note(hint));
+        for hint in hints {
+            world.note(hint);
+        }
+
         if self.is_counterexample && !records.is_empty() {
             world.set_timer(Timer::Fsync, 1);
-            self.unsynced.extend(records);
+            self.unsynced.append(records);
         } else {
-            records.into_iter().for_each(|record| _ = world.append(record));
+            for record in records.drain(..) {
+                world.append(record);
+            }
         }
+
         self.has_timers |= !timers.is_empty();
         for (tag, after_us) in timers {
             // A timer follows the node's own clock, by which it must not fire early.
@@ -107,7 +138,8 @@ impl<N: Node> Host<N> {
             let after_us = (u128::from(after_us) * 1_000_000).div_ceil(rate) as u64;
             world.set_timer(Timer::Tag(tag), after_us + 2 * u64::from(self.drift_ppm != 0));
         }
-        for output in outgoing {
+
+        for output in outgoing.drain(..) {
             match output {
                 Outgoing::Message(to, message) => world.send(to, Hashed(message)),
                 Outgoing::Reply(request, response) => world.answer(request, response),
@@ -116,33 +148,37 @@ impl<N: Node> Host<N> {
     }
 }
 
-impl<N: Node> System for Adapter<N> {
-    const LOGS_ENTRIES: bool = N::LOGS_RECORDS;
-
-    type Setup = Cluster<N>;
+impl System for Adapter {
+    type Setup = Cluster;
     type Birth = Shared;
-    type Node = Host<N>;
-    type Message = Hashed<N::Message>;
+    type Node = Host;
+    type Message = Hashed<BoxedMessage>;
     type Timer = Timer;
-    type Entry = N::Record;
-    type Action = Call<N::Spec>;
-    type Ask = Call<N::Spec>;
-    type Reply = Option<Response<N>>;
-    type Answer = Response<N>;
+    type Entry = BoxedData;
+    type Action = Call;
+    type Ask = Call;
+    type Reply = Reply;
+    type Answer = BoxedValue;
     type Client = ();
     type Wish = ();
     type Change = ();
 
     fn start(
-        setup: &Cluster<N>,
+        setup: &Cluster,
         id: u32,
         shared: Shared,
-        recovered: Vec<N::Record>,
+        recovered: Vec<BoxedData>,
         world: Io<Self>,
-    ) -> Host<N> {
+    ) -> Host {
+        let mut context = setup.checks.context(id, setup.nodes);
+        // The start time distinguishes the random numbers of a node's incarnations.
+        context.seed = shared.seed ^ world.now_us().rotate_left(32);
+        shared.starts.update(|starts| starts + 1);
+        context.incarnation = shared.starts.get().saturating_sub(setup.nodes);
+
         let mut host = Host {
-            process: None,
-            io: setup.checks.io(id, setup.nodes),
+            node: (setup.checks.node_type.create)(context),
+            outputs: Outputs::new(),
             issued: shared.issued,
             is_counterexample: setup.counterexample,
             has_timers: false,
@@ -152,19 +188,11 @@ impl<N: Node> System for Adapter<N> {
             report: RefCell::default(),
             keeps_notes: Cell::new(true),
         };
-        // The start time distinguishes the random numbers of a node's incarnations.
-        host.io.seed = shared.seed ^ world.now_us().rotate_left(32);
-        shared.starts.update(|starts| starts + 1);
-        host.io.incarnation = shared.starts.get().saturating_sub(setup.nodes);
         host.prepare(&world);
+
         // Catch a panic here, so that a failed recovery has a story and can be shrunk.
-        match catch_unwind(AssertUnwindSafe(|| {
-            Process::start(&mut host.io, recovered, host.issued.get())
-        })) {
-            Ok(started) => {
-                let result = started.map(|process| host.process = Some(process));
-                host.flush(result, &world);
-            }
+        match catch_unwind(AssertUnwindSafe(|| host.node.start(recovered))) {
+            Ok(result) => host.flush(result, &world),
             Err(panic) => {
                 let message = format!("n{id} panicked at its start: {}", panic_text(&*panic));
                 host.report.get_mut().violation =
@@ -174,43 +202,38 @@ impl<N: Node> System for Adapter<N> {
         host
     }
 
-    fn step(host: &mut Host<N>, input: Input<Self>, world: &Io<Self>) {
+    fn logs_entries(setup: &Cluster) -> bool {
+        setup.checks.node_type.logs_records
+    }
+
+    fn step(host: &mut Host, input: Input<Self>, world: &Io<Self>) {
         let input = match input {
-            Input::Message(from, Hashed(message)) => interface::Input::Message(from, message),
-            Input::Ask(id, Call(request)) => interface::Input::Request(id, request),
-            Input::Timer(Timer::Tag(tag)) => interface::Input::Timer(tag),
-            Input::Durable(position) => interface::Input::Synced(position),
+            Input::Message(from, Hashed(message)) => ProcessInput::Message(from, message),
+            Input::Ask(id, Call(request)) => ProcessInput::Request(id, request),
+            Input::Timer(Timer::Tag(tag)) => ProcessInput::Timer(tag),
+            Input::Durable(position) => ProcessInput::Synced(position),
             Input::Timer(Timer::Fsync) => {
-                return host.unsynced.drain(..).for_each(|record| _ = world.append(record));
+                for record in host.unsynced.drain(..) {
+                    world.append(record);
+                }
+                return;
             }
             Input::Change(()) => return,
         };
-        host.prepare(world);
-        let Some(process) = &mut host.process else { return };
-        let result = process.step(input, &mut host.io, host.issued.get());
-        host.flush(result, world);
+        host.step(input, world);
     }
 
-    fn disconnected(host: &mut Host<N>, peer: u32, world: &Io<Self>) {
-        host.prepare(world);
-        let Some(process) = &mut host.process else { return };
-        let result = process.disconnected(peer, &mut host.io, host.issued.get());
-        host.flush(result, world);
+    fn disconnected(host: &mut Host, peer: u32, world: &Io<Self>) {
+        host.step(ProcessInput::Disconnected(peer), world);
     }
 
-    fn patience_us(setup: &Cluster<N>) -> u64 {
+    fn patience_us(setup: &Cluster) -> u64 {
         setup.client_timeout_us
     }
 
-    fn client(_: &Cluster<N>) {}
+    fn client(_: &Cluster) {}
 
-    fn ask(
-        _: Option<&mut ()>,
-        id: u64,
-        call: &Call<N::Spec>,
-        host: &Host<N>,
-        _: &mut Tally,
-    ) -> Call<N::Spec> {
+    fn ask(_: Option<&mut ()>, id: u64, call: &Call, host: &Host, _: &mut Tally) -> Call {
         host.issued.set(id + 1);
         call.clone()
     }
@@ -219,13 +242,13 @@ impl<N: Node> System for Adapter<N> {
         _: Option<&()>,
         _: &DoneOf<Self>,
         reply: Self::Reply,
-        _: Option<&Host<N>>,
-    ) -> Outcome<Response<N>> {
+        _: Option<&Host>,
+    ) -> Outcome<BoxedValue> {
         reply.map_or(Outcome::Failed("rejected"), Outcome::Ok)
     }
 
     fn show_message(Hashed(message): &Self::Message) -> String {
-        describe::<N>(message).unwrap_or_else(|| format!("{message:?}"))
+        message.describe().unwrap_or_else(|| format!("{message:?}"))
     }
 
     fn message_name(message: &Self::Message) -> String {
@@ -233,8 +256,8 @@ impl<N: Node> System for Adapter<N> {
     }
 }
 
-impl<N: Node> Simpler for Adapter<N> {
-    fn simpler_clusters(setup: &Cluster<N>, named: u32) -> Vec<Cluster<N>> {
+impl Simpler for Adapter {
+    fn simpler_clusters(setup: &Cluster, named: u32) -> Vec<Cluster> {
         let nodes = setup.nodes - 1;
         let fewer = (nodes >= named.max(setup.checks.min_nodes))
             .then(|| Cluster { nodes, ..setup.clone() });

@@ -1,12 +1,12 @@
-//! The operator of a cluster of [`Node`]s: it waits for the test's goals, and sends the final requests.
+//! The operator of a cluster of nodes: it waits for the test's goals, and sends the final requests.
 
 use std::{cell::Cell, rc::Rc};
 
 use super::{
     adapter::{Adapter, Shared},
+    boxed_spec::BoxedRequest,
     checks::STABLE_US,
-    interface::{Node, Request},
-    process::Process,
+    process::ProcessView,
     requests::{always_changes, final_reads, final_writes},
     workload::{Call, Cluster},
 };
@@ -23,12 +23,12 @@ use crate::{
 /// The event of a run in which a node has set a timer.
 pub(crate) const TIMERS: &str = "a node set a timer";
 
-pub(crate) struct Auditor<N: Node> {
+pub(crate) struct Auditor {
     seed: u64,
-    cluster: Cluster<N>,
+    cluster: Cluster,
     operations: u64,
     /// The final writes while nodes are cut off, and those for the entire cluster.
-    writes: [Vec<Request<N>>; 2],
+    writes: [Vec<BoxedRequest>; 2],
     /// Whether the final writes have yet to be read back. Linearizability makes that needless, and a clock jump unsound.
     reads_back: bool,
     /// The index of the first operation of the entire cluster's audit.
@@ -42,24 +42,20 @@ pub(crate) struct Auditor<N: Node> {
     traffic: (u64, u64),
 }
 
-impl<N: Node> Operated for Adapter<N> {
-    type Operator = Auditor<N>;
+impl Operated for Adapter {
+    type Operator = Auditor;
 }
 
-impl<N: Node> Auditor<N> {
+impl Auditor {
     /// Returns the final requests for the nodes outside `cut_off`. Reads come first, because a write may hide a lost one.
-    fn requests(
-        &self,
-        history: &[DoneOf<Adapter<N>>],
-        cut_off: &[u32],
-    ) -> Vec<(u32, Call<N::Spec>)> {
+    fn requests(&self, history: &[DoneOf<Adapter>], cut_off: &[u32]) -> Vec<(u32, Call)> {
         let Cluster { nodes, checks, .. } = &self.cluster;
         let mut nodes: Vec<u32> = (1..=*nodes).filter(|node| !cut_off.contains(node)).collect();
         let Some(&first) = nodes.first().filter(|_| checks.is_audited()) else { return Vec::new() };
         if !checks.every_node_serves {
             nodes.truncate(1);
         }
-        let reads = final_reads::<N::Spec>(self.seed, self.operations, &checks.rejected);
+        let reads = final_reads(checks.spec(), self.seed, self.operations, &checks.rejected);
         let reads =
             nodes.iter().flat_map(|node| reads.iter().map(|read| (*node, Call(read.clone()))));
         let mut requests: Vec<_> = reads.collect();
@@ -70,7 +66,7 @@ impl<N: Node> Auditor<N> {
                 .filter(|op| !matches!(op.outcome, Outcome::Failed(_)))
                 .map(|op| &op.action);
             let earlier = earlier.chain(requests.iter().map(|(_, call)| call));
-            if always_changes::<N::Spec>(write, earlier.map(|call| &call.0)) {
+            if always_changes(checks.spec(), write, earlier.map(|call| &call.0)) {
                 requests.push((first, Call(write.clone())));
             }
         }
@@ -78,20 +74,20 @@ impl<N: Node> Auditor<N> {
     }
 }
 
-impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
+impl Operator<Adapter> for Auditor {
     const ADDS_NODES: bool = false;
     const PROBES: bool = false;
 
-    fn new(scenario: &ScenarioOf<Adapter<N>>) -> Self {
+    fn new(scenario: &ScenarioOf<Adapter>) -> Self {
         let (seed, cluster) = (scenario.seed, scenario.cluster.clone());
         let used = cluster.final_writes_above.filter(|_| cluster.checks.is_audited());
         let checks = &cluster.checks;
         let writes = used.map(|used| {
-            let first = final_writes::<N::Spec>(seed, used.into(), &checks.rejected);
+            let first = final_writes(checks.spec(), seed, used.into(), &checks.rejected);
             if scenario.cut_off.is_empty() {
                 return [Vec::new(), first];
             }
-            [first, final_writes::<N::Spec>(seed, u64::from(used) + 1, &checks.rejected)]
+            [first, final_writes(checks.spec(), seed, u64::from(used) + 1, &checks.rejected)]
         });
         let reads_back = used.is_some()
             && checks.linearizability.is_none()
@@ -124,7 +120,7 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
         (self.met_since, self.has_relapsed) = (None, false);
     }
 
-    fn unsettled(&mut self, world: &World<Adapter<N>>) -> Option<String> {
+    fn unsettled(&mut self, world: &World<Adapter>) -> Option<String> {
         if self.traffic.0 != world.sent {
             self.traffic = (world.sent, world.at());
         }
@@ -132,13 +128,13 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
         self.unsettled_without(world, &[]).or_else(|| missed.map(not_quiet))
     }
 
-    fn unsettled_without(&mut self, world: &World<Adapter<N>>, cut_off: &[u32]) -> Option<String> {
+    fn unsettled_without(&mut self, world: &World<Adapter>, cut_off: &[u32]) -> Option<String> {
         if self.cluster.checks.goals.is_empty() {
             return None;
         }
         let ids = world.hosts.nodes().filter(|id| !cut_off.contains(id));
-        let nodes = ids.filter_map(|id| Some((id, &world.hosts.node(id)?.process.as_ref()?.node)));
-        if let Some(unmet) = self.cluster.checks.unmet_goal(nodes) {
+        let nodes: Vec<_> = ids.filter_map(|id| world.hosts.node(id)?.running(id)).collect();
+        if let Some(unmet) = self.cluster.checks.unmet_goal(&nodes) {
             self.has_relapsed |= self.met_since.take().is_some();
             self.last_unmet = unmet;
         } else if world.at() - *self.met_since.get_or_insert(world.at()) >= STABLE_US {
@@ -155,22 +151,14 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
         })
     }
 
-    fn audit_without(
-        &self,
-        history: &[DoneOf<Adapter<N>>],
-        cut_off: &[u32],
-    ) -> Vec<(u32, Call<N::Spec>)> {
+    fn audit_without(&self, history: &[DoneOf<Adapter>], cut_off: &[u32]) -> Vec<(u32, Call)> {
         if cut_off.len() > self.cluster.checks.tolerated as usize {
             return Vec::new();
         }
         self.requests(history, cut_off)
     }
 
-    fn audit(
-        &self,
-        _: &World<Adapter<N>>,
-        history: &[DoneOf<Adapter<N>>],
-    ) -> Vec<(u32, Call<N::Spec>)> {
+    fn audit(&self, _: &World<Adapter>, history: &[DoneOf<Adapter>]) -> Vec<(u32, Call)> {
         if self.cluster.counterexample {
             return Vec::new();
         }
@@ -178,7 +166,7 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
         self.requests(history, &[])
     }
 
-    fn follow_up(&mut self, history: &[DoneOf<Adapter<N>>]) -> Vec<(u32, Call<N::Spec>)> {
+    fn follow_up(&mut self, history: &[DoneOf<Adapter>]) -> Vec<(u32, Call)> {
         let Some(last) = history.last().filter(|_| std::mem::take(&mut self.reads_back)) else {
             return Vec::new();
         };
@@ -191,16 +179,16 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
         self.cluster.checks.liveness_us
     }
 
-    fn may_redirect(&self, Call(request): &Call<N::Spec>) -> bool {
+    fn may_redirect(&self, Call(request): &Call) -> bool {
         !self.cluster.checks.every_node_serves
             || self.writes.iter().any(|writes| writes.contains(request))
     }
 
-    fn repeats(&self, Call(request): &Call<N::Spec>) -> bool {
+    fn repeats(&self, Call(request): &Call) -> bool {
         self.writes.iter().any(|writes| writes.contains(request))
     }
 
-    fn over(&mut self, world: &mut World<Adapter<N>>, _: &[&FaultKind]) {
+    fn over(&mut self, world: &mut World<Adapter>, _: &[&FaultKind]) {
         let checks = &self.cluster.checks;
         let quiet = checks.quiet_us.map(|_| "the cluster goes quiet");
         for name in checks.goals.iter().map(|(name, _)| *name).chain(quiet) {
@@ -211,7 +199,7 @@ impl<N: Node> Operator<Adapter<N>> for Auditor<N> {
         }
         let at = world.at();
         for node in world.hosts.nodes() {
-            let process = world.hosts.node(node).and_then(|host| host.process.as_ref());
+            let process = world.hosts.node(node).and_then(|host| host.process());
             let text = || process.map_or_else(|| "down".into(), final_state);
             world.log.annotate(at, || Annotation::FinalState { node, text: text() });
         }
@@ -224,16 +212,16 @@ pub(crate) fn not_quiet(period_us: u64) -> String {
 }
 
 /// Describes a node's status, and what it waits for.
-fn final_state<N: Node>(process: &Process<N>) -> String {
+fn final_state(process: &dyn ProcessView) -> String {
     // A node that has panicked may be in no state to report.
-    let status = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| process.node.status()));
+    let status = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| process.status()));
     let mut parts = vec![status.ok().flatten().unwrap_or_else(|| "running".into())];
-    if let Some(oldest) = process.open.first() {
-        parts
-            .push(format!("{} unanswered, from op {oldest}", count(process.open.len(), "request")));
+    let open = &process.ledger().open;
+    if let Some(oldest) = open.first() {
+        parts.push(format!("{} unanswered, from op {oldest}", count(open.len(), "request")));
     }
-    if !process.held.is_empty() {
-        parts.push(format!("{} waiting for an fsync", count(process.held.len(), "output")));
+    if process.held_outputs() > 0 {
+        parts.push(format!("{} waiting for an fsync", count(process.held_outputs(), "output")));
     }
     parts.join("; ")
 }

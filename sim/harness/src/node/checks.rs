@@ -1,35 +1,26 @@
 //! The checks that both engines apply to a node: the user's invariants, and linearizability.
 
-use std::{any::TypeId, fmt::Debug, sync::Arc, time::Duration};
-
-use derive_where::derive_where;
+use std::{sync::Arc, time::Duration};
 
 use super::{
-    interface::{Io, Node, NodeId, Request},
+    boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
+    boxed_spec::{BoxedState, SpecType},
+    context::{Context, NodeId},
     limits::{MAX_EFFECTS, MAX_STEPS, Progress},
 };
 use crate::{
     check::{
-        linearizability::{self, DEFAULT_BUDGET, Entry, Verdict},
+        linearizability::{self, DEFAULT_BUDGET, Operation, Verdict},
         violation::Violation,
     },
     input::scenario::sense::within,
-    util::text::{abridged, count},
+    util::text::count,
 };
 
 /// The property that a history violates if the specification cannot explain it.
 pub(crate) const LINEARIZABILITY: &str = "linearizability";
 /// Reported if the checker ran out of its budget, so that an unchecked history never counts as a pass.
 pub(crate) const UNDECIDED: &str = "linearizability undecided";
-
-/// A named predicate of the running nodes.
-pub(crate) type Predicate<N> = (&'static str, Arc<dyn Fn(&[&N]) -> bool + Send + Sync>);
-
-/// A condition that the nodes must reach after healing. It takes their numbers too, and describes what is missing.
-type Goal<N> = Arc<dyn Fn(&[NodeId], &[&N]) -> Option<String> + Send + Sync>;
-
-/// A predicate of a node and the requests that have succeeded.
-type Durability<N> = Arc<dyn Fn(&N, &[&Request<N>]) -> bool + Send + Sync>;
 
 /// The name of the goal that compares the replicas.
 pub(crate) const REPLICAS_AGREE: &str = "the replicas agree";
@@ -38,34 +29,30 @@ pub(crate) const STABLE_US: u64 = 3_000_000;
 /// The default time limit for a final request, and for the goals, in microseconds.
 const LIVENESS_US: u64 = 30_000_000;
 
-/// Returns whether the system serves requests.
-pub(crate) fn has_clients<N: Node>() -> bool {
-    TypeId::of::<N::Spec>() != TypeId::of::<()>()
-}
-
 /// Converts a duration to microseconds, saturating.
 pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// The configured checks, with the other options that belong to the test and not to a scenario file.
-#[derive_where(Clone)]
-pub(crate) struct Checks<N: Node> {
-    pub(crate) always: Vec<Predicate<N>>,
-    pub(crate) sometimes: Vec<Predicate<N>>,
+#[derive(Clone)]
+pub(crate) struct Checks {
+    pub(crate) node_type: NodeType,
+    pub(crate) always: Vec<(&'static str, Predicate)>,
+    pub(crate) sometimes: Vec<(&'static str, Predicate)>,
     /// The checker's budget. `None` turns the check off.
     pub(crate) linearizability: Option<u64>,
     /// The time limit for each final request, in microseconds. `None` turns the check off.
     pub(crate) liveness_us: Option<u64>,
     pub(crate) every_node_serves: bool,
-    pub(crate) goals: Vec<(&'static str, Goal<N>)>,
+    pub(crate) goals: Vec<(&'static str, Goal)>,
     /// The time without messages that an idle cluster must reach, in microseconds.
     pub(crate) quiet_us: Option<u64>,
     /// The number of nodes without which the rest must serve.
     pub(crate) tolerated: u32,
     /// The kinds of request that need not succeed.
     pub(crate) rejected: Vec<&'static str>,
-    pub(crate) keeps_writes: Option<Durability<N>>,
+    pub(crate) keeps_writes: Option<Durability>,
     pub(crate) consistent_replies: bool,
     pub(crate) max_steps: u64,
     pub(crate) step_timeout: Duration,
@@ -77,9 +64,11 @@ pub(crate) struct Checks<N: Node> {
     pub(crate) flags: Vec<&'static str>,
 }
 
-impl<N: Node> Default for Checks<N> {
-    fn default() -> Self {
+impl Checks {
+    /// Returns the default checks of a node type.
+    pub(crate) fn new(node_type: NodeType) -> Self {
         Self {
+            node_type,
             always: Vec::new(),
             sometimes: Vec::new(),
             linearizability: Some(DEFAULT_BUDGET),
@@ -98,12 +87,19 @@ impl<N: Node> Default for Checks<N> {
             flags: Vec::new(),
         }
     }
-}
 
-impl<N: Node> Checks<N> {
+    pub(crate) fn spec(&self) -> &SpecType {
+        &self.node_type.spec
+    }
+
+    /// Returns whether the system serves requests.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.spec().has_clients
+    }
+
     /// Creates the environment of a node.
-    pub(crate) fn io(&self, id: NodeId, nodes: u32) -> Io<N> {
-        Io::new(id, nodes, &self.flags, self.scaled(MAX_EFFECTS), self.progress.clone())
+    pub(crate) fn context(&self, id: NodeId, nodes: u32) -> Context {
+        Context::new(id, nodes, &self.flags, self.scaled(MAX_EFFECTS), self.progress.clone())
     }
 
     /// Raises a limit by as much as the test has raised `max_steps`.
@@ -111,29 +107,14 @@ impl<N: Node> Checks<N> {
         limit.max(limit.saturating_mul(self.max_steps) / MAX_STEPS)
     }
 
-    pub(crate) fn eventually(
-        &mut self,
-        name: &'static str,
-        holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
-    ) {
-        let goal =
-            move |_: &[NodeId], nodes: &[&N]| (!holds(nodes)).then(|| format!("{name:?} is false"));
-        self.goals.push((name, Arc::new(goal)));
+    pub(crate) fn eventually(&mut self, name: &'static str, holds: Predicate) {
+        let goal: Goal =
+            Arc::new(move |nodes| (!holds(nodes)).then(|| format!("{name:?} is false")));
+        self.goals.push((name, goal));
     }
 
-    pub(crate) fn converges<V: PartialEq + Debug>(
-        &mut self,
-        view: impl Fn(&N) -> V + Send + Sync + 'static,
-    ) {
-        let goal = move |ids: &[NodeId], nodes: &[&N]| {
-            let mut views = ids.iter().zip(nodes.iter().map(|node| view(node)));
-            let first = views.next()?;
-            let other = views.find(|other| other.1 != first.1)?;
-            let [first, other] =
-                [first, other].map(|(id, view)| format!("n{id} has {}", abridged(&view, 200)));
-            Some(format!("the replicas differ: {first}, and {other}"))
-        };
-        self.goals.push((REPLICAS_AGREE, Arc::new(goal)));
+    pub(crate) fn converges(&mut self, agreement: Goal) {
+        self.goals.push((REPLICAS_AGREE, agreement));
     }
 
     pub(crate) fn compares_replicas(&self) -> bool {
@@ -141,12 +122,8 @@ impl<N: Node> Checks<N> {
     }
 
     /// Describes the first goal that these nodes have not reached.
-    pub(crate) fn unmet_goal<'a>(
-        &self,
-        nodes: impl Iterator<Item = (NodeId, &'a N)>,
-    ) -> Option<String> {
-        let (ids, nodes): (Vec<_>, Vec<_>) = nodes.unzip();
-        self.goals.iter().find_map(|(_, goal)| goal(&ids, &nodes))
+    pub(crate) fn unmet_goal(&self, nodes: &[RunningNode<'_>]) -> Option<String> {
+        self.goals.iter().find_map(|(_, goal)| goal(nodes))
     }
 
     /// Returns the time in which the cluster must reach its goals, hold them and go quiet, if the test asks for any of it.
@@ -158,7 +135,7 @@ impl<N: Node> Checks<N> {
 
     /// Returns whether the healed cluster gets final requests.
     pub(crate) fn is_audited(&self) -> bool {
-        has_clients::<N>() && self.liveness_us.is_some()
+        self.has_clients() && self.liveness_us.is_some()
     }
 
     /// Checks the options, for a cluster of `nodes` nodes whose network may or may not partition.
@@ -191,7 +168,7 @@ impl<N: Node> Checks<N> {
 
     /// Describes the properties that are off, each with its option.
     pub(crate) fn gaps(&self) -> [Option<&'static str>; 5] {
-        let has_clients = has_clients::<N>();
+        let has_clients = self.has_clients();
         [
             (
                 has_clients && self.linearizability.is_none(),
@@ -224,18 +201,19 @@ impl<N: Node> Checks<N> {
     }
 
     /// Returns the name of the first invariant that the running nodes violate.
-    pub(crate) fn violated_invariant(&self, nodes: &[&N]) -> Option<&'static str> {
+    pub(crate) fn violated_invariant(&self, nodes: &[RunningNode<'_>]) -> Option<&'static str> {
         self.always.iter().find(|(_, holds)| !holds(nodes)).map(|(name, _)| *name)
     }
 
     /// Checks a history. `numbers` holds each entry's operation number, by which the violation refers to it.
     pub(crate) fn check_history(
         &self,
-        history: &[Entry<'_, N::Spec>],
+        history: &[Operation<'_, BoxedState>],
         numbers: &[usize],
     ) -> Result<(), Violation> {
         let Some(budget) = self.linearizability else { return Ok(()) };
-        match linearizability::check(history, budget) {
+        let initial = (self.spec().initial_state)();
+        match linearizability::check_from(&initial, history, budget) {
             Verdict::Linearizable => Ok(()),
             Verdict::Violation { key, window, explanation } => {
                 let operations: Vec<usize> = window.iter().map(|index| numbers[*index]).collect();

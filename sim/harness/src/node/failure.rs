@@ -6,7 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{adapter::Adapter, checks::Checks, interface::Node, workload::Plan};
+use super::{
+    adapter::Adapter,
+    checks::Checks,
+    workload::{self, Plan},
+};
 use crate::{
     check::violation::Violation,
     run::Verdict,
@@ -144,9 +148,9 @@ impl Output {
     }
 
     /// Saves a failing scenario in `directory`, under a name that its text determines, and returns the path.
-    pub(crate) fn save<N: Node>(
+    pub(crate) fn save(
         &self,
-        scenario: &Plan<N>,
+        scenario: &Plan,
         violation: &Violation,
         directory: &Path,
     ) -> Result<PathBuf, Box<Failure>> {
@@ -167,19 +171,18 @@ impl Output {
     }
 
     /// Returns the story of a run of the file `path`. If the run has failed, also writes its report.
-    pub(super) fn report<N: Node>(
+    pub(super) fn report(
         &self,
-        scenario: &Plan<N>,
-        verdict: &Verdict<Adapter<N>>,
+        scenario: &Plan,
+        verdict: &Verdict<Adapter>,
         path: &Path,
     ) -> Result<String, Box<Failure>> {
         let story = story_of(scenario, verdict, Some(path));
         let Some(violation) = verdict.violation.clone() else { return Ok(story) };
         let report =
             self.scratch().join(path.file_name().unwrap_or_default()).with_extension("html");
-        let report = write(&report, &timeline::html::<Adapter<N>>(scenario, verdict))
-            .is_ok()
-            .then_some(report);
+        let report =
+            write(&report, &timeline::html::<Adapter>(scenario, verdict)).is_ok().then_some(report);
         let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
         let replay = self.command(SCENARIO_VARIABLE, &path.to_string_lossy(), "replay");
         Err(Box::new(Failure {
@@ -194,11 +197,7 @@ impl Output {
 }
 
 /// Formats the story of a run, whose scenario may come from a file.
-pub(crate) fn story_of<N: Node>(
-    scenario: &Plan<N>,
-    verdict: &Verdict<Adapter<N>>,
-    file: Option<&Path>,
-) -> String {
+pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option<&Path>) -> String {
     match file {
         Some(file) => story_of_file(file, scenario, verdict, text::width()),
         None => story(scenario, verdict, text::width()),
@@ -223,7 +222,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
 }
 
 /// Reads a scenario file, and gives it the test's checks.
-pub(crate) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Plan<N>, Box<Failure>> {
+pub(crate) fn read(path: &Path, checks: &Checks) -> Result<Plan, Box<Failure>> {
     let invalid = |error: &dyn fmt::Display| {
         Failure::new(CONFIGURATION, format!("{}: {error}", path.display()))
     };
@@ -233,8 +232,5 @@ pub(crate) fn read<N: Node>(path: &Path, checks: &Checks<N>) -> Result<Plan<N>, 
     if text.len() as u64 > MAX_FILE_BYTES {
         return Err(invalid(&format_args!("a scenario file has at most {MAX_FILE_BYTES} bytes")));
     }
-    let mut scenario =
-        Plan::<N>::parse(text.trim_start_matches('\u{feff}')).map_err(|error| invalid(&error))?;
-    scenario.cluster.checks = checks.clone();
-    Ok(scenario)
+    workload::parse(text.trim_start_matches('\u{feff}'), checks).map_err(|error| invalid(&error))
 }

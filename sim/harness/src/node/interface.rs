@@ -1,24 +1,19 @@
 //! The interface between a node and the harness: the [`Node`] trait, its inputs, and the [`Io`] through which it acts.
 
 use std::{
-    cell::Cell,
     fmt::{Debug, Display},
     ops::RangeInclusive,
-    panic::resume_unwind,
-    sync::Arc,
     time::Duration,
 };
 
 use derive_where::derive_where;
-use rustc_hash::FxHashMap;
 
-use super::limits::{Progress, sampled_weight};
+use super::{
+    boxed_spec::BoxedValue,
+    context::{Context, NodeId, Outgoing, RequestId},
+};
 use crate::{check::spec::Spec, util::random::Random};
 
-/// The number of a node. Nodes are numbered from 1.
-pub type NodeId = u32;
-/// The id of a client request, unique within a run.
-pub type RequestId = u64;
 /// The requests that the node `N` serves.
 pub type Request<N> = <<N as Node>::Spec as Spec>::Request;
 /// The responses of the node `N`.
@@ -29,6 +24,28 @@ pub type Response<N> = <<N as Node>::Spec as Spec>::Response;
 /// A node must act only through its [`Io`]. Threads, the system clock, `thread_rng` and the iteration order of std's
 /// `HashMap` all make runs irreproducible, which [`Sim`](crate::Sim) reports as a failure. A panic is a failure too, so
 /// assertions inside the node are checked.
+///
+/// The compiler rejects a type that lacks a trait where the node names it:
+///
+/// ```compile_fail,E0277
+/// # use harness::{Input, Io, Node};
+/// #[derive(Clone)] // `Debug` is missing
+/// struct Ping;
+///
+/// struct Server;
+///
+/// impl Node for Server {
+///     type Message = Ping;
+///     type Record = ();
+///     type Spec = ();
+///     # fn start(_: &mut Io<Self>, _: Vec<()>) -> Self { Self }
+///     # fn step(&mut self, _: Input<Self>, _: &mut Io<Self>) {}
+/// }
+/// ```
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a node that the harness can run",
+    note = "implement `harness::Node`, or wrap a `Service` in `Async` for `Sim` and in `Replayed` for `Model`"
+)]
 pub trait Node: Sized + 'static {
     /// A message between nodes. Its `Debug` output goes into the event log, so it must be deterministic.
     type Message: Clone + Debug;
@@ -87,146 +104,71 @@ pub enum Input<N: Node> {
     Synced(u64),
 }
 
-/// A message or a reply that leaves a node.
-#[derive_where(Clone)]
-#[derive_where(PartialEq, Eq, Hash; N::Message)]
-pub(crate) enum Outgoing<N: Node> {
-    Message(NodeId, N::Message),
-    /// `None` is a rejection.
-    Reply(RequestId, Option<Response<N>>),
-}
-
-/// The effects of one step.
-#[derive_where(Default)]
-pub(crate) struct Effects<N: Node> {
-    pub(crate) outgoing: Vec<Outgoing<N>>,
-    /// Outputs that wait for a log position to be durable.
-    pub(crate) held: Vec<(u64, Outgoing<N>)>,
-    pub(crate) records: Vec<N::Record>,
-    /// Tags, with their delays in microseconds.
-    pub(crate) timers: Vec<(u64, u64)>,
-    pub(crate) notes: Vec<String>,
-    pub(crate) assertions: Vec<(&'static str, bool)>,
-    pub(crate) hints: Vec<&'static str>,
-    /// The requests that got a second, different answer.
-    pub(crate) conflicts: Vec<RequestId>,
-    /// The number of calls that had an effect.
-    count: u64,
-}
-
-/// The payload that unwinds a step with too many effects.
-pub(super) struct TooManyEffects;
-
 /// A node's access to its environment: the network, clients, its log, clocks, timers and random numbers.
 pub struct Io<N: Node> {
-    id: NodeId,
-    nodes: u32,
-    pub(crate) seed: u64,
-    /// The number of restarts in the run, up to and including the start of this process.
-    pub(crate) incarnation: u32,
-    /// The flags that are set, each with whether the node has read it since the last report.
-    pub(crate) flags: Vec<(&'static str, Cell<bool>)>,
-    pub(crate) now_us: u64,
-    pub(crate) uptime_us: u64,
-    /// The generator, from its first use on.
-    pub(crate) random: Option<Random>,
-    pub(crate) appended: u64,
-    pub(crate) synced: u64,
-    pub(crate) keeps_notes: bool,
-    pub(crate) effects: Effects<N>,
-    pub(super) max_effects: u64,
-    pub(super) progress: Arc<Progress>,
-    /// The first answer to each request. It is not part of a model's state.
-    pub(super) answers: FxHashMap<RequestId, Option<Response<N>>>,
+    pub(crate) context: Context,
+    pub(super) outgoing: Vec<Outgoing<N::Message>>,
+    /// Outputs that wait for a log position to be durable.
+    pub(super) held: Vec<(u64, Outgoing<N::Message>)>,
+    pub(super) records: Vec<N::Record>,
+    /// An empty buffer, with which routing avoids an allocation in each step.
+    pub(super) spare: Vec<Outgoing<N::Message>>,
 }
 
 impl<N: Node> Io<N> {
-    pub(super) fn new(
-        id: NodeId,
-        nodes: u32,
-        flags: &[&'static str],
-        max_effects: u64,
-        progress: Arc<Progress>,
-    ) -> Self {
+    pub(crate) fn new(context: Context) -> Self {
         Self {
-            id,
-            nodes,
-            seed: 0,
-            incarnation: 0,
-            flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
-            now_us: 0,
-            uptime_us: 0,
-            random: None,
-            appended: 0,
-            synced: 0,
-            keeps_notes: true,
-            effects: Effects::default(),
-            max_effects,
-            progress,
-            answers: FxHashMap::default(),
+            context,
+            outgoing: Vec::new(),
+            held: Vec::new(),
+            records: Vec::new(),
+            spare: Vec::new(),
         }
     }
 
-    /// Counts one more effect. Beyond the limit it unwinds, which is the only way out of a loop in the node.
-    fn effect(&mut self) -> &mut Effects<N> {
-        self.effects.count += 1;
-        if self.effects.count > self.max_effects {
-            resume_unwind(Box::new(TooManyEffects));
-        }
-        &mut self.effects
-    }
-
-    fn weigh(&mut self, message: &N::Message) {
-        let earlier = self.effects.outgoing.len() + self.effects.held.len();
-        self.effects.count += sampled_weight(earlier, message);
-    }
-
-    fn hold(&mut self, output: Outgoing<N>) {
-        let position = self.appended;
-        self.effect().held.push((position, output));
+    fn count_message(&mut self, message: &N::Message) {
+        self.context.count_message(self.outgoing.len() + self.held.len(), message);
     }
 
     /// Returns this node's number.
     pub fn id(&self) -> NodeId {
-        self.id
+        self.context.id
     }
 
     /// Returns the numbers of all nodes, including this one.
     pub fn nodes(&self) -> RangeInclusive<NodeId> {
-        1..=self.nodes
+        1..=self.context.nodes
     }
 
     /// Returns the size of the smallest majority of the nodes.
     pub fn majority(&self) -> usize {
-        self.nodes as usize / 2 + 1
+        self.context.nodes as usize / 2 + 1
     }
 
     /// Returns whether the test has set this flag with [`Sim::flag`](crate::Sim::flag). Use flags to select a configuration of
     /// the node, or a planted bug.
     pub fn has_flag(&self, name: &str) -> bool {
-        self.flags
-            .iter()
-            .find(|(flag, _)| *flag == name)
-            .map(|(_, is_read)| is_read.set(true))
-            .is_some()
+        self.context.has_flag(name)
     }
 
     /// Sends a message, which the network may lose, duplicate, delay or reorder. A message to the node itself is delivered
     /// reliably, right after this step.
     pub fn send(&mut self, to: NodeId, message: N::Message) {
-        self.weigh(&message);
-        self.effect().outgoing.push(Outgoing::Message(to, message));
+        self.count_message(&message);
+        self.outgoing.push(Outgoing::Message(to, message));
     }
 
     /// Sends a message to every node, including this one.
     pub fn broadcast(&mut self, message: N::Message) {
-        self.nodes().for_each(|to| self.send(to, message.clone()));
+        for to in self.nodes() {
+            self.send(to, message.clone());
+        }
     }
 
     /// Sends a message once all records appended so far are durable. A crash before that discards it.
     pub fn send_after_sync(&mut self, to: NodeId, message: N::Message) {
-        self.weigh(&message);
-        self.hold(Outgoing::Message(to, message));
+        self.count_message(&message);
+        self.held.push((self.context.appended, Outgoing::Message(to, message)));
     }
 
     /// Answers a request.
@@ -235,74 +177,75 @@ impl<N: Node> Io<N> {
     /// to no other. So every replica of a log may call this when it applies an entry. An id that no client has used is a
     /// failure.
     pub fn reply(&mut self, request: RequestId, response: Response<N>) {
-        self.effect().outgoing.push(Outgoing::Reply(request, Some(response)));
+        self.context.count_effect();
+        self.outgoing.push(Outgoing::Reply(request, Some(BoxedValue::new(response))));
     }
 
     /// Answers a request once all records appended so far are durable.
     pub fn reply_after_sync(&mut self, request: RequestId, response: Response<N>) {
-        self.hold(Outgoing::Reply(request, Some(response)));
+        self.context.count_effect();
+        let reply = Outgoing::Reply(request, Some(BoxedValue::new(response)));
+        self.held.push((self.context.appended, reply));
     }
 
     /// Rejects a request, which promises that it has not taken effect and never will.
     pub fn reject(&mut self, request: RequestId) {
-        self.effect().outgoing.push(Outgoing::Reply(request, None));
+        self.context.count_effect();
+        self.outgoing.push(Outgoing::Reply(request, None));
     }
 
     /// Appends a record to the log, and returns its position, which counts from 1 across restarts. An fsync starts by
     /// itself, and ends with [`Input::Synced`]. Until then a crash loses the record.
     pub fn append(&mut self, record: N::Record) -> u64 {
-        self.effect().records.push(record);
-        self.appended += 1;
-        self.appended
+        self.context.count_effect();
+        self.records.push(record);
+        self.context.appended += 1;
+        self.context.appended
     }
 
     /// Returns the position of the last durable record, or 0 if there is none.
     pub fn synced(&self) -> u64 {
-        self.synced
+        self.context.synced
     }
 
     /// Sets a timer, which fires once, as [`Input::Timer`] with `tag`, after at least a microsecond. Only a crash cancels
     /// it, so use the tag to recognize a timer that is obsolete.
     pub fn set_timer(&mut self, tag: u64, after: Duration) {
-        const YEAR_US: u128 = 365 * 86_400 * 1_000_000;
-        self.effect().timers.push((tag, after.as_micros().clamp(1, YEAR_US) as u64));
+        self.context.set_timer(tag, after);
     }
 
     /// Returns the wall clock, as the time since the Unix epoch. It jumps under
     /// [`Sim::clock_jumps`](crate::Sim::clock_jumps), and is always zero under `Model`.
     pub fn now(&self) -> Duration {
-        Duration::from_micros(self.now_us)
+        Duration::from_micros(self.context.now_us)
     }
 
     /// Returns the monotonic clock, as the time since this process started. It is always zero under `Model`.
     pub fn uptime(&self) -> Duration {
-        Duration::from_micros(self.uptime_us)
+        Duration::from_micros(self.context.uptime_us)
     }
 
     /// Returns the node's random number generator, which the run's seed determines. Under `Model` it restarts at every
     /// step, so other draws are not explored.
     pub fn random(&mut self) -> &mut Random {
-        self.random.get_or_insert_with(|| Random::new(self.seed, &format!("node {}", self.id)))
+        self.context.random()
     }
 
     /// Adds a line to the story of the run. Pass `format_args!(...)`, and it is formatted only if a story is written.
     pub fn note(&mut self, text: impl Display) {
-        self.effect();
-        if self.keeps_notes {
-            self.effects.notes.push(text.to_string());
-        }
+        self.context.note(&text);
     }
 
     /// Names what this step has done, such as `"commit"`, so that faults can be aimed at it. A hint is needed only if the
     /// variant names of the step's input, messages and records do not set it apart. `Model` ignores it.
     pub fn hint(&mut self, name: &'static str) {
-        self.effect().hints.push(name);
+        self.context.hint(name);
     }
 
     /// Asserts that `condition` is true at least once in a sweep, which shows that the test reaches this case. A sweep fails
     /// if it evaluates the assertion and never finds it true. To also fail if it is never evaluated, name it in
     /// [`Sim::reaches`](crate::Sim::reaches). `Model` ignores it.
     pub fn sometimes(&mut self, name: &'static str, condition: bool) {
-        self.effect().assertions.push((name, condition));
+        self.context.sometimes(name, condition);
     }
 }

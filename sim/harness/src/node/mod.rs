@@ -3,9 +3,15 @@
 //! Both engines drive the same implementation. They are adapters over [`crate::system::System`], which remains available
 //! for systems that need membership changes, stateful clients or a journal on a simulated disk.
 
+// Code that is generic over a node is compiled again in each test, after each edit. Only `interface`, `process` and the
+// two `boxed` modules are; everything else here works on their boxes.
+
 pub(crate) mod adapter;
 pub(crate) mod auditor;
+pub(crate) mod boxed_node;
+pub(crate) mod boxed_spec;
 pub(crate) mod checks;
+pub(crate) mod context;
 pub(crate) mod failure;
 pub(crate) mod interface;
 pub(crate) mod limits;
@@ -20,8 +26,9 @@ pub(crate) mod verdict;
 pub(crate) mod workload;
 
 pub use self::{
+    context::{NodeId, RequestId},
     failure::Failure,
-    interface::{Input, Io, Node, NodeId, Request, RequestId, Response},
+    interface::{Input, Io, Node, Request, Response},
 };
 
 released_names!(node);

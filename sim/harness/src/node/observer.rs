@@ -1,10 +1,10 @@
-//! The checks and records that follow each step of a [`Node`].
+//! The checks and records that follow each step of a node.
 
 use std::collections::BTreeMap;
 
 use super::{
     adapter::{Adapter, Shared, StepReport},
-    interface::{Node, RequestId},
+    context::RequestId,
     workload::Cluster,
 };
 use crate::{
@@ -53,20 +53,20 @@ impl Observer {
     }
 }
 
-impl<N: Node> Watched for Adapter<N> {
+impl Watched for Adapter {
     type Watch = Observer;
 }
 
-impl<N: Node> Watch<Adapter<N>> for Observer {
-    fn new(_: &Cluster<N>, _: &Shared) -> (Self, Option<Violation>) {
+impl Watch<Adapter> for Observer {
+    fn new(_: &Cluster, _: &Shared) -> (Self, Option<Violation>) {
         (Self::default(), None)
     }
 
-    fn started(&mut self, scene: &mut Scene<'_, Adapter<N>>, node: u32) -> Result<(), Violation> {
+    fn started(&mut self, scene: &mut Scene<'_, Adapter>, node: u32) -> Result<(), Violation> {
         self.statuses.remove(&node);
         let record = |restart: &mut Restart| {
             restart.first_us.get_or_insert(scene.at_us);
-            if scene.hosts.node(node).is_some_and(|host| host.io.synced > 0) {
+            if scene.hosts.node(node).is_some_and(|host| host.context().synced > 0) {
                 restart.with_records_us.get_or_insert(scene.at_us);
             }
         };
@@ -76,7 +76,7 @@ impl<N: Node> Watch<Adapter<N>> for Observer {
 
     fn stepped(
         &mut self,
-        scene: &mut Scene<'_, Adapter<N>>,
+        scene: &mut Scene<'_, Adapter>,
         node: u32,
         _: usize,
     ) -> Result<(), Violation> {
@@ -84,14 +84,14 @@ impl<N: Node> Watch<Adapter<N>> for Observer {
         let Some(host) = hosts.node(node) else { return Ok(()) };
         let StepReport { notes, mut assertions, conflicts, violation } = host.report.take();
         host.keeps_notes.set(scene.log.keeps_text());
-        for (flag, _) in host.io.flags.iter().filter(|(_, is_read)| is_read.take()) {
+        for (flag, _) in host.context().flags.iter().filter(|(_, is_read)| is_read.take()) {
             scene.tally.add_checks(format!("{FLAG}{flag}"), 1);
         }
         for text in notes {
             scene.log.annotate(scene.at_us, || Annotation::Note { node, text });
         }
         if scene.log.keeps_text()
-            && let Some(text) = host.process.as_ref().and_then(|process| process.node.status())
+            && let Some(text) = host.process().and_then(|process| process.status())
             && self.statuses.insert(node, text.clone()).as_ref() != Some(&text)
         {
             scene.log.annotate(scene.at_us, || Annotation::Status { node, text });
@@ -107,8 +107,8 @@ impl<N: Node> Watch<Adapter<N>> for Observer {
             return Err(Violation::new(STEP_LIMIT, message));
         }
         if !(checks.always.is_empty() && checks.sometimes.is_empty()) {
-            let running = hosts.nodes().filter_map(|id| hosts.node(id)?.process.as_ref());
-            let nodes: Vec<&N> = running.map(|process| &process.node).collect();
+            let nodes: Vec<_> =
+                hosts.nodes().filter_map(|id| hosts.node(id)?.running(id)).collect();
             if let Some(name) = checks.violated_invariant(&nodes) {
                 return Err(Violation::new(
                     name,
@@ -126,8 +126,8 @@ impl<N: Node> Watch<Adapter<N>> for Observer {
     }
 }
 
-fn check_replies<N: Node>(
-    scene: &mut Scene<'_, Adapter<N>>,
+fn check_replies(
+    scene: &mut Scene<'_, Adapter>,
     node: u32,
     conflicts: &[RequestId],
 ) -> Result<(), Violation> {

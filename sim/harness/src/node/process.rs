@@ -2,15 +2,20 @@
 //! agree on what a step means.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
-    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    any::Any,
+    collections::VecDeque,
+    fmt::Debug,
+    mem::{replace, take},
+    panic::{AssertUnwindSafe, catch_unwind},
 };
 
 use derive_where::derive_where;
 
 use super::{
-    interface::{Input, Io, Node, NodeId, Outgoing, RequestId, Response, TooManyEffects},
-    limits::{MAX_TRAFFIC, hang, too_many_effects},
+    boxed_spec::BoxedRequest,
+    context::{Ledger, NodeId, Outgoing, RequestId, TooManyEffects},
+    interface::{Input, Io, Node},
+    limits::MAX_TRAFFIC,
 };
 use crate::{check::violation::Violation, util::text::abridged, world::MISUSE};
 
@@ -19,154 +24,216 @@ const MAX_LOOPBACK: usize = 10_000;
 /// The number of such messages whose size is not checked, which takes time.
 const UNMEASURED_LOOPBACK: usize = 8;
 
+/// An input to a process, with a message in the engine's box `M`.
+pub(crate) enum ProcessInput<M> {
+    Request(RequestId, BoxedRequest),
+    Message(NodeId, M),
+    Timer(u64),
+    Synced(u64),
+    /// The connection to this peer has been reset.
+    Disconnected(NodeId),
+}
+
+/// The messages, replies and records of a step, in the engine's boxes.
+pub(crate) struct Outputs<M, R> {
+    pub(crate) outgoing: Vec<Outgoing<M>>,
+    pub(crate) records: Vec<R>,
+}
+
+impl<M, R> Outputs<M, R> {
+    pub(crate) fn new() -> Self {
+        Self { outgoing: Vec::new(), records: Vec::new() }
+    }
+
+    /// Moves the outputs of a step out of `io`, and boxes them.
+    pub(crate) fn fill<N: Node>(
+        &mut self,
+        io: &mut Io<N>,
+        box_message: impl Fn(N::Message) -> M,
+        box_record: impl Fn(N::Record) -> R,
+    ) {
+        for output in io.outgoing.drain(..) {
+            self.outgoing.push(match output {
+                Outgoing::Message(to, message) => Outgoing::Message(to, box_message(message)),
+                Outgoing::Reply(request, reply) => Outgoing::Reply(request, reply),
+            });
+        }
+        for record in io.records.drain(..) {
+            self.records.push(box_record(record));
+        }
+    }
+}
+
+/// What the checks and stories see of a process of any type.
+pub(crate) trait ProcessView {
+    fn node(&self) -> &dyn Any;
+    fn status(&self) -> Option<String>;
+    fn ledger(&self) -> &Ledger;
+    /// Returns the number of outputs that wait for an fsync.
+    fn held_outputs(&self) -> usize;
+}
+
 /// A running node.
 #[derive_where(Clone; N: Clone)]
 #[derive_where(PartialEq, Eq, Hash; N, N::Message)]
 pub(crate) struct Process<N: Node> {
-    pub(crate) node: N,
-    /// The positions of the last appended record and the last durable one.
-    pub(crate) appended: u64,
-    pub(crate) synced: u64,
+    node: N,
+    ledger: Ledger,
     /// Outputs that wait for a position to be durable.
-    pub(super) held: Vec<(u64, Outgoing<N>)>,
-    /// The requests whose clients are connected to this process and have no answer yet.
-    pub(super) open: BTreeSet<RequestId>,
+    held: Vec<(u64, Outgoing<N::Message>)>,
 }
 
-/// Runs a node's code under the limits of a step. An error of `step` describes a misuse of `io`.
+impl<N: Node> ProcessView for Process<N> {
+    fn node(&self) -> &dyn Any {
+        &self.node
+    }
+
+    fn status(&self) -> Option<String> {
+        self.node.status()
+    }
+
+    fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    fn held_outputs(&self) -> usize {
+        self.held.len()
+    }
+}
+
+/// Runs a node's code under the limits of a step.
 fn limited<N: Node, T>(
     io: &mut Io<N>,
-    step: impl FnOnce(&mut Io<N>) -> Result<T, String>,
+    step: impl FnOnce(&mut Io<N>) -> Result<T, Violation>,
 ) -> Result<T, Violation> {
-    io.progress.count();
-    let result = (!io.progress.has_hung()).then(|| catch_unwind(AssertUnwindSafe(|| step(io))));
-    io.progress.count();
-    match result.ok_or_else(hang)? {
-        Ok(result) => result.map_err(|message| Violation::new(MISUSE, message)),
-        Err(panic) if panic.is::<TooManyEffects>() => {
-            io.effects = Default::default();
-            Err(too_many_effects(io.id(), io.max_effects))
+    io.context.begin_step()?;
+    let result = catch_unwind(AssertUnwindSafe(|| step(io)));
+    io.context.progress.count();
+
+    result.unwrap_or_else(|panic| {
+        if panic.is::<TooManyEffects>() {
+            io.outgoing.clear();
+            io.records.clear();
         }
-        // An async node reports a violation by unwinding.
-        Err(panic) => Err(*panic.downcast().unwrap_or_else(|panic| resume_unwind(panic))),
-    }
+        Err(io.context.violation_of(panic))
+    })
 }
 
 impl<N: Node> Process<N> {
     /// Starts a node, and leaves its effects in `io`.
-    pub(crate) fn start(
-        io: &mut Io<N>,
-        recovered: Vec<N::Record>,
-        issued: u64,
-    ) -> Result<Self, Violation> {
+    pub(crate) fn start(io: &mut Io<N>, recovered: Vec<N::Record>) -> Result<Self, Violation> {
         let synced = recovered.len() as u64;
-        (io.appended, io.synced) = (synced, synced);
-        io.progress.record(io.id(), &format_args!("its start, with {synced} records"));
+        io.context.appended = synced;
+        io.context.synced = synced;
+        io.context.progress.record(io.id(), &format_args!("its start, with {synced} records"));
+
         limited(io, |io| {
             let node = N::start(io, recovered);
-            let mut process =
-                Self { node, appended: synced, synced, held: Vec::new(), open: BTreeSet::new() };
-            process.route(io, issued).map(|()| process)
+            let mut process = Self { node, ledger: Ledger::new(synced), held: Vec::new() };
+            process.route(io)?;
+            Ok(process)
         })
     }
 
-    /// Runs one input, and leaves its effects in `io`. Requests with ids below `issued` exist.
-    pub(crate) fn step(
+    /// Runs one input, and leaves its effects in `io`.
+    pub(crate) fn step<M>(
         &mut self,
-        input: Input<N>,
+        input: ProcessInput<M>,
+        unbox_message: fn(M) -> N::Message,
         io: &mut Io<N>,
-        issued: u64,
     ) -> Result<(), Violation> {
-        io.progress.record(io.id(), &input);
-        match &input {
-            Input::Request(id, _) => drop(self.open.insert(*id)),
-            Input::Synced(position) => {
-                self.synced = *position;
-                let released = self.held.extract_if(.., |(needed, _)| *needed <= *position);
-                io.effects.outgoing.extend(released.map(|(_, output)| output));
+        let input = match input {
+            ProcessInput::Request(id, request) => {
+                self.ledger.accept(id);
+                Input::Request(id, request.get::<N::Spec>().clone())
             }
-            Input::Message(..) | Input::Timer(_) => {}
-        }
-        self.run(io, issued, |node, io| node.step(input, io))
+            ProcessInput::Message(from, message) => Input::Message(from, unbox_message(message)),
+            ProcessInput::Timer(tag) => Input::Timer(tag),
+            ProcessInput::Synced(position) => {
+                self.ledger.synced = position;
+                for (_, output) in self.held.extract_if(.., |(needed, _)| *needed <= position) {
+                    io.outgoing.push(output);
+                }
+                Input::Synced(position)
+            }
+            ProcessInput::Disconnected(peer) => return self.disconnected(peer, io),
+        };
+
+        io.context.progress.record(io.id(), &input);
+        self.run(io, |node, io| node.step(input, io))
     }
 
-    /// Like [`Process::step`], for the reset of a connection. It also drops the messages that are held for the peer.
-    pub(crate) fn disconnected(
-        &mut self,
-        peer: NodeId,
-        io: &mut Io<N>,
-        issued: u64,
-    ) -> Result<(), Violation> {
-        io.progress.record(io.id(), &format_args!("the disconnect from n{peer}"));
+    /// Handles the reset of a connection, which also drops the messages that are held for the peer.
+    fn disconnected(&mut self, peer: NodeId, io: &mut Io<N>) -> Result<(), Violation> {
+        io.context.progress.record(io.id(), &format_args!("the disconnect from n{peer}"));
         self.held.retain(|(_, output)| !matches!(output, Outgoing::Message(to, _) if *to == peer));
-        self.run(io, issued, |node, io| node.disconnected(peer, io))
+        self.run(io, |node, io| node.disconnected(peer, io))
     }
 
     fn run(
         &mut self,
         io: &mut Io<N>,
-        issued: u64,
         step: impl FnOnce(&mut N, &mut Io<N>),
     ) -> Result<(), Violation> {
-        (io.appended, io.synced) = (self.appended, self.synced);
+        io.context.appended = self.ledger.appended;
+        io.context.synced = self.ledger.synced;
         limited(io, |io| {
             step(&mut self.node, io);
-            self.route(io, issued)
+            self.route(io)
         })
-    }
-
-    /// Records an answer, and returns whether a client waits for it.
-    fn answer(&mut self, request: RequestId, answer: &Option<Response<N>>, io: &mut Io<N>) -> bool {
-        let is_first = self.open.remove(&request);
-        if is_first {
-            io.answers.insert(request, answer.clone());
-        } else if io.answers.get(&request).is_some_and(|first| first != answer) {
-            io.answers.remove(&request);
-            io.effects.conflicts.push(request);
-        }
-        is_first
     }
 
     /// Delivers the node's messages to itself, holds back outputs that wait for an fsync, and drops replies that have no
     /// client here.
-    fn route(&mut self, io: &mut Io<N>, issued: u64) -> Result<(), String> {
-        let (id, mut leaving, mut loopback) = (io.id(), Vec::new(), VecDeque::new());
-        for count in 0..=MAX_LOOPBACK {
-            self.appended = io.appended;
-            for (needed, output) in std::mem::take(&mut io.effects.held) {
-                match needed <= self.synced {
-                    true => io.effects.outgoing.push(output),
-                    false => self.held.push((needed, output)),
+    fn route(&mut self, io: &mut Io<N>) -> Result<(), Violation> {
+        let id = io.id();
+        let mut leaving = take(&mut io.spare);
+        let mut loopback = VecDeque::new();
+
+        for count in 0.. {
+            self.ledger.appended = io.context.appended;
+            for (needed, output) in io.held.drain(..) {
+                if needed <= self.ledger.synced {
+                    io.outgoing.push(output);
+                } else {
+                    self.held.push((needed, output));
                 }
             }
-            for output in std::mem::take(&mut io.effects.outgoing) {
+
+            for output in io.outgoing.drain(..) {
                 match output {
                     Outgoing::Message(to, message) if to == id => loopback.push_back(message),
-                    Outgoing::Message(to, _) if !io.nodes().contains(&to) => {
-                        let last = *io.nodes().end();
-                        return Err(format!(
-                            "n{id} sent a message to n{to}, but the nodes are n1 to n{last}"
-                        ));
+                    Outgoing::Message(to, _) => {
+                        io.context.check_receiver(to)?;
+                        leaving.push(output);
                     }
-                    Outgoing::Reply(request, _) if request >= issued => {
-                        return Err(format!(
-                            "n{id} answered request {request}, which no client has sent"
-                        ));
+                    Outgoing::Reply(request, ref reply) => {
+                        if io.context.answer(&mut self.ledger, request, reply)? {
+                            leaving.push(output);
+                        }
                     }
-                    Outgoing::Reply(request, ref answer) if !self.answer(request, answer, io) => {}
-                    Outgoing::Message(..) | Outgoing::Reply(..) => leaving.push(output),
                 }
             }
-            let Some(message) = loopback.pop_front() else {
-                io.effects.outgoing = leaving;
-                return Ok(());
-            };
-            let max_bytes = MAX_TRAFFIC as usize;
-            if count > UNMEASURED_LOOPBACK && abridged(&message, max_bytes).len() > max_bytes {
-                return Err(format!("n{id} sent itself a message of more than {max_bytes} bytes"));
-            }
+
+            let Some(message) = loopback.pop_front() else { break };
+            check_loopback(id, count, &message)?;
             self.node.step(Input::Message(id, message), io);
         }
-        Err(format!("n{id} sent more than {MAX_LOOPBACK} messages to itself in one step"))
+
+        io.spare = replace(&mut io.outgoing, leaving);
+        Ok(())
     }
+}
+
+/// Checks the limits on a node's message to itself, which follows `earlier` ones in its step.
+fn check_loopback(id: NodeId, earlier: usize, message: &dyn Debug) -> Result<(), Violation> {
+    let max_bytes = MAX_TRAFFIC as usize;
+    let error = if earlier >= MAX_LOOPBACK {
+        format!("n{id} sent more than {MAX_LOOPBACK} messages to itself in one step")
+    } else if earlier > UNMEASURED_LOOPBACK && abridged(message, max_bytes).len() > max_bytes {
+        format!("n{id} sent itself a message of more than {max_bytes} bytes")
+    } else {
+        return Ok(());
+    };
+    Err(Violation::new(MISUSE, error))
 }

@@ -5,8 +5,9 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
+use super::boxed_spec::{BoxedRequest, BoxedState, SpecType};
 use crate::{
-    check::spec::Spec,
+    check::linearizability::StateMachine as _,
     util::{random::Random, text::abridged, variants},
 };
 
@@ -14,48 +15,59 @@ use crate::{
 pub(super) const SAMPLES: u64 = 64;
 
 /// Returns the kind of a request: the name of its first variant.
-pub(super) fn kind<S: Spec>(request: &S::Request) -> String {
-    let path = std::any::type_name::<S::Request>().split('<').next().unwrap_or_default();
+pub(super) fn kind(request: &BoxedRequest) -> String {
+    let path = request.type_name().split('<').next().unwrap_or_default();
     let (type_name, text) = (path.rsplit(':').next(), abridged(request, 200));
     variants::names(&text).find(|name| Some(*name) != type_name).unwrap_or("request").into()
 }
 
 /// Returns the final reads, or a generated request if the specification has none. The run has `used` unique values.
-pub(crate) fn final_reads<S: Spec>(seed: u64, used: u64, rejected: &[&str]) -> Vec<S::Request> {
-    let mut requests = S::final_reads();
+pub(crate) fn final_reads(
+    spec: &SpecType,
+    seed: u64,
+    used: u64,
+    rejected: &[&str],
+) -> Vec<BoxedRequest> {
+    let mut requests = (spec.final_reads)();
     if requests.is_empty() {
-        requests.push(S::generate(&mut Random::new(seed, "audit"), used + 1));
+        requests.push((spec.generate)(&mut Random::new(seed, "audit"), used + 1));
     }
-    requests.retain(|request| !rejected.contains(&&*kind::<S>(request)));
+    requests.retain(|request| !rejected.contains(&&*kind(request)));
     requests
 }
 
 /// Returns a write of each kind that the system has no reason to refuse: it is not among the `rejected`, and changes every
 /// sampled state. A compare-and-set does not. The run has `used` unique values.
-pub(crate) fn final_writes<S: Spec>(seed: u64, used: u64, rejected: &[&str]) -> Vec<S::Request> {
+pub(crate) fn final_writes(
+    spec: &SpecType,
+    seed: u64,
+    used: u64,
+    rejected: &[&str],
+) -> Vec<BoxedRequest> {
     let (mut random, mut kinds, mut sample) =
         (Random::new(seed, "final writes"), BTreeMap::new(), Vec::new());
     for index in 0..SAMPLES {
-        sample.push(S::generate(&mut random, 1 + index % used.max(1)));
-        let request = S::generate(&mut random, used + 2 + kinds.len() as u64);
-        kinds.entry(kind::<S>(&request)).or_insert(request);
+        sample.push((spec.generate)(&mut random, 1 + index % used.max(1)));
+        let request = (spec.generate)(&mut random, used + 2 + kinds.len() as u64);
+        kinds.entry(kind(&request)).or_insert(request);
     }
     kinds.retain(|kind, write| {
-        !rejected.contains(&kind.as_str()) && always_changes::<S>(write, sample.iter())
+        !rejected.contains(&kind.as_str()) && always_changes(spec, write, sample.iter())
     });
     kinds.into_values().collect()
 }
 
 /// Returns whether `write` would change each state that `requests` lead through.
-pub(crate) fn always_changes<'a, S: Spec>(
-    write: &S::Request,
-    mut requests: impl Iterator<Item = &'a S::Request>,
+pub(crate) fn always_changes<'a>(
+    spec: &SpecType,
+    write: &BoxedRequest,
+    mut requests: impl Iterator<Item = &'a BoxedRequest>,
 ) -> bool {
-    let mut state = S::default();
+    let mut state = (spec.initial_state)();
     let check = || {
         changes(&state, write)
             && requests.all(|request| {
-                state.apply(request);
+                state.advance(request);
                 changes(&state, write)
             })
     };
@@ -63,8 +75,8 @@ pub(crate) fn always_changes<'a, S: Spec>(
     catch_unwind(AssertUnwindSafe(check)).unwrap_or(false)
 }
 
-pub(super) fn changes<S: Spec>(state: &S, request: &S::Request) -> bool {
+pub(super) fn changes(state: &BoxedState, request: &BoxedRequest) -> bool {
     let mut after = state.clone();
-    after.apply(request);
+    after.advance(request);
     after != *state
 }

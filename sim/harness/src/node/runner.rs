@@ -1,4 +1,4 @@
-//! Runs the plans of a [`Node`] under the limits that stop a runaway.
+//! Runs the plans of a node under the limits that stop a runaway.
 
 use std::{path::Path, sync::Arc};
 
@@ -6,7 +6,6 @@ use super::{
     adapter::Adapter,
     checks::Checks,
     failure::{Failure, Output},
-    interface::Node,
     limits::{Hung, LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, Progress, TRAFFIC, Watchdog, hang},
     workload::Plan,
 };
@@ -23,19 +22,19 @@ use crate::{
 };
 
 /// The plan of a run, and the seed that generated it, if any.
-type Origin<N> = (Plan<N>, Option<u64>);
+type Origin = (Plan, Option<u64>);
 
 /// The means to run plans while a watchdog looks for a step that does not return.
-pub(crate) struct Runner<N: Node> {
-    pub(crate) watchdog: Arc<Watchdog<Origin<N>>>,
+pub(crate) struct Runner {
+    pub(crate) watchdog: Arc<Watchdog<Origin>>,
     /// The step before which every run stops, because it hangs.
     hangs_at: Option<u64>,
 }
 
-impl<N: Node> Runner<N> {
+impl Runner {
     /// Runs `job`. If one of its steps hangs, returns that failure instead.
     pub(crate) fn guard<R: Send + 'static>(
-        checks: &Checks<N>,
+        checks: &Checks,
         output: &Output,
         job: impl FnOnce(&Self) -> Result<R, Box<Failure>> + Send + 'static,
     ) -> Result<R, Box<Failure>> {
@@ -58,10 +57,10 @@ impl<N: Node> Runner<N> {
     /// Runs a plan, which may be that of a `seed`.
     pub(crate) fn run(
         &self,
-        mut plan: Plan<N>,
+        mut plan: Plan,
         seed: Option<u64>,
         keep_text: bool,
-    ) -> Verdict<Adapter<N>> {
+    ) -> Verdict<Adapter> {
         let progress = Progress::new(keep_text, self.hangs_at);
         plan.cluster.checks.progress = progress.clone();
         // The limit belongs to the test, which may have gained goals since the scenario was saved.
@@ -92,15 +91,12 @@ impl<N: Node> Runner<N> {
     }
 
     /// Returns a plan that lists the faults that `plan` aims.
-    pub(crate) fn pinned(&self, plan: &Plan<N>) -> Plan<N> {
+    pub(crate) fn pinned(&self, plan: &Plan) -> Plan {
         pinned(plan, || self.run(plan.clone(), None, true))
     }
 
     /// Runs a plan for its story, and fails if a second run differs.
-    pub(crate) fn run_repeatably(
-        &self,
-        plan: &Plan<N>,
-    ) -> Result<Verdict<Adapter<N>>, Box<Failure>> {
+    pub(crate) fn run_repeatably(&self, plan: &Plan) -> Result<Verdict<Adapter>, Box<Failure>> {
         let verdict = self.run(plan.clone(), None, true);
         let rerun = |keep_text| {
             quiet_this_thread();
@@ -115,7 +111,7 @@ impl<N: Node> Runner<N> {
     /// Runs the plan of the file `path`, and returns its story. If it fails, also writes its report.
     pub(crate) fn replay(
         &self,
-        plan: &Plan<N>,
+        plan: &Plan,
         path: &Path,
         output: &Output,
     ) -> Result<String, Box<Failure>> {
@@ -124,17 +120,13 @@ impl<N: Node> Runner<N> {
 }
 
 /// Like [`Runner::replay`], with a watchdog of its own.
-pub(crate) fn replay<N: Node>(
-    plan: Plan<N>,
-    path: &Path,
-    output: &Output,
-) -> Result<String, Box<Failure>> {
+pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String, Box<Failure>> {
     let (checks, path, copy) = (plan.cluster.checks.clone(), path.to_owned(), output.clone());
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
 }
 
 /// Keeps only the first messages of a storm, because its story and report would otherwise take longer than its run.
-fn omit_late_messages<N: Node>(told: &mut Told<Adapter<N>>) {
+fn omit_late_messages(told: &mut Told<Adapter>) {
     const MAX_EVENTS: usize = 10_000;
     let Some((at, _)) = told.get(MAX_EVENTS) else { return };
     let remark = (*at, Happened::Said("phase", "later messages are omitted".into()));
@@ -143,7 +135,7 @@ fn omit_late_messages<N: Node>(told: &mut Told<Adapter<N>>) {
     told.extend([remark].into_iter().chain(late));
 }
 
-fn run_limited<N: Node>(plan: &Plan<N>, keep_text: bool) -> Verdict<Adapter<N>> {
+fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let (checks, nodes) = (&plan.cluster.checks, u64::from(plan.cluster.nodes));
     let (max_pending, max_traffic) =
         (checks.scaled(MAX_EFFECTS + 100 * nodes * nodes), checks.scaled(MAX_TRAFFIC * nodes));

@@ -6,11 +6,12 @@ use std::{
 };
 
 use super::{
+    boxed_spec::{BoxedValue, SpecType},
     requests::{SAMPLES, changes, kind},
     workload::Call,
 };
 use crate::{
-    check::spec::Spec,
+    check::linearizability::StateMachine as _,
     record::{
         history::{Done, Outcome},
         tally::Tally,
@@ -33,22 +34,25 @@ pub(crate) fn success(kind: &str, is_after_restart: bool) -> String {
 }
 
 /// Counts the cases of one run. `restarted_us` is the time by which every node had restarted.
-pub(super) fn count<S: Spec>(
-    history: &[Done<Call<S>, S::Response>],
+pub(super) fn count(
+    spec: &SpecType,
+    history: &[Done<Call, BoxedValue>],
     restarted_us: Option<u64>,
     tally: &mut Tally,
 ) {
     // A placeholder specification may panic.
-    let _ = catch_unwind(AssertUnwindSafe(|| count_cases(history, restarted_us, tally)));
+    let _ = catch_unwind(AssertUnwindSafe(|| count_cases(spec, history, restarted_us, tally)));
 }
 
-fn count_cases<S: Spec>(
-    history: &[Done<Call<S>, S::Response>],
+fn count_cases(
+    spec: &SpecType,
+    history: &[Done<Call, BoxedValue>],
     restarted_us: Option<u64>,
     tally: &mut Tally,
 ) {
-    let (mut cases, mut state) = (BTreeMap::<_, bool>::new(), S::default());
-    let kinds: Vec<String> = history.iter().map(|op| kind::<S>(&op.action.0)).collect();
+    let mut cases = BTreeMap::<_, bool>::new();
+    let mut state = (spec.initial_state)();
+    let kinds: Vec<String> = history.iter().map(|op| kind(&op.action.0)).collect();
     let mut ignored = BTreeMap::<_, bool>::new();
     let all = || history.iter().zip(&kinds);
     for (op, kind) in all().filter(|(op, _)| op.outcome != Outcome::Failed("node down")) {
@@ -57,14 +61,14 @@ fn count_cases<S: Spec>(
         let mut similar = all().filter(|other| other.1 == kind).take(SAMPLES as usize);
         let is_after_restart = restarted_us.is_some_and(|at| at < op.invoked_us)
             && (op.outcome.answer().is_some()
-                || S::is_read_only(request)
+                || request.is_read_only()
                 || similar.any(|(other, _)| changes(&state, &other.action.0)));
         if !matches!(op.outcome, Outcome::Failed(_)) {
-            let before = (!S::is_read_only(request) && !ignored.get(kind).is_some_and(|it| *it))
+            let before = (!request.is_read_only() && !ignored.get(kind).is_some_and(|it| *it))
                 .then(|| state.clone());
-            let expected = state.apply(request);
+            let is_expected = state.apply_and_compare(request, op.outcome.answer());
             if before.is_some_and(|before| before == state) {
-                ignored.insert(kind, op.outcome.answer() == Some(&expected));
+                ignored.insert(kind, is_expected);
             }
         }
         for phase in [false].into_iter().chain(is_after_restart.then_some(true)) {
@@ -75,7 +79,7 @@ fn count_cases<S: Spec>(
     let cases = cases.chain(
         ignored.iter().map(|(kind, is_shown)| (format!("{kind}{WITHOUT_EFFECT}"), *is_shown)),
     );
-    let observed = observes_write(history);
+    let observed = observes_write(spec, history);
     for (case, is_shown) in cases.chain(observed.map(|it| (OBSERVED_WRITE.into(), it))) {
         tally.add_checks(format!("{TRIED}{case}"), 1);
         tally.add_checks(format!("{SHOWN}{case}"), u64::from(is_shown));
@@ -83,8 +87,10 @@ fn count_cases<S: Spec>(
 }
 
 /// Returns whether a response depends on a write, or `None` if none would in a sequential run.
-fn observes_write<S: Spec>(history: &[Done<Call<S>, S::Response>]) -> Option<bool> {
-    let (initial, mut sequential, mut result) = (S::default(), S::default(), None);
+fn observes_write(spec: &SpecType, history: &[Done<Call, BoxedValue>]) -> Option<bool> {
+    let initial = (spec.initial_state)();
+    let mut sequential = initial.clone();
+    let mut result = None;
     for op in history {
         let Some(response) = op.outcome.answer() else { continue };
         let mut state = initial.clone();

@@ -1,19 +1,22 @@
-//! The checks of a finished run of a [`Node`], and the wording of its story.
+//! The checks of a finished run of a node, and the wording of its story.
 
-use derive_where::derive_where;
 use strum::VariantArray;
 
 use super::{
-    adapter::{Adapter, describe},
+    adapter::Adapter,
     auditor::Auditor,
-    checks::{LINEARIZABILITY, UNDECIDED, has_clients},
-    interface::Node,
+    boxed_node::BoxedMessage,
+    boxed_spec::SpecType,
+    checks::{LINEARIZABILITY, UNDECIDED},
     limits::Hashed,
     stats,
     workload::Cluster,
 };
 use crate::{
-    check::{linearizability::Entry, spec::Spec as _, violation::Violation},
+    check::{
+        linearizability::{Operation, StateMachine as _},
+        violation::Violation,
+    },
     interface::system::{DoneOf, ScenarioOf},
     record::{
         history::Outcome,
@@ -39,15 +42,18 @@ pub(crate) fn deadlock(number: usize, node: u32, request: &dyn std::fmt::Debug) 
 }
 
 /// Checks that the final writes, which a converged cluster has acknowledged, have changed each final read that they should.
-fn check_read_back<N: Node>(
-    history: &[DoneOf<Adapter<N>>],
+fn check_read_back(
+    spec: &SpecType,
+    history: &[DoneOf<Adapter>],
     audit_from: usize,
 ) -> Result<(), Violation> {
-    let (reads, audit) = (N::Spec::final_reads(), &history[audit_from..]);
+    let reads = (spec.final_reads)();
+    let audit = &history[audit_from..];
     if reads.is_empty() || audit.iter().any(|op| matches!(op.outcome, Outcome::Unknown(_))) {
         return Ok(());
     }
-    let (mut state, mut first) = (N::Spec::default(), vec![None; reads.len()]);
+    let mut state = (spec.initial_state)();
+    let mut first = vec![None; reads.len()];
     for (index, op) in history.iter().enumerate() {
         let Some(response) = op.outcome.answer() else { continue };
         let expected = state.apply(&op.action.0);
@@ -74,10 +80,10 @@ pub(crate) enum HistoryProperty {
 }
 
 /// A finished run's history, with the checks to apply.
-#[derive_where(Clone)]
-pub(crate) struct Evidence<N: Node> {
-    history: Vec<DoneOf<Adapter<N>>>,
-    cluster: Cluster<N>,
+#[derive(Clone)]
+pub(crate) struct Evidence {
+    history: Vec<DoneOf<Adapter>>,
+    cluster: Cluster,
     /// The time by which every node had restarted.
     restarted_us: Option<u64>,
     /// A node that lacks an acknowledged write.
@@ -86,28 +92,29 @@ pub(crate) struct Evidence<N: Node> {
     audit_from: usize,
 }
 
-impl<N: Node> Judged for Adapter<N> {
-    type Evidence = Evidence<N>;
+impl Judged for Adapter {
+    type Evidence = Evidence;
     type Property = HistoryProperty;
     type Held = ();
 
     fn evidence(
         scenario: &ScenarioOf<Self>,
         world: &World<Self>,
-        auditor: &Auditor<N>,
+        auditor: &Auditor,
         history: &[DoneOf<Self>],
-    ) -> Evidence<N> {
-        let has_records = |node| world.hosts.node(node).is_some_and(|host| host.io.synced > 0);
+    ) -> Evidence {
+        let has_records =
+            |node| world.hosts.node(node).is_some_and(|host| host.context().synced > 0);
         let audit_from = auditor.audit_from.get();
         let restarted_us = world.watch.restarted_us(has_records);
         let lost_at = scenario.cluster.checks.keeps_writes.as_ref().and_then(|reflects| {
             let succeeded = history.iter().filter(|op| op.outcome.answer().is_some());
             let requests: Vec<_> = succeeded.map(|op| &op.action.0).collect();
-            let process = |id| world.hosts.node(id)?.process.as_ref();
+            let process = |id| world.hosts.node(id)?.process();
             world
                 .hosts
                 .nodes()
-                .find(|id| process(*id).is_some_and(|it| !reflects(&it.node, &requests)))
+                .find(|id| process(*id).is_some_and(|it| !reflects(it.node(), &requests)))
         });
         Evidence {
             history: history.to_vec(),
@@ -119,10 +126,10 @@ impl<N: Node> Judged for Adapter<N> {
     }
 }
 
-impl<N: Node> Property<Evidence<N>> for HistoryProperty {
+impl Property<Evidence> for HistoryProperty {
     fn judge(
         self,
-        Evidence { history, cluster, restarted_us, lost_at, audit_from }: &Evidence<N>,
+        Evidence { history, cluster, restarted_us, lost_at, audit_from }: &Evidence,
         tally: &mut Tally,
     ) -> Result<(), Violation> {
         let unanswered = history.iter().position(|op| matches!(op.outcome, Outcome::Unknown(_)));
@@ -142,15 +149,15 @@ impl<N: Node> Property<Evidence<N>> for HistoryProperty {
             && cluster.checks.compares_replicas()
             && !cluster.counterexample
         {
-            check_read_back::<N>(history, *audit_from)?;
+            check_read_back(cluster.checks.spec(), history, *audit_from)?;
         }
-        stats::count(history, *restarted_us, tally);
+        stats::count(cluster.checks.spec(), history, *restarted_us, tally);
         let possible =
             history.iter().enumerate().filter(|(_, op)| !matches!(op.outcome, Outcome::Failed(_)));
-        let (numbers, entries): (Vec<usize>, Vec<Entry<'_, N::Spec>>) = possible
+        let (numbers, entries): (Vec<usize>, Vec<_>) = possible
             .map(|(number, op)| {
                 let completion = op.returned.zip(op.outcome.answer());
-                (number, Entry { request: &op.action.0, invoked: op.invoked, completion })
+                (number, Operation { request: &op.action.0, invoked: op.invoked, completion })
             })
             .unzip();
         let (mut checks, is_aimed) = (cluster.checks.clone(), cluster.final_writes_above.is_some());
@@ -164,7 +171,7 @@ impl<N: Node> Property<Evidence<N>> for HistoryProperty {
             tally.add(Topic::Event, UNDECIDED);
             return Ok(());
         }
-        if cluster.checks.linearizability.is_some() && has_clients::<N>() {
+        if cluster.checks.linearizability.is_some() && cluster.checks.has_clients() {
             let completed = entries.iter().filter(|entry| entry.completion.is_some());
             tally.add_checks(LINEARIZABILITY, completed.count() as u64);
         }
@@ -175,12 +182,12 @@ impl<N: Node> Property<Evidence<N>> for HistoryProperty {
 /// The narrator, which describes messages in the node's own words.
 pub(crate) struct NodeNarrator;
 
-impl<N: Node> Narrated for Adapter<N> {
+impl Narrated for Adapter {
     type Narrator = NodeNarrator;
 }
 
-impl<N: Node> Narrator<Adapter<N>> for NodeNarrator {
-    fn new(_: &Verdict<Adapter<N>>) -> Self {
+impl Narrator<Adapter> for NodeNarrator {
+    fn new(_: &Verdict<Adapter>) -> Self {
         Self
     }
 
@@ -191,9 +198,9 @@ impl<N: Node> Narrator<Adapter<N>> for NodeNarrator {
 
     fn message(
         &mut self,
-        _: &Verdict<Adapter<N>>,
-        message: &narrator::Message<'_, Hashed<N::Message>>,
+        _: &Verdict<Adapter>,
+        message: &narrator::Message<'_, Hashed<BoxedMessage>>,
     ) -> Option<String> {
-        describe::<N>(&message.message.0)
+        message.message.0.describe()
     }
 }

@@ -1,16 +1,12 @@
-//! The scenarios of a [`Node`]: their cluster settings and requests, and their generation from a seed.
+//! The scenarios of a node: their cluster settings and requests, and their generation from a seed.
 
-use std::{fmt, ops::RangeInclusive};
+use std::{cell::RefCell, fmt, ops::RangeInclusive};
 
 use derive_where::derive_where;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
-use super::{
-    checks::{Checks, has_clients},
-    interface::Node,
-};
+use super::{boxed_spec::BoxedRequest, checks::Checks};
 use crate::{
-    check::spec::Spec,
     explore::{
         aimed::{self, Profile},
         swarm,
@@ -21,7 +17,7 @@ use crate::{
         network::{Link, Network},
         plan::{self, PlannedKind},
         scenario::{
-            self, Operation, Setup,
+            self, Operation, ScenarioError, Setup,
             sense::{MAX_US, Sense, within},
             version::FileVersion,
         },
@@ -33,27 +29,56 @@ use crate::{
 /// records.
 const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
 
-/// A scenario of the node `N`.
-pub(crate) type Scenario<N> = scenario::Scenario<Cluster<N>, Call<<N as Node>::Spec>, ()>;
+/// A scenario of a cluster of nodes.
+pub(crate) type Scenario = scenario::Scenario<Cluster, Call, ()>;
 
-/// A plan of the node `N`.
-pub(crate) type Plan<N> = plan::Plan<Cluster<N>, Call<<N as Node>::Spec>, ()>;
+/// A plan of a cluster of nodes.
+pub(crate) type Plan = plan::Plan<Cluster, Call, ()>;
+
+thread_local! {
+    /// The checks of the test whose file this thread is parsing. They know the type of its requests, which the derived
+    /// `Deserialize` of a scenario cannot pass down.
+    static PARSING_FOR: RefCell<Option<Checks>> = const { RefCell::new(None) };
+}
+
+/// Parses a scenario file, and gives it the test's checks.
+pub(super) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
+    PARSING_FOR.set(Some(checks.clone()));
+    let plan = Plan::parse(text);
+    PARSING_FOR.set(None);
+    plan
+}
+
+fn with_parsed_checks<T>(read: impl FnOnce(&Checks) -> T) -> T {
+    PARSING_FOR.with_borrow(|checks| read(checks.as_ref().expect("only `parse` reads a plan")))
+}
+
+fn parsed_checks() -> Checks {
+    with_parsed_checks(Checks::clone)
+}
 
 /// A request, as a scenario's action.
-#[derive(Serialize, Deserialize)]
-#[derive_where(Clone, PartialEq, Hash)]
-#[serde(transparent, bound = "")]
-pub(crate) struct Call<S: Spec>(pub(crate) S::Request);
+#[derive(Clone, PartialEq, Hash, Serialize)]
+#[serde(transparent)]
+pub(crate) struct Call(pub(crate) BoxedRequest);
 
-impl<S: Spec> fmt::Debug for Call<S> {
+impl<'de> Deserialize<'de> for Call {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let deserialize = with_parsed_checks(|checks| checks.spec().deserialize);
+        let request = deserialize(&mut <dyn erased_serde::Deserializer>::erase(deserializer));
+        request.map(Self).map_err(D::Error::custom)
+    }
+}
+
+impl fmt::Debug for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-impl<S: Spec> scenario::Action for Call<S> {
+impl scenario::Action for Call {
     fn key(&self) -> &str {
-        S::key(&self.0)
+        self.0.key()
     }
 
     fn name(&self) -> &'static str {
@@ -62,10 +87,10 @@ impl<S: Spec> scenario::Action for Call<S> {
 }
 
 /// The cluster settings of a scenario.
-#[derive(Serialize, Deserialize)]
-#[derive_where(Clone, Debug, PartialEq)]
-#[serde(deny_unknown_fields, bound = "")]
-pub(crate) struct Cluster<N: Node> {
+#[derive(Clone, Serialize, Deserialize)]
+#[derive_where(Debug, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Cluster {
     pub(crate) nodes: u32,
     /// The minimum and maximum fsync latency, in microseconds.
     pub(crate) sync_us: (u64, u64),
@@ -85,17 +110,17 @@ pub(crate) struct Cluster<N: Node> {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) clocks: Vec<ClockSpec>,
     /// The checks are code, so the test supplies them and the file does not.
-    #[serde(skip)]
+    #[serde(skip, default = "parsed_checks")]
     #[derive_where(skip)]
-    pub(crate) checks: Checks<N>,
+    pub(crate) checks: Checks,
 }
 
-impl<N: Node> Cluster<N> {
+impl Cluster {
     pub(crate) fn new(
         nodes: u32,
         sync_us: (u64, u64),
         client_timeout_us: u64,
-        checks: &Checks<N>,
+        checks: &Checks,
     ) -> Self {
         Self {
             nodes,
@@ -111,7 +136,7 @@ impl<N: Node> Cluster<N> {
     }
 }
 
-impl<N: Node> Setup for Cluster<N> {
+impl Setup for Cluster {
     fn nodes(&self) -> u32 {
         self.nodes
     }
@@ -168,7 +193,7 @@ impl Default for Workload {
 
 impl Workload {
     /// Generates one run of a seed. Round 0 has faults at random times, and later rounds aim them.
-    pub(crate) fn plan<N: Node>(&self, seed: u64, round: u32, checks: &Checks<N>) -> Plan<N> {
+    pub(crate) fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
         let mut plan = if round == 0 {
             self.scenario(seed, checks).into()
         } else {
@@ -186,7 +211,7 @@ impl Workload {
         plan
     }
 
-    fn aimed<N: Node>(&self, seed: u64, checks: &Checks<N>) -> Plan<N> {
+    fn aimed(&self, seed: u64, checks: &Checks) -> Plan {
         let (mut random, profile) = (Random::new(seed, "aimed run"), Profile::of(seed));
         // Each new request repairs some of what an isolation has left half done, so such a run has fewer.
         let operations =
@@ -233,7 +258,7 @@ impl Workload {
             }
     }
 
-    fn scenario<N: Node>(&self, seed: u64, checks: &Checks<N>) -> Scenario<N> {
+    fn scenario(&self, seed: u64, checks: &Checks) -> Scenario {
         let mut random = Random::new(seed, "cluster");
         let nodes = random.random_range(self.nodes.clone());
         let cluster =
@@ -246,7 +271,7 @@ impl Workload {
             client: random.random_range(0..self.clients),
             after_us: random.random_range(0..=max_think_us.min(self.load_ms * 500)),
             node: random.random_range(1..=nodes),
-            action: Call(N::Spec::generate(&mut random, u64::from(unique))),
+            action: Call((checks.spec().generate)(&mut random, u64::from(unique))),
         });
         Scenario {
             version: FileVersion,
@@ -256,7 +281,7 @@ impl Workload {
             changes: Vec::new(),
             stale: None,
             cut_off: Vec::new(),
-            operations: if has_clients::<N>() { operations.collect() } else { Vec::new() },
+            operations: if checks.has_clients() { operations.collect() } else { Vec::new() },
             faults: self.faults(seed, nodes),
             script: Vec::new(),
             heal_at_ms: self.load_ms,

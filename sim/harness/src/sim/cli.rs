@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Parser, Subcommand};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::{Sim, search::cores};
+use super::{search::cores, simulation::Simulation};
 use crate::{
     explore::{
         report,
@@ -16,7 +16,6 @@ use crate::{
     node::{
         adapter::Adapter,
         failure::{self, CONFIGURATION, Failure, invalid},
-        interface::Node,
         runner::Runner,
         workload::Plan,
     },
@@ -103,23 +102,9 @@ struct Printed {
     passed: bool,
 }
 
-/// The command line.
-impl<N: Node> Sim<N> {
-    /// Runs the simulation as a program, with the commands `sweep` (the default), `replay`, `shrink` and `merge`. Return
-    /// the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
-    ///
-    /// Its flags replace the `HARNESS_` environment variables, which it does not read.
-    #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
-    pub fn main(self) -> ExitCode {
-        self.main_with(std::env::args_os())
-    }
-
-    /// Does the same as [`main`](Self::main), with these arguments. The first is the program's name.
-    #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
-    pub fn main_with(
-        mut self,
-        arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
-    ) -> ExitCode {
+impl Simulation {
+    /// Runs the command line with these arguments, of which the first is the program's name.
+    pub(super) fn main(mut self, arguments: Vec<OsString>) -> ExitCode {
         let cli = Cli::parse_from(arguments);
         self.output.is_command_line = true;
         let is_json = cli.json;
@@ -140,7 +125,7 @@ impl<N: Node> Sim<N> {
         }
     }
 
-    fn execute(&self, runner: &Runner<N>, cli: &Cli) -> Result<Printed, Box<Failure>> {
+    fn execute(&self, runner: &Runner, cli: &Cli) -> Result<Printed, Box<Failure>> {
         let swept = match &cli.command {
             None => self.sweep_command(runner, &cli.sweep, cli.json)?,
             Some(Command::Sweep(args)) => self.sweep_command(runner, args, cli.json)?,
@@ -186,7 +171,7 @@ impl<N: Node> Sim<N> {
 
     fn identity(&self) -> Identity {
         let settings = [
-            ("node", std::any::type_name::<N>().to_string()),
+            ("node", self.checks.node_type.name.to_string()),
             ("flags", format!("{:?}", self.checks.flags)),
             ("workload", format!("{:?}", self.workload)),
             ("aimed runs", format!("{:?}", self.aimed_runs)),
@@ -200,7 +185,7 @@ impl<N: Node> Sim<N> {
 
     fn sweep_command(
         &self,
-        runner: &Runner<N>,
+        runner: &Runner,
         args: &SweepArgs,
         is_quiet: bool,
     ) -> Result<Swept, Box<Failure>> {
@@ -233,7 +218,7 @@ impl<N: Node> Sim<N> {
         Ok(swept)
     }
 
-    fn load(&self, runner: &Runner<N>, source: &Source) -> Result<Plan<N>, Box<Failure>> {
+    fn load(&self, runner: &Runner, source: &Source) -> Result<Plan, Box<Failure>> {
         match &source.file {
             Some(path) => failure::read(path, &self.checks),
             None => Ok(self.plan_of(runner, source.seed.unwrap_or_default())),
@@ -242,7 +227,7 @@ impl<N: Node> Sim<N> {
 
     fn replay_command(
         &self,
-        runner: &Runner<N>,
+        runner: &Runner,
         source: &Source,
         html: Option<&PathBuf>,
         log: Option<&PathBuf>,
@@ -257,14 +242,14 @@ impl<N: Node> Sim<N> {
         let scenario = self.load(runner, source)?;
         let verdict = runner.run_repeatably(&scenario)?;
         html.iter().try_for_each(|path| {
-            failure::write(path, &timeline::html::<Adapter<N>>(&scenario, &verdict))
+            failure::write(path, &timeline::html::<Adapter>(&scenario, &verdict))
         })?;
         log.iter().try_for_each(|path| {
             failure::write(path, verdict.text.as_deref().unwrap_or_default())
         })?;
         Ok(Printed {
             text: failure::story_of(&scenario, &verdict, source.file.as_deref()).trim_end().into(),
-            json: story::json::<Adapter<N>>(&scenario, &verdict),
+            json: story::json::<Adapter>(&scenario, &verdict),
             passed: verdict.violation.is_none(),
         })
     }

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::Sim;
+use super::simulation::Simulation;
 use crate::{
-    check::spec::Spec as _,
     explore::{
         fuzz::{self, Generator, MAX_EDITS},
         sweep::is_nondeterministic,
@@ -12,7 +11,6 @@ use crate::{
     input::{fault::FaultKind, network::Fate},
     node::{
         failure::Failure,
-        interface::Node,
         workload::{Call, Cluster, Plan},
     },
     util::{
@@ -21,34 +19,9 @@ use crate::{
     },
 };
 
-/// Fuzzing, with the cargo feature `fuzz`.
-impl<N: Node> Sim<N> {
-    /// Runs one input of a coverage-guided fuzzer. See [`run_input`](Self::run_input).
-    ///
-    /// ```no_run
-    /// # fn fuzz_target<MyNode: harness::Node>(data: &[u8]) {
-    /// harness::Sim::<MyNode>::new().nodes(3..=5).fuzz(data);
-    /// # }
-    /// ```
-    ///
-    /// # Panics
-    ///
-    /// Panics on a failure, with its story and the command that replays it.
-    #[track_caller]
-    pub fn fuzz(&self, input: &[u8]) {
-        if let Err(failure) = self.run_input(input) {
-            panic!("\n{failure}\n");
-        }
-    }
-
-    /// [Decodes](crate::fuzz) any bytes into one run with this simulation's options, and checks it. The checks that need an entire
-    /// sweep, such as [`sometimes`](Self::sometimes), do not apply.
-    ///
-    /// # Errors
-    ///
-    /// Returns the failure, which is shrunk and saved with an HTML report, in the [`directory`](Self::directory) or else under
-    /// the target directory.
-    pub fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
+impl Simulation {
+    /// Decodes any bytes into one run, and checks it.
+    pub(super) fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
         self.validate()?;
         let (plan, input) = (fuzz::decode(&Plans(self), input), input.to_vec());
         let mut sim = self.clone();
@@ -72,15 +45,15 @@ impl<N: Node> Sim<N> {
 }
 
 /// The plans that a simulation's options allow.
-struct Plans<'a, N: Node>(&'a Sim<N>);
+struct Plans<'a>(&'a Simulation);
 
-impl<N: Node> Generator for Plans<'_, N> {
-    type Cluster = Cluster<N>;
-    type Action = Call<N::Spec>;
+impl Generator for Plans<'_> {
+    type Cluster = Cluster;
+    type Action = Call;
     type Change = ();
 
-    fn plan(&self, seed: u64) -> Plan<N> {
-        let Sim { workload, checks, aimed_runs, .. } = self.0;
+    fn plan(&self, seed: u64) -> Plan {
+        let Simulation { workload, checks, aimed_runs, .. } = self.0;
         let round = Random::new(seed, "round").random_range(0..=aimed_runs.unwrap_or(3));
         let mut plan = workload.plan(seed, round, checks);
         if let Some(highest) = &mut plan.cluster.final_writes_above {
@@ -90,10 +63,11 @@ impl<N: Node> Generator for Plans<'_, N> {
     }
 
     fn action(&self, _: &Self::Action, edit: u32, random: &mut Random) -> Self::Action {
-        Call(N::Spec::generate(random, u64::from(self.0.workload.operations + edit)))
+        let generate = self.0.checks.spec().generate;
+        Call(generate(random, u64::from(self.0.workload.operations + edit)))
     }
 
-    fn is_within_budget(&self, plan: &Plan<N>) -> bool {
+    fn is_within_budget(&self, plan: &Plan) -> bool {
         let (workload, has_gray_failures) = (&self.0.workload, self.0.aimed_runs != Some(0));
         let mut wrong_clocks = BTreeSet::new();
         let mut allows_fault = |kind: &FaultKind| match *kind {

@@ -1,20 +1,30 @@
-//! The simulation builder.
+//! The simulation builder: a thin typed layer over [`Simulation`].
 
 mod cli;
 #[cfg(feature = "fuzz")]
 mod fuzz;
 mod search;
+mod simulation;
 pub(crate) mod summary;
 
-use std::{fmt::Debug, ops::RangeInclusive, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    ffi::OsString,
+    fmt::Debug,
+    marker::PhantomData,
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
+use self::{simulation::Simulation, summary::Summary};
 use crate::{
     input::fault::FaultName,
     node::{
-        checks::{Checks, micros},
-        failure::Output,
+        boxed_node::{NodeType, agreement, durability, predicate},
+        checks::micros,
+        failure::Failure,
         interface::{Node, Request},
-        workload::Workload,
     },
 };
 
@@ -41,14 +51,8 @@ use crate::{
 #[must_use = "a simulation does nothing until `check`, `run` or `main` is called"]
 #[derive_where::derive_where(Clone)]
 pub struct Sim<N: Node> {
-    workload: Workload,
-    checks: Checks<N>,
-    output: Output,
-    seeds: u64,
-    aimed_runs: Option<u32>,
-    /// The names of the `sometimes` assertions that must be evaluated.
-    reached: Vec<&'static str>,
-    shrink_for: Duration,
+    inner: Simulation,
+    node: PhantomData<fn() -> N>,
 }
 
 impl<N: Node> Default for Sim<N> {
@@ -61,20 +65,12 @@ impl<N: Node> Default for Sim<N> {
 impl<N: Node> Sim<N> {
     /// Creates a simulation with the defaults.
     pub fn new() -> Self {
-        Self {
-            workload: Workload::default(),
-            checks: Checks::default(),
-            output: Output::of_current_test(),
-            seeds: 200,
-            aimed_runs: None,
-            reached: Vec::new(),
-            shrink_for: Duration::from_secs(20),
-        }
+        Self { inner: Simulation::new(NodeType::of::<N>()), node: PhantomData }
     }
 
     /// Sets the number of seeds, which start at 0. Default: 200.
     pub fn seeds(mut self, count: u64) -> Self {
-        self.seeds = count;
+        self.inner.seeds = count;
         self
     }
 
@@ -82,46 +78,46 @@ impl<N: Node> Sim<N> {
     /// pauses nodes right after steps of rare kinds. Its final requests include writes. Default: 6 if the nodes set timers, and
     /// otherwise 1.
     pub fn aimed_runs(mut self, count: u32) -> Self {
-        self.aimed_runs = Some(count);
+        self.inner.aimed_runs = Some(count);
         self
     }
 
     /// Sets the cluster sizes that seeds choose from, within 1 to 100. Default: `3..=3`.
     pub fn nodes(mut self, sizes: RangeInclusive<u32>) -> Self {
-        self.checks.min_nodes = *sizes.start();
-        self.workload.nodes = sizes;
+        self.inner.checks.min_nodes = *sizes.start();
+        self.inner.workload.nodes = sizes;
         self
     }
 
     /// Sets the number of concurrent clients, at most 100. Each sends its requests to random nodes. Default: 4.
     pub fn clients(mut self, count: u32) -> Self {
-        self.workload.clients = count;
+        self.inner.workload.clients = count;
         self
     }
 
     /// Sets the number of requests in a run, at most 10,000. Those that have not started when the faults heal are skipped.
     /// Default: 120.
     pub fn requests(mut self, count: u32) -> Self {
-        self.workload.operations = count;
+        self.inner.workload.operations = count;
         self
     }
 
     /// Sets the simulated time during which clients run and faults occur, from 100 ms to 10 minutes. Default: 4 s.
     pub fn duration(mut self, duration: Duration) -> Self {
-        self.workload.load_ms = micros(duration) / 1_000;
+        self.inner.workload.load_ms = micros(duration) / 1_000;
         self
     }
 
     /// Sets the simulated time after which a client gives up on a request, from 1 ms to a minute. Default: 500 ms.
     pub fn client_timeout(mut self, timeout: Duration) -> Self {
-        self.workload.client_timeout_us = micros(timeout);
+        self.inner.workload.client_timeout_us = micros(timeout);
         self
     }
 
     /// Caps the one-way latency of a link without faults, which also applies after healing. Seeds choose latencies of up to
     /// 100 ms. Default: 50 ms.
     pub fn max_latency(mut self, latency: Duration) -> Self {
-        self.workload.max_latency_us = micros(latency).max(1);
+        self.inner.workload.max_latency_us = micros(latency).max(1);
         self
     }
 
@@ -135,7 +131,7 @@ impl<N: Node> Sim<N> {
     /// Like [`without`](Self::without), by a name such as `"clogged link"` or `"stalled fsync"`. An
     /// unknown name fails the test, with the list of names.
     pub fn without_fault(mut self, name: &'static str) -> Self {
-        self.workload.disabled_faults.push(name);
+        self.inner.workload.disabled_faults.push(name);
         self
     }
 
@@ -146,39 +142,39 @@ impl<N: Node> Sim<N> {
 
     /// Sets whether one node's wall clock may jump, by up to 100 s in either direction. Default: `false`.
     pub fn clock_jumps(mut self, enabled: bool) -> Self {
-        self.workload.clock_jumps = enabled;
+        self.inner.workload.clock_jumps = enabled;
         self
     }
 
     /// Sets by how much a node's clocks and timers may run fast or slow, in parts per million, at most 100,000. Default: 0.
     pub fn clock_drift(mut self, ppm: u32) -> Self {
-        self.workload.drift_ppm = ppm;
+        self.inner.workload.drift_ppm = ppm;
         self
     }
 
     /// Sets whether links behave like TCP connections: messages arrive in order and at most once, and are lost only in a
     /// disconnect, which both ends see in [`Node::disconnected`]. Default: `false`.
     pub fn ordered_links(mut self, enabled: bool) -> Self {
-        self.workload.ordered_links = enabled;
+        self.inner.workload.ordered_links = enabled;
         self
     }
 
     /// Sets whether the network loses messages at random. Partitions drop them regardless. Default: `true`.
     pub fn message_loss(mut self, enabled: bool) -> Self {
-        self.workload.message_loss = enabled;
+        self.inner.workload.message_loss = enabled;
         self
     }
 
     /// Sets whether the network duplicates messages. Default: `true`.
     pub fn message_duplication(mut self, enabled: bool) -> Self {
-        self.workload.message_duplication = enabled;
+        self.inner.workload.message_duplication = enabled;
         self
     }
 
     /// Sets a flag, which nodes read with [`Io::has_flag`](crate::Io::has_flag). A sweep fails if no node reads it, which catches a
     /// misspelling. Scenario files do not record flags. By default there is none.
     pub fn flag(mut self, name: &'static str) -> Self {
-        self.checks.flags.push(name);
+        self.inner.checks.flags.push(name);
         self
     }
 
@@ -188,7 +184,7 @@ impl<N: Node> Sim<N> {
         name: &'static str,
         holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.checks.always.push((name, Arc::new(holds)));
+        self.inner.checks.always.push((name, predicate(holds)));
         self
     }
 
@@ -198,14 +194,14 @@ impl<N: Node> Sim<N> {
         name: &'static str,
         holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.checks.sometimes.push((name, Arc::new(holds)));
+        self.inner.checks.sometimes.push((name, predicate(holds)));
         self
     }
 
     /// Requires that the [`Io::sometimes`](crate::Io::sometimes) assertion of this name is true at least once. Without this, the
     /// harness cannot know of an assertion in code that never runs.
     pub fn reaches(mut self, name: &'static str) -> Self {
-        self.reached.push(name);
+        self.inner.reached.push(name);
         self
     }
 
@@ -216,7 +212,7 @@ impl<N: Node> Sim<N> {
         name: &'static str,
         holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.checks.eventually(name, holds);
+        self.inner.checks.eventually(name, predicate(holds));
         self
     }
 
@@ -226,7 +222,7 @@ impl<N: Node> Sim<N> {
         mut self,
         view: impl Fn(&N) -> V + Send + Sync + 'static,
     ) -> Self {
-        self.checks.converges(view);
+        self.inner.checks.converges(agreement(view));
         self
     }
 
@@ -237,14 +233,14 @@ impl<N: Node> Sim<N> {
         mut self,
         reflects: impl Fn(&N, &[&Request<N>]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.checks.keeps_writes = Some(Arc::new(reflects));
+        self.inner.checks.keeps_writes = Some(durability(reflects));
         self
     }
 
     /// Requires that the healed and idle cluster eventually sends no message for `period`, at most an hour. Choose one above
     /// the node's longest retry interval. By default it may send forever.
     pub fn goes_quiet(mut self, period: Duration) -> Self {
-        self.checks.quiet_us = Some(micros(period));
+        self.inner.checks.quiet_us = Some(micros(period));
         self
     }
 
@@ -252,68 +248,157 @@ impl<N: Node> Sim<N> {
     /// requests without them, and are all that [`eventually`](Self::eventually) and [`converges`](Self::converges) see until
     /// then. Default: 0.
     pub fn tolerates(mut self, nodes: u32) -> Self {
-        self.checks.tolerated = nodes;
+        self.inner.checks.tolerated = nodes;
         self
     }
 
     /// Declares that a kind of request need not succeed. The kind is its variant's name, such as `"Delete"`. By default a sweep
     /// fails if a kind never succeeds, or never after a restart.
     pub fn expects_rejection(mut self, kind: &'static str) -> Self {
-        self.checks.rejected.push(kind);
+        self.inner.checks.rejected.push(kind);
         self
     }
 
     /// Sets whether a run fails if a node gives a request a second, different reply, which no client sees. Default: `false`,
     /// and the summary counts them.
     pub fn consistent_replies(mut self, required: bool) -> Self {
-        self.checks.consistent_replies = required;
+        self.inner.checks.consistent_replies = required;
         self
     }
 
     /// Sets the search steps that the linearizability checker may take for each key; beyond them the run fails as
     /// undecided. `None` turns the check off. Default: [`DEFAULT_BUDGET`](crate::linearizability::DEFAULT_BUDGET).
     pub fn linearizability_budget(mut self, steps: Option<u64>) -> Self {
-        self.checks.linearizability = steps;
+        self.inner.checks.linearizability = steps;
         self
     }
 
     /// Sets the simulated time, at most an hour, within which each final request must succeed after healing. `None` turns
     /// the check off. Default: 30 s.
     pub fn liveness(mut self, limit: Option<Duration>) -> Self {
-        self.checks.liveness_us = limit.map(micros);
+        self.inner.checks.liveness_us = limit.map(micros);
         self
     }
 
     /// Sets whether every node must serve the final requests. Otherwise the client tries the nodes in turn, as it would to
     /// find a leader. Default: `false`.
     pub fn every_node_serves(mut self, required: bool) -> Self {
-        self.checks.every_node_serves = required;
+        self.inner.checks.every_node_serves = required;
         self
     }
 
     /// Sets the number of node steps beyond which a run fails, which stops message storms. Raising it also raises the
     /// limits on traffic and on the effects of a step. Default: 500,000.
     pub fn max_steps(mut self, steps: u64) -> Self {
-        self.checks.max_steps = steps;
+        self.inner.checks.max_steps = steps;
         self
     }
 
     /// Sets the real time after which a step counts as endless. Its thread runs on until the process exits. Default: 5 s.
     pub fn step_timeout(mut self, limit: Duration) -> Self {
-        self.checks.step_timeout = limit;
+        self.inner.checks.step_timeout = limit;
         self
     }
 
     /// Sets the real time that shrinking a failure may take, capped at a day. Default: 20 s.
     pub fn shrink_for(mut self, limit: Duration) -> Self {
-        self.shrink_for = limit.min(Duration::from_secs(86_400));
+        self.inner.shrink_for = limit.min(Duration::from_secs(86_400));
         self
     }
 
     /// Sets the directory for regression scenarios and reports. By default scenarios go to `tests/regressions/TEST/` in
     /// the package, and reports to `target/harness/TEST/`.
     pub fn directory(mut self, path: impl Into<PathBuf>) -> Self {
-        self.output.directory = Some(path.into());
+        self.inner.output.directory = Some(path.into());
         self
+    }
+}
+
+/// Running.
+impl<N: Node> Sim<N> {
+    /// Runs the simulation as a test. See [`run`](Self::run).
+    ///
+    /// # Panics
+    ///
+    /// Panics on a failure, with its story and the command that replays it.
+    #[track_caller]
+    #[allow(clippy::print_stdout, reason = "the test runner captures only this macro")]
+    pub fn check(&self) {
+        match self.run() {
+            Ok(summary) => println!("{summary}"),
+            Err(failure) => panic!("\n{failure}\n"),
+        }
+    }
+
+    /// Replays the saved regressions, and then runs the seeds on all cores.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first failure. A failing seed is shrunk, and saved as a regression with an HTML report.
+    pub fn run(&self) -> Result<Summary, Box<Failure>> {
+        self.inner.run()
+    }
+
+    /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file is invalid or the run violates a property.
+    pub fn replay(&self, path: impl AsRef<Path>) -> Result<String, Box<Failure>> {
+        self.inner.replay(path.as_ref())
+    }
+}
+
+/// The command line.
+impl<N: Node> Sim<N> {
+    /// Runs the simulation as a program, with the commands `sweep` (the default), `replay`, `shrink` and `merge`. Return
+    /// the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+    ///
+    /// Its flags replace the `HARNESS_` environment variables, which it does not read.
+    #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
+    pub fn main(self) -> ExitCode {
+        self.main_with(std::env::args_os())
+    }
+
+    /// Does the same as [`main`](Self::main), with these arguments. The first is the program's name.
+    #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
+    pub fn main_with(
+        self,
+        arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    ) -> ExitCode {
+        self.inner.main(arguments.into_iter().map(Into::into).collect())
+    }
+}
+
+/// Fuzzing, with the cargo feature `fuzz`.
+#[cfg(feature = "fuzz")]
+impl<N: Node> Sim<N> {
+    /// Runs one input of a coverage-guided fuzzer. See [`run_input`](Self::run_input).
+    ///
+    /// ```no_run
+    /// # fn fuzz_target<MyNode: harness::Node>(data: &[u8]) {
+    /// harness::Sim::<MyNode>::new().nodes(3..=5).fuzz(data);
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// Panics on a failure, with its story and the command that replays it.
+    #[track_caller]
+    pub fn fuzz(&self, input: &[u8]) {
+        if let Err(failure) = self.run_input(input) {
+            panic!("\n{failure}\n");
+        }
+    }
+
+    /// [Decodes](crate::fuzz) any bytes into one run with this simulation's options, and checks it. The checks that need an entire
+    /// sweep, such as [`sometimes`](Self::sometimes), do not apply.
+    ///
+    /// # Errors
+    ///
+    /// Returns the failure, which is shrunk and saved with an HTML report, in the [`directory`](Self::directory) or else under
+    /// the target directory.
+    pub fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
+        self.inner.run_input(input)
     }
 }

@@ -8,7 +8,7 @@ use std::{
 use strum::VariantArray as _;
 
 use super::{
-    Sim,
+    simulation::Simulation,
     summary::{AIMED_RUN, Summary, fault_names},
 };
 use crate::{
@@ -25,7 +25,6 @@ use crate::{
         adapter::Adapter,
         auditor::TIMERS,
         failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, invalid},
-        interface::Node,
         runner::{self, Runner},
         workload::{Plan, Workload},
     },
@@ -41,31 +40,12 @@ const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
 /// The default number of aimed runs for nodes that set timers. Elections and retries give faults more to hit.
 const AIMED_RUNS_WITH_TIMERS: u32 = 6;
 
-/// Running.
-impl<N: Node> Sim<N> {
-    /// Runs the simulation as a test. See [`run`](Self::run).
-    ///
-    /// # Panics
-    ///
-    /// Panics on a failure, with its story and the command that replays it.
-    #[track_caller]
-    #[allow(clippy::print_stdout, reason = "the test runner captures only this macro")]
-    pub fn check(&self) {
-        match self.run() {
-            Ok(summary) => println!("{summary}"),
-            Err(failure) => panic!("\n{failure}\n"),
-        }
-    }
-
+impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
-    ///
-    /// # Errors
-    ///
-    /// Returns the first failure. A failing seed is shrunk, and saved as a regression with an HTML report.
-    pub fn run(&self) -> Result<Summary, Box<Failure>> {
+    pub(super) fn run(&self) -> Result<Summary, Box<Failure>> {
         self.validate()?;
         if let Some(path) = env::var_os(SCENARIO_VARIABLE) {
-            self.replay(path)?;
+            self.replay(path.as_ref())?;
             return Ok(Summary {
                 regressions: 1,
                 swept: Swept::default(),
@@ -95,24 +75,20 @@ impl<N: Node> Sim<N> {
     /// Runs `job` with a watchdog for endless steps.
     pub(super) fn guard<R: Send + 'static>(
         &self,
-        job: impl FnOnce(&Self, &Runner<N>) -> Result<R, Box<Failure>> + Send + 'static,
+        job: impl FnOnce(&Self, &Runner) -> Result<R, Box<Failure>> + Send + 'static,
     ) -> Result<R, Box<Failure>> {
         let sim = self.clone();
         Runner::guard(&self.checks, &self.output, move |runner| job(&sim, runner))
     }
 
-    /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file is invalid or the run violates a property.
-    pub fn replay(&self, path: impl AsRef<Path>) -> Result<String, Box<Failure>> {
-        runner::replay(failure::read(path.as_ref(), &self.checks)?, path.as_ref(), &self.output)
+    /// Runs a scenario file, and returns its story.
+    pub(super) fn replay(&self, path: &Path) -> Result<String, Box<Failure>> {
+        runner::replay(failure::read(path, &self.checks)?, path, &self.output)
     }
 
     /// Checks that the options are within their limits.
     pub(super) fn validate(&self) -> Result<(), Box<Failure>> {
-        N::check_build().map_err(invalid)?;
+        (self.checks.node_type.check_build)().map_err(invalid)?;
         let Workload { nodes, clients, operations, load_ms, client_timeout_us, .. } =
             &self.workload;
         let check = || -> Sense {
@@ -160,13 +136,8 @@ impl<N: Node> Sim<N> {
     }
 
     /// Runs the aimed runs of a seed until one fails. Returns the round and the verdict of the last, with the counters of all.
-    fn run_aimed(
-        &self,
-        runner: &Runner<N>,
-        seed: u64,
-        keep_text: bool,
-    ) -> (u32, Verdict<Adapter<N>>) {
-        let (mut round, mut total) = (0, Verdict::<Adapter<N>>::default());
+    fn run_aimed(&self, runner: &Runner, seed: u64, keep_text: bool) -> (u32, Verdict<Adapter>) {
+        let (mut round, mut total) = (0, Verdict::<Adapter>::default());
         let default = |tally: &Tally| {
             if tally.count(Topic::Event, TIMERS) > 0 { AIMED_RUNS_WITH_TIMERS } else { 1 }
         };
@@ -187,7 +158,7 @@ impl<N: Node> Sim<N> {
     }
 
     /// Returns the plan of a seed's first failing run, or else that of its first run.
-    pub(super) fn plan_of(&self, runner: &Runner<N>, seed: u64) -> Plan<N> {
+    pub(super) fn plan_of(&self, runner: &Runner, seed: u64) -> Plan {
         let find = || {
             quiet_this_thread();
             let first = self.workload.plan(seed, 0, &self.checks);
@@ -207,7 +178,7 @@ impl<N: Node> Sim<N> {
     /// Runs all seeds without aiming first, because their failures are simpler. `progress` counts up to twice the seeds.
     pub(super) fn sweep(
         &self,
-        runner: &Runner<N>,
+        runner: &Runner,
         sweep: &Sweep,
         progress: impl Fn(u64) + Sync,
     ) -> Result<Swept, Box<Failure>> {
@@ -241,7 +212,7 @@ impl<N: Node> Sim<N> {
     /// Fails if a seed has failed. It shrinks the first one, and saves the result in `directory`.
     pub(super) fn check_seeds(
         &self,
-        runner: &Runner<N>,
+        runner: &Runner,
         swept: &Swept,
         directory: &Path,
     ) -> Result<(), Box<Failure>> {
@@ -274,14 +245,14 @@ impl<N: Node> Sim<N> {
     /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
     pub(super) fn minimize(
         &self,
-        runner: &Runner<N>,
-        scenario: &Plan<N>,
+        runner: &Runner,
+        scenario: &Plan,
         violation: &Violation,
         directory: &Path,
     ) -> Box<Failure> {
         let budget = Budget { time: self.shrink_for, jobs: cores() };
         let caller = std::thread::current().id();
-        let run_candidate = |scenario: &Plan<N>, keep_text| {
+        let run_candidate = |scenario: &Plan, keep_text| {
             if std::thread::current().id() != caller {
                 quiet_this_thread();
             }

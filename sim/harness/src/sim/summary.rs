@@ -4,14 +4,13 @@ use std::fmt;
 
 use strum::VariantArray as _;
 
-use super::Sim;
+use super::simulation::Simulation;
 use crate::{
     explore::sweep::Swept,
     input::{fault::FaultName, plan::PlannedKind},
     node::{
-        checks::{UNDECIDED, has_clients},
+        checks::UNDECIDED,
         failure::{Failure, invalid},
-        interface::Node,
         observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
         stats,
     },
@@ -77,7 +76,7 @@ pub(super) fn fault_names() -> impl Iterator<Item = &'static str> {
     basic.map(|fault| fault.name()).chain([PlannedKind::CLOG, PlannedKind::STALLED_FSYNC])
 }
 
-impl<N: Node> Sim<N> {
+impl Simulation {
     /// Fails if a name in the options is unknown, if the system did nothing, or if a "sometimes" assertion was never true.
     pub(super) fn check_coverage(&self, swept: &Swept) -> Result<(), Box<Failure>> {
         let (tally, cases) = (&swept.tally, stats::cases(&swept.tally));
@@ -133,7 +132,7 @@ impl<N: Node> Sim<N> {
         let (tally, workload) = (&swept.tally, &self.workload);
         let mut gaps: Vec<String> =
             self.checks.gaps().into_iter().flatten().map(String::from).collect();
-        if has_clients::<N>()
+        if self.checks.has_clients()
             && self.checks.linearizability.is_none()
             && self.checks.keeps_writes.is_none()
         {
@@ -145,7 +144,7 @@ impl<N: Node> Sim<N> {
                 count(runs, "aimed run")
             ));
         }
-        if has_clients::<N>() && self.aimed_runs == Some(0) {
+        if self.checks.has_clients() && self.aimed_runs == Some(0) {
             gaps.push("whether writes succeed after healing (`aimed_runs`)".into());
         }
         gaps.extend(

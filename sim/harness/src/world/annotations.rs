@@ -9,14 +9,15 @@ impl<S: Watched> World<S> {
     /// Annotates the entries of a node's journal from index `from` on.
     #[inline]
     pub(super) fn annotate_appends(&mut self, node: u32, from: usize) {
-        if !self.log.keeps_text() && !S::LOGS_ENTRIES {
+        let logs_entries = S::logs_entries(&self.setup);
+        if !self.log.keeps_text() && !logs_entries {
             return;
         }
         let Some(host) = self.hosts.get(node) else { return };
         let shared = host.io.0.borrow();
         for (position, entry) in (from as u64 + 1..).zip(shared.journal.since(from)) {
             let text = S::show_entry(entry);
-            if S::LOGS_ENTRIES {
+            if logs_entries {
                 self.log.record_line(self.at, &format!("n{node} appends {text}"));
             }
             self.log.annotate(self.at, || Annotation::Append { node, position, text });

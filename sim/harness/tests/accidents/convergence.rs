@@ -7,7 +7,7 @@ use harness::{
     specs::{Register, RegisterRequest::Write},
 };
 
-use crate::{assert_story, model, sim};
+use super::{assert_story, model, sim};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 

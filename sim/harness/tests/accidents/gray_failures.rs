@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, time::Duration};
 
 use harness::{Failure, Input, Io, Model, Node, NodeId, Sim, specs::Register};
 
-use crate::{assert_fails, model, sim};
+use super::{assert_fails, model, sim};
 
 /// Notes when its fsync and its message complete.
 struct Stopwatch;

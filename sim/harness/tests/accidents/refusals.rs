@@ -3,7 +3,7 @@
 use harness::{Input, Io, Node, Spec, random::Random};
 use serde::{Deserialize, Serialize};
 
-use crate::sim;
+use super::sim;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Vault {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use harness::{Input, Io, Node};
 
-use crate::{assert_fails, assert_story, model, sim};
+use super::{assert_fails, assert_story, model, sim};
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Echo;

@@ -5,7 +5,7 @@ use harness::{
     specs::{Kv, KvRequest, KvResponse, Register, RegisterRequest::Read},
 };
 
-use crate::{assert_fails, assert_story, model, sim};
+use super::{assert_fails, assert_story, model, sim};
 
 /// A map on n1 alone.
 struct Store {

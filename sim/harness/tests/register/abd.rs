@@ -1,8 +1,15 @@
-//! A variant of the ABD register that versions its values by the clock. Unless it is mended, reads skip the write-back.
+//! A variant of the ABD register that versions its values by the clock. A [`Flaw`] makes it misbehave.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
-use harness::prelude::*;
+use harness::{
+    prelude::*,
+    run::{Run, Verdict},
+    system::ScenarioOf,
+};
 
 /// The timestamp of a put, and the node that coordinated it.
 pub(crate) type Value = (u64, u32);
@@ -15,8 +22,36 @@ pub(crate) enum Message {
     Found(u64, Value),
 }
 
-/// A node. `MENDED` enables the write-back.
-pub(crate) struct Node<const MENDED: bool> {
+/// The system under test.
+pub(crate) type Abd = Register<Node>;
+
+/// One way in which all nodes of a run misbehave.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Flaw {
+    /// A read returns a value without making a majority store it.
+    NoWriteBack,
+    Silent,
+    UnknownTicket,
+    UnknownNode,
+    /// The first request in this test program panics.
+    FailsOnce,
+}
+
+/// Runs a scenario with flawed nodes. The flaw is not a type parameter, because each type compiles the engine again.
+pub(crate) fn run_flawed(flaw: Flaw, scenario: &ScenarioOf<Abd>, keep_text: bool) -> Verdict<Abd> {
+    let mut run = Run::new(scenario, keep_text);
+    run.tune(flaw);
+    while let Some(at) = run.next_at() {
+        run.advance(at);
+    }
+    run.close()
+}
+
+fn flaw(io: &Io<Abd>) -> Option<Flaw> {
+    io.tuning().as_deref().copied()
+}
+
+pub(crate) struct Node {
     me: u32,
     nodes: u32,
     stored: Value,
@@ -26,7 +61,7 @@ pub(crate) struct Node<const MENDED: bool> {
     held_back: Vec<(u64, u32, Message)>,
 }
 
-impl<const MENDED: bool> Node<MENDED> {
+impl Node {
     fn broadcast(&mut self, ticket: u64, message: Message, io: &Io<Register<Self>>) {
         let is_write = matches!(message, Message::Write(..));
         self.responses.insert((ticket, is_write), BTreeMap::new());
@@ -42,7 +77,7 @@ impl<const MENDED: bool> Node<MENDED> {
     }
 }
 
-impl<const MENDED: bool> Protocol for Node<MENDED> {
+impl Protocol for Node {
     type Message = Message;
     type Value = Value;
 
@@ -52,6 +87,17 @@ impl<const MENDED: bool> Protocol for Node<MENDED> {
     }
 
     fn ask(&mut self, ticket: u64, action: Action, io: &Io<Register<Self>>) {
+        static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+        match flaw(io) {
+            Some(Flaw::Silent) => return,
+            Some(Flaw::UnknownTicket) => return io.answer(ticket + 1_000, self.stored),
+            Some(Flaw::UnknownNode) => return io.send(9, Message::Read(ticket)),
+            Some(Flaw::FailsOnce) => {
+                assert!(HAS_FAILED.swap(true, Ordering::Relaxed), "only the first run fails");
+            }
+            Some(Flaw::NoWriteBack) | None => {}
+        }
+
         let put = Message::Write(ticket, (io.now_us(), self.me));
         match action {
             Action::Put => self.broadcast(ticket, put, io),
@@ -71,7 +117,7 @@ impl<const MENDED: bool> Protocol for Node<MENDED> {
                 written.into_iter().for_each(|value| io.answer(ticket, value));
             }
             Message::Found(ticket, value) => match self.count((ticket, false), from, value) {
-                Some(newest) if MENDED => {
+                Some(newest) if flaw(io) != Some(Flaw::NoWriteBack) => {
                     self.broadcast(ticket, Message::Write(ticket, newest), io);
                 }
                 newest => newest.into_iter().for_each(|newest| io.answer(ticket, newest)),

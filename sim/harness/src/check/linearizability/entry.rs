@@ -1,5 +1,7 @@
 //! The checker's input: one operation of a history.
 
+use std::{fmt::Debug, hash::Hash};
+
 use derive_where::derive_where;
 
 use crate::check::spec::Spec;
@@ -20,7 +22,57 @@ pub struct Entry<'a, S: Spec> {
     pub completion: Option<(u64, &'a S::Response)>,
 }
 
-impl<S: Spec> Entry<'_, S> {
+/// What the search needs of a specification. Unlike a [`Spec`], a boxed state can provide it.
+pub(crate) trait StateMachine: Clone + Eq + Hash {
+    type Request: Debug + Eq + Hash;
+    type Response: Debug + Eq + Hash;
+
+    fn apply(&mut self, request: &Self::Request) -> Self::Response;
+    fn key(request: &Self::Request) -> &str;
+    fn is_read_only(request: &Self::Request) -> bool;
+
+    /// Applies a request, and returns whether its response is the `recorded` one. A box overrides this, to save an allocation.
+    fn apply_and_compare(
+        &mut self,
+        request: &Self::Request,
+        recorded: Option<&Self::Response>,
+    ) -> bool {
+        let response = self.apply(request);
+        recorded == Some(&response)
+    }
+
+    /// Applies a request whose response does not matter.
+    fn advance(&mut self, request: &Self::Request) {
+        self.apply_and_compare(request, None);
+    }
+}
+
+impl<S: Spec> StateMachine for S {
+    type Request = S::Request;
+    type Response = S::Response;
+
+    fn apply(&mut self, request: &S::Request) -> S::Response {
+        Spec::apply(self, request)
+    }
+
+    fn key(request: &S::Request) -> &str {
+        <S as Spec>::key(request)
+    }
+
+    fn is_read_only(request: &S::Request) -> bool {
+        <S as Spec>::is_read_only(request)
+    }
+}
+
+/// An [`Entry`] of any [`StateMachine`].
+#[derive_where(Clone, Copy)]
+pub(crate) struct Operation<'a, S: StateMachine> {
+    pub(crate) request: &'a S::Request,
+    pub(crate) invoked: u64,
+    pub(crate) completion: Option<(u64, &'a S::Response)>,
+}
+
+impl<S: StateMachine> Operation<'_, S> {
     /// Returns the latest time at which the operation can take effect.
     pub(super) fn deadline(&self) -> u64 {
         self.completion.map_or(u64::MAX, |(time, _)| time.max(self.invoked))

@@ -24,6 +24,7 @@ mod window;
 use std::collections::BTreeMap;
 
 pub use self::entry::Entry;
+pub(crate) use self::entry::{Operation, StateMachine};
 use self::search::{Outcome, Search};
 use crate::check::spec::Spec;
 
@@ -59,6 +60,19 @@ pub enum Verdict {
 /// most one state, so the budget bounds both time and memory, and the verdict is the same on every machine. Explaining
 /// a violation takes at most three more budgets.
 pub fn check<S: Spec>(history: &[Entry<'_, S>], budget: u64) -> Verdict {
+    let operations: Vec<_> = history
+        .iter()
+        .map(|&Entry { request, invoked, completion }| Operation { request, invoked, completion })
+        .collect();
+    check_from(&S::default(), &operations, budget)
+}
+
+/// Like [`check`], for a history that begins in the `initial` state.
+pub(crate) fn check_from<S: StateMachine>(
+    initial: &S,
+    history: &[Operation<'_, S>],
+    budget: u64,
+) -> Verdict {
     let mut keys: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, entry) in history.iter().enumerate() {
         keys.entry(S::key(entry.request)).or_default().push(index);
@@ -68,11 +82,11 @@ pub fn check<S: Spec>(history: &[Entry<'_, S>], budget: u64) -> Verdict {
         indices
             .sort_by_key(|&index| (history[index].completion.is_none(), history[index].deadline()));
         let entries: Vec<_> = indices.iter().map(|&index| history[index]).collect();
-        match Search::new(&entries, budget).run() {
+        match Search::new(&entries, budget).run(initial) {
             Outcome::Legal(_) => {}
             Outcome::Exhausted => undecided = undecided.or(Some(key)),
             Outcome::Illegal { stuck } => {
-                let (window, explanation) = window::explain(&entries, stuck, budget);
+                let (window, explanation) = window::explain(initial, &entries, stuck, budget);
                 let mut window: Vec<usize> =
                     window.into_iter().map(|position| indices[position]).collect();
                 window.sort_unstable();

@@ -14,8 +14,7 @@ use std::{cmp::Reverse, collections::BinaryHeap, rc::Rc};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::entry::Entry;
-use crate::check::spec::Spec;
+use super::entry::{Operation, StateMachine};
 
 /// The steps without progress after which the search first tries unknown operations.
 const PATIENCE: u64 = 64;
@@ -84,8 +83,8 @@ struct Unknown {
 ///
 /// A dead end needs either another order of the completed operations or an unknown operation. Exhausting either kind
 /// first is slow when the other is needed, so the search alternates between them.
-pub(super) struct Search<'a, S: Spec> {
-    entries: &'a [Entry<'a, S>],
+pub(super) struct Search<'a, S: StateMachine> {
+    entries: &'a [Operation<'a, S>],
     /// The completed operations, in the order of their invocation.
     completed: Vec<usize>,
     /// The unknown operations that may change the state, in the order of their invocation.
@@ -108,15 +107,15 @@ pub(super) struct Search<'a, S: Spec> {
     pub(super) rejected: Vec<S::Response>,
 }
 
-impl<'a, S: Spec> Search<'a, S> {
+impl<'a, S: StateMachine> Search<'a, S> {
     /// Prepares a search. The completed operations among `entries` must be in the order of their completion.
-    pub(super) fn new(entries: &'a [Entry<'a, S>], budget: u64) -> Self {
+    pub(super) fn new(entries: &'a [Operation<'a, S>], budget: u64) -> Self {
         let mut invocations: Vec<usize> = (0..entries.len()).collect();
         invocations.sort_by_key(|&entry| entries[entry].invoked);
         let (mut completed, mut unknown, mut latest) =
             (Vec::new(), Vec::new(), FxHashMap::default());
         for entry in invocations {
-            let Entry { request, completion, .. } = entries[entry];
+            let Operation { request, completion, .. } = entries[entry];
             if completion.is_some() {
                 completed.push(entry);
             } else if !S::is_read_only(request) {
@@ -139,10 +138,10 @@ impl<'a, S: Spec> Search<'a, S> {
         }
     }
 
-    /// Runs the search.
-    pub(super) fn run(&mut self) -> Outcome {
+    /// Runs the search from the `initial` state.
+    pub(super) fn run(&mut self, initial: &S) -> Outcome {
         let start = self.admit(Frontier::default());
-        self.visit(start, S::default(), Used::default(), None);
+        self.visit(start, initial.clone(), Used::default(), None);
         let (mut stuck, mut next_unknown) = (0, PATIENCE);
         while self.steps <= self.budget {
             if (self.stack.is_empty() || self.steps >= next_unknown)
@@ -188,11 +187,11 @@ impl<'a, S: Spec> Search<'a, S> {
         let mut fitting = Vec::new();
         let mut forced = false;
         for &entry in &frontier.open {
-            let Entry { request, completion, .. } = self.entries[entry];
+            let Operation { request, completion, .. } = self.entries[entry];
             let mut after = S::clone(&state);
-            let response = after.apply(request);
+            let fits = after.apply_and_compare(request, completion.map(|(_, recorded)| recorded));
             self.steps += 1;
-            if completion.is_some_and(|(_, recorded)| *recorded == response) {
+            if fits {
                 forced = S::is_read_only(request);
                 if forced {
                     fitting = vec![(entry, after)];
@@ -200,7 +199,7 @@ impl<'a, S: Spec> Search<'a, S> {
                 }
                 fitting.push((entry, after));
             } else if self.probe == Some(entry) {
-                self.rejected.push(response);
+                self.rejected.push(S::clone(&state).apply(request));
             }
         }
         if !forced && !self.unknown.is_empty() {
@@ -233,7 +232,7 @@ impl<'a, S: Spec> Search<'a, S> {
                 continue;
             }
             let mut after = S::clone(&state);
-            after.apply(self.entries[entry].request);
+            after.advance(self.entries[entry].request);
             self.steps += 1;
             if after != *state {
                 self.visit(Rc::clone(&frontier), after, used.with(index), Some((id, entry)));

@@ -9,28 +9,29 @@ use std::{collections::BTreeSet, ops::Range};
 use rustc_hash::FxHashSet;
 
 use super::{
-    entry::Entry,
+    entry::{Operation, StateMachine},
     search::{Outcome, Search},
 };
-use crate::check::spec::Spec;
 
 /// The most allowed responses that an explanation lists.
 const MAX_RESPONSES: usize = 4;
 
 /// Searches of variants of one history, which share a budget.
-struct Trials<'a, S: Spec> {
-    entries: &'a [Entry<'a, S>],
+struct Trials<'a, S: StateMachine> {
+    initial: &'a S,
+    entries: &'a [Operation<'a, S>],
     budget: u64,
 }
 
 /// Returns the window and the explanation of an illegal history, whose completed operations come first and in the order
 /// of their completion. `stuck` is where its search ended.
-pub(super) fn explain<S: Spec>(
-    entries: &[Entry<'_, S>],
+pub(super) fn explain<S: StateMachine>(
+    initial: &S,
+    entries: &[Operation<'_, S>],
     stuck: usize,
     budget: u64,
 ) -> (Vec<usize>, String) {
-    let mut trials = Trials { entries, budget };
+    let mut trials = Trials { initial, entries, budget };
     let completed = entries.partition_point(|entry| entry.completion.is_some());
     let Some((culprit, candidates)) = trials.first_illegal_response(stuck..completed) else {
         return ((0..entries.len()).collect(), sentence(&entries[stuck], &[], false));
@@ -45,11 +46,11 @@ pub(super) fn explain<S: Spec>(
     (window, sentence(&entries[culprit], &allowed, complete))
 }
 
-impl<'a, S: Spec> Trials<'a, S> {
+impl<'a, S: StateMachine> Trials<'a, S> {
     /// Returns the history with only the responses of the `kept` operations.
-    fn keeping(&self, kept: impl IntoIterator<Item = usize>) -> Vec<Entry<'a, S>> {
+    fn keeping(&self, kept: impl IntoIterator<Item = usize>) -> Vec<Operation<'a, S>> {
         let mut variant: Vec<_> =
-            self.entries.iter().map(|&entry| Entry { completion: None, ..entry }).collect();
+            self.entries.iter().map(|&entry| Operation { completion: None, ..entry }).collect();
         for index in kept {
             variant[index] = self.entries[index];
         }
@@ -59,12 +60,12 @@ impl<'a, S: Spec> Trials<'a, S> {
     /// Searches a variant, and returns the outcome and the rejected responses of `probe`.
     fn search(
         &mut self,
-        variant: &[Entry<'_, S>],
+        variant: &[Operation<'_, S>],
         probe: Option<usize>,
     ) -> (Outcome, Vec<S::Response>) {
         let mut search = Search::new(variant, self.budget);
         search.probe = probe;
-        let outcome = search.run();
+        let outcome = search.run(self.initial);
         self.budget = self.budget.saturating_sub(search.steps + variant.len() as u64 / 16);
         (outcome, search.rejected)
     }
@@ -95,7 +96,8 @@ impl<'a, S: Spec> Trials<'a, S> {
         for candidate in candidates.iter().filter(|&candidate| seen.insert(candidate)) {
             let mut variant = self.keeping(0..culprit);
             let entry = self.entries[culprit];
-            variant[culprit] = Entry { completion: Some((entry.deadline(), candidate)), ..entry };
+            variant[culprit] =
+                Operation { completion: Some((entry.deadline(), candidate)), ..entry };
             match self.search(&variant, None).0 {
                 Outcome::Illegal { .. } => {}
                 Outcome::Legal(_) if allowed.len() < MAX_RESPONSES => allowed.push(candidate),
@@ -160,7 +162,11 @@ impl<'a, S: Spec> Trials<'a, S> {
 }
 
 /// Describes the operation that cannot be placed. `complete` says that `allowed` lists every allowed response.
-fn sentence<S: Spec>(culprit: &Entry<'_, S>, allowed: &[&S::Response], complete: bool) -> String {
+fn sentence<S: StateMachine>(
+    culprit: &Operation<'_, S>,
+    allowed: &[&S::Response],
+    complete: bool,
+) -> String {
     let response =
         culprit.completion.map(|(_, response)| format!("{response:?}")).unwrap_or_default();
     let mut allowed: Vec<String> = allowed.iter().map(|response| format!("{response:?}")).collect();

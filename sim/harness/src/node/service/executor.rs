@@ -20,7 +20,7 @@ use tokio::runtime::{
 use crate::{
     check::violation::Violation,
     explore::sweep::DETERMINISM,
-    node::interface::NodeId,
+    node::context::NodeId,
     run::RUNAWAY,
     util::panics::{panic_text, take_last_panic, track_panics},
 };
@@ -125,7 +125,11 @@ impl Executor {
     }
 
     /// Moves the clock to `now`, calls `deliver`, and runs tasks until all of them wait. A task's panic unwinds from here.
-    pub(super) fn run(&mut self, now: Duration, deliver: impl FnOnce()) -> Result<Turn, Violation> {
+    pub(super) fn run(
+        &mut self,
+        now: Duration,
+        deliver: &mut dyn FnMut(),
+    ) -> Result<Turn, Violation> {
         SPAWNED.set(0);
         take_last_panic();
         let result = catch_unwind(AssertUnwindSafe(|| self.tick(now, deliver)));
@@ -144,7 +148,7 @@ impl Executor {
         resume_unwind(Box::new(format!("a task panicked at {location}: {message}")))
     }
 
-    fn tick(&mut self, now: Duration, deliver: impl FnOnce()) -> Result<Turn, Violation> {
+    fn tick(&mut self, now: Duration, deliver: &mut dyn FnMut()) -> Result<Turn, Violation> {
         let elapsed = now.saturating_sub(self.now);
         self.now += elapsed;
         let (mut polls, ()) = self.runtime.tick_with(POLLS_PER_TICK, || {

@@ -1,10 +1,10 @@
 //! A service on its own runtime, which turns the events of a node into tasks.
 
-use std::{panic::resume_unwind, rc::Rc, time::Duration};
+use std::{panic::resume_unwind, pin::Pin, rc::Rc, time::Duration};
 
 use derive_where::derive_where;
 use rustc_hash::FxHashSet;
-use tokio::{sync::SetOnce, task::spawn_local};
+use tokio::sync::SetOnce;
 
 use super::{
     executor::Executor,
@@ -14,8 +14,16 @@ use super::{
 use crate::{
     check::{spec::Spec, violation::Violation},
     explore::sweep::DETERMINISM,
-    node::interface::{Input, Node, NodeId, RequestId},
+    node::{
+        context::{NodeId, RequestId},
+        interface::{Input, Node},
+    },
 };
+
+/// Spawns a task. It takes a box, so that tokio's task machinery is compiled here, and not for each future of each service.
+fn spawn(task: Pin<Box<dyn Future<Output = ()>>>) {
+    tokio::task::spawn_local(task);
+}
 
 /// An input to a service.
 #[derive_where(Clone)]
@@ -62,8 +70,18 @@ pub(super) struct Instance<S: Service> {
 struct Dispatcher<S: Service> {
     env: Env<S>,
     service: Rc<SetOnce<S>>,
-    /// The calls that have been served, with their callers.
-    served: FxHashSet<(NodeId, Id)>,
+    served: ServedCalls,
+}
+
+/// The calls that have been served, with their callers.
+#[derive(Default)]
+struct ServedCalls(FxHashSet<(NodeId, Id)>);
+
+impl ServedCalls {
+    /// Adds a call, and returns whether it is new.
+    fn insert(&mut self, caller: NodeId, id: Id) -> bool {
+        self.0.insert((caller, id))
+    }
 }
 
 impl<S: Service> Instance<S> {
@@ -73,7 +91,7 @@ impl<S: Service> Instance<S> {
         let env = Env::new(boot, recovered as u64);
         Self {
             executor,
-            dispatcher: Dispatcher { env, service: Rc::default(), served: FxHashSet::default() },
+            dispatcher: Dispatcher { env, service: Rc::default(), served: ServedCalls::default() },
         }
     }
 
@@ -99,7 +117,11 @@ impl<S: Service> Instance<S> {
     fn try_step(&mut self, uptime: Duration, event: Event<S>) -> Result<Step<S>, Violation> {
         let Self { executor, dispatcher } = self;
         dispatcher.env.lock().is_stepping = true;
-        let turn = executor.run(uptime, || dispatcher.dispatch(uptime, event))?;
+        let mut event = Some(event);
+        let mut deliver =
+            || dispatcher.dispatch(uptime, event.take().expect("a step has one delivery"));
+        let turn = executor.run(uptime, &mut deliver)?;
+
         let (env, mut state) = (&dispatcher.env, dispatcher.env.lock());
         (state.is_stepping, state.weight) = (false, 0);
         if state.is_used_outside {
@@ -111,8 +133,9 @@ impl<S: Service> Instance<S> {
             return Err(Violation::new(DETERMINISM, message));
         }
         let mut effects = std::mem::take(&mut state.effects);
-        let send = |to, segment| effects.push(Effect::Send(to, Payload::Segment(segment)));
-        let deadline = env.sockets.lock().transmit(send)?.into_iter().chain(turn.deadline).min();
+        let mut send = |to, segment| effects.push(Effect::Send(to, Payload::Segment(segment)));
+        let deadline =
+            env.sockets.lock().transmit(&mut send)?.into_iter().chain(turn.deadline).min();
         Ok(Step { effects, deadline, has_run_tasks: turn.polls > 0 })
     }
 }
@@ -124,17 +147,17 @@ impl<S: Service> Dispatcher<S> {
         match event {
             Event::Start(recovered) => {
                 let (env, service) = (env.clone(), self.service.clone());
-                spawn_local(async move { drop(service.set(S::start(env, recovered).await)) });
+                spawn(Box::pin(async move { drop(service.set(S::start(env, recovered).await)) }));
             }
             Event::Request(id, request) => {
                 let (env, service) = (env.clone(), self.service.clone());
-                spawn_local(async move {
+                spawn(Box::pin(async move {
                     match service.wait().await.request(request).await {
                         Ok(response) => env.emit(Effect::Reply(id, Some(response))),
                         Err(Refusal::Rejected) => env.emit(Effect::Reply(id, None)),
                         Err(Refusal::Unknown) => {}
                     }
-                });
+                }));
             }
             Event::Message(from, payload) => self.receive(from, payload),
             Event::Timer => {}
@@ -156,15 +179,15 @@ impl<S: Service> Dispatcher<S> {
         match payload {
             Payload::Datagram(call) => {
                 let service = self.service.clone();
-                spawn_local(async move { drop(service.wait().await.serve(from, call).await) });
+                spawn(Box::pin(async move { drop(service.wait().await.serve(from, call).await) }));
             }
-            Payload::Call(id, call) if self.served.insert((from, id)) => {
+            Payload::Call(id, call) if self.served.insert(from, id) => {
                 let (env, service) = (self.env.clone(), self.service.clone());
-                spawn_local(async move {
+                spawn(Box::pin(async move {
                     if let Some(answer) = service.wait().await.serve(from, call).await {
                         env.emit(Effect::Send(from, Payload::Answer(id, answer)));
                     }
-                });
+                }));
             }
             Payload::Call(..) => {}
             Payload::Answer(id, answer) => {

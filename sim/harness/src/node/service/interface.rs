@@ -22,7 +22,8 @@ use super::{
 use crate::{
     check::{spec::Spec, violation::Violation},
     node::{
-        interface::{Io, Node, NodeId, RequestId},
+        context::{Context, NodeId, RequestId},
+        interface::{Io, Node},
         limits::{sampled_weight, too_many_effects},
     },
     util::random::Random,
@@ -32,6 +33,10 @@ use crate::{
 ///
 /// Requests and calls that arrive before [`start`](Self::start) has returned wait for it. So `start` must not wait for a
 /// peer: spawn a task for that.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a service that the harness can run",
+    note = "implement `harness::service::Service`"
+)]
 pub trait Service: Sized + 'static {
     /// A message to a peer, for [`Env::call`] and [`Env::send`]. Its `Debug` output goes into the event log, so it must be
     /// deterministic. Use `()` if the service has only streams.
@@ -99,15 +104,20 @@ pub(super) struct Boot {
 }
 
 impl Boot {
-    pub(super) fn of<N: Node>(io: &Io<N>) -> Self {
+    pub(super) fn of(context: &Context) -> Self {
         Self {
-            id: io.id(),
-            nodes: *io.nodes().end(),
-            seed: io.seed ^ u64::from(io.id()).rotate_left(48),
-            incarnation: io.incarnation,
-            flags: io.flags.iter().map(|(flag, _)| *flag).collect(),
-            max_effects: io.max_effects,
+            id: context.id,
+            nodes: context.nodes,
+            seed: context.seed ^ u64::from(context.id).rotate_left(48),
+            incarnation: context.incarnation,
+            flags: context.flags.iter().map(|(flag, _)| *flag).collect(),
+            max_effects: context.max_effects,
         }
+    }
+
+    /// Returns the seed of the process's generator with this number.
+    fn generator_seed(&self, number: u64) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(&number.to_le_bytes(), self.seed)
     }
 }
 
@@ -323,7 +333,7 @@ impl<S: Service> Env<S> {
     pub fn seed(&self) -> u64 {
         let state = &mut *self.lock();
         state.generators += 1;
-        xxhash_rust::xxh3::xxh3_64_with_seed(&state.generators.to_le_bytes(), self.boot.seed)
+        self.boot.generator_seed(state.generators)
     }
 
     /// Returns a new random number generator, with the next [`seed`](Self::seed).

@@ -2,7 +2,7 @@
 
 use std::{panic::resume_unwind, time::Duration};
 
-use crate::{check::violation::Violation, node::interface::NodeId};
+use crate::{check::violation::Violation, node::context::NodeId};
 
 const MISSING_FLAG: &str = "an async service needs `--cfg tokio_unstable`, without which tokio's scheduling is random. Add \
      these lines to .cargo/config.toml:\n\n[build]\nrustflags = [\"--cfg\", \"tokio_unstable\"]\n\n\
@@ -34,7 +34,7 @@ impl Executor {
         unreachable!("no executor is created")
     }
 
-    pub(super) fn run(&mut self, _: Duration, _: impl FnOnce()) -> Result<Turn, Violation> {
+    pub(super) fn run(&mut self, _: Duration, _: &mut dyn FnMut()) -> Result<Turn, Violation> {
         unreachable!("no executor is created")
     }
 }

@@ -8,13 +8,35 @@ use super::{
     interface::{Boot, Service},
     packet::{self, Packet},
 };
-use crate::node::interface::{Input, Io, Node, NodeId};
+use crate::node::{
+    context::{Context, NodeId},
+    interface::{Input, Io, Node},
+};
 
 /// The [`Node`] that runs the service `S`, for [`Sim`](crate::Sim).
 pub struct Async<S: Service> {
     instance: Instance<S>,
-    /// The timers that are set. The tag of each is its deadline, in microseconds of uptime.
-    timers: BTreeSet<u64>,
+    timers: Timers,
+}
+
+/// The timers that are set. The tag of each is its deadline, in microseconds of uptime.
+#[derive(Default)]
+struct Timers(BTreeSet<u64>);
+
+impl Timers {
+    /// Makes sure that the node takes a step by `deadline`.
+    fn wake_by(&mut self, deadline: Duration, context: &mut Context) {
+        let tag = u64::try_from(deadline.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
+        // An earlier timer causes a step, which sets this one if it is still needed.
+        if self.0.first().is_none_or(|earliest| tag < *earliest) {
+            self.0.insert(tag);
+            context.set_timer(tag, Duration::from_micros(tag.saturating_sub(context.uptime_us)));
+        }
+    }
+
+    fn fired(&mut self, tag: u64) {
+        self.0.remove(&tag);
+    }
 }
 
 impl<S: Service> Async<S> {
@@ -24,15 +46,14 @@ impl<S: Service> Async<S> {
     }
 
     fn handle(&mut self, event: Event<S>, io: &mut Io<Self>) {
-        self.instance.prepare(io.now(), io.keeps_notes);
+        self.instance.prepare(io.now(), io.context.keeps_notes);
         let Step { effects, deadline, .. } = self.instance.step(io.uptime(), event);
-        effects.into_iter().for_each(|effect| effect.apply(io));
-        let Some(deadline) = deadline else { return };
-        let tag = u64::try_from(deadline.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
-        // An earlier timer causes a step, which sets this one if it is still needed.
-        if self.timers.first().is_none_or(|earliest| tag < *earliest) {
-            self.timers.insert(tag);
-            io.set_timer(tag, Duration::from_micros(tag).saturating_sub(io.uptime()));
+
+        for effect in effects {
+            effect.apply(io);
+        }
+        if let Some(deadline) = deadline {
+            self.timers.wake_by(deadline, &mut io.context);
         }
     }
 }
@@ -45,15 +66,15 @@ impl<S: Service> Node for Async<S> {
     const LOGS_RECORDS: bool = true;
 
     fn start(io: &mut Io<Self>, recovered: Vec<S::Record>) -> Self {
-        let instance = Instance::new(Boot::of(io), recovered.len());
-        let mut node = Self { instance, timers: BTreeSet::new() };
+        let instance = Instance::new(Boot::of(&io.context), recovered.len());
+        let mut node = Self { instance, timers: Timers::default() };
         node.handle(Event::Start(recovered), io);
         node
     }
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
         if let Input::Timer(tag) = &input {
-            self.timers.remove(tag);
+            self.timers.fired(*tag);
         }
         self.handle(Event::of(input), io);
     }

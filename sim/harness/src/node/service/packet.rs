@@ -121,16 +121,15 @@ pub(super) fn describe<Call, Answer>(
     describe_call: fn(&Call) -> Option<String>,
     describe_answer: fn(&Answer) -> Option<String>,
 ) -> Option<String> {
-    let Segment { stream, port, body, .. } = match payload {
-        Payload::Datagram(call) => return describe_call(call),
-        Payload::Call(id, call) => {
-            return Some(format!("call {id:?}: {}", describe_call(call)?));
-        }
-        Payload::Answer(id, answer) => {
-            return Some(format!("answer {id:?}: {}", describe_answer(answer)?));
-        }
-        Payload::Segment(segment) => segment,
-    };
+    match payload {
+        Payload::Datagram(call) => describe_call(call),
+        Payload::Call(id, call) => Some(format!("call {id:?}: {}", describe_call(call)?)),
+        Payload::Answer(id, answer) => Some(format!("answer {id:?}: {}", describe_answer(answer)?)),
+        Payload::Segment(segment) => describe_segment(segment),
+    }
+}
+
+fn describe_segment(Segment { stream, port, body, .. }: &Segment) -> Option<String> {
     let text = match body {
         Body::Connect => format!("connect to port {port}"),
         Body::Accept => "accept".into(),

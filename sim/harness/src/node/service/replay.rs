@@ -22,7 +22,10 @@ use super::{
 use crate::{
     check::violation::Violation,
     explore::determinism::{CAUSES, DETERMINISM},
-    node::interface::{Input, Io, Node, NodeId},
+    node::{
+        context::NodeId,
+        interface::{Input, Io, Node},
+    },
     run::RUNAWAY,
 };
 
@@ -222,7 +225,8 @@ where
 
     fn start(io: &mut Io<Self>, recovered: Vec<S::Record>) -> Self {
         let cache = Self::cache();
-        let history = Self::extend(&cache, &Arc::new(Boot::of(io)), None, Event::Start(recovered));
+        let history =
+            Self::extend(&cache, &Arc::new(Boot::of(&io.context)), None, Event::Start(recovered));
         let history = history.expect("a start is never ignored");
         let mut node = Self { cache, history, is_timer_set: false };
         node.apply(io);

@@ -12,7 +12,7 @@ use super::{
     connection::{Connection, Phase, StreamError},
     packet::{Body, Id, ResetCause, Segment, Side},
 };
-use crate::{check::violation::Violation, node::interface::NodeId, run::RUNAWAY};
+use crate::{check::violation::Violation, node::context::NodeId, run::RUNAWAY};
 
 const MAX_STREAMS: usize = 1_024;
 
@@ -150,7 +150,7 @@ impl SocketTable {
     /// Sends what is due, and returns when to call this again.
     pub(super) fn transmit(
         &mut self,
-        mut send: impl FnMut(NodeId, Segment),
+        send: &mut dyn FnMut(NodeId, Segment),
     ) -> Result<Option<Duration>, Violation> {
         self.responses.drain(..).for_each(|(peer, segment)| send(peer, segment));
         let mut next = None::<Duration>;

@@ -14,7 +14,7 @@ use super::{
     connection::{Connection, Phase},
     sockets::{Backlog, Sockets, StreamKey},
 };
-use crate::node::interface::NodeId;
+use crate::node::context::NodeId;
 
 /// A reliable, ordered byte stream between two nodes: the counterpart of `tokio::net::TcpStream`.
 ///

@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
-mod textbook;
+pub(crate) mod textbook;
 
 use std::time::Duration;
 

@@ -74,6 +74,7 @@ fn run_over_the_limit_keeps_operations_and_the_violation() {
 }
 
 #[test]
+#[ignore = "installs npm packages; run by `cargo verify --all`"]
 fn chromium_shows_the_violation_and_the_controls_work() {
     let Some(chromium) = tools::chromium() else { return };
     let Some(directory) = tools::installed() else { return };
@@ -93,6 +94,7 @@ fn chromium_shows_the_violation_and_the_controls_work() {
 }
 
 #[test]
+#[ignore = "installs npm packages; run by `cargo verify --all`"]
 fn scripts_pass_eslint_and_the_type_checker() {
     let Some(directory) = tools::installed() else { return };
     tools::node(directory, &["node_modules/eslint/bin/eslint.js", "--max-warnings=0", "."]);

@@ -1,14 +1,14 @@
 //! The `register::Protocol` interface: the harness finds, reports and replays a bug, and the fixed version passes.
 
-mod abd;
+pub(crate) mod abd;
 
 use std::time::Duration;
 
-use abd::Node;
+use abd::{Abd, Flaw, run_flawed};
 use harness::{
     fault::FaultKind,
-    register::{self, Register},
-    run::run,
+    register,
+    run::{Verdict, run},
     scenario::{
         Scenario,
         script::{ScriptStep, Wire},
@@ -17,12 +17,13 @@ use harness::{
     shrink::{Budget, shrink},
     story::story,
     sweep::{Sweep, Swept, sweep},
-    system::Io,
+    system::ScenarioOf,
     tally::{Gate, Topic},
 };
 
-type Buggy = Register<Node<false>>;
-type Fixed = Register<Node<true>>;
+fn run_buggy(scenario: &ScenarioOf<Abd>, keep_text: bool) -> Verdict<Abd> {
+    run_flawed(Flaw::NoWriteBack, scenario, keep_text)
+}
 
 fn swept(seeds: u64, stop_at_first: bool) -> Swept {
     sweep_with_jobs(2, 0, seeds, stop_at_first)
@@ -30,7 +31,7 @@ fn swept(seeds: u64, stop_at_first: bool) -> Swept {
 
 fn sweep_with_jobs(jobs: usize, from: u64, seeds: u64, stop_at_first: bool) -> Swept {
     let config = Sweep { from, seeds, jobs, stop_at_first, logs: None };
-    sweep(&config, |seed, _| run::<Fixed>(&register::scenario(seed, 5), false), |_| {}).unwrap()
+    sweep(&config, |seed, _| run::<Abd>(&register::scenario(seed, 5), false), |_| {}).unwrap()
 }
 
 #[test]
@@ -42,21 +43,21 @@ fn sweep_hash_is_independent_of_job_count() {
 
 #[test]
 fn register_bug_is_found_reported_and_replayed_exactly() {
-    let fails = |seed: &u64| run::<Buggy>(&register::scenario(*seed, 5), false).violation.is_some();
+    let fails = |seed: &u64| run_buggy(&register::scenario(*seed, 5), false).violation.is_some();
     let seed = (0..1_000).find(fails).expect("a thousand seeds are enough");
     let scenario = register::scenario(seed, 5);
-    let verdict = run::<Buggy>(&scenario, true);
+    let verdict = run_buggy(&scenario, true);
     assert_eq!(verdict.violation.as_ref().unwrap().property, "NeverBack");
-    let trace = story::<Buggy>(&scenario, &verdict, 100);
+    let trace = story::<Abd>(&scenario, &verdict, 100);
     assert!(trace.starts_with(&format!("seed {seed}: 5 nodes; 100 operations")), "{trace}");
     assert!(trace.contains("FAILED NeverBack: op "), "{trace}");
     assert!(trace.lines().any(|line| line.starts_with('>')), "{trace}");
     // The scenario also replays from its serialized form.
     let parsed = Scenario::parse(&scenario.text()).unwrap();
-    let again = run::<Buggy>(&parsed, true);
+    let again = run_buggy(&parsed, true);
     assert_eq!((again.text, again.hash), (verdict.text, verdict.hash));
     // The write-back fixes this scenario.
-    assert_eq!(run::<Fixed>(&scenario, false).violation, None);
+    assert_eq!(run::<Abd>(&scenario, false).violation, None);
 }
 
 #[test]
@@ -102,13 +103,13 @@ fn script_controls_every_delivery() {
         Deliver(wire(3, 1, "Read(1)".into())),
         Deliver(found(1, value)),
     ];
-    let verdict = run::<Buggy>(&scenario, true);
+    let verdict = run_buggy(&scenario, true);
     assert_eq!(verdict.violation, None, "{}", verdict.text.unwrap());
     let answers: Vec<_> = verdict.history.iter().map(|done| done.outcome.answer()).collect();
     assert_eq!(answers, [Some(&(1_700_000_000_000_001, 1)); 2]);
     // A step that cannot be executed is reported.
     scenario.script.push(Deliver(write(3)));
-    let violation = run::<Buggy>(&scenario, false).violation.unwrap();
+    let violation = run_buggy(&scenario, false).violation.unwrap();
     assert_eq!(violation.property, "script");
     assert!(
         violation.what.starts_with("step 11 cannot be executed: no such message is pending"),
@@ -124,11 +125,11 @@ fn shrinking_is_minimal_and_independent_of_job_count() {
         scenario.faults.retain(|fault| !matches!(fault.kind, FaultKind::CrashPoint { .. }));
         scenario
     });
-    let scenario = all.find(|candidate| run::<Buggy>(candidate, false).violation.is_some());
+    let scenario = all.find(|candidate| run_buggy(candidate, false).violation.is_some());
     let scenario = scenario.expect("a thousand seeds are enough");
     let shrink = |jobs| {
         let budget = Budget { time: Duration::from_secs(600), jobs };
-        shrink::<Buggy>(&scenario, budget, run, |_| {}).expect("the scenario fails")
+        shrink::<Abd>(&scenario, budget, run_buggy, |_| {}).expect("the scenario fails")
     };
     let (one, several) = (shrink(1), shrink(3));
     assert!(one.is_done && several.is_done);
@@ -138,58 +139,26 @@ fn shrinking_is_minimal_and_independent_of_job_count() {
     assert!(operations.len() <= 3 && faults.is_empty(), "{}", one.scenario.text());
     assert!(network.schedule.as_ref().is_some_and(|schedule| schedule.len() <= 5), "{network:?}");
     let parsed = Scenario::parse(&one.scenario.text()).unwrap();
-    let violation = run::<Buggy>(&parsed, false).violation.unwrap();
+    let violation = run_buggy(&parsed, false).violation.unwrap();
     assert_eq!(violation.property, "NeverBack");
     // The fixed nodes pass, so there is nothing to shrink.
     let budget = Budget { time: Duration::from_secs(600), jobs: 1 };
-    assert!(harness::shrink::shrink::<Fixed>(&scenario, budget, run, |_| {}).is_none());
-}
-
-const SILENT: u8 = 0;
-const UNKNOWN_TICKET: u8 = 1;
-const UNKNOWN_NODE: u8 = 2;
-const FAILS_ONCE: u8 = 3;
-
-/// A register whose nodes misbehave in one way.
-struct Flawed<const FLAW: u8>;
-
-impl<const FLAW: u8> register::Protocol for Flawed<FLAW> {
-    type Message = ();
-    type Value = u64;
-
-    fn start(_: u32, _: u32, _: Vec<u64>) -> Self {
-        Self
-    }
-
-    fn ask(&mut self, ticket: u64, _: register::Action, io: &Io<Register<Self>>) {
-        static HAS_FAILED: std::sync::Mutex<bool> = std::sync::Mutex::new(false);
-        match FLAW {
-            UNKNOWN_TICKET => io.answer(ticket + 1_000, 0),
-            UNKNOWN_NODE => io.send(9, ()),
-            FAILS_ONCE if std::mem::replace(&mut *HAS_FAILED.lock().unwrap(), true) => {
-                io.answer(ticket, ticket)
-            }
-            FAILS_ONCE => panic!("only the first run fails"),
-            _ => {}
-        }
-    }
-
-    fn message(&mut self, _: u32, (): (), _: &Io<Register<Self>>) {}
+    assert!(harness::shrink::shrink::<Abd>(&scenario, budget, run, |_| {}).is_none());
 }
 
 #[test]
 fn silence_and_misuse_fail_with_a_message() {
     let scenario = register::scenario(0, 3);
-    let silent = run::<Register<Flawed<SILENT>>>(&scenario, false).violation.unwrap();
+    let silent = run_flawed(Flaw::Silent, &scenario, false).violation.unwrap();
     assert!(silent.property == "liveness" && silent.what.contains("latency of up to"), "{silent}");
-    let ticket = run::<Register<Flawed<UNKNOWN_TICKET>>>(&scenario, false).violation.unwrap();
+    let ticket = run_flawed(Flaw::UnknownTicket, &scenario, false).violation.unwrap();
     assert!(ticket.property == "misuse" && ticket.what.contains("ticket 100"), "{ticket}");
-    let node = run::<Register<Flawed<UNKNOWN_NODE>>>(&scenario, false).violation.unwrap();
+    let node = run_flawed(Flaw::UnknownNode, &scenario, false).violation.unwrap();
     assert!(node.property == "misuse" && node.what.contains("to n9"), "{node}");
     for (nodes, message) in [(0, "no nodes"), (2, "refers to n3")] {
         let mut scenario = scenario.clone();
         scenario.cluster.nodes = nodes;
-        let violation = run::<Fixed>(&scenario, false).violation.unwrap();
+        let violation = run::<Abd>(&scenario, false).violation.unwrap();
         assert!(violation.what.contains(message), "{violation}");
     }
 }
@@ -197,13 +166,21 @@ fn silence_and_misuse_fail_with_a_message() {
 #[test]
 fn sweep_keeps_a_violation_that_a_rerun_lacks() {
     let config = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
-    let run = |seed, keep_text| {
-        run::<Register<Flawed<FAILS_ONCE>>>(&register::scenario(seed, 3), keep_text)
-    };
+    let run =
+        |seed, keep_text| run_flawed(Flaw::FailsOnce, &register::scenario(seed, 3), keep_text);
     let violation = sweep(&config, run, |_| {}).unwrap().failed.remove(0).violation;
     assert!(violation.what.contains("only the first run fails"), "{violation}");
     assert_eq!(violation.also, ["determinism"]);
-    assert!(
-        !search::<Register<Flawed<SILENT>>>(0..5, |seed| register::scenario(seed, 3), "").unwrap()
-    );
+}
+
+#[test]
+fn search_reports_a_failing_seed() {
+    // Validation would refuse this scenario, so its run fails.
+    let without_nodes = |seed| {
+        let mut scenario = register::scenario(seed, 3);
+        scenario.cluster.nodes = 0;
+        scenario
+    };
+    assert!(!search::<Abd>(0..5, without_nodes, "").unwrap());
+    assert!(search::<Abd>(0..5, |seed| register::scenario(seed, 3), "").unwrap());
 }

@@ -3,8 +3,7 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use harness::{
-    register::{self, Register},
-    report,
+    register, report,
     run::{Verdict, run},
     shard::{self, Identity, Shard, ShardError},
     sweep::{Sweep, Swept, sweep},
@@ -14,10 +13,7 @@ use harness::{
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
-#[path = "../register/abd.rs"]
-mod abd;
-
-type System = Register<abd::Node<true>>;
+use crate::register::abd::Abd as System;
 
 /// A file of format version 1.
 const SAMPLE: &str = include_str!("version-1.json");

@@ -1,0 +1,221 @@
+//! A [`Node`] behind trait objects, so that the simulation is compiled once for all node types.
+//!
+//! Nothing here assumes that the nodes of a cluster have one type. Each host owns its boxed node, a message is unboxed by
+//! its own type and not by that of its sender, and a predicate sees only the nodes of the type that it was written for.
+
+use std::{
+    any::{Any, type_name},
+    fmt::{self, Debug},
+    sync::Arc,
+};
+
+use super::{
+    boxed_spec::{BoxedRequest, SpecType},
+    context::{Context, NodeId},
+    interface::{Io, Node, Request},
+    process::{Outputs, Process, ProcessInput, ProcessView},
+};
+use crate::{check::violation::Violation, util::text::abridged};
+
+/// `Clone` for a trait object.
+trait AnyClone: Any + Debug {
+    fn duplicate(&self) -> Box<dyn AnyClone>;
+}
+
+impl<T: Any + Clone + Debug> AnyClone for T {
+    fn duplicate(&self) -> Box<dyn AnyClone> {
+        Box::new(self.clone())
+    }
+}
+
+/// A record of a node's log, or the content of a message. It formats as its content does.
+pub(crate) struct BoxedData(Box<dyn AnyClone>);
+
+impl BoxedData {
+    fn new(value: impl Any + Clone + Debug) -> Self {
+        Self(Box::new(value))
+    }
+
+    fn into_inner<T: Any>(self) -> T {
+        let content: Box<dyn Any> = self.0;
+        *content.downcast().expect("a node gets values of its own types")
+    }
+}
+
+impl Clone for BoxedData {
+    fn clone(&self) -> Self {
+        Self(AnyClone::duplicate(&*self.0))
+    }
+}
+
+impl Debug for BoxedData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A message, with its sender's way to describe it.
+#[derive(Clone)]
+pub(crate) struct BoxedMessage {
+    content: BoxedData,
+    describe: fn(&dyn Any) -> Option<String>,
+}
+
+impl BoxedMessage {
+    fn new<N: Node>(message: N::Message) -> Self {
+        Self {
+            content: BoxedData::new(message),
+            describe: |message| N::describe(message.downcast_ref()?),
+        }
+    }
+
+    /// Describes the message in the node's words. A story has no use for more than a few lines of it.
+    pub(super) fn describe(&self) -> Option<String> {
+        let text = (self.describe)(&*self.content.0)?;
+        Some(abridged(&format_args!("{text}"), 2_000))
+    }
+}
+
+impl Debug for BoxedMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.content.fmt(f)
+    }
+}
+
+/// A process of any type, with its environment.
+pub(crate) trait BoxedNode {
+    fn context(&self) -> &Context;
+
+    fn context_mut(&mut self) -> &mut Context;
+
+    /// Returns the process, unless its start has failed.
+    fn process(&self) -> Option<&dyn ProcessView>;
+
+    fn start(&mut self, recovered: Vec<BoxedData>) -> Result<(), Violation>;
+
+    /// Runs one input. Without a process it does nothing.
+    fn step(&mut self, input: ProcessInput<BoxedMessage>) -> Result<(), Violation>;
+
+    /// Moves the outputs of the last start or step to `outputs`.
+    fn move_outputs(&mut self, outputs: &mut Outputs<BoxedMessage, BoxedData>);
+}
+
+struct TypedNode<N: Node> {
+    process: Option<Process<N>>,
+    io: Io<N>,
+}
+
+impl<N: Node> BoxedNode for TypedNode<N> {
+    fn context(&self) -> &Context {
+        &self.io.context
+    }
+
+    fn context_mut(&mut self) -> &mut Context {
+        &mut self.io.context
+    }
+
+    fn process(&self) -> Option<&dyn ProcessView> {
+        Some(self.process.as_ref()?)
+    }
+
+    fn start(&mut self, recovered: Vec<BoxedData>) -> Result<(), Violation> {
+        let mut records = Vec::with_capacity(recovered.len());
+        for record in recovered {
+            records.push(record.into_inner());
+        }
+        self.process = Some(Process::start(&mut self.io, records)?);
+        Ok(())
+    }
+
+    fn step(&mut self, input: ProcessInput<BoxedMessage>) -> Result<(), Violation> {
+        let Some(process) = &mut self.process else { return Ok(()) };
+        process.step(input, |message| message.content.into_inner(), &mut self.io)
+    }
+
+    fn move_outputs(&mut self, outputs: &mut Outputs<BoxedMessage, BoxedData>) {
+        outputs.fill(&mut self.io, BoxedMessage::new::<N>, BoxedData::new);
+    }
+}
+
+/// The associated items of a node type.
+#[derive(Clone, Copy)]
+pub(crate) struct NodeType {
+    pub(crate) name: &'static str,
+    pub(crate) spec: SpecType,
+    pub(crate) logs_records: bool,
+    pub(crate) check_build: fn() -> Result<(), String>,
+    /// Creates a node that has yet to start.
+    pub(crate) create: fn(Context) -> Box<dyn BoxedNode>,
+}
+
+impl NodeType {
+    pub(crate) fn of<N: Node>() -> Self {
+        Self {
+            name: type_name::<N>(),
+            spec: SpecType::of::<N::Spec>(),
+            logs_records: N::LOGS_RECORDS,
+            check_build: N::check_build,
+            create: |context| Box::new(TypedNode::<N> { process: None, io: Io::new(context) }),
+        }
+    }
+}
+
+/// A running node, as the checks see it.
+#[derive(Clone, Copy)]
+pub(crate) struct RunningNode<'a> {
+    pub(crate) id: NodeId,
+    pub(crate) node: &'a dyn Any,
+}
+
+/// A predicate of the running nodes.
+pub(crate) type Predicate = Arc<dyn Fn(&[RunningNode<'_>]) -> bool + Send + Sync>;
+
+/// A condition that the nodes must reach after healing. It describes what is missing.
+pub(crate) type Goal = Arc<dyn Fn(&[RunningNode<'_>]) -> Option<String> + Send + Sync>;
+
+/// A predicate of a node and the requests that have succeeded.
+pub(crate) type Durability = Arc<dyn Fn(&dyn Any, &[&BoxedRequest]) -> bool + Send + Sync>;
+
+/// Boxes a predicate of the nodes of type `N`.
+pub(crate) fn predicate<N: Node>(
+    holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
+) -> Predicate {
+    Arc::new(move |running| holds(&nodes_of_type(running)))
+}
+
+fn nodes_of_type<'a, N: Node>(running: &[RunningNode<'a>]) -> Vec<&'a N> {
+    let mut nodes = Vec::with_capacity(running.len());
+    for RunningNode { node, .. } in running {
+        if let Some(node) = node.downcast_ref() {
+            nodes.push(node);
+        }
+    }
+    nodes
+}
+
+/// Returns the goal that `view` is equal on all nodes of type `N`.
+pub(crate) fn agreement<N: Node, V: PartialEq + Debug>(
+    view: impl Fn(&N) -> V + Send + Sync + 'static,
+) -> Goal {
+    Arc::new(move |running| {
+        let mut views =
+            running.iter().filter_map(|it| Some((it.id, view(it.node.downcast_ref()?))));
+        let (first_id, first) = views.next()?;
+        let (other_id, other) = views.find(|(_, other)| *other != first)?;
+        Some(format!(
+            "the replicas differ: n{first_id} has {}, and n{other_id} has {}",
+            abridged(&first, 200),
+            abridged(&other, 200)
+        ))
+    })
+}
+
+/// Boxes a predicate of a node of type `N` and the requests that have succeeded.
+pub(crate) fn durability<N: Node>(
+    reflects: impl Fn(&N, &[&Request<N>]) -> bool + Send + Sync + 'static,
+) -> Durability {
+    Arc::new(move |node, requests| {
+        let requests: Vec<_> = requests.iter().map(|request| request.get::<N::Spec>()).collect();
+        node.downcast_ref().is_none_or(|node| reflects(node, &requests))
+    })
+}

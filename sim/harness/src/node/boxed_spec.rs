@@ -1,0 +1,251 @@
+//! A [`Spec`] behind trait objects, so that the engine is compiled once for all specifications.
+//!
+//! Each box formats, compares, hashes and serializes exactly as its content does, so event logs and scenario files do not
+//! show it.
+
+use std::{
+    any::{Any, TypeId, type_name},
+    fmt::{self, Debug},
+    hash::{Hash, Hasher},
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+};
+
+use derive_where::derive_where;
+use serde::{Serialize, Serializer};
+
+use crate::{
+    check::{linearizability::StateMachine, spec::Spec},
+    util::random::Random,
+};
+
+/// `Eq` and `Hash` for trait objects.
+pub(crate) trait DynEq: Any + Send + Sync {
+    fn dyn_eq(&self, other: &dyn Any) -> bool;
+    fn dyn_hash(&self, hasher: &mut dyn Hasher);
+}
+
+impl<T: Any + Eq + Hash + Send + Sync> DynEq for T {
+    fn dyn_eq(&self, other: &dyn Any) -> bool {
+        other.downcast_ref() == Some(self)
+    }
+
+    fn dyn_hash(&self, mut hasher: &mut dyn Hasher) {
+        self.hash(&mut hasher);
+    }
+}
+
+/// Implements `Eq` and `Hash` for a newtype around a pointer to a [`DynEq`].
+macro_rules! compare_by_content {
+    ($boxed:ty) => {
+        impl PartialEq for $boxed {
+            fn eq(&self, other: &Self) -> bool {
+                DynEq::dyn_eq(&*self.0, &*other.0)
+            }
+        }
+
+        impl Eq for $boxed {}
+
+        impl Hash for $boxed {
+            fn hash<H: Hasher>(&self, hasher: &mut H) {
+                DynEq::dyn_hash(&*self.0, hasher);
+            }
+        }
+    };
+}
+#[cfg(feature = "model")]
+pub(crate) use compare_by_content;
+
+/// Returns the content of a box that was filled with a `T`.
+pub(crate) fn unbox<T: Any>(content: &dyn Any) -> &T {
+    content.downcast_ref().expect("a value is unboxed as the type that was boxed")
+}
+
+trait AnyValue: DynEq + Debug {}
+
+impl<T: DynEq + Debug> AnyValue for T {}
+
+/// An immutable value: a response or, in a model, a message or a record.
+#[derive(Clone)]
+pub(crate) struct BoxedValue(Arc<dyn AnyValue>);
+
+compare_by_content!(BoxedValue);
+
+// `Io` holds responses, and is unwind safe.
+impl UnwindSafe for BoxedValue {}
+impl RefUnwindSafe for BoxedValue {}
+
+impl BoxedValue {
+    pub(crate) fn new(value: impl Any + Debug + Eq + Hash + Send + Sync) -> Self {
+        Self(Arc::new(value))
+    }
+
+    pub(crate) fn get<T: Any>(&self) -> &T {
+        unbox(&*self.0)
+    }
+}
+
+impl Debug for BoxedValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+trait AnyRequest: DynEq {
+    fn as_debug(&self) -> &dyn Debug;
+    fn as_serialize(&self) -> &dyn erased_serde::Serialize;
+    fn key(&self) -> &str;
+    fn is_read_only(&self) -> bool;
+    fn type_name(&self) -> &'static str;
+}
+
+#[derive_where(PartialEq, Eq, Hash)]
+struct RequestOf<S: Spec>(S::Request);
+
+impl<S: Spec> AnyRequest for RequestOf<S> {
+    fn as_debug(&self) -> &dyn Debug {
+        &self.0
+    }
+
+    fn as_serialize(&self) -> &dyn erased_serde::Serialize {
+        &self.0
+    }
+
+    fn key(&self) -> &str {
+        S::key(&self.0)
+    }
+
+    fn is_read_only(&self) -> bool {
+        S::is_read_only(&self.0)
+    }
+
+    fn type_name(&self) -> &'static str {
+        type_name::<S::Request>()
+    }
+}
+
+/// A request of a specification.
+#[derive(Clone)]
+pub(crate) struct BoxedRequest(Arc<dyn AnyRequest>);
+
+compare_by_content!(BoxedRequest);
+
+impl BoxedRequest {
+    pub(crate) fn new<S: Spec>(request: S::Request) -> Self {
+        Self(Arc::new(RequestOf::<S>(request)))
+    }
+
+    pub(crate) fn get<S: Spec>(&self) -> &S::Request {
+        &unbox::<RequestOf<S>>(&*self.0).0
+    }
+
+    pub(crate) fn key(&self) -> &str {
+        self.0.key()
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.0.is_read_only()
+    }
+
+    /// Returns the path of the request's type.
+    pub(crate) fn type_name(&self) -> &'static str {
+        self.0.type_name()
+    }
+}
+
+impl Debug for BoxedRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.as_debug().fmt(f)
+    }
+}
+
+impl Serialize for BoxedRequest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        erased_serde::serialize(self.0.as_serialize(), serializer)
+    }
+}
+
+trait AnyState: DynEq {
+    fn duplicate(&self) -> BoxedState;
+    fn apply_boxed(&mut self, request: &BoxedRequest) -> BoxedValue;
+    fn apply_and_compare_boxed(
+        &mut self,
+        request: &BoxedRequest,
+        recorded: Option<&BoxedValue>,
+    ) -> bool;
+}
+
+impl<S: Spec> AnyState for S {
+    fn duplicate(&self) -> BoxedState {
+        BoxedState(Box::new(self.clone()))
+    }
+
+    fn apply_boxed(&mut self, request: &BoxedRequest) -> BoxedValue {
+        BoxedValue::new(self.apply(request.get::<S>()))
+    }
+
+    fn apply_and_compare_boxed(
+        &mut self,
+        request: &BoxedRequest,
+        recorded: Option<&BoxedValue>,
+    ) -> bool {
+        let response = self.apply(request.get::<S>());
+        recorded.is_some_and(|recorded| *recorded.get::<S::Response>() == response)
+    }
+}
+
+/// A state of a specification.
+pub(crate) struct BoxedState(Box<dyn AnyState>);
+
+compare_by_content!(BoxedState);
+
+impl Clone for BoxedState {
+    fn clone(&self) -> Self {
+        self.0.duplicate()
+    }
+}
+
+impl StateMachine for BoxedState {
+    type Request = BoxedRequest;
+    type Response = BoxedValue;
+
+    fn apply(&mut self, request: &BoxedRequest) -> BoxedValue {
+        self.0.apply_boxed(request)
+    }
+
+    fn key(request: &BoxedRequest) -> &str {
+        request.key()
+    }
+
+    fn is_read_only(request: &BoxedRequest) -> bool {
+        request.is_read_only()
+    }
+
+    fn apply_and_compare(&mut self, request: &BoxedRequest, recorded: Option<&BoxedValue>) -> bool {
+        self.0.apply_and_compare_boxed(request, recorded)
+    }
+}
+
+/// The associated functions of a specification.
+#[derive(Clone, Copy)]
+pub(crate) struct SpecType {
+    /// Whether the system serves requests.
+    pub(crate) has_clients: bool,
+    pub(crate) initial_state: fn() -> BoxedState,
+    pub(crate) generate: fn(&mut Random, u64) -> BoxedRequest,
+    pub(crate) final_reads: fn() -> Vec<BoxedRequest>,
+    pub(crate) deserialize:
+        fn(&mut dyn erased_serde::Deserializer<'_>) -> erased_serde::Result<BoxedRequest>,
+}
+
+impl SpecType {
+    pub(crate) fn of<S: Spec>() -> Self {
+        Self {
+            has_clients: TypeId::of::<S>() != TypeId::of::<()>(),
+            initial_state: || BoxedState(Box::new(S::default())),
+            generate: |random, unique| BoxedRequest::new::<S>(S::generate(random, unique)),
+            final_reads: || S::final_reads().into_iter().map(BoxedRequest::new::<S>).collect(),
+            deserialize: |input| erased_serde::deserialize(input).map(BoxedRequest::new::<S>),
+        }
+    }
+}

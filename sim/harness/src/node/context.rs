@@ -1,0 +1,231 @@
+//! The part of a node's environment that does not depend on its types: its identity, clocks and limits, and the effects
+//! that carry no value of the node's own.
+
+use std::{
+    any::Any,
+    cell::Cell,
+    collections::BTreeSet,
+    fmt::{Debug, Display},
+    panic::resume_unwind,
+    sync::Arc,
+    time::Duration,
+};
+
+use rustc_hash::FxHashMap;
+
+use super::{
+    boxed_spec::BoxedValue,
+    limits::{Progress, hang, sampled_weight, too_many_effects},
+};
+use crate::{check::violation::Violation, util::random::Random, world::MISUSE};
+
+/// The number of a node. Nodes are numbered from 1.
+pub type NodeId = u32;
+/// The id of a client request, unique within a run.
+pub type RequestId = u64;
+
+/// The answer to a request: its response, or `None` for a rejection.
+pub(crate) type Reply = Option<BoxedValue>;
+
+/// A message or a reply that leaves a node.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Outgoing<M> {
+    Message(NodeId, M),
+    Reply(RequestId, Reply),
+}
+
+/// The effects of one step, apart from its messages, replies and records.
+#[derive(Default)]
+pub(crate) struct Effects {
+    /// Tags, with their delays in microseconds.
+    pub(crate) timers: Vec<(u64, u64)>,
+    pub(crate) notes: Vec<String>,
+    pub(crate) assertions: Vec<(&'static str, bool)>,
+    pub(crate) hints: Vec<&'static str>,
+    /// The requests that got a second, different answer.
+    pub(crate) conflicts: Vec<RequestId>,
+    /// The number of calls that had an effect.
+    count: u64,
+}
+
+/// The payload that unwinds a step with too many effects.
+pub(super) struct TooManyEffects;
+
+/// A process's positions in its log, and its clients.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Ledger {
+    /// The position of the last appended record.
+    pub(crate) appended: u64,
+    /// The position of the last durable record.
+    pub(crate) synced: u64,
+    /// The requests whose clients are connected to this process and have no answer yet.
+    pub(super) open: BTreeSet<RequestId>,
+}
+
+impl Ledger {
+    /// Creates the ledger of a process that has recovered this many records.
+    pub(super) fn new(recovered: u64) -> Self {
+        Self { appended: recovered, synced: recovered, open: BTreeSet::new() }
+    }
+
+    pub(super) fn accept(&mut self, request: RequestId) {
+        self.open.insert(request);
+    }
+}
+
+/// The state behind an [`Io`](super::interface::Io).
+pub(crate) struct Context {
+    pub(crate) id: NodeId,
+    pub(crate) nodes: u32,
+    pub(crate) seed: u64,
+    /// The number of restarts in the run, up to and including the start of this process.
+    pub(crate) incarnation: u32,
+    /// The flags that are set, each with whether the node has read it since the last report.
+    pub(crate) flags: Vec<(&'static str, Cell<bool>)>,
+    pub(crate) now_us: u64,
+    pub(crate) uptime_us: u64,
+    /// The generator, from its first use on.
+    pub(crate) random: Option<Box<Random>>,
+    pub(crate) appended: u64,
+    pub(crate) synced: u64,
+    /// One more than the highest request id so far.
+    pub(crate) issued: u64,
+    pub(crate) keeps_notes: bool,
+    pub(crate) effects: Effects,
+    pub(super) max_effects: u64,
+    pub(super) progress: Arc<Progress>,
+    /// The first answer to each request. It is not part of a model's state.
+    answers: FxHashMap<RequestId, Reply>,
+}
+
+impl Context {
+    pub(super) fn new(
+        id: NodeId,
+        nodes: u32,
+        flags: &[&'static str],
+        max_effects: u64,
+        progress: Arc<Progress>,
+    ) -> Self {
+        Self {
+            id,
+            nodes,
+            seed: 0,
+            incarnation: 0,
+            flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
+            now_us: 0,
+            uptime_us: 0,
+            random: None,
+            appended: 0,
+            synced: 0,
+            issued: 0,
+            keeps_notes: true,
+            effects: Effects::default(),
+            max_effects,
+            progress,
+            answers: FxHashMap::default(),
+        }
+    }
+
+    /// Counts one more effect. Beyond the limit it unwinds, which is the only way out of a loop in the node.
+    pub(super) fn count_effect(&mut self) {
+        self.effects.count += 1;
+        if self.effects.count > self.max_effects {
+            resume_unwind(Box::new(TooManyEffects));
+        }
+    }
+
+    /// Counts a message that follows `earlier` outputs in its step. A large one counts as several effects.
+    pub(super) fn count_message(&mut self, earlier: usize, message: &dyn Debug) {
+        self.effects.count += sampled_weight(earlier, message);
+        self.count_effect();
+    }
+
+    pub(super) fn has_flag(&self, name: &str) -> bool {
+        let Some((_, is_read)) = self.flags.iter().find(|(flag, _)| *flag == name) else {
+            return false;
+        };
+        is_read.set(true);
+        true
+    }
+
+    pub(super) fn set_timer(&mut self, tag: u64, after: Duration) {
+        const YEAR_US: u128 = 365 * 86_400 * 1_000_000;
+        self.count_effect();
+        self.effects.timers.push((tag, after.as_micros().clamp(1, YEAR_US) as u64));
+    }
+
+    pub(super) fn random(&mut self) -> &mut Random {
+        let create = || Box::new(Random::new(self.seed, &format!("node {}", self.id)));
+        self.random.get_or_insert_with(create)
+    }
+
+    pub(super) fn note(&mut self, text: &dyn Display) {
+        self.count_effect();
+        if self.keeps_notes {
+            self.effects.notes.push(text.to_string());
+        }
+    }
+
+    pub(super) fn hint(&mut self, name: &'static str) {
+        self.count_effect();
+        self.effects.hints.push(name);
+    }
+
+    pub(super) fn sometimes(&mut self, name: &'static str, condition: bool) {
+        self.count_effect();
+        self.effects.assertions.push((name, condition));
+    }
+
+    /// Fails if a message has no receiver.
+    pub(super) fn check_receiver(&self, to: NodeId) -> Result<(), Violation> {
+        let Self { id, nodes, .. } = self;
+        if (1..=*nodes).contains(&to) {
+            return Ok(());
+        }
+        let message = format!("n{id} sent a message to n{to}, but the nodes are n1 to n{nodes}");
+        Err(Violation::new(MISUSE, message))
+    }
+
+    /// Records an answer, and returns whether a client waits for it.
+    pub(super) fn answer(
+        &mut self,
+        ledger: &mut Ledger,
+        request: RequestId,
+        reply: &Reply,
+    ) -> Result<bool, Violation> {
+        if request >= self.issued {
+            let message =
+                format!("n{} answered request {request}, which no client has sent", self.id);
+            return Err(Violation::new(MISUSE, message));
+        }
+
+        let is_first = ledger.open.remove(&request);
+        if is_first {
+            self.answers.insert(request, reply.clone());
+        } else if self.answers.get(&request).is_some_and(|first| first != reply) {
+            self.answers.remove(&request);
+            self.effects.conflicts.push(request);
+        }
+        Ok(is_first)
+    }
+
+    /// Tells the watchdog that a step begins. Fails if the step is known to hang.
+    pub(super) fn begin_step(&self) -> Result<(), Violation> {
+        self.progress.count();
+        if self.progress.has_hung() {
+            self.progress.count();
+            return Err(hang());
+        }
+        Ok(())
+    }
+
+    /// Returns the violation for which a step has unwound. The node's own panic goes on.
+    pub(super) fn violation_of(&mut self, panic: Box<dyn Any + Send>) -> Violation {
+        if panic.is::<TooManyEffects>() {
+            self.effects = Effects::default();
+            return too_many_effects(self.id, self.max_effects);
+        }
+        // An async node reports a violation by unwinding.
+        *panic.downcast().unwrap_or_else(|panic| resume_unwind(panic))
+    }
+}

@@ -1,0 +1,14 @@
+//! The harness's integration tests. They are one program, so that they share one link and the engines that they instantiate.
+
+mod accidents;
+mod audit;
+mod boxing;
+mod linearizability;
+mod lock;
+mod node;
+mod raft_bugs;
+mod register;
+mod released;
+mod shard;
+mod story;
+mod timeline;
