@@ -5,6 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
 };
 
 use petgraph::{algo::tarjan_scc, graphmap::DiGraphMap};
@@ -96,9 +97,10 @@ const MAX_FILE_LINES: usize = 500;
 
 /// A module: `crate::a::b` is `["a", "b"]`.
 type Module = Vec<String>;
+type Files = BTreeMap<Module, (PathBuf, SourceFile)>;
 
 /// The imports and sizes of a file.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct SourceFile {
     module: Module,
     /// Its imports from its own crate, as absolute paths.
@@ -211,8 +213,15 @@ impl Visit<'_> for SourceFile {
     }
 }
 
-/// Parses the files of a package, except test-only ones, and indexes them by module.
-fn package(dir: &str) -> BTreeMap<Module, (PathBuf, SourceFile)> {
+/// Returns the files of a package, except test-only ones, by module.
+fn package(dir: &str) -> Files {
+    // Parsing takes most of the time of these tests.
+    static PARSED: Mutex<BTreeMap<String, Files>> = Mutex::new(BTreeMap::new());
+    let mut parsed = PARSED.lock().unwrap_or_else(PoisonError::into_inner);
+    parsed.entry(dir.into()).or_insert_with(|| parse_package(dir)).clone()
+}
+
+fn parse_package(dir: &str) -> Files {
     let dir = root().join(dir);
     let mut files = BTreeMap::new();
     for entry in WalkDir::new(&dir).sort_by_file_name() {
@@ -239,7 +248,7 @@ fn package(dir: &str) -> BTreeMap<Module, (PathBuf, SourceFile)> {
 }
 
 /// Returns the file that defines a path: its longest prefix that is a module.
-fn file_of(files: &BTreeMap<Module, (PathBuf, SourceFile)>, mut path: Module) -> Option<&Module> {
+fn file_of(files: &Files, mut path: Module) -> Option<&Module> {
     loop {
         if let Some((module, _)) = files.get_key_value(&path) {
             return Some(module).filter(|module| !module.is_empty());
@@ -249,7 +258,7 @@ fn file_of(files: &BTreeMap<Module, (PathBuf, SourceFile)>, mut path: Module) ->
 }
 
 /// Returns the imports between files.
-fn imports(files: &BTreeMap<Module, (PathBuf, SourceFile)>) -> Vec<(&Module, &Module)> {
+fn imports(files: &Files) -> Vec<(&Module, &Module)> {
     let dependencies_of = |(module, (_, source_file)): (_, &'_ (PathBuf, SourceFile))| {
         let module: &Module = module;
         let imported =
