@@ -72,10 +72,7 @@ impl Node for Collector {
 #[test]
 fn scenario_file_has_requests_as_ron_writes_them_and_reads_them_back() {
     let dir = tempdir().unwrap();
-    let sim = Sim::<Collector>::new()
-        .nodes(2..=2)
-        .shrink_for(Duration::from_secs(600))
-        .directory(dir.path());
+    let sim = Sim::<Collector>::new().nodes(2..=2).shrink_for(Duration::ZERO).directory(dir.path());
     let failure = sim.run().unwrap_err();
     let path = failure.scenario.clone().unwrap();
     let text = fs::read_to_string(&path).unwrap();
