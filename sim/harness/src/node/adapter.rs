@@ -125,7 +125,7 @@ impl Host {
         if self.is_counterexample && !records.is_empty() {
             world.set_timer(Timer::Fsync, 1);
             self.unsynced.append(records);
-        } else {
+        } else if !records.is_empty() {
             for record in records.drain(..) {
                 world.append(record);
             }

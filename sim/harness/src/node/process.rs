@@ -52,14 +52,19 @@ impl<M, R> Outputs<M, R> {
         box_message: impl Fn(N::Message) -> M,
         box_record: impl Fn(N::Record) -> R,
     ) {
-        for output in io.outgoing.drain(..) {
-            self.outgoing.push(match output {
-                Outgoing::Message(to, message) => Outgoing::Message(to, box_message(message)),
-                Outgoing::Reply(request, reply) => Outgoing::Reply(request, reply),
-            });
+        // Most steps have few outputs, and in a test's profile even an empty `drain` has a cost.
+        if !io.outgoing.is_empty() {
+            for output in io.outgoing.drain(..) {
+                self.outgoing.push(match output {
+                    Outgoing::Message(to, message) => Outgoing::Message(to, box_message(message)),
+                    Outgoing::Reply(request, reply) => Outgoing::Reply(request, reply),
+                });
+            }
         }
-        for record in io.records.drain(..) {
-            self.records.push(box_record(record));
+        if !io.records.is_empty() {
+            for record in io.records.drain(..) {
+                self.records.push(box_record(record));
+            }
         }
     }
 }
@@ -183,6 +188,17 @@ impl<N: Node> Process<N> {
         })
     }
 
+    /// Takes over the outputs that wait for an fsync. Those whose records are already durable leave at once.
+    fn hold_until_durable(&mut self, io: &mut Io<N>) {
+        for (needed, output) in io.held.drain(..) {
+            if needed <= self.ledger.synced {
+                io.outgoing.push(output);
+            } else {
+                self.held.push((needed, output));
+            }
+        }
+    }
+
     /// Delivers the node's messages to itself, holds back outputs that wait for an fsync, and drops replies that have no
     /// client here.
     fn route(&mut self, io: &mut Io<N>) -> Result<(), Violation> {
@@ -192,12 +208,8 @@ impl<N: Node> Process<N> {
 
         for count in 0.. {
             self.ledger.appended = io.context.appended;
-            for (needed, output) in io.held.drain(..) {
-                if needed <= self.ledger.synced {
-                    io.outgoing.push(output);
-                } else {
-                    self.held.push((needed, output));
-                }
+            if !io.held.is_empty() {
+                self.hold_until_durable(io);
             }
 
             for output in io.outgoing.drain(..) {

@@ -3,7 +3,10 @@
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
+    rc::Rc,
 };
+
+use rustc_hash::FxHashMap;
 
 use super::boxed_spec::{BoxedRequest, BoxedState, SpecType};
 use crate::{
@@ -19,6 +22,14 @@ pub(super) fn kind(request: &BoxedRequest) -> String {
     let path = request.type_name().split('<').next().unwrap_or_default();
     let (type_name, text) = (path.rsplit(':').next(), abridged(request, 200));
     variants::names(&text).find(|name| Some(*name) != type_name).unwrap_or("request").into()
+}
+
+/// Returns the kind of each request. Formatting is slow, so equal requests share it.
+pub(super) fn kinds<'a>(requests: impl Iterator<Item = &'a BoxedRequest>) -> Vec<Rc<str>> {
+    let mut known = FxHashMap::<_, Rc<str>>::default();
+    requests
+        .map(|request| known.entry(request).or_insert_with(|| kind(request).into()).clone())
+        .collect()
 }
 
 /// Returns the final reads, or a generated request if the specification has none. The run has `used` unique values.

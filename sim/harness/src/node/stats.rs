@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     boxed_spec::{BoxedValue, SpecType},
-    requests::{SAMPLES, changes, kind},
+    requests::{SAMPLES, changes, kinds},
     workload::Call,
 };
 use crate::{
@@ -52,9 +52,9 @@ fn count_cases(
 ) {
     let mut cases = BTreeMap::<_, bool>::new();
     let mut state = (spec.initial_state)();
-    let kinds: Vec<String> = history.iter().map(|op| kind(&op.action.0)).collect();
+    let kinds = kinds(history.iter().map(|op| &op.action.0));
     let mut ignored = BTreeMap::<_, bool>::new();
-    let all = || history.iter().zip(&kinds);
+    let all = || history.iter().zip(kinds.iter().map(|kind| &**kind));
     for (op, kind) in all().filter(|(op, _)| op.outcome != Outcome::Failed("node down")) {
         let request = &op.action.0;
         // By then a kind may be rightly refused for good, like the write of a write-once register.
@@ -72,7 +72,7 @@ fn count_cases(
             }
         }
         for phase in [false].into_iter().chain(is_after_restart.then_some(true)) {
-            *cases.entry((kind.clone(), phase)).or_default() |= op.outcome.answer().is_some();
+            *cases.entry((kind, phase)).or_default() |= op.outcome.answer().is_some();
         }
     }
     let cases = cases.iter().map(|((kind, phase), is_shown)| (success(kind, *phase), *is_shown));
