@@ -2,7 +2,8 @@
 
 use std::{
     net::SocketAddr,
-    sync::atomic::{AtomicBool, Ordering},
+    panic::{catch_unwind, resume_unwind},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -10,11 +11,11 @@ use redis::Commands as _;
 
 use crate::{
     cluster::Cluster,
-    process::{Process, eventually},
+    process::{TEST_TIMEOUT, eventually},
 };
 
-/// Timeout for a writer's connect and replies.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// A writer's delay after an error reply.
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A key to which one client writes increasing numbers.
 #[derive(Clone, Debug)]
@@ -37,26 +38,26 @@ impl Written {
         self.acknowledged
     }
 
-    /// Writes to a node until a write fails or `stop` is set. Returns the number of acknowledged writes.
-    fn write(&mut self, address: SocketAddr, stop: &AtomicBool) -> u64 {
+    /// Writes to a node until the connection fails or `stop` is set. Adds the acknowledged writes to `count`.
+    fn write(&mut self, address: SocketAddr, stop: &AtomicBool, count: &AtomicU64) {
         let client = redis::Client::open(format!("redis://{address}"));
         let client = client.expect("an address");
-        let Ok(mut connection) = client.get_connection_with_timeout(REPLY_TIMEOUT) else {
-            return 0;
+        let Ok(mut connection) = client.get_connection_with_timeout(TEST_TIMEOUT) else {
+            return;
         };
-        let _ = connection.set_read_timeout(Some(REPLY_TIMEOUT));
-        let mut count = 0;
+        let _ = connection.set_read_timeout(Some(TEST_TIMEOUT));
+
         while !stop.load(Ordering::Acquire) {
             self.sent += 1;
             match connection.set::<_, _, ()>(&self.key, self.sent) {
                 Ok(()) => {
                     self.acknowledged = self.sent;
-                    count += 1;
+                    count.fetch_add(1, Ordering::Relaxed);
                 }
+                Err(error) if error.code().is_some() => std::thread::sleep(RETRY_INTERVAL),
                 Err(_) => break,
             }
         }
-        count
     }
 
     /// Reads the key, and checks that its value was written and is no older than the last acknowledged one.
@@ -74,23 +75,38 @@ impl Written {
     }
 }
 
-/// Writes each key from its own client, and kills all nodes once `after` has elapsed. Returns the number of
+/// Writes each key from its own client, and kills all nodes `after` the first acknowledgement. Returns the number of
 /// acknowledged writes.
 pub fn write_and_kill(cluster: &mut Cluster, keys: &mut [Written], after: Duration) -> u64 {
     let stop = AtomicBool::new(false);
+    let count = AtomicU64::new(0);
     let addresses: Vec<SocketAddr> =
         (0..cluster.size()).map(|node| cluster.address(node)).collect();
+
     std::thread::scope(|scope| {
-        let stop = &stop;
-        let jobs = keys.iter_mut().zip(addresses.iter().cycle());
-        let writers: Vec<_> =
-            jobs.map(|(key, address)| scope.spawn(move || key.write(*address, stop))).collect();
+        for (key, address) in keys.iter_mut().zip(addresses.iter().cycle()) {
+            scope.spawn(|| key.write(*address, &stop, &count));
+        }
+
+        // The scope waits for the writers, so they must stop after a timeout too.
+        let started = catch_unwind(|| {
+            eventually("an acknowledged write", || {
+                (count.load(Ordering::Relaxed) > 0).then_some(())
+            });
+        });
         std::thread::sleep(after);
-        cluster.nodes.iter_mut().for_each(Process::kill_without_waiting);
-        cluster.nodes.iter_mut().for_each(Process::kill);
+
+        for node in &mut cluster.nodes {
+            node.kill_without_waiting();
+        }
+        for node in &mut cluster.nodes {
+            node.kill();
+        }
         stop.store(true, Ordering::Release);
-        writers.into_iter().map(|writer| writer.join().expect("no writer panics")).sum()
-    })
+        started.unwrap_or_else(|panic| resume_unwind(panic));
+    });
+
+    count.into_inner()
 }
 
 /// Restarts all nodes, and waits until they are ready.

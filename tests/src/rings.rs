@@ -5,14 +5,13 @@ use serde_json::Value;
 
 use crate::{
     cluster::Cluster,
-    process::{Process, eventually, orrery},
+    process::{Process, TEST_TIMEOUT, eventually, orrery},
 };
 
 /// Returns a node's RING reply, or `None` if the query fails.
 pub fn ring(node: u16, cluster: &Cluster) -> Option<Value> {
     let client = redis::Client::open(format!("redis://{}", cluster.address(node))).ok()?;
-    let mut connection =
-        client.get_connection_with_timeout(std::time::Duration::from_secs(1)).ok()?;
+    let mut connection = client.get_connection_with_timeout(TEST_TIMEOUT).ok()?;
     let text: String = redis::cmd("RING").query(&mut connection).ok()?;
     serde_json::from_str(&text).ok()
 }

@@ -168,6 +168,17 @@ fn open(node: &str) -> redis::RedisResult<Connection> {
     Ok(connection)
 }
 
+/// Returns the number that each key holds.
+fn read_all(connection: &mut Connection, keys: impl Iterator<Item = String>) -> Vec<Option<u64>> {
+    let mut values = Vec::new();
+    for keys in Vec::from_iter(keys).chunks(500) {
+        let found: Vec<Option<u64>> = eventually("a reply", || connection.mget(keys).ok());
+        assert_eq!(found.len(), keys.len());
+        values.extend(found);
+    }
+    values
+}
+
 /// Returns the slot count of each member.
 fn slots(cluster: &Cluster) -> BTreeMap<String, u64> {
     let ring = eventually("a ring", || ring(0, cluster));
@@ -210,16 +221,14 @@ pub fn restart_all(
             on_round(round, start.elapsed(), (code != Some(0)).then_some(stderr.as_str()));
         }
     });
+
     let mut connection = cluster.connect(0);
-    let mut found = |key: &str| -> Option<u64> {
-        eventually("a reply", || connection.get::<_, Option<u64>>(key).ok())
-    };
-    let mut lost = 0;
-    for (key, number) in &last {
-        lost += usize::from(found(key).is_none_or(|found| found < *number));
-    }
-    for number in 0..trial.records {
-        lost += usize::from(found(&format!("k{number}")) != Some(number as u64));
-    }
+    let written = read_all(&mut connection, last.keys().cloned());
+    let is_stale = |(found, number): &(Option<u64>, &u64)| found.is_none_or(|it| it < **number);
+    let mut lost = written.into_iter().zip(last.values()).filter(is_stale).count();
+
+    let preloaded = read_all(&mut connection, (0..trial.records).map(|it| format!("k{it}")));
+    lost += (0..).zip(preloaded).filter(|(number, found)| *found != Some(*number)).count();
+
     Outcome { acknowledged, lost, wedged, moved: moved(&before, &slots(cluster)), refused }
 }

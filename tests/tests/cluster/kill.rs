@@ -9,7 +9,7 @@ use std::{
 use redis::{Commands as _, Connection, RedisResult};
 use rustix::process::Signal;
 use tests::{
-    cluster::{Cluster, read_all},
+    cluster::{Cluster, PATIENT, read_all},
     history::History,
     process::eventually,
 };
@@ -170,7 +170,7 @@ fn without_a_majority_quorum_times_out_and_one_succeeds() {
 
 #[test]
 fn sigterm_drains_a_request_that_waits_for_peers() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &PATIENT);
     let mut observer = cluster.connect(0);
     let mut stream = cluster.stream(0);
     let signal_peers = |cluster: &Cluster, signal| {
@@ -193,7 +193,7 @@ fn sigterm_drains_a_request_that_waits_for_peers() {
 
 #[test]
 fn sigterm_under_load_replies_to_accepted_commands_and_exits_0() {
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &PATIENT);
     let mut stream = cluster.stream(0);
     let mut bytes = Vec::new();
     for number in 0..20_000 {

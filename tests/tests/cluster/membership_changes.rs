@@ -66,7 +66,9 @@ fn cancel_aborts_a_pending_join() {
 #[test]
 fn cancelled_joiner_restarts_in_the_same_directory() {
     let cluster = Cluster::start(3, &[]);
-    fill(&cluster, 0, 20_000);
+    fill(&cluster, 0, 1_000);
+    // No change can finish while this node is paused.
+    cluster.nodes[1].signal(Signal::STOP);
     let directory = tempfile::tempdir().unwrap();
     let data = ["--data".to_string(), directory.path().display().to_string()];
     let args = [&cluster.joiner_args(3, 0)[..], &data].concat();
@@ -74,6 +76,7 @@ fn cancelled_joiner_restarts_in_the_same_directory() {
     joiner.logs("admitted to the cluster");
     joiner.signal(Signal::STOP);
     ask(&cluster, 0, &["cancel"]);
+    cluster.nodes[1].signal(Signal::CONT);
     wait_for_members(&cluster, 0, &["n1", "n2", "n3"]);
     joiner.signal(Signal::CONT);
     assert_eq!(joiner.wait().code(), Some(1));
@@ -81,7 +84,7 @@ fn cancelled_joiner_restarts_in_the_same_directory() {
     let mut joiner = Process::start("joiner", &args);
     let id = wait_until_ready(&mut joiner);
     wait_for_members(&cluster, 0, &["n1", "n2", "n3", &id]);
-    assert_filled(&mut cluster.connect(3), 20_000);
+    assert_filled(&mut cluster.connect(3), 1_000);
 }
 
 /// One restart must be enough: the process must not exit again.

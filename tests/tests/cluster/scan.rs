@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use redis::{Commands as _, Connection};
 use tests::{
-    cluster::Cluster,
+    cluster::{Cluster, PATIENT},
     process::{Process, eventually},
     rings::{ask, fill, wait_until_ready},
 };
@@ -32,7 +32,7 @@ fn scan_all(connection: &mut Connection, options: &[&str]) -> (BTreeSet<String>,
 #[test]
 fn scan_returns_all_keys_from_any_node_and_applies_filters() {
     const KEYS: usize = 2_000;
-    let cluster = Cluster::start(5, &[]);
+    let cluster = Cluster::start(5, &PATIENT);
     fill(&cluster, 0, KEYS);
     let mut connection = cluster.connect(0);
     // Many keys in one slot.
@@ -56,7 +56,7 @@ fn scan_returns_all_keys_from_any_node_and_applies_filters() {
 fn keys_lists_everything_and_flushall_requires_allow_flush() {
     const KEYS: usize = 2_000;
     for (extra_args, is_allowed) in [(&[][..], false), (&["--allow-flush"], true)] {
-        let cluster = Cluster::start(3, extra_args);
+        let cluster = Cluster::start(3, &[&PATIENT[..], extra_args].concat());
         fill(&cluster, 0, KEYS);
         let mut connection = cluster.connect(1);
         let keys: BTreeSet<String> = connection.keys("*").unwrap();

@@ -15,7 +15,7 @@ use redis::Commands as _;
 use tests::{
     cluster::{Cluster, consecutive_ports, local},
     kills::{Written, missing, restart_nodes, write_and_kill},
-    process::{TEST_TIMEOUT, refused},
+    process::{TEST_TIMEOUT, eventually, refused},
 };
 
 use self::{
@@ -63,14 +63,24 @@ fn value(n: u32) -> String {
 /// Writes keys from `n` on until the node exits. Returns the first key that was not acknowledged.
 fn write_until_exit(cluster: &mut Cluster, mut n: u32) -> u32 {
     let client = redis::Client::open(format!("redis://{}", cluster.address(0))).expect("a URL");
-    // On an overloaded machine a write may time out before the disk fails.
-    for _attempt in 0..10 {
-        let Ok(mut connection) = client.get_connection_with_timeout(TEST_TIMEOUT) else { break };
-        connection.set_read_timeout(Some(TEST_TIMEOUT)).expect("a socket");
-        while connection.set::<_, _, ()>(format!("key {n}"), value(n)).is_ok() {
-            n += 1;
-        }
+    let mut connection = None;
+
+    // On an overloaded machine, any number of writes may fail before the disk does.
+    let mut write = |n: u32| {
+        let open = || client.get_connection_with_timeout(TEST_TIMEOUT).ok();
+        let mut current = connection.take().or_else(open)?;
+        current.set_read_timeout(Some(TEST_TIMEOUT)).expect("a socket");
+        current.set::<_, _, ()>(format!("key {n}"), value(n)).ok()?;
+        connection = Some(current);
+        Some(true)
+    };
+    let node = &mut cluster.nodes[0];
+    while eventually("a write or an exit", || {
+        write(n).or_else(|| node.has_ended().then_some(false))
+    }) {
+        n += 1;
     }
+
     assert_eq!(cluster.nodes[0].wait().code(), Some(1));
     n
 }
@@ -242,8 +252,11 @@ fn file_system_shutdown_stops_the_node_without_data_loss() {
     on_each_file_system(|image| {
         let stop = image.shutdown_fn()?;
         let mut cluster = node_on(image);
+        let mut observer = cluster.session(0);
         let count = std::thread::scope(|scope| {
             scope.spawn(|| {
+                // The second write begins once the first is acknowledged.
+                observer.wait_for("EXISTS \"key 1\"", "1");
                 std::thread::sleep(Duration::from_millis(300));
                 stop();
             });

@@ -140,21 +140,31 @@ fn interrupt(cluster: &Cluster, args: [&str; 2], target: &mut Connection) -> usi
 }
 
 #[test]
-fn hundred_thousand_keys_return_unchanged_despite_an_interruption_each_way() {
-    const KEYS: u32 = 100_000;
+fn keys_return_unchanged_despite_an_interruption_each_way() {
+    assert_round_trip(20_000);
+}
+
+#[test]
+#[ignore = "repeats the round trip at a larger size; run by `cargo verify --long`"]
+fn campaign_hundred_thousand_keys_return_unchanged_despite_an_interruption_each_way() {
+    assert_round_trip(100_000);
+}
+
+/// Imports keys and exports them again. Each transfer is killed once, and then repeated.
+fn assert_round_trip(keys: u32) {
     let Some((source, target)) = Redis::start(&[]).zip(Redis::start(&[])) else { return };
-    let (cluster, contents) = (Cluster::start(3, &["--request-timeout", "4s"]), generate(KEYS));
+    let (cluster, contents) = (Cluster::start(3, &["--request-timeout", "4s"]), generate(keys));
     load(&mut source.connect(), &contents);
     for (args, mut receiver) in [
         (["import", &source.url()], cluster.connect(0)),
         (["export", &target.url()], target.connect()),
     ] {
         let partial = interrupt(&cluster, args, &mut receiver);
-        assert!(partial < KEYS as usize, "the {} finished before it was killed", args[0]);
+        assert!(partial < keys as usize, "the {} finished before it was killed", args[0]);
         let (code, report) = transfer(&cluster, &args);
         assert_eq!(
             (code, &report["copied"], &report["expiring"]),
-            (Some(0), &json!(KEYS), &json!(33_334)),
+            (Some(0), &json!(keys), &json!(keys.div_ceil(3))),
             "{report}"
         );
         writeln!(std::io::stdout(), "{}: killed at {partial} keys, then {report}", args[0])

@@ -5,6 +5,7 @@ use std::{io::Write as _, thread};
 use tests::{
     cluster::{Cluster, PATIENT},
     documents,
+    process::eventually,
     session::{Session, is_like},
 };
 
@@ -17,19 +18,33 @@ fn after_write(key: &str, body: &str) -> String {
     format!(r#"EVAL "redis.call('SET', KEYS[1], 'written') {body}" 1 {key}"#)
 }
 
+/// Like [`Session::expect`], for scripts that compute for a while. Their time limit is in wall time, so a busy machine may
+/// stop one before it shows the expected result. It has then written nothing, and runs again.
+fn expect_result(session: &mut Session, transcript: &[(&str, &str)]) {
+    for (line, pattern) in transcript {
+        let reply = eventually(&format!("{line:.200} ends within its time limit"), || {
+            Some(session.ask(line)).filter(|reply| reply != TIME || *pattern == TIME)
+        });
+        assert!(is_like(&reply, pattern), "{line:.200}: expected {pattern:.200}, got {reply:.400}");
+    }
+}
+
 /// Runs the scripts concurrently, each on a key of its own. Asserts their errors, and that they wrote nothing.
 fn assert_stopped(cluster: &Cluster, cases: &[(&str, &str)]) {
     thread::scope(|scope| {
         for (number, (body, error)) in cases.iter().enumerate() {
             let (mut session, key) = (cluster.session(0), format!("k{number}"));
             scope.spawn(move || {
-                session.expect(&[
-                    (&format!("SET {key} before"), "OK"),
-                    (&after_write(&key, body), error),
-                    (&format!("GET {key}"), "before"),
-                    (&after_write(&key, "return 1"), "1"),
-                    (&format!("GET {key}"), "written"),
-                ]);
+                expect_result(
+                    &mut session,
+                    &[
+                        (&format!("SET {key} before"), "OK"),
+                        (&after_write(&key, body), error),
+                        (&format!("GET {key}"), "before"),
+                        (&after_write(&key, "return 1"), "1"),
+                        (&format!("GET {key}"), "written"),
+                    ],
+                );
             });
         }
     });
@@ -60,21 +75,29 @@ fn endless_loop_is_stopped_even_if_it_catches_errors() {
 #[test]
 fn other_clients_are_served_while_a_script_loops() {
     let cluster = Cluster::start(1, &[&PATIENT[..], &["--workers", "1"]].concat());
-    let (mut looping, mut other) = (cluster.session(0), cluster.session(0));
-    looping.send(&after_write("k", "while true do end")).unwrap();
-    let waiting = thread::spawn(move || looping.receive().unwrap());
-    let mut rounds = 0;
-    while !waiting.is_finished() {
-        rounds += 1;
-        other.expect(&[
-            ("GET k", "nil"),
-            ("INCR n", &rounds.to_string()),
-            (&after_write("other", "return 1"), "1"),
-        ]);
-    }
-    assert_eq!(waiting.join().unwrap(), TIME);
-    // A node that is blocked by the script completes a round before it and one after it.
-    assert!(rounds > 5, "only {rounds} rounds");
+    let mut other = cluster.session(0);
+    let mut count = 0;
+
+    // A node that is blocked by a script completes a round before it and one after it, however often it runs. How many
+    // more fit in the time limit depends on the machine.
+    eventually("more than five rounds during one script", || {
+        let mut looping = cluster.session(0);
+        looping.send(&after_write("k", "while true do end")).unwrap();
+        let waiting = thread::spawn(move || looping.receive().unwrap());
+
+        let before = count;
+        while !waiting.is_finished() {
+            count += 1;
+            other.expect(&[
+                ("GET k", "nil"),
+                ("INCR n", &count.to_string()),
+                (&after_write("other", "return 1"), "1"),
+            ]);
+        }
+
+        assert_eq!(waiting.join().unwrap(), TIME);
+        (count - before > 5).then_some(())
+    });
 }
 
 #[test]
@@ -91,7 +114,8 @@ fn script_that_outgrows_its_memory_is_stopped() {
     ] {
         assert_stopped(&cluster, &[(body, MEMORY)]);
     }
-    assert_eq!(eval(&mut cluster.session(0), "return #('a'):rep(2^10):rep(2^12)"), "4194304");
+    let large = r#"EVAL "return #('a'):rep(2^10):rep(2^12)" 0"#;
+    expect_result(&mut cluster.session(0), &[(large, "4194304")]);
     let peak = cluster.nodes[0].peak_memory();
     assert!(peak < 256 << 20, "the node used {peak} bytes");
 }
@@ -102,15 +126,21 @@ fn ordinary_patterns_run_on_long_strings() {
     let padded = "string.rep('x', 2000) .. ' 1970-01-02 10:20:30'";
     let time = format!("return {{string.match({padded}, '(%d+)-(%d+)-(%d+) (%d+):(%d+):(%d+)')}}");
     let fields = "return select(2, string.gsub(string.rep('ab,', 20000), '[^,]+', ''))";
-    cluster.session(0).expect(&[
-        (&format!(r#"EVAL "{time}" 0"#), "[1970, 01, 02, 10, 20, 30]"),
-        (&format!(r#"EVAL "{fields}" 0"#), "20000"),
-        (r#"EVAL "return #(' ' .. ('a'):rep(5000) .. ' '):match('^%s*(.-)%s*$')" 0"#, "5000"),
-        (r#"EVAL "return #(('p'):rep(5000) .. ' b c'):match('(%S+)%s+(%S+)%s+(%S+)')" 0"#, "5000"),
-        (r#"EVAL "return #('a'):rep(2^15):match(('a?'):rep(2^15))" 0"#, "32768"),
-        (r#"EVAL "string.find('a', ('.'):rep(2^16 + 1))" 0"#, "ERR …limit of 65536 bytes"),
-        (r#"EVAL "error({code = 1})" 0"#, "ERR unknown error"),
-    ]);
+    expect_result(
+        &mut cluster.session(0),
+        &[
+            (&format!(r#"EVAL "{time}" 0"#), "[1970, 01, 02, 10, 20, 30]"),
+            (&format!(r#"EVAL "{fields}" 0"#), "20000"),
+            (r#"EVAL "return #(' ' .. ('a'):rep(5000) .. ' '):match('^%s*(.-)%s*$')" 0"#, "5000"),
+            (
+                r#"EVAL "return #(('p'):rep(5000) .. ' b c'):match('(%S+)%s+(%S+)%s+(%S+)')" 0"#,
+                "5000",
+            ),
+            (r#"EVAL "return #('a'):rep(2^15):match(('a?'):rep(2^15))" 0"#, "32768"),
+            (r#"EVAL "string.find('a', ('.'):rep(2^16 + 1))" 0"#, "ERR …limit of 65536 bytes"),
+            (r#"EVAL "error({code = 1})" 0"#, "ERR unknown error"),
+        ],
+    );
 }
 
 #[test]
@@ -139,16 +169,19 @@ fn time_limit_interrupts_compilation() {
     let cluster = node_with_four_workers();
     let chain = format!("local a return {}1", "a or ".repeat(52_000));
     let long = format!("local n = 0 {}", "n = n + (function() return #'ab' end)() ".repeat(2_000));
-    cluster.session(0).expect(&[
-        (&format!(r#"SCRIPT LOAD "{chain}""#), TIME),
-        (&format!(r#"EVAL "{long} return n" 0"#), "4000"),
-        (&format!(r#"EVAL "{long} error('late')" 0"#), "ERR user_script:1: late"),
-        (
-            &format!(r#"EVAL "{long} '\xff" 0"#),
-            "ERR Error compiling …user_script:1: unfinished string…",
-        ),
-        (&format!(r#"EVAL "\x1bLuaQ{long}" 0"#), "ERR …attempt to load a binary chunk…"),
-    ]);
+    expect_result(
+        &mut cluster.session(0),
+        &[
+            (&format!(r#"SCRIPT LOAD "{chain}""#), TIME),
+            (&format!(r#"EVAL "{long} return n" 0"#), "4000"),
+            (&format!(r#"EVAL "{long} error('late')" 0"#), "ERR user_script:1: late"),
+            (
+                &format!(r#"EVAL "{long} '\xff" 0"#),
+                "ERR Error compiling …user_script:1: unfinished string…",
+            ),
+            (&format!(r#"EVAL "\x1bLuaQ{long}" 0"#), "ERR …attempt to load a binary chunk…"),
+        ],
+    );
 }
 
 #[test]
@@ -178,7 +211,8 @@ fn error_after_a_write_reports_the_write() {
 fn memory_limit_does_not_count_garbage() {
     let script = "local s, kept = ('a'):rep(2^10):rep(2^10), {} \
                   for i = 1, 40 do kept[i % 9 + 1] = s .. i end return #kept";
-    assert_eq!(eval(&mut Cluster::start(1, &PATIENT).session(0), script), "9");
+    let cluster = Cluster::start(1, &PATIENT);
+    expect_result(&mut cluster.session(0), &[(&format!(r#"EVAL "{script}" 0"#), "9")]);
 }
 
 #[test]

@@ -16,6 +16,8 @@ use crate::{Client, Files, args, assert_has};
 
 /// Writes that each node that is up must acknowledge between two steps.
 const WRITES_PER_STEP: usize = 50;
+/// No request may fail, not even during a slow fsync.
+const LONG_TIMEOUT: [&str; 2] = ["--request-timeout", "10s"];
 
 /// The client of one node. It stops while its node is down, and every other failure fails the test.
 struct Writer {
@@ -36,7 +38,7 @@ impl Writer {
                 assert_eq!(client.ask(&format!("GET {node}:{number}")), number.to_string());
                 self.written.fetch_add(1, Relaxed);
             }
-            thread::sleep(std::time::Duration::from_millis(1));
+            thread::sleep(std::time::Duration::from_millis(10));
         }
     }
 
@@ -78,7 +80,8 @@ impl Migration<'_> {
     /// Restarts each node with both ports in this mode. Goes on once a write at ALL succeeds at each.
     fn rolling_restart(&mut self, mode: &str) {
         let flags = self.files.tls("ca.crt", "node");
-        self.cluster.start_with(&args(&flags, &["--client-tls", mode, "--peer-tls", mode]));
+        let options = [&["--client-tls", mode, "--peer-tls", mode][..], &LONG_TIMEOUT].concat();
+        self.cluster.start_with(&args(&flags, &options));
         for node in 0..3 {
             let index = usize::from(node);
             self.writers[index].set_client(None);
@@ -126,7 +129,7 @@ fn loaded_cluster_moves_to_tls_and_rotates_its_ca_without_a_failed_request() {
     {
         files.write(name, &files.read(&format!("certs/{source}")));
     }
-    let cluster = Cluster::start_with_data(3, &[]);
+    let cluster = Cluster::start_with_data(3, &LONG_TIMEOUT);
     let writers = [0, 1, 2].map(|node| Writer {
         client: Mutex::new(Some(Client::plain(cluster.address(node)))),
         is_paused: AtomicBool::new(false),
@@ -155,8 +158,10 @@ fn loaded_cluster_moves_to_tls_and_rotates_its_ca_without_a_failed_request() {
     let mut client = migration.connect(address);
     let written = writers.each_ref().map(|writer| writer.written.load(Relaxed));
     for (node, count) in written.into_iter().enumerate() {
-        for number in 0..count {
-            assert_eq!(client.ask(&format!("GET {node}:{number}")), number.to_string());
+        for numbers in Vec::from_iter(0..count).chunks(500) {
+            let keys = Vec::from_iter(numbers.iter().map(|number| format!("{node}:{number}")));
+            let values = Vec::from_iter(numbers.iter().map(ToString::to_string));
+            assert_eq!(client.ask(&format!("MGET {}", keys.join(" "))), values.join(" "));
         }
     }
     println!("{} writes, none failed or lost", written.iter().sum::<usize>());

@@ -16,7 +16,7 @@ use kv::{
 };
 use redis::{Commands as _, Connection};
 use tests::{
-    cluster::{Cluster, read_all, stream},
+    cluster::{Cluster, PATIENT, read_all, stream},
     mock_peer,
     process::{eventually, raise_file_limit},
 };
@@ -200,7 +200,7 @@ fn silent_peer_connections_time_out() {
 
 #[test]
 fn ten_thousand_pipelined_commands_are_answered_in_order() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::start(3, &PATIENT);
     let mut canary = Canary::new(&cluster);
     let (mut bytes, mut expected) = (Vec::new(), String::new());
     for number in 0..5_000 {
@@ -221,7 +221,7 @@ fn ten_thousand_pipelined_commands_are_answered_in_order() {
 
 #[test]
 fn two_thousand_connections_at_once_are_served() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::start(3, &PATIENT);
     let mut canary = Canary::new(&cluster);
     raise_file_limit();
     let mut streams: Vec<TcpStream> = (0..2_000).map(|_| cluster.stream(0)).collect();

@@ -8,7 +8,7 @@ use std::{
 use kv::resp::codec::reply;
 use redis::{Commands as _, Connection, RedisResult};
 use tests::{
-    cluster::{Cluster, write_until_stuck},
+    cluster::Cluster,
     process::{TEST_TIMEOUT, eventually, raise_file_limit},
 };
 
@@ -117,7 +117,7 @@ fn unread_pipeline_buffers_requests_instead_of_replies() {
     let () = query_with_retry(&cluster, |connection| connection.set("k", &value));
     let requests = b"GET k\r\n".repeat(COMMANDS);
     let mut stream = cluster.stream(0);
-    assert_eq!(write_until_stuck(&stream, &requests), requests.len());
+    stream.write_all(&requests).expect("the node keeps reading");
     // Buffers double as they grow. The replies would be thirty times as large.
     let held = info_number(&cluster, "client_memory");
     assert!(held < 4 * requests.len() as u64, "{held} bytes are held");

@@ -5,8 +5,8 @@ use std::{io::Write as _, net::Shutdown};
 use kv::resp::codec::reply;
 use redis::{Commands as _, Connection, Value};
 use tests::{
-    cluster::{Cluster, read_all},
-    process::eventually,
+    cluster::{Cluster, PATIENT, read_all},
+    process::{TEST_TIMEOUT, eventually},
 };
 
 /// Sends bytes, and returns all replies until the connection closes.
@@ -156,12 +156,16 @@ fn aborted_and_discarded_transactions_apply_nothing() {
 
 #[test]
 fn large_commands_run_and_oversized_ones_keep_the_connection() {
-    // DEL has hundreds of consensus rounds in flight, which take long in a debug build on a busy machine.
-    let cluster = Cluster::start(3, &["--request-timeout", "10s"]);
+    let cluster = Cluster::start(3, &PATIENT);
     let mut connection = cluster.connect(0);
-    for count in [2_048, 20_000] {
+    // The node limits the time of each request, but a command takes as long as all of its requests together.
+    connection.set_read_timeout(Some(10 * TEST_TIMEOUT)).unwrap();
+
+    // DEL runs a consensus round for each slot, and more rounds empty the slots' registers five seconds later. Those would
+    // compete with a DEL that is still running, so the larger command has few slots, and comes first.
+    for (count, tags) in [(20_000, 32), (2_048, 2_048)] {
         let pairs: Vec<(String, String)> =
-            (0..count).map(|n| (format!("k{n}"), format!("{n:0200}"))).collect();
+            (0..count).map(|n| (format!("{{{}}}k{n}", n % tags), format!("{n:0200}"))).collect();
         let keys: Vec<&String> = pairs.iter().map(|(key, _)| key).collect();
         let () = connection.mset(&pairs).unwrap();
         let found: Vec<String> = connection.mget(&keys).unwrap();
@@ -170,6 +174,7 @@ fn large_commands_run_and_oversized_ones_keep_the_connection() {
         assert_eq!(connection.del::<_, usize>(&keys).unwrap(), count);
         assert_eq!(connection.exists::<_, usize>(&keys).unwrap(), 0);
     }
+
     let many = [b"*1048577\r\n".to_vec(), b"$1\r\na\r\n".repeat(1_048_577)].concat();
     let set = |length: usize| {
         let mut command = Vec::new();
@@ -194,7 +199,7 @@ fn large_commands_run_and_oversized_ones_keep_the_connection() {
 /// clients would get BUSY.
 #[test]
 fn large_command_does_not_starve_other_clients() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::start(3, &PATIENT);
     let keys = (0..100_000).map(|n| format!("k{}", n % 1_000));
     let words: Vec<String> = ["EXISTS".to_string()].into_iter().chain(keys).collect();
     let mut large = Vec::new();

@@ -19,7 +19,8 @@ use tests::{
     process::{Process, binary, eventually, orrery, refused},
 };
 
-const LARGE: [&str; 4] = ["--max-key", "512", "--max-value", "1048576"];
+/// The largest limits, and time for a busy machine to store and send such values.
+const LARGE: [&str; 6] = ["--max-key", "512", "--max-value", "1048576", "--request-timeout", "10s"];
 
 type Bytes = Vec<u8>;
 

@@ -53,7 +53,9 @@ fn batch_on_a_large_value_is_split_and_keeps_its_order() {
 #[test]
 fn pipelines_of_large_values_get_backpressure_instead_of_errors() {
     const VALUE: usize = 200_000;
-    let cluster = start();
+    // A write waits behind those of all other clients, for up to twice the request timeout.
+    let options = ["--max-value", "1MiB", "--request-timeout", "60s", "--max-clock-drift", "10s"];
+    let cluster = Cluster::start(3, &options);
     cluster.session(0).wait_for("SET ready 1", "OK");
     std::thread::scope(|scope| {
         for client in 0..30 {

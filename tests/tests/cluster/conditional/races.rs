@@ -75,7 +75,8 @@ fn pipelined_commands_on_one_key_run_in_the_order_sent() {
 fn counter_outlasts_the_steps_of_one_timestamp() {
     // A version has 4,095 steps, and each of these increments takes one.
     const COUNT: u64 = 4_200;
-    let cluster = Cluster::start(2, &[]);
+    // The last steps are spread over twice the request timeout, so a longer one slows the test down.
+    let cluster = Cluster::start(2, &["--request-timeout", "3s"]);
     let mut session = cluster.session(0);
     session.expect(&[("SET k 0", "OK")]);
     for count in 1..=COUNT {

@@ -24,7 +24,7 @@ fn join(cluster: &mut Cluster, options: &[&str]) {
     let mut process = start(cluster, node, options);
     wait_until_ready(&mut process);
     cluster.nodes.push(process);
-    ask(cluster, node, &["ring", "--wait"]);
+    ask(cluster, node, &["ring", "--wait", "--timeout", "60"]);
 }
 
 /// Grows a cluster by joins. Each letter is the zone of a node.

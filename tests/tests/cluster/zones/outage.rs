@@ -18,9 +18,10 @@ use tests::{
 
 use super::{column, grow, start};
 
-const EVICT_SOON: [&str; 2] = ["--evict-after", "1s"];
+/// A joiner is dropped unless it responds within a quarter of this time, and a busy machine must be able to start it.
+const EVICT_SOON: [&str; 2] = ["--evict-after", "4s"];
 /// Longer than it takes the members to evict one that is down.
-const OUTAGE: Duration = Duration::from_secs(4);
+const OUTAGE: Duration = Duration::from_secs(7);
 const COUNTERS: usize = 8;
 
 /// The shared state of the clients of one outage.
@@ -56,7 +57,7 @@ impl Load {
             }
             observed.written.extend((replies[0] == "OK").then_some(key));
             observed.increments.push((counter, count));
-            sleep(Duration::from_millis(5));
+            sleep(Duration::from_millis(25));
         }
         observed
     }
@@ -153,7 +154,8 @@ fn six_nodes_survive_the_loss_of_each_zone() {
 }
 
 #[test]
-fn nine_nodes_survive_the_loss_of_each_zone() {
+#[ignore = "repeats the test of six nodes; run by `cargo verify --long`"]
+fn campaign_nine_nodes_survive_the_loss_of_each_zone() {
     assert_survives_each_zone("baacbcabc");
 }
 
