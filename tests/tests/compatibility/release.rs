@@ -6,6 +6,8 @@ use std::{
     process::{Command, Stdio},
 };
 
+use serde_json::Value;
+
 /// A released commit. Its data sample and its frozen program are in the directory of that name.
 #[derive(Clone, Copy)]
 pub struct Release {
@@ -16,7 +18,8 @@ pub struct Release {
 
 pub const V0_1_0: Release = Release { commit: "4475b2b", version: "0.1.0" };
 pub const V0_1_1: Release = Release { commit: "97f7b88", version: "0.1.1" };
-pub const RELEASES: [Release; 2] = [V0_1_0, V0_1_1];
+pub const V0_1_2: Release = Release { commit: "c9aa626", version: "0.1.2" };
+pub const RELEASES: [Release; 3] = [V0_1_0, V0_1_1, V0_1_2];
 
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
@@ -27,7 +30,8 @@ pub fn fixture(path: &str) -> PathBuf {
     workspace().join("tests/tests/compatibility").join(path)
 }
 
-fn directory(name: &str) -> PathBuf {
+/// Returns a directory under `target/releases`, which it creates if needed.
+pub fn directory(name: &str) -> PathBuf {
     let directory = workspace().join("target/releases").join(name);
     fs::create_dir_all(&directory).unwrap();
     directory
@@ -49,10 +53,16 @@ pub fn rustc(flag: &str) -> String {
 }
 
 impl Release {
+    /// Returns the files of its frozen program, relative to this test's directory.
+    fn program_files(self) -> Vec<String> {
+        let files = ["program.rs", "service.rs"].map(|name| format!("{}/{name}", self.commit));
+        files.into_iter().filter(|file| fixture(file).exists()).collect()
+    }
+
     /// Exports the sources if needed. If git lacks the commit, reports `check` as skipped and returns `None`.
     pub fn tree(self, check: &str) -> Option<Tree> {
         let commit = self.commit;
-        let tree = Tree { name: commit, sources: directory(commit).join("sources") };
+        let tree = Tree { release: self, sources: directory(commit).join("sources") };
         if tree.sources.is_dir() {
             return Some(tree);
         }
@@ -76,7 +86,13 @@ impl Release {
     /// Builds the release's `orrery` without optimization, and returns its path. `None` as for [`Self::tree`].
     pub fn binary(self, check: &str) -> Option<PathBuf> {
         let tree = self.tree(check)?;
-        let (binary, build) = (tree.directory().join("orrery"), tree.build());
+        let binary = tree.directory().join("orrery");
+        if binary.exists() {
+            return Some(binary);
+        }
+
+        // Another test may have built it while this one waited for its turn.
+        let build = tree.build();
         if !binary.exists() {
             run(build.cargo("build", "").args(["--package", "kv", "--bin", "orrery"]));
             build.take("debug/orrery", &binary);
@@ -85,42 +101,52 @@ impl Release {
     }
 }
 
-/// The sources of a release, or the working tree.
+/// The sources of a release.
 pub struct Tree {
-    name: &'static str,
+    release: Release,
     sources: PathBuf,
 }
 
 impl Tree {
-    pub fn current() -> Self {
-        Self { name: "current", sources: workspace().into() }
-    }
-
     /// Returns the directory for the products of its builds.
     pub fn directory(&self) -> PathBuf {
-        directory(self.name)
+        directory(self.release.commit)
     }
 
     /// Waits for the builds of other trees, and prepares one of this tree.
     pub fn build(&self) -> Build {
         let lock = File::create(directory("build").join("lock")).unwrap();
         lock.lock().unwrap();
-        let package = directory(&format!("{}/user", self.name));
+        let package = directory(&format!("{}/user", self.release.commit));
         fs::write(package.join("Cargo.toml"), self.user_manifest()).unwrap();
         fs::copy(self.sources.join("Cargo.lock"), package.join("Cargo.lock")).unwrap();
         Build { package, host: rustc("--print=host-tuple"), _lock: lock }
     }
 
+    /// Returns every cargo feature of its `harness`. The other crates have all of theirs by default.
+    fn harness_features(&self) -> Vec<String> {
+        let mut cargo = tests::process::cargo();
+        cargo.args(["metadata", "--no-deps", "--format-version=1"]).current_dir(&self.sources);
+        let output = cargo.output().expect("cargo runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+        let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let packages = metadata["packages"].as_array().unwrap();
+        let harness = packages.iter().find(|package| package["name"] == "harness").unwrap();
+        harness["features"].as_object().unwrap().keys().cloned().collect()
+    }
+
     fn user_manifest(&self) -> String {
         let [kv, harness, sim, model] =
             ["kv", "sim/harness", "sim", "model"].map(|path| self.sources.join(path));
-        let name = self.name;
-        let features: &[&str] = if name == V0_1_0.commit { &[] } else { &["model"] };
-        let programs = RELEASES.map(|Release { commit, .. }| {
-            let path = fixture(commit).join("program.rs");
-            format!(r#"{{ name = "program-{commit}", path = {path:?} }}"#)
-        });
-        let programs = programs.join(", ");
+        let name = self.release.commit;
+        let features = self.harness_features();
+        let target = |file: &String| {
+            let name = file.trim_end_matches(".rs").replace('/', "-");
+            format!(r#"{{ name = "program-{name}", path = {:?} }}"#, fixture(file))
+        };
+        let programs = Vec::from_iter(self.release.program_files().iter().map(target)).join(", ");
+
         format!(
             r#"package = {{ name = "user-of-{name}", edition = "2024" }}
             workspace = {{}}
@@ -137,7 +163,7 @@ impl Tree {
     }
 }
 
-/// A generated package that depends on a tree as a user's would, with the frozen programs as its tests.
+/// A generated package that depends on a tree as a user's would, with its frozen program as its tests.
 ///
 /// All trees share one target directory, and so their dependencies' builds. Their own workspaces could not: cargo
 /// identifies a member by its relative path and its version, and would take one release's `kv` for another's.
@@ -155,8 +181,6 @@ impl Build {
         cargo.args([subcommand, "--quiet", "--target", &self.host, "--target-dir"]);
         cargo.arg(directory("build")).current_dir(&self.package).stdin(Stdio::null());
         cargo.env("RUSTFLAGS", format!("--cap-lints=allow {rustflags}"));
-        // Only rustdoc's JSON needs this, but build scripts watch it.
-        cargo.env("RUSTC_BOOTSTRAP", "1");
         cargo
     }
 
@@ -177,6 +201,20 @@ fn each_version_is_higher_than_the_one_before() {
     let numbers = |version: &str| version.split('.').map(|it| it.parse().unwrap()).collect();
     let versions: Vec<Vec<u32>> = versions.map(numbers).collect();
     assert!(versions.is_sorted_by(|a, b| a < b), "raise the version in Cargo.toml: {versions:?}");
+}
+
+#[test]
+fn each_frozen_program_is_compiled_against_the_working_tree() {
+    let users = [fixture("programs.rs"), workspace().join("sim/async-example/Cargo.toml")];
+    let text = users.map(|path| fs::read_to_string(path).unwrap()).concat();
+
+    for release in RELEASES {
+        let files = release.program_files();
+        assert!(!files.is_empty(), "{} has no frozen program", release.commit);
+        for file in files {
+            assert!(text.contains(&file), "no build includes {file}");
+        }
+    }
 }
 
 #[test]

@@ -27,7 +27,7 @@ use tests::{
 use crate::{
     golden::unhex,
     journal::entries,
-    release::{Release, V0_1_0, V0_1_1},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2},
     upgrade::{assert_disabled, assert_enabled, journal_format, upgrade},
 };
 
@@ -53,6 +53,7 @@ const CONDITIONAL: Sample = Sample {
     max_value: "1048576",
     clock_ms: Some(1_798_405_200_000),
 };
+const ZONED: Sample = Sample { release: V0_1_2, clock_ms: Some(1_798_571_400_000), ..CONDITIONAL };
 
 /// The value and the PEXPIRETIME of each key.
 type Contents = BTreeMap<Vec<u8>, (Option<Vec<u8>>, i64)>;
@@ -302,5 +303,32 @@ fn released_data_with_conditional_writes_serves_every_key_and_continues_its_coun
 #[test]
 fn released_backup_with_conditional_writes_restores_every_key_and_continues_its_counters() {
     let cluster = Released::unpack(CONDITIONAL).restore();
+    assert_continued(&mut cluster.session(0));
+}
+
+#[test]
+fn released_data_with_zones_serves_every_key_and_keeps_its_placement_and_limits() {
+    let _lock = lock_ports(CLIENT_PORTS);
+    let released = Released::unpack(ZONED);
+    for data in MEMBERS.map(|member| released.path(&format!("n{member}"))) {
+        succeeds(&["check", &data]);
+        assert_eq!(journal_format(Path::new(&data)), 6);
+    }
+
+    let _nodes = released.open();
+    let placements: [(String, u8); 4] =
+        serde_json::from_slice(&fs::read(released.path("zones.json")).unwrap()).unwrap();
+    for (member, (zone, weight)) in MEMBERS.into_iter().zip(placements) {
+        Session::open(local(CLIENT_PORTS + member)).unwrap().expect(&[
+            ("INFO node", &format!("…\nzone:{zone}\r\nweight:{weight}\r…")),
+            ("INFO node", "…\nmax_key:512\r…\nmax_value:1048576\r…"),
+        ]);
+    }
+    assert_continued(&mut Session::open(local(CLIENT_PORTS + 2)).unwrap());
+}
+
+#[test]
+fn released_backup_of_a_cluster_with_zones_restores_every_key_and_continues_its_counters() {
+    let cluster = Released::unpack(ZONED).restore();
     assert_continued(&mut cluster.session(0));
 }

@@ -18,7 +18,7 @@ use tests::{
 
 use self::counters::Counters;
 use crate::{
-    release::{Release, V0_1_0, V0_1_1},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2},
     released_data::backup_lines,
 };
 
@@ -254,21 +254,54 @@ fn rolling_upgrade_from_4475b2b_and_rollback_lose_no_acknowledged_write() {
     assert_nothing_lost(&cluster, V0_1_0, expected, written);
 }
 
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_97f7b88_and_rollback_lose_no_plain_or_conditional_write() {
-    let Some(old) = V0_1_1.binary("rolling upgrade") else { return };
-    let (mut cluster, mut expected) = start(&old);
-    let counters = Counters::start(&cluster);
+/// Upgrades and rolls back a cluster with conditional writes, while clients also increment counters.
+fn roll_with_counters(cluster: &mut Cluster, release: Release, old: &Path, mut expected: Expected) {
+    let counters = Counters::start(cluster);
     counters.wait_for(&[0, 1, 2]);
-    let written = under_load(&mut cluster, |cluster, progress| {
-        roll(cluster, &old, &mut expected, |nodes| {
+    let written = under_load(cluster, |cluster, progress| {
+        roll(cluster, old, &mut expected, |nodes| {
             progress.wait_for(WRITES_PER_STEP);
             counters.wait_for(nodes);
         });
     });
-    counters.stop_and_check(&cluster);
-    assert_nothing_lost(&cluster, V0_1_1, expected, written);
-    let (code, log) = restore_with_release(&cluster, &old, 4);
+
+    counters.stop_and_check(cluster);
+    assert_nothing_lost(cluster, release, expected, written);
+    let (code, log) = restore_with_release(cluster, old, 4);
     assert_eq!(code, Some(0), "{log}");
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_97f7b88_and_rollback_lose_no_plain_or_conditional_write() {
+    let Some(old) = V0_1_1.binary("rolling upgrade") else { return };
+    let (mut cluster, expected) = start(&old);
+    roll_with_counters(&mut cluster, V0_1_1, &old, expected);
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_c9aa626_and_rollback_keep_writes_zones_weights_and_limits() {
+    let Some(old) = V0_1_2.binary("rolling upgrade") else { return };
+    let (mut cluster, expected) = start(&old);
+    for command in [
+        "rebalance --zone n1=a --zone n2=b --zone n3=c --weight n2=3",
+        "limits --max-key 100 --max-value 8192",
+    ] {
+        let command = format!("{command} --connect {}", cluster.address(0));
+        let run = || run_release(&old, &Vec::from_iter(command.split(' ')));
+        eventually(&command, || matches!(run(), (Some(0), _)).then_some(()));
+    }
+    assert_eq!(journal_format(&cluster.data(0)), 6);
+
+    roll_with_counters(&mut cluster, V0_1_2, &old, expected);
+
+    // n2 runs the release again, and the others the current build.
+    let large_write = format!("SET {} {}", "k".repeat(100), "v".repeat(8_192));
+    for (node, zone, weight) in [(0, "a", 1), (1, "b", 3), (2, "c", 1)] {
+        let mut session = cluster.session(node);
+        session.expect(&[("INFO node", &format!("…\nzone:{zone}\r\nweight:{weight}\r…"))]);
+        session.wait_for("CONSISTENCY WRITE ALL", "OK");
+        session.wait_for(&large_write, "OK");
+    }
 }

@@ -1,4 +1,4 @@
-//! A loaded cluster of the last release is upgraded node by node, and then gets zones and larger limits.
+//! A loaded cluster of release 97f7b88 is upgraded node by node, and then gets zones and larger limits.
 
 use rustix::process::Signal;
 use tests::{

@@ -1,0 +1,13 @@
+//! The frozen program of each release, against the working tree.
+//!
+//! The `compatibility` test runs them. This file is also an example of the package `model`, where a build with
+//! `--cfg madsim` compiles their parts that need `sim` and `model`.
+
+#![cfg_attr(not(test), allow(dead_code, unused_imports, reason = "an example has no tests"))]
+
+#[path = "4475b2b/program.rs"]
+mod program_4475b2b;
+#[path = "97f7b88/program.rs"]
+mod program_97f7b88;
+#[path = "c9aa626/program.rs"]
+mod program_c9aa626;
