@@ -7,6 +7,7 @@ mod conditional;
 pub mod dense;
 pub mod explore;
 mod fault_budget;
+mod fault_mix;
 pub mod focus;
 pub mod from_bytes;
 pub(crate) mod fuzz;
@@ -20,13 +21,10 @@ mod workload;
 pub mod zones;
 
 use harness::{
-    fault::{Fault, FaultKind},
+    fault::Fault,
     random::Random,
     scenario::version::FileVersion,
-    swarm::{
-        crash_of_all, crash_point_and_long_tail, cut_off, faults, full_disk, network, pick,
-        restarts, rot, slow_disk, stall, subset,
-    },
+    swarm::{cut_off, faults, full_disk, network, pick, rot, slow_disk, subset},
     world::{
         clock::ClockSpec,
         network::{Link, Network},
@@ -39,9 +37,7 @@ use kv::{
 
 pub(crate) use self::fault_budget::fits_conditional_command;
 pub use self::fault_budget::{is_fair, unfair};
-use self::fault_budget::{
-    is_permanent_failure, max_cut_off, max_deaths, may_rot, min_members, min_timeout_us,
-};
+use self::fault_budget::{is_permanent_failure, max_cut_off, max_deaths, may_rot, min_timeout_us};
 use crate::{
     adapter::journal::JournalSpec,
     scenario::{ChangeAsked, ChangeKind, ChangeName, Cluster, TunedCluster, TunedScenario, World},
@@ -150,39 +146,7 @@ fn mixed(seed: u64, fixed: &Fixed) -> TunedScenario {
     if fixed.level.is_none_or(|level| level == Level::Quorum) {
         workload::list(&mut operations, &mut Random::new(seed, "lists"));
     }
-    let mut faults = faults(cluster.nodes, max_nodes, load_ms, &mut Random::new(seed, "faults"));
-    align_with_changes(
-        &mut faults,
-        &changes,
-        load_ms,
-        &mut Random::new(seed, "faults and ring changes"),
-    );
-    let timeout_us = cluster.config.request_timeout.0;
-    let random = &mut Random::new(seed, "pause with requests");
-    faults.extend(stall(cluster.nodes, load_ms, timeout_us, random));
-    let random = &mut Random::new(seed, "crash of all");
-    let mut all_crash: Vec<Fault> = crash_of_all(load_ms, random).into_iter().collect();
-    align_with_changes(&mut all_crash, &changes, load_ms, random);
-    faults.extend(all_crash);
-    faults.extend(incidents::cut_off_leavers(
-        &changes,
-        &mut Random::new(seed, "leavers that are cut off"),
-    ));
-    faults.extend(restarts(cluster.nodes, load_ms, &mut Random::new(seed, "restarts")));
-    faults.extend(disk_faults(&cluster, &changes, load_ms));
-    faults.extend(crash_point_and_long_tail(
-        max_nodes,
-        load_ms,
-        &mut Random::new(seed, "crash point"),
-    ));
-    if fixed.leaves_sizes() {
-        let random = &mut Random::new(seed, "clock reset");
-        incidents::clock_reset(cluster.nodes, load_ms, &mut faults, random);
-    }
-    // A sole member has no peer to check its clock against.
-    if min_members(&cluster, &changes, true) < 2 {
-        faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
-    }
+    let faults = fault_mix::faults(seed, fixed, &cluster, &changes, max_nodes, load_ms);
     advertise_clients(&mut changes, &cluster, load_ms, &mut Random::new(seed, "client addresses"));
     let heal_at_ms = load_ms + 500;
     let max_nodes = max_cut_off(&cluster, &changes, &faults);
@@ -311,24 +275,6 @@ fn ring_changes(
         .random_bool(if joins_only { 0.8 } else { 0.4 })
         .then(|| random.random_range(1..=cluster.nodes));
     (changes, stale)
-}
-
-/// Moves half of the faults to just after a ring change.
-fn align_with_changes(
-    faults: &mut [Fault],
-    changes: &[ChangeAsked],
-    load_ms: u64,
-    random: &mut Random,
-) {
-    if changes.is_empty() {
-        return;
-    }
-    for fault in faults {
-        if random.random_bool(0.5) {
-            let change = pick(changes, random);
-            fault.at_ms = (change.at_ms + random.random_range(0..500)).min(load_ms - 1);
-        }
-    }
 }
 
 /// In some seeds, draws several shard counts: hosts differ in their cores, even across a restart.

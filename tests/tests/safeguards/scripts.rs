@@ -23,7 +23,7 @@ fn after_write(key: &str, body: &str) -> String {
 fn expect_result(session: &mut Session, transcript: &[(&str, &str)]) {
     for (line, pattern) in transcript {
         let reply = eventually(&format!("{line:.200} ends within its time limit"), || {
-            Some(session.ask(line)).filter(|reply| reply != TIME || *pattern == TIME)
+            Some(session.ask(line)).filter(|reply| reply != TIME || is_like(reply, pattern))
         });
         assert!(is_like(&reply, pattern), "{line:.200}: expected {pattern:.200}, got {reply:.400}");
     }

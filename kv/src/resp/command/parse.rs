@@ -38,6 +38,7 @@ impl<'a> Command<'a> {
     }
 
     /// Like [`Command::parse`], after the search for the command's name.
+    #[expect(clippy::too_many_lines, reason = "it has one short arm for each command")]
     pub(crate) fn parse_as(
         search: Search,
         args: Args<'a>,

@@ -1,0 +1,76 @@
+//! The faults of an unfocused scenario.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+    swarm::{self, crash_of_all, crash_point_and_long_tail, pick, restarts, stall},
+};
+
+use super::{Fixed, disk_faults, fault_budget::min_members, incidents};
+use crate::scenario::{ChangeAsked, TunedCluster};
+
+/// Generates the faults of an unfocused scenario, which has up to `max_nodes` nodes.
+pub(super) fn faults(
+    seed: u64,
+    fixed: &Fixed,
+    cluster: &TunedCluster,
+    changes: &[ChangeAsked],
+    max_nodes: u32,
+    load_ms: u64,
+) -> Vec<Fault> {
+    let mut faults =
+        swarm::faults(cluster.nodes, max_nodes, load_ms, &mut Random::new(seed, "faults"));
+    align_with_changes(
+        &mut faults,
+        changes,
+        load_ms,
+        &mut Random::new(seed, "faults and ring changes"),
+    );
+
+    let timeout_us = cluster.config.request_timeout.0;
+    let random = &mut Random::new(seed, "pause with requests");
+    faults.extend(stall(cluster.nodes, load_ms, timeout_us, random));
+    let random = &mut Random::new(seed, "crash of all");
+    let mut all_crash: Vec<Fault> = crash_of_all(load_ms, random).into_iter().collect();
+    align_with_changes(&mut all_crash, changes, load_ms, random);
+    faults.extend(all_crash);
+    faults.extend(incidents::cut_off_leavers(
+        changes,
+        &mut Random::new(seed, "leavers that are cut off"),
+    ));
+    faults.extend(restarts(cluster.nodes, load_ms, &mut Random::new(seed, "restarts")));
+    faults.extend(disk_faults(cluster, changes, load_ms));
+    faults.extend(crash_point_and_long_tail(
+        max_nodes,
+        load_ms,
+        &mut Random::new(seed, "crash point"),
+    ));
+    if fixed.leaves_sizes() {
+        let random = &mut Random::new(seed, "clock reset");
+        incidents::clock_reset(cluster.nodes, load_ms, &mut faults, random);
+    }
+
+    // A sole member has no peer to check its clock against.
+    if min_members(cluster, changes, true) < 2 {
+        faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
+    }
+    faults
+}
+
+/// Moves half of the faults to just after a ring change.
+fn align_with_changes(
+    faults: &mut [Fault],
+    changes: &[ChangeAsked],
+    load_ms: u64,
+    random: &mut Random,
+) {
+    if changes.is_empty() {
+        return;
+    }
+    for fault in faults {
+        if random.random_bool(0.5) {
+            let change = pick(changes, random);
+            fault.at_ms = (change.at_ms + random.random_range(0..500)).min(load_ms - 1);
+        }
+    }
+}
