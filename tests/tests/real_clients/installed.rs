@@ -53,6 +53,11 @@ const INSTALLERS: [(&str, &[&str], &str); 3] = [
     ),
 ];
 
+/// Returns whether to test the Rust clients, whose build takes longer than all tests of this program.
+pub fn includes_rust() -> bool {
+    std::env::var_os("WITHOUT_RUST_CLIENTS").is_none()
+}
+
 /// The clients that could be installed.
 pub struct Installed {
     directory: PathBuf,
@@ -66,7 +71,9 @@ impl Installed {
     fn new() -> Self {
         let directory = directory();
         copy_files("clients", &directory);
-        let available = INSTALLERS.into_iter().filter(|(runtime, files, command)| {
+        let wanted =
+            INSTALLERS.into_iter().filter(|(runtime, ..)| *runtime != "rust" || includes_rust());
+        let available = wanted.filter(|(runtime, files, command)| {
             let installed = install(&directory, runtime, files, command);
             if let Err(error) = &installed {
                 skip(&format!("no clients of {runtime} can be installed here: {error}"));

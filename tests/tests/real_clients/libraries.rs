@@ -306,6 +306,7 @@ fn libraries_work_through_three_nodes_except_for_listed_gaps() {
     let directory = installed::directory().join("libraries");
     installed::copy_files("tests/real_clients/libraries", &directory);
     let mut runtimes = vec![Runtime::Python, Runtime::Node, Runtime::Rust];
+    runtimes.retain(|runtime| *runtime != Runtime::Rust || installed::includes_rust());
     runtimes.retain(|runtime| runtime.install(&directory));
     let mut cluster = start_cluster();
     let (mut whole, mut scoped, mut failures) = (0, 0, Vec::new());

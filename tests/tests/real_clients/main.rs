@@ -126,5 +126,7 @@ fn clients_lose_no_write_across_node_replacement_and_failure() {
     let rows: Vec<String> = table.iter().map(row).collect();
     if INSTALLED.is_complete() {
         page::compare("works", "| client | version | one address | as a cluster |", &rows);
+    } else {
+        page::assert_listed(&rows);
     }
 }

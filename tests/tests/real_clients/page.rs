@@ -1,14 +1,31 @@
 //! The generated tables of `docs/reference/clients.md`.
 
-use std::{fs, path::Path, sync::Mutex};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Mutex,
+};
 
 /// Serializes the tests that rewrite the page.
 static PAGE_LOCK: Mutex<()> = Mutex::new(());
 
+fn path() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/clients.md")
+}
+
+/// Asserts that the page has these rows, for a run that has only some of a table's clients.
+pub fn assert_listed(rows: &[String]) {
+    let _guard = PAGE_LOCK.lock();
+    let document = fs::read_to_string(path()).expect("the document");
+    for row in rows {
+        assert!(document.lines().any(|line| line == row), "clients.md lacks the row {row}");
+    }
+}
+
 /// Asserts that the page's table `name` has these rows, or rewrites it if `RENEW_DOCS` is set.
 pub fn compare(name: &str, header: &str, rows: &[String]) {
     let guard = PAGE_LOCK.lock();
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/clients.md");
+    let path = path();
     let document = fs::read_to_string(&path).expect("the document");
     let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->\n"));
     let (before, rest) = document.split_once(&begin).expect("where the table begins");

@@ -113,5 +113,7 @@ fn resend_table_matches_observed_behavior() {
     if INSTALLED.is_complete() {
         let header = "| client | the connection ends before the answer | LOADING | TIMEOUT |";
         page::compare("resends", header, &rows);
+    } else {
+        page::assert_listed(&rows);
     }
 }

@@ -148,6 +148,8 @@ const ASYNC: &str = "--locked --manifest-path sim/async-example/Cargo.toml --tar
                      --config profile.dev.package.harness.opt-level=1 \
                      --config profile.dev.package.tokio.opt-level=1";
 
+/// The tests of third-party clients.
+const CLIENT_TESTS: &str = "--test real_clients -- --ignored --skip scripts_pass_";
 /// The ignored tests that install and run third-party tools, such as browsers, linters and Prometheus.
 const TOOL_TESTS: &str = "monitoring:: shellcheck_ chromium_ scripts_pass_";
 /// The tests that build and run the engines. Those that are not ignored serve plain `cargo test`.
@@ -214,7 +216,7 @@ fn ci_tier(sim: &str) -> Vec<Step> {
     let sweeps = format!("{sim} -p sim -p pipes -- {sweeps} --skip {LEVEL_SWEEPS}");
     let async_format = "fmt --all --check --manifest-path sim/async-example/Cargo.toml";
     vec![
-        processes("clients", "--test real_clients -- --ignored --skip scripts_pass_"),
+        processes("clients", CLIENT_TESTS).env("WITHOUT_RUST_CLIENTS", "1"),
         processes("tools", &format!("--test * -- --ignored {TOOL_TESTS}")),
         Step::clippy("clippy-core", Store, "-p kv --no-default-features"),
         // Naming an example gives the dependencies their test features, so clippy's build is reused.
@@ -254,6 +256,7 @@ fn long_tier(sim: &str) -> Vec<Step> {
         Step::new("servers", Simulation, "sim --world full --seeds 400"),
         Step::new("bugs", Simulation, "sim bugs --quick"),
         Step::loom("loom-deep").env("LOOM_DEEP", "1"),
+        Step::tests("clients-rust", Last, CLIENT_TESTS).part_of(&["processes", "clients"]),
         Step::tests("campaigns", Last, "--tests -- --ignored campaign"),
         ignored("benchmarks", "walkthrough", "benchmark_").part_of(&["processes", "commands"]),
         ignored("bug-commands", "walkthrough", "planted_").part_of(&["processes", "commands"]),

@@ -103,7 +103,7 @@ fn skipped_checks_are_reported_and_do_not_fail() {
     assert_eq!(last_line(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
     assert!(out.lines().any(|line| line == "processes: SKIPPED: no network"), "{out}");
     let (code, out, stderr) = verify(script, &["--only", "processes", "--json"], &[]);
-    assert_eq!((code, last_line(&stderr)), (Some(0), "6 passed, 0 failed, 1 skipped"));
+    assert_eq!((code, last_line(&stderr)), (Some(0), "7 passed, 0 failed, 1 skipped"));
     let result: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(result["skipped"], 1);
     assert_eq!(result["steps"][0]["skipped"][0], "SKIPPED: no network");
