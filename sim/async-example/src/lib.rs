@@ -2,4 +2,5 @@
 //! flags select.
 
 pub mod counter;
+#[cfg(feature = "libraries")]
 pub mod raft;

@@ -234,7 +234,7 @@ fn ci_tier(sim: &str) -> Vec<Step> {
         Step::new("patches", SimulationLints, "sim bugs --check"),
         Step::clippy("clippy-loom", Loom, LOOM),
         Step::new("format-async", Async, async_format),
-        Step::tests("async", Async, &format!("{ASYNC} --tests")),
+        Step::tests("async", Async, &format!("{ASYNC} --tests --no-default-features")),
         Step::clippy("clippy-async", Async, &format!("{ASYNC} --workspace --all-targets")),
     ]
 }
@@ -267,6 +267,8 @@ fn long_tier(sim: &str) -> Vec<Step> {
         ignored("manifests", "operations", "packaging::lints::manifests_"),
         ignored("upgrade", "compatibility", "upgrade::"),
         ignored("semver", "compatibility", "semver::"),
+        Step::tests("async-libs", Last, &format!("{ASYNC} --tests -- raft:: grpc::"))
+            .part_of(&["async"]),
         Step::tests("async-flag", Last, "-p harness --features async --lib service::"),
     ]
 }

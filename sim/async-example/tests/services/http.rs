@@ -3,7 +3,7 @@
 use async_example::counter::{HttpCounter, NEW_KEY_FOR_RETRY};
 use harness::{Sim, service::Async};
 
-use crate::{minimal_failure, requests};
+use crate::{assert_same_logs_in_another_process, minimal_failure, requests};
 
 #[test]
 fn retries_with_an_idempotency_key_are_safe() {
@@ -16,4 +16,9 @@ fn retry_with_a_new_key_is_found() {
     assert_eq!(failure.violation.property, "linearizability");
     assert!(requests(&failure) <= 5);
     assert!(failure.story.unwrap().contains("\"POST /"), "the story shows the requests");
+}
+
+#[test]
+fn seeds_give_the_same_logs_in_another_process() {
+    assert_same_logs_in_another_process(Sim::<Async<HttpCounter>>::new());
 }

@@ -1,12 +1,16 @@
 //! The tests of the examples, and of the harness's async interface.
 
+#[cfg(feature = "libraries")]
 mod grpc;
 mod http;
 mod misuse;
 mod model;
+#[cfg(feature = "libraries")]
 mod raft;
 mod streams;
 mod tutorial;
+
+use std::{env, process::Command, thread};
 
 use harness::{Failure, Node, Sim};
 
@@ -30,4 +34,19 @@ fn requests(failure: &Failure) -> usize {
         matches!(words[..], [_, "op", _, client, "->", ..] if client != "auditor")
     };
     failure.story.as_ref().expect("the failure has a story").lines().filter(is_request).count()
+}
+
+/// Runs the calling test again in a child process, and compares the logs of a few seeds.
+fn assert_same_logs_in_another_process<N: Node>(sim: Sim<N>) {
+    const CHILD: &str = "ASYNC_EXAMPLE_CHILD";
+    let hash = format!("log hash {:x}", sim.seeds(3).aimed_runs(1).run().unwrap().swept.hash);
+    if env::var_os(CHILD).is_some() {
+        return println!("{hash}");
+    }
+
+    let test = thread::current().name().expect("a test's thread has its name").to_owned();
+    let mut child = Command::new(env::current_exe().unwrap());
+    let output = child.args(["--nocapture", "--exact", &test]).env(CHILD, "1").output().unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+    assert!(output.contains(&hash), "{hash} is not in {output}");
 }

@@ -1,13 +1,11 @@
 //! openraft passes, and the mistakes that are planted in its adapter are found.
 
-use std::{env, process::Command};
-
 use async_example::raft::{
     EARLY_ACKNOWLEDGEMENT, RaftKv, SHARED_FIRST_ENTRY, UNCONFIRMED_READ, VOLATILE_VOTE,
 };
 use harness::{Sim, service::Async};
 
-use crate::{minimal_failure, requests};
+use crate::{assert_same_logs_in_another_process, minimal_failure, requests};
 
 fn sim() -> Sim<Async<RaftKv>> {
     Sim::new()
@@ -63,14 +61,5 @@ fn volatile_vote_is_found() {
 
 #[test]
 fn seeds_give_the_same_logs_in_another_process() {
-    const CHILD: &str = "ASYNC_EXAMPLE_CHILD";
-    let hash = format!("log hash {:x}", sim().seeds(3).aimed_runs(1).run().unwrap().swept.hash);
-    if env::var_os(CHILD).is_some() {
-        return println!("{hash}");
-    }
-    let mut child = Command::new(env::current_exe().unwrap());
-    let output =
-        child.args(["--nocapture", "in_another_process"]).env(CHILD, "1").output().unwrap();
-    let output = String::from_utf8(output.stdout).unwrap();
-    assert!(output.contains(&hash), "{hash} is not in {output}");
+    assert_same_logs_in_another_process(sim());
 }

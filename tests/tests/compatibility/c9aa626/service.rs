@@ -76,7 +76,7 @@ fn simulate(input: &[u8]) {
         })
         .seeds(10);
     sim.check();
-    sim.main_with(input.iter().map(u8::to_string));
+    let _ = sim.main_with(input.iter().map(u8::to_string));
 }
 
 fn explore() {
