@@ -3,7 +3,7 @@
 mod completeness;
 mod redis_settings;
 
-use std::{collections::BTreeMap, io::Write as _, net::TcpStream, process::Command};
+use std::{collections::BTreeMap, net::TcpStream, process::Command};
 
 use redis::Connection;
 use serde_json::{Value, json};
@@ -167,8 +167,7 @@ fn assert_round_trip(keys: u32) {
             (Some(0), &json!(keys), &json!(keys.div_ceil(3))),
             "{report}"
         );
-        writeln!(std::io::stdout(), "{}: killed at {partial} keys, then {report}", args[0])
-            .unwrap();
+        println!("{}: killed at {partial} keys, then {report}", args[0]);
     }
     assert!(dump(&mut target.connect()) == contents);
 }

@@ -155,10 +155,14 @@ const TOOL_TESTS: &str = "monitoring:: shellcheck_ chromium_ scripts_pass_";
 /// The tests that build and run the engines. Those that are not ignored serve plain `cargo test`.
 const ENGINE_TESTS: &str = "engine_";
 
-/// The simulation's tests of unusual clusters, and of the commands for distributed sweeps.
-const SWEEP_TESTS: [&str; 2] = ["sweep::", "unusual_membership_changes_pass"];
-/// The one among them that sweeps hundreds of seeds at each consistency level.
-const LEVEL_SWEEPS: &str = "sweep::sweep_at_each_level";
+/// The simulation's tests of the commands for distributed sweeps.
+const SHARD_TESTS: &str = "sweep::shards::";
+/// Its tests that repeat a sweep at each consistency level, at extreme sizes, and with unusual membership changes.
+const SWEEP_TESTS: [&str; 3] = [
+    "sweep::sweep_at_each_level",
+    "sweep::extreme_cluster_sizes_pass",
+    "unusual_membership_changes_pass",
+];
 
 /// Returns the steps of all tiers.
 pub fn all() -> Result<Vec<Step>> {
@@ -183,7 +187,7 @@ fn default_tier(sim: &str) -> Result<Vec<Step>> {
         processes = processes.then(format!("{TEST} --test {program} -- --skip {ENGINE_TESTS}"));
     }
 
-    let sweeps = SWEEP_TESTS.join(" --skip ");
+    let sweeps = format!("{SHARD_TESTS} --skip {}", SWEEP_TESTS.join(" --skip "));
     Ok(vec![
         Step::new("format", Store, "fmt --all --check"),
         Step::clippy("clippy", Store, "--workspace --all-targets"),
@@ -212,8 +216,7 @@ fn ci_tier(sim: &str) -> Vec<Step> {
     let simulated = format!("{checked} {SIMULATED}");
     let simulated_targets = format!("{checked} --bin cluster --bin scenario --bin raft");
 
-    let sweeps = SWEEP_TESTS.join(" ");
-    let sweeps = format!("{sim} -p sim -p pipes -- {sweeps} --skip {LEVEL_SWEEPS}");
+    let shards = format!("{sim} -p sim -p pipes -- {SHARD_TESTS}");
     let async_format = "fmt --all --check --manifest-path sim/async-example/Cargo.toml";
     vec![
         processes("clients", CLIENT_TESTS).env("WITHOUT_RUST_CLIENTS", "1"),
@@ -226,7 +229,7 @@ fn ci_tier(sim: &str) -> Vec<Step> {
         Step::tests("api", Store, "--test compatibility -- --ignored --nocapture api::"),
         // Last in its lane, because it runs what the other lanes build.
         processes("commands", &format!("--test * -- --include-ignored {ENGINE_TESTS}")),
-        Step::tests("sweep-tests", Simulation, &sweeps).part_of(&["simulation"]),
+        Step::tests("sweep-tests", Simulation, &shards).part_of(&["simulation"]),
         Step::clippy("clippy-sim", SimulationLints, &format!("{simulated} --all-targets")),
         Step::new("doc-sim", SimulationLints, format!("doc --quiet --no-deps {simulated}"))
             .env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),
@@ -246,8 +249,12 @@ fn long_tier(sim: &str) -> Vec<Step> {
         Step::tests(name, Last, &format!("--test {program} -- --ignored --nocapture {filter}"))
     };
     vec![
-        Step::tests("sweep-levels", Simulation, &format!("{sim} -p sim -p pipes {LEVEL_SWEEPS}"))
-            .part_of(&["simulation", "sweep-tests"]),
+        Step::tests(
+            "sweep-levels",
+            Simulation,
+            &format!("{sim} -p sim -p pipes -- {}", SWEEP_TESTS.join(" ")),
+        )
+        .part_of(&["simulation", "sweep-tests"]),
         Step::tests("model-large", Simulation, &format!("{sim} -p model --tests large_models"))
             .part_of(&["model"]),
         // The mix has the seeds below 400.

@@ -161,7 +161,7 @@ mod plans {
         }
 
         fn action(&self, neighbor: &Action, _: u32, _: &mut Random) -> Action {
-            neighbor.clone()
+            *neighbor
         }
 
         fn is_within_budget(&self, _: &Generated<Self>) -> bool {
