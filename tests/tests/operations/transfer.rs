@@ -151,6 +151,7 @@ fn campaign_hundred_thousand_keys_return_unchanged_despite_an_interruption_each_
 }
 
 /// Imports keys and exports them again. Each transfer is killed once, and then repeated.
+#[allow(clippy::print_stdout, reason = "the test runner captures the output")]
 fn assert_round_trip(keys: u32) {
     let Some((source, target)) = Redis::start(&[]).zip(Redis::start(&[])) else { return };
     let (cluster, contents) = (Cluster::start(3, &["--request-timeout", "4s"]), generate(keys));
