@@ -11,11 +11,39 @@ use tempfile::tempdir;
 enum Request {
     Unit,
     Nested(Option<Option<u8>>, (char, i64)),
-    Named { text: String, map: BTreeMap<(u8, bool), Vec<Wrapper>> },
+    Named {
+        text: String,
+        map: BTreeMap<(u8, bool), Vec<Wrapper>>,
+    },
+    Tagged(Tagged, Untagged),
+    /// RON cannot write it.
+    #[serde(skip)]
+    Skipped,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+enum Tagged {
+    Add { amount: u8 },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Number(u8),
+    Side(Side),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+enum Side {
+    Left,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Wrapper(u64);
+
+/// The number of the request that is `Skipped`. Runs of the default length end before it.
+const SKIPPED_REQUEST: u64 = 500;
 
 /// A specification that answers every request with 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -30,9 +58,11 @@ impl Spec for Zero {
     }
 
     fn generate(_: &mut Random, unique: u64) -> Request {
-        match unique % 3 {
+        match unique % 4 {
+            _ if unique == SKIPPED_REQUEST => Request::Skipped,
             0 => Request::Unit,
             1 => Request::Nested(Some(None), ('\'', -7)),
+            2 => Request::Tagged(Tagged::Add { amount: 1 }, Untagged::Side(Side::Left)),
             _ => Request::Named {
                 text: "a \"quote\"".into(),
                 map: [((1, true), vec![Wrapper(unique)])].into(),
@@ -41,7 +71,7 @@ impl Spec for Zero {
     }
 }
 
-/// A node that answers wrongly once it has had each shape of request. Its message is not `Send`.
+/// A node that answers wrongly once it has had three shapes of request. Its message is not `Send`.
 struct Collector {
     shapes: [bool; 3],
 }
@@ -60,7 +90,7 @@ impl Node for Collector {
         let shape = match request {
             Request::Unit => 0,
             Request::Nested(..) => 1,
-            Request::Named { .. } => 2,
+            Request::Named { .. } | Request::Tagged(..) | Request::Skipped => 2,
         };
         self.shapes[shape] = true;
 
@@ -79,12 +109,18 @@ fn scenario_file_has_requests_as_ron_writes_them_and_reads_them_back() {
 
     for action in [
         "action: Unit",
+        r#"action: Tagged((kind: "Add", amount: 1), Left)"#,
         r"action: Nested(Some(None), ('\'', -7))",
         r#"action: Named(text: "a \"quote\"", map: {(1, true): [("#,
     ] {
         assert!(text.contains(action), "{action} is not in\n{text}");
     }
     assert_eq!(sim.replay(&path).unwrap_err().story, failure.story);
+
+    // The file's extensions apply to its requests.
+    let implicit = text.replace("Nested(Some(None)", "Nested(7");
+    fs::write(&path, format!("#![enable(implicit_some)]\n{implicit}")).unwrap();
+    assert_eq!(sim.replay(&path).unwrap_err().violation.property, "linearizability");
 
     // An error inside a request has its position, and serde's words.
     let line = text.lines().position(|line| line.contains("action: Unit")).unwrap() + 1;
@@ -94,4 +130,15 @@ fn scenario_file_has_requests_as_ron_writes_them_and_reads_them_back() {
     for part in [&format!("line {line},"), "Unti", "Nested"] {
         assert!(error.what.contains(part), "{part} is not in {error}");
     }
+}
+
+#[test]
+fn request_that_ron_cannot_write_keeps_the_finding() {
+    let dir = tempdir().unwrap();
+    let sim = Sim::<Collector>::new().requests(SKIPPED_REQUEST as u32).shrink_for(Duration::ZERO);
+    let failure = sim.directory(dir.path()).run().unwrap_err();
+
+    assert_eq!(failure.violation.property, "linearizability", "{failure}");
+    assert!(failure.violation.what.contains("RON cannot write Skipped"), "{failure}");
+    assert!(failure.seed.is_some(), "{failure}");
 }

@@ -234,8 +234,8 @@ pub(crate) struct SpecType {
     pub(crate) initial_state: fn() -> BoxedState,
     pub(crate) generate: fn(&mut Random, u64) -> BoxedRequest,
     pub(crate) final_reads: fn() -> Vec<BoxedRequest>,
-    pub(crate) deserialize:
-        fn(&mut dyn erased_serde::Deserializer<'_>) -> erased_serde::Result<BoxedRequest>,
+    /// Parses a request. It gets RON's own deserializer, which must see the request's types to read a tagged or untagged enum.
+    pub(crate) parse: fn(&ron::Options, &str) -> ron::error::SpannedResult<BoxedRequest>,
 }
 
 impl SpecType {
@@ -245,7 +245,7 @@ impl SpecType {
             initial_state: || BoxedState(Box::new(S::default())),
             generate: |random, unique| BoxedRequest::new::<S>(S::generate(random, unique)),
             final_reads: || S::final_reads().into_iter().map(BoxedRequest::new::<S>).collect(),
-            deserialize: |input| erased_serde::deserialize(input).map(BoxedRequest::new::<S>),
+            parse: |options, text| options.from_str(text).map(BoxedRequest::new::<S>),
         }
     }
 }

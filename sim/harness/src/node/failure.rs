@@ -154,19 +154,26 @@ impl Output {
         violation: &Violation,
         directory: &Path,
     ) -> Result<PathBuf, Box<Failure>> {
+        // The finding matters more than the file, so an error names it too.
+        let unsaved = |cause: &str| {
+            Failure::new(violation.property, format!("{}\nAlso {cause}", violation.what))
+        };
+        for operation in &scenario.operations {
+            ron::to_string(&operation.action).map_err(|error| {
+                unsaved(&format!(
+                    "no scenario was saved, because RON cannot write {:?}: {error}",
+                    operation.action
+                ))
+            })?;
+        }
+
         let text = scenario.text();
         let property = violation.property.replace(|c: char| !c.is_alphanumeric(), "-");
         let path = directory.join(format!(
             "{property}-{:08x}.ron",
             xxhash_rust::xxh3::xxh3_64(text.as_bytes()) as u32
         ));
-        // The finding matters more than the file, so an error names it too.
-        write(&path, &text).map_err(|error| {
-            Failure::new(
-                violation.property,
-                format!("{}\nAlso {}", violation.what, error.violation.what),
-            )
-        })?;
+        write(&path, &text).map_err(|error| unsaved(&error.violation.what))?;
         Ok(path)
     }
 

@@ -35,26 +35,35 @@ pub(crate) type Scenario = scenario::Scenario<Cluster, Call, ()>;
 /// A plan of a cluster of nodes.
 pub(crate) type Plan = plan::Plan<Cluster, Call, ()>;
 
+/// What the derived `Deserialize` of a scenario cannot pass down to its parts.
+struct Parsing {
+    /// The checks of the test, which know the type of its requests.
+    checks: Checks,
+    /// The extensions that the file enables, which apply to its requests too.
+    options: ron::Options,
+}
+
 thread_local! {
-    /// The checks of the test whose file this thread is parsing. They know the type of its requests, which the derived
-    /// `Deserialize` of a scenario cannot pass down.
-    static PARSING_FOR: RefCell<Option<Checks>> = const { RefCell::new(None) };
+    static PARSING: RefCell<Option<Parsing>> = const { RefCell::new(None) };
 }
 
 /// Parses a scenario file, and gives it the test's checks.
 pub(super) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
-    PARSING_FOR.set(Some(checks.clone()));
+    let extensions = ron::Deserializer::from_str(text).map(|header| header.extensions());
+    let options = ron::Options::default().with_default_extension(extensions.unwrap_or_default());
+
+    PARSING.set(Some(Parsing { checks: checks.clone(), options }));
     let plan = Plan::parse(text);
-    PARSING_FOR.set(None);
+    PARSING.set(None);
     plan
 }
 
-fn with_parsed_checks<T>(read: impl FnOnce(&Checks) -> T) -> T {
-    PARSING_FOR.with_borrow(|checks| read(checks.as_ref().expect("only `parse` reads a plan")))
+fn with_parsing<T>(read: impl FnOnce(&Parsing) -> T) -> T {
+    PARSING.with_borrow(|parsing| read(parsing.as_ref().expect("only `parse` reads a plan")))
 }
 
 fn parsed_checks() -> Checks {
-    with_parsed_checks(Checks::clone)
+    with_parsing(|parsing| parsing.checks.clone())
 }
 
 /// A request, as a scenario's action.
@@ -64,9 +73,9 @@ pub(crate) struct Call(pub(crate) BoxedRequest);
 
 impl<'de> Deserialize<'de> for Call {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let deserialize = with_parsed_checks(|checks| checks.spec().deserialize);
-        let request = deserialize(&mut <dyn erased_serde::Deserializer>::erase(deserializer));
-        request.map(Self).map_err(D::Error::custom)
+        let text = Box::<ron::value::RawValue>::deserialize(deserializer)?;
+        let request = with_parsing(|it| (it.checks.spec().parse)(&it.options, text.get_ron()));
+        request.map(Self).map_err(|error| D::Error::custom(error.code))
     }
 }
 
