@@ -40,13 +40,13 @@ const MAX_SKIPS_SHOWN: usize = 5;
     override_usage = "cargo verify [--all | --long | --only <STEP> | --fuzz <TARGET>] [OPTIONS]"
 )]
 struct Cli {
-    /// Run what CI runs: also third-party clients and tools, the async examples, the public API, the documented
+    /// Run what CI runs: also Python and Node.js clients, third-party tools, async services, the public API, the documented
     /// commands of the engines, and the lints and docs of every build.
     #[arg(long)]
     all: bool,
-    /// Run --all, and also the large searches, planted bugs, benchmarks, the Debian package, the Kubernetes manifests,
-    /// and compatibility with the releases. The first run builds the releases from the git history and installs tools,
-    /// all under target/.
+    /// Run --all, and also the large searches, planted bugs, benchmarks, Rust clients, openraft and tonic, the Debian
+    /// package, the Kubernetes manifests, and compatibility with the releases. The first run builds the releases from the git
+    /// history and installs tools, all under target/.
     #[arg(long)]
     long: bool,
     /// Run only this step, of any tier.
