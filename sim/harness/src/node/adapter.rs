@@ -101,6 +101,7 @@ impl Host {
         }
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn step(&mut self, input: ProcessInput<BoxedMessage>, world: &Io<Adapter>) {
         if self.process().is_none() {
             return;
@@ -111,6 +112,7 @@ impl Host {
     }
 
     /// Passes the effects of a step to the simulated world.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn flush(&mut self, result: Result<(), Violation>, world: &Io<Adapter>) {
         self.node.move_outputs(&mut self.outputs);
         let Outputs { outgoing, records } = &mut self.outputs;
@@ -163,6 +165,7 @@ impl System for Adapter {
     type Wish = ();
     type Change = ();
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn start(
         setup: &Cluster,
         id: u32,
@@ -206,6 +209,7 @@ impl System for Adapter {
         setup.checks.node_type.logs_records
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn step(host: &mut Host, input: Input<Self>, world: &Io<Self>) {
         let input = match input {
             Input::Message(from, Hashed(message)) => ProcessInput::Message(from, message),
@@ -223,6 +227,7 @@ impl System for Adapter {
         host.step(input, world);
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn disconnected(host: &mut Host, peer: u32, world: &Io<Self>) {
         host.step(ProcessInput::Disconnected(peer), world);
     }

@@ -206,6 +206,7 @@ impl Checks {
     }
 
     /// Checks a history. `numbers` holds each entry's operation number, by which the violation refers to it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn check_history(
         &self,
         history: &[Operation<'_, BoxedState>],

@@ -148,6 +148,7 @@ impl Output {
     }
 
     /// Saves a failing scenario in `directory`, under a name that its text determines, and returns the path.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn save(
         &self,
         scenario: &Plan,
@@ -178,6 +179,7 @@ impl Output {
     }
 
     /// Returns the story of a run of the file `path`. If the run has failed, also writes its report.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn report(
         &self,
         scenario: &Plan,
@@ -204,6 +206,7 @@ impl Output {
 }
 
 /// Formats the story of a run, whose scenario may come from a file.
+#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option<&Path>) -> String {
     match file {
         Some(file) => story_of_file(file, scenario, verdict, text::width()),
@@ -229,6 +232,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
 }
 
 /// Reads a scenario file, and gives it the test's checks.
+#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn read(path: &Path, checks: &Checks) -> Result<Plan, Box<Failure>> {
     let invalid = |error: &dyn fmt::Display| {
         Failure::new(CONFIGURATION, format!("{}: {error}", path.display()))

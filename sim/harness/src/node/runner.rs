@@ -55,6 +55,7 @@ impl Runner {
     }
 
     /// Runs a plan, which may be that of a `seed`.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn run(
         &self,
         mut plan: Plan,
@@ -91,11 +92,13 @@ impl Runner {
     }
 
     /// Returns a plan that lists the faults that `plan` aims.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn pinned(&self, plan: &Plan) -> Plan {
         pinned(plan, || self.run(plan.clone(), None, true))
     }
 
     /// Runs a plan for its story, and fails if a second run differs.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn run_repeatably(&self, plan: &Plan) -> Result<Verdict<Adapter>, Box<Failure>> {
         let verdict = self.run(plan.clone(), None, true);
         let rerun = |keep_text| {
@@ -109,6 +112,7 @@ impl Runner {
     }
 
     /// Runs the plan of the file `path`, and returns its story. If it fails, also writes its report.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn replay(
         &self,
         plan: &Plan,
@@ -120,6 +124,7 @@ impl Runner {
 }
 
 /// Like [`Runner::replay`], with a watchdog of its own.
+#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String, Box<Failure>> {
     let (checks, path, copy) = (plan.cluster.checks.clone(), path.to_owned(), output.clone());
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
@@ -135,6 +140,7 @@ fn omit_late_messages(told: &mut Told<Adapter>) {
     told.extend([remark].into_iter().chain(late));
 }
 
+#[cfg_attr(feature = "lazy-engine", inline)]
 fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let (checks, nodes) = (&plan.cluster.checks, u64::from(plan.cluster.nodes));
     let (max_pending, max_traffic) =

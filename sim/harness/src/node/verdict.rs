@@ -97,6 +97,7 @@ impl Judged for Adapter {
     type Property = HistoryProperty;
     type Held = ();
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn evidence(
         scenario: &ScenarioOf<Self>,
         world: &World<Self>,
@@ -127,6 +128,7 @@ impl Judged for Adapter {
 }
 
 impl Property<Evidence> for HistoryProperty {
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn judge(
         self,
         Evidence { history, cluster, restarted_us, lost_at, audit_from }: &Evidence,

@@ -48,6 +48,7 @@ thread_local! {
 }
 
 /// Parses a scenario file, and gives it the test's checks.
+#[cfg_attr(feature = "lazy-engine", inline)]
 pub(super) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
     let extensions = ron::Deserializer::from_str(text).map(|header| header.extensions());
     let options = ron::Options::default().with_default_extension(extensions.unwrap_or_default());
@@ -202,6 +203,7 @@ impl Default for Workload {
 
 impl Workload {
     /// Generates one run of a seed. Round 0 has faults at random times, and later rounds aim them.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
         let mut plan = if round == 0 {
             self.scenario(seed, checks).into()
@@ -220,6 +222,7 @@ impl Workload {
         plan
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn aimed(&self, seed: u64, checks: &Checks) -> Plan {
         let (mut random, profile) = (Random::new(seed, "aimed run"), Profile::of(seed));
         // Each new request repairs some of what an isolation has left half done, so such a run has fewer.

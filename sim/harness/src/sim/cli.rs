@@ -104,6 +104,7 @@ struct Printed {
 
 impl Simulation {
     /// Runs the command line with these arguments, of which the first is the program's name.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn main(mut self, arguments: Vec<OsString>) -> ExitCode {
         let cli = Cli::parse_from(arguments);
         self.output.is_command_line = true;
@@ -125,6 +126,7 @@ impl Simulation {
         }
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn execute(&self, runner: &Runner, cli: &Cli) -> Result<Printed, Box<Failure>> {
         let swept = match &cli.command {
             None => self.sweep_command(runner, &cli.sweep, cli.json)?,
@@ -183,6 +185,7 @@ impl Simulation {
         }
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn sweep_command(
         &self,
         runner: &Runner,
@@ -218,6 +221,7 @@ impl Simulation {
         Ok(swept)
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn load(&self, runner: &Runner, source: &Source) -> Result<Plan, Box<Failure>> {
         match &source.file {
             Some(path) => failure::read(path, &self.checks),
@@ -225,6 +229,7 @@ impl Simulation {
         }
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn replay_command(
         &self,
         runner: &Runner,

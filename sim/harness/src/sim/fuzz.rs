@@ -21,6 +21,7 @@ use crate::{
 
 impl Simulation {
     /// Decodes any bytes into one run, and checks it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
         self.validate()?;
         let (plan, input) = (fuzz::decode(&Plans(self), input), input.to_vec());

@@ -42,6 +42,7 @@ const AIMED_RUNS_WITH_TIMERS: u32 = 6;
 
 impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn run(&self) -> Result<Summary, Box<Failure>> {
         self.validate()?;
         if let Some(path) = env::var_os(SCENARIO_VARIABLE) {
@@ -82,6 +83,7 @@ impl Simulation {
     }
 
     /// Runs a scenario file, and returns its story.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn replay(&self, path: &Path) -> Result<String, Box<Failure>> {
         runner::replay(failure::read(path, &self.checks)?, path, &self.output)
     }
@@ -118,6 +120,7 @@ impl Simulation {
             .map_err(invalid)
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn replay_regressions(&self) -> Result<usize, Box<Failure>> {
         let directory = self.output.regressions();
         let entries = match fs::read_dir(&directory) {
@@ -136,6 +139,7 @@ impl Simulation {
     }
 
     /// Runs the aimed runs of a seed until one fails. Returns the round and the verdict of the last, with the counters of all.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_aimed(&self, runner: &Runner, seed: u64, keep_text: bool) -> (u32, Verdict<Adapter>) {
         let (mut round, mut total) = (0, Verdict::<Adapter>::default());
         let default = |tally: &Tally| {
@@ -158,6 +162,7 @@ impl Simulation {
     }
 
     /// Returns the plan of a seed's first failing run, or else that of its first run.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn plan_of(&self, runner: &Runner, seed: u64) -> Plan {
         let find = || {
             quiet_this_thread();
@@ -176,6 +181,7 @@ impl Simulation {
     }
 
     /// Runs all seeds without aiming first, because their failures are simpler. `progress` counts up to twice the seeds.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn sweep(
         &self,
         runner: &Runner,
@@ -210,6 +216,7 @@ impl Simulation {
     }
 
     /// Fails if a seed has failed. It shrinks the first one, and saves the result in `directory`.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn check_seeds(
         &self,
         runner: &Runner,
@@ -243,6 +250,7 @@ impl Simulation {
     }
 
     /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn minimize(
         &self,
         runner: &Runner,
