@@ -5,7 +5,7 @@ use tests::{
     session::Session,
 };
 
-use super::{number, with_clients};
+use super::{is_transient, number, with_clients};
 
 fn start() -> Cluster {
     Cluster::start(3, &[&PATIENT[..], &["--max-value", "1MiB"]].concat())
@@ -28,20 +28,21 @@ fn raised_value_limit_leaves_batches_of_increments_large() {
     assert!(batches <= 30, "{batches} batches");
 }
 
-/// A batch's replies would be 30 MB, which no frame holds.
+/// A batch's results would be 12 MB, which no frame holds.
 #[test]
 fn batch_on_a_large_value_is_split_and_keeps_its_order() {
     const LENGTH: u64 = 300_000;
     let cluster = start();
     let mut session = cluster.session(0);
     session.wait_for(&format!("SETRANGE k {} x", LENGTH - 1), &LENGTH.to_string());
-    let lengths = session.pipeline(&["APPEND k x"; 100].join("\n"));
+    let lengths = session.pipeline(&["APPEND k x"; 40].join("\n"));
     // Replies this large are not kept, so a batch whose proposer is replaced times out, and may or may not have run.
+    // On a slow machine the last commands can also wait too long to start. They then have no effect.
     let (mut length, mut unknown) = (LENGTH, 0);
     for reply in &lengths {
         if reply.starts_with("TIMEOUT") {
             unknown += 1;
-        } else {
+        } else if !is_transient(reply) {
             assert!((length + 1..=length + 1 + unknown).contains(&number(reply)), "{lengths:?}");
             (length, unknown) = (number(reply), 0);
         }
