@@ -108,6 +108,11 @@ impl Record {
         deadline.is_none_or(|deadline| deadline.is_some_and(|deadline| deadline.has_passed(now)))
     }
 
+    /// Returns whether the record still has a value, whose expiry time has passed.
+    pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
+        self.value.is_some() && self.is_gone(now)
+    }
+
     /// Returns the size of the key and the value, in bytes.
     pub fn bytes(&self, key: &Key) -> usize {
         key.as_bytes().len() + self.value.as_ref().map_or(0, |value| value.as_bytes().len())

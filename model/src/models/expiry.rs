@@ -45,7 +45,7 @@ pub fn over() -> ClusterModel {
     let setup = Setup {
         name: "expiry",
         about: "a value is over, becomes a tombstone and is collected, while older messages are on their way",
-        states: 76_365,
+        states: 53_904,
         ..setup(4_000)
     };
     ClusterModel::new(setup)
@@ -69,17 +69,26 @@ pub fn over() -> ClusterModel {
 
 /// Returns the `expiry-late` model, in which the value has not expired on one replica's clock.
 pub fn late() -> ClusterModel {
+    let (_, other, last) = owners();
     let setup = Setup {
         name: "expiry-late",
         about: "by the clocks of two owners a value is over, and by that of the third it is not",
-        states: 15_238,
+        states: 279_027,
+        // Anti-entropy multiplies the states, so the key has no older value here.
+        plans: vec![
+            vec![put_until(other, "b", EXPIRES_AT_MS, Level::Quorum)],
+            vec![get(last, Level::Quorum)],
+        ],
+        budget: Budget { collects: 1, syncs: 1, ..Budget::default() },
         ..setup(1_000)
     };
     ClusterModel::new(setup)
         .always("nobody forgets what an owner still shows", |_, world| {
             let (.., last) = owners();
             let held = world.held().nth(last as usize - 1).flatten();
-            !world.has_collected() || !held.is_some_and(|record| has_deadline(&record))
+            // A put that meets the GC horizon is reissued above it, and is then another write.
+            let is_purged = |record: &Record| record.version.timestamp <= world.collected();
+            !held.is_some_and(|record| has_deadline(&record) && is_purged(&record))
         })
         .sometimes("a read through that owner finds it", |_, world| {
             let mut replies = world.replies(READER);
@@ -95,7 +104,7 @@ pub(crate) fn repair() -> ClusterModel {
     with_early_anti_entropy(Setup {
         name: "expiry-repair",
         about: "anti-entropy runs while a value expires and its tombstone is purged",
-        states: 65_722,
+        states: 51_538,
         clocks: (1..=2).map(|node| if node == first { 5_000 } else { 4_000 }).collect(),
         plans: vec![
             vec![put(other, "a", level), put_until(other, "b", EXPIRES_AT_MS, level)],

@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Replaces an expired value with a tombstone of the same version.
-    fn expire_key(&mut self, key: &[u8]) {
+    pub(crate) fn expire_key(&mut self, key: &[u8]) {
         let (slot, fingerprint) = (slot_of(key, self.size), self.fingerprint(key));
         let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
         let state = state.expect("a slot with a record has a state");

@@ -22,7 +22,7 @@ use crate::core::{
         anti_entropy::{AntiEntropyState, Cursor, IDLE_EXCHANGES, Pass},
     },
     store::PageBudget,
-    time::Micros,
+    time::{Micros, Timestamp},
     types::{Epoch, Key, NodeId, Slot},
 };
 
@@ -162,7 +162,7 @@ impl Shard {
             .into_iter()
             .filter(|range| self.handles_slot(range.slot))
             .map(|range| match self.shares(range.slot, from) {
-                true => self.compare_range(range, &mut budget),
+                true => self.compare_range(range, &mut budget, env.now()),
                 false => RangeDiff::nothing(range, true),
             })
             .collect();
@@ -171,7 +171,7 @@ impl Shard {
     }
 
     /// Compares a range, stopping early if the records that the peer lacks exhaust the budget.
-    fn compare_range(&self, range: Range, budget: &mut PageBudget) -> RangeDiff {
+    fn compare_range(&self, range: Range, budget: &mut PageBudget, now: Timestamp) -> RangeDiff {
         if budget.is_exhausted() {
             return RangeDiff::nothing(range, false);
         }
@@ -194,7 +194,11 @@ impl Shard {
                 }
                 let Some(record) = self.store.get(key) else { continue };
                 budget.take(record.bytes(key));
-                records.push((key.clone(), record));
+                // Expiry is not journaled, so a restart can bring back a value whose tombstone the peer has purged. The peer
+                // gets the tombstone from a later pass.
+                if !record.has_expired(now) {
+                    records.push((key.clone(), record));
+                }
             }
             reached = Some(key.clone());
         }

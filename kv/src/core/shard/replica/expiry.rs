@@ -7,8 +7,10 @@
 
 use crate::core::{
     env::{Counter, Env, ShardTimer},
+    record::Version,
     shard::state::Shard,
     time::Micros,
+    types::Key,
 };
 
 /// Records that one call of the store's sweep reads.
@@ -49,6 +51,16 @@ impl Shard {
         if is_due && self.is_clock_trusted(env) {
             self.next_early_expiry = Micros(env.uptime().0 + NEXT_STEP.0);
             self.sweep_expired(env);
+        }
+    }
+
+    /// Expires one version of a key ahead of the sweep, if it is due. A replica must do so before it confirms the tombstone.
+    /// Otherwise a peer with a slower clock could purge that tombstone, and then read the value from here.
+    pub(super) fn expire_now(&mut self, key: &Key, version: Version, env: &mut impl Env) {
+        let Some(record) = self.store.get(key) else { return };
+        if record.version == version && record.has_expired(env.now()) {
+            self.store.expire_key(key.as_bytes());
+            self.expired += 1;
         }
     }
 

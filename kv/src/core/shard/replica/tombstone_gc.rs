@@ -193,17 +193,22 @@ impl Shard {
         &mut self,
         from: NodeId,
         (shard, round): (u16, u64),
-        slots: Vec<SlotTombstones>,
+        mut slots: Vec<SlotTombstones>,
         env: &mut impl Env,
     ) {
-        let ours = slots.into_iter().filter(|(slot, _)| self.shares_final(*slot, from));
+        slots.retain(|(slot, _)| self.shares_final(*slot, from));
+        for (key, version) in slots.iter().flat_map(|(_, tombstones)| tombstones) {
+            self.expire_now(key, *version, env);
+        }
+
         let lacks = |slot: Slot, key: &Key, version: Version| match self.store.get(key) {
             Some(stored) if stored.version == version => !stored.is_gone(env.now()),
             Some(stored) => stored.version < version,
             None => !self.may_be_purged(slot, key, version),
         };
         let mut slots_with_purges = Vec::new();
-        let slots: Vec<(Slot, Vec<Key>)> = ours
+        let slots: Vec<(Slot, Vec<Key>)> = slots
+            .into_iter()
             .map(|(slot, tombstones)| {
                 let is_purged =
                     |(key, version): &(Key, Version)| self.may_be_purged(slot, key, *version);

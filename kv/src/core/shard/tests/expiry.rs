@@ -149,6 +149,22 @@ fn gc_query_reports_unexpired_value_as_lacking() {
     };
     assert_eq!(lacks(EXPIRED_AT - 1), 1);
     assert_eq!(lacks(EXPIRED_AT), 0, "an expired value counts as the tombstone");
+    assert_eq!(world.held(2), None, "a replica that confirms a tombstone drops the value");
+}
+
+#[test]
+fn anti_entropy_sends_no_expired_value() {
+    for (now, expected) in [(EXPIRED_AT - 1, Some("v")), (EXPIRED_AT, None)] {
+        let mut world = World::new(2, 2);
+        world.put_with_ttl(1);
+        world.shards.insert(NodeId(2), shard_of(2, 1, &ring(2, 2)));
+        world.wait(now);
+
+        world.step(2, Input::Timer(ShardTimer::Sync));
+        world.deliver_all();
+
+        assert_eq!(world.held(2).as_deref(), expected);
+    }
 }
 
 #[test]
