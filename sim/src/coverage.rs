@@ -181,6 +181,44 @@ pub enum ZoneEvent {
     LimitsRaised,
 }
 
+/// The events of full servers with zones, which a sweep of them must reach.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "each has its description as its name")]
+pub enum CapacityEvent {
+    #[strum(serialize = "zones: full servers had them")]
+    Zoned,
+    #[strum(serialize = "zones: full servers had weights")]
+    Weighted,
+    #[strum(serialize = "zones: full servers raised their limits")]
+    LimitsRaised,
+    #[strum(serialize = "zones: members changed under faults")]
+    MembersChanged,
+    #[strum(serialize = "capacity: a change was refused")]
+    Refused,
+    #[strum(serialize = "capacity: a change fitted after its advice")]
+    AdviceFollowed,
+    #[strum(serialize = "capacity: a join was refused")]
+    JoinRefused,
+    #[strum(serialize = "capacity: two leaves were requested at once")]
+    LeavesQueued,
+    #[strum(serialize = "capacity: a dead member was evicted")]
+    Evicted,
+    #[strum(serialize = "capacity: an eviction was held back during a join")]
+    EvictionHeldBack,
+    #[strum(serialize = "capacity: a replacement took its predecessor's place")]
+    Replaced,
+    #[strum(serialize = "capacity: a replacement died and was replaced")]
+    ReplacementFailed,
+    #[strum(serialize = "capacity: a lost zone was replaced")]
+    ZoneReplaced,
+    #[strum(serialize = "capacity: a node with an interim zone was replaced")]
+    InterimNodeReplaced,
+    #[strum(serialize = "capacity: a zone left")]
+    ZoneLeft,
+}
+
 /// The events that a plain sweep may miss, with the reasons. The mix requires them.
 const MIX_ONLY: [(Event, &str); 2] = [
     (Event::ConditionalBatchSplit, "too rare for a plain sweep; the mix requires it"),

@@ -86,7 +86,8 @@ impl Properties<(&Evidence, &[Done])> for Guarantee {
             | Self::SlowMinority
             | Self::BoundedResends
             | Self::ZonePlacement
-            | Self::ZoneSurvival => Ok(()),
+            | Self::ZoneSurvival
+            | Self::ChangeCapacity => Ok(()),
         }
     }
 }

@@ -756,6 +756,8 @@ const NOT_RUN: &[&str] = &[
     "orrery dev --nodes 3",
     "orrery completions bash > ~/.local/share/bash-completion/completions/orrery",
     "orrery man ~/.local/share/man/man1",
+    // The tests of zones run it, on a cluster that can spare a zone.
+    "orrery leave --zone c",
     // `cargo verify` runs them, or is run by them.
     "cargo async",
     "cargo doc -p harness",

@@ -106,6 +106,9 @@ enum Command {
     Leave {
         /// Id of the member, such as n4 [default: the connected node]
         node: Option<NodeId>,
+        /// Decommission all members of this zone, in one change.
+        #[arg(long, value_name = "NAME", conflicts_with = "node")]
+        zone: Option<Zone>,
         #[command(flatten)]
         change: ChangeArgs,
     },
@@ -257,7 +260,10 @@ fn run(command: Command, layers: &Layers) -> Result<bool> {
         Command::Check(args) => node::check::run(&args),
         Command::Backup(args) => backup::create::run(&args),
         Command::Restore(args) => backup::restore::run(&args),
-        Command::Leave { node, change } => ring::membership::leave(node, &change),
+        Command::Leave { zone: Some(zone), change, .. } => {
+            ring::membership::leave_zone(&zone, &change)
+        }
+        Command::Leave { node, zone: None, change } => ring::membership::leave(node, &change),
         Command::Evict { nodes, zone, force, accept_loss, change } => {
             ring::membership::evict((&nodes, zone.as_ref()), force, accept_loss, &change)
         }

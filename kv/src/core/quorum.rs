@@ -49,6 +49,15 @@ impl Level {
         }
     }
 
+    /// Returns whether the replicas that are not `down` meet this level, in both the old and the new replica set.
+    #[allow(dead_code, reason = "only the server needs it")]
+    pub(crate) fn is_met_without(self, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
+        let up = owners.positions(|owner| !down.contains(owner));
+        [owners.old(), owners.new_set()]
+            .iter()
+            .all(|set| set.and(up).len() >= self.count_of(set.len()))
+    }
+
     /// Returns the level that waits for fewer replicas, or `self` on a tie.
     pub fn weaker(self, other: Self) -> Self {
         // Three replicas are enough to distinguish the levels.

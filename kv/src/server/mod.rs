@@ -21,13 +21,13 @@ mod state;
 mod stats;
 mod storage;
 
-#[allow(unused_imports, reason = "only the command line uses it")]
-pub(crate) use self::lifecycle::serve::check_files;
 #[cfg(madsim)]
 pub use self::platform::{
     Directory, FsyncedBatch, Written, fsynced, lose_power, set_journal, set_protocol_cap,
     synced_files, written,
 };
+#[allow(unused_imports, reason = "only the command line uses it")]
+pub(crate) use self::{config::settings::STILL_DROPPING_SLOTS, lifecycle::serve::check_files};
 pub use self::{
     config::{
         fatal::FatalError,

@@ -39,6 +39,7 @@ const NODE_STAGES: &[Stage] = &[
 const SERVER_STAGES: &[Stage] = &[
     ("--world full --focused", 0, 100),
     ("--world full", 0, 20),
+    ("--world full --focused --zones", 0, 40),
     ("--world full --focused", 100, 900),
     ("--world full", 20, 980),
 ];

@@ -3,6 +3,8 @@
 //!
 //! Source: Groce et al., "Swarm Testing" (2012).
 
+#[doc(hidden)]
+pub mod capacity;
 mod conditional;
 pub mod dense;
 pub mod explore;

@@ -41,7 +41,22 @@ pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
         allow_flush: random.random_bool(0.3),
         accept_loss: random.random_bool(0.2),
     };
-    Tuning { knobs: tuning.knobs, server, oracle: true, sessions: true, ..Tuning::default() }
+
+    let Tuning { knobs, reconfigurations, capacity, .. } = tuning;
+    // The capacity drill restarts members, and counts on the size of the data.
+    let has_drill = capacity.is_some();
+    Tuning {
+        knobs,
+        scheduling: Scheduling::default(),
+        server: if has_drill { ServerSpec { storage: Always, ..server } } else { server },
+        oracle: !has_drill,
+        sessions: !has_drill,
+        upgrade: None,
+        moved_address: None,
+        full_memory: None,
+        reconfigurations,
+        capacity,
+    }
 }
 
 /// In most seeds, shrinks some of the knobs that only full servers read, or some of the others.

@@ -39,6 +39,7 @@ pub enum Guarantee {
     BoundedResends,
     ZonePlacement,
     ZoneSurvival,
+    ChangeCapacity,
 }
 
 impl Guarantee {

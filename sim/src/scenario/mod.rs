@@ -1,5 +1,6 @@
 //! Scenarios of the store: the cluster, the client operations and the ring changes.
 
+pub(crate) mod capacity;
 mod cluster;
 #[doc(hidden)]
 pub mod conditional;

@@ -7,6 +7,7 @@ use kv::core::quorum::Level;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    capacity::CapacityDrill,
     knobs,
     reconfiguration::{self, Reconfiguration, Sites},
 };
@@ -43,6 +44,9 @@ pub struct Tuning {
     /// Changes of zones, weights and limits, in order.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) reconfigurations: Vec<Reconfiguration>,
+    /// A memory limit of full servers, and ring changes of the healed cluster once it is filled.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) capacity: Option<CapacityDrill>,
 }
 
 /// A cluster that an earlier release forms, and whose nodes restart one by one with the current one.
@@ -218,6 +222,15 @@ impl Tuning {
                 at_ms.saturating_add(for_ms),
                 0..=MAX_MS,
             )?;
+        }
+        if let Some(drill) = &self.capacity {
+            drill.check()?;
+            let has_others = self.upgrade.is_some()
+                || self.moved_address.is_some()
+                || self.full_memory.is_some();
+            if has_others || self.oracle || self.server.storage != Storage::Always {
+                return no_sense("cluster.tuning.capacity needs `storage: Always`, and no oracle, upgrade, moved_address or full_memory".to_string());
+            }
         }
         let restarts = self.upgrade.is_some() || self.moved_address.is_some();
         if restarts && self.server.storage != Storage::Always {

@@ -91,7 +91,8 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
     };
     let mut fitted =
         TunedScenario { cluster, changes, faults, operations, stale: None, cut_off, ..scenario };
-    if is_new && draws && fitted.cluster.drill.is_none() {
+    let has_drill = fitted.cluster.drill.is_some() || fitted.cluster.tuning.capacity.is_some();
+    if is_new && draws && !has_drill {
         fitted.cluster.drill = eligibility::draw(&fitted);
         add_server_faults(&mut fitted);
     }

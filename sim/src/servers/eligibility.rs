@@ -80,7 +80,9 @@ pub fn is_possible(drill: Drill, scenario: &TunedScenario) -> bool {
     let cluster = &scenario.cluster;
     let min_nodes = match drill {
         // The run ends with full nodes.
-        _ if cluster.tuning.full_memory.is_some() => return false,
+        _ if cluster.tuning.full_memory.is_some() || cluster.tuning.capacity.is_some() => {
+            return false;
+        }
         Drill::ClonedDisk { .. } | Drill::AddressChange { .. }
             if cluster.tuning.moved_address.is_some() =>
         {

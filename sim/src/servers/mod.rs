@@ -216,6 +216,7 @@ impl<'a> Run<'a> {
         }
         self.until("answer INFO", || self.log_info()).await?;
         self.check_full_nodes().await?;
+        self.change_filled_cluster().await?;
         self.drill().await?;
         Ok(Converged { took_us, audit })
     }

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::{
     client::{Connection, reply_parser::Reply},
-    cluster::Cluster,
+    cluster::{Cluster, refusals::is_for_memory},
     coverage::Sometimes,
     recorder::Recorder,
 };
@@ -130,6 +130,9 @@ impl Operator {
     pub async fn run(self: Arc<Self>) {
         loop {
             sleep(POLL_INTERVAL).await;
+            if self.recorder.is_load_over.load(Ordering::Relaxed) {
+                self.cluster.follow_advice();
+            }
             self.cluster.restart_exited();
             self.cluster.restart_joiners();
             if self.cancels.swap(false, Ordering::Relaxed) {
@@ -197,7 +200,8 @@ impl Operator {
             if is_gone { &["RING", "EVICT", &id, "FORCE"] } else { &["RING", "LEAVE", &id] };
         let Some(answer) = self.request(node, parts).await else { return false };
         self.recorder.log(format!("n{node} replies {answer:?} to {}", parts.join(" ")));
-        if matches!(&answer, Reply::Error(error) if self.leaves_too_few(error, member)) {
+        if matches!(&answer, Reply::Error(error) if self.leaves_too_few(error, member) || is_for_memory(error))
+        {
             self.recorder.sometimes(Sometimes::Refused);
             self.with(|leavers| leavers.retain(|leaver| leaver.member != member));
             self.cluster.may_leave(member, false);

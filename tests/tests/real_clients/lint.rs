@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::Command, sync::LazyLock};
 use super::installed::{self, NPM_INSTALL, PIP_INSTALL};
 
 /// The directories whose scripts are linted.
-const SOURCES: [&str; 2] = ["libraries", "secure"];
+const SOURCES: [&str; 3] = ["libraries", "secure", "zones"];
 
 /// A copy of the `lint` directory, with a copy of each directory of scripts in `sources`.
 static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {

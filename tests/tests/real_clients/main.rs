@@ -10,6 +10,7 @@ mod lint;
 mod page;
 mod resends;
 mod secure;
+mod zones;
 
 use std::{
     collections::BTreeMap,

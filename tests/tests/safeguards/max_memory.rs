@@ -159,9 +159,10 @@ fn automatic_eviction_waits_until_the_survivors_have_memory() {
         }
     };
     write_all(&cluster, 1_000);
-    cluster.nodes[0].logs("automatic eviction is suspended");
     cluster.nodes[3].kill();
-    std::thread::sleep(std::time::Duration::from_secs(12));
+    cluster.nodes[0].logs("automatic eviction is suspended");
+    // Every survivor gets its turn to propose the eviction.
+    std::thread::sleep(std::time::Duration::from_secs(3));
     let members = || field(&mut cluster.connect(0), &["INFO"], "members");
     assert_eq!(members(), "4");
 

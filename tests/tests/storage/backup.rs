@@ -144,7 +144,7 @@ fn backup_tolerates_a_minority_of_down_members() {
     cluster.nodes[1].kill();
     let error = refused(&with_node(&cluster, &["backup", &backup_path("one"), "--timeout", "1"]));
     assert!(error.contains("2 of 3 members could not be read"), "{error}");
-    assert!(error.contains("at most 1 may be unreachable"), "{error}");
+    assert!(error.contains("the slots on n1 n2 n3 need a majority"), "{error}");
 }
 
 #[test]

@@ -38,6 +38,8 @@ struct Ring {
     members: Vec<Member>,
     #[serde(default)]
     conditional_writes: bool,
+    /// The members of each old replica set. Nodes of earlier releases do not report them.
+    replica_sets: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -48,7 +50,21 @@ struct Member {
 }
 
 impl Ring {
-    /// Returns how many members may be unreachable while every slot still has a majority of its replicas.
+    /// Says which slots lack a majority of their replicas without these members, if any do.
+    fn lacks_quorum(&self, unreachable: &BTreeSet<String>) -> Option<String> {
+        let Some(sets) = &self.replica_sets else {
+            let limit = self.max_unreachable();
+            return (unreachable.len() > limit)
+                .then(|| format!("at most {limit} may be unreachable"));
+        };
+        let lacking = sets.iter().find(|set| {
+            let missing = set.split(' ').filter(|id| unreachable.contains(*id)).count();
+            2 * missing >= set.split(' ').count()
+        });
+        lacking.map(|set| format!("the slots on {set} need a majority of these"))
+    }
+
+    /// Returns how many members may be unreachable, whichever they are, while every slot still has a majority of its replicas.
     fn max_unreachable(&self) -> usize {
         let count = |other: &str| self.members.iter().filter(|m| m.state != other).count();
         let stay = |m: &&Member| m.state != "Leaving" && m.state != "Evicted";
@@ -203,17 +219,18 @@ impl<'a> ClusterReader<'a> {
                 Err(error) => unreachable.push((member.id.clone(), error)),
             }
         }
-        let (count, limit) = (unreachable.len(), ring.max_unreachable());
-        if count > limit {
+        let ids: BTreeSet<String> = unreachable.iter().map(|(id, _)| id.clone()).collect();
+        if let Some(reason) = ring.lacks_quorum(&ids) {
             // The next attempt contacts every member again.
             self.skipped.clear();
-            let (id, error) = unreachable.pop().expect("count is nonzero");
+            let (id, error) = unreachable.pop().expect("a member is unreachable");
             return Err(error.context(format!(
-                "{count} of {} members could not be read, including {id}; at most {limit} may be unreachable",
+                "{} of {} members could not be read, including {id}; {reason}",
+                ids.len(),
                 ring.members.len()
             )));
         }
-        self.skipped = unreachable.into_iter().map(|(id, _)| id).collect();
+        self.skipped = ids;
         self.unreachable.extend(self.skipped.iter().cloned());
         Ok(newest_records)
     }

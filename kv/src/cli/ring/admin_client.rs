@@ -15,9 +15,9 @@ use crate::{
         args::NodeArgs,
         client::{AccessDenied, Connection, error_message, print_diagnostic, print_line},
     },
-    core::types::NodeId,
+    core::{ring::ReconfigurationError, types::NodeId},
     resp::{codec::reply_parser::RespValue, error::MAX_CLIENTS_REACHED},
-    server::NOT_A_MEMBER_YET,
+    server::{NOT_A_MEMBER_YET, STILL_DROPPING_SLOTS},
 };
 
 /// How often the ring is polled, and how often a change is requested again: the node that received the request may have
@@ -26,6 +26,9 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A change that makes no progress for this long may be waiting for a failed member, so a hint is printed.
 const HINT_AFTER: Duration = Duration::from_secs(10);
+
+/// How long a command waits for another change to get out of its way.
+pub const OTHER_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to a node, reopened after an error.
 pub struct AdminClient<'a> {
@@ -78,6 +81,33 @@ impl<'a> AdminClient<'a> {
         match self.request(command)? {
             RespValue::Text(text) => Ok(text),
             other => Err(anyhow!(error_message(other))),
+        }
+    }
+
+    /// Sends a command that needs a final ring, and repeats it while the cluster's own work is in its way: a change that began
+    /// after the command did, the assignment of the initial zones, or the end of the last change. Returns the reply, and the
+    /// ring just before it.
+    pub fn reconfigure(&mut self, command: &[String]) -> Result<(RespValue, View)> {
+        let deadline = Instant::now() + OTHER_CHANGE_TIMEOUT;
+        let mut reporter = ProgressReporter::new();
+        let first = self.view()?;
+        let mut before = first.clone();
+
+        loop {
+            let error = match self.request(command)? {
+                RespValue::Error(error) => error,
+                reply => return Ok((reply, before)),
+            };
+
+            before = self.view()?;
+            let is_changing = error.contains(&ReconfigurationError::Changing.to_string());
+            let must_wait = is_changing && (!first.joint || first.awaits_zones)
+                || error.contains(STILL_DROPPING_SLOTS);
+            if !must_wait || Instant::now() >= deadline {
+                bail!(error_message(RespValue::Error(error)));
+            }
+            reporter.report_view(&before);
+            sleep(POLL_INTERVAL);
         }
     }
 

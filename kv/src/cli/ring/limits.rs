@@ -28,14 +28,19 @@ pub fn run(LimitsArgs { max_key, max_value, change }: &LimitsArgs) -> Result<boo
         command.extend(limit.iter().flat_map(|limit| [option.into(), limit.to_string()]));
     }
     let mut node = AdminClient::new(&change.node);
-    node.change(&command)?;
+    node.reconfigure(&command)?;
     if change.no_wait {
         return node.finish("requested to raise the limits");
     }
     let is_raised = |view: &View| view.max_key >= *max_key && view.max_value >= *max_value;
     // A membership change that was decided first only delays this one.
-    let retry =
-        |view: &View| if view.joint || is_raised(view) { Vec::new() } else { command.clone() };
+    let retry = |view: &View| {
+        if view.joint || view.awaits_zones || is_raised(view) {
+            Vec::new()
+        } else {
+            command.clone()
+        }
+    };
     let view = follow(&mut node, &[], retry, is_raised).map_err(FollowError::into_error)?;
     let [key, value] = [view.max_key, view.max_value].map(Option::unwrap_or_default);
     node.finish(&format!("the limits are --max-key {key} and --max-value {value}"))

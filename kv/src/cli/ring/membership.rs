@@ -24,6 +24,8 @@ use crate::{
 /// How long a node may be unreachable while it joins another cluster.
 const JOIN_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+const TOO_LATE: &str = "too late: the change has already completed";
+
 /// `orrery ring`.
 pub fn show(args: &NodeArgs, wait: Option<Duration>) -> Result<bool> {
     let mut node = AdminClient::new(args);
@@ -149,6 +151,48 @@ pub fn leave(leaver: Option<NodeId>, args: &ChangeArgs) -> Result<bool> {
     node.finish(&format!("{name} has left the ring: epoch {epoch} has {remaining}{next}"))
 }
 
+/// `orrery leave --zone`.
+pub fn leave_zone(zone: &Zone, args: &ChangeArgs) -> Result<bool> {
+    let mut node = AdminClient::new(&args.node);
+    let before = node.view()?;
+    let leavers = before.members_in(zone);
+    ensure!(
+        !leavers.contains(&before.node.parse()?),
+        "{} is in zone {zone} itself; nothing was done. Use --connect with a member that stays",
+        before.node
+    );
+    let down_leaver = |view: &View| leavers.iter().copied().find(|leaver| view.is_down(*leaver));
+    if let Some(down) = down_leaver(&before) {
+        bail!(
+            "{down} is down, so it cannot hand over its data; nothing was done. Restart it, or, if the zone is permanently \
+             lost, run orrery evict --zone {zone}"
+        );
+    }
+
+    let command = ["RING", "LEAVE-ZONE", zone.as_str()].map(String::from);
+    node.change(&command)?;
+    if args.no_wait {
+        return node.finish(&format!("requested that the members of zone {zone} leave"));
+    }
+
+    let is_complete = |view: &View| !leavers.iter().any(|leaver| view.has_member(*leaver));
+    let has_ended = |view: &View| is_complete(view) || down_leaver(view).is_some();
+    let view = follow(&mut node, &leavers, |_| command.to_vec(), has_ended)
+        .map_err(FollowError::into_error)?;
+    if let Some(down) = down_leaver(&view) {
+        bail!(
+            "{down} went down before it had handed over its data, and the change may still be in progress. Restart it, or, if \
+             it is permanently lost, run orrery evict {down}"
+        );
+    }
+
+    for note in view.zone_notes() {
+        print_diagnostic(&note);
+    }
+    let remaining = members(view.members.len());
+    node.finish(&format!("zone {zone} has left the ring: epoch {} has {remaining}", view.epoch))
+}
+
 /// Formats a member count.
 fn members(count: usize) -> String {
     match count {
@@ -203,29 +247,46 @@ pub fn evict(
 /// `orrery cancel`.
 pub fn cancel(args: &ChangeArgs) -> Result<bool> {
     let mut node = AdminClient::new(&args.node);
-    let before = node.view()?;
-    let View { epoch, joint, .. } = before;
-    let reply = node.change(&["RING", "CANCEL"])?;
-    let reply = reply.strip_prefix("OK, ").unwrap_or(&reply).to_string();
-    // Queued joins are rejected immediately, so there is nothing to wait for unless the ring is joint.
-    if args.no_wait || !joint {
-        return node.finish(&reply);
+    let mut before = node.view()?;
+
+    loop {
+        let reply = node.change(&["RING", "CANCEL"])?;
+        let reply = reply.strip_prefix("OK, ").unwrap_or(&reply).to_string();
+        if args.no_wait {
+            return node.finish(&reply);
+        }
+
+        // The change may have begun just before the request. Queued joins are rejected immediately.
+        if !before.joint {
+            let after = node.view()?;
+            ensure!(!before.change_completed_by(&after), "{TOO_LATE}; {}", after.progress());
+            if !after.joint {
+                return node.finish(&reply);
+            }
+            before = after;
+        }
+
+        let view = follow(&mut node, &[], |_| Vec::new(), |view| view.epoch > before.epoch)
+            .map_err(FollowError::into_error)?;
+        ensure!(!before.change_completed_by(&view), "{TOO_LATE}; {}", view.progress());
+        if !before.change_continues_in(&view) {
+            return node.finish(&format!("{reply}; {}", view.progress()));
+        }
+
+        // Only the very next ring is sure to be the same change, in which a member was evicted or replaced.
+        ensure!(
+            view.epoch == before.epoch + 1,
+            "the change is still in progress, or has begun again; {}",
+            view.progress()
+        );
+        before = view;
     }
-    // Never repeat the request: it could cancel a later change.
-    let view = follow(&mut node, &[], |_| Vec::new(), |view| view.epoch > epoch)
-        .map_err(FollowError::into_error)?;
-    ensure!(
-        !before.change_completed_by(&view),
-        "too late: the change has already completed; {}",
-        view.progress()
-    );
-    node.finish(&format!("{reply}; {}", view.progress()))
 }
 
 /// `orrery upgrade`.
 pub fn upgrade(args: &ChangeArgs) -> Result<bool> {
     let (mut node, command) = (AdminClient::new(&args.node), ["RING", "UPGRADE"].map(String::from));
-    node.change(&command)?;
+    node.reconfigure(&command)?;
     if args.no_wait {
         return node.finish("requested to enable conditional writes");
     }
@@ -250,6 +311,11 @@ pub fn join(member: &str, args: &ChangeArgs) -> Result<bool> {
         sleep(POLL_INTERVAL);
         match node.view() {
             Ok(view) if view.cluster != before.cluster => {
+                let is_joining =
+                    |view: &View| view.member(&view.node).is_some_and(|it| it.state == "Joining");
+                let view = follow(&mut node, &[], |_| Vec::new(), |view| !is_joining(view))
+                    .map_err(FollowError::into_error)?;
+                ensure!(view.member(&view.node).is_some(), "the join was cancelled");
                 return node.finish(&format!("joined as {}: {}", view.node, view.progress()));
             }
             Ok(View { join_error: Some(error), .. }) => bail!(error),

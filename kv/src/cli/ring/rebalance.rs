@@ -3,11 +3,7 @@
 //! A plan builds on one ring, and lapses if the members decide on another successor, as they do when they publish their
 //! addresses after a start. The command then plans again. It never does so after a cancellation.
 
-use std::{
-    fmt::Display,
-    str::FromStr,
-    time::{Duration, Instant},
-};
+use std::{fmt::Display, str::FromStr, time::Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
@@ -17,7 +13,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    admin_client::{AdminClient, FollowError, follow},
+    admin_client::{AdminClient, FollowError, OTHER_CHANGE_TIMEOUT, follow},
     status::{MemberView, View},
 };
 use crate::{
@@ -34,8 +30,6 @@ use crate::{
 
 /// Maximum number of plans that one command requests.
 const MAX_PLANS: usize = 5;
-/// How long the command waits for a change that was decided first.
-const OTHER_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 pub struct RebalanceArgs {
@@ -246,18 +240,11 @@ impl RebalanceArgs {
 
 pub fn run(args: &RebalanceArgs) -> Result<bool> {
     let mut node = AdminClient::new(&args.change.node);
-    let mut before = node.view()?;
 
     for _ in 0..MAX_PLANS {
-        let mut reply: Value = match node.request(&args.command())? {
-            RespValue::Bytes(text) => serde_json::from_slice(&text)?,
-            // The change that caused the rejection began after this command did.
-            RespValue::Error(_) if !before.joint && node.view()?.epoch > before.epoch => {
-                before = wait_for_final_ring(&mut node)?;
-                continue;
-            }
-            other => bail!(error_message(other)),
-        };
+        let (reply, before) = node.reconfigure(&args.command())?;
+        let RespValue::Bytes(text) = reply else { bail!(error_message(reply)) };
+        let mut reply: Value = serde_json::from_slice(&text)?;
         let plan = Plan::deserialize(&reply)?;
         if !args.change.node.json {
             plan.print()?;
@@ -274,7 +261,7 @@ pub fn run(args: &RebalanceArgs) -> Result<bool> {
             format!("rebalanced: epoch {epoch}")
         } else {
             print_diagnostic(&"another ring change was decided first; planning again");
-            before = wait_for_final_ring(&mut node)?;
+            wait_for_final_ring(&mut node)?;
             continue;
         };
 
@@ -313,7 +300,7 @@ fn wait_for(node: &mut AdminClient<'_>, before: &View, plan: &Plan) -> Result<Op
 }
 
 /// Waits for the change that superseded a rebalance to complete.
-fn wait_for_final_ring(node: &mut AdminClient<'_>) -> Result<View> {
+fn wait_for_final_ring(node: &mut AdminClient<'_>) -> Result<()> {
     let deadline = Instant::now() + OTHER_CHANGE_TIMEOUT;
     let view = watch(node, |view| !view.joint || Instant::now() >= deadline)?;
     ensure!(
@@ -322,7 +309,7 @@ fn wait_for_final_ring(node: &mut AdminClient<'_>) -> Result<View> {
          --wait`, and retry",
         OTHER_CHANGE_TIMEOUT.as_secs()
     );
-    Ok(view)
+    Ok(())
 }
 
 /// Follows the ring without repeating the request, which could undo a cancellation.

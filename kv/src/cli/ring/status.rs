@@ -33,6 +33,10 @@ pub struct View {
     #[serde(default)]
     pub awaits_zones: bool,
     pub zone_summary: Option<String>,
+    /// Why a dead member is not evicted.
+    pub held_back: Option<String>,
+    /// A hash of the old replica sets.
+    pub layout: Option<String>,
 }
 
 /// Why membership changes cannot finish.
@@ -70,9 +74,13 @@ impl MemberView {
 }
 
 impl View {
-    /// Returns whether the change in progress in this view has completed by `later`: a joining member is still in the
-    /// ring, or a departing one is gone.
+    /// Returns whether the change in progress in this view has completed by `later`.
     pub fn change_completed_by(&self, later: &View) -> bool {
+        if let (Some(before), Some(after)) = (&self.layout, &later.layout) {
+            return before != after;
+        }
+
+        // A node of an earlier release shows it only for members that join or depart.
         let is_member =
             |member: &MemberView| later.members.iter().any(|other| other.id == member.id);
         let is_done = |member: &MemberView| match member.state.as_str() {
@@ -81,6 +89,15 @@ impl View {
             _ => !is_member(member),
         };
         self.members.iter().any(is_done)
+    }
+
+    /// Returns whether a part of the change in progress in this view is also in progress in `later`.
+    pub(super) fn change_continues_in(&self, later: &View) -> bool {
+        let continues = |member: &MemberView| {
+            member.state != "Active"
+                && later.member(&member.id).is_some_and(|it| it.state != "Active")
+        };
+        self.rebalancing && later.rebalancing || self.members.iter().any(continues)
     }
 
     /// Returns how many of the epochs since an earlier ring have left no trace in this one. A change that is cancelled takes
@@ -223,7 +240,8 @@ impl View {
     /// Returns the known cause that blocks membership changes, with its remedy.
     pub fn blocker(&self) -> Option<String> {
         let reported = || self.blocked.as_ref().map(|blocked| blocked.message.clone());
-        self.no_majority().or_else(reported).or_else(|| self.dead_joiner())
+        let held_back = || self.held_back.clone();
+        self.no_majority().or_else(held_back).or_else(reported).or_else(|| self.dead_joiner())
     }
 
     /// Returns the likely causes of a stalled change, with their remedies.

@@ -436,7 +436,9 @@ impl Detector {
         let is_gone = |(node, since): &(&NodeId, &Micros)| {
             let is_joining = members[*node].state == MemberState::Joining;
             let timeout = if is_joining { timeout / JOINER_EVICT_DIVISOR } else { timeout };
+            // However short the timeout, a member that has not been heard of yet gets the time to connect.
             now.0.saturating_sub(since.0) >= timeout + stagger
+                && self.liveness(**node) == Health::Down
         };
         let gone: BTreeSet<NodeId> =
             self.down_since.iter().filter(is_gone).map(|(node, _)| *node).collect();

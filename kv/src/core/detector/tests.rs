@@ -339,6 +339,26 @@ fn new_member_is_unknown_until_heard_or_timed_out() {
 }
 
 #[test]
+fn short_timeout_leaves_a_new_member_the_time_to_connect() {
+    let mut cluster = Cluster::new(2);
+    for detector in &mut cluster.detectors {
+        detector.config.evict_after = Micros(1);
+    }
+    cluster.advance(Micros(10_000), &[1, 2]);
+    let grown = Arc::new(ring(3).next(ring(3).members().clone()).unwrap());
+    cluster.step(1, DetectorInput::Ring(grown.clone()));
+    cluster.step(2, DetectorInput::Ring(grown));
+
+    while cluster.health(3, 1) == Health::Unknown {
+        assert!(cluster.gone[0].is_empty(), "at {} µs", cluster.world.now);
+        cluster.advance(PERIOD, &[1, 2]);
+    }
+
+    cluster.advance(PERIOD, &[1, 2]);
+    assert_eq!(cluster.gone[0], BTreeSet::from([NodeId(3)]));
+}
+
+#[test]
 fn own_pause_does_not_count_against_peers() {
     let mut cluster = Cluster::new(4);
     let all = [1, 2, 3, 4];

@@ -1,4 +1,5 @@
-//! Join admission: how many processes may join at a time.
+//! Admission: which of the requested changes a member proposes now. They must pass [the capacity rule](super::capacity), and
+//! only a few processes may join at a time.
 //!
 //! While the ring is joint, a request needs a majority of a slot's new owners, and joiners are among them. Joiners are
 //! admitted only as long as the other new owners are a majority, so that their loss alone costs no slot its quorum.
@@ -8,10 +9,83 @@
 
 use std::collections::BTreeSet;
 
-use super::{Change, JoinerPlacements, Member, Ring};
+use super::{
+    Change, JoinerPlacements, Member, MemberState, Ring,
+    capacity::{Forecast, MemoryUse, Overflow},
+};
 use crate::core::types::NodeId;
 
+/// The requested changes, divided by the capacity rule.
+#[derive(Debug, Default)]
+pub(crate) struct Admission {
+    /// The changes that may start together.
+    pub(crate) admitted: BTreeSet<Change>,
+    pub(crate) held_back: Vec<(Change, Overflow)>,
+}
+
 impl Ring {
+    /// Selects the changes for which the members have the memory. Evictions of the members in `forced` are exempt.
+    pub(crate) fn admit(
+        &self,
+        changes: BTreeSet<Change>,
+        forced: &BTreeSet<NodeId>,
+        joiners: &JoinerPlacements,
+        memory: &MemoryUse,
+    ) -> Admission {
+        let is_exempt = |change: &Change| match change {
+            Change::Join(_) | Change::Leave(_) => false,
+            Change::Evict(node) => forced.contains(node),
+            Change::Cancel(_) | Change::Client(..) => true,
+        };
+        if changes.iter().all(is_exempt) {
+            return Admission { admitted: changes, held_back: Vec::new() };
+        }
+
+        let forecast = Forecast::new(self, memory);
+        let check = |changes: &BTreeSet<Change>| match self.proposal(changes, joiners, false) {
+            Some(next) => forecast.check(&next),
+            None => Ok(()),
+        };
+        // Changes may fit together although none fits alone, such as the leaves of all members of a zone.
+        let together = if forecast.fits_any_change() { Ok(()) } else { check(&changes) };
+        let Err(Overflow { is_provisional: may_fit_together, .. }) = together else {
+            return Admission { admitted: changes, held_back: Vec::new() };
+        };
+
+        let (admitted, others): (BTreeSet<_>, BTreeSet<_>) =
+            changes.into_iter().partition(is_exempt);
+        let mut admission = Admission { admitted, held_back: Vec::new() };
+        for change in others {
+            admission.admitted.insert(change.clone());
+            let Err(mut overflow) = check(&admission.admitted) else { continue };
+            admission.admitted.remove(&change);
+            overflow.is_provisional |= may_fit_together;
+
+            // A joiner that is gone must not stay in the ring. If the rest of its change needs it, all of it is cancelled.
+            if self.drops_joiner(&change) {
+                admission.admitted.insert(Change::Cancel(self.epoch()));
+            } else {
+                admission.held_back.push((change, overflow));
+            }
+        }
+        admission
+    }
+
+    fn drops_joiner(&self, change: &Change) -> bool {
+        let mut joiners = self.members().iter().filter(|(_, it)| it.state == MemberState::Joining);
+        joiners.any(|(id, member)| match change {
+            Change::Evict(node) => node == id,
+            Change::Join(joiner) => joiner.displaces(*id, member),
+            Change::Leave(_) | Change::Cancel(_) | Change::Client(..) => false,
+        })
+    }
+
+    /// Returns whether this ring has no more joiners than may run at a time.
+    pub(super) fn has_few_joiners(&self) -> bool {
+        let count = |state| self.states().values().filter(|other| *other == state).count();
+        count(MemberState::Joining) <= max_joiners(count(MemberState::Active), self.replication())
+    }
+
     /// Returns the ring that a member proposes: [`Ring::after`], limited to the joins that may run at a time. The other
     /// joins wait for a later ring.
     pub(crate) fn proposal(
@@ -26,7 +100,7 @@ impl Ring {
                 && self.allows(change).is_ok()
         };
         let mut joins: Vec<&Change> = changes.iter().filter(is_pending).collect();
-        // A joint ring admits no joiner.
+        // A joint ring admits only a replacement, and checks the limit itself.
         if self.is_joint() || joins.len() <= 1 {
             return self.after_with(changes, joiners, is_synced);
         }

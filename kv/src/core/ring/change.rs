@@ -2,7 +2,7 @@
 //!
 //! A final ring is followed by a joint ring whose old replica sets are the final ring's, or by a final ring that
 //! differs only in addresses, features or limits. A joint ring is followed by its final ring, by the old ring (a cancellation), or
-//! by a joint ring with the same old sets, so that a member that dies during a change does not block it.
+//! by a joint ring with the same old sets, so that a member that dies during a change can be evicted or replaced.
 
 use std::{
     borrow::Cow,
@@ -195,7 +195,7 @@ impl Ring {
         is_synced: bool,
     ) -> Option<Ring> {
         if self.is_joint() {
-            return self.advance_change(changes, is_synced);
+            return self.advance_change(changes, joiners, is_synced);
         }
         // Ownership changes take priority over client addresses.
         self.begin_change(changes, joiners).or_else(|| self.next(self.with_clients(changes)?).ok())
@@ -203,7 +203,11 @@ impl Ring {
 
     /// Returns the placement that a joiner gets, or `None` if it lacks a zone that the ring requires. A ring without zones
     /// ignores the joiner's.
-    fn placement_for(&self, joiner: &Joiner, requested: &JoinerPlacements) -> Option<Placement> {
+    pub(super) fn placement_for(
+        &self,
+        joiner: &Joiner,
+        requested: &JoinerPlacements,
+    ) -> Option<Placement> {
         let Placement { zone, weight } =
             requested.get(&joiner.instance).unwrap_or(Placement::DEFAULT);
         let zone = if self.has_zones() { Some(zone.clone()?) } else { None };
@@ -245,7 +249,10 @@ impl Ring {
             true => {
                 let is_cancelled = changes.contains(&Change::Cancel(self.epoch()));
                 let mut gone = self.evicted_by(changes).into_iter().map(Change::Evict);
-                is_synced || is_cancelled || gone.any(|change| begins(&change))
+                is_synced
+                    || is_cancelled
+                    || gone.any(|change| begins(&change))
+                    || self.replacement_during_change(changes, joiners).is_some()
             }
         }
     }
@@ -261,7 +268,11 @@ impl Ring {
             match change {
                 Change::Join(joiner) => {
                     let Some(placement) = self.placement_for(joiner, joiners) else { continue };
-                    // The joiner replaces any other process at its address.
+                    if let Some(next) = ring.with_replacement(joiner, &placement) {
+                        ring = Cow::Owned(next);
+                        continue;
+                    }
+                    // A joiner that goes to another zone, or has another weight, still evicts the member at its address.
                     let displaced = members.iter().filter(|(id, m)| joiner.displaces(**id, m));
                     for id in displaced.map(|(id, _)| *id).collect::<Vec<_>>() {
                         mark_departing(&mut members, id, MemberState::Evicted);
@@ -308,10 +319,19 @@ impl Ring {
     }
 
     /// Returns the ring that follows this joint ring.
-    fn advance_change(&self, changes: &BTreeSet<Change>, is_synced: bool) -> Option<Ring> {
+    fn advance_change(
+        &self,
+        changes: &BTreeSet<Change>,
+        joiners: &JoinerPlacements,
+        is_synced: bool,
+    ) -> Option<Ring> {
         if changes.contains(&Change::Cancel(self.epoch())) {
             return self.settled(Side::Old);
         }
+        if let Some(next) = self.replacement_during_change(changes, joiners) {
+            return Some(next);
+        }
+
         // Apply evictions one by one: each may be allowed alone, but not all together.
         let mut ring = Cow::Borrowed(self);
         for gone in self.evicted_by(changes) {
@@ -320,6 +340,7 @@ impl Ring {
             }
             let mut members = ring.members().clone();
             mark_departing(&mut members, gone, MemberState::Evicted);
+            ring.restore_predecessor(gone, &mut members);
             self.revert_leaves(ring.members(), &mut members);
             if let Ok(next) = ring.next(members) {
                 ring = Cow::Owned(next);
@@ -347,8 +368,8 @@ impl Ring {
         leaving.take(missing).for_each(|member| member.state = MemberState::Active);
     }
 
-    /// Returns the members that `changes` evict, either directly or because another process at their address requests
-    /// to join. That joiner must wait until the ring is final.
+    /// Returns the members of this joint ring that `changes` evict. A process that requests to join evicts the member at its
+    /// address only if the change waits for that member, and must then wait until the ring is final.
     fn evicted_by(&self, changes: &BTreeSet<Change>) -> BTreeSet<NodeId> {
         let mut gone = BTreeSet::new();
         for change in changes {
@@ -359,9 +380,11 @@ impl Ring {
                 // A cancelled joiner replaces no member.
                 Change::Join(joiner) if self.is_join_cancelled(joiner.instance) => {}
                 Change::Join(joiner) => {
-                    let members = self.members().iter();
-                    let before = members.filter(|(id, member)| joiner.displaces(**id, member));
-                    gone.extend(before.map(|(id, _)| *id));
+                    for (id, member) in self.members() {
+                        if joiner.displaces(*id, member) && self.waits_for(*id) {
+                            gone.insert(*id);
+                        }
+                    }
                 }
                 Change::Leave(_) | Change::Cancel(_) | Change::Client(..) => {}
             }
@@ -402,7 +425,8 @@ impl Ring {
         let active = |(id, member): (&NodeId, &Member)| {
             (*id, Member { state: MemberState::Active, ..member.clone() })
         };
-        let members: Members = self.members().iter().filter(stays).map(active).collect();
+        let mut members: Members = self.members().iter().filter(stays).map(active).collect();
+        self.apply_inherited_tokens(&mut members);
         if self.is_majority(&members.keys().copied().collect()) && self.can_lose(gone) {
             return Err(ChangeError::NoNeed);
         }
@@ -436,19 +460,6 @@ impl Ring {
             (count + 1, votes + usize::from(nodes.contains(id)))
         });
         votes > count / 2
-    }
-
-    /// Returns the members that must report before a joint ring may become final: those that pull slots, and those that
-    /// leave and have slots to hand over.
-    pub fn reporters(&self) -> BTreeSet<NodeId> {
-        let mut reporters = BTreeSet::new();
-        for owners in self.owner_sets() {
-            reporters.extend(owners.pullers());
-            let lost = owners.members(owners.old().without(owners.new_set()));
-            let leaves = |node: &NodeId| self.members()[node].state == MemberState::Leaving;
-            reporters.extend(lost.filter(leaves));
-        }
-        reporters
     }
 }
 

@@ -3,8 +3,9 @@
 //! Source: DeCandia et al., "Dynamo" (2007), section 4.2, for the ring and its virtual nodes. The old and new replica
 //! sets of a joint ring follow Ongaro and Ousterhout, "Raft" (2014), section 6.
 
-mod admission;
+pub(crate) mod admission;
 pub mod allocate;
+pub(crate) mod capacity;
 mod change;
 mod features;
 mod layout;
@@ -12,6 +13,8 @@ mod member;
 mod owners;
 mod placement;
 pub mod plan;
+mod progress;
+pub(crate) mod replacement;
 mod slot;
 mod succession;
 mod table;

@@ -66,7 +66,7 @@ const FIELDS: &[&str] = &[
 pub(super) struct Sections {
     /// The placements other than the default.
     pub placements: BTreeMap<NodeId, Placement>,
-    /// During a rebalance, the placements and tokens of the members whose new side differs.
+    /// The placements and tokens of the members whose new side differs: those that a rebalance moves, and replacements.
     pub targets: BTreeMap<NodeId, (Placement, Vec<Slot>)>,
 }
 

@@ -104,6 +104,8 @@ impl Shard {
         self.guard.drop_stale_measurements(self.peer_count(), env.uptime());
         self.guard.find_regressions(self.peer_count(), &self.clock, env);
         let round_trip = round_trip.max(1);
+        self.round_trips.retain(|peer| self.ring.has(peer) && !self.silent.contains(&peer));
+        self.round_trips.record(&self.ring, peer, round_trip);
         // A peer that is transferring much data replies late regardless of its distance, so the estimate rises slowly.
         self.round_trip = match self.round_trip {
             0 => round_trip,

@@ -1,6 +1,7 @@
 //! The topology state machine. Holds a node's newest ring, learns newer ones from peers, publishes them to the shards,
 //! and takes part in deciding the next one.
 
+mod capacity;
 mod config;
 mod confirmation;
 mod paxos;

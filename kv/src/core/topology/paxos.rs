@@ -15,7 +15,7 @@ use crate::core::{
     message::{Paxos, TopologyBody},
     ring::{Acceptor, Change, Ring},
     time::Micros,
-    types::{Ballot, Epoch, NodeId},
+    types::{Ballot, NodeId},
 };
 
 impl Topology {
@@ -30,11 +30,11 @@ impl Topology {
         (!changes.is_empty() || is_synced)
             && self.ring.is_due_with(&changes, &self.joiner_placements, is_synced)
             || self.ring.with_peer_addresses(&self.moved).is_some()
-            || self.requested.is_some()
+            || self.admitted_ring().is_some()
     }
 
     fn proposed_ring(&self) -> Option<Ring> {
-        if let Some(requested) = &self.requested {
+        if let Some(requested) = self.admitted_ring() {
             return Some(Ring::clone(requested));
         }
         // Addresses come first: a joiner replaces the member at its address.
@@ -50,20 +50,7 @@ impl Topology {
 
     /// Returns the changes to propose, and whether the change in progress can complete.
     fn changes_to_propose(&self) -> (BTreeSet<Change>, bool) {
-        let mut changes = self.evictions();
-        changes.extend(self.dropped_joiners().map(Change::Evict));
-        // A join requested before this ring was decided may come from an earlier process at the address of the current
-        // joiner.
-        let is_late = |change: &Change, requested_at: Epoch| {
-            let joins = matches!(change, Change::Join(_));
-            joins && self.ring.is_joint() && requested_at < self.ring.epoch()
-        };
-        let others =
-            self.pending.iter().filter(|(change, requested_at)| !is_late(change, **requested_at));
-        changes.extend(others.map(|(change, _)| change.clone()));
-        // The ring may have gained zones since a join was requested.
-        changes.retain(|change| !self.ring.lacks_zone(change, &self.joiner_placements));
-        (changes, self.is_synced())
+        (self.admission().admitted, self.is_synced())
     }
 
     /// Starts a proposal if a change is due, unless one is in progress or the proposer must wait for its turn.

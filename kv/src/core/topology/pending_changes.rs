@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::state::Topology;
 use crate::core::{
     ring::{Change, Joiner, Member, MemberState},
-    types::NodeId,
+    types::{Epoch, NodeId},
 };
 
 /// The maximum number of pending joins per node, apart from one replacement for each member. Further ones are dropped,
@@ -63,6 +63,24 @@ impl Topology {
         }
     }
 
+    /// Returns the changes that this member wants, whether or not they fit.
+    pub(super) fn wanted_changes(&self) -> BTreeSet<Change> {
+        let mut changes = self.evictions();
+        changes.extend(self.dropped_joiners().map(Change::Evict));
+        // A join requested before this ring was decided may come from an earlier process at the address of the current
+        // joiner.
+        let is_late = |change: &Change, requested_at: Epoch| {
+            let joins = matches!(change, Change::Join(_));
+            joins && self.ring.is_joint() && requested_at < self.ring.epoch()
+        };
+        let others =
+            self.pending.iter().filter(|(change, requested_at)| !is_late(change, **requested_at));
+        changes.extend(others.map(|(change, _)| change.clone()));
+        // The ring may have gained zones since a join was requested.
+        changes.retain(|change| !self.ring.lacks_zone(change, &self.joiner_placements));
+        changes
+    }
+
     /// Returns the joiners to drop: dead ones, and this node if it has withdrawn.
     pub(super) fn dropped_joiners(&self) -> impl Iterator<Item = NodeId> + '_ {
         let own = self.has_withdrawn.then_some(self.config.node);
@@ -71,7 +89,7 @@ impl Topology {
     }
 
     /// Returns the evictions of members that appear permanently down. An active member is evicted only if another
-    /// member, of its own zone if it has one, can take over its slots.
+    /// member, of its own zone if it has one, can take over its slots. The capacity rule applies later.
     pub(super) fn evictions(&self) -> BTreeSet<Change> {
         if self.gone.is_empty() {
             return BTreeSet::new();
@@ -91,11 +109,9 @@ impl Topology {
             MemberState::Leaving | MemberState::Evicted => false,
         };
         let stay = members.iter().filter(stays).count();
-        // A change that waits for a dead member must end, whatever memory that takes.
-        let min_members = if counts_joiners { 0 } else { self.min_members };
         // Evict no active member if some slot would keep too few replicas, because the change could not complete.
         let mut spare = match self.ring.can_lose(&self.gone) {
-            true => stay.saturating_sub(self.ring.replication().max(min_members)),
+            true => stay.saturating_sub(self.ring.replication()),
             false => 0,
         };
         let is_due = |node: &&NodeId| match members.get(node).map(|member| member.state) {

@@ -9,7 +9,7 @@ use super::{config::TopologyConfig, proposer::Proposer};
 use crate::core::{
     env::TopologyEnv,
     message::{Body, Message, TopologyBody},
-    ring::{Acceptor, Change, JoinerPlacements, Ring},
+    ring::{Acceptor, Change, JoinerPlacements, Ring, capacity::MemoryUse},
     types::{Ballot, Epoch, NodeId},
 };
 
@@ -26,14 +26,16 @@ pub struct Topology {
     pub(crate) gone: BTreeSet<NodeId>,
     /// The joiners that the failure detector considers dead. A joiner that has since become active is not evicted.
     pub(crate) dead_joiners: BTreeSet<NodeId>,
-    /// The fewest members that have memory for the data. No automatic eviction leaves fewer.
-    pub(super) min_members: usize,
+    /// The members' memory, for the capacity rule.
+    pub(super) memory: MemoryUse,
+    /// The members whose pending eviction an operator has exempted from that rule.
+    pub(super) forced_evictions: BTreeSet<NodeId>,
     /// The new peer addresses of members, to be proposed for the next ring.
     pub(super) moved: BTreeMap<NodeId, String>,
     /// The placements of the pending joins.
     pub(super) joiner_placements: JoinerPlacements,
     /// The next ring as an operator requested it: a new feature, a rebalance or higher limits.
-    pub(super) requested: Option<Arc<Ring>>,
+    pub(super) requested: Option<RequestedRing>,
     /// Whether this node has withdrawn its join. That has no effect once it is active.
     pub(super) has_withdrawn: bool,
     pub(super) acceptor: Acceptor,
@@ -46,6 +48,14 @@ pub struct Topology {
     /// Set after a process pause, until a majority has confirmed the ring.
     pub(super) confirmation: Option<Confirmation>,
     pub(super) confirm_armed: bool,
+}
+
+/// A ring that an operator has requested.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct RequestedRing {
+    pub(super) ring: Arc<Ring>,
+    /// Whether it is exempt from the capacity rule.
+    pub(super) is_forced: bool,
 }
 
 /// A node's role in its ring, with the state that the role needs.
@@ -115,7 +125,8 @@ impl Topology {
             newer_epoch: None,
             pending: BTreeMap::new(),
             gone: BTreeSet::new(),
-            min_members: 0,
+            memory: MemoryUse::default(),
+            forced_evictions: BTreeSet::new(),
             dead_joiners: BTreeSet::new(),
             moved: BTreeMap::new(),
             joiner_placements: BTreeMap::new(),

@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     config::TopologyInput,
-    state::{Role, Topology},
+    state::{RequestedRing, Role, Topology},
 };
 use crate::core::{
     env::{Counter, Entry, TopologyEnv, TopologyTimer},
@@ -62,12 +62,6 @@ impl Topology {
         self.propose(env);
     }
 
-    /// Sets the fewest members that an automatic eviction may leave.
-    pub(crate) fn set_min_members(&mut self, count: usize, env: &mut impl TopologyEnv) {
-        self.min_members = count;
-        self.propose(env);
-    }
-
     /// Proposes new peer addresses. The request lapses with the next ring.
     pub(crate) fn set_addresses(
         &mut self,
@@ -80,33 +74,60 @@ impl Topology {
 
     /// Proposes to enable conditional writes. The request lapses with the next ring.
     pub(crate) fn upgrade(&mut self, env: &mut impl TopologyEnv) {
-        self.requested = self.ring.upgraded().map(Arc::new);
+        let upgraded = self.ring.upgraded();
+        self.requested =
+            upgraded.map(|ring| RequestedRing { ring: Arc::new(ring), is_forced: false });
         self.propose(env);
     }
 
     /// Proposes a ring, if it may follow this node's. The request lapses with the next ring.
-    pub(crate) fn request_ring(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
+    pub(crate) fn request_ring(
+        &mut self,
+        ring: Arc<Ring>,
+        is_forced: bool,
+        env: &mut impl TopologyEnv,
+    ) {
         if !self.ring.is_joint() && self.ring.may_be_followed_by(&ring) {
-            self.requested = Some(ring);
+            self.requested = Some(RequestedRing { ring, is_forced });
         }
         self.propose(env);
     }
 
-    /// Proposes a join with a zone and a weight.
+    /// Proposes a join with a zone and a weight, for a process with this memory limit.
     pub(crate) fn request_join(
         &mut self,
         joiner: Joiner,
         placement: Placement,
+        memory_limit: u64,
         env: &mut impl TopologyEnv,
     ) {
         self.joiner_placements.insert(joiner.instance, placement);
+        self.memory.joiner_limits.insert(joiner.instance, memory_limit);
         self.request_change(Change::Join(joiner));
-        let pending = &self.pending;
-        self.joiner_placements.retain(|instance, _| {
-            pending
-                .keys()
-                .any(|it| matches!(it, Change::Join(joiner) if joiner.instance == *instance))
-        });
+
+        let is_pending = |instance: &u64| {
+            let mut changes = self.pending.keys();
+            changes.any(|it| matches!(it, Change::Join(joiner) if joiner.instance == *instance))
+        };
+        self.joiner_placements.retain(|instance, _| is_pending(instance));
+        self.memory.joiner_limits.retain(|instance, _| is_pending(instance));
+        self.propose(env);
+    }
+
+    /// Proposes leaves or evictions together. Forced evictions are exempt from the capacity rule.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn request_removals(
+        &mut self,
+        changes: BTreeSet<Change>,
+        is_forced: bool,
+        env: &mut impl TopologyEnv,
+    ) {
+        for change in changes {
+            if is_forced && let Change::Evict(node) = change {
+                self.forced_evictions.insert(node);
+            }
+            self.request_change(change);
+        }
         self.propose(env);
     }
 
@@ -246,6 +267,7 @@ impl Topology {
         self.pending.retain(|change, requested_at| {
             is_fresh(*requested_at) && !ring.reflects(change) && ring.allows(change).is_ok()
         });
+        self.forced_evictions.retain(|node| self.pending.contains_key(&Change::Evict(*node)));
         self.acceptor = Acceptor::default();
         self.proposer.reset();
         if !self.is_member() {

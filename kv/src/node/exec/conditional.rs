@@ -246,7 +246,7 @@ impl<P: Ports> RegisterStep<'_, '_, P> {
         self.early().messages.extend(probes);
         if before != registers.slow {
             for shard in &node.shards {
-                shard.lock().machine.slow = registers.slow.clone();
+                shard.lock().machine.set_slow(registers.slow.clone());
             }
         }
     }

@@ -11,5 +11,6 @@ pub(super) mod env;
 pub(super) mod export;
 pub(super) mod fast_path;
 pub(super) mod health;
-pub(super) mod route;
+pub(super) mod ring_changes;
+mod route;
 pub(super) mod step;

@@ -1,6 +1,6 @@
 //! Steps: running a state machine under its lock, and passing its outputs through the durability barrier.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use super::env::{ShardTag, StepEnv, TopologyTag};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
         conditional::RegisterInput,
         detector::DetectorInput,
         message::Message,
-        ring::{Joiner, Placement, Ring},
+        ring::Ring,
         shard::Input,
         time::{Micros, Timestamp},
         topology::{Topology, TopologyInput},
@@ -109,18 +109,6 @@ impl<P: Ports> Node<P> {
         self.flush(&mut outbox);
     }
 
-    /// Proposes new peer addresses for members.
-    #[allow(dead_code, reason = "only the server calls it")]
-    pub(crate) fn set_addresses(&self, moved: BTreeMap<NodeId, String>) {
-        self.step_topology(|topology, env| topology.set_addresses(moved, env));
-    }
-
-    /// Sets the fewest members that an automatic eviction may leave.
-    #[allow(dead_code, reason = "only the server calls it")]
-    pub(crate) fn set_min_members(&self, count: usize) {
-        self.step_topology(|topology, env| topology.set_min_members(count, env));
-    }
-
     /// Frees expired values, and then as many bytes of hints as `excess` returns.
     #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn reclaim_memory(&self, excess: impl Fn() -> usize) {
@@ -141,24 +129,11 @@ impl<P: Ports> Node<P> {
         self.flush(&mut outbox);
     }
 
-    /// Proposes to enable conditional writes, which every member must support. [`Node::ring`] shows whether it happens.
-    pub fn enable_conditional_writes(&self) {
-        self.step_topology(|topology, env| topology.upgrade(env));
-    }
-
-    /// Proposes the result of [`Ring::rebalanced`] or [`Ring::with_raised_limits`], which every member must support. Does
-    /// nothing if this node's ring has changed since. [`Node::ring`] shows whether it happens.
-    pub fn propose(&self, ring: Arc<Ring>) {
-        self.step_topology(|topology, env| topology.request_ring(ring, env));
-    }
-
-    /// Proposes a join with a zone and a weight. A ring without zones ignores the zone.
-    pub fn propose_join(&self, joiner: Joiner, placement: Placement) {
-        self.step_topology(|topology, env| topology.request_join(joiner, placement, env));
-    }
-
     /// Runs one step of the topology, and sends its outputs.
-    fn step_topology(&self, run: impl FnOnce(&mut Topology, &mut StepEnv<'_, P, TopologyTag>)) {
+    pub(super) fn step_topology(
+        &self,
+        run: impl FnOnce(&mut Topology, &mut StepEnv<'_, P, TopologyTag>),
+    ) {
         let mut outbox = Outbox::default();
         let mut outputs = StepOutputs::new(&mut outbox);
         self.step(TopologyTag, self.times(), &self.topology, &mut outputs, run);

@@ -58,7 +58,10 @@ fn needs_admin(command: &CommandSpec) -> bool {
                 | Verb::Basic(RingCancel | RingEvict | RingJoin | RingLeave)
                 | Verb::Access(AccessVerb::ClientKill)
                 | Verb::Admin(
-                    AdminVerb::RingUpgrade | AdminVerb::RingRebalance | AdminVerb::RingLimits
+                    AdminVerb::RingUpgrade
+                        | AdminVerb::RingRebalance
+                        | AdminVerb::RingLimits
+                        | AdminVerb::RingLeaveZone
                 )
         )
     )

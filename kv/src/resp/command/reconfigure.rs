@@ -1,4 +1,4 @@
-//! The arguments of `RING REBALANCE` and `RING LIMITS`.
+//! The arguments of `RING REBALANCE`, `RING LIMITS` and `RING LEAVE-ZONE`.
 
 #![allow(dead_code, reason = "only the server uses it")]
 
@@ -60,6 +60,11 @@ fn assign<'a, T: FromStr<Err: Display> + PartialEq + Display>(
 /// Returns whether a word is this option, in any letter case.
 fn is(word: &[u8], option: &str) -> bool {
     word.eq_ignore_ascii_case(option.as_bytes())
+}
+
+/// Parses the argument of `RING LEAVE-ZONE`.
+pub(crate) fn parse_zone(args: Args<'_>) -> Result<Zone, String> {
+    next(&mut args.from(2))
 }
 
 impl Rebalance {

@@ -286,6 +286,15 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
     .with_complexity("O(N) where N is the number of records that move")
     .with_args(&[NODE]),
     CommandDef::new(
+        Verb::Admin(AdminVerb::RingLeaveZone),
+        "ring|leave-zone",
+        3,
+        "Decommission all members of a zone, in one change",
+    )
+    .with_flags(RING_FLAGS, ADMIN, &[])
+    .with_complexity("O(N) where N is the number of records that move")
+    .with_args(&[Argument::new("zone", "string")]),
+    CommandDef::new(
         Verb::Admin(AdminVerb::RingLimits),
         "ring|limits",
         -4,

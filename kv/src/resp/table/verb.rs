@@ -79,4 +79,5 @@ pub enum AdminVerb {
     RingUpgrade,
     RingRebalance,
     RingLimits,
+    RingLeaveZone,
 }

@@ -13,7 +13,7 @@ use crate::{
         shared::status::Condition,
         state::{
             Server,
-            slot_map::{Reach, SlotMap, id_of, masters},
+            slot_map::{Directory, Reach, SlotMap, id_of, serving},
         },
     },
 };
@@ -30,13 +30,22 @@ fn slot_map(server: &Server) -> Arc<SlotMap> {
         }
     };
     let reach = |node| if node == me { own } else { reach_of(server, node, liveness.get(&node)) };
-    let masters = masters(&ring, me, reach);
+
+    // A member's options say where it really is, even while the ring has it in an interim zone.
+    let zone_of =
+        |node| server.profile_of(node).and_then(|it| it.zone).or(ring.zone_of(node).cloned());
+    let directory = Directory {
+        serving: serving(&ring, me, reach),
+        zones: ring.states().keys().filter_map(|node| Some((node, zone_of(node)?))).collect(),
+        has_replicas: ring.has_zones() && !server.process.cluster_masters_only,
+    };
+
     let mut cached = server.slot_map.lock();
     match &*cached {
-        Some(slot_map) if slot_map.epoch == ring.epoch() && slot_map.masters == masters => {
+        Some(slot_map) if slot_map.epoch == ring.epoch() && slot_map.directory == directory => {
             slot_map.clone()
         }
-        _ => cached.insert(Arc::new(SlotMap::of(&ring, me, &server.client, masters))).clone(),
+        _ => cached.insert(Arc::new(SlotMap::of(&ring, me, &server.client, directory))).clone(),
     }
 }
 

@@ -7,14 +7,10 @@ use crate::{
         detector::Health,
         env::Failure,
         quorum::Level,
-        ring::{Change, Owners, Ring},
+        ring::Ring,
         types::{NodeId, Slot},
     },
-    server::{
-        cluster::capacity::{check_removal, down_members},
-        shared::{memory_limit::min_members, status::Condition},
-        state::Server,
-    },
+    server::{shared::status::Condition, state::Server},
 };
 
 /// The error for commands that need a node while none serves.
@@ -61,7 +57,7 @@ pub fn check(server: &Server, level: Level) -> Result<(), Unhealthy> {
     server.node.check_coordinator().map_err(Unhealthy::Rejecting)?;
     let ring = server.node.ring();
     let down = unreachable(server, &ring);
-    match down.is_empty() || ring.owner_sets().any(|owners| can_meet(level, owners, &down)) {
+    match down.is_empty() || ring.owner_sets().any(|owners| level.is_met_without(owners, &down)) {
         true => Ok(()),
         false => Err(Unhealthy::NoQuorum(level)),
     }
@@ -84,8 +80,9 @@ pub fn unavailable_slots(server: &Server) -> usize {
     let ring = server.node.ring();
     let down = unreachable(server, &ring);
     let levels = [server.settings.default_read, server.settings.default_write];
-    let fails =
-        |slot: &u16| !levels.iter().all(|level| can_meet(*level, ring.owners(Slot(*slot)), &down));
+    let fails = |slot: &u16| {
+        !levels.iter().all(|level| level.is_met_without(ring.owners(Slot(*slot)), &down))
+    };
     if down.is_empty() { 0 } else { (0..ring.size()).filter(fails).count() }
 }
 
@@ -100,42 +97,9 @@ pub(in crate::server) fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<N
     ring.members().keys().copied().filter(|peer| *peer != me && !is_reachable(peer)).collect()
 }
 
-/// Returns whether the replicas that are up satisfy a level, in both the old and the new replica set.
-fn can_meet(level: Level, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
-    let up = owners.positions(|owner| !down.contains(owner));
-    [owners.old(), owners.new_set()]
-        .iter()
-        .all(|set| set.and(up).len() >= level.count_of(set.len()))
-}
-
-/// Returns the fewest members that an automatic eviction may leave. With zones or weights that depends on which members are
-/// down: it is all of them if the others lack the memory to take over.
-fn members_needed(server: &Server) -> usize {
-    let ring = server.node.ring();
-    if !ring.has_placements() {
-        return min_members(&server.node, server.serving.max_memory());
-    }
-    let down = down_members(server);
-    let evictions = &down - &ring.members_in_outage(&down);
-    let fits = check_removal(server, &ring, evictions.into_iter().map(Change::Evict)).is_ok();
-    if fits { 0 } else { ring.members().len() }
-}
-
 /// Keeps the status that peers receive up to date.
 pub async fn monitor(server: Arc<Server>) {
-    let mut before = 0;
     loop {
-        let needed = members_needed(&server);
-        if std::mem::replace(&mut before, needed) != needed {
-            server.node.set_min_members(needed);
-            let ring = server.node.ring();
-            if needed >= ring.old_members() && ring.old_members() > ring.replication() {
-                tracing::warn!(
-                    needed,
-                    "fewer members would exceed --max-memory; automatic eviction is suspended"
-                );
-            }
-        }
         server.serving.set_condition(condition(&server));
         server.count_memory();
         server.measure_values();
@@ -154,7 +118,7 @@ mod tests {
         let met = |down: &[u32]| {
             let down = down.iter().copied().map(NodeId).collect();
             [Level::One, Level::Quorum, Level::All]
-                .map(|level| can_meet(level, ring.owners(Slot(0)), &down))
+                .map(|level| level.is_met_without(ring.owners(Slot(0)), &down))
         };
         assert_eq!(met(&[]), [true, true, true]);
         assert_eq!(met(&[2]), [true, true, false]);

@@ -118,6 +118,7 @@ fn server_section(process: &ProcessState, lines: &mut Lines) {
     lines.add("tcp_port", process.client_address.port());
     lines.add("uptime_in_seconds", uptime);
     lines.add("uptime_in_days", uptime / (24 * 60 * 60));
+    lines.add("availability_zone", process.availability_zone().as_ref().map_or("", Zone::as_str));
     lines.add(
         "health",
         process.node().map_or(Condition::Loading, |server| health::condition(&server)),

@@ -1,6 +1,7 @@
 //! Introspection commands: COMMAND, CONFIG GET, HELLO and HELP.
 
 use crate::{
+    core::ring::Zone,
     resp::{
         codec::reply::{self, Dialect},
         command::CommandQuery,
@@ -43,16 +44,17 @@ pub fn help(out: &mut Vec<u8>, entry: &CommandSpec) {
 /// Encodes the reply to `CONFIG GET`. It covers the Redis parameters that clients and benchmarks request, with the
 /// values that describe this node.
 pub fn config(out: &mut Vec<u8>, dialect: Dialect, patterns: &[&[u8]], settings: &Settings) {
-    config_with(out, dialect, patterns, settings, 0);
+    config_with(out, dialect, patterns, settings, 0, None);
 }
 
-/// Like [`config`], for a node with a memory limit.
+/// Like [`config`], for a node with a memory limit and a zone.
 pub(crate) fn config_with(
     out: &mut Vec<u8>,
     dialect: Dialect,
     patterns: &[&[u8]],
     settings: &Settings,
     max_memory: u64,
+    zone: Option<&Zone>,
 ) {
     let appendonly = if settings.data.is_some() { "yes" } else { "no" };
     let sync = match settings.durability {
@@ -71,6 +73,7 @@ pub(crate) fn config_with(
         ("maxmemory-policy", "noeviction"),
         ("timeout", "0"),
         ("cluster-require-full-coverage", "no"),
+        ("availability-zone", zone.map_or("", Zone::as_str)),
         ("slowlog-log-slower-than", &SLOW_THRESHOLD.as_micros().to_string()),
         ("slowlog-max-len", &SLOWLOG_MAX_LEN.to_string()),
     ];
@@ -89,11 +92,22 @@ pub(crate) fn config_with(
 /// Encodes the reply to `HELLO`. It reports Redis and [`REDIS_VERSION`], because clients infer the available features
 /// from them. INFO reports Orrery's own version.
 pub fn hello(out: &mut Vec<u8>, dialect: Dialect, connection: u64, mode: &str) {
+    hello_with(out, dialect, connection, mode, None);
+}
+
+/// Like [`hello`], for a node that may have a zone. As in Valkey, the field is omitted without one.
+pub(crate) fn hello_with(
+    out: &mut Vec<u8>,
+    dialect: Dialect,
+    connection: u64,
+    mode: &str,
+    zone: Option<&Zone>,
+) {
     let text = |out: &mut Vec<u8>, name: &str, value: &str| {
         reply::bulk(out, name.as_bytes());
         reply::bulk(out, value.as_bytes());
     };
-    reply::map(out, 7, dialect);
+    reply::map(out, 7 + usize::from(zone.is_some()), dialect);
     text(out, "server", "redis");
     text(out, "version", REDIS_VERSION);
     reply::bulk(out, b"proto");
@@ -104,6 +118,9 @@ pub fn hello(out: &mut Vec<u8>, dialect: Dialect, connection: u64, mode: &str) {
     text(out, "role", "master");
     reply::bulk(out, b"modules");
     reply::array(out, 0);
+    if let Some(zone) = zone {
+        text(out, "availability_zone", zone.as_str());
+    }
 }
 
 #[cfg(test)]

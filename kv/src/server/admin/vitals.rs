@@ -1,17 +1,25 @@
 //! Vitals: the load and lag of this node, which it reports to its peers.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use super::readiness;
 use crate::server::{
+    cluster::capacity::own_report,
     shared::{
-        memory_limit::{dataset_bytes, largest_record},
+        memory_limit::{bytes_without_hints, largest_record},
         status::Vitals,
     },
     state::Server,
 };
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between checks for news that cannot wait for the next refresh.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The dataset is such news once it has changed by this fraction of its limit.
+const DATASET_RESOLUTION: u64 = 64;
 
 /// Measures this node's vitals.
 pub fn measure(server: &Server) -> Vitals {
@@ -23,7 +31,7 @@ pub fn measure(server: &Server) -> Vitals {
         epoch,
         commands_per_second: server.process.rate.per_second(),
         records: node.counts().0 as u64,
-        dataset_bytes: dataset_bytes(node),
+        dataset_bytes: bytes_without_hints(node),
         max_memory: server.process.max_memory,
         records_behind: lag.records_behind,
         peers_to_compare: lag.peers_to_compare.len() as u64,
@@ -41,6 +49,19 @@ pub async fn publish(server: Arc<Server>) {
         server.vitals.send_if_modified(|last| std::mem::replace(last, vitals) != vitals);
         // The check remembers that the node has caught up, which must not depend on when a probe arrives.
         let _ = readiness::check(&server.process);
-        tokio::time::sleep(REFRESH_INTERVAL).await;
+
+        let published = Instant::now();
+        tokio::time::sleep(POLL_INTERVAL).await;
+        while published.elapsed() < REFRESH_INTERVAL && !is_outdated(&server, &vitals) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
+}
+
+/// Returns whether peers that apply the capacity rule to these vitals would be misled.
+fn is_outdated(server: &Server, published: &Vitals) -> bool {
+    let now = own_report(server);
+    let has_grown = now.bytes.abs_diff(published.dataset_bytes) > now.limit / DATASET_RESOLUTION;
+    let has_dropped_slots = published.slots_to_hand_over > 0 && now.slots_to_hand_over == 0;
+    now.epoch.0 != published.epoch || has_dropped_slots || now.limit > 0 && has_grown
 }

@@ -1,114 +1,173 @@
-//! Capacity: estimates of the memory that members need for a ring change, from the data that they hold now.
+//! The server's side of [the capacity rule](crate::core::ring::capacity): it collects the members' reports, and explains why
+//! a change does not fit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use tracing::warn;
 
 use crate::{
     core::{
         detector::Health,
-        ring::{Change, Ring},
+        ring::{
+            Change, MemberState, Ring,
+            capacity::{Forecast, MAX_FILL_PERCENT, MemoryReport, MemoryUse, Overflow},
+        },
         types::NodeId,
     },
-    server::{shared::memory_limit::dataset_bytes, state::Server},
+    server::{shared::memory_limit::bytes_without_hints, state::Server},
 };
 
-/// The size of the data, and the members' memory limits.
-pub struct Capacity {
-    bytes_per_slot: f64,
-    /// The `--max-memory` of each connected member that has one.
-    pub limits: BTreeMap<NodeId, u64>,
-}
-
-/// A member that a change would take above its limit.
-#[derive(Debug, thiserror::Error)]
-#[error("{member} would hold about {:.2} MiB, but its --max-memory is {:.2} MiB", mebibytes(*.bytes), mebibytes(*.limit))]
-pub struct Overflow {
-    pub member: String,
-    pub bytes: u64,
-    pub limit: u64,
-}
-
-fn mebibytes(bytes: u64) -> f64 {
-    bytes as f64 / f64::from(1 << 20)
-}
-
-/// Returns the number of slots of which each member is an old or a new replica.
-pub fn slots_per_member(ring: &Ring) -> BTreeMap<NodeId, usize> {
-    let mut counts = BTreeMap::from_iter(ring.states().keys().map(|id| (id, 0)));
-    for (owners, slots) in ring.set_sizes() {
-        owners.all().iter().for_each(|id| *counts.entry(*id).or_default() += slots);
-    }
-    counts
-}
-
-impl Capacity {
-    pub fn measure(server: &Server, ring: &Ring) -> Self {
-        let (me, slots) = (server.node.id(), slots_per_member(ring));
-        let own = (dataset_bytes(&server.node), slots.get(&me).copied().unwrap_or(0));
-        let (mut total, mut limits) = (own, BTreeMap::from([(me, server.process.max_memory)]));
-        for (id, vitals) in slots.keys().filter_map(|id| Some((id, server.links.vitals(*id)?))) {
-            total = (total.0 + vitals.dataset_bytes, total.1 + slots[id]);
-            limits.insert(*id, vitals.max_memory);
-        }
-        limits.retain(|_, limit| *limit > 0);
-        let density = |(bytes, slots): (u64, usize)| bytes as f64 / slots.max(1) as f64;
-        // The peers' reports are up to a second old.
-        Self { bytes_per_slot: density(own).max(density(total)), limits }
-    }
-
-    /// Estimates the size of this many slots.
-    pub fn bytes(&self, slots: usize) -> u64 {
-        (self.bytes_per_slot * slots as f64) as u64
-    }
-
-    /// Checks that the members that gain slots in a joint ring can hold them, together with those that they have yet to drop.
-    ///
-    /// # Errors
-    ///
-    /// The first member that cannot.
-    pub fn check(&self, joint: &Ring) -> Result<(), Overflow> {
-        let gainers = BTreeSet::from_iter(
-            joint
-                .owner_sets()
-                .flat_map(|owners| owners.members(owners.new_set().without(owners.old()))),
-        );
-        for (id, slots) in slots_per_member(joint) {
-            let bytes = self.bytes(slots);
-            if let Some(&limit) =
-                self.limits.get(&id).filter(|it| gainers.contains(&id) && bytes > **it)
-            {
-                return Err(Overflow { member: id.to_string(), bytes, limit });
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Checks that the other members can take over from those that `changes` remove. It passes a ring without zones and weights,
-/// whose members all grow alike, and one that is joint already.
-///
-/// # Errors
-///
-/// The first member that cannot.
-pub fn check_removal(
-    server: &Server,
-    ring: &Ring,
-    changes: impl IntoIterator<Item = Change>,
-) -> Result<(), Overflow> {
-    let changes = BTreeSet::from_iter(changes);
-    if !ring.has_placements() || ring.is_joint() || changes.is_empty() {
-        return Ok(());
-    }
-    let Some(joint) = ring.after(&changes, false) else { return Ok(()) };
-    let capacity = Capacity::measure(server, ring);
-    capacity.check(&joint)?;
-    // The change would wait for members that are down, and so end by evicting them too.
-    let (reporters, down) = (joint.reporters(), down_members(server));
-    let blocking = reporters.intersection(&down).map(|id| Change::Evict(*id));
-    joint.after(&blocking.collect(), false).map_or(Ok(()), |joint| capacity.check(&joint))
-}
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const KIB: u64 = 1 << 10;
+const MIB: u64 = 1 << 20;
 
 /// Returns the members that the failure detector reports as down.
 pub fn down_members(server: &Server) -> BTreeSet<NodeId> {
     let health = server.node.health().into_iter();
     health.filter(|(_, health)| *health == Health::Down).map(|(id, _)| id).collect()
+}
+
+/// Measures this node's memory.
+pub fn own_report(server: &Server) -> MemoryReport {
+    // First, so that the slot counts are of this ring or a later one.
+    let epoch = server.node.oldest_epoch();
+    let (slots_to_pull, slots_to_hand_over) = server.node.moving();
+    MemoryReport {
+        bytes: bytes_without_hints(&server.node),
+        limit: server.process.max_memory,
+        epoch,
+        slots_to_pull,
+        slots_to_hand_over,
+    }
+}
+
+/// Passes the latest reports to the topology.
+fn refresh(server: &Server) {
+    let mut reports = BTreeMap::from([(server.node.id(), own_report(server))]);
+    for peer in server.links.connected_peers() {
+        reports.extend(server.links.vitals(peer).and_then(|it| it.memory()).map(|it| (peer, it)));
+    }
+
+    for (change, overflow) in server.node.report_memory(reports, down_members(server)) {
+        warn!(?change, reason = explain(&overflow), "dropped a requested change that does not fit");
+    }
+}
+
+/// Returns what this node knows of the members' memory now.
+pub fn measure(server: &Server) -> MemoryUse {
+    refresh(server);
+    server.node.memory_use()
+}
+
+/// Keeps the topology's reports up to date, and logs when they hold back an eviction. Never returns.
+pub async fn monitor(server: Arc<Server>) {
+    let mut was_held_back = false;
+    loop {
+        refresh(&server);
+        let held_back = held_back_eviction(&server);
+        if let Some(reason) = held_back.as_ref().filter(|_| !was_held_back) {
+            warn!(
+                reason,
+                "fewer members would exceed --max-memory; automatic eviction is suspended"
+            );
+        }
+        was_held_back = held_back.is_some();
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Explains why a member that is permanently down is not evicted, if memory is the reason.
+pub fn held_back_eviction(server: &Server) -> Option<String> {
+    server.node.held_back_changes().into_iter().find_map(|(change, overflow)| {
+        let Change::Evict(dead) = change else { return None };
+        let advice = eviction_advice(&server.node.ring(), &[dead].into(), &overflow);
+        Some(format!(
+            "{dead} is not evicted, because {}; restart it, or {advice}",
+            explain(&overflow)
+        ))
+    })
+}
+
+/// Checks leaves or evictions as the topology will when they start. They pass if they must first wait for another change,
+/// or for the members to drop the slots of the last one.
+///
+/// # Errors
+///
+/// They do not fit.
+pub fn check_removals(
+    server: &Server,
+    ring: &Ring,
+    changes: &BTreeSet<Change>,
+) -> Result<(), Overflow> {
+    // A joiner can always be dropped.
+    let is_joiner = |node: &NodeId| ring.states().get(*node) == Some(MemberState::Joining);
+    let mut changes = changes.clone();
+    changes.retain(|change| !matches!(change, Change::Evict(node) if is_joiner(node)));
+
+    let Some(next) = ring.after(&changes, false) else { return Ok(()) };
+    match Forecast::new(ring, &measure(server)).check(&next) {
+        Err(overflow) if !overflow.is_provisional => Err(overflow),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Names the member, its peak and its limit.
+pub fn explain(overflow: &Overflow) -> String {
+    explain_as(&overflow.member.to_string(), overflow)
+}
+
+/// Like [`explain`], with another name for the member.
+pub fn explain_as(member: &str, overflow: &Overflow) -> String {
+    let mebibytes = |bytes: u64| bytes as f64 / MIB as f64;
+    let mut text = format!(
+        "{member} would hold about {:.2} MiB, but its --max-memory is {:.2} MiB, of which a ring change may fill {MAX_FILL_PERCENT}%",
+        mebibytes(overflow.peak),
+        mebibytes(overflow.limit)
+    );
+    if !overflow.also_evicted.is_empty() {
+        text += &format!(
+            " (the change could only end by also evicting {})",
+            names(&overflow.also_evicted)
+        );
+    }
+    text
+}
+
+/// Formats the `--max-memory` with which a change fits.
+pub fn sufficient_limit(overflow: &Overflow) -> String {
+    match overflow.sufficient_limit {
+        bytes if bytes >= 16 * MIB => format!("--max-memory {}MiB", bytes.div_ceil(MIB)),
+        bytes => format!("--max-memory {}KiB", bytes.div_ceil(KIB)),
+    }
+}
+
+/// Says how to make room for a change.
+pub fn advice(ring: &Ring, overflow: &Overflow) -> String {
+    let restart =
+        format!("restart {} with {}", names(&overflow.members), sufficient_limit(overflow));
+    if ring.is_joint() {
+        // No member can join before the change in progress has ended.
+        return format!("{restart}, or run `orrery cancel`");
+    }
+
+    let zones = BTreeSet::from_iter(overflow.members.iter().filter_map(|id| ring.zone_of(*id)));
+    let places = Vec::from_iter(zones.iter().map(|zone| format!(" to zone {zone}")));
+    format!("add members{}, or {restart}", places.join(" and"))
+}
+
+/// Says what to do about dead members whose eviction does not fit.
+pub fn eviction_advice(ring: &Ring, dead: &BTreeSet<NodeId>, overflow: &Overflow) -> String {
+    let replace = match dead.len() {
+        1 => "start a replacement at the address of",
+        _ => "start replacements at the addresses of",
+    };
+    format!("{replace} {}, or {}", names(dead), advice(ring, overflow))
+}
+
+fn names(members: &BTreeSet<NodeId>) -> String {
+    Vec::from_iter(members.iter().map(NodeId::to_string)).join(" ")
 }

@@ -56,8 +56,12 @@ impl Candidate {
     pub fn new(process: &ProcessState, cluster: Option<ClusterId>, last: &Placement) -> Self {
         let (settings, mut profile) = (&process.settings, process.profile.clone());
         if *last != Placement::default() {
-            profile.zone = last.zone.clone().or(profile.zone);
-            (profile.interim_zone, profile.weight) = (None, Some(last.weight));
+            profile.weight = Some(last.weight);
+        }
+        // A member of its interim zone keeps its options, because its own zone may have started since.
+        if last.zone.is_some() && last.zone != profile.interim_zone {
+            profile.zone.clone_from(&last.zone);
+            profile.interim_zone = None;
         }
         let client = settings.advertised_client_address(process.client_address);
         Self { join: settings.join_request(client, cluster), profile }
@@ -159,7 +163,9 @@ async fn await_decision(server: &Server, request: &JoinRequest<'_>) -> Welcome {
                 Ok(placement) => placement,
                 Err(refusal) => return Welcome::Refused(refusal),
             };
-            let propose = || server.node.propose_join(request.joiner.clone(), placement);
+            let limit = request.profile.max_memory;
+            let propose =
+                || server.node.propose_limited_join(request.joiner.clone(), placement, limit);
             if server.events.unless_moving(propose).is_none() {
                 return Welcome::Wait;
             }

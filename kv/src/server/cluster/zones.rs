@@ -1,18 +1,25 @@
 //! How the zone and weight in a process's options reach the ring: when it forms a cluster, and when it joins one. A restart
 //! never changes them, because that would move data.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Result, bail};
 use tracing::warn;
 
-use super::capacity::{Capacity, Overflow, check_removal};
+use super::capacity;
 use crate::{
     core::{
-        ring::{Change, Joiner, Placement, ReconfigurationError, Ring, Zone},
+        ring::{
+            Change, Joiner, JoinerPlacements, Placement, ReconfigurationError, Ring, Zone,
+            capacity::{Forecast, MemoryUse, Overflow},
+        },
         types::NodeId,
     },
-    node::sync::atomic::Ordering::{Acquire, Release},
+    node::sync::atomic::Ordering::Acquire,
     server::{config::ring_settings::min_client_memory, shared::status::Profile, state::Server},
     wire::Refusal,
 };
@@ -66,6 +73,9 @@ pub async fn assign_initial(server: Arc<Server>) {
     while server.awaits_placement.load(Acquire) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let ring = server.node.ring();
+        if ring.is_rebalancing() {
+            continue;
+        }
         if ring.is_extended() {
             break;
         }
@@ -77,7 +87,22 @@ pub async fn assign_initial(server: Arc<Server>) {
         }
         match ring.rebalanced(&placements) {
             Ok(Some(next)) => {
-                _ = server.events.unless_moving(|| server.node.propose(Arc::new(next)))
+                match Forecast::new(&ring, &capacity::measure(&server)).check(&next) {
+                    Ok(()) => {
+                        _ = server.events.unless_moving(|| server.node.propose(Arc::new(next)))
+                    }
+                    Err(overflow) if overflow.is_provisional => {}
+                    Err(overflow) => {
+                        let error = capacity::explain(&overflow);
+                        let advice = capacity::advice(&ring, &overflow);
+                        warn!(
+                            error,
+                            advice,
+                            "zones and weights are not in effect; make room, and run `orrery rebalance --configured`"
+                        );
+                        break;
+                    }
+                }
             }
             Err(ReconfigurationError::Changing) => {}
             Ok(None) => break,
@@ -87,7 +112,7 @@ pub async fn assign_initial(server: Arc<Server>) {
             }
         }
     }
-    server.awaits_placement.store(false, Release);
+    server.end_initial_placement().await;
 }
 
 /// Returns the placement with which a process joins. What its options leave open, it inherits from the member that it replaces.
@@ -101,10 +126,7 @@ pub fn admit(
     joiner: &Joiner,
     profile: &Profile,
 ) -> Result<Placement, Refusal> {
-    let replaced = joiner.replaces.iter().find(|id| ring.has(**id));
-    let mut placement = profile
-        .placement_or(&replaced.map(|id| ring.placement_of(*id).clone()).unwrap_or_default());
-    placement.zone = profile.interim_zone.clone().or(placement.zone);
+    let placement = ring.placement_from(joiner, &profile.placement_options());
     let needed = min_client_memory(ring.limits());
     if ring.is_extended() && profile.max_client_memory < needed {
         return Err(Refusal::Full(format!(
@@ -114,64 +136,95 @@ pub fn admit(
         )));
     }
     if ring.has_zones() {
-        check_zone(server, ring, &placement, profile).map_err(Refusal::Full)?;
-        if let Some(&id) = replaced {
-            check_replacement(server, ring, id, &placement).map_err(Refusal::Full)?;
-        }
+        check_zone(ring, &placement, profile).map_err(Refusal::Full)?;
     } else if !ring.is_extended() && placement.weight != Default::default() {
         // A member may only be reconnecting, so the joiner retries.
         profiles(server, ring)
             .map_err(|error| Refusal::Unreachable(format!("cannot apply --weight: {error}")))?;
     }
+    check_memory(server, ring, joiner, &placement, profile).map_err(Refusal::Full)?;
     Ok(placement)
 }
 
-/// Checks that a joiner has a zone, and that it has the memory to be that zone's first member if it would be.
-fn check_zone(
-    server: &Server,
-    ring: &Ring,
-    placement: &Placement,
-    profile: &Profile,
-) -> Result<(), String> {
-    let zones = Vec::from_iter(ring.zone_losses().into_iter().map(|loss| loss.zone));
-    let names = Vec::from_iter(zones.iter().map(Zone::as_str)).join(", ");
+fn zones_of(ring: &Ring) -> BTreeSet<&Zone> {
+    ring.states().keys().filter_map(|id| ring.zone_of(id)).collect()
+}
+
+/// Checks that a joiner has a zone, and that its interim zone exists if it needs that.
+fn check_zone(ring: &Ring, placement: &Placement, profile: &Profile) -> Result<(), String> {
+    let zones = zones_of(ring);
+    let names = Vec::from_iter(zones.iter().map(|zone| zone.as_str())).join(", ");
     let Some(zone) = &placement.zone else {
         return Err(format!("the cluster has zones ({names}), so this node needs --zone"));
     };
-    if zones.contains(zone) {
-        return Ok(());
-    }
-    if profile.interim_zone.is_some() {
+    if profile.interim_zone == placement.zone && !zones.contains(zone) {
         return Err(format!("--interim-zone {zone} is not one of the cluster's zones ({names})"));
     }
-    let (bytes, limit) = (
-        Capacity::measure(server, ring).bytes(ring.share_of_joiner(placement)),
-        profile.max_memory,
-    );
-    if limit == 0 || bytes <= limit {
-        return Ok(());
-    }
-    let overflow = Overflow { member: format!("the first member of zone {zone}"), bytes, limit };
-    Err(format!(
-        "{overflow}; start the new zone's members with --interim-zone {}, and then run `orrery rebalance --configured`",
-        zones[0]
-    ))
+    Ok(())
 }
 
-/// Checks that the zone of a replaced member can do without it, if the joiner goes to another one.
-fn check_replacement(
+/// Applies the capacity rule to a join. Returns `None` if the join fits, or must wait in any case.
+fn overflow_of(
+    ring: &Ring,
+    joiner: &Joiner,
+    placement: &Placement,
+    memory: &MemoryUse,
+) -> Option<Overflow> {
+    let forecast = Forecast::new(ring, memory);
+    if forecast.fits_any_change() {
+        return None;
+    }
+
+    let change = Change::Join(joiner.clone());
+    let placements = JoinerPlacements::from([(joiner.instance, placement.clone())]);
+    let next = ring.proposal(&[change.clone()].into(), &placements, false)?;
+    let overflow = forecast.check(&next).err()?;
+    (next.reflects(&change) && !overflow.is_provisional).then_some(overflow)
+}
+
+/// Checks that a joiner has the memory for its slots, and the members for those of a predecessor whose place it does not take.
+fn check_memory(
     server: &Server,
     ring: &Ring,
-    replaced: NodeId,
+    joiner: &Joiner,
     placement: &Placement,
+    profile: &Profile,
 ) -> Result<(), String> {
-    let Some(zone) = ring.zone_of(replaced).filter(|zone| placement.zone.as_ref() != Some(zone))
-    else {
-        return Ok(());
+    let mut memory = capacity::measure(server);
+    memory.joiner_limits.insert(joiner.instance, profile.max_memory);
+    let Some(overflow) = overflow_of(ring, joiner, placement, &memory) else { return Ok(()) };
+
+    if let Some(predecessor) = ring.predecessor_of(joiner).filter(|_| ring.has(overflow.member)) {
+        let Placement { zone, weight } = ring.new_placement_of(predecessor);
+        let difference =
+            if *zone == placement.zone { "with another weight" } else { "in another zone" };
+        let zone = zone.as_ref().map(|zone| format!("--zone {zone} ")).unwrap_or_default();
+        return Err(format!(
+            "this node would replace {predecessor} {difference}, so {}; start it with {zone}--weight {weight}, or at another address",
+            capacity::explain(&overflow)
+        ));
+    }
+
+    let zones = zones_of(ring);
+    let new_zone = placement.zone.as_ref().filter(|zone| ring.has_zones() && !zones.contains(zone));
+    let subject =
+        new_zone.map_or("this node".into(), |zone| format!("the first member of zone {zone}"));
+    let mut error = format!(
+        "{}; start it with {}",
+        capacity::explain_as(&subject, &overflow),
+        capacity::sufficient_limit(&overflow)
+    );
+
+    let has_room = |zone: &&Zone| {
+        let interim = Placement::new(Some(Zone::clone(zone)), placement.weight);
+        overflow_of(ring, joiner, &interim, &memory).is_none()
     };
-    check_removal(server, ring, [Change::Evict(replaced)]).map_err(|overflow| {
-        format!("this node would replace {replaced} in another zone, so {overflow}; start it with --zone {zone}, or at another address")
-    })
+    if let Some(interim) = new_zone.and_then(|_| zones.into_iter().find(has_room)) {
+        error += &format!(
+            ", or start the new zone's members with --interim-zone {interim}, and then run `orrery rebalance --configured`"
+        );
+    }
+    Err(error)
 }
 
 /// Checks a restarting member's options against its ring.

@@ -35,12 +35,16 @@ pub struct Options {
     pub http: Option<String>,
     /// Let a MULTI block without WATCH name several keys, and run it as one transaction for each. The default is false.
     pub non_atomic_multi: bool,
+    /// List every member as a master for cluster clients. The default is false: in a cluster with zones, the members of one zone
+    /// are masters and the others their replicas, from which zone-aware clients read.
+    pub cluster_masters_only: bool,
     /// The failure domain of this process. Replicas spread over zones. The default is none.
     ///
     /// It takes effect when the process forms a cluster in which every member has a zone, or joins one with zones. A member
     /// whose ring has it in another zone fails at startup.
     pub zone: Option<Zone>,
-    /// An existing zone to join, until a rebalance moves this member to [`Options::zone`]. The default is none.
+    /// An existing zone to join while [`Options::zone`] has no members, until a rebalance moves this member there. The default
+    /// is none.
     pub interim_zone: Option<Zone>,
     /// The capacity of this process, relative to the other members of its zone. It takes effect when the process forms or
     /// joins a cluster. The default, `None`, is 1, or the weight of the member that the process replaces.

@@ -13,6 +13,9 @@ use crate::{
 /// The error text of `RING` commands while the process is not in a ring. Released programs match it.
 pub const NOT_A_MEMBER_YET: &str =
     "this process is not a member of a ring yet; ask a member, or retry";
+/// The reason that a rebalance does not fit yet. The command line waits for it to pass.
+pub(crate) const STILL_DROPPING_SLOTS: &str =
+    "members are still dropping the slots of the last change";
 
 /// The settings of a server.
 ///

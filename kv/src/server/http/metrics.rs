@@ -15,7 +15,7 @@ use crate::{
     server::{
         admin::{health, info::snake_case, readiness, ring::blocker, vitals},
         cluster::clock_skew,
-        shared::status::Condition,
+        shared::{memory_limit::dataset_bytes, status::Condition},
         state::{ProcessState, Server, security::denial_log::Reason},
         stats::{
             histogram::{BOUNDS_US, Histogram},
@@ -195,7 +195,11 @@ fn data_metrics(server: &Server, metrics: &mut Metrics) {
     for (name, help, value) in [
         ("orrery_keys", "Records with a value on this node.", keys as u64),
         ("orrery_tombstones", "Tombstones on this node.", records.saturating_sub(keys) as u64),
-        ("orrery_memory_dataset_bytes", "Memory of records and hints.", vitals.dataset_bytes),
+        (
+            "orrery_memory_dataset_bytes",
+            "Memory of records and hints.",
+            dataset_bytes(&server.node),
+        ),
         ("orrery_hints_pending", "Hints stored for other replicas.", vitals.hints),
         (
             "orrery_anti_entropy_records_behind",
@@ -305,7 +309,7 @@ fn zone_metrics(server: &Server, metrics: &mut Metrics) {
         metrics
             .gauge(
                 "orrery_survives_zone_loss",
-                "1 if every slot keeps its quorum, whichever zone is lost.",
+                "1 if every slot keeps its quorum and a majority of the members remains, whichever zone is lost.",
             )
             .set(ring.survives_zone_loss());
     }

@@ -22,7 +22,7 @@ use crate::{
             args::Args,
             reply::{self, Dialect},
         },
-        command::reconfigure::{RaiseLimits, Rebalance},
+        command::reconfigure::{RaiseLimits, Rebalance, parse_zone},
         command::{
             Command, RingCommand,
             client::{ClientCommand, ReplyMode},
@@ -255,6 +255,7 @@ impl Session {
                 patterns,
                 &process.settings,
                 process.max_memory,
+                process.availability_zone().as_ref(),
             );
         });
     }
@@ -267,6 +268,8 @@ impl Session {
             AdminVerb::RingUpgrade => ring::upgrade(&server).map(|()| None).map_err(text),
             AdminVerb::RingRebalance => Rebalance::parse(args)
                 .and_then(|request| ring::rebalance(&server, &request).map(Some).map_err(text)),
+            AdminVerb::RingLeaveZone => parse_zone(args)
+                .and_then(|zone| ring::leave_zone(&server, zone).map(|()| None).map_err(text)),
             AdminVerb::RingLimits => RaiseLimits::parse(args).and_then(|request| {
                 ring::raise_limits(&server, request).map(|()| None).map_err(text)
             }),
@@ -339,7 +342,10 @@ impl Session {
         self.dialect = dialect;
         self.connection.with_info(|info| info.dialect = dialect);
         let (number, mode) = (self.connection.id, self.process.settings.mode());
-        self.reply_with(|out, dialect| introspection::hello(out, dialect, number, mode));
+        let zone = self.process.availability_zone();
+        self.reply_with(|out, dialect| {
+            introspection::hello_with(out, dialect, number, mode, zone.as_ref())
+        });
     }
 
     fn consistency(&mut self, read: Option<Level>, write: Option<Level>) {

@@ -195,10 +195,35 @@ impl Session {
         server.largest_value.observe(largest);
         let timeout = server.settings.node.request_timeout.duration() * THROTTLE_TIMEOUTS;
         let timeout = self.pipeline.deadline.map_or(timeout, |deadline| deadline.min(timeout));
-        let share = bytes.min(write_budget_bytes() / 2) as u32;
-        let permission = self.throttle.request(&server.write_budget, share, timeout);
+        let share = bytes.min(write_budget_bytes() / 2);
+        // While the budget is almost unused, it does not matter who holds it.
+        let is_contended =
+            server.write_budget.available_permits() < share + write_budget_bytes() / 8 * 7;
+        let (budget, share) = if is_contended && self.lacks_replicas(server, spec, args) {
+            (&server.stalled_write_budget, share.min(write_budget_bytes() / 4))
+        } else {
+            (&server.write_budget, share)
+        };
+        let permission = self.throttle.request(budget, share as u32, timeout);
         self.counters.busy += u64::from(permission == Permission::TimedOut);
         permission
+    }
+
+    /// Returns whether a command writes a key that has too few responsive replicas for the connection's level.
+    fn lacks_replicas(&self, server: &Server, spec: &CommandDef, args: Args<'_>) -> bool {
+        let limits = server.node.limits();
+        let lacks = |key: &[u8]| {
+            Key::new(key, &limits).is_ok_and(|key| {
+                !server.node.inspect_key(&key, |shard| shard.can_meet(&key, self.write_level))
+            })
+        };
+
+        match (&self.multi, spec.verb, spec.keys) {
+            (Some(multi), ..) => multi.keys().any(|key| lacks(key.as_bytes())),
+            (None, Verb::Script(_), _) => args.from(3).next().is_some_and(lacks),
+            (None, _, Some(keys)) => keys.indices(args.len()).any(|index| lacks(args.get(index))),
+            (None, _, None) => false,
+        }
     }
 
     /// Returns the bytes of large values that a command writes, and the size of its largest argument. A conditional write

@@ -51,6 +51,11 @@ pub fn dataset_bytes(node: &Node<impl Ports>) -> u64 {
     total(node, |shard| stored_bytes(shard) + shard.hint_bytes())
 }
 
+/// Like [`dataset_bytes`], but without the hints, which give way to records.
+pub(crate) fn bytes_without_hints(node: &Node<impl Ports>) -> u64 {
+    total(node, stored_bytes)
+}
+
 /// Returns an upper bound on the size of one of a node's records, in bytes.
 #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
 pub(crate) fn largest_record(node: &Node<impl Ports>) -> usize {
@@ -64,19 +69,8 @@ pub fn reclaim_and_count(node: &Node<impl Ports>, max: u64) -> u64 {
         return used;
     }
     node.reclaim_memory(|| dataset_bytes(node).saturating_sub(max) as usize);
-    dataset_bytes(node)
-}
-
-/// Estimates the fewest members that can hold the records, if all have the limit `max` and as many records as this node. It
-/// adds a tenth, because slots are not spread evenly. Returns 0 if one full set of replicas suffices.
-#[allow(dead_code, reason = "only the server calls it, and loom builds none")]
-pub(crate) fn min_members(node: &Node<impl Ports>, max: u64) -> usize {
-    if max == 0 {
-        return 0;
-    }
-    let (used, ring) = (total(node, stored_bytes), node.ring());
-    let count = ((used + used / 10) * ring.old_members() as u64).div_ceil(max) as usize;
-    if count > ring.replication() { count } else { 0 }
+    // Hints that have arrived meanwhile go at the next count. They must not make the node reject a write.
+    dataset_bytes(node).min(bytes_without_hints(node).max(max))
 }
 
 /// A limit, and the input that may arrive before the dataset has to be counted again.

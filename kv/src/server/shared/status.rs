@@ -4,7 +4,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::ring::{Placement, Weight, Zone};
+use crate::core::{
+    ring::{Placement, Weight, Zone, capacity::MemoryReport, replacement::PlacementOptions},
+    types::Epoch,
+};
 
 /// A node's own view of whether it can serve. Advice only: safety never depends on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +28,7 @@ pub struct Vitals {
     pub epoch: u64,
     pub commands_per_second: u64,
     pub records: u64,
+    /// The size of the dataset without hints, which give way to records.
     pub dataset_bytes: u64,
     pub max_memory: u64,
     pub records_behind: u64,
@@ -35,6 +39,20 @@ pub struct Vitals {
     /// An upper bound on the size of one record, in bytes. Protocol 21 sends it separately, and earlier ones not at all.
     #[serde(skip)]
     pub largest_record: Option<usize>,
+}
+
+impl Vitals {
+    /// Returns the figures that the capacity rule needs, unless the node has not measured any yet.
+    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
+    pub(crate) fn memory(&self) -> Option<MemoryReport> {
+        (self.epoch > 0).then_some(MemoryReport {
+            bytes: self.dataset_bytes,
+            limit: self.max_memory,
+            epoch: Epoch(self.epoch),
+            slots_to_pull: self.slots_to_pull as usize,
+            slots_to_hand_over: self.slots_to_hand_over as usize,
+        })
+    }
 }
 
 /// The options of a process on which ring decisions depend. Part of peer protocol 21.
@@ -49,6 +67,15 @@ pub struct Profile {
 }
 
 impl Profile {
+    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
+    pub(crate) fn placement_options(&self) -> PlacementOptions {
+        PlacementOptions {
+            zone: self.zone.clone(),
+            interim_zone: self.interim_zone.clone(),
+            weight: self.weight,
+        }
+    }
+
     /// Returns the configured placement, with `current` for the options that are not set.
     #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn placement_or(&self, current: &Placement) -> Placement {

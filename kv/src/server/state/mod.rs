@@ -1,6 +1,7 @@
 //! Shared server state: [`ProcessState`] lives as long as the process, and [`Server`] for one membership.
 
 mod largest_value;
+mod placement;
 pub(super) mod scripts;
 pub(super) mod security;
 pub(super) mod slot_map;
@@ -92,6 +93,8 @@ pub struct ProcessState {
     pub profile: Profile,
     /// Whether a MULTI block may name several keys.
     pub non_atomic_multi: bool,
+    /// Whether the slot map lists every member as a master, even with zones.
+    pub cluster_masters_only: bool,
     /// Commands per second.
     pub rate: Rate,
     /// The memory budget of the client connections.
@@ -153,6 +156,7 @@ impl ProcessState {
             fsyncs: Arc::default(),
             expected: options.expected,
             non_atomic_multi: options.non_atomic_multi,
+            cluster_masters_only: options.cluster_masters_only,
             rate: Rate::default(),
             started,
             started_at: wall_clock(),
@@ -241,6 +245,8 @@ pub struct Server {
     pub(super) largest_value: LargestValue,
     /// One permit for each byte of [`write_budget_bytes`].
     pub(super) write_budget: Arc<Semaphore>,
+    /// A quarter of that, for the writes that lack the replicas for their level. They hold their share until they time out.
+    pub(super) stalled_write_budget: Arc<Semaphore>,
     /// Weak, so that a task that outlives this server does not keep the directory locked.
     directory: Weak<DirLock>,
     /// The load and lag that peers receive.
@@ -293,9 +299,8 @@ impl Server {
             None => (Recovered::default(), None),
         };
         let recovered = recovered.with_nonce(random());
-        let is_placed =
-            process.profile.placement_or(ring.placement_of(me)) == *ring.placement_of(me);
-        let awaits_placement = AtomicBool::new(ring.epoch() == FIRST_RING && !is_placed);
+        let awaits_placement =
+            placement::begin_initial_placement(&process.profile, &ring, me, member_dir.as_deref());
         let node = Arc::new(Node::start(me, &settings.node, ring, recovered, ports));
         let writer = commit.zip(writer_parts).map(|(commit, (log, pending, lock))| {
             let fsyncs = process.fsyncs.clone();
@@ -309,7 +314,7 @@ impl Server {
             serving: ServingState::new(process.max_memory),
             vitals: watch::Sender::new(Vitals::default()),
             has_caught_up: AtomicBool::new(false),
-            awaits_placement,
+            awaits_placement: AtomicBool::new(awaits_placement),
             cross_zone_bytes: Statistic::new(0),
             process,
             client,
@@ -318,6 +323,7 @@ impl Server {
             scripts: Scripts::new(),
             largest_value: LargestValue::default(),
             write_budget: Arc::new(Semaphore::new(write_budget_bytes())),
+            stalled_write_budget: Arc::new(Semaphore::new(write_budget_bytes() / 4)),
             directory,
             slot_map: OrderedMutex::default(),
             started: Instant::now(),

@@ -1,14 +1,23 @@
 //! The slot map for Redis Cluster clients: CLUSTER SLOTS, SHARDS and NODES.
 //!
 //! Any node accepts any key, at the cost of one more hop; the map only lets clients avoid that hop. A slot's master is
-//! the first of its replicas that can serve. No Redis replicas are listed, and clients need none. Peers that cannot
-//! serve are omitted, because clients fail to connect if a listed node is dead.
+//! the first of its replicas that is a master. Peers that cannot serve are omitted, because clients fail to connect if a
+//! listed node is dead.
+//!
+//! Without zones, every node is a master. With zones, each master gets a Redis replica in every other zone, because
+//! zone-aware clients choose among those. Clients keep one role for each address, so no node has both. The masters are
+//! therefore the members of as few zones as hold all slots.
 
-use std::{collections::BTreeSet, fmt::Write as _, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    iter::once,
+    sync::Arc,
+};
 
 use crate::{
     core::{
-        ring::{ClusterId, Owners, Ring},
+        ring::{ClusterId, Owners, Ring, Zone},
         types::{Epoch, NodeId, Slot},
     },
     resp::codec::reply::{self, Dialect},
@@ -21,17 +30,58 @@ struct Endpoint {
     id: String,
     host: String,
     port: u16,
+    zone: Option<Zone>,
+    /// The indices of its replicas, if it is a master.
+    replicas: Vec<usize>,
+    /// The index of its first master, if it is a replica.
+    master: Option<usize>,
 }
 
-/// The master of each slot. Rebuilt for each epoch, and whenever the set of masters changes.
+/// All that a slot map depends on, besides the ring.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Directory {
+    /// The nodes to which clients are sent.
+    pub serving: BTreeSet<NodeId>,
+    pub zones: BTreeMap<NodeId, Zone>,
+    /// Whether the nodes of some zones are listed as replicas.
+    pub has_replicas: bool,
+}
+
+impl Directory {
+    /// Returns the masters, and the serving members of each of the other zones.
+    fn roles(&self, ring: &Ring) -> (BTreeSet<NodeId>, Vec<Vec<NodeId>>) {
+        let mut by_zone = BTreeMap::<Option<&Zone>, Vec<NodeId>>::new();
+        for node in &self.serving {
+            by_zone
+                .entry(self.zones.get(node).filter(|_| self.has_replicas))
+                .or_default()
+                .push(*node);
+        }
+        let mut zones = Vec::from_iter(by_zone.into_values());
+
+        // DBSIZE counts a slot at its master, which must therefore hold it.
+        let holds_all = |nodes: &[NodeId]| {
+            ring.owner_sets().all(|owners| nodes.iter().any(|node| owners.is_old(*node)))
+        };
+        let mut masters = match zones.iter().position(|zone| holds_all(zone)) {
+            Some(index) => zones.remove(index),
+            None => Vec::new(),
+        };
+        while !zones.is_empty() && !holds_all(&masters) {
+            masters.extend(zones.remove(0));
+        }
+        (masters.into_iter().collect(), zones)
+    }
+}
+
+/// The master of each slot. Rebuilt for each epoch, and whenever the directory changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotMap {
     pub epoch: Epoch,
     size: u16,
     me: NodeId,
-    /// The nodes to which clients are sent.
-    pub masters: BTreeSet<NodeId>,
-    /// The nodes that are listed: the masters and this one.
+    pub directory: Directory,
+    /// The nodes that are listed: those that serve, and this one.
     listed: BTreeSet<NodeId>,
     nodes: Vec<Endpoint>,
     /// The first slot, the last slot, and the index of their master in `nodes`. The ranges cover all slots.
@@ -39,9 +89,10 @@ pub struct SlotMap {
 }
 
 impl SlotMap {
-    /// Builds the map of a ring in which `masters` can serve. `client` is this node's client address.
-    pub fn of(ring: &Ring, me: NodeId, client: &str, masters: BTreeSet<NodeId>) -> Self {
-        let listed: BTreeSet<NodeId> = masters.iter().copied().chain([me]).collect();
+    /// Builds the map of a ring. `client` is this node's client address.
+    pub fn of(ring: &Ring, me: NodeId, client: &str, directory: Directory) -> Self {
+        let (masters, other_zones) = directory.roles(ring);
+        let listed: BTreeSet<NodeId> = directory.serving.iter().copied().chain([me]).collect();
         let address = |node: NodeId| match ring.members().get(&node) {
             Some(member) if node != me => member.client.as_str(),
             _ => client,
@@ -50,7 +101,14 @@ impl SlotMap {
         let endpoint = |node: &NodeId| {
             let (host, port) = address(*node).rsplit_once(':').unwrap_or_default();
             let host = host.trim_start_matches('[').trim_end_matches(']').to_string();
-            Endpoint { id: id_of(cluster, *node), host, port: port.parse().unwrap_or_default() }
+            Endpoint {
+                id: id_of(cluster, *node),
+                host,
+                port: port.parse().unwrap_or_default(),
+                zone: directory.zones.get(node).cloned(),
+                replicas: Vec::new(),
+                master: None,
+            }
         };
         let index_of =
             |node: NodeId| listed.iter().position(|one| *one == node && masters.contains(one));
@@ -70,8 +128,26 @@ impl SlotMap {
                 _ => ranges.push((slot, slot, node)),
             }
         }
-        let nodes = listed.iter().map(endpoint).collect();
-        Self { epoch: ring.epoch(), size: ring.size(), me, masters, listed, nodes, ranges }
+
+        let mut nodes: Vec<Endpoint> = listed.iter().map(endpoint).collect();
+        let position = |node: &NodeId| listed.range(..node).count();
+        let masters = Vec::from_iter(masters.iter().map(position));
+        for zone in other_zones {
+            // The shorter list repeats, so that every master has a replica in the zone, and every member of it is one.
+            for turn in 0..masters.len().max(zone.len()) {
+                let master = masters[turn % masters.len()];
+                let replica = position(&zone[turn % zone.len()]);
+                nodes[master].replicas.push(replica);
+                nodes[replica].master.get_or_insert(master);
+            }
+        }
+        Self { epoch: ring.epoch(), size: ring.size(), me, directory, listed, nodes, ranges }
+    }
+
+    /// Returns a master, followed by its replicas.
+    fn shard(&self, master: usize) -> impl Iterator<Item = &Endpoint> {
+        let replicas = self.nodes[master].replicas.iter().copied();
+        once(master).chain(replicas).map(|index| &self.nodes[index])
     }
 
     /// Returns the slot ranges of the node at this index.
@@ -90,45 +166,50 @@ impl SlotMap {
     pub fn slots(&self, out: &mut Vec<u8>, dialect: Dialect) {
         reply::array(out, self.ranges.len());
         for (first, last, node) in &self.ranges {
-            let Endpoint { id, host, port } = &self.nodes[*node];
-            reply::array(out, 3);
+            reply::array(out, 2 + self.shard(*node).count());
             reply::integer(out, (*first).into());
             reply::integer(out, (*last).into());
-            reply::array(out, 4);
-            reply::bulk(out, host.as_bytes());
-            reply::integer(out, (*port).into());
-            reply::bulk(out, id.as_bytes());
-            reply::map(out, 0, dialect);
+            for Endpoint { id, host, port, zone, .. } in self.shard(*node) {
+                reply::array(out, 4);
+                reply::bulk(out, host.as_bytes());
+                reply::integer(out, (*port).into());
+                reply::bulk(out, id.as_bytes());
+                reply::map(out, usize::from(zone.is_some()), dialect);
+                if let Some(zone) = zone {
+                    text_field(out, "availability-zone", zone.as_str());
+                }
+            }
         }
     }
 
     /// Writes the reply to `CLUSTER SHARDS`.
     pub fn shards(&self, out: &mut Vec<u8>, dialect: Dialect) {
-        reply::array(out, self.nodes.len());
-        for (at, Endpoint { id, host, port }) in self.nodes.iter().enumerate() {
+        let masters = (0..self.nodes.len()).filter(|at| self.nodes[*at].master.is_none());
+        reply::array(out, masters.clone().count());
+        for at in masters {
             reply::map(out, 2, dialect);
             reply::bulk(out, b"slots");
             reply::array(out, 2 * self.ranges_of(at).count());
-            let bounds = self.ranges_of(at).flat_map(|(first, last)| [first, last]);
-            bounds.for_each(|slot| reply::integer(out, slot.into()));
+            for (first, last) in self.ranges_of(at) {
+                reply::integer(out, first.into());
+                reply::integer(out, last.into());
+            }
+
             reply::bulk(out, b"nodes");
-            reply::array(out, 1);
-            let text = |out: &mut Vec<u8>, name: &str, value: &str| {
-                reply::bulk(out, name.as_bytes());
-                reply::bulk(out, value.as_bytes());
-            };
-            let number = |out: &mut Vec<u8>, name: &str, value: usize| {
-                reply::bulk(out, name.as_bytes());
-                reply::integer(out, value);
-            };
-            reply::map(out, 7, dialect);
-            text(out, "id", id);
-            number(out, "port", (*port).into());
-            text(out, "ip", host);
-            text(out, "endpoint", host);
-            text(out, "role", "master");
-            number(out, "replication-offset", 0);
-            text(out, "health", "online");
+            reply::array(out, self.shard(at).count());
+            for Endpoint { id, host, port, zone, master, .. } in self.shard(at) {
+                reply::map(out, 7 + usize::from(zone.is_some()), dialect);
+                text_field(out, "id", id);
+                number_field(out, "port", (*port).into());
+                text_field(out, "ip", host);
+                text_field(out, "endpoint", host);
+                text_field(out, "role", if master.is_some() { "replica" } else { "master" });
+                number_field(out, "replication-offset", 0);
+                text_field(out, "health", "online");
+                if let Some(zone) = zone {
+                    text_field(out, "availability-zone", zone.as_str());
+                }
+            }
         }
     }
 
@@ -136,12 +217,14 @@ impl SlotMap {
     /// it.
     pub fn nodes(&self) -> String {
         let mut text = String::new();
-        for ((at, Endpoint { id, host, port }), node) in
+        for ((at, Endpoint { id, host, port, master, .. }), node) in
             self.nodes.iter().enumerate().zip(&self.listed)
         {
-            let flags = if *node == self.me { "myself,master" } else { "master" };
+            let myself = if *node == self.me { "myself," } else { "" };
+            let (role, master) = master.map_or(("master", "-"), |at| ("slave", &self.nodes[at].id));
             let epoch = self.epoch.0;
-            let _ = write!(text, "{id} {host}:{port}@0 {flags} - 0 0 {epoch} connected");
+            let _ =
+                write!(text, "{id} {host}:{port}@0 {myself}{role} {master} 0 0 {epoch} connected");
             for (first, last) in self.ranges_of(at) {
                 let _ = match first == last {
                     true => write!(text, " {first}"),
@@ -186,6 +269,16 @@ impl SlotMap {
     }
 }
 
+fn text_field(out: &mut Vec<u8>, name: &str, value: &str) {
+    reply::bulk(out, name.as_bytes());
+    reply::bulk(out, value.as_bytes());
+}
+
+fn number_field(out: &mut Vec<u8>, name: &str, value: usize) {
+    reply::bulk(out, name.as_bytes());
+    reply::integer(out, value);
+}
+
 /// Returns a node's id for clients: 40 hexadecimal digits.
 pub fn id_of(cluster: ClusterId, node: NodeId) -> String {
     format!("{cluster}{:024x}", node.0)
@@ -205,7 +298,7 @@ pub enum Reach {
 ///
 /// If no member is known to serve, this node may be the one that is cut off. The silent members are then listed, so
 /// that clients can find the majority. The set is never empty, because clients reject an empty table.
-pub fn masters(ring: &Ring, me: NodeId, reach: impl Fn(NodeId) -> Reach) -> BTreeSet<NodeId> {
+pub fn serving(ring: &Ring, me: NodeId, reach: impl Fn(NodeId) -> Reach) -> BTreeSet<NodeId> {
     let known =
         ring.members().iter().filter(|(node, member)| **node == me || !member.client.is_empty());
     let all = |wanted| {
@@ -218,7 +311,7 @@ pub fn masters(ring: &Ring, me: NodeId, reach: impl Fn(NodeId) -> Reach) -> BTre
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::ring::{Change, RING_SIZE};
+    use crate::core::ring::{Change, RING_SIZE, capacity::tests::zoned};
 
     /// Returns a ring whose members have the client addresses `c1:1`, `c2:2` and so on.
     fn ring(members: u32, replication: usize) -> Ring {
@@ -230,6 +323,47 @@ mod tests {
 
     fn all(members: u32) -> BTreeSet<NodeId> {
         (1..=members).map(NodeId).collect()
+    }
+
+    fn without_zones(serving: BTreeSet<NodeId>) -> Directory {
+        Directory { serving, ..Directory::default() }
+    }
+
+    #[test]
+    fn masters_hold_their_slots_and_have_a_replica_in_every_other_zone() {
+        for (zones, down, master_zones) in [
+            ("aabbcc", 0, 1),
+            ("aabbcc", 1, 1),
+            ("aaabbc", 0, 1),
+            ("abbbcc", 0, 1),
+            ("aabbccdd", 0, 2),
+        ] {
+            let ring = zoned(zones);
+            let directory = Directory {
+                serving: ring.states().keys().filter(|id| id.0 != down).collect(),
+                zones: ring
+                    .states()
+                    .keys()
+                    .map(|id| (id, ring.zone_of(id).unwrap().clone()))
+                    .collect(),
+                has_replicas: true,
+            };
+            let zone_count = BTreeSet::from_iter(directory.zones.values()).len();
+            let map = SlotMap::of(&ring, NodeId(2), "c2:2", directory);
+            check(&map);
+
+            let mut listed = BTreeSet::new();
+            for (first, _, master) in &map.ranges {
+                let id = map.listed.iter().nth(*master).unwrap();
+                assert!(ring.owners(Slot(*first)).is_old(*id), "{zones}: {id} lacks slot {first}");
+                assert_eq!(map.nodes[*master].master, None, "{zones}: {id} has two roles");
+
+                let reached = BTreeSet::from_iter(map.shard(*master).map(|node| &node.zone));
+                assert_eq!(reached.len(), 1 + zone_count - master_zones, "{zones}");
+                listed.extend(map.shard(*master).map(|node| &node.id));
+            }
+            assert_eq!(listed.len(), map.listed.len(), "{zones}");
+        }
     }
 
     /// Asserts that every slot is in exactly one range, whose node is listed.
@@ -246,7 +380,7 @@ mod tests {
     fn master_is_first_replica_that_can_serve() {
         let ring = ring(5, 3);
         for listed in [all(5), BTreeSet::from([1, 3, 5].map(NodeId)), all(1)] {
-            let map = SlotMap::of(&ring, NodeId(1), "c1:1", listed.clone());
+            let map = SlotMap::of(&ring, NodeId(1), "c1:1", without_zones(listed.clone()));
             check(&map);
             for (first, _, node) in &map.ranges {
                 let owners = ring.owners(Slot(*first)).all();
@@ -262,7 +396,7 @@ mod tests {
         use Reach::*;
         let ring = ring(3, 3);
         let nodes_for = |reach: [Reach; 3]| -> Vec<u32> {
-            let found = masters(&ring, NodeId(1), |node| reach[node.0 as usize - 1]);
+            let found = serving(&ring, NodeId(1), |node| reach[node.0 as usize - 1]);
             found.iter().map(|node| node.0).collect()
         };
         assert_eq!(nodes_for([Serving, Silent, Serving]), [1, 3]);
@@ -274,7 +408,8 @@ mod tests {
 
     #[test]
     fn node_that_cannot_serve_lists_itself_without_slots() {
-        let map = SlotMap::of(&ring(5, 1), NodeId(1), "c1:1", BTreeSet::from([NodeId(2)]));
+        let map =
+            SlotMap::of(&ring(5, 1), NodeId(1), "c1:1", without_zones(BTreeSet::from([NodeId(2)])));
         check(&map);
         assert_eq!(map.local_slots().count(), 0);
         assert_eq!(map.my_id(), map.nodes[0].id);
@@ -282,7 +417,7 @@ mod tests {
 
     #[test]
     fn replies_match_redis_format() {
-        let map = SlotMap::of(&ring(1, 1), NodeId(1), "[::1]:7", all(1));
+        let map = SlotMap::of(&ring(1, 1), NodeId(1), "[::1]:7", without_zones(all(1)));
         let id = &map.nodes[0].id;
         assert!(id.len() == 40 && id.bytes().all(|byte| byte.is_ascii_hexdigit()), "{id}");
         let mut out = Vec::new();

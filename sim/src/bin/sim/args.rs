@@ -11,10 +11,12 @@ use anyhow::{Result, anyhow, ensure};
 use clap::{ArgGroup, Args, Parser, ValueEnum as _};
 use harness::{
     shard::{Identity, build_id},
+    tally::{Gate, Topic},
     text,
 };
 use kv::core::quorum::Level;
 use sim::{
+    coverage::{CapacityEvent, Sometimes, ZoneEvent},
     generate::{self, Fixed},
     runner::World,
     scenario::{Plan, TunedScenario, file},
@@ -55,16 +57,20 @@ struct FixedArgs {
     /// Add gray failures, and faults right after steps of rare kinds. Only in the node simulation.
     #[arg(long)]
     aimed: bool,
-    /// Add zones: rebalances, changes of weights and limits, and outages of entire zones.
+    /// Add zones: rebalances, changes of weights and limits, and outages of entire zones. Some full servers are also
+    /// filled, and then grown, shrunk and replaced.
     #[arg(long)]
     zones: bool,
 }
 
 impl FixedArgs {
-    fn scenario(&self, seed: u64) -> TunedScenario {
+    fn scenario(&self, seed: u64, world: World) -> TunedScenario {
         match (self.dense, self.zones) {
             (true, true) => generate::zones::add(generate::dense::scenario(seed)),
             (true, false) => generate::dense::scenario(seed),
+            (false, true) if world == World::Full => {
+                generate::capacity::scenario(seed, &self.fixed())
+            }
             (false, true) => generate::zones::scenario(seed, &self.fixed()),
             (false, false) => generate::scenario(seed, &self.fixed()),
         }
@@ -108,6 +114,50 @@ impl Settings {
         self.fixed().leaves_sizes() && !self.fixed.zones
     }
 
+    /// Returns whether the sweep has full servers with zones, and leaves their sizes and levels to the generator.
+    pub fn has_capacity_drills(&self) -> bool {
+        let fixed = self.fixed();
+        let is_free = fixed.is_focused || fixed.leaves_sizes() && fixed.level.is_none();
+        self.world() == World::Full && self.fixed.zones && is_free
+    }
+
+    /// Returns the coverage assertions that show that each option had its effect, even in a few seeds.
+    pub fn own_gates(&self) -> Vec<Gate> {
+        let FixedArgs { focused, dense, aimed, zones, .. } = self.fixed;
+        let is_full = self.world() == World::Full;
+        let event = |name: &'static str| Gate::new(Topic::Event, name);
+
+        let mut gates =
+            vec![Gate::new(Topic::Operation, "get quorum ok"), Gate::new(Topic::Fault, "crash")];
+        if dense {
+            gates.push(Gate::new(Topic::Operation, "conditional ok"));
+        }
+        if aimed {
+            gates.push(event("aimed fault"));
+        }
+        if focused && !is_full {
+            gates.push(Gate::new(Topic::Note, "TombstonesCollected"));
+            gates.push(event(Sometimes::Joined.into()));
+        }
+        if zones && !is_full {
+            gates.extend([ZoneEvent::Rebalanced, ZoneEvent::JoinedZone].map(|it| event(it.into())));
+        }
+        if zones && is_full {
+            let events = [
+                CapacityEvent::Zoned,
+                CapacityEvent::Weighted,
+                CapacityEvent::LimitsRaised,
+                CapacityEvent::EvictionHeldBack,
+                CapacityEvent::ZoneReplaced,
+                CapacityEvent::InterimNodeReplaced,
+            ];
+            gates.extend(events.map(|it| event(it.into())));
+        } else if is_full {
+            gates.push(Gate::new(Topic::Event, "a member restarted"));
+        }
+        gates
+    }
+
     /// Checks that the options can be combined.
     pub fn check(&self) -> Result<()> {
         ensure!(!self.fixed.aimed || self.world() == World::Node, "--aimed needs --world node");
@@ -117,7 +167,7 @@ impl Settings {
 
     /// Returns the scenario of a seed.
     pub fn scenario(&self, seed: u64) -> Plan {
-        self.fixed.plan(self.world().fit_tuned(self.fixed.scenario(seed)))
+        self.fixed.plan(self.world().fit_tuned(self.fixed.scenario(seed, self.world())))
     }
 
     /// Iterates over the name and value of each option that differs from its default.
@@ -193,7 +243,9 @@ impl WhichArgs {
     /// Returns the scenario and its runtime environment.
     pub fn scenario(&self) -> Result<(World, Plan)> {
         let scenario = match (self.seed, &self.file) {
-            (Some(seed), _) => self.fixed.plan(self.fixed.scenario(seed)),
+            (Some(seed), _) => {
+                self.fixed.plan(self.fixed.scenario(seed, self.world.world.unwrap_or_default()))
+            }
             (None, Some(path)) => file::read_plan(path)?,
             (None, None) => anyhow::bail!("give a seed or a scenario file"),
         };

@@ -15,8 +15,7 @@ use strum::{VariantArray as _, VariantNames as _};
 
 use crate::args::Settings;
 
-/// The flags and the number of seeds of each part. The first part has the coverage assertions. Together they take about
-/// a minute on two cores.
+/// The flags and the number of seeds of each part. Together they take about a minute and a half on two cores.
 const PARTS: [(&str, u64); 12] = [
     ("", 400),
     ("--dense", 500),
@@ -26,7 +25,7 @@ const PARTS: [(&str, u64); 12] = [
     ("--focused --aimed", 500),
     ("--zones", 40),
     ("--focused --zones", 200),
-    ("--world full --focused --zones", 12),
+    ("--world full --focused --zones", 16),
     ("--world full --focused", 100),
     ("--world full", 12),
     ("--nodes 40 --replication 9", 4),
@@ -80,6 +79,21 @@ pub fn total(parts: &[Part]) -> Swept {
         total.wall += swept.wall;
     }
     total
+}
+
+/// Returns the number of coverage assertions that the parts must each meet on their own, and the names of those that one did not.
+/// The totals would hide a part that does nothing of what its flags ask for.
+pub fn missing_in_parts(parts: &[Part]) -> (usize, Vec<String>) {
+    let mut required = 0;
+    let mut missing = Vec::new();
+
+    for Part { settings, swept, .. } in parts {
+        let gates = settings.own_gates();
+        required += gates.len();
+        let names = swept.tally.missing(&gates).into_iter();
+        missing.extend(names.map(|name| format!("{name} with{}", settings.flags())));
+    }
+    (required, missing)
 }
 
 /// Returns the number of pairs of features that the mix must combine in one run, and the names of those that it did not.

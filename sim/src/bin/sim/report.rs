@@ -9,10 +9,12 @@ use harness::{
     shard::Shard,
     shrink::Budget,
     sweep::{Failed, Swept},
+    tally::{Gate, Topic},
     text,
 };
 use sim::{
     commands::{failed_seeds, shrink, summary::summary},
+    coverage::CapacityEvent,
     properties::catalog,
 };
 use strum::VariantArray as _;
@@ -48,7 +50,7 @@ pub enum Scope {
 
 /// The result of a sweep, with what is needed to judge it.
 pub struct Report<'a> {
-    /// At least one part. The coverage assertions are those of the first.
+    /// At least one part. The first must meet the coverage assertions of its world.
     pub parts: &'a [Part],
     pub scope: Scope,
 }
@@ -58,13 +60,23 @@ impl Report<'_> {
     pub fn print(&self, format: &Format) -> Result<bool> {
         let (first, swept) = (&self.parts[0], &mix::total(self.parts));
         let world = first.settings.world();
-        let required = world.gates(first.settings.fixed().level);
+        let required = if first.settings.has_capacity_drills() {
+            CapacityEvent::VARIANTS
+                .iter()
+                .map(|event| Gate::new(Topic::Event, <&str>::from(event)))
+                .collect()
+        } else {
+            world.gates(first.settings.fixed().level)
+        };
         let (mut missing, checks) =
             (first.swept.tally.missing(&required), catalog::checks(&swept.tally));
         let is_mix = self.parts.len() > 1;
         let (pairs, missing_pairs) =
             if is_mix { mix::missing_pairs(swept) } else { (0, Vec::new()) };
         missing.extend(missing_pairs);
+        let (own, missing_own) =
+            if is_mix { mix::missing_in_parts(self.parts) } else { (0, Vec::new()) };
+        missing.extend(missing_own);
         let (passed, verdict) = self.verdict(swept, &missing);
         if format.json {
             let mut json = report::json(swept, &missing, &verdict);
@@ -83,7 +95,7 @@ impl Report<'_> {
         if format.verbose {
             text::print(&report::table(swept, &missing, text::width()))?;
         }
-        text::print(&summary(swept, &checks, missing.len(), required.len() + pairs))?;
+        text::print(&summary(swept, &checks, missing.len(), required.len() + pairs + own))?;
         self.print_failures()?;
         text::print(&format!("verdict: {verdict}"))?;
         Ok(passed)
@@ -102,7 +114,7 @@ impl Report<'_> {
         }
         let Part { settings, sweep, .. } = &self.parts[0];
         let requires_coverage = sweep.seeds >= MIN_SEEDS_FOR_COVERAGE
-            && settings.leaves_sizes()
+            && (settings.leaves_sizes() || settings.has_capacity_drills())
             && !sweep.stop_at_first;
         match requires_coverage && !missing.is_empty() {
             true => (false, format!("not covered, so not tested: {}", missing.join(", "))),

@@ -101,6 +101,15 @@ impl Ledger {
         self.0.values().flat_map(Durable::rings).max_by_key(|ring| ring.epoch()).cloned()
     }
 
+    /// Returns the durable rings of later epochs.
+    pub fn rings_after(&self, epoch: Epoch) -> BTreeMap<Epoch, Ring> {
+        let mut rings = BTreeMap::new();
+        for ring in self.0.values().flat_map(Durable::rings).filter(|ring| ring.epoch() > epoch) {
+            rings.entry(ring.epoch()).or_insert_with(|| ring.clone());
+        }
+        rings
+    }
+
     /// Checks that each epoch has one ring. Returns the smallest replica set of any ring, which is at most `owners`.
     pub fn least_owners(&self, mut owners: usize) -> Result<usize, Violation> {
         let mut by_epoch = BTreeMap::new();

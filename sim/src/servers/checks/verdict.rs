@@ -10,6 +10,7 @@ use harness::{
 use kv::{
     core::{
         record::{Record, Version},
+        ring::Ring,
         time::Timestamp,
         types::{Key, Value},
     },
@@ -22,6 +23,7 @@ use super::{
     version_inference::{EmptyRead, Time, Versions},
 };
 use crate::{
+    coverage::CapacityEvent,
     properties::{
         catalog::Guarantee,
         clock_causality,
@@ -43,6 +45,7 @@ use crate::{
 impl Run<'_> {
     /// Checks the recorded history, and returns the verdict of the run.
     pub(in crate::servers) fn verdict(&self, converged: Option<Converged>) -> Verdict {
+        self.count_zone_events();
         let simulated_us = self.recorder.at_us();
         let mut data = self.recorder.take();
         let hash = data.hash() ^ self.network.digest();
@@ -88,6 +91,26 @@ impl Run<'_> {
             simulated_us,
             converged_us: converged.map(|converged| converged.took_us),
             ..Verdict::default()
+        }
+    }
+
+    /// Counts what the last ring shows of zones, weights and limits.
+    fn count_zone_events(&self) {
+        let Some(ring) = self.cluster.ledger().newest_ring().filter(Ring::has_zones) else {
+            return;
+        };
+        let has_weights = ring.states().keys().any(|id| ring.placement_of(id).weight.get() > 1);
+        let has_joiner = ring.states().keys().any(|id| id.0 > self.scenario.cluster.nodes);
+
+        for (has_happened, event) in [
+            (true, CapacityEvent::Zoned),
+            (has_weights, CapacityEvent::Weighted),
+            (ring.limits() != self.scenario.cluster.config.limits, CapacityEvent::LimitsRaised),
+            (has_joiner && !self.scenario.changes.is_empty(), CapacityEvent::MembersChanged),
+        ] {
+            if has_happened {
+                self.recorder.count(Topic::Event, <&str>::from(event));
+            }
         }
     }
 

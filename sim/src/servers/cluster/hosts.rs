@@ -8,6 +8,8 @@ use madsim::time::sleep;
 use super::{
     Cluster,
     addresses::{MOVED_PEER_PORT, machine, peer_address},
+    process::{Process, switch_to_empty_dir},
+    refusals::advised_limit,
     rollout::Hosts,
 };
 
@@ -16,15 +18,62 @@ impl Cluster {
         self.hosts.lock().expect("the lock is not poisoned")
     }
 
-    /// Returns a node's options. Its zone and weight are those of the scenario's first rebalance.
-    pub(super) fn options(&self, node: u32) -> Options {
+    /// Returns a node's options. Unless they were changed, its zone and weight are those of the scenario's first rebalance.
+    pub fn options(&self, node: u32) -> Options {
+        if let Some(changed) = self.hosts().options.get(&node) {
+            return changed.clone();
+        }
+
         let mut options = Options::default();
-        options.max_memory = self.setup.tuning.full_memory.map(|fault| fault.max_bytes);
+        let drill_limit = self.setup.tuning.capacity.as_ref().map(|drill| drill.max_bytes);
+        options.max_memory =
+            self.setup.tuning.full_memory.map(|fault| fault.max_bytes).or(drill_limit);
         if let Some(placement) = self.setup.tuning.first_sites().map(|sites| sites.placement(node))
         {
             (options.zone, options.weight) = (placement.zone, Some(placement.weight));
         }
         options
+    }
+
+    /// Changes the options of a node's next start.
+    pub fn change_options(&self, node: u32, change: impl FnOnce(&mut Options)) {
+        let mut options = self.options(node);
+        change(&mut options);
+        self.hosts().options.insert(node, options);
+    }
+
+    /// Returns whether any node has other options than the scenario gives it.
+    pub fn has_changed_options(&self) -> bool {
+        !self.hosts().options.is_empty()
+    }
+
+    /// Returns the error with which a node's process has exited, if it lacked the memory to join.
+    pub fn refusal(&self, node: u32) -> Option<String> {
+        self.with(|processes| processes.get(&node)?.refusal.clone())
+    }
+
+    /// Gives the refused joiners the memory that their errors ask for.
+    pub fn follow_advice(&self) {
+        for node in self.nodes() {
+            let Some(refusal) = self.refusal(node) else { continue };
+            self.change_options(node, |options| {
+                options.max_memory = advised_limit(&refusal).or(options.max_memory)
+            });
+        }
+    }
+
+    /// Starts a crashed node with an empty disk. It joins through these nodes.
+    pub fn replace_disk(&self, node: u32, seeds: &[u32]) {
+        self.recorder.narrate("change", format!("n{node} gets an empty disk"));
+        self.with(|processes| {
+            let Some(lost) = processes.remove(&node) else { return };
+            let mut settings = lost.settings;
+            settings.start =
+                Start::Join { members: seeds.iter().copied().map(peer_address).collect() };
+            processes.insert(node, Process::new(settings));
+        });
+        switch_to_empty_dir(&self.processes, node);
+        self.release(node);
     }
 
     /// Chooses the release of a new host. During an upgrade, joiners take turns with the earlier and the current one.

@@ -4,36 +4,26 @@ pub(super) mod addresses;
 mod hosts;
 mod journals;
 mod outages;
+mod process;
+pub(super) mod refusals;
 mod rollout;
 
 use std::{
     collections::BTreeMap,
-    path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, AtomicU32, Ordering},
-    },
-    time::Duration,
+    path::PathBuf,
+    sync::{Arc, Mutex, atomic::Ordering},
 };
 
-use harness::{violation::Violation, world::INVARIANT};
-use kv::{
-    core::types::NodeId,
-    server::{
-        Durability, Ended, FatalError, Options, Settings, Start,
-        config::connection_limits::ConnectionLimits, serve_with,
-    },
-};
-use madsim::{
-    runtime::{Handle, NodeHandle},
-    time::sleep,
-};
-use pipes::{Network, end_process, watch};
+use kv::server::{Durability, Settings, Start, config::connection_limits::ConnectionLimits};
+use madsim::runtime::Handle;
+use pipes::Network;
 
 pub use self::addresses::{client_address, machine, node_on, peer_address};
-use self::rollout::Hosts;
+use self::{
+    process::{Process, ProcessRun, Processes, unexpected_exit},
+    rollout::Hosts,
+};
 use super::{
-    bit_rot::has_records,
     checks::{compatibility::Compatibility, durability::Ledger},
     coverage::Sometimes,
     eligibility::ring_stays,
@@ -74,129 +64,6 @@ struct Outages {
     paused_since: Option<(u32, u64)>,
     /// Whether its journal was corrupted.
     is_rotten: bool,
-}
-
-type Processes = Arc<Mutex<BTreeMap<u32, Process>>>;
-
-struct Process {
-    settings: Settings,
-    /// The member id, or zero before the process first serves.
-    member: Arc<AtomicU32>,
-    /// Whether the member has a pending leave, in which case it may refuse to restart.
-    is_to_leave: Arc<AtomicBool>,
-    /// The signal for a graceful shutdown.
-    stop: Arc<watch::Sender<bool>>,
-    handle: Option<NodeHandle>,
-    starts: u32,
-    /// Whether the process reported its exit. One that cannot write its journal exits without a report.
-    has_reported_exit: Arc<AtomicBool>,
-}
-
-impl Process {
-    fn new(settings: Settings) -> Self {
-        let stop = Arc::new(watch::Sender::new(false));
-        let (member, is_to_leave) = (Arc::default(), Arc::default());
-        let has_reported_exit = Arc::default();
-        Self { settings, member, is_to_leave, stop, handle: None, starts: 0, has_reported_exit }
-    }
-
-    /// Prepares for a start, which may use different settings than the last.
-    fn prepare_start(&mut self, setup: &scenario::TunedCluster, node: u32) {
-        self.stop.send_replace(false);
-        self.has_reported_exit.store(false, Ordering::Relaxed);
-        self.starts += 1;
-        self.settings.node = setup.config(node, self.starts);
-    }
-}
-
-/// Builds the violation for a process that exited on its own.
-fn unexpected_exit(node: u32) -> Violation {
-    Violation::new(INVARIANT, format!("unexpected exit: n{node} stopped on its own"))
-}
-
-/// Makes a node's next process start with an empty data directory.
-fn switch_to_empty_dir(processes: &Processes, node: u32) {
-    let mut processes = processes.lock().expect("the lock is not poisoned");
-    let data = processes.get_mut(&node).and_then(|one| one.settings.data.as_mut());
-    data.into_iter().for_each(|data| data.as_mut_os_string().push(".empty"));
-}
-
-/// Describes a process's exit deterministically: without a backtrace or the path of the run's directory.
-fn describe_exit(ended: &anyhow::Result<Ended>, data: Option<&Path>) -> String {
-    let description = ended
-        .as_ref()
-        .map_or_else(|error| format!("{error:#}"), |description| format!("{description:?}"));
-    let dir = data.and_then(Path::parent).map(|dir| dir.display().to_string());
-    dir.map_or(description.clone(), |dir| description.replace(&dir, "DATA"))
-}
-
-/// One run of a process, from start to exit.
-struct ProcessRun {
-    node: u32,
-    ring_stays: bool,
-    settings: Settings,
-    options: Options,
-    member: Arc<AtomicU32>,
-    is_to_leave: Arc<AtomicBool>,
-    has_reported_exit: Arc<AtomicBool>,
-    stop: watch::Receiver<bool>,
-    recorder: Arc<Recorder>,
-    processes: Processes,
-}
-
-impl ProcessRun {
-    async fn run(self) {
-        let (node, recorder, mut stop) = (self.node, &self.recorder, self.stop.clone());
-        let ready = |_, id: NodeId| {
-            recorder.log(format!("n{node} serves as {id}"));
-            let before = self.member.swap(id.0, Ordering::Relaxed);
-            if self.ring_stays && before != 0 && before != id.0 {
-                let message =
-                    format!("identity changed: n{node} restarted with its data but as {id}");
-                recorder.violated(Violation::new(INVARIANT, message));
-            }
-        };
-        let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
-        // The runtime drops the previous process's tasks, and so closes its files, a moment after it exits.
-        sleep(Duration::from_millis(1)).await;
-        let ended = serve_with(self.settings.clone(), self.options.clone(), stopped, ready).await;
-        self.check_exit(ended);
-        end_process();
-    }
-
-    /// Checks that the process had a valid reason to exit.
-    fn check_exit(&self, ended: anyhow::Result<Ended>) {
-        let (node, recorder, data) = (self.node, &self.recorder, self.settings.data.as_deref());
-        let description = describe_exit(&ended, data);
-        recorder.log(format!("n{node} exited: {description}"));
-        recorder.narrate("node", format!("n{node} exits: {description}"));
-        self.has_reported_exit.store(true, Ordering::Relaxed);
-        let is_to_leave = self.is_to_leave.load(Ordering::Relaxed);
-        let fatal = ended.as_ref().err().and_then(|error| error.downcast_ref().copied());
-        match ended {
-            Ok(Ended::Drained) if *self.stop.borrow() => {}
-            // The join was aborted. The process may be replacing a member that lost its disk, so it is restarted.
-            Ok(Ended::Cancelled) if !self.ring_stays => {}
-            Ok(Ended::Drained | Ended::Cancelled) => recorder.violated(unexpected_exit(node)),
-            Ok(Ended::Left) if !is_to_leave => recorder.violated(unexpected_exit(node)),
-            // The process reported a disk fault, and restarts once there is space.
-            Err(_) if pipes::disk().had_faults => recorder.sometimes(Sometimes::EndedWithItsDisk),
-            // The joiner was silent for too long, and its error advises a restart.
-            Err(_) if fatal == Some(FatalError::JoinCancelled) => {}
-            Err(_) if needs_empty_dir(fatal, data) => {
-                switch_to_empty_dir(&self.processes, node);
-            }
-            Err(_) if !is_to_leave || !matches!(fatal, Some(FatalError::LeftCluster(_))) => {
-                let message = format!("unexpected exit: n{node} failed: {description}");
-                recorder.violated(Violation::new(INVARIANT, message));
-            }
-            // The member left and does not return.
-            _ => {
-                recorder.sometimes(Sometimes::Ended);
-                self.processes.lock().expect("the lock is not poisoned").remove(&node);
-            }
-        }
-    }
 }
 
 impl Cluster {
@@ -259,12 +126,24 @@ impl Cluster {
 
     /// Adds and starts a node: an initial member, or a joiner.
     pub fn add(&self, node: u32, joins: bool) {
-        let (client, peer) = (client_address(node), peer_address(node));
         let (Start::Form { members, .. } | Start::Join { members }) = &self.settings.start;
         let start = match joins {
             true => Start::Join { members: members.clone() },
             false => self.settings.start.clone(),
         };
+        self.add_with(node, start);
+    }
+
+    /// Adds and starts a node that joins through these nodes.
+    pub fn add_through(&self, node: u32, seeds: &[u32]) {
+        self.add_with(
+            node,
+            Start::Join { members: seeds.iter().copied().map(peer_address).collect() },
+        );
+    }
+
+    fn add_with(&self, node: u32, start: Start) {
+        let (client, peer) = (client_address(node), peer_address(node));
         let settings = Settings {
             client: client.clone(),
             peer: peer.clone(),
@@ -461,12 +340,4 @@ impl Cluster {
             processes.iter().find(|(_, process)| is_member(process)).map(|(node, _)| *node)
         })
     }
-}
-
-/// Returns whether a process exited because its peers know another process under its member id, and an operator must
-/// discard its data. That happens if it restarted without its disk and has written records since. Without records it
-/// must continue on its own.
-fn needs_empty_dir(fatal: Option<FatalError>, data: Option<&Path>) -> bool {
-    matches!(fatal, Some(FatalError::IdTaken(_)))
-        && data.is_some_and(|data| has_records(data).unwrap_or(true))
 }

@@ -1,8 +1,10 @@
-//! Which hosts have which release.
+//! Which hosts have which release, and which options.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The progress of an upgrade.
+use kv::server::Options;
+
+/// The progress of an upgrade, and the operator's changes to single hosts.
 #[derive(Default)]
 pub struct Hosts {
     /// The nodes that have the earlier release.
@@ -10,4 +12,6 @@ pub struct Hosts {
     /// Those of them that have never had another, so that no peer can take them for upgraded.
     pub never_upgraded: BTreeSet<u32>,
     pub is_rolled_out: bool,
+    /// The options that differ from the scenario's.
+    pub options: BTreeMap<u32, Options>,
 }

@@ -6,6 +6,7 @@
 mod abandoned_requests;
 mod access_control;
 mod address_change;
+mod capacity;
 mod client_limits;
 mod clock_skew;
 mod cloned_disk;

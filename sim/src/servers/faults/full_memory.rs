@@ -93,8 +93,8 @@ impl Run<'_> {
 
     /// Describes a node that is above its limit, if any.
     pub(in crate::servers) async fn node_above_limit(&self) -> Option<String> {
-        let max_bytes = self.scenario.cluster.tuning.full_memory?.max_bytes;
         for node in self.cluster.nodes() {
+            let max_bytes = self.cluster.options(node).max_memory?;
             if let Some(used) = self.used_bytes(node).await.filter(|used| *used > max_bytes) {
                 return Some(format!("n{node} uses {used} of {max_bytes} bytes"));
             }
@@ -118,6 +118,9 @@ impl Run<'_> {
     /// Takes every node well above its limit with one MSET, which may overshoot. Returns `None` if that fails.
     async fn fill_all(&self) -> Option<FullCluster> {
         let max_bytes = self.scenario.cluster.tuning.full_memory?.max_bytes;
+        if self.cluster.has_changed_options() {
+            return None;
+        }
         self.phase("full memory");
         let ring = self.cluster.ledger().newest_ring().filter(|ring| !ring.is_joint())?;
         let with_node = |id: &NodeId| Some((self.cluster.node_of(id.0)?, *id));

@@ -379,6 +379,7 @@ fn admin_command(verb: AdminVerb) -> Step {
     match verb {
         AdminVerb::RingUpgrade => Step::refused(&["ring", "upgrade", "?"]),
         AdminVerb::RingRebalance => Step::refused(&["ring", "rebalance", "weight", "n1", "0"]),
+        AdminVerb::RingLeaveZone => Step::refused(&["ring", "leave-zone", "nowhere"]),
         AdminVerb::RingLimits => Step::refused(&["ring", "limits", "max-key", "0"]),
         _ => panic!("the oracle does not know what to expect of {verb:?}"),
     }

@@ -29,6 +29,7 @@ pub use self::journals::JournalEvent;
 use self::{journals::Journal, pipelines::Pipeline};
 use super::{coverage::Sometimes, oracle::coverage::SessionEvent};
 use crate::{
+    coverage::CapacityEvent,
     scenario::Action,
     system::{Done, Happened, Store},
 };
@@ -238,6 +239,13 @@ impl Recorder {
     /// Counts an event of the workloads for client sessions.
     pub fn session_event(&self, event: SessionEvent) {
         self.count(Topic::Event, <&str>::from(event));
+    }
+
+    /// Logs and counts an event of full servers with zones.
+    pub fn capacity_event(&self, event: CapacityEvent) {
+        let name = <&str>::from(event);
+        self.log(name);
+        self.count(Topic::Event, name);
     }
 
     /// Like [`Recorder::sometimes`], but at most once in a run, so that a sweep counts seeds.

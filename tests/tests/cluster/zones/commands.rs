@@ -52,14 +52,14 @@ fn initial_members_get_the_zones_and_weights_of_their_options() {
         cluster.nodes.push(process);
     }
     let table = ask(&cluster, 1, &["ring", "--wait"]);
-    assert!(table.contains("survives the loss of any one zone"), "{table}");
+    assert!(table.contains("may NOT survive the loss of a zone"), "{table}");
     assert!(table.contains("without zone a, too few members remain to change the ring"), "{table}");
     assert_eq!(column(&cluster, 1, "zone"), ["a", "a", "b", "c"]);
     assert_eq!(column(&cluster, 1, "entitled_slots"), [4_096, 12_288, 16_384, 16_384]);
     assert!(column(&cluster, 1, "slots")[0].as_u64().unwrap().abs_diff(4_096) < 410);
     cluster.session(1).expect(&[(
         "INFO node",
-        "…\nzone:a\r\nweight:1\r\nzones:a b c\r\nsurvives_zone_loss:1\r…",
+        "…\nzone:a\r\nweight:1\r\nzones:a b c\r\nsurvives_zone_loss:0\r…",
     )]);
 }
 
@@ -282,4 +282,32 @@ fn limits_rise_for_open_connections_and_never_fall() {
             json!([id, 60, 4_096])
         );
     }
+}
+
+#[test]
+fn initial_zones_apply_although_every_member_restarted_before_the_last_one_came() {
+    let mut cluster = Cluster::start_with_data(1, &[]);
+    cluster.nodes.clear();
+    let launch = |cluster: &mut Cluster, node: u16| {
+        cluster.start_with(
+            &[&PATIENT[..], &["--zone", ["a", "b", "a"][usize::from(node) - 1]]].concat(),
+        );
+        cluster.process_of(1..4, node)
+    };
+
+    cluster.nodes = vec![launch(&mut cluster, 1), launch(&mut cluster, 2)];
+    for node in [1, 2] {
+        eventually("a second ring", || ring(node, &cluster).filter(|ring| ring["epoch"] != 1));
+    }
+    cluster.nodes.clear();
+    cluster.nodes = vec![launch(&mut cluster, 1), launch(&mut cluster, 2)];
+
+    for node in [1, 2] {
+        let view = eventually("a ring", || ring(node, &cluster));
+        assert_eq!(view["awaits_zones"], true);
+    }
+    let last = launch(&mut cluster, 3);
+    cluster.nodes.push(last);
+    ask(&cluster, 1, &["ring", "--wait", "--timeout", "60"]);
+    assert_eq!(column(&cluster, 1, "zone"), ["a", "b", "a"]);
 }

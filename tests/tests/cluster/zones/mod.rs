@@ -1,7 +1,9 @@
 //! Zones, weights and raised limits, with real processes.
 
+mod capacity;
 mod commands;
 mod outage;
+mod reports;
 
 use serde_json::Value;
 use tests::{
@@ -33,6 +35,36 @@ fn grow(zones: &str, options: &[&str]) -> Cluster {
     let mut cluster = Cluster::start_with_data(1, &[&PATIENT[..], &with_zone(0)].concat());
     (1..zones.len()).for_each(|at| join(&mut cluster, &with_zone(at)));
     cluster
+}
+
+/// Forms a cluster whose members start together. Each letter is the zone of a node.
+fn form(zones: &str, options: &[&str]) -> Cluster {
+    let size = zones.len() as u16;
+    let mut cluster = Cluster::start_with_data(1, &[]);
+    cluster.nodes.clear();
+    std::fs::remove_dir_all(cluster.data(0)).unwrap();
+
+    for node in 0..size {
+        let zone = &zones[usize::from(node)..][..1];
+        cluster.start_with(&[&PATIENT[..], &["--zone", zone], options].concat());
+        let process = cluster.process_of(0..size, node);
+        cluster.nodes.push(process);
+    }
+    for node in 0..size {
+        ask(&cluster, node, &["ring", "--wait", "--timeout", "60"]);
+    }
+    cluster
+}
+
+/// Kills members, and waits until n1 reports them as down.
+fn kill(cluster: &mut Cluster, nodes: &[usize]) {
+    for node in nodes {
+        cluster.nodes[*node].kill();
+    }
+    eventually("the members are down", || {
+        let liveness = column(cluster, 0, "seems");
+        nodes.iter().all(|node| liveness[*node] == "down").then_some(())
+    });
 }
 
 /// Returns a field of each member, from a node's final ring.

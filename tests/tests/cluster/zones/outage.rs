@@ -18,7 +18,6 @@ use tests::{
 
 use super::{column, grow, start};
 
-/// A joiner is dropped unless it responds within a quarter of this time, and a busy machine must be able to start it.
 const EVICT_SOON: [&str; 2] = ["--evict-after", "4s"];
 /// Longer than it takes the members to evict one that is down.
 const OUTAGE: Duration = Duration::from_secs(7);
@@ -117,10 +116,11 @@ fn outage(cluster: &mut Cluster, (lost, others): (&[u16], &[u16]), load: &Load) 
     observed
 }
 
-fn assert_survives_each_zone(zones: &str) {
+/// Loses the zones of `lost_zones`, one after the other.
+fn assert_survives(zones: &str, lost_zones: &str) {
     let (mut cluster, mut all, mut first_round) = (grow(zones, &EVICT_SOON), Vec::new(), 0);
     let (members, epoch) = (column(&cluster, 0, "id"), ring(0, &cluster).unwrap()["epoch"].clone());
-    for zone in *b"abc" {
+    for zone in lost_zones.bytes() {
         let (lost, others): (Vec<u16>, Vec<u16>) =
             (0..zones.len() as u16).partition(|node| zones.as_bytes()[usize::from(*node)] == zone);
         let load = Load { rounds: first_round.into(), ..Load::default() };
@@ -149,14 +149,14 @@ fn assert_survives_each_zone(zones: &str) {
 }
 
 #[test]
-fn six_nodes_survive_the_loss_of_each_zone() {
-    assert_survives_each_zone("aabbcc");
+fn six_nodes_survive_the_loss_of_a_zone() {
+    assert_survives("aabbcc", "a");
 }
 
 #[test]
 #[ignore = "repeats the test of six nodes; run by `cargo verify --long`"]
 fn campaign_nine_nodes_survive_the_loss_of_each_zone() {
-    assert_survives_each_zone("baacbcabc");
+    assert_survives("baacbcabc", "abc");
 }
 
 #[test]

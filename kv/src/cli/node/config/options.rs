@@ -80,6 +80,10 @@ pub struct ServeArgs {
     /// Let a MULTI block without WATCH name several keys. It is then atomic for each key, but not as a whole.
     #[arg(long)]
     pub non_atomic_multi: bool,
+    /// With --cluster-clients and zones, list every member as a master. That spreads the requests of all clients, but
+    /// zone-aware ones then find no replica in their zone. Set it on all nodes alike.
+    #[arg(long)]
+    pub cluster_masters_only: bool,
     /// Write nothing to disk. The node loses its data when it exits, and rejoins as a new member.
     #[arg(long, conflicts_with_all = ["data", "require_data", "durability", "accept_loss"])]
     pub in_memory: bool,

@@ -98,6 +98,7 @@ impl ServeArgs {
         let mut options = Options::default();
         (options.max_memory, options.require_data) = (self.max_memory, self.require_data);
         options.non_atomic_multi = self.non_atomic_multi;
+        options.cluster_masters_only = self.cluster_masters_only;
         (options.zone, options.interim_zone) = (self.zone.clone(), self.interim_zone.clone());
         options.weight = self.weight;
         options.http.clone_from(&self.http);

@@ -2,7 +2,12 @@
 //!
 //! A *rebalance* is a joint ring with the same members on both sides. Its new side has other zones, weights or tokens.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    hash::{Hash as _, Hasher as _},
+};
+
+use xxhash_rust::xxh3::Xxh3;
 
 use super::{
     balancer::Balancer,
@@ -48,7 +53,8 @@ impl Ring {
         self.value.sections.placements.get(&node).unwrap_or(Placement::DEFAULT)
     }
 
-    /// Returns the placement and the tokens that the rebalance in progress gives a member, if it changes them.
+    /// Returns the placement and the tokens that the change in progress gives a member, if it changes them. That is a
+    /// rebalance, or the replacement of a member.
     pub fn target_of(&self, node: NodeId) -> Option<(&Placement, &[Slot])> {
         self.value.sections.targets.get(&node).map(|(placement, tokens)| (placement, &tokens[..]))
     }
@@ -82,7 +88,7 @@ impl Ring {
 
     /// Returns whether a rebalance is in progress.
     pub fn is_rebalancing(&self) -> bool {
-        !self.value.sections.targets.is_empty()
+        self.value.sections.targets.keys().any(|id| self.members()[id].state.is_old())
     }
 
     /// Returns whether the ring has ever had zones, weights, a rebalance or raised limits. Releases up to 0.1.1 reject it.
@@ -202,14 +208,14 @@ impl Ring {
         shares.into_keys().zip(parts.into_iter().map(|part| part * size)).collect()
     }
 
-    /// Estimates the number of slots that a joiner would get.
+    /// Returns a hash of all that determines the old replica sets. Only a change that completes alters it.
     #[allow(dead_code, reason = "only the server calls it")]
-    pub(crate) fn share_of_joiner(&self, placement: &Placement) -> usize {
-        let placements = self.value.seats(Side::New).map(|seat| seat.placement);
-        let (rule, weights) = self.rule_and_weights(placements.chain([placement]));
-        let parts =
-            entitlement::of_members(&rule, &weights, &entitlement::of_zones(&rule, &weights));
-        (parts[weights.len() - 1] * f64::from(self.size())).round() as usize
+    pub(crate) fn layout_hash(&self) -> u64 {
+        let mut hasher = Xxh3::new();
+        for Seat { id, placement, tokens } in self.value.seats(Side::Old) {
+            (id, placement, tokens).hash(&mut hasher);
+        }
+        hasher.finish()
     }
 
     fn rule_and_weights<'a>(&self, all: impl Iterator<Item = &'a Placement>) -> (Rule, Vec<f64>) {

@@ -23,7 +23,7 @@ pub struct ZoneLoss {
     pub slots_without_quorum: usize,
     /// The number of slots without another old replica.
     pub slots_lost: usize,
-    /// Whether the other members can still decide ring changes.
+    /// Whether the other members are a majority. They need one to change the ring, and to resume after a pause or a restart.
     pub keeps_majority: bool,
 }
 
@@ -58,9 +58,11 @@ impl Ring {
         self.members_by_zone().into_iter().map(loss).collect()
     }
 
-    /// Returns whether the ring has zones, and every slot keeps its quorum whichever of them is lost.
+    /// Returns whether the ring has zones and, whichever of them is lost, every slot keeps its quorum and a majority of the
+    /// members remains.
     pub fn survives_zone_loss(&self) -> bool {
-        self.has_zones() && self.zone_losses().iter().all(|loss| loss.slots_without_quorum == 0)
+        let is_survived = |loss: &ZoneLoss| loss.slots_without_quorum == 0 && loss.keeps_majority;
+        self.has_zones() && self.zone_losses().iter().all(is_survived)
     }
 
     /// Returns the active members of the zones that are having an outage: more than half of them are among `down`. A cluster

@@ -319,7 +319,12 @@ impl Shard {
     /// Detaches the items without a reply from the batches before `before` that are due to be hedged.
     pub(crate) fn hedge_batches(&mut self, before: OpId, env: &mut impl Env) {
         let waiting = self.batches.all.range(..before).filter(|(_, batch)| batch.unanswered != 0);
-        let is_due = |batch: &Batch| self.should_hedge(batch.hedges + 1, 0, batch.is_write);
+        let is_due = |batch: &Batch| {
+            let is_awaited =
+                |share: &&Share| share.sent & !share.acknowledged & batch.unanswered != 0;
+            let awaited = batch.shares.iter().filter(is_awaited).map(|share| share.peer);
+            self.should_hedge(self.overdue_ticks(batch.hedges + 1, awaited), 0, batch.is_write)
+        };
         for (first, items, is_due) in
             Vec::from_iter(waiting.map(|(first, batch)| (*first, batch.unanswered, is_due(batch))))
         {

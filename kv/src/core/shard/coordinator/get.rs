@@ -214,14 +214,24 @@ impl Shard {
     /// Sends the read or the repair to every replica that has not responded, queried or not, with exponential backoff.
     pub(crate) fn hedge_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) {
         get.hedges += 1;
+        let ticks = match &get.phase {
+            // It has queried only a replica in this zone so far.
+            GetPhase::Querying { .. } if get.is_zone_local => get.hedges,
+            GetPhase::Querying { answered, .. } => {
+                self.overdue_ticks(get.hedges, answered.missing())
+            }
+            GetPhase::Repairing { holding, .. } => {
+                self.overdue_ticks(get.hedges, holding.missing())
+            }
+        };
         let bytes = match &get.phase {
             // The first hedge is early, to reach other replicas. Later ones allow time for a large response.
-            GetPhase::Querying { .. } if get.hedges == 1 => 0,
+            GetPhase::Querying { .. } if ticks == 1 => 0,
             GetPhase::Querying { .. } => self.largest_record(),
             GetPhase::Repairing { record, .. } => record.bytes(&get.key),
         };
         let is_write = matches!(get.phase, GetPhase::Repairing { .. });
-        if !self.should_hedge(get.hedges, bytes, is_write) {
+        if !self.should_hedge(ticks, bytes, is_write) {
             return;
         }
         match &get.phase {

@@ -318,13 +318,16 @@ impl Shard {
     /// Resends a put to the silent replicas, with exponential backoff.
     pub(crate) fn hedge_put(&mut self, op: OpId, put: &mut Put, env: &mut impl Env) {
         put.hedges += 1;
+        let (PutPhase::Querying { answered: tally, .. }
+        | PutPhase::Writing { acknowledged: tally, .. }) = &put.phase;
+        let ticks = self.overdue_ticks(put.hedges, tally.missing());
         let bytes = match &put.phase {
-            PutPhase::Querying { .. } if put.hedges == 1 => 0,
+            PutPhase::Querying { .. } if ticks == 1 => 0,
             // The responses carry the entire record.
             PutPhase::Querying { .. } => self.largest_record(),
             PutPhase::Writing { record, .. } => record.bytes(&put.key),
         };
-        if self.should_hedge(put.hedges, bytes, put.is_writing()) {
+        if self.should_hedge(ticks, bytes, put.is_writing()) {
             env.note(match put.phase {
                 PutPhase::Querying { .. } => Counter::VersionsHedged,
                 PutPhase::Writing { .. } => Counter::WriteHedged,

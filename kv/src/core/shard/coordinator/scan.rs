@@ -83,10 +83,11 @@ impl Shard {
     /// thousands of keys.
     pub(crate) fn hedge_scan(&self, op: OpId, scan: &mut Scan, env: &mut impl Env) {
         scan.hedges += 1;
+        let ticks = self.overdue_ticks(scan.hedges, scan.answered.missing());
         let resend_ticks = self.config.request_timeout.0 / 3 / self.hedge_after().0.max(1);
         // Retry early a few times, because the replica may learn of our ring slightly later.
-        let is_soon = matches!(scan.hedges, 1 | 4 | 16);
-        if is_soon || u64::from(scan.hedges).is_multiple_of(resend_ticks.max(2)) {
+        let is_soon = matches!(ticks, 1 | 4 | 16);
+        if is_soon || ticks > 0 && u64::from(ticks).is_multiple_of(resend_ticks.max(2)) {
             env.note(Counter::ReadHedged);
             self.send_scan(op, scan, scan.answered.missing().collect(), env);
         }

@@ -1,6 +1,8 @@
 //! Zone-local reads: a coordinator that is not a replica fetches the record from a replica in its own zone, and then sends
 //! the others only its version, as a coordinator that is a replica does. No value crosses zones unless the replicas disagree.
 
+use std::{collections::BTreeSet, sync::Arc};
+
 use super::{batch::PEER_ROTATION, get::first_choice};
 use crate::core::{
     compat::MessageTag,
@@ -32,6 +34,16 @@ impl Shard {
         self.ring.has_zones()
             && !self.ring.crosses_zones(self.config.node, peer)
             && !self.avoided().contains(&peer)
+    }
+
+    /// Sets the members that reads avoid because they seem slow. If this node is among them, its whole zone may merely be far
+    /// from the others, and it still prefers that zone.
+    pub(crate) fn set_slow(&mut self, mut slow: Arc<BTreeSet<NodeId>>) {
+        let me = self.config.node;
+        if self.ring.has_zones() && slow.contains(&me) {
+            Arc::make_mut(&mut slow).retain(|member| self.ring.crosses_zones(me, *member));
+        }
+        self.slow = slow;
     }
 
     /// Asks the other replicas to confirm the records that `source` has returned for items of a batch.

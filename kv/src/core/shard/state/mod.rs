@@ -4,10 +4,12 @@ pub(super) mod anti_entropy;
 pub(super) mod batches;
 mod detach;
 pub(super) mod handovers;
+mod hedging;
 pub(super) mod hints;
 pub(super) mod pulls;
 pub(super) mod requests;
 pub(super) mod resolve;
+mod round_trips;
 pub(super) mod scans;
 pub(super) mod sparse;
 pub(super) mod tombstone_gc;
@@ -32,6 +34,7 @@ use crate::core::{
     clock::{ClockGuard, HybridClock},
     env::{Counter, Env, Failure, Reply, ShardTimer},
     message::{Body, Message, ShardBody, SlotsRequest},
+    quorum::Level,
     record::{Record, Version},
     ring::Ring,
     store::{PageBudget, Store},
@@ -122,8 +125,9 @@ pub struct Shard {
     pub(crate) silent: Arc<BTreeSet<NodeId>>,
     /// Members that seem slow. Reads avoid them while all others respond.
     pub(crate) slow: Arc<BTreeSet<NodeId>>,
-    /// The smoothed round-trip time to the peers, in microseconds, or zero if not yet measured.
+    /// The smoothed round-trip time to the nearest peers, in microseconds, or zero if not yet measured.
     pub(super) round_trip: u64,
+    pub(super) round_trips: round_trips::RoundTrips,
     pub(super) next_op: OpId,
     pub(super) pending: BTreeMap<OpId, Pending>,
     pub(super) batches: Batches,
@@ -169,6 +173,7 @@ impl Shard {
             silent: Arc::default(),
             slow: Arc::default(),
             round_trip: 0,
+            round_trips: round_trips::RoundTrips::default(),
             next_op: OpId::first_of(config.shard, incarnation),
             pending: BTreeMap::new(),
             batches: Batches::default(),
@@ -241,34 +246,6 @@ impl Shard {
     #[inline]
     pub(super) fn avoided(&self) -> &BTreeSet<NodeId> {
         if self.silent.is_empty() { &self.slow } else { &self.silent }
-    }
-
-    /// Returns the hedge delay: four round trips, clamped to between a tenth and ten times the configured default. It
-    /// is at most a third of the request timeout, which leaves time for the hedged request and a subsequent write.
-    pub(super) fn hedge_after(&self) -> Micros {
-        let default = self.config.hedge_after.0;
-        let after = match self.round_trip {
-            0 => default,
-            measured => (4 * measured).clamp(default / 10, 10 * default),
-        };
-        Micros(after.min(self.config.request_timeout.0 / 3))
-    }
-
-    /// Returns whether to resend a request of `bytes` bytes on its `nth` hedge tick. Resends back off exponentially,
-    /// and start only after the payload has had time to arrive and, for a write, to be fsynced.
-    pub(super) fn should_hedge(&self, nth: u32, bytes: usize, is_write: bool) -> bool {
-        /// The assumed throughput of a shared link.
-        const BYTES_PER_MICRO: u64 = 10;
-        let after = self.hedge_after().0.max(1);
-        // The measured round trip includes no fsync, while the configured default allows for both.
-        let fsync_allowance =
-            if is_write { self.config.hedge_after.0.saturating_sub(after) } else { 0 };
-        let transit_ticks = (bytes as u64 / BYTES_PER_MICRO + fsync_allowance) / after;
-        let overdue_ticks = u64::from(nth).saturating_sub(transit_ticks);
-        // A large payload backs off in units of its own transfer time.
-        let unit = 1 + bytes as u64 / BYTES_PER_MICRO / after;
-        let units = overdue_ticks.checked_sub(1).filter(|ticks| ticks.is_multiple_of(unit));
-        units.is_some_and(|ticks| (ticks / unit + 1).is_power_of_two())
     }
 
     pub(super) fn send(&self, to: NodeId, body: impl Into<Body>, env: &mut impl Env) {
@@ -372,6 +349,13 @@ impl Shard {
     pub(crate) fn value_bytes(&self, key: &[u8]) -> usize {
         let record = self.store.find(self.ring.slot_of(key), key);
         record.and_then(|record| record.value).map_or(0, |value| value.len())
+    }
+
+    /// Returns whether enough replicas of a key are responsive for a write at this level.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn can_meet(&self, key: &Key, level: Level) -> bool {
+        let owners = self.ring.owners(self.ring.slot_of(key.as_bytes()));
+        level.is_met_without(owners, &self.silent)
     }
 
     /// Returns an upper bound on the size of one record, in bytes.

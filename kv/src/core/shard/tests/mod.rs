@@ -495,6 +495,23 @@ fn hedge_delay(round_trips: &[u64]) -> u64 {
 }
 
 #[test]
+fn request_to_distant_zones_is_hedged_after_their_round_trip() {
+    let ring = Arc::new(crate::core::ring::capacity::tests::zoned("abc"));
+    let mut shard = shard_of(1, 1, &ring);
+    shard.round_trip = 25;
+    for peer in [2, 3] {
+        shard.round_trips.record(&ring, NodeId(peer), 75);
+    }
+    let mut world = World::new(3, 3);
+    world.shards.insert(NodeId(1), shard);
+
+    world.put(1, "v", Level::Quorum);
+
+    // The timer ticks every 100 µs, and four round trips to the other zones take 300.
+    assert_eq!(world.resends_per_tick(1)[..4], [0, 0, 2, 2]);
+}
+
+#[test]
 fn hedge_delay_is_four_round_trips_within_bounds() {
     // The request timeout is 1,000, and a hedged request needs time for its response.
     for (round_trips, after) in [

@@ -1,6 +1,7 @@
 //! Topology unit tests. Each test delivers or drops every message explicitly.
 
 mod ballots;
+mod capacity;
 mod joins;
 mod pauses;
 

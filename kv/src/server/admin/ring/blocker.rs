@@ -47,7 +47,7 @@ impl Blocker {
             return forced(Cause::OwnersDown);
         }
         let members: BTreeSet<NodeId> =
-            required_members(ring).intersection(down).copied().collect();
+            ring.required_members().intersection(down).copied().collect();
         if members.is_empty() {
             return None;
         }
@@ -88,18 +88,6 @@ impl Blocker {
             ),
         }
     }
-}
-
-/// Returns the members without which the change in progress cannot finish: those that must report progress, and those
-/// that receive slots from a leaving member.
-fn required_members(ring: &Ring) -> BTreeSet<NodeId> {
-    let mut required_members = ring.reporters();
-    for owners in ring.owner_sets() {
-        if owners.all().iter().any(|id| ring.members()[id].state == MemberState::Leaving) {
-            required_members.extend(owners.members(owners.new_set()));
-        }
-    }
-    required_members
 }
 
 fn names(members: &BTreeSet<NodeId>) -> String {

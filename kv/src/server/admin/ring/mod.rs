@@ -2,32 +2,31 @@
 
 mod blocker;
 mod reconfigure;
+mod report;
 mod zones;
 
-use std::{fmt, sync::Arc, time::Instant};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Instant};
 
-use serde_json::{Value, json};
 use tracing::{info, warn};
 
-use self::{blocker::Blocker, reconfigure::ReconfigureError};
+use self::reconfigure::ReconfigureError;
+#[allow(
+    unused_imports,
+    reason = "only the HTTP endpoint uses the blocker, and the simulation builds none"
+)]
+pub(in crate::server) use self::report::{blocker, describe};
 use crate::{
     core::{
         detector::Health,
-        ring::{Change, ChangeError, MemberState, Ring},
+        ring::{Change, ChangeError, MemberState, Ring, Zone},
         types::NodeId,
     },
-    node::sync::atomic::Ordering::Acquire,
     resp::command::{
         RingCommand,
         reconfigure::{RaiseLimits, Rebalance},
     },
     server::{
-        cluster::{
-            capacity::{Overflow, check_removal, slots_per_member},
-            clock_skew,
-            handshake::WITH_CONDITIONAL_WRITES,
-            join::evict_if_admitted,
-        },
+        cluster::{capacity, handshake::WITH_CONDITIONAL_WRITES, join::evict_if_admitted},
         config::settings::NOT_A_MEMBER_YET,
         state::Server,
     },
@@ -81,12 +80,17 @@ pub enum RingError {
     /// A rebalance or a change of limits was rejected.
     #[error("{0}; nothing was changed")]
     Reconfigure(#[from] ReconfigureError),
-    /// The remaining members lack the memory to take over from a leaving one.
-    #[error("{0}; nothing was changed; add members or memory first")]
-    NoRoomAfterLeave(Overflow),
-    /// The same, for an eviction.
-    #[error("{0}; nothing was changed; add members or memory first, or use --force")]
-    NoRoomAfterEviction(Overflow),
+    /// The remaining members lack the memory to take over from a leaving or an evicted one.
+    #[error("{reason}; nothing was changed; {advice}")]
+    NoRoom {
+        /// The member, its peak and its limit.
+        reason: String,
+        /// What makes room.
+        advice: String,
+    },
+    /// The zone has no members.
+    #[error("no member is in zone {0}; nothing was changed")]
+    NoZone(Zone),
     /// The address to join is this node's own.
     #[error("{member} is {me} itself; give the peer address of another member")]
     JoinsSelf {
@@ -163,8 +167,12 @@ pub enum WouldLose {
 pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, RingError> {
     let ring = server.node.ring();
     match command {
-        RingCommand::Show => Ok(format!("{:#}", describe(server, &server.node.ring()))),
-        RingCommand::Leave(node) => leave(server, &ring, *node),
+        RingCommand::Show => {
+            let mut report = describe(server, &ring);
+            report["replica_sets"] = report::replica_sets(&ring);
+            Ok(format!("{report:#}"))
+        }
+        RingCommand::Leave(node) => leave(server, &ring, &[*node]),
         RingCommand::Evict { nodes, force, accept_loss: true } => {
             accept_loss(server, &ring, nodes, *force)
         }
@@ -236,18 +244,62 @@ pub fn raise_limits(server: &Server, request: RaiseLimits) -> Result<(), RingErr
     Ok(reconfigure::raise_limits(server, &ring, request)?)
 }
 
-fn leave(server: &Server, ring: &Ring, node: NodeId) -> Result<String, RingError> {
+/// Runs `RING LEAVE-ZONE`, which decommissions all members of a zone in one change.
+///
+/// # Errors
+///
+/// The command was rejected, and nothing was changed.
+pub fn leave_zone(server: &Server, zone: Zone) -> Result<(), RingError> {
+    let ring = server.node.ring();
+    let members = members_in(&ring, &zone);
+    if members.is_empty() {
+        return Err(RingError::NoZone(zone));
+    }
+    leave(server, &ring, &members).map(drop)
+}
+
+fn members_in(ring: &Ring, zone: &Zone) -> Vec<NodeId> {
+    ring.states().keys().filter(|id| ring.zone_of(*id) == Some(zone)).collect()
+}
+
+fn leave(server: &Server, ring: &Ring, nodes: &[NodeId]) -> Result<String, RingError> {
     check_is_member(server, ring)?;
-    let change = Change::Leave(node);
-    ring.allows(&change)?;
-    check_removal(server, ring, [change.clone()]).map_err(RingError::NoRoomAfterLeave)?;
-    server.node.change(change);
+    let changes = check_leaves(ring, nodes)?;
+
+    if let Err(overflow) = capacity::check_removals(server, ring, &changes) {
+        let mut advice = capacity::advice(ring, &overflow);
+        // The last members of a zone would each get more and more, unless all go at once.
+        if let Some(zone) = ring.zone_of(nodes[0])
+            && let Ok(all) = check_leaves(ring, &members_in(ring, zone))
+            && capacity::check_removals(server, ring, &all).is_ok()
+        {
+            advice += &format!("; to remove the entire zone, run `orrery leave --zone {zone}`");
+        }
+        return Err(RingError::NoRoom { reason: capacity::explain(&overflow), advice });
+    }
+
+    server.node.propose_removals(changes, false);
     Ok("OK".into())
+}
+
+/// Returns the leaves of these members, if the ring allows them together.
+fn check_leaves(ring: &Ring, nodes: &[NodeId]) -> Result<BTreeSet<Change>, ChangeError> {
+    let changes: BTreeSet<Change> = nodes.iter().copied().map(Change::Leave).collect();
+    for change in &changes {
+        ring.allows(change)?;
+    }
+
+    let staying = ring.states().iter().filter(|(id, state)| state.is_new() && !nodes.contains(id));
+    let stay = staying.count();
+    if nodes.len() > 1 && stay < ring.replication() {
+        return Err(ChangeError::TooFew { stay, replication: ring.replication() });
+    }
+    Ok(changes)
 }
 
 fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<String, RingError> {
     check_is_member(server, ring)?;
-    let changes: Vec<Change> = nodes.iter().copied().map(Change::Evict).collect();
+    let changes: BTreeSet<Change> = nodes.iter().copied().map(Change::Evict).collect();
     for change in &changes {
         ring.allows(change)?;
     }
@@ -258,9 +310,13 @@ fn evict(server: &Server, ring: &Ring, nodes: &[NodeId], force: bool) -> Result<
         // Members that are already being evicted passed this check earlier.
         let stays = |node: &&NodeId| !ring.reflects(&Change::Evict(**node));
         check_not_alive(server, ring, nodes.iter().filter(stays))?;
-        check_removal(server, ring, changes.clone()).map_err(RingError::NoRoomAfterEviction)?;
+        if let Err(overflow) = capacity::check_removals(server, ring, &changes) {
+            let dead = nodes.iter().copied().collect();
+            let advice = capacity::eviction_advice(ring, &dead, &overflow) + ", or use --force";
+            return Err(RingError::NoRoom { reason: capacity::explain(&overflow), advice });
+        }
     }
-    changes.into_iter().for_each(|change| server.node.change(change));
+    server.node.propose_removals(changes, force);
     Ok("OK".into())
 }
 
@@ -374,78 +430,4 @@ pub fn check_can_join(server: &Server) -> Result<(), WouldLose> {
         return Err(WouldLose::Records { me, all });
     }
     Ok(())
-}
-
-/// Returns the blocker of membership changes, as this node sees it.
-pub(in crate::server) fn blocker(server: &Server, ring: &Ring) -> Option<Blocker> {
-    let mut health = server.node.health();
-    health.retain(|_, health| *health == Health::Down);
-    Blocker::find(ring, &health.into_keys().collect())
-}
-
-/// Describes the members of a ring.
-fn describe_members(server: &Server, ring: &Ring) -> Vec<Value> {
-    let (counts, entitlements) = (slots_per_member(ring), ring.entitlements());
-    let health = server.node.health();
-    let clocks = clock_skew::measured(&server.node).ahead_us;
-    let total: usize = counts.values().sum();
-    ring.members()
-        .iter()
-        .map(|(id, member)| {
-            let (slots, placement) = (counts[id], ring.new_placement_of(*id));
-            let profile = server.profile_of(*id).unwrap_or_default();
-            json!({
-                "id": id.to_string(),
-                "address": member.address,
-                "client": (!member.client.is_empty()).then_some(&member.client),
-                "state": format!("{:?}", member.state),
-                // Null for this node, which the failure detector does not monitor.
-                "seems": health.get(id).map(|health| health.name()),
-                // The offset from the median of the measured clocks; null if this one is unmeasured.
-                "clock_offset_us": clocks.get(id),
-                "tokens": member.tokens.len(),
-                "slots": slots,
-                "share": slots as f64 / total.max(1) as f64,
-                "entitled_slots": entitlements.get(id).map_or(0, |slots| slots.round() as usize),
-                "zone": placement.zone,
-                "weight": placement.weight,
-                "configured_zone": profile.zone,
-                "configured_weight": profile.weight,
-            })
-        })
-        .collect()
-}
-
-/// Describes a ring, and this node's part in it.
-pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
-    let clocks = clock_skew::measured(&server.node).ahead_us;
-    let (to_pull, to_hand_over) = server.node.moving();
-    let behind = server.node.lag();
-    let to_compare: Vec<String> = behind.peers_to_compare.iter().map(ToString::to_string).collect();
-    json!({
-        "cluster": ring.cluster().to_string(),
-        "epoch": ring.epoch().0,
-        "joint": ring.is_joint(),
-        "replication": ring.replication(),
-        "max_key": ring.limits().key,
-        "max_value": ring.limits().value,
-        "conditional_writes": ring.has_conditional_writes(),
-        "node": server.node.id().to_string(),
-        "clock_offset_us": clocks.get(&server.node.id()),
-        "released": server.node.is_released(),
-        "serves": server.serves(),
-        "members": describe_members(server, ring),
-        "zones": zones::describe(ring),
-        "survives_zone_loss": ring.survives_zone_loss(),
-        "zone_summary": zones::summary(ring),
-        "rebalancing": ring.is_rebalancing(),
-        "awaits_zones": server.awaits_placement.load(Acquire),
-        "slots_to_pull": to_pull,
-        "slots_to_hand_over": to_hand_over,
-        "peers_to_compare": to_compare,
-        "records_behind": behind.records_behind,
-        "hints_waiting": server.node.hints().0,
-        "blocked": blocker(server, ring).as_ref().map(Blocker::to_json),
-        "join_error": server.events.join_error(),
-    })
 }

@@ -8,16 +8,16 @@ use tracing::info;
 use super::zones as report;
 use crate::{
     core::{
-        ring::{ReconfigurationError, Ring},
+        ring::{ReconfigurationError, Ring, capacity::Forecast},
         types::{Limits, NodeId},
     },
     resp::command::reconfigure::{RaiseLimits, Rebalance},
     server::{
         cluster::{
-            capacity::{Capacity, Overflow, slots_per_member},
+            capacity,
             zones::{self, NotUpgraded},
         },
-        config::ring_settings::min_client_memory,
+        config::{ring_settings::min_client_memory, settings::STILL_DROPPING_SLOTS},
         state::Server,
     },
 };
@@ -29,8 +29,10 @@ pub enum ReconfigureError {
     NotAllowed(#[from] ReconfigurationError),
     #[error(transparent)]
     NotUpgraded(#[from] NotUpgraded),
-    #[error("{0}; add members or memory first, or use --force")]
-    Overflow(#[from] Overflow),
+    #[error("{reason}; {advice}, or use --force")]
+    NoRoom { reason: String, advice: String },
+    #[error("{0}, because {STILL_DROPPING_SLOTS}; retry in a moment")]
+    NoRoomYet(String),
     #[error(
         "{member} has --max-client-memory {actual}, but this --max-value needs {needed}; restart it with more first"
     )]
@@ -53,23 +55,34 @@ pub fn rebalance(
     if !request.is_dry_run {
         zones::profiles(server, ring)?;
     }
-    let (joint, capacity) = (ring.rebalanced(&placements)?, Capacity::measure(server, ring));
-    let plan = describe(server, (ring, joint.as_ref().unwrap_or(ring)), &capacity);
+    let joint = ring.rebalanced(&placements)?;
+    let memory = capacity::measure(server);
+    let forecast = Forecast::new(ring, &memory);
+    let plan = describe(server, (ring, joint.as_ref().unwrap_or(ring)), &forecast);
+
     if let Some(joint) = joint.filter(|_| !request.is_dry_run) {
-        if !request.is_forced {
-            capacity.check(&joint)?;
+        if let Some(overflow) = forecast.check(&joint).err().filter(|_| !request.is_forced) {
+            let reason = capacity::explain(&overflow);
+            if overflow.is_provisional {
+                return Err(ReconfigureError::NoRoomYet(reason));
+            }
+            return Err(ReconfigureError::NoRoom {
+                reason,
+                advice: capacity::advice(ring, &overflow),
+            });
         }
         info!(epoch = joint.epoch().0, "operator requested a rebalance");
-        server.node.propose(Arc::new(joint));
+        server.node.propose_ring(Arc::new(joint), request.is_forced);
     }
     Ok(plan)
 }
 
 /// Describes the rebalance from a final ring to a joint one. They are the same if there is nothing to do.
-fn describe(server: &Server, (before, joint): (&Ring, &Ring), capacity: &Capacity) -> Value {
+fn describe(server: &Server, (before, joint): (&Ring, &Ring), forecast: &Forecast<'_>) -> Value {
     let after = joint.after(&BTreeSet::new(), true);
     let after = after.as_ref().unwrap_or(joint);
-    let (old, peak, new) = (before.shares(), slots_per_member(joint), after.shares());
+    let (old, peak, new) = (before.shares(), joint.held_slots(), after.shares());
+    let peaks = forecast.peaks(joint);
     let total: usize = new.values().sum();
     let moved: usize = peak.iter().map(|(id, slots)| slots - old[id]).sum();
     let member = |(id, slots): (&NodeId, &usize)| {
@@ -82,9 +95,9 @@ fn describe(server: &Server, (before, joint): (&Ring, &Ring), capacity: &Capacit
             "slots_before": old[id],
             "slots": slots,
             "share": *slots as f64 / total as f64,
-            "bytes": capacity.bytes(*slots),
-            "peak_bytes": capacity.bytes(peak[id]),
-            "max_memory": capacity.limits.get(id),
+            "bytes": forecast.bytes(*slots).min(peaks[id].bytes),
+            "peak_bytes": peaks[id].bytes,
+            "max_memory": Some(peaks[id].limit).filter(|limit| *limit > 0),
         })
     };
     json!({
@@ -92,9 +105,9 @@ fn describe(server: &Server, (before, joint): (&Ring, &Ring), capacity: &Capacit
         "changes": joint.is_joint(),
         "slots_moved": moved,
         "slots_total": total,
-        "bytes_moved": capacity.bytes(moved),
+        "bytes_moved": forecast.bytes(moved),
         "members": Value::from_iter(new.iter().map(member)),
-        "overflow": capacity.check(joint).err().map(|overflow| overflow.to_string()),
+        "overflow": forecast.check(joint).err().as_ref().map(capacity::explain),
         "unavailable": zones::profiles(server, before).err().map(|error| error.to_string()),
         "zones": report::describe(after),
         "survives_zone_loss": after.survives_zone_loss(),
@@ -111,6 +124,10 @@ pub fn raise_limits(
     let Limits { key, value } = ring.limits();
     let limits = Limits { key: request.key.unwrap_or(key), value: request.value.unwrap_or(value) };
     let Some(next) = ring.with_raised_limits(limits)? else { return Ok(()) };
+    // An extended ring would end the assignment of the initial zones.
+    if zones::is_assignment_due(server, ring) {
+        return Err(ReconfigurationError::Changing.into());
+    }
     let needed = min_client_memory(limits);
     for (member, profile) in zones::profiles(server, ring)? {
         if limits.value > value && profile.max_client_memory < needed {

@@ -32,20 +32,14 @@ pub fn summary(ring: &Ring) -> Option<String> {
         zones(&|loss| loss.slots_lost == 0 && loss.slots_without_quorum > 0).map(|zones| {
             format!("without zone {zones}, no data is lost, but some slots have no quorum")
         });
-    let mut parts = Vec::from_iter(loses_data.into_iter().chain(loses_quorum));
-    let verdict = if parts.is_empty() {
-        "survives the loss of any one zone"
+    let loses_majority = zones(&|loss| loss.slots_lost == 0 && !loss.keeps_majority).map(|zones| {
+        format!("without zone {zones}, too few members remain to change the ring, or to resume after a pause or a restart")
+    });
+
+    let risks = Vec::from_iter([loses_data, loses_quorum, loses_majority].into_iter().flatten());
+    Some(if risks.is_empty() {
+        "survives the loss of any one zone: every slot keeps its quorum".into()
     } else {
-        "may NOT survive the loss of a zone"
-    };
-    if parts.is_empty() {
-        parts.push("every slot keeps its quorum".into());
-    }
-    let loses_majority = zones(&|loss| loss.slots_lost == 0 && !loss.keeps_majority);
-    parts.extend(
-        loses_majority.map(|zones| {
-            format!("without zone {zones}, too few members remain to change the ring")
-        }),
-    );
-    Some(format!("{verdict}: {}", parts.join("; ")))
+        format!("may NOT survive the loss of a zone: {}", risks.join("; "))
+    })
 }

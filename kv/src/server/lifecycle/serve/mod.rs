@@ -24,7 +24,7 @@ use crate::{
     server::{
         admin::{health, info, vitals},
         cluster::{
-            advertise, bootstrap, clock_skew,
+            advertise, bootstrap, capacity, clock_skew,
             join::{self, Candidate},
             relocation, transport, zones,
         },
@@ -329,6 +329,7 @@ fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<Tcp
     server.spawn(timers.run(server.node.clone()));
     server.spawn(clock_skew::watch(server.clone()));
     server.spawn(health::monitor(server.clone()));
+    server.spawn(capacity::monitor(server.clone()));
     server.spawn(vitals::publish(server.clone()));
     server.spawn(transport::listen(server.clone(), peer_listener));
     server.spawn(transport::manage(server.clone()));

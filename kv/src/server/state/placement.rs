@@ -1,0 +1,51 @@
+//! This node's zone, and whether its options are yet to reach the ring.
+
+use std::path::Path;
+
+use super::{FIRST_RING, ProcessState, Server};
+use crate::{
+    core::{
+        ring::{Ring, Zone},
+        types::NodeId,
+    },
+    node::sync::atomic::Ordering,
+    server::{platform::blocking, shared::status::Profile, storage::initial_placement},
+};
+
+/// Returns whether a member has formed its cluster with a zone or a weight that is not in effect yet, and records that in its
+/// directory. Blocks on file I/O.
+pub(super) fn begin_initial_placement(
+    profile: &Profile,
+    ring: &Ring,
+    me: NodeId,
+    member_dir: Option<&Path>,
+) -> bool {
+    let current = ring.placement_of(me);
+    let is_initial =
+        ring.epoch() == FIRST_RING || member_dir.is_some_and(initial_placement::is_pending);
+    let is_pending = is_initial && profile.placement_or(current) != *current;
+
+    if let Some(dir) = member_dir.filter(|_| is_initial) {
+        initial_placement::set_pending(dir, is_pending);
+    }
+    is_pending
+}
+
+impl ProcessState {
+    /// Returns the zone that clients are told: that of the options, or else that of the ring.
+    pub fn availability_zone(&self) -> Option<Zone> {
+        let in_ring = || self.node().and_then(|it| it.node.ring().zone_of(it.node.id()).cloned());
+        self.profile.zone.clone().or_else(in_ring)
+    }
+}
+
+impl Server {
+    /// Records that the initial zones and weights are in effect, or are left to the operator.
+    pub(in crate::server) async fn end_initial_placement(&self) {
+        let was_pending = self.awaits_placement.load(Ordering::Acquire);
+        if let Some(dir) = self.member_dir.clone().filter(|_| was_pending) {
+            blocking(move || initial_placement::set_pending(&dir, false)).await;
+        }
+        self.awaits_placement.store(false, Ordering::Release);
+    }
+}
