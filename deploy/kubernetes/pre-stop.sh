@@ -3,8 +3,8 @@
 # only if the StatefulSet no longer includes its pod. On any doubt it stays a member, which loses nothing. A restart
 # waits until the other members are up.
 #
-# Arguments are passed to `orrery`, for TLS and a login. Exits with 1 if the API cannot be read or the leave fails;
-# Kubernetes then records a FailedPreStopHook event, and stops the pod all the same.
+# Arguments are passed to `orrery`, for TLS and a login. Exits with 1 if the API cannot be read, if the scale-down would remove
+# a zone, or if the leave fails. Kubernetes then records a FailedPreStopHook event, and stops the pod all the same.
 set -eu
 
 : "${POD_NAME:?}" "${POD_NAMESPACE:?}" "${KUBERNETES_SERVICE_HOST:?}" "${KUBERNETES_SERVICE_PORT:?}"
@@ -68,6 +68,15 @@ may_restart() {
     fi
 }
 
+# Prints this node's zone if the cluster has others, and no pod below `replicas` is a member of it.
+removed_zone() {
+    orrery ring --json --connect "$ORRERY_ADVERTISE_CLIENT" "$@" | jq -r --argjson replicas "$replicas" '
+        def ordinal: [.address | split(".")[0] | capture("-(?<number>[0-9]+)$").number | tonumber][0] // 0;
+        .node as $node | (.members[] | select(.id == $node) | .zone // empty) as $zone
+        | select(any(.members[]; .zone != $zone) and all(.members[]; .zone != $zone or ordinal >= $replicas))
+        | $zone' 2>/dev/null
+}
+
 case $ordinal in
     '' | *[!0-9]*) stay 1 "$POD_NAME is not a pod of a StatefulSet" ;;
 esac
@@ -84,13 +93,24 @@ read_replicas || stay 1 "cannot read which pods the StatefulSet includes"
 [ "$ordinal" -ge "$replicas" ] || stay 0 "the pod will be restarted"
 [ "$replicas" -ge "$founders" ] || stay 0 "the cluster is being shut down"
 
+zone=$(removed_zone "$@") || zone=
+[ -z "$zone" ] || stay 1 "the scale-down would remove zone $zone, whose members are now down. Scale back up, or remove the zone \
+with \`orrery evict --zone $zone\` at another pod"
+
 # The marker comes first: the container ends, and this hook with it, as soon as the node has left.
 touch "${ORRERY_DATA%/}.leaving"
 sync "$(dirname "$ORRERY_DATA")"
 # A node closes its connections after a pause, and repeating a leave is harmless.
 for delay in 0 1 2 4; do
     sleep "$delay"
-    orrery leave --connect "$ORRERY_ADVERTISE_CLIENT" "$@" && exit
+    { errors=$(orrery leave --connect "$ORRERY_ADVERTISE_CLIENT" "$@" 2>&1 >&3) && exit; } 3>&1
+    echo "$errors" >&2
+    case $errors in
+        *'nothing was changed'*)
+            rm "${ORRERY_DATA%/}.leaving"
+            stay 1 "the leave was refused, and this member is now down. Scale back up, and make room as the error says"
+            ;;
+    esac
 done
 echo "the leave was not confirmed; check \`orrery ring\` at another pod, and evict this member if it is still listed" >&2
 exit 1

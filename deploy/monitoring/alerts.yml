@@ -212,8 +212,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The loss of one zone would leave slots without a quorum.
-          description: "`orrery ring` names the zones. Add members in another zone, or assign zones with `orrery rebalance`."
+          summary: The loss of one zone would leave slots without a quorum, or the members without a majority.
+          description: "`orrery ring` names the zones. Add members in other zones until each has less than half, or assign zones with `orrery rebalance`."
 
       - alert: OrreryCertificateExpiring
         expr: |

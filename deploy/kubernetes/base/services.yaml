@@ -23,6 +23,8 @@ metadata:
   labels:
     app.kubernetes.io/name: orrery
 spec:
+  # Clients reach a pod in their own zone, if one is ready. This needs Kubernetes 1.31; remove it for an earlier version.
+  trafficDistribution: PreferClose
   selector:
     app.kubernetes.io/name: orrery
   ports:

@@ -62,7 +62,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-            # Empty unless Kubernetes copies its machine's label to the pod. If it does not, add the component node-zone.
+            # Kubernetes copies its machine's label to the pod from version 1.35 on. Before that, add the component node-zone.
             - name: ORRERY_ZONE
               valueFrom:
                 fieldRef:

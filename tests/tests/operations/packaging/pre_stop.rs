@@ -1,6 +1,10 @@
 //! The decision of the preStop hook, with a stub in place of `orrery`.
 
-use std::{fs, os::unix::fs::symlink};
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt as _, symlink},
+    process::Output,
+};
 
 use tempfile::TempDir;
 
@@ -27,12 +31,16 @@ fn set_up() -> Option<(TempDir, ApiServer)> {
     })
 }
 
-fn decide(dir: &TempDir, api: &ApiServer, pod: &str) -> Decision {
+fn run_hook(dir: &TempDir, api: &ApiServer, pod: &str) -> Output {
     let mut hook = script("kubernetes/pre-stop.sh", dir.path());
     api.configure(&mut hook);
     hook.env("POD_NAME", pod).env("POD_NAMESPACE", NAMESPACE).env("ORRERY_JOIN", "a:1,b:1,c:1");
     hook.env("ORRERY_DATA", dir.path().join("data")).env("ORRERY_ADVERTISE_CLIENT", "pod:1");
-    let output = hook.output().unwrap();
+    hook.output().unwrap()
+}
+
+fn decide(dir: &TempDir, api: &ApiServer, pod: &str) -> Decision {
+    let output = run_hook(dir, api, pod);
     let has_marker = fs::remove_file(dir.path().join("data.leaving")).is_ok();
     match (output.status.code(), output.stdout.as_slice(), has_marker) {
         (Some(0), b"leave --connect pod:1\n", true) => Decision::Leave,
@@ -93,4 +101,43 @@ fn hook_stays_and_fails_if_the_api_leaves_any_doubt() {
         fs::write(&path, right).unwrap();
     }
     assert_eq!(decide(&dir, &api, "orrery-3"), Decision::Leave);
+}
+
+/// Replaces `orrery` with a script that reports these zones for the pods, as seen from the last one, and runs `leave`.
+fn stub_cluster(dir: &TempDir, zones: &str, leave: &str) {
+    let members = zones.chars().enumerate().map(|(pod, zone)| {
+        let address = format!("orrery-{pod}.orrery-peers.ns.svc:17001");
+        serde_json::json!({ "id": format!("n{pod}"), "address": address, "zone": zone })
+    });
+    let ring = serde_json::json!({ "node": format!("n{}", zones.len() - 1), "members": Vec::from_iter(members) });
+
+    let path = dir.path().join("orrery");
+    fs::remove_file(&path).unwrap();
+    fs::write(
+        &path,
+        format!("#!/bin/sh\nif [ \"$1\" = ring ]; then echo '{ring}'; else {leave}; fi\n"),
+    )
+    .unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+#[test]
+fn hook_stays_and_explains_if_a_zone_would_go_or_the_leave_is_refused() {
+    let Some((dir, api)) = set_up() else { return };
+    let leaves = r#"echo "$@""#;
+
+    stub_cluster(&dir, "abacc", leaves);
+    api.set_replicas(4);
+    assert_eq!(decide(&dir, &api, "orrery-4"), Decision::Leave, "orrery-3 stays in the zone");
+
+    api.set_replicas(3);
+    assert_eq!(decide(&dir, &api, "orrery-4"), Decision::Doubt);
+    let errors = String::from_utf8(run_hook(&dir, &api, "orrery-4").stderr).unwrap();
+    assert!(errors.contains("would remove zone c"), "{errors}");
+
+    stub_cluster(&dir, "abcab", "echo 'n1 would hold too much; nothing was changed' >&2; exit 1");
+    assert_eq!(decide(&dir, &api, "orrery-4"), Decision::Doubt);
+    let errors = String::from_utf8(run_hook(&dir, &api, "orrery-4").stderr).unwrap();
+    assert!(errors.contains("n1 would hold too much"), "{errors}");
+    assert!(errors.contains("Scale back up"), "{errors}");
 }
