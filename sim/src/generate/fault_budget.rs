@@ -158,6 +158,11 @@ pub(super) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
     6 * slowest_hop_us(cluster, network) + 3 * cluster.sync_us.1
 }
 
+/// Like [`min_timeout_us`], for full servers. A write can need two fsyncs in a row, and each may wait for one in progress.
+pub(crate) fn min_server_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
+    min_timeout_us(cluster, network) + cluster.sync_us.1
+}
+
 /// Returns the time that a message may need without faults.
 fn slowest_hop_us(cluster: &TunedCluster, network: &Network) -> u64 {
     let links = network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);

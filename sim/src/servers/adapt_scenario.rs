@@ -6,12 +6,12 @@ use harness::{
     random::Random,
     scenario::sense::{MAX_MS, MAX_US},
 };
-use kv::core::{ring::RING_SIZE, shard::Bounds, types::Limits};
+use kv::core::{ring::RING_SIZE, shard::Bounds, time::Micros, types::Limits};
 
 use super::{eligibility, faults::draw::add_server_faults};
 use crate::{
     adapter::journal::JournalSpec,
-    generate::tuning,
+    generate::{self, tuning},
     scenario::{Action, ChangeName, Storage, TunedScenario, World},
 };
 
@@ -53,6 +53,11 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
                 *by_us = by_us.saturating_mul(SLOW_DISK_FACTOR).min(MAX_US);
             }
         }
+    }
+    if is_new && draws {
+        let needed = Micros(generate::min_server_timeout_us(&cluster, &scenario.network));
+        cluster.config.request_timeout = cluster.config.request_timeout.max(needed);
+        cluster.config.pause_after = cluster.config.pause_after.max(needed);
     }
     // Use small segments: preallocating a large file would dominate the run time.
     let journal = cluster.base.journal.get_or_insert(DEFAULT_JOURNAL);

@@ -110,3 +110,16 @@ fn server_disk_meets_contract_and_loses_unsynced_writes() {
         assert_eq!([0, 1, 2].map(|sector| found[sector * 512 + 7]), *b"baa");
     });
 }
+
+/// With less, writes at ALL on nine slow disks time out without any fault, as in seed 89000256 of `--zones`.
+#[test]
+fn request_timeout_allows_for_four_fsyncs() {
+    let mut slow_disks = 0;
+    for seed in 0..40 {
+        let cluster = World::Full.fit_tuned(generate::scenario(seed, &Fixed::default())).cluster;
+        let (_, slowest_fsync_us) = cluster.sync_us;
+        assert!(cluster.config.request_timeout.0 > 4 * slowest_fsync_us, "seed {seed}");
+        slow_disks += usize::from(slowest_fsync_us >= 200_000);
+    }
+    assert!(slow_disks > 0);
+}
