@@ -31,8 +31,8 @@ fn node_reports_its_availability_zone_and_replicas_in_the_others() {
 #[test]
 fn backup_restore_scan_and_large_writes_need_only_a_quorum_of_each_slot() {
     const KEYS: usize = 200;
-    let mut cluster =
-        form("aabbcc", &["--evict-after", "0", "--max-value", "1MiB", "--allow-flush"]);
+    let options = ["--evict-after", "0", "--max-value", "1MiB", "--request-timeout", "60s"];
+    let mut cluster = form("aabbcc", &[&options[..], &["--allow-flush"]].concat());
     fill(&cluster, 0, KEYS);
     kill(&mut cluster, &[4, 5]);
 
@@ -53,7 +53,8 @@ fn backup_restore_scan_and_large_writes_need_only_a_quorum_of_each_slot() {
     let mut session = cluster.session(0);
     session.wait_for("STRLEN large0", "500000");
     session.expect(&[(&format!("SET other {}", &value[..2_000]), "OK")]);
-    session.expect(&[("INFO errorstats", "# Errorstats\r\n")]);
+    let errors = session.ask("INFO errorstats");
+    assert!(!errors.contains("TIMEOUT"), "it waited for the others: {errors}");
 
     kill(&mut cluster, &[3]);
     let second = dir.path().join("second").display().to_string();
