@@ -126,7 +126,7 @@ pub fn admit(
     joiner: &Joiner,
     profile: &Profile,
 ) -> Result<Placement, Refusal> {
-    let placement = ring.placement_from(joiner, &profile.placement_options());
+    let mut placement = ring.placement_from(joiner, &profile.placement_options());
     let needed = min_client_memory(ring.limits());
     if ring.is_extended() && profile.max_client_memory < needed {
         return Err(Refusal::Full(format!(
@@ -138,12 +138,31 @@ pub fn admit(
     if ring.has_zones() {
         check_zone(ring, &placement, profile).map_err(Refusal::Full)?;
     } else if !ring.is_extended() && placement.weight != Default::default() {
-        // A member may only be reconnecting, so the joiner retries.
-        profiles(server, ring)
-            .map_err(|error| Refusal::Unreachable(format!("cannot apply --weight: {error}")))?;
+        let predecessor = ring.predecessor_of(joiner);
+        if predecessor.is_some() && server.awaits_placement.load(Acquire) {
+            // The initial assignment waits for this replacement, and then applies the options of all members.
+            placement.weight = Default::default();
+        } else {
+            check_weight_support(server, ring, predecessor)?;
+        }
     }
     check_memory(server, ring, joiner, &placement, profile).map_err(Refusal::Full)?;
     Ok(placement)
+}
+
+/// Checks that every member supports weights, except the one that the joiner replaces.
+fn check_weight_support(
+    server: &Server,
+    ring: &Ring,
+    predecessor: Option<NodeId>,
+) -> Result<(), Refusal> {
+    let Err(NotUpgraded(mut missing)) = profiles(server, ring) else { return Ok(()) };
+    missing.retain(|id| Some(*id) != predecessor);
+    if missing.is_empty() {
+        return Ok(());
+    }
+    // A member may only be reconnecting, so the joiner retries.
+    Err(Refusal::Unreachable(format!("cannot apply --weight: {}", NotUpgraded(missing))))
 }
 
 fn zones_of(ring: &Ring) -> BTreeSet<&Zone> {

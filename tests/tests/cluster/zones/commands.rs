@@ -311,3 +311,20 @@ fn initial_zones_apply_although_every_member_restarted_before_the_last_one_came(
     ask(&cluster, 1, &["ring", "--wait", "--timeout", "60"]);
     assert_eq!(column(&cluster, 1, "zone"), ["a", "b", "a"]);
 }
+
+#[test]
+fn replacement_with_a_weight_does_not_wait_for_the_member_that_it_replaces() {
+    let mut cluster = Cluster::start_with_data(3, &PATIENT);
+    cluster.nodes[2].kill();
+    std::fs::remove_dir_all(cluster.data(2)).unwrap();
+    // A restart makes the others forget which release n3 ran.
+    for node in 0..2 {
+        cluster.nodes[usize::from(node)].kill();
+        cluster.nodes[usize::from(node)] = cluster.process(node);
+    }
+
+    cluster.nodes[2] = start(&cluster, 2, &["--weight", "2"]);
+
+    wait_for_members(&cluster, 0, &["n1", "n2", "n4"]);
+    assert_eq!(column(&cluster, 0, "weight"), [1, 1, 2]);
+}
