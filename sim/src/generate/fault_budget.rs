@@ -159,6 +159,7 @@ pub(super) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
 }
 
 /// Like [`min_timeout_us`], for full servers. A write can need two fsyncs in a row, and each may wait for one in progress.
+#[cfg(madsim)]
 pub(crate) fn min_server_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
     min_timeout_us(cluster, network) + cluster.sync_us.1
 }

@@ -70,6 +70,8 @@ const FINAL_WRITE_KEY: &str = "written in the end";
 /// The start of the keys that faults write outside the history.
 const PROBE_PREFIX: &str = "probe of ";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The reads that a check sends at once.
+const READS_PER_BATCH: usize = 8;
 /// A client drops its connection after this many request timeouts without a reply.
 const TIMEOUT_FACTOR: u32 = 3;
 
@@ -346,7 +348,7 @@ impl<'a> Run<'a> {
     async fn get(&self, node: u32, keys: &[String], level: Level) -> Option<Vec<Option<String>>> {
         let scratch = Arc::new(Recorder::new(false));
         let server = self.cluster.server(node)?;
-        let mut connection = Connection::open(server, &scratch, self.timeout).await?;
+        let mut connection = Connection::open(server, &scratch, self.read_timeout(keys)).await?;
         let is_complete = self.read(&mut connection, keys, level).await;
         let data = scratch.take();
         data.violation.into_iter().for_each(|violation| self.recorder.violated(violation));
@@ -354,9 +356,15 @@ impl<'a> Run<'a> {
         (is_complete && data.history.iter().all(is_answered)).then_some(data.values)
     }
 
+    /// Returns the time for a batch of reads. A server with a small window runs them one after another.
+    fn read_timeout(&self, keys: &[String]) -> Duration {
+        let reads = keys.len().clamp(1, READS_PER_BATCH);
+        self.timeout * u32::try_from(reads).expect("a batch is small")
+    }
+
     /// Reads keys in batches that are small enough to avoid BUSY.
     async fn read(&self, connection: &mut Connection, keys: &[String], level: Level) -> bool {
-        for batch in keys.chunks(self.scenario.cluster.config.max_in_flight.min(8)) {
+        for batch in keys.chunks(self.scenario.cluster.config.max_in_flight.min(READS_PER_BATCH)) {
             batch.iter().for_each(|key| connection.add(&Action::Get(key.clone(), level)));
             if !connection.flush().await {
                 return false;
@@ -462,10 +470,12 @@ impl<'a> Run<'a> {
     async fn audit(&self, node: u32) -> Option<String> {
         let before = self.recorder.operations();
         let server = self.cluster.server(node)?;
-        if let Some(mut connection) = Connection::open(server, &self.recorder, self.timeout).await {
-            self.read(&mut connection, &self.keys(), Level::Quorum).await;
+        let keys = self.keys();
+        let opened = Connection::open(server, &self.recorder, self.read_timeout(&keys)).await;
+        if let Some(mut connection) = opened {
+            self.read(&mut connection, &keys, Level::Quorum).await;
         }
         let answered = self.recorder.answered_since(before);
-        (answered < self.keys().len()).then(|| format!("n{node} served only {answered} reads"))
+        (answered < keys.len()).then(|| format!("n{node} served only {answered} reads"))
     }
 }
