@@ -6,11 +6,12 @@ use crate::support::search::{is_complete_run, summary};
 use kv::node::sync::lock_sites;
 
 /// The places that need no test: the start of their path, a part of their line, and the reason.
-const EXEMPT: [(&str, &str, &str); 16] = [
+const EXEMPT: [(&str, &str, &str); 17] = [
     ("cli/", "std", "the locks of the standard streams"),
     ("client/mod.rs", "self.0.", "caches, and any node accepts any key"),
     ("log/rate_limit.rs", "", "statistics"),
-    ("node/exec/conditional.rs", "machine.slow", "advice on whom to ask first; any value is safe"),
+    ("node/exec/conditional.rs", "slow", "advice on whom to ask first; any value is safe"),
+    ("node/exec/ring_changes.rs", "topology.lock()", "a preview; the topology decides in its step"),
     ("node/exec/step.rs", "= machine.lock()", "each caller of `step` counts instead"),
     ("node/sync/lock_sites.rs", "", "the record of this check"),
     ("node/sync/queue.rs", "dropped += 1", "statistics"),

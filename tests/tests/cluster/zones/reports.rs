@@ -31,8 +31,8 @@ fn node_reports_its_availability_zone_and_replicas_in_the_others() {
 #[test]
 fn backup_restore_scan_and_large_writes_need_only_a_quorum_of_each_slot() {
     const KEYS: usize = 200;
-    let options = ["--evict-after", "0", "--max-value", "1MiB", "--request-timeout", "60s"];
-    let mut cluster = form("aabbcc", &[&options[..], &["--allow-flush"]].concat());
+    let mut cluster =
+        form("aabbcc", &["--evict-after", "0", "--max-value", "1MiB", "--allow-flush"]);
     fill(&cluster, 0, KEYS);
     kill(&mut cluster, &[4, 5]);
 
