@@ -397,17 +397,12 @@ impl RingHistory {
         }
     }
 
-    /// Returns whether a member was evicted. A member that was down may have missed the ring that marked it `Evicted`.
+    /// Returns whether a member was removed without asking to leave. A member that was down may have missed the ring that
+    /// marked it `Evicted`, and a ring remembers only the latest cancelled joins.
     fn evicted(&self, me: NodeId) -> bool {
         let Some((epoch, state)) = self.last.get(&me) else { return false };
-        let next = Epoch(epoch.0 + 1);
-        let gone = self.epochs.range(next..).next();
-        match state {
-            MemberState::Active | MemberState::Evicted => gone.is_some(),
-            // Only removal in the very next ring proves that the join was cancelled.
-            MemberState::Joining => gone.is_some_and(|gone| *gone > next),
-            MemberState::Leaving => false,
-        }
+        let is_gone = self.epochs.last().is_some_and(|latest| latest > epoch);
+        is_gone && *state != MemberState::Leaving
     }
 }
 
@@ -469,7 +464,7 @@ fn replay(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::ring::{Change, RING_SIZE, Ring};
+    use crate::core::ring::{Change, Joiner, RING_SIZE, Ring};
 
     /// Otherwise the node would exit as if it had left, although no operator removed it.
     #[test]
@@ -497,5 +492,10 @@ mod tests {
         assert!(!evicted(&[first, joint]), "it is still a member");
         let [joint, without] = &out(Change::Leave(me));
         assert!(!evicted(&[first, joint, without]));
+
+        let alone = Ring::form(&["h1:1".into()], 1, RING_SIZE).unwrap();
+        let joint = alone.after(&[Change::Join(Joiner::new("h2:1", 7))].into(), false).unwrap();
+        let cancelled = joint.after(&[Change::Evict(me)].into(), false).unwrap();
+        assert!(evicted(&[&Arc::new(joint), &Arc::new(cancelled)]), "a joiner has not left");
     }
 }
