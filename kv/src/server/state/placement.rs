@@ -32,7 +32,7 @@ pub(super) fn begin_initial_placement(
 }
 
 impl ProcessState {
-    /// Returns the zone that clients are told: that of the options, or else that of the ring.
+    /// Returns the zone that is reported to clients: the configured one, or else the one in the ring.
     pub fn availability_zone(&self) -> Option<Zone> {
         let in_ring = || self.node().and_then(|it| it.node.ring().zone_of(it.node.id()).cloned());
         self.profile.zone.clone().or_else(in_ring)

@@ -37,7 +37,7 @@ pub(crate) struct MemoryReport {
     pub(crate) slots_to_hand_over: usize,
 }
 
-/// What a node knows of the members' memory. The default knows no limit, so every change fits.
+/// A node's view of the members' memory. The default has no limits, so every change fits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct MemoryUse {
     /// The reports of this node and of its connected peers.
@@ -57,7 +57,7 @@ pub(crate) struct MemoryUse {
 pub(crate) struct Peak {
     /// The size of its old and its new slots.
     pub(crate) bytes: u64,
-    /// What it holds besides: the slots of an earlier change that it has yet to drop.
+    /// The size of the slots that it has yet to drop after an earlier change.
     leftover_bytes: u64,
     /// Its limit, or zero for none.
     pub(crate) limit: u64,

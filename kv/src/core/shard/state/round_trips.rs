@@ -1,7 +1,7 @@
 //! Round-trip times to each peer, and from them the distance of each zone.
 //!
 //! A peer that answers late may be distant, and then a hedge only costs traffic, or slow, and then a hedge helps. The nearest
-//! member of its zone tells the two apart.
+//! member of its zone distinguishes the two cases.
 
 use crate::core::{node_map::NodeMap, ring::Ring, types::NodeId};
 

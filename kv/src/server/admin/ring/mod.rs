@@ -85,7 +85,7 @@ pub enum RingError {
     NoRoom {
         /// The member, its peak and its limit.
         reason: String,
-        /// What makes room.
+        /// The steps that free enough memory.
         advice: String,
     },
     /// The zone has no members.
