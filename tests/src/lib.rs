@@ -16,6 +16,7 @@ pub mod damage;
 pub mod documents;
 pub mod fuzz;
 pub mod history;
+pub mod http;
 pub mod kills;
 pub mod load;
 pub mod mock_peer;

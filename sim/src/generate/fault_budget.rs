@@ -153,15 +153,9 @@ pub(crate) fn fits_conditional_command(scenario: &TunedScenario) -> bool {
 }
 
 /// Returns the time that a request may need without faults.
-pub(super) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
+pub(crate) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
     // A third of the timeout passes before silent replicas are replaced, and two round trips follow.
     6 * slowest_hop_us(cluster, network) + 3 * cluster.sync_us.1
-}
-
-/// Like [`min_timeout_us`], for full servers. A write can need two fsyncs in a row, and each may wait for one in progress.
-#[cfg(madsim)]
-pub(crate) fn min_server_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
-    min_timeout_us(cluster, network) + cluster.sync_us.1
 }
 
 /// Returns the time that a message may need without faults.

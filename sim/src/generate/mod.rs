@@ -37,11 +37,9 @@ use kv::{
     node::config::NodeConfig,
 };
 
-pub(crate) use self::fault_budget::fits_conditional_command;
-#[cfg(madsim)]
-pub(crate) use self::fault_budget::min_server_timeout_us;
+pub(crate) use self::fault_budget::{fits_conditional_command, min_timeout_us};
 pub use self::fault_budget::{is_fair, unfair};
-use self::fault_budget::{is_permanent_failure, max_cut_off, max_deaths, may_rot, min_timeout_us};
+use self::fault_budget::{is_permanent_failure, max_cut_off, max_deaths, may_rot};
 use crate::{
     adapter::journal::JournalSpec,
     scenario::{ChangeAsked, ChangeKind, ChangeName, Cluster, TunedCluster, TunedScenario, World},

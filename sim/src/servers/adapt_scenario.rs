@@ -55,7 +55,9 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
         }
     }
     if is_new && draws {
-        let needed = Micros(generate::min_server_timeout_us(&cluster, &scenario.network));
+        // A server's write can need two fsyncs in a row, and each may wait for one in progress: one more than a node's.
+        let node_timeout_us = generate::min_timeout_us(&cluster, &scenario.network);
+        let needed = Micros(node_timeout_us + cluster.sync_us.1);
         cluster.config.request_timeout = cluster.config.request_timeout.max(needed);
         cluster.config.pause_after = cluster.config.pause_after.max(needed);
     }

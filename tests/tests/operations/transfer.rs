@@ -154,7 +154,8 @@ fn campaign_hundred_thousand_keys_return_unchanged_despite_an_interruption_each_
 #[allow(clippy::print_stdout, reason = "the test runner captures the output")]
 fn assert_round_trip(keys: u32) {
     let Some((source, target)) = Redis::start(&[]).zip(Redis::start(&[])) else { return };
-    let (cluster, contents) = (Cluster::start(3, &["--request-timeout", "4s"]), generate(keys));
+    let cluster = Cluster::start(3, &["--request-timeout", "4s"]);
+    let contents = generate(keys);
     load(&mut source.connect(), &contents);
     for (args, mut receiver) in [
         (["import", &source.url()], cluster.connect(0)),

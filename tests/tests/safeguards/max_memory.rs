@@ -160,9 +160,9 @@ fn automatic_eviction_waits_until_the_survivors_have_memory() {
     };
     write_all(&cluster, 1_000);
     cluster.nodes[3].kill();
-    cluster.nodes[0].logs("automatic eviction is suspended");
-    // Every survivor gets its turn to propose the eviction.
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    for survivor in &cluster.nodes[..3] {
+        survivor.logs("automatic eviction is suspended");
+    }
     let members = || field(&mut cluster.connect(0), &["INFO"], "members");
     assert_eq!(members(), "4");
 

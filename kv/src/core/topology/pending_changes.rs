@@ -110,9 +110,10 @@ impl Topology {
         };
         let stay = members.iter().filter(stays).count();
         // Evict no active member if some slot would keep too few replicas, because the change could not complete.
-        let mut spare = match self.ring.can_lose(&self.gone) {
-            true => stay.saturating_sub(self.ring.replication()),
-            false => 0,
+        let mut spare = if self.ring.can_lose(&self.gone) {
+            stay.saturating_sub(self.ring.replication())
+        } else {
+            0
         };
         let is_due = |node: &&NodeId| match members.get(node).map(|member| member.state) {
             Some(MemberState::Active) if !self.ring.zone_can_replace(**node, &self.gone) => false,

@@ -186,7 +186,8 @@ impl Checker {
 
     /// Replays a counterexample in the simulation, for its story and report.
     fn report(&self, found: Counterexample) -> Box<Failure> {
-        let (plan, Counterexample { fair, violation, .. }) = (self.plan(&found), found);
+        let plan = self.plan(&found);
+        let Counterexample { fair, violation, .. } = found;
         let saved = self.output.save(&plan, &violation, &self.output.scratch());
         match saved.and_then(|path| runner::replay(plan, &path, &self.output)) {
             Err(failure) if failure.violation.property == violation.property => failure,

@@ -141,7 +141,8 @@ impl Simulation {
     /// Runs the aimed runs of a seed until one fails. Returns the round and the verdict of the last, with the counters of all.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_aimed(&self, runner: &Runner, seed: u64, keep_text: bool) -> (u32, Verdict<Adapter>) {
-        let (mut round, mut total) = (0, Verdict::<Adapter>::default());
+        let mut round = 0;
+        let mut total = Verdict::<Adapter>::default();
         let default = |tally: &Tally| {
             if tally.count(Topic::Event, TIMERS) > 0 { AIMED_RUNS_WITH_TIMERS } else { 1 }
         };

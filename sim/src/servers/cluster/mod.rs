@@ -143,7 +143,8 @@ impl Cluster {
     }
 
     fn add_with(&self, node: u32, start: Start) {
-        let (client, peer) = (client_address(node), peer_address(node));
+        let client = client_address(node);
+        let peer = peer_address(node);
         let settings = Settings {
             client: client.clone(),
             peer: peer.clone(),

@@ -45,7 +45,8 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn new(settings: Settings) -> Self {
         let stop = Arc::new(watch::Sender::new(false));
-        let (member, is_to_leave) = (Arc::default(), Arc::default());
+        let member = Arc::default();
+        let is_to_leave = Arc::default();
         let has_reported_exit = Arc::default();
         Self {
             settings,
@@ -106,7 +107,9 @@ pub(super) struct ProcessRun {
 
 impl ProcessRun {
     pub(super) async fn run(self) {
-        let (node, recorder, mut stop) = (self.node, &self.recorder, self.stop.clone());
+        let node = self.node;
+        let recorder = &self.recorder;
+        let mut stop = self.stop.clone();
         let ready = |_, id: NodeId| {
             recorder.log(format!("n{node} serves as {id}"));
             let before = self.member.swap(id.0, Ordering::Relaxed);
@@ -126,7 +129,9 @@ impl ProcessRun {
 
     /// Checks that the process had a valid reason to exit.
     fn check_exit(&self, ended: anyhow::Result<Ended>) {
-        let (node, recorder, data) = (self.node, &self.recorder, self.settings.data.as_deref());
+        let node = self.node;
+        let recorder = &self.recorder;
+        let data = self.settings.data.as_deref();
         let description = describe_exit(&ended, data);
         recorder.log(format!("n{node} exited: {description}"));
         recorder.narrate("node", format!("n{node} exits: {description}"));

@@ -1,9 +1,11 @@
 //! Ring changes of a cluster that uses much of its memory: each refusal, and that its advice works.
 
-use std::{fs, thread, time::Duration};
+use std::{fs, thread};
 
+use serde_json::Value;
 use tests::{
     cluster::Cluster,
+    http::fetch,
     process::{eventually, refused},
     rings::{ask, ring, wait_for_members, wait_until_ready},
 };
@@ -16,7 +18,7 @@ const LIMITED: [&str; 6] =
     ["--max-memory", "3584KiB", "--max-value", "1000", "--evict-after", "2s"];
 
 fn filled(zones: &str, options: &[&str]) -> Cluster {
-    let cluster = form(zones, options);
+    let cluster = form(zones, &[options, &["--http", "127.0.0.1:0"]].concat());
     let value = "v".repeat(1_000);
     let mut session = cluster.session(0);
     session.expect(&[("CONSISTENCY WRITE all", "OK")]);
@@ -28,9 +30,28 @@ fn filled(zones: &str, options: &[&str]) -> Cluster {
             session.pipeline(&writes.join("\n")).iter().all(|reply| reply == "OK").then_some(())
         });
     }
-    // The members report their memory once a second, and a forecast leaves out the writes since then.
-    thread::sleep(Duration::from_secs(2));
+    wait_for_memory_reports(&cluster);
     cluster
+}
+
+/// Waits until every member knows how much memory each member uses. A forecast leaves out the writes since the last report.
+fn wait_for_memory_reports(cluster: &Cluster) {
+    let used = |node: u16| -> u64 {
+        let info = cluster.session(node).ask("INFO memory");
+        word_after(&info, "used_memory_dataset:").parse().unwrap()
+    };
+
+    for process in &cluster.nodes {
+        eventually("current memory reports", || {
+            let status = fetch(process.http_address(), "/status.json");
+            let status: Value = serde_json::from_str(&status).unwrap();
+            let is_current = |node: u16| {
+                status["ring"]["members"][usize::from(node)]["vitals"]["dataset_bytes"]
+                    == used(node)
+            };
+            (0..cluster.nodes.len() as u16).all(is_current).then_some(())
+        });
+    }
 }
 
 /// Asserts that the keys are there, and that no member refuses a write.

@@ -165,7 +165,8 @@ impl<'a> Listing<'a> {
             self.expose(inner);
             let is_provided = inner["has_body"] == true || inner["value"].is_string();
             let mark = if is_provided { " (provided)" } else { "" };
-            let (member, declaration) = (text(&member["name"]), self.declaration(member));
+            let declaration = self.declaration(member);
+            let member = text(&member["name"]);
             self.lines.insert(format!("{name}::{member} {declaration}{mark}"));
         }
     }

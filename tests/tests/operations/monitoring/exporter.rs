@@ -2,13 +2,11 @@
 
 use tests::{
     cluster::{ask, consecutive_ports, local, stream},
+    http::fetch,
     process::Process,
 };
 
-use super::{
-    nodes::{cluster, fetch},
-    tools::program,
-};
+use super::{nodes::cluster, tools::program};
 
 #[test]
 #[ignore = "downloads the Redis exporter; run by `cargo verify --all`"]

@@ -12,11 +12,12 @@ use std::{
 use serde_json::{Value, json};
 use tests::{
     cluster::{ask, connect, consecutive_ports, local, stream},
+    http::{fetch, get},
     process::{Process, eventually, orrery},
 };
 
 use super::{
-    nodes::{Node, cluster, fetch, get},
+    nodes::{Node, cluster},
     tools::{program, source, succeeds},
 };
 

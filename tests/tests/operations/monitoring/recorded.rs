@@ -9,10 +9,10 @@ use std::{
 use kv::node::config::NodeConfig;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tests::{cluster::connect, process::eventually};
+use tests::{cluster::connect, http::fetch, process::eventually};
 
 use super::{
-    nodes::{Node, cluster, fetch},
+    nodes::{Node, cluster},
     tools::{program, source, succeeds},
 };
 

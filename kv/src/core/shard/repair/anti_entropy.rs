@@ -161,9 +161,12 @@ impl Shard {
         let parts: Vec<RangeDiff> = ranges
             .into_iter()
             .filter(|range| self.handles_slot(range.slot))
-            .map(|range| match self.shares(range.slot, from) {
-                true => self.compare_range(range, &mut budget, env.now()),
-                false => RangeDiff::nothing(range, true),
+            .map(|range| {
+                if self.shares(range.slot, from) {
+                    self.compare_range(range, &mut budget, env.now())
+                } else {
+                    RangeDiff::nothing(range, true)
+                }
             })
             .collect();
         let answer = SlotsAnswer::Newer { pass, parts };

@@ -81,7 +81,9 @@ pub fn rebalance(
 fn describe(server: &Server, (before, joint): (&Ring, &Ring), forecast: &Forecast<'_>) -> Value {
     let after = joint.after(&BTreeSet::new(), true);
     let after = after.as_ref().unwrap_or(joint);
-    let (old, peak, new) = (before.shares(), joint.held_slots(), after.shares());
+    let old = before.shares();
+    let peak = joint.held_slots();
+    let new = after.shares();
     let peaks = forecast.peaks(joint);
     let total: usize = new.values().sum();
     let moved: usize = peak.iter().map(|(id, slots)| slots - old[id]).sum();

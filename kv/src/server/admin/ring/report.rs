@@ -21,14 +21,16 @@ pub(in crate::server) fn blocker(server: &Server, ring: &Ring) -> Option<Blocker
 
 /// Describes the members of a ring.
 fn describe_members(server: &Server, ring: &Ring) -> Vec<Value> {
-    let (counts, entitlements) = (ring.held_slots(), ring.entitlements());
+    let counts = ring.held_slots();
+    let entitlements = ring.entitlements();
     let health = server.node.health();
     let clocks = clock_skew::measured(&server.node).ahead_us;
     let total: usize = counts.values().sum();
     ring.members()
         .iter()
         .map(|(id, member)| {
-            let (slots, placement) = (counts[id], ring.new_placement_of(*id));
+            let slots = counts[id];
+            let placement = ring.new_placement_of(*id);
             let profile = server.profile_of(*id).unwrap_or_default();
             json!({
                 "id": id.to_string(),

@@ -4,7 +4,7 @@ mod lock;
 mod owner;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs::{self, File},
     io::{self, ErrorKind},
     os::unix::fs::DirBuilderExt as _,
@@ -376,7 +376,7 @@ const WRITE_CHUNK_BYTES: usize = 8 * 1024 * 1024;
 /// The membership history in a journal.
 #[derive(Default)]
 struct RingHistory {
-    epochs: BTreeSet<Epoch>,
+    latest_epoch: Option<Epoch>,
     /// The epoch and state of each member in the last ring that contains it.
     last: BTreeMap<NodeId, (Epoch, MemberState)>,
 }
@@ -385,7 +385,7 @@ impl RingHistory {
     fn record(&mut self, entry: &Entry) {
         let Entry::Ring(ring) = entry else { return };
         let epoch = ring.epoch();
-        self.epochs.insert(epoch);
+        self.latest_epoch = self.latest_epoch.max(Some(epoch));
         for (id, member) in ring.members() {
             let last = self.last.entry(*id).or_insert((epoch, member.state));
             // Compaction appends old rings again, so they may come out of order.
@@ -401,7 +401,7 @@ impl RingHistory {
     /// marked it `Evicted`, and a ring remembers only the latest cancelled joins.
     fn evicted(&self, me: NodeId) -> bool {
         let Some((epoch, state)) = self.last.get(&me) else { return false };
-        let is_gone = self.epochs.last().is_some_and(|latest| latest > epoch);
+        let is_gone = self.latest_epoch > Some(*epoch);
         is_gone && *state != MemberState::Leaving
     }
 }
@@ -463,6 +463,8 @@ fn replay(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::core::ring::{Change, Joiner, RING_SIZE, Ring};
 
