@@ -10,7 +10,7 @@ use textbook::{BUGS, Raft};
 
 /// Returns the simulation, which the `raft` fuzz target runs too.
 pub(crate) fn sim() -> Sim<Raft> {
-    let mut sim = Sim::new();
+    let mut sim = Sim::new().nodes(3..=5);
     if let Ok(name) = env::var("RAFT_BUG") {
         let bug = BUGS.into_iter().find(|bug| *bug == name);
         sim = sim.flag(bug.unwrap_or_else(|| panic!("RAFT_BUG must be one of {BUGS:?}")));

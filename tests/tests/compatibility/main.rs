@@ -13,6 +13,7 @@ mod golden;
 mod gossip;
 mod journal;
 mod messages;
+mod newest_tokio;
 mod programs;
 mod protocol_text;
 mod release;

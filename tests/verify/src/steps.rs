@@ -276,6 +276,7 @@ fn long_tier(sim: &str) -> Vec<Step> {
         ignored("semver", "compatibility", "semver::"),
         Step::tests("async-libs", Last, &format!("{ASYNC} --tests -- raft:: grpc::"))
             .part_of(&["async"]),
+        ignored("tokio-newest", "compatibility", "newest_tokio::"),
         Step::tests("async-flag", Last, "-p harness --features async --lib service::"),
     ]
 }

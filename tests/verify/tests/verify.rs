@@ -133,7 +133,7 @@ fn each_tier_extends_the_one_before_and_keeps_the_released_steps() {
     );
     assert_has(
         &long[all.len()..],
-        "model-large sweep hunt servers bugs loom-deep deb manifests upgrade semver async-flag",
+        "model-large sweep hunt servers bugs loom-deep deb manifests upgrade semver async-flag tokio-newest",
     );
 }
 

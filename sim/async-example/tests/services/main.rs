@@ -1,10 +1,14 @@
 //! The tests of the examples, and of the harness's async interface.
 
+mod destructors;
+#[cfg(target_os = "linux")]
+mod differential;
 #[cfg(feature = "libraries")]
 mod grpc;
 mod http;
 mod misuse;
 mod model;
+mod platform;
 #[cfg(feature = "libraries")]
 mod raft;
 mod streams;
@@ -12,7 +16,16 @@ mod tutorial;
 
 use std::{env, process::Command, thread};
 
-use harness::{Failure, Node, Sim};
+use harness::{Failure, Node, Sim, fault::FaultName};
+
+/// Returns a simulation without any fault.
+fn without_faults<N: Node>() -> Sim<N> {
+    use FaultName::{Flapping, LongTail, OneWay, Partition, Pause, Slow, Stall, Storm};
+
+    let faults = [Pause, Stall, Slow, Partition, OneWay, Flapping, Storm, LongTail];
+    let sim = faults.into_iter().fold(Sim::new().without_crashes(), Sim::without);
+    sim.message_loss(false).message_duplication(false).aimed_runs(0)
+}
 
 /// Runs a simulation that must fail, and keeps its files out of the checkout.
 fn failure<N: Node>(sim: Sim<N>) -> Box<Failure> {

@@ -84,7 +84,7 @@ impl Faulty {
             env.append("x".repeat(100_000));
         }
         if is("streams") {
-            let (_listener, mut streams) = (env.listen(1).unwrap(), Vec::new());
+            let (_listener, mut streams) = (env.listen(1), Vec::new());
             loop {
                 streams.push(env.connect(1, 1).await);
             }

@@ -34,6 +34,13 @@ fn answer_from_before_a_crash_completes_no_new_call() {
     model().flag("fixed").timeouts(1).crashes(1).check();
 }
 
+#[test]
+fn seeds_differ_after_a_crash() {
+    let model =
+        Model::<Replayed<Server>>::new().nodes(2).request(2, Increment).request(2, Increment);
+    model.flag("fixed").crashes(1).check();
+}
+
 /// A node whose responses come from outside the harness.
 struct Unseeded(Env<Self>);
 

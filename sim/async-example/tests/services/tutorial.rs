@@ -93,6 +93,22 @@ fn format_2_scenario_of_c9aa626_keeps_its_verdict_and_its_event_log() {
     assert_eq!(harness::log::first_difference(&expected, &actual), None);
 }
 
+/// In revision 0, these start times of n2 and n3 differ in the same bits as their numbers.
+#[test]
+fn released_scenario_gives_no_two_processes_the_same_seeds() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("scenario");
+    let text = "(version: 2, scenario: (version: 1, seed: 7,
+        cluster: (nodes: 3, sync_us: (100, 100), client_timeout_us: 500000),
+        network: (usual: (latency_us: (100, 100), loss: 0, duplicate: 0, reorder: 0), links: []),
+        operations: [(client: 0, after_us: 100000, node: 2, action: Increment),
+                     (client: 0, after_us: 1000, node: 3, action: Increment)],
+        faults: [], heal_at_ms: 1000, converge_within_ms: 10500),
+        extension: (faults: [(at_us: 65000, for_us: 536, kind: Basic(Crash([3])))]))";
+    std::fs::write(&path, text).unwrap();
+    Sim::<Async<Server>>::new().flag("fixed").directory(directory.path()).replay(path).unwrap();
+}
+
 #[test]
 fn page_shows_this_code() {
     let page = include_str!("../../../../docs/testing/async.md");

@@ -3,6 +3,7 @@
 //! The hash and the text cover the same events in the same order, so equal texts imply equal hashes.
 
 use std::{
+    cell::Cell,
     fmt,
     fmt::Write as _,
     hash::{Hash, Hasher},
@@ -174,6 +175,20 @@ pub fn first_difference(one: &str, other: &str) -> Option<String> {
 /// The events for a story, each with its time in microseconds since the run began.
 pub type Told<S> = Vec<(u64, Happened<S>)>;
 
+thread_local! {
+    static IS_DETAILED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes the texts of this thread's logs also show journal entries, and messages in full. They then serve to compare runs.
+pub(crate) fn detail_this_thread() {
+    IS_DETAILED.set(true);
+}
+
+/// Returns whether the texts of this thread's logs are detailed.
+pub(crate) fn is_detailed() -> bool {
+    IS_DETAILED.get()
+}
+
 /// The event log of a run.
 pub struct Log<S: System> {
     /// Events consist of small integers, and this hasher needs only one multiplication for each.
@@ -211,7 +226,18 @@ impl<S: System> Log<S> {
     #[cold]
     fn write(&mut self, at: u64, event: &Event<'_, S>) {
         self.write_line(at, event);
+        // A system's description of a message may leave out what differs between two runs.
+        if let Event::Sent(id, _, _, message, _) = event {
+            self.write_detail(at, &format_args!("#{id} is {message:?}"));
+        }
         self.story_events.extend(Happened::of(event).map(|happened| (at, happened)));
+    }
+
+    /// Adds a line to the text if it is [detailed](detail_this_thread). The hash does not cover it.
+    pub(crate) fn write_detail(&mut self, at: u64, line: &dyn fmt::Display) {
+        if is_detailed() {
+            self.write_line(at, line);
+        }
     }
 
     fn write_line(&mut self, at: u64, event: &dyn fmt::Display) {

@@ -10,6 +10,9 @@ use crate::{
     util::random::Random,
 };
 
+/// The mean time between aimed faults beyond an initial burst, in microseconds.
+const INTERVAL_US: u64 = 100_000;
+
 /// The theme of an aimed run. A deep bug needs many faults of one kind in a row, and no other kind in between.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
@@ -53,7 +56,13 @@ pub fn plan<C: Setup, A, W>(scenario: Scenario<C, A, W>) -> Plan<C, A, W> {
         }
     };
     let (target_percent, hit_percent) = pick(percents, &mut random);
-    plan.extension.aimed = Aiming { faults, target_percent, hit_percent };
+    plan.extension.aimed = Aiming {
+        faults,
+        target_percent,
+        hit_percent,
+        interval_us: INTERVAL_US,
+        ..Aiming::default()
+    };
     if profile == Profile::Mixed && nodes > 0 {
         plan.extension.faults = gray_failures(nodes, plan.heal_at_ms, &mut random);
     } else if profile == Profile::Restarts && nodes > 2 && random.random_bool(0.6) {

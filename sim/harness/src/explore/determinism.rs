@@ -2,13 +2,16 @@
 
 use crate::{
     check::violation::Violation,
-    events::log::first_difference,
+    events::log::{detail_this_thread, first_difference},
     run::{Verdict, property::Judged},
 };
 
 /// The property that is violated if two runs of one seed differ.
 pub const DETERMINISM: &str = "determinism";
-/// The number of pairs of runs in which to look for the first differing event.
+/// The cause of a difference that no event shows again.
+const OUTLIVING_STATE: &str =
+    "state that outlives a run, or a check that depends on something outside the harness";
+/// The number of further runs in which to look for the first differing event.
 const ATTEMPTS: usize = 5;
 pub(crate) const CAUSES: &str = "The usual causes are random numbers from outside the harness (thread_rng), the iteration order of \
      a HashMap or HashSet, the system time, threads, and state that outlives a run.";
@@ -20,32 +23,46 @@ pub fn is_nondeterministic(violation: &Violation) -> bool {
 
 /// Repeats a run that had the log hash `hash` and ended with `violation`, and returns the violation to report. `rerun`
 /// takes `keep_text`. If the runs differ, the result keeps the original violation, and adds where they diverge.
+/// `first_text` is the detailed log of the first run, if it was kept.
 pub(crate) fn recheck<S: Judged>(
     hash: u64,
     violation: Option<Violation>,
+    first_text: Option<String>,
     rerun: impl Fn(bool) -> Verdict<S> + Sync,
 ) -> Option<Violation> {
     // A fresh thread, as for the first run. It also gives std's hash maps new keys.
     let fresh = |keep_text| {
         let essentials = || {
+            detail_this_thread();
             let verdict = rerun(keep_text);
             (verdict.hash, verdict.violation.map(|violation| violation.property), verdict.text)
         };
         std::thread::scope(|scope| scope.spawn(essentials).join()).unwrap_or_default()
     };
     let (second_hash, second_property, _) = fresh(false);
-    if (second_hash, second_property)
-        == (hash, violation.as_ref().map(|violation| violation.property))
-    {
+    let first_property = violation.as_ref().map(|violation| violation.property);
+    if (second_hash, second_property) == (hash, first_property) {
         return violation;
     }
+
+    let one = first_text.or_else(|| fresh(true).2);
     let difference = (0..ATTEMPTS).find_map(|_| {
-        let (one, other) = (fresh(true).2?, fresh(true).2?);
-        let cause = likely_cause(&one, &other);
-        Some((first_difference(&one, &other)?, cause))
+        let one = one.as_ref()?;
+        let other = fresh(true).2?;
+        Some((first_difference(one, &other)?, likely_cause(one, &other)))
     });
-    let (difference, cause) =
-        difference.unwrap_or_else(|| ("further runs did not show where".into(), None));
+    let (difference, cause) = difference.unwrap_or_else(|| {
+        if first_property == second_property {
+            return (
+                "the first has other events than all later ones".into(),
+                Some(OUTLIVING_STATE),
+            );
+        }
+        let [first, second] = [first_property, second_property].map(|property| {
+            property.map_or("passes".into(), |property| format!("violates {property}"))
+        });
+        (format!("the first {first}, and the second {second}"), Some(OUTLIVING_STATE))
+    });
     let cause = cause.map(|cause| format!("The likely cause is {cause}. ")).unwrap_or_default();
     let explanation =
         format!("two runs of the same scenario differ: {difference}\n{cause}{CAUSES}");

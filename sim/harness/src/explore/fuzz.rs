@@ -212,14 +212,12 @@ pub fn check<S: Judged>(
     let (hash, violation) = ran.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     let is_sampled =
         input.len() <= 1 || xxhash_rust::xxh3::xxh3_64(input).is_multiple_of(RECHECK_ONE_IN);
-    if is_sampled || violation.is_some() { recheck(hash, violation, run) } else { None }
+    if is_sampled || violation.is_some() { recheck(hash, violation, None, run) } else { None }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-
-    use strum::EnumCount as _;
 
     use super::*;
     use crate::input::{plan::PlannedKind, scenario::Plain};
@@ -266,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn edits_generate_every_kind_of_fault() {
+    fn edits_generate_every_kind_of_fault_that_suits_any_system() {
         let (mut random, mut names) = (Random::new(0, "inputs"), BTreeSet::new());
         for length in 0..400 {
             let input = Vec::from_iter((0..length).map(|_| random.random_range(0..256_u32) as u8));
@@ -275,7 +273,10 @@ mod tests {
             names.extend(plan.faults.iter().map(|fault| fault.kind.name()));
             names.extend(plan.planned_faults().iter().map(|fault| fault.kind.name()));
         }
-        assert_eq!(names.len(), FaultName::VARIANTS.len() + PlannedKind::COUNT - 1, "{names:?}");
+        // The other kinds suit only some systems, so they come from the generator's plan.
+        let planned = [PlannedKind::CLOG, PlannedKind::STALLED_FSYNC];
+        let basic = FaultName::VARIANTS.iter().map(|fault| fault.name());
+        assert_eq!(names, basic.chain(planned).collect());
     }
 
     #[test]

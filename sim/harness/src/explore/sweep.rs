@@ -21,6 +21,7 @@ pub use super::determinism::{DETERMINISM, is_nondeterministic};
 use super::{determinism::recheck, novelty::Novelty};
 use crate::{
     check::violation::Violation,
+    events::log::is_detailed,
     record::tally::Tally,
     run::{Verdict, property::Judged},
     util::panics::panic_text,
@@ -245,7 +246,7 @@ impl RunSummary {
 }
 
 /// A sweep reruns its first seeds, and then one in every interval, to check that they are deterministic.
-const FIRST_RERUNS: u64 = 3;
+pub(crate) const FIRST_RERUNS: u64 = 3;
 const RERUN_INTERVAL: u64 = 100;
 
 fn run_seed<S: Judged>(
@@ -254,17 +255,18 @@ fn run_seed<S: Judged>(
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
 ) -> std::io::Result<(RunSummary, Duration)> {
     let before = thread_cpu();
-    let verdict = caught(|| run(seed, config.logs.is_some()));
+    let mut verdict = caught(|| run(seed, config.logs.is_some()));
     let cpu = thread_cpu().saturating_sub(before) + verdict.cpu_beside;
     if let (Some(dir), Some(text)) = (&config.logs, &verdict.text) {
         std::fs::write(dir.join(format!("seed-{seed}.log")), text)?;
     }
+    let text = verdict.text.take().filter(|_| is_detailed());
     let mut summary = RunSummary::of(verdict);
     let offset = seed.wrapping_sub(config.from);
     if summary.violation.is_some() || offset < FIRST_RERUNS || offset.is_multiple_of(RERUN_INTERVAL)
     {
         let rerun = |keep_text| caught(|| run(seed, keep_text));
-        summary.violation = recheck(summary.hash, summary.violation.take(), rerun);
+        summary.violation = recheck(summary.hash, summary.violation.take(), text, rerun);
     }
     Ok((summary, cpu))
 }

@@ -45,6 +45,11 @@ impl<E> Journal<E> {
         }
     }
 
+    /// Makes the first `upto` entries durable without an fsync, as the writeback of a page cache does.
+    pub(crate) fn write_back(&mut self, upto: u64) {
+        self.durable = usize::try_from(upto).expect("fits in usize");
+    }
+
     /// Simulates a power failure: discards the unsynced entries, and returns their number.
     pub fn crash(&mut self) -> usize {
         let lost = self.entries.len() - self.durable;

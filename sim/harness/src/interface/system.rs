@@ -11,12 +11,13 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     disk::Disk,
     input::{
-        plan::Plan,
+        plan::{Conditions, Plan},
         scenario::{Action, Scenario, Setup},
     },
     interface::{
         ideal_journal::Journal,
         journal::{Opened, Unopened},
+        segment::SegmentSummary,
     },
     record::{
         history::{Done, Outcome},
@@ -127,6 +128,27 @@ pub trait System: Sized + 'static {
     /// before this call may be lost.
     fn disconnected(node: &mut Self::Node, peer: u32, io: &Io<Self>) {
         let _ = (node, peer, io);
+    }
+
+    /// Summarizes a message, if it is a segment of a stream.
+    #[doc(hidden)]
+    fn summarize_segment(message: &Self::Message) -> Option<SegmentSummary> {
+        let _ = message;
+        None
+    }
+
+    /// Returns the messages that the kernel of a live machine sends when the process dies, each with its receiver.
+    #[doc(hidden)]
+    fn closing_segments(node: &mut Self::Node) -> Vec<(u32, Self::Message)> {
+        let _ = node;
+        Vec::new()
+    }
+
+    /// Returns the response to a message from the kernel of a live machine whose process has died.
+    #[doc(hidden)]
+    fn refuse_segment(message: &Self::Message) -> Option<Self::Message> {
+        let _ = message;
+        None
     }
 
     /// Handles a periodic tick, on which a node can read its clocks even while it is idle.
@@ -272,10 +294,13 @@ pub struct Effects<S: System> {
 pub(crate) struct Shared<S: System> {
     pub(crate) now_us: u64,
     pub(crate) uptime_us: u64,
+    /// The time of the run at which the process started.
+    pub(crate) started_us: u64,
     pub(crate) journal: Journal<S::Entry>,
     /// The step's effects, except for its entries, which are in `journal`.
     pub(crate) effects: Box<Effects<S>>,
     pub(crate) tuning: Option<Rc<dyn Any>>,
+    pub(crate) conditions: Conditions,
 }
 
 /// A node's interface to its environment: clocks, timers, journal and network.

@@ -28,8 +28,8 @@ use crate::{
         checks::Checks,
         context::NodeId,
         failure::{self, Failure, Output, SCENARIO_VARIABLE, invalid},
-        limits::{Hung, Progress, Watchdog, hang},
         runner,
+        watchdog::{Hung, Progress, Watchdog},
         workload::{Call, Cluster, Plan, Scenario},
     },
     run::{LIVENESS, RUNAWAY},
@@ -119,8 +119,8 @@ impl Checker {
         };
         // The second exploration stops before the step that hangs, and so can name its input.
         let explored = watched(Arc::default())
-            .or_else(|Hung { at, .. }| watched(Progress::new(true, Some(at))));
-        explored.unwrap_or_else(|_| Err(hang().into()))
+            .or_else(|Hung { step, .. }| watched(Progress::new(true, Some(step), false)));
+        explored.unwrap_or_else(|Hung { step, .. }| Err(step.violation("a node").into()))
     }
 
     fn explore(&self, start: Start) -> Result<Exploration, Box<Failure>> {
@@ -141,8 +141,8 @@ impl Checker {
         let builder = space.clone().checker().threads(1).finish_when(HasDiscoveries::AnyFailures);
         let checker = builder.target_state_count(self.max_transitions).spawn_bfs().join();
 
-        if checks.progress.has_hung() {
-            let mut violation = hang();
+        if let Some(step) = checks.progress.reached() {
+            let mut violation = step.violation("a node");
             checks.progress.explain(&mut violation);
             return Err(violation.into());
         }

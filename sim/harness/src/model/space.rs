@@ -10,7 +10,7 @@ use super::{
     transition::Transition,
 };
 use crate::{
-    check::violation::Violation, input::scenario::script::ScriptStep, util::panics::panic_text,
+    check::violation::Violation, input::scenario::script::ScriptStep, util::panics::describe_panic,
     world::INVARIANT,
 };
 
@@ -44,13 +44,16 @@ impl Space {
             },
             |(state, _)| state.clone(),
         );
+        self.checks.progress.trap_aborts();
         let mut transition = Transition { space: self, state, script, fair_steps: None, now_us: 0 };
         let result = catch_unwind(AssertUnwindSafe(|| match from.map(|(_, event)| event) {
             Some(Event::Settle(down)) => fair::settle(&mut transition, down),
             event => transition.run(event),
         }));
-        let violation = result
-            .map_or_else(|panic| Some(Violation::new(INVARIANT, panic_text(&*panic))), Result::err);
+        let violation = result.map_or_else(
+            |panic| Some(Violation::new(INVARIANT, describe_panic(&*panic))),
+            Result::err,
+        );
         transition.state.is_violated = violation.is_some();
         (transition.state, violation)
     }

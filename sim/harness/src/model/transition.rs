@@ -67,8 +67,9 @@ impl Transition<'_> {
 
     fn context(&self, node: NodeId) -> Context {
         let mut context = self.space.checks.context(node, self.space.nodes);
-        context.seed = self.fair_steps.unwrap_or(0);
         context.issued = self.state.answers.len() as u64;
+        context.incarnation = (self.space.budget.crashes - self.state.budget.crashes).into();
+        context.seed_model_step(self.fair_steps.unwrap_or(0), context.incarnation);
         context.keeps_notes = false;
         context
     }
@@ -81,7 +82,7 @@ impl Transition<'_> {
     fn start(&mut self, node: NodeId) -> Result<(), Violation> {
         let index = node as usize - 1;
         let mut context = self.context(node);
-        context.incarnation = (self.space.budget.crashes - self.state.budget.crashes).into();
+        context.seed_model_process();
         let durable =
             |old: &Arc<Machine>| old.log[..old.process.view().ledger().synced as usize].to_vec();
         let log = self.state.machines.get(index).map(durable).unwrap_or_default();
@@ -287,10 +288,10 @@ impl Transition<'_> {
             Event::Sync(node) => self.sync(node),
             Event::Crash(node) => {
                 self.record(|_| ScriptStep::Crash(node));
-                self.state.budget.crashes -= 1;
                 for peer in (1..=self.space.nodes).filter(|peer| *peer != node) {
                     self.reset(peer, node, 1)?;
                 }
+                self.state.budget.crashes -= 1;
                 self.start(node)
             }
             Event::Settle(_) => unreachable!("a fair schedule consists of other events"),

@@ -2,14 +2,17 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
     rc::Rc,
+    time::Duration,
 };
 
 use super::{
     boxed_node::{BoxedData, BoxedMessage, BoxedNode, RunningNode},
     boxed_spec::BoxedValue,
     context::{Context, Effects, NodeId, Outgoing, Reply, RequestId},
+    kernel::{Clocks, Platform, TimerLengths},
     limits::Hashed,
     process::{Outputs, ProcessInput, ProcessView},
     workload::{Call, Cluster},
@@ -18,9 +21,13 @@ use crate::{
     check::violation::Violation,
     explore::shrink::Simpler,
     input::{clock::START_US, scenario::Setup as _},
-    interface::system::{DoneOf, Input, Io, System},
+    interface::{
+        segment::SegmentSummary,
+        system::{DoneOf, Input, Io, System},
+    },
     record::{history::Outcome, tally::Tally},
-    util::panics::panic_text,
+    util::{panics::panic_text, random::derive_seed},
+    world::host::Hosts,
 };
 
 /// The one [`System`] for all node types.
@@ -36,13 +43,76 @@ pub(crate) enum Timer {
 }
 
 /// What the processes of a run share.
-#[derive(Clone)]
+#[derive(Default)]
 pub(crate) struct Shared {
-    pub(super) seed: u64,
+    seed: u64,
     /// One more than the highest request id so far.
-    pub(super) issued: Rc<Cell<u64>>,
-    /// The number of processes that have started.
-    pub(super) starts: Rc<Cell<u32>>,
+    issued: Cell<u64>,
+    /// The number of processes that have started, in all and on each node.
+    starts: Cell<u32>,
+    starts_by_node: RefCell<BTreeMap<NodeId, u64>>,
+    /// The seeds of the processes so far, in revision 0.
+    process_seeds: RefCell<BTreeSet<u64>>,
+    /// The timers that the nodes have set.
+    pub(super) timers: Cell<TimerLengths>,
+}
+
+impl Shared {
+    pub(super) fn new(seed: u64) -> Rc<Self> {
+        Rc::new(Self { seed, ..Self::default() })
+    }
+
+    /// Counts the start of a process, and seeds it.
+    fn seed_process(&self, setup: &Cluster, now_us: u64, context: &mut Context) {
+        self.starts.update(|starts| starts + 1);
+        context.incarnation = self.starts.get().saturating_sub(setup.nodes);
+
+        let mut starts_by_node = self.starts_by_node.borrow_mut();
+        let starts = starts_by_node.entry(context.id).or_default();
+        *starts += 1;
+        let hashed = derive_seed([self.seed, context.id.into(), *starts]);
+
+        let id_bits = u64::from(context.id).rotate_left(48);
+        match (setup.revision, setup.counterexample) {
+            (0, true) => context.process_seed = id_bits,
+            (0, false) => {
+                // A saved scenario keeps its random numbers, unless two of its processes would share them.
+                context.seed = self.seed ^ now_us.rotate_left(32);
+                let is_unique = self.process_seeds.borrow_mut().insert(context.seed ^ id_bits);
+                context.process_seed = if is_unique { context.seed ^ id_bits } else { hashed };
+            }
+            (_, true) => context.seed_model_process(),
+            (_, false) => {
+                context.seed = hashed;
+                context.process_seed = hashed;
+            }
+        }
+    }
+}
+
+/// Returns the running nodes that `is_wanted` selects, with their clocks set to the time `at`.
+pub(super) fn running_nodes(
+    hosts: &Hosts<Adapter>,
+    at: u64,
+    is_wanted: impl Fn(&NodeId) -> bool,
+) -> Vec<RunningNode<'_>> {
+    let running = |id| Some(RunningNode { id, node: process_at(hosts, id, at)?.node() });
+    hosts.nodes().filter(is_wanted).filter_map(running).collect()
+}
+
+/// Returns a node's process, if it is running, with its clocks set to the time `at`.
+pub(super) fn process_at(hosts: &Hosts<Adapter>, id: NodeId, at: u64) -> Option<&dyn ProcessView> {
+    let machine = hosts.get(id)?;
+    let host = machine.node.as_ref()?;
+    let process = host.process()?;
+
+    if host.is_async && !host.is_counterexample {
+        process.set_clocks(Clocks {
+            wall: Duration::from_micros(machine.clock.wall_us(at)),
+            uptime: Duration::from_micros(machine.clock.uptime_us(at)),
+        });
+    }
+    Some(process)
 }
 
 /// A process with its environment.
@@ -50,7 +120,8 @@ pub(crate) struct Host {
     node: Box<dyn BoxedNode>,
     /// Empty between steps.
     outputs: Outputs<BoxedMessage, BoxedData>,
-    issued: Rc<Cell<u64>>,
+    shared: Rc<Shared>,
+    is_async: bool,
     is_counterexample: bool,
     fair_from: Option<u64>,
     drift_ppm: i64,
@@ -79,25 +150,28 @@ impl Host {
         self.node.context()
     }
 
-    /// Returns the node for the checks, unless it has failed at its start.
-    pub(super) fn running(&self, id: NodeId) -> Option<RunningNode<'_>> {
-        Some(RunningNode { id, node: self.process()?.node() })
-    }
-
     /// Sets the clocks for a step. A counterexample gets the model's environment: no time, and a restarted generator.
     fn prepare(&mut self, world: &Io<Adapter>) {
         let context = self.node.context_mut();
         context.keeps_notes = self.keeps_notes.get();
-        context.issued = self.issued.get();
+        context.issued = self.shared.issued.get();
 
         if self.is_counterexample {
             // A script takes a microsecond for each step.
             let steps = world.now_us().saturating_sub(START_US);
-            context.seed = self.fair_from.map_or(0, |first| steps.saturating_sub(first));
+            let fair_steps = self.fair_from.map_or(0, |first| steps.saturating_sub(first));
+            if context.platform.revision == 0 {
+                context.seed = fair_steps;
+            } else {
+                let restarts = self.shared.starts.get().saturating_sub(context.nodes);
+                context.seed_model_step(fair_steps, restarts);
+            }
             context.random = None;
         } else {
-            context.now_us = world.now_us();
-            context.uptime_us = world.uptime_us();
+            let world = world.0.borrow();
+            context.now_us = world.now_us;
+            context.uptime_us = world.uptime_us;
+            context.conditions = world.conditions;
         }
     }
 
@@ -135,6 +209,10 @@ impl Host {
 
         self.has_timers |= !timers.is_empty();
         for (tag, after_us) in timers {
+            let mut lengths = self.shared.timers.get();
+            lengths.insert(after_us);
+            self.shared.timers.set(lengths);
+
             // A timer follows the node's own clock, by which it must not fire early.
             let rate = 1_000_000_u128.saturating_add_signed(self.drift_ppm.into());
             let after_us = (u128::from(after_us) * 1_000_000).div_ceil(rate) as u64;
@@ -150,9 +228,16 @@ impl Host {
     }
 }
 
+impl Drop for Host {
+    fn drop(&mut self) {
+        let progress = self.context().progress.clone();
+        progress.drop_process(|| self.node.stop(progress.skips_destructors));
+    }
+}
+
 impl System for Adapter {
     type Setup = Cluster;
-    type Birth = Shared;
+    type Birth = Rc<Shared>;
     type Node = Host;
     type Message = Hashed<BoxedMessage>;
     type Timer = Timer;
@@ -169,20 +254,24 @@ impl System for Adapter {
     fn start(
         setup: &Cluster,
         id: u32,
-        shared: Shared,
+        shared: Rc<Shared>,
         recovered: Vec<BoxedData>,
         world: Io<Self>,
     ) -> Host {
         let mut context = setup.checks.context(id, setup.nodes);
-        // The start time distinguishes the random numbers of a node's incarnations.
-        context.seed = shared.seed ^ world.now_us().rotate_left(32);
-        shared.starts.update(|starts| starts + 1);
-        context.incarnation = shared.starts.get().saturating_sub(setup.nodes);
+        shared.seed_process(setup, world.now_us(), &mut context);
+        let started_us = if setup.counterexample { 0 } else { world.0.borrow().started_us };
+        context.platform = Platform {
+            revision: setup.revision,
+            has_keepalive: !setup.without_keepalive,
+            started: Duration::from_micros(started_us),
+        };
 
         let mut host = Host {
             node: (setup.checks.node_type.create)(context),
             outputs: Outputs::new(),
-            issued: shared.issued,
+            shared,
+            is_async: setup.checks.node_type.is_async,
             is_counterexample: setup.counterexample,
             has_timers: false,
             fair_from: setup.fair_from,
@@ -232,6 +321,22 @@ impl System for Adapter {
         host.step(ProcessInput::Disconnected(peer), world);
     }
 
+    fn summarize_segment(Hashed(message): &Self::Message) -> Option<SegmentSummary> {
+        message.summarize()
+    }
+
+    fn closing_segments(host: &mut Host) -> Vec<(u32, Self::Message)> {
+        host.node.close_streams().into_iter().map(|(to, segment)| (to, Hashed(segment))).collect()
+    }
+
+    fn refuse_segment(Hashed(message): &Self::Message) -> Option<Self::Message> {
+        message.refuse().map(Hashed)
+    }
+
+    fn is_told(Hashed(message): &Self::Message) -> bool {
+        message.summarize().is_none_or(|segment| !segment.is_control)
+    }
+
     fn patience_us(setup: &Cluster) -> u64 {
         setup.client_timeout_us
     }
@@ -239,7 +344,7 @@ impl System for Adapter {
     fn client(_: &Cluster) {}
 
     fn ask(_: Option<&mut ()>, id: u64, call: &Call, host: &Host, _: &mut Tally) -> Call {
-        host.issued.set(id + 1);
+        host.shared.issued.set(id + 1);
         call.clone()
     }
 

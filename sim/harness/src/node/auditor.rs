@@ -1,30 +1,52 @@
 //! The operator of a cluster of nodes: it waits for the test's goals, and sends the final requests.
 
-use std::{cell::Cell, rc::Rc};
+use std::{
+    cell::Cell,
+    panic::{AssertUnwindSafe, catch_unwind},
+    rc::Rc,
+};
 
 use super::{
-    adapter::{Adapter, Shared},
+    adapter::{Adapter, Shared, process_at, running_nodes},
     boxed_spec::BoxedRequest,
     checks::STABLE_US,
+    observer::status_of,
     process::ProcessView,
     requests::{always_changes, final_reads, final_writes},
+    stats,
     workload::{Call, Cluster},
 };
 use crate::{
     events::annotation::Annotation,
-    input::fault::FaultKind,
+    input::{
+        fault::{FaultKind, FaultName},
+        plan::PlannedFault,
+    },
     interface::system::{DoneOf, ScenarioOf},
     record::history::Outcome,
     run::operator::{Operated, Operator},
-    util::text::{count, length},
+    util::{
+        panics::describe_panic,
+        text::{count, length},
+    },
     world::World,
 };
 
 /// The event of a run in which a node has set a timer.
 pub(crate) const TIMERS: &str = "a node set a timer";
 
+/// The interval at which a run with a story polls the goals under faults, in microseconds.
+const STORY_POLL_US: u64 = 50_000;
+
 pub(crate) struct Auditor {
     seed: u64,
+    pub(super) shared: Rc<Shared>,
+    heal_at_us: u64,
+    cut_off: Vec<u32>,
+    /// The longest time for which a fault has stopped or isolated a node, in microseconds.
+    longest_outage_us: u64,
+    /// The time since which a goal has been unmet at every poll.
+    unmet_since: Option<u64>,
     cluster: Cluster,
     operations: u64,
     /// The final writes while nodes are cut off, and those for the entire cluster.
@@ -47,6 +69,24 @@ impl Operated for Adapter {
 }
 
 impl Auditor {
+    fn record_outage(&mut self, kind: &FaultKind, at_us: u64, for_us: u64) {
+        use FaultName::{Crash, CrashAll, Partition, Pause, Stall};
+        if matches!(FaultName::from(kind), Crash | CrashAll | Partition | Pause | Stall) {
+            let lasts_us = for_us.min(self.heal_at_us.saturating_sub(at_us));
+            self.longest_outage_us = self.longest_outage_us.max(lasts_us);
+        }
+    }
+
+    /// Describes the first goal that the nodes outside `cut_off` have not reached.
+    fn poll_goals(&mut self, world: &World<Adapter>, cut_off: &[u32]) -> Option<String> {
+        let nodes = running_nodes(&world.hosts, world.at(), |id| !cut_off.contains(id));
+        let unmet = catch_unwind(AssertUnwindSafe(|| self.cluster.checks.unmet_goal(&nodes)))
+            .unwrap_or_else(|panic| Some(format!("a goal panicked: {}", describe_panic(&*panic))));
+
+        self.unmet_since = unmet.as_ref().map(|_| self.unmet_since.unwrap_or(world.at()));
+        unmet
+    }
+
     /// Returns the final requests for the nodes outside `cut_off`. Reads come first, because a write may hide a lost one.
     fn requests(&self, history: &[DoneOf<Adapter>], cut_off: &[u32]) -> Vec<(u32, Call)> {
         let Cluster { nodes, checks, .. } = &self.cluster;
@@ -94,8 +134,13 @@ impl Operator<Adapter> for Auditor {
             && checks.compares_replicas()
             && !cluster.counterexample
             && !scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::ClockJump(..)));
-        Self {
+        let mut auditor = Self {
             seed,
+            shared: Shared::new(seed),
+            heal_at_us: scenario.heal_at_ms * 1_000,
+            cut_off: scenario.cut_off.clone(),
+            longest_outage_us: 0,
+            unmet_since: None,
             cluster,
             operations: scenario.operations.len() as u64,
             writes: writes.unwrap_or_default(),
@@ -105,11 +150,37 @@ impl Operator<Adapter> for Auditor {
             last_unmet: String::new(),
             has_relapsed: false,
             traffic: (0, 0),
+        };
+        for fault in &scenario.faults {
+            auditor.record_outage(&fault.kind, fault.at_ms * 1_000, fault.for_ms * 1_000);
         }
+        auditor
     }
 
-    fn birth(&self) -> Shared {
-        Shared { seed: self.seed, issued: Rc::default(), starts: Rc::default() }
+    fn birth(&self) -> Rc<Shared> {
+        self.shared.clone()
+    }
+
+    fn first_look(&self) -> Option<u64> {
+        (!self.cluster.checks.goals.is_empty() && !self.cluster.counterexample).then_some(0)
+    }
+
+    /// Polls the goals under faults, only so that a failure can say since when they are unmet.
+    fn look(&mut self, world: &mut World<Adapter>, _: bool) -> Vec<u32> {
+        if world.log.keeps_text() && world.at() < self.heal_at_us {
+            // A goal may assume that no node is down.
+            if world.hosts.nodes().all(|id| world.hosts.node(id).is_some()) {
+                self.poll_goals(world, &self.cut_off.clone());
+            }
+            world.wake_operator(world.at() + STORY_POLL_US);
+        }
+        Vec::new()
+    }
+
+    fn planned_fault_began(&mut self, fault: &PlannedFault) {
+        if let Some(kind) = fault.kind.basic() {
+            self.record_outage(kind, fault.at_us, fault.for_us);
+        }
     }
 
     fn compares_replicas(&self) -> bool {
@@ -132,22 +203,22 @@ impl Operator<Adapter> for Auditor {
         if self.cluster.checks.goals.is_empty() {
             return None;
         }
-        let ids = world.hosts.nodes().filter(|id| !cut_off.contains(id));
-        let nodes: Vec<_> = ids.filter_map(|id| world.hosts.node(id)?.running(id)).collect();
-        if let Some(unmet) = self.cluster.checks.unmet_goal(&nodes) {
+        if let Some(unmet) = self.poll_goals(world, cut_off) {
             self.has_relapsed |= self.met_since.take().is_some();
             self.last_unmet = unmet;
         } else if world.at() - *self.met_since.get_or_insert(world.at()) >= STABLE_US {
             return None;
         }
-        Some(if self.has_relapsed || self.met_since.is_some() {
-            format!(
-                "the cluster is never stable for {}: at times {}",
-                length(STABLE_US),
-                self.last_unmet
-            )
-        } else {
-            self.last_unmet.clone()
+
+        let unmet = &self.last_unmet;
+        Some(match self.unmet_since {
+            Some(since) if !self.has_relapsed => {
+                format!(
+                    "{unmet}. It has been so at every poll since {} into the run",
+                    length(since)
+                )
+            }
+            _ => format!("the cluster is never stable for {}: at times {unmet}", length(STABLE_US)),
         })
     }
 
@@ -197,10 +268,12 @@ impl Operator<Adapter> for Auditor {
         if world.hosts.nodes().any(|id| world.hosts.node(id).is_some_and(|host| host.has_timers)) {
             world.tally.sometimes(TIMERS);
         }
+        stats::count_outage(self.longest_outage_us, &mut world.tally);
+
         let at = world.at();
         for node in world.hosts.nodes() {
-            let process = world.hosts.node(node).and_then(|host| host.process());
-            let text = || process.map_or_else(|| "down".into(), final_state);
+            let text =
+                || process_at(&world.hosts, node, at).map_or_else(|| "down".into(), final_state);
             world.log.annotate(at, || Annotation::FinalState { node, text: text() });
         }
     }
@@ -213,9 +286,7 @@ pub(crate) fn not_quiet(period_us: u64) -> String {
 
 /// Describes a node's status, and what it waits for.
 fn final_state(process: &dyn ProcessView) -> String {
-    // A node that has panicked may be in no state to report.
-    let status = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| process.status()));
-    let mut parts = vec![status.ok().flatten().unwrap_or_else(|| "running".into())];
+    let mut parts = vec![status_of(process).unwrap_or_else(|| "running".into())];
     let open = &process.ledger().open;
     if let Some(oldest) = open.first() {
         parts.push(format!("{} unanswered, from op {oldest}", count(open.len(), "request")));

@@ -15,7 +15,9 @@ use super::{
     interface::{Io, Node, Request},
     process::{Outputs, Process, ProcessInput, ProcessView},
 };
-use crate::{check::violation::Violation, util::text::abridged};
+use crate::{
+    check::violation::Violation, interface::segment::SegmentSummary, util::text::abridged,
+};
 
 /// `Clone` for a trait object.
 trait AnyClone: Any + Debug {
@@ -54,24 +56,45 @@ impl Debug for BoxedData {
     }
 }
 
+/// The functions of a sender's type on its messages.
+struct MessageType {
+    describe: fn(&dyn Any) -> Option<String>,
+    summarize: fn(&dyn Any) -> Option<SegmentSummary>,
+    refuse: fn(&dyn Any) -> Option<BoxedMessage>,
+}
+
 /// A message, with its sender's way to describe it.
 #[derive(Clone)]
 pub(crate) struct BoxedMessage {
     content: BoxedData,
-    describe: fn(&dyn Any) -> Option<String>,
+    of_type: &'static MessageType,
 }
 
 impl BoxedMessage {
     fn new<N: Node>(message: N::Message) -> Self {
-        Self {
-            content: BoxedData::new(message),
-            describe: |message| N::describe(message.downcast_ref()?),
-        }
+        let of_type = const {
+            &MessageType {
+                describe: |message| N::describe(message.downcast_ref()?),
+                summarize: |message| (N::KERNEL?.summarize)(message.downcast_ref()?),
+                refuse: |message| (N::KERNEL?.refuse)(message.downcast_ref()?).map(Self::new::<N>),
+            }
+        };
+        Self { content: BoxedData::new(message), of_type }
+    }
+
+    /// Summarizes the message, if it is a segment of a stream.
+    pub(super) fn summarize(&self) -> Option<SegmentSummary> {
+        (self.of_type.summarize)(&*self.content.0)
+    }
+
+    /// Returns the response of a machine whose process has died.
+    pub(super) fn refuse(&self) -> Option<Self> {
+        (self.of_type.refuse)(&*self.content.0)
     }
 
     /// Describes the message in the node's words. A story has no use for more than a few lines of it.
     pub(super) fn describe(&self) -> Option<String> {
-        let text = (self.describe)(&*self.content.0)?;
+        let text = (self.of_type.describe)(&*self.content.0)?;
         Some(abridged(&format_args!("{text}"), 2_000))
     }
 }
@@ -98,6 +121,12 @@ pub(crate) trait BoxedNode {
 
     /// Moves the outputs of the last start or step to `outputs`.
     fn move_outputs(&mut self, outputs: &mut Outputs<BoxedMessage, BoxedData>);
+
+    /// Returns the segments with which the kernel closes the streams of the process, which dies.
+    fn close_streams(&mut self) -> Vec<(NodeId, BoxedMessage)>;
+
+    /// Ends the process, with or without its destructors.
+    fn stop(&mut self, skips_destructors: bool);
 }
 
 struct TypedNode<N: Node> {
@@ -135,6 +164,22 @@ impl<N: Node> BoxedNode for TypedNode<N> {
     fn move_outputs(&mut self, outputs: &mut Outputs<BoxedMessage, BoxedData>) {
         outputs.fill(&mut self.io, BoxedMessage::new::<N>, BoxedData::new);
     }
+
+    fn close_streams(&mut self) -> Vec<(NodeId, BoxedMessage)> {
+        let mut boxed = Vec::new();
+        for (to, segment) in self.process.as_mut().map(Process::close_streams).unwrap_or_default() {
+            boxed.push((to, BoxedMessage::new::<N>(segment)));
+        }
+        boxed
+    }
+
+    fn stop(&mut self, skips_destructors: bool) {
+        if let Some(process) = self.process.take()
+            && skips_destructors
+        {
+            process.leak();
+        }
+    }
 }
 
 /// The associated items of a node type.
@@ -143,6 +188,7 @@ pub(crate) struct NodeType {
     pub(crate) name: &'static str,
     pub(crate) spec: SpecType,
     pub(crate) logs_records: bool,
+    pub(crate) is_async: bool,
     pub(crate) check_build: fn() -> Result<(), String>,
     /// Creates a node that has yet to start.
     pub(crate) create: fn(Context) -> Box<dyn BoxedNode>,
@@ -154,6 +200,7 @@ impl NodeType {
             name: type_name::<N>(),
             spec: SpecType::of::<N::Spec>(),
             logs_records: N::LOGS_RECORDS,
+            is_async: N::KERNEL.is_some(),
             check_build: N::check_build,
             create: |context| Box::new(TypedNode::<N> { process: None, io: Io::new(context) }),
         }

@@ -6,7 +6,8 @@ use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
     boxed_spec::{BoxedState, SpecType},
     context::{Context, NodeId},
-    limits::{MAX_EFFECTS, MAX_STEPS, Progress},
+    limits::{MAX_EFFECTS, MAX_STEPS},
+    watchdog::Progress,
 };
 use crate::{
     check::{

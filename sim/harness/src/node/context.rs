@@ -15,9 +15,19 @@ use rustc_hash::FxHashMap;
 
 use super::{
     boxed_spec::BoxedValue,
-    limits::{Progress, hang, sampled_weight, too_many_effects},
+    kernel::Platform,
+    limits::{sampled_weight, too_many_effects},
+    watchdog::Progress,
 };
-use crate::{check::violation::Violation, util::random::Random, world::MISUSE};
+use crate::{
+    check::violation::Violation,
+    input::plan::Conditions,
+    util::{
+        panics::{describe_panic, forget_panics},
+        random::{Random, derive_seed},
+    },
+    world::MISUSE,
+};
 
 /// The number of a node. Nodes are numbered from 1.
 pub type NodeId = u32;
@@ -77,7 +87,13 @@ impl Ledger {
 pub(crate) struct Context {
     pub(crate) id: NodeId,
     pub(crate) nodes: u32,
+    /// The seed of [`random`](Self::random).
     pub(crate) seed: u64,
+    /// The seed of an async service, which differs for each process of a run.
+    pub(crate) process_seed: u64,
+    pub(crate) platform: Platform,
+    /// The faults within the node that are active in this step.
+    pub(crate) conditions: Conditions,
     /// The number of restarts in the run, up to and including the start of this process.
     pub(crate) incarnation: u32,
     /// The flags that are set, each with whether the node has read it since the last report.
@@ -110,6 +126,9 @@ impl Context {
             id,
             nodes,
             seed: 0,
+            process_seed: 0,
+            platform: Platform::default(),
+            conditions: Conditions::default(),
             incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
             now_us: 0,
@@ -124,6 +143,18 @@ impl Context {
             progress,
             answers: FxHashMap::default(),
         }
+    }
+
+    /// Seeds a step of a model. Outside a fair schedule, the seed follows from what the state holds anyway, so that it adds
+    /// no states by itself.
+    pub(crate) fn seed_model_step(&mut self, fair_steps: u64, restarts: u32) {
+        let of_state = || derive_seed([0, restarts.into(), self.issued]);
+        self.seed = if fair_steps > 0 { fair_steps } else { of_state() };
+    }
+
+    /// Seeds a process of a model.
+    pub(crate) fn seed_model_process(&mut self) {
+        self.process_seed = derive_seed([0, self.id.into(), self.incarnation.into()]);
     }
 
     /// Counts one more effect. Beyond the limit it unwinds, which is the only way out of a loop in the node.
@@ -209,23 +240,24 @@ impl Context {
         Ok(is_first)
     }
 
-    /// Tells the watchdog that a step begins. Fails if the step is known to hang.
+    /// Tells the watchdog that a step begins. Fails if the step is known not to return.
     pub(super) fn begin_step(&self) -> Result<(), Violation> {
         self.progress.count();
-        if self.progress.has_hung() {
+        if let Some(step) = self.progress.reached() {
             self.progress.count();
-            return Err(hang());
+            return Err(step.violation(&format!("n{}", self.id)));
         }
+        forget_panics();
         Ok(())
     }
 
-    /// Returns the violation for which a step has unwound. The node's own panic goes on.
+    /// Returns the violation for which a step has unwound. The node's own panic goes on, with its location.
     pub(super) fn violation_of(&mut self, panic: Box<dyn Any + Send>) -> Violation {
         if panic.is::<TooManyEffects>() {
             self.effects = Effects::default();
             return too_many_effects(self.id, self.max_effects);
         }
         // An async node reports a violation by unwinding.
-        *panic.downcast().unwrap_or_else(|panic| resume_unwind(panic))
+        *panic.downcast().unwrap_or_else(|panic| resume_unwind(Box::new(describe_panic(&*panic))))
     }
 }

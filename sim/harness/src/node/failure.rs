@@ -42,12 +42,23 @@ pub struct Failure {
     pub report: Option<PathBuf>,
     /// The command that replays the failure.
     pub replay: Option<String>,
+    /// The sweep's other distinct failures, under [`Sim::keep_going`](crate::Sim::keep_going).
+    pub others: Vec<Failure>,
 }
 
 impl Failure {
     /// Creates a failure that has no run to show.
     pub(crate) fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
         Violation::new(property, message).into()
+    }
+
+    /// Writes the seed, the files and the replay command.
+    fn write_origin(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.seed.iter().try_for_each(|seed| write!(f, "\nfound at  seed {seed}"))?;
+        for (label, path) in [("scenario", &self.scenario), ("report", &self.report)] {
+            path.iter().try_for_each(|path| write!(f, "\n{label:<9} {}", path.display()))?;
+        }
+        self.replay.iter().try_for_each(|command| write!(f, "\nreplay    {command}"))
     }
 }
 
@@ -65,6 +76,7 @@ impl From<Violation> for Box<Failure> {
             scenario: None,
             report: None,
             replay: None,
+            others: Vec::new(),
         })
     }
 }
@@ -75,11 +87,13 @@ impl fmt::Display for Failure {
             Some(story) => write!(f, "{}", story.trim_end())?,
             None => write!(f, "FAILED {}", self.violation)?,
         }
-        self.seed.iter().try_for_each(|seed| write!(f, "\nfound at  seed {seed}"))?;
-        for (label, path) in [("scenario", &self.scenario), ("report", &self.report)] {
-            path.iter().try_for_each(|path| write!(f, "\n{label:<9} {}", path.display()))?;
+        self.write_origin(f)?;
+
+        for other in &self.others {
+            write!(f, "\n\nALSO FAILED {}", other.violation)?;
+            other.write_origin(f)?;
         }
-        self.replay.iter().try_for_each(|command| write!(f, "\nreplay    {command}"))
+        Ok(())
     }
 }
 
@@ -201,6 +215,7 @@ impl Output {
             scenario: Some(path),
             report,
             replay: Some(replay),
+            others: Vec::new(),
         }))
     }
 }

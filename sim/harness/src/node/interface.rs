@@ -11,6 +11,7 @@ use derive_where::derive_where;
 use super::{
     boxed_spec::BoxedValue,
     context::{Context, NodeId, Outgoing, RequestId},
+    kernel::Kernel,
 };
 use crate::{check::spec::Spec, util::random::Random};
 
@@ -82,6 +83,10 @@ pub trait Node: Sized + 'static {
     /// Whether the `Debug` output of each record goes into the event log, as that of a message does.
     #[doc(hidden)]
     const LOGS_RECORDS: bool = false;
+
+    /// The node's sockets and clock, if it is an async service.
+    #[doc(hidden)]
+    const KERNEL: Option<Kernel<Self>> = None;
 
     /// Checks that this build can run the node, before any run.
     #[doc(hidden)]
@@ -195,7 +200,7 @@ impl<N: Node> Io<N> {
     }
 
     /// Appends a record to the log, and returns its position, which counts from 1 across restarts. An fsync starts by
-    /// itself, and ends with [`Input::Synced`]. Until then a crash loses the record.
+    /// itself, and ends with [`Input::Synced`]. Until then a crash may lose the record, with all later ones.
     pub fn append(&mut self, record: N::Record) -> u64 {
         self.context.count_effect();
         self.records.push(record);
@@ -226,7 +231,7 @@ impl<N: Node> Io<N> {
     }
 
     /// Returns the node's random number generator, which the run's seed determines. Under `Model` it restarts at every
-    /// step, so other draws are not explored.
+    /// step, with a seed that changes at each request and each crash, and other draws are not explored.
     pub fn random(&mut self) -> &mut Random {
         self.context.random()
     }

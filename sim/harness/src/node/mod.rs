@@ -7,6 +7,7 @@
 // two `boxed` modules are; everything else here works on their boxes.
 
 pub(crate) mod adapter;
+pub(crate) mod aimed_run;
 pub(crate) mod auditor;
 pub(crate) mod boxed_node;
 pub(crate) mod boxed_spec;
@@ -14,6 +15,7 @@ pub(crate) mod checks;
 pub(crate) mod context;
 pub(crate) mod failure;
 pub(crate) mod interface;
+pub(crate) mod kernel;
 pub(crate) mod limits;
 pub(crate) mod observer;
 pub(crate) mod process;
@@ -23,6 +25,7 @@ pub(crate) mod runner;
 pub mod service;
 pub(crate) mod stats;
 pub(crate) mod verdict;
+pub(crate) mod watchdog;
 pub(crate) mod workload;
 
 pub use self::{

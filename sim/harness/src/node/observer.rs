@@ -1,10 +1,15 @@
 //! The checks and records that follow each step of a node.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+    rc::Rc,
+};
 
 use super::{
-    adapter::{Adapter, Shared, StepReport},
+    adapter::{Adapter, Shared, StepReport, running_nodes},
     context::RequestId,
+    process::ProcessView,
     workload::Cluster,
 };
 use crate::{
@@ -12,7 +17,11 @@ use crate::{
     events::annotation::Annotation,
     record::tally::Topic,
     run::STEP_LIMIT,
-    world::watch::{Scene, Watch, Watched},
+    util::panics::describe_panic,
+    world::{
+        INVARIANT,
+        watch::{Scene, Watch, Watched},
+    },
 };
 
 /// The prefix under which a tally counts the evaluations of a "sometimes" assertion.
@@ -58,7 +67,7 @@ impl Watched for Adapter {
 }
 
 impl Watch<Adapter> for Observer {
-    fn new(_: &Cluster, _: &Shared) -> (Self, Option<Violation>) {
+    fn new(_: &Cluster, _: &Rc<Shared>) -> (Self, Option<Violation>) {
         (Self::default(), None)
     }
 
@@ -91,7 +100,7 @@ impl Watch<Adapter> for Observer {
             scene.log.annotate(scene.at_us, || Annotation::Note { node, text });
         }
         if scene.log.keeps_text()
-            && let Some(text) = host.process().and_then(|process| process.status())
+            && let Some(text) = host.process().and_then(status_of)
             && self.statuses.insert(node, text.clone()).as_ref() != Some(&text)
         {
             scene.log.annotate(scene.at_us, || Annotation::Status { node, text });
@@ -107,16 +116,32 @@ impl Watch<Adapter> for Observer {
             return Err(Violation::new(STEP_LIMIT, message));
         }
         if !(checks.always.is_empty() && checks.sometimes.is_empty()) {
-            let nodes: Vec<_> =
-                hosts.nodes().filter_map(|id| hosts.node(id)?.running(id)).collect();
-            if let Some(name) = checks.violated_invariant(&nodes) {
+            let nodes = running_nodes(hosts, scene.at_us, |_| true);
+            let violated = catch_unwind(AssertUnwindSafe(|| {
+                let violated = checks.violated_invariant(&nodes);
+                if violated.is_none() {
+                    let conditions = checks.sometimes.iter();
+                    assertions.extend(conditions.map(|(name, holds)| (*name, holds(&nodes))));
+                }
+                violated
+            }));
+            let violated = violated.map_err(|panic| {
+                let panic = describe_panic(&*panic);
+                Violation::new(
+                    INVARIANT,
+                    format!("a check panicked after a step of n{node}: {panic}"),
+                )
+            })?;
+
+            if let Some(name) = violated {
                 return Err(Violation::new(
                     name,
                     format!("the invariant is false after a step of n{node}"),
                 ));
             }
-            checks.always.iter().for_each(|(name, _)| scene.tally.add_checks(*name, 1));
-            assertions.extend(checks.sometimes.iter().map(|(name, holds)| (*name, holds(&nodes))));
+            for (name, _) in &checks.always {
+                scene.tally.add_checks(*name, 1);
+            }
         }
         for (name, is_true) in assertions {
             scene.tally.add_checks(format!("{SOMETIMES}{name}"), 1);
@@ -124,6 +149,12 @@ impl Watch<Adapter> for Observer {
         }
         Ok(())
     }
+}
+
+/// Returns a node's status. Only a story asks for it, so a panic must not change the verdict.
+pub(super) fn status_of(process: &dyn ProcessView) -> Option<String> {
+    catch_unwind(AssertUnwindSafe(|| process.status()))
+        .unwrap_or_else(|_| Some("`status` panicked".into()))
 }
 
 fn check_replies(

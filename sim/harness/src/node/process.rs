@@ -15,6 +15,7 @@ use super::{
     boxed_spec::BoxedRequest,
     context::{Ledger, NodeId, Outgoing, RequestId, TooManyEffects},
     interface::{Input, Io, Node},
+    kernel::{Clocks, Usage},
     limits::MAX_TRAFFIC,
 };
 use crate::{check::violation::Violation, util::text::abridged, world::MISUSE};
@@ -76,6 +77,10 @@ pub(crate) trait ProcessView {
     fn ledger(&self) -> &Ledger;
     /// Returns the number of outputs that wait for an fsync.
     fn held_outputs(&self) -> usize;
+    /// Sets the clocks that the test's callbacks see.
+    fn set_clocks(&self, clocks: Clocks);
+    /// Returns what the process has used of its kernel, if it has one. It must take no step afterwards.
+    fn final_usage(&self) -> Option<Usage>;
 }
 
 /// A running node.
@@ -103,6 +108,16 @@ impl<N: Node> ProcessView for Process<N> {
 
     fn held_outputs(&self) -> usize {
         self.held.len()
+    }
+
+    fn set_clocks(&self, clocks: Clocks) {
+        if let Some(kernel) = N::KERNEL {
+            (kernel.set_clocks)(&self.node, clocks);
+        }
+    }
+
+    fn final_usage(&self) -> Option<Usage> {
+        Some((N::KERNEL?.final_usage)(&self.node))
     }
 }
 
@@ -166,6 +181,19 @@ impl<N: Node> Process<N> {
 
         io.context.progress.record(io.id(), &input);
         self.run(io, |node, io| node.step(input, io))
+    }
+
+    /// Returns the segments with which the kernel closes the streams of this process, which dies.
+    pub(super) fn close_streams(&mut self) -> Vec<(NodeId, N::Message)> {
+        N::KERNEL.map_or_else(Vec::new, |kernel| (kernel.close_streams)(&mut self.node))
+    }
+
+    /// Ends the process without running the node's destructors.
+    pub(super) fn leak(self) {
+        match N::KERNEL {
+            Some(kernel) => (kernel.leak)(self.node),
+            None => std::mem::forget(self.node),
+        }
     }
 
     /// Handles the reset of a connection, which also drops the messages that are held for the peer.

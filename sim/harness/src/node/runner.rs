@@ -6,7 +6,8 @@ use super::{
     adapter::Adapter,
     checks::Checks,
     failure::{Failure, Output},
-    limits::{Hung, LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, Progress, TRAFFIC, Watchdog, hang},
+    limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, TRAFFIC},
+    watchdog::{FatalStep, Hung, Progress, Watchdog},
     workload::Plan,
 };
 use crate::{
@@ -27,31 +28,56 @@ type Origin = (Plan, Option<u64>);
 /// The means to run plans while a watchdog looks for a step that does not return.
 pub(crate) struct Runner {
     pub(crate) watchdog: Arc<Watchdog<Origin>>,
-    /// The step before which every run stops, because it hangs.
-    hangs_at: Option<u64>,
+    /// The step before which every run stops, because it does not return.
+    fatal_step: Option<FatalStep>,
+    skips_destructors: bool,
 }
 
 impl Runner {
-    /// Runs `job`. If one of its steps hangs, returns that failure instead.
+    /// Runs `job`. If one of its steps does not return, returns that failure instead.
     pub(crate) fn guard<R: Send + 'static>(
         checks: &Checks,
         output: &Output,
-        job: impl FnOnce(&Self) -> Result<R, Box<Failure>> + Send + 'static,
+        job: impl Fn(&Self) -> Result<R, Box<Failure>> + Send + Sync + 'static,
     ) -> Result<R, Box<Failure>> {
-        let runner =
-            |watchdog: &Arc<Watchdog<_>>, hangs_at| Self { watchdog: watchdog.clone(), hangs_at };
-        let guarded = Watchdog::guard(checks.step_timeout, move |it| job(&runner(it, None)));
-        guarded.unwrap_or_else(|Hung { input, at }| {
-            let (seed, output) = (input.1, output.clone());
-            let rerun = Watchdog::guard(checks.step_timeout, move |watchdog| {
-                let runner = runner(watchdog, Some(at));
-                let plan = runner.pinned(&input.0);
-                runner.replay(&plan, &output.save(&plan, &hang(), &output.scratch())?, &output)
-            });
-            // The rerun of a nondeterministic node may pass, or hang elsewhere.
-            let failure = rerun.ok().and_then(Result::err).unwrap_or_else(|| hang().into());
-            Err(Box::new(Failure { seed, ..*failure }))
-        })
+        let job = Arc::new(job);
+        let attempt = |skips_destructors| {
+            let job = job.clone();
+            Watchdog::guard(checks.step_timeout, move |watchdog| {
+                job(&Self { watchdog: watchdog.clone(), fatal_step: None, skips_destructors })
+            })
+        };
+
+        // Leaking every process takes memory, so it is the last resort.
+        let result = match attempt(false) {
+            Err(Hung { is_in_destructor: true, .. }) => attempt(true),
+            result => result,
+        };
+        result.unwrap_or_else(|hung| Err(Self::report_hung(checks, output, hung)))
+    }
+
+    /// Repeats a run up to the step that does not return, and reports it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn report_hung(checks: &Checks, output: &Output, hung: Hung<Origin>) -> Box<Failure> {
+        let Hung { input, step, .. } = hung;
+        let seed = input.1;
+        let violation = step.violation("a node");
+        let output = output.clone();
+
+        let rerun = Watchdog::guard(checks.step_timeout, move |watchdog| {
+            let violation = step.violation("a node");
+            let runner = Self {
+                watchdog: watchdog.clone(),
+                fatal_step: Some(step),
+                skips_destructors: true,
+            };
+            let plan = runner.pinned(&input.0);
+            runner.replay(&plan, &output.save(&plan, &violation, &output.scratch())?, &output)
+        });
+
+        // The rerun of a nondeterministic node may pass, or hang elsewhere.
+        let failure = rerun.ok().and_then(Result::err).unwrap_or_else(|| violation.into());
+        Box::new(Failure { seed, ..*failure })
     }
 
     /// Runs a plan, which may be that of a `seed`.
@@ -62,7 +88,8 @@ impl Runner {
         seed: Option<u64>,
         keep_text: bool,
     ) -> Verdict<Adapter> {
-        let progress = Progress::new(keep_text, self.hangs_at);
+        let progress = Progress::new(keep_text, self.fatal_step.clone(), self.skips_destructors);
+        progress.trap_aborts();
         plan.cluster.checks.progress = progress.clone();
         // The limit belongs to the test, which may have gained goals since the scenario was saved.
         if let Some(limit_us) = plan.cluster.checks.convergence_us() {
@@ -105,7 +132,7 @@ impl Runner {
             quiet_this_thread();
             self.run(plan.clone(), None, keep_text)
         };
-        match recheck(verdict.hash, verdict.violation.clone(), rerun) {
+        match recheck(verdict.hash, verdict.violation.clone(), None, rerun) {
             Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
             _ => Ok(verdict),
         }

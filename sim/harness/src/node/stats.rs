@@ -1,12 +1,13 @@
 //! Request statistics, from which a sweep learns whether the system did anything. Jepsen's `stats` checker is the model.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
 use super::{
     boxed_spec::{BoxedValue, SpecType},
+    kernel::Usage,
     requests::{SAMPLES, changes, kinds},
     workload::Call,
 };
@@ -16,11 +17,22 @@ use crate::{
         history::{Done, Outcome},
         tally::Tally,
     },
+    run::clients::AUDITOR,
 };
 
 /// The prefixes under which a tally counts the runs that could have shown a case, and those that did.
 const TRIED: &str = "runs that tried: ";
 const SHOWN: &str = "runs that showed: ";
+/// The prefixes under which a tally counts the runs with a timer of up to some milliseconds, those with an outage of at least
+/// some, and those in which some node served a final request.
+const TIMER: &str = "runs with a timer, in ms: ";
+const OUTAGE: &str = "runs with an outage, in ms: ";
+const SERVED: &str = "runs with a final request served by: ";
+/// The name under which a tally counts the runs that used streams.
+const STREAMS: &str = "runs with streams";
+/// The length, in milliseconds, up to which timers are not counted. The faults of any sweep outlast them.
+const SHORT_TIMER_MS: u64 = 512;
+
 /// The case in which a response differs from that of the initial state.
 pub(crate) const OBSERVED_WRITE: &str = "a read observes a write";
 
@@ -40,6 +52,11 @@ pub(super) fn count(
     restarted_us: Option<u64>,
     tally: &mut Tally,
 ) {
+    let audit = history.iter().filter(|op| op.client == AUDITOR && op.outcome.answer().is_some());
+    for node in BTreeSet::from_iter(audit.map(|op| op.node)) {
+        tally.add_checks(format!("{SERVED}{node}"), 1);
+    }
+
     // A placeholder specification may panic.
     let _ = catch_unwind(AssertUnwindSafe(|| count_cases(spec, history, restarted_us, tally)));
 }
@@ -71,7 +88,10 @@ fn count_cases(
                 ignored.insert(kind, is_expected);
             }
         }
-        for phase in [false].into_iter().chain(is_after_restart.then_some(true)) {
+        // A system that serves only once the faults have healed has not been tested under them.
+        let is_under_faults = op.client != AUDITOR;
+        let phases = [is_under_faults.then_some(false), is_after_restart.then_some(true)];
+        for phase in phases.into_iter().flatten() {
             *cases.entry((kind, phase)).or_default() |= op.outcome.answer().is_some();
         }
     }
@@ -117,7 +137,48 @@ pub(crate) fn cases(tally: &Tally) -> BTreeMap<&str, (u64, u64)> {
     cases
 }
 
+/// Counts the timers and the streams of one run.
+pub(super) fn count_usage(usage: Usage, tally: &mut Tally) {
+    for length_ms in usage.timers.iter().filter(|length_ms| *length_ms > SHORT_TIMER_MS) {
+        tally.add_checks(format!("{TIMER}{length_ms}"), 1);
+    }
+    if usage.has_streams {
+        tally.add_checks(STREAMS, 1);
+    }
+}
+
+/// Counts the longest outage of one run, rounded down to a power of two of milliseconds.
+pub(super) fn count_outage(length_us: u64, tally: &mut Tally) {
+    if let Some(exponent) = (length_us / 1_000).checked_ilog2() {
+        tally.add_checks(format!("{OUTAGE}{}", 1_u64 << exponent), 1);
+    }
+}
+
+fn numbers<'a>(tally: &'a Tally, prefix: &'a str) -> impl Iterator<Item = u64> + 'a {
+    tally.checks().filter_map(move |(name, _)| name.strip_prefix(prefix)?.parse().ok())
+}
+
+/// Iterates over the lengths of the nodes' long timers, each rounded up to a power of two of milliseconds.
+pub(crate) fn timers_ms(tally: &Tally) -> impl Iterator<Item = u64> {
+    numbers(tally, TIMER)
+}
+
+/// Returns the length of the longest outage, rounded down to a power of two of milliseconds.
+pub(crate) fn longest_outage_ms(tally: &Tally) -> u64 {
+    numbers(tally, OUTAGE).max().unwrap_or(0)
+}
+
+/// Returns whether a node has served a final request in any run.
+pub(crate) fn has_served(tally: &Tally, node: u32) -> bool {
+    numbers(tally, SERVED).any(|served| served == u64::from(node))
+}
+
+/// Returns whether any run has used a stream.
+pub(crate) fn has_streams(tally: &Tally) -> bool {
+    tally.checks().any(|(name, _)| name == STREAMS)
+}
+
 /// Returns whether a tally's check is one of these statistics.
 pub(crate) fn is_statistic(name: &str) -> bool {
-    name.starts_with(TRIED) || name.starts_with(SHOWN)
+    [TRIED, SHOWN, TIMER, OUTAGE, SERVED, STREAMS].iter().any(|prefix| name.starts_with(prefix))
 }

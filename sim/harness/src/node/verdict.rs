@@ -1,13 +1,16 @@
 //! The checks of a finished run of a node, and the wording of its story.
 
+use std::collections::BTreeSet;
+
 use strum::VariantArray;
 
 use super::{
-    adapter::Adapter,
+    adapter::{Adapter, process_at},
     auditor::Auditor,
     boxed_node::BoxedMessage,
     boxed_spec::SpecType,
     checks::{LINEARIZABILITY, UNDECIDED},
+    kernel::Usage,
     limits::Hashed,
     stats,
     workload::Cluster,
@@ -17,7 +20,7 @@ use crate::{
         linearizability::{Operation, StateMachine as _},
         violation::Violation,
     },
-    interface::system::{DoneOf, ScenarioOf},
+    interface::system::{DoneOf, ScenarioOf, System as _},
     record::{
         history::Outcome,
         tally::{Tally, Topic},
@@ -90,6 +93,24 @@ pub(crate) struct Evidence {
     lost_at: Option<u32>,
     /// The index of the first final request to the entire cluster.
     audit_from: usize,
+    usage: Usage,
+}
+
+/// Returns what the nodes of a run have used. They must take no step afterwards.
+fn final_usage(world: &World<Adapter>, auditor: &Auditor) -> Usage {
+    if !world.setup().checks.node_type.is_async {
+        return Usage { timers: auditor.shared.timers.get(), has_streams: false };
+    }
+
+    // The timers that an async node sets are only the earliest of its runtime, and those of its streams.
+    let mut total = Usage::default();
+    for id in world.hosts.nodes() {
+        let usage = world.hosts.node(id).and_then(|host| host.process()?.final_usage());
+        let Usage { timers, has_streams } = usage.unwrap_or_default();
+        total.timers = total.timers.union(timers);
+        total.has_streams |= has_streams;
+    }
+    total
 }
 
 impl Judged for Adapter {
@@ -111,7 +132,7 @@ impl Judged for Adapter {
         let lost_at = scenario.cluster.checks.keeps_writes.as_ref().and_then(|reflects| {
             let succeeded = history.iter().filter(|op| op.outcome.answer().is_some());
             let requests: Vec<_> = succeeded.map(|op| &op.action.0).collect();
-            let process = |id| world.hosts.node(id)?.process();
+            let process = |id| process_at(&world.hosts, id, world.at());
             world
                 .hosts
                 .nodes()
@@ -123,6 +144,7 @@ impl Judged for Adapter {
             restarted_us,
             lost_at,
             audit_from,
+            usage: final_usage(world, auditor),
         }
     }
 }
@@ -131,7 +153,7 @@ impl Property<Evidence> for HistoryProperty {
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn judge(
         self,
-        Evidence { history, cluster, restarted_us, lost_at, audit_from }: &Evidence,
+        Evidence { history, cluster, restarted_us, lost_at, audit_from, usage }: &Evidence,
         tally: &mut Tally,
     ) -> Result<(), Violation> {
         let unanswered = history.iter().position(|op| matches!(op.outcome, Outcome::Unknown(_)));
@@ -154,6 +176,7 @@ impl Property<Evidence> for HistoryProperty {
             check_read_back(cluster.checks.spec(), history, *audit_from)?;
         }
         stats::count(cluster.checks.spec(), history, *restarted_us, tally);
+        stats::count_usage(*usage, tally);
         let possible =
             history.iter().enumerate().filter(|(_, op)| !matches!(op.outcome, Outcome::Failed(_)));
         let (numbers, entries): (Vec<usize>, Vec<_>) = possible
@@ -182,7 +205,20 @@ impl Property<Evidence> for HistoryProperty {
 }
 
 /// The narrator, which describes messages in the node's own words.
-pub(crate) struct NodeNarrator;
+#[derive(Default)]
+pub(crate) struct NodeNarrator {
+    /// The segments that have been shown: sender, receiver, id, and whether that copy arrived.
+    segments: BTreeSet<(u32, u32, u64, bool)>,
+}
+
+impl NodeNarrator {
+    /// Returns whether a segment repeats one that the reader has seen arrive, or be lost in the same way.
+    fn is_retransmission(&mut self, message: &narrator::Message<'_, Hashed<BoxedMessage>>) -> bool {
+        let Some(segment) = message.message.0.summarize() else { return false };
+        let key = |arrives| (message.from, message.to, segment.id, arrives);
+        self.segments.contains(&key(true)) || !self.segments.insert(key(message.arrives))
+    }
+}
 
 impl Narrated for Adapter {
     type Narrator = NodeNarrator;
@@ -190,7 +226,7 @@ impl Narrated for Adapter {
 
 impl Narrator<Adapter> for NodeNarrator {
     fn new(_: &Verdict<Adapter>) -> Self {
-        Self
+        Self::default()
     }
 
     fn legend(&self, key: &str) -> Option<String> {
@@ -203,6 +239,17 @@ impl Narrator<Adapter> for NodeNarrator {
         _: &Verdict<Adapter>,
         message: &narrator::Message<'_, Hashed<BoxedMessage>>,
     ) -> Option<String> {
-        message.message.0.describe()
+        if self.is_retransmission(message) { None } else { message.message.0.describe() }
+    }
+
+    fn necessary_message(
+        &self,
+        _: &Verdict<Adapter>,
+        message: &narrator::Message<'_, Hashed<BoxedMessage>>,
+    ) -> String {
+        match message.message.0.summarize() {
+            Some(segment) if segment.is_control => "a stream's acknowledgement".into(),
+            _ => Adapter::show_message(message.message),
+        }
     }
 }

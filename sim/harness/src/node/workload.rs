@@ -5,16 +5,13 @@ use std::{cell::RefCell, fmt, ops::RangeInclusive};
 use derive_where::derive_where;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
-use super::{boxed_spec::BoxedRequest, checks::Checks};
+use super::{boxed_spec::BoxedRequest, checks::Checks, kernel::REVISION};
 use crate::{
-    explore::{
-        aimed::{self, Profile},
-        swarm,
-    },
+    explore::swarm,
     input::{
         clock::ClockSpec,
         fault::{Fault, FaultKind, FaultName},
-        network::{Link, Network},
+        network::Network,
         plan::{self, PlannedKind},
         scenario::{
             self, Operation, ScenarioError, Setup,
@@ -27,7 +24,7 @@ use crate::{
 
 /// The ranges of fsync latency that seeds choose from, in microseconds. Slow disks widen the window in which a crash loses
 /// records.
-const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
+pub(super) const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
 
 /// A scenario of a cluster of nodes.
 pub(crate) type Scenario = scenario::Scenario<Cluster, Call, ()>;
@@ -102,6 +99,12 @@ impl scenario::Action for Call {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Cluster {
     pub(crate) nodes: u32,
+    /// The [revision](REVISION) of the simulated platform.
+    #[serde(default)]
+    pub(crate) revision: u32,
+    /// Whether idle streams send no probes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) without_keepalive: bool,
     /// The minimum and maximum fsync latency, in microseconds.
     pub(crate) sync_us: (u64, u64),
     pub(crate) client_timeout_us: u64,
@@ -134,6 +137,8 @@ impl Cluster {
     ) -> Self {
         Self {
             nodes,
+            revision: REVISION,
+            without_keepalive: false,
             sync_us,
             client_timeout_us,
             counterexample: false,
@@ -159,7 +164,12 @@ impl Setup for Cluster {
         self.sync_us
     }
 
+    fn bounds_healed_latency(&self) -> bool {
+        self.revision > 0
+    }
+
     fn check(&self, changes: usize) -> Sense {
+        within("cluster.revision", self.revision, 0..=REVISION)?;
         within("the number of changes", changes, 0..=0)?;
         within("cluster.client_timeout_us", self.client_timeout_us, 1..=MAX_US)
     }
@@ -177,6 +187,7 @@ pub(crate) struct Workload {
     pub(crate) disabled_faults: Vec<&'static str>,
     pub(crate) drift_ppm: u32,
     pub(crate) ordered_links: bool,
+    pub(crate) keepalive: bool,
     pub(crate) clock_jumps: bool,
     pub(crate) message_loss: bool,
     pub(crate) message_duplication: bool,
@@ -194,6 +205,7 @@ impl Default for Workload {
             disabled_faults: Vec::new(),
             drift_ppm: 0,
             ordered_links: false,
+            keepalive: true,
             clock_jumps: false,
             message_loss: true,
             message_duplication: true,
@@ -201,15 +213,39 @@ impl Default for Workload {
     }
 }
 
+/// Returns the seed of the scenario of an aimed run. Each part of the scenario hashes it into a stream of its own.
+fn aimed_seed(seed: u64, round: u32) -> u64 {
+    seed ^ (u64::from(round) << 40)
+}
+
 impl Workload {
     /// Generates one run of a seed. Round 0 has faults at random times, and later rounds aim them.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
-        let mut plan = if round == 0 {
+        let plan = if round == 0 {
             self.scenario(seed, checks).into()
         } else {
-            self.aimed(seed ^ (u64::from(round) << 40), checks)
+            self.aimed(aimed_seed(seed, round), checks)
         };
+        self.with_platform(plan)
+    }
+
+    /// Like [`plan`](Self::plan), for an aimed run in which an outage lasts `outage_ms`. There is none if every kind of outage
+    /// is off.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(crate) fn long_plan(
+        &self,
+        seed: u64,
+        round: u32,
+        outage_ms: u64,
+        checks: &Checks,
+    ) -> Option<Plan> {
+        Some(self.with_platform(self.long_outage(aimed_seed(seed, round), outage_ms, checks)?))
+    }
+
+    /// Adds the settings that all runs share.
+    fn with_platform(&self, mut plan: Plan) -> Plan {
+        plan.cluster.without_keepalive = !self.keepalive;
         if self.drift_ppm > 0 {
             let (mut random, max) = (Random::new(plan.seed, "drift"), i64::from(self.drift_ppm));
             let clock = |_| ClockSpec {
@@ -222,42 +258,6 @@ impl Workload {
         plan
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn aimed(&self, seed: u64, checks: &Checks) -> Plan {
-        let (mut random, profile) = (Random::new(seed, "aimed run"), Profile::of(seed));
-        // Each new request repairs some of what an isolation has left half done, so such a run has fewer.
-        let operations =
-            self.operations.div_ceil(if profile == Profile::Isolations { 2 } else { 1 });
-        let mut plan = aimed::plan(Self { operations, ..self.clone() }.scenario(seed, checks));
-        if profile != Profile::Mixed || random.random_bool(0.5) {
-            plan.faults.clear();
-        }
-        if profile != Profile::Mixed {
-            // The cluster must be quick enough to get from one rare step to the next.
-            let latency_us = (self.max_latency_us.min(100), self.max_latency_us.min(10_000));
-            plan.network.usual = Link { latency_us, loss: 0, ..plan.network.usual };
-            plan.network.links.clear();
-            plan.cluster.sync_us = swarm::pick(&SYNC_US[..2], &mut random);
-        }
-        // A test with one client may assume that requests do not overlap before they time out.
-        plan.extension.pipeline_after_us =
-            Some(self.client_timeout_us / u64::from(self.clients.min(2)));
-        plan.cluster.final_writes_above = Some(self.operations);
-        plan.extension.faults.retain(|fault| self.allows(fault.kind.name()));
-        plan.extension.aimed.faults.retain(|fault| self.allows(fault.name()));
-        if checks.tolerated > 0 {
-            let mut nodes: Vec<u32> = (1..=plan.cluster.nodes).collect();
-            let count = random.random_range(1..=2 * checks.tolerated).min(checks.tolerated);
-            while nodes.len() > count as usize {
-                nodes.remove(random.random_range(0..nodes.len()));
-            }
-            plan.cut_off = nodes;
-            plan.extension.cut_off_is_down = self.allows(FaultName::Crash.name())
-                && (random.random_bool(0.5) || !self.allows(FaultName::Partition.name()));
-        }
-        plan
-    }
-
     /// Returns whether a kind of fault is on. A test that turns off a delay assumes a bound, which similar faults would break.
     pub(crate) fn allows(&self, name: &str) -> bool {
         let is_on = |fault: FaultName| self.allows(fault.name());
@@ -265,14 +265,30 @@ impl Workload {
             && match name {
                 PlannedKind::CLOG => is_on(FaultName::Slow) && is_on(FaultName::LongTail),
                 PlannedKind::STALLED_FSYNC => is_on(FaultName::SlowDisk),
+                PlannedKind::TASK_REORDERING => is_on(FaultName::Pause),
+                PlannedKind::LATE_DUPLICATE => {
+                    self.message_duplication
+                        && !self.ordered_links
+                        && self.allows(PlannedKind::CLOG)
+                }
+                PlannedKind::TORN_LOG | PlannedKind::PROCESS_CRASH => {
+                    [FaultName::Crash, FaultName::CrashAll, FaultName::CrashPoint]
+                        .into_iter()
+                        .any(is_on)
+                }
                 _ if name == FaultName::SlowDisk.name() => is_on(FaultName::Pause),
                 _ => self.clock_jumps || name != FaultName::ClockJump.name(),
             }
     }
 
-    fn scenario(&self, seed: u64, checks: &Checks) -> Scenario {
+    /// Draws the number of nodes, which is the first draw of a seed's stream for the cluster.
+    pub(super) fn cluster_size(&self, random: &mut Random) -> u32 {
+        random.random_range(self.nodes.clone())
+    }
+
+    pub(super) fn scenario(&self, seed: u64, checks: &Checks) -> Scenario {
         let mut random = Random::new(seed, "cluster");
-        let nodes = random.random_range(self.nodes.clone());
+        let nodes = self.cluster_size(&mut random);
         let cluster =
             Cluster::new(nodes, swarm::pick(&SYNC_US, &mut random), self.client_timeout_us, checks);
         // On average, half of a client's time goes to thinking, and the rest is left for the requests.

@@ -30,7 +30,8 @@ impl<S: Judged> Run<'_, S> {
         }
         if let Some(index) = self.clients[client].pop_front() {
             let operation = &self.scenario.operations[index];
-            let node = self.diverted[client].take().unwrap_or(operation.node);
+            let hot_spot = self.world.hot_spots.last().copied();
+            let node = self.diverted[client].take().or(hot_spot).unwrap_or(operation.node);
             self.invoke(operation.client, node, operation.action.clone());
         }
     }

@@ -5,7 +5,7 @@ use crate::{
     events::{annotation::Annotation, log::Event},
     input::{
         fault::FaultKind,
-        plan::{MAX_FAULTS, PlannedFault},
+        plan::{MAX_FAULTS, PlannedFault, PlannedKind},
     },
     record::{history::Outcome, tally::Topic},
     run::{operator::Operator as _, property::Judged},
@@ -29,6 +29,17 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
+    /// Begins the reordering that is planned from time zero, so that it applies to the nodes' starts too.
+    pub(super) fn begin_initial_task_reordering(&mut self) {
+        let is_initial = |fault: &PlannedFault| {
+            fault.at_us == 0 && matches!(fault.kind, PlannedKind::TaskReordering(_))
+        };
+        while let Some(index) = self.agenda.iter().position(is_initial) {
+            let fault = self.agenda.remove(index).expect("the index is in the agenda");
+            self.planned_fault_begins(fault);
+        }
+    }
+
     pub(super) fn planned_fault_begins(&mut self, fault: PlannedFault) {
         self.world.skip_to(fault.at_us);
         self.world.log.annotate(fault.at_us, || Annotation::FaultBegan(fault.clone()));
@@ -42,7 +53,7 @@ impl<S: Judged> Run<'_, S> {
             return;
         }
         let (kind, at) = (self.faults[index].kind.clone(), self.world.at());
-        self.faults[index].is_active = true;
+        self.faults[index].is_active = !kind.is_instantaneous();
         self.world.tally.add(Topic::Fault, kind.name());
         if let Some(basic) = kind.basic() {
             self.world.record(&Event::FaultBegan(basic));
@@ -53,7 +64,7 @@ impl<S: Judged> Run<'_, S> {
             }
         } else {
             self.world.log.record_line(at, &format!("fault begins: {kind:?}"));
-            self.world.stall(&kind, true);
+            self.world.apply_planned(&kind, true);
         }
         self.world.wake(at + self.faults[index].for_us, Wake::FaultEnds(index));
     }
@@ -71,7 +82,7 @@ impl<S: Judged> Run<'_, S> {
         } else {
             self.world.log.record_line(at, &format!("fault ends: {kind:?}"));
             self.world.log.annotate(at, || Annotation::FaultEnded(kind.clone()));
-            self.world.stall(&kind, false);
+            self.world.apply_planned(&kind, false);
         }
     }
 

@@ -92,7 +92,7 @@ pub fn pinned<S: Judged, C: Clone>(
     run: impl FnOnce() -> Verdict<S>,
 ) -> Plan<C, S::Action, S::Wish> {
     let mut plan = plan.clone();
-    if !plan.extension.aimed.faults.is_empty() {
+    if plan.extension.aimed.is_active() {
         let verdict = run();
         // A run that panicked outside a step has no events to read.
         if !verdict.told.is_empty() {
@@ -354,6 +354,7 @@ impl<'a, S: Judged> Run<'a, S> {
             self.clients.clear();
             self.world.wake(1, Wake::Script(0));
         }
+        self.begin_initial_task_reordering();
         for node in self.world.hosts.nodes() {
             self.world.start(node);
         }

@@ -6,7 +6,10 @@ use clap::{ArgGroup, Args, Parser, Subcommand};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use super::{search::cores, simulation::Simulation};
+use super::{
+    search::{Regressions, cores},
+    simulation::Simulation,
+};
 use crate::{
     explore::{
         report,
@@ -36,6 +39,9 @@ struct Cli {
     /// Print JSON.
     #[arg(long, global = true)]
     json: bool,
+    /// Go on after a failure, and list each distinct failure once.
+    #[arg(long, global = true)]
+    keep_going: bool,
     /// Also print every counter.
     #[arg(long, short, global = true)]
     verbose: bool,
@@ -108,6 +114,7 @@ impl Simulation {
     pub(super) fn main(mut self, arguments: Vec<OsString>) -> ExitCode {
         let cli = Cli::parse_from(arguments);
         self.output.is_command_line = true;
+        self.keeps_going |= cli.keep_going;
         let is_json = cli.json;
         let execute = |()| self.guard(move |sim, runner| sim.execute(runner, &cli));
         let printed = match self.validate().and_then(execute) {
@@ -155,7 +162,7 @@ impl Simulation {
                         files[0].display()
                     )));
                 }
-                self.check_seeds(runner, &merged.swept, &self.output.scratch())?;
+                self.check_seeds(runner, &merged.swept, &[], &self.output.scratch())?;
                 self.check_coverage(&merged.swept)?;
                 merged.swept
             }
@@ -195,13 +202,17 @@ impl Simulation {
         let (seeds, jobs) =
             (args.seeds.unwrap_or(self.seeds), args.jobs.map_or_else(cores, usize::from));
         // A shard runs all of its seeds, so that the merged counts are complete.
-        let all =
-            Sweep { from: args.from, seeds, jobs, stop_at_first: args.shard.is_none(), logs: None };
+        let all = Sweep {
+            from: args.from,
+            seeds,
+            jobs,
+            stop_at_first: args.shard.is_none() && !self.keeps_going,
+            logs: None,
+        };
         let sweep = args.shard.map_or_else(|| all.clone(), |shard| shard.of(&all));
         args.out.iter().try_for_each(shard::prepare).map_err(invalid)?;
-        if args.shard.is_none() {
-            self.replay_regressions()?;
-        }
+        let regressions =
+            if args.shard.is_none() { self.replay_regressions()? } else { Regressions::default() };
         let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::new(2 * sweep.seeds) };
         let swept = self.sweep(runner, &sweep, |done| bar.set_position(done))?;
         bar.finish_and_clear();
@@ -216,7 +227,7 @@ impl Simulation {
                 None => Ok(swept),
             };
         }
-        self.check_seeds(runner, &swept, &self.output.scratch())?;
+        self.check_seeds(runner, &swept, &regressions.failures, &self.output.scratch())?;
         self.check_coverage(&swept)?;
         Ok(swept)
     }
@@ -261,7 +272,7 @@ impl Simulation {
 }
 
 fn failure_json(failure: &Failure) -> Value {
-    let Failure { violation, seed, scenario, report, replay, .. } = failure;
+    let Failure { violation, seed, scenario, report, replay, others, .. } = failure;
     let path =
         |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
     json!({
@@ -271,5 +282,6 @@ fn failure_json(failure: &Failure) -> Value {
         "scenario": path(scenario),
         "report": path(report),
         "replay": replay,
+        "others": others.iter().map(failure_json).collect::<Vec<_>>(),
     })
 }

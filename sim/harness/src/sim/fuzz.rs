@@ -13,10 +13,7 @@ use crate::{
         failure::Failure,
         workload::{Call, Cluster, Plan},
     },
-    util::{
-        panics::{add_panic_location, quiet_this_thread},
-        random::Random,
-    },
+    util::{panics::quiet_this_thread, random::Random},
 };
 
 impl Simulation {
@@ -34,11 +31,7 @@ impl Simulation {
                 Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
                 Some(violation) => {
                     let (plan, directory) = (runner.pinned(&plan), sim.output.scratch());
-                    let mut failure = sim.minimize(runner, &plan, &violation, &directory);
-                    add_panic_location(
-                        failure.story.as_mut().unwrap_or(&mut failure.violation.what),
-                    );
-                    Err(failure)
+                    Err(sim.minimize(runner, &plan, &violation, &directory))
                 }
             }
         })

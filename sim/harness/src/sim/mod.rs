@@ -114,8 +114,8 @@ impl<N: Node> Sim<N> {
         self
     }
 
-    /// Caps the one-way latency of a link without faults, which also applies after healing. Seeds choose latencies of up to
-    /// 100 ms. Default: 50 ms.
+    /// Caps the one-way latency of a link without faults, and of every message that is sent after healing. Seeds choose
+    /// latencies of up to 100 ms. Default: 50 ms.
     pub fn max_latency(mut self, latency: Duration) -> Self {
         self.inner.workload.max_latency_us = micros(latency).max(1);
         self
@@ -123,7 +123,8 @@ impl<N: Node> Sim<N> {
 
     /// Turns off one kind of fault. By default all are on, except clock faults, full disks and corruption.
     ///
-    /// Turning off `Slow` or `LongTail` also turns off clogged links, and `Pause` or `SlowDisk` slow and stalled fsyncs.
+    /// Turning off `Slow` or `LongTail` also turns off clogged links and late duplicates, `Pause` or `SlowDisk` slow and
+    /// stalled fsyncs, and `Pause` task reordering.
     pub fn without(self, fault: FaultName) -> Self {
         self.without_fault(fault.name())
     }
@@ -156,6 +157,13 @@ impl<N: Node> Sim<N> {
     /// disconnect, which both ends see in [`Node::disconnected`]. Default: `false`.
     pub fn ordered_links(mut self, enabled: bool) -> Self {
         self.inner.workload.ordered_links = enabled;
+        self
+    }
+
+    /// Sets whether the streams of an async service probe an idle peer. Real sockets do not by default, and then a read from a
+    /// peer that has lost power waits forever. Default: `true`.
+    pub fn keepalive(mut self, enabled: bool) -> Self {
+        self.inner.workload.keepalive = enabled;
         self
     }
 
@@ -303,6 +311,14 @@ impl<N: Node> Sim<N> {
     /// Sets the real time that shrinking a failure may take, capped at a day. Default: 20 s.
     pub fn shrink_for(mut self, limit: Duration) -> Self {
         self.inner.shrink_for = limit.min(Duration::from_secs(86_400));
+        self
+    }
+
+    /// Sets whether a sweep goes on after a failure. It then shrinks up to 10 distinct failures, and lists the later ones in
+    /// [`Failure::others`]. Failures are distinct if they violate different properties, or panic at different lines. Default:
+    /// `false`.
+    pub fn keep_going(mut self, enabled: bool) -> Self {
+        self.inner.keeps_going = enabled;
         self
     }
 

@@ -13,9 +13,12 @@ use super::{
 };
 use crate::{
     check::violation::Violation,
+    events::log::detail_this_thread,
     explore::{
-        shrink::{Budget, shrink_plan},
-        sweep::{DETERMINISM, Sweep, Swept, abandonable_sweep, is_nondeterministic},
+        shrink::{Budget, is_same_failure, shrink_plan},
+        sweep::{
+            DETERMINISM, FIRST_RERUNS, Failed, Sweep, Swept, abandonable_sweep, is_nondeterministic,
+        },
     },
     input::{
         fault::FaultName,
@@ -23,9 +26,11 @@ use crate::{
     },
     node::{
         adapter::Adapter,
+        aimed_run::{self, LONG_OUTAGE},
         auditor::TIMERS,
         failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, invalid},
         runner::{self, Runner},
+        stats,
         workload::{Plan, Workload},
     },
     record::tally::{Tally, Topic},
@@ -39,6 +44,18 @@ const SEED_VARIABLE: &str = "HARNESS_SEED";
 const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
 /// The default number of aimed runs for nodes that set timers. Elections and retries give faults more to hit.
 const AIMED_RUNS_WITH_TIMERS: u32 = 6;
+/// A run with a long outage may take this fraction of `max_steps`.
+const LONG_RUN_DIVISOR: u64 = 5;
+/// The maximum number of distinct failures that a sweep reports.
+const MAX_FAILURES: usize = 10;
+
+/// The result of replaying the saved regressions.
+#[derive(Default)]
+pub(super) struct Regressions {
+    count: usize,
+    /// The failures, if the sweep keeps going after them.
+    pub(super) failures: Vec<Failure>,
+}
 
 impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
@@ -54,29 +71,30 @@ impl Simulation {
             });
         }
         let (seed, seeds) = (number_from(SEED_VARIABLE)?, number_from(SEEDS_VARIABLE)?);
-        let regressions = if seed.is_none() { self.replay_regressions()? } else { 0 };
+        let regressions =
+            if seed.is_none() { self.replay_regressions()? } else { Regressions::default() };
         let seeds = if seed.is_some() { 1 } else { seeds.unwrap_or(self.seeds) };
         let sweep = Sweep {
             from: seed.unwrap_or(0),
             seeds,
             jobs: cores(),
-            stop_at_first: true,
+            stop_at_first: !self.keeps_going,
             logs: None,
         };
         self.guard(move |sim, runner| {
             let swept = sim.sweep(runner, &sweep, |_| {})?;
-            sim.check_seeds(runner, &swept, &sim.output.regressions())?;
+            sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
                 sim.check_coverage(&swept)?;
             }
-            Ok(sim.summary(regressions, swept))
+            Ok(sim.summary(regressions.count, swept))
         })
     }
 
     /// Runs `job` with a watchdog for endless steps.
     pub(super) fn guard<R: Send + 'static>(
         &self,
-        job: impl FnOnce(&Self, &Runner) -> Result<R, Box<Failure>> + Send + 'static,
+        job: impl Fn(&Self, &Runner) -> Result<R, Box<Failure>> + Send + Sync + 'static,
     ) -> Result<R, Box<Failure>> {
         let sim = self.clone();
         Runner::guard(&self.checks, &self.output, move |runner| job(&sim, runner))
@@ -104,10 +122,14 @@ impl Simulation {
             within("aimed_runs", self.aimed_runs.unwrap_or(0), 0..=1_000)
         };
         check().map_err(invalid)?;
-        let all = || fault_names().chain(FaultName::VARIANTS.iter().map(|fault| fault.name()));
+        let all = || {
+            fault_names(true)
+                .chain([LONG_OUTAGE])
+                .chain(FaultName::VARIANTS.iter().map(|fault| fault.name()))
+        };
         let is_unknown = |name: &&&str| !all().any(|known| known.eq_ignore_ascii_case(name));
         if let Some(name) = self.workload.disabled_faults.iter().find(is_unknown) {
-            let known = fault_names().collect::<Vec<_>>().join(", ");
+            let known = fault_names(true).chain([LONG_OUTAGE]).collect::<Vec<_>>().join(", ");
             return Err(invalid(format!(
                 "there is no fault named {name:?}; the faults are: {known}"
             )));
@@ -121,10 +143,12 @@ impl Simulation {
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn replay_regressions(&self) -> Result<usize, Box<Failure>> {
+    pub(super) fn replay_regressions(&self) -> Result<Regressions, Box<Failure>> {
         let directory = self.output.regressions();
         let entries = match fs::read_dir(&directory) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                return Ok(Regressions::default());
+            }
             entries => entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()),
         };
         let mut paths: Vec<PathBuf> = entries.map_err(|error| {
@@ -134,23 +158,43 @@ impl Simulation {
             path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("ron"))
         });
         paths.sort();
-        paths.iter().try_for_each(|path| self.replay(path).map(drop))?;
-        Ok(paths.len())
+
+        let mut failures = Vec::new();
+        for path in &paths {
+            match self.replay(path) {
+                Ok(_) => {}
+                Err(failure) if self.keeps_going && failure.violation.property != CONFIGURATION => {
+                    failures.push(*failure);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(Regressions { count: paths.len(), failures })
     }
 
-    /// Runs the aimed runs of a seed until one fails. Returns the round and the verdict of the last, with the counters of all.
+    /// Runs the aimed runs of a seed until one fails. Returns the plan and the verdict of the last, with the counters of all.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn run_aimed(&self, runner: &Runner, seed: u64, keep_text: bool) -> (u32, Verdict<Adapter>) {
+    fn run_aimed(
+        &self,
+        runner: &Runner,
+        seed: u64,
+        keep_text: bool,
+    ) -> (Option<Plan>, Verdict<Adapter>) {
         let mut round = 0;
+        let mut last_plan = None;
         let mut total = Verdict::<Adapter>::default();
-        let default = |tally: &Tally| {
-            if tally.count(Topic::Event, TIMERS) > 0 { AIMED_RUNS_WITH_TIMERS } else { 1 }
+        let rounds = |tally: &Tally| {
+            let has_timers = tally.count(Topic::Event, TIMERS) > 0;
+            self.aimed_runs.unwrap_or(if has_timers { AIMED_RUNS_WITH_TIMERS } else { 1 })
         };
-        while total.violation.is_none() && round < self.aimed_runs.unwrap_or(default(&total.tally))
-        {
+
+        while total.violation.is_none() && round < rounds(&total.tally) {
             round += 1;
-            let mut next =
-                runner.run(self.workload.plan(seed, round, &self.checks), Some(seed), keep_text);
+            let is_last = round == rounds(&total.tally);
+            let long_plan = is_last.then(|| self.long_plan(seed, round, &total)).flatten();
+            let plan = long_plan.unwrap_or_else(|| self.workload.plan(seed, round, &self.checks));
+
+            let mut next = runner.run(plan.clone(), Some(seed), keep_text);
             next.tally.add(Topic::Event, AIMED_RUN);
             next.tally.merge(&total.tally);
             next.hash ^= total.hash.rotate_left(1);
@@ -158,8 +202,25 @@ impl Simulation {
             next.simulated_us += total.simulated_us;
             next.text = next.text.map(|text| total.text.unwrap_or_default() + &text);
             total = next;
+            last_plan = Some(plan);
         }
-        (round, total)
+        (last_plan, total)
+    }
+
+    /// For some seeds, returns a run in which an outage outlasts the timers of the seed's `earlier` runs.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn long_plan(&self, seed: u64, round: u32, earlier: &Verdict<Adapter>) -> Option<Plan> {
+        if !self.workload.allows(LONG_OUTAGE) {
+            return None;
+        }
+
+        // A step has at least one event, so a run at the earlier rate stays below the limit on steps.
+        let events = self.checks.max_steps / LONG_RUN_DIVISOR;
+        let affordable_ms =
+            events.saturating_mul(earlier.simulated_us / 1_000).checked_div(earlier.events)?;
+        let outage_ms =
+            aimed_run::outage_ms(seed, stats::timers_ms(&earlier.tally), affordable_ms)?;
+        self.workload.long_plan(seed, round, outage_ms, &self.checks)
     }
 
     /// Returns the plan of a seed's first failing run, or else that of its first run.
@@ -169,10 +230,10 @@ impl Simulation {
             quiet_this_thread();
             let first = self.workload.plan(seed, 0, &self.checks);
             if runner.run(first.clone(), Some(seed), false).violation.is_none()
-                && let (round, Verdict { violation: Some(_), .. }) =
+                && let (Some(plan), Verdict { violation: Some(_), .. }) =
                     self.run_aimed(runner, seed, false)
             {
-                return runner.pinned(&self.workload.plan(seed, round, &self.checks));
+                return runner.pinned(&plan);
             }
             first
         };
@@ -190,8 +251,12 @@ impl Simulation {
         progress: impl Fn(u64) + Sync,
     ) -> Result<Swept, Box<Failure>> {
         let pass = |is_aimed: bool| {
-            let run = |seed, keep_text| {
+            let run = |seed: u64, keep_text: bool| {
                 quiet_this_thread();
+                // State that outlives a run may make only the very first runs differ, which no rerun would show again.
+                detail_this_thread();
+                let keep_text =
+                    keep_text || !is_aimed && seed.wrapping_sub(sweep.from) < FIRST_RERUNS;
                 if is_aimed {
                     return self.run_aimed(runner, seed, keep_text).1;
                 }
@@ -216,38 +281,55 @@ impl Simulation {
         Ok(swept)
     }
 
-    /// Fails if a seed has failed. It shrinks the first one, and saves the result in `directory`.
+    /// Fails if a regression or a seed has failed. It shrinks the first seed, or that of each distinct failure if the sweep
+    /// keeps going, and saves the results in `directory`.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn check_seeds(
         &self,
         runner: &Runner,
         swept: &Swept,
+        regressions: &[Failure],
         directory: &Path,
     ) -> Result<(), Box<Failure>> {
-        let Some(failed) = swept.failed.first() else {
-            return if swept.seeds == 0 {
-                Err(Failure::new(
-                    CONFIGURATION,
-                    format!("no seed was run; `seeds` and {SEEDS_VARIABLE} must be at least 1"),
-                ))
-            } else {
-                Ok(())
-            };
+        if swept.seeds == 0 {
+            return Err(Failure::new(
+                CONFIGURATION,
+                format!("no seed was run; `seeds` and {SEEDS_VARIABLE} must be at least 1"),
+            ));
+        }
+
+        let limit = if self.keeps_going { MAX_FAILURES } else { 1 };
+        let mut failures: Vec<Failure> = Vec::new();
+        let mut seen: Vec<&Violation> = Vec::new();
+        let mut is_new = |violation| {
+            let is_new =
+                seen.len() < limit && !seen.iter().any(|it| is_same_failure(it, violation));
+            seen.extend(is_new.then_some(violation));
+            is_new
         };
-        let mut failure = match is_nondeterministic(&failed.violation) {
-            true => failed.violation.clone().into(),
-            false => self.minimize(
-                runner,
-                &self.plan_of(runner, failed.seed),
-                &failed.violation,
-                directory,
-            ),
+        failures.extend(regressions.iter().filter(|it| is_new(&it.violation)).cloned());
+        for failed in swept.failed.iter().filter(|it| is_new(&it.violation)) {
+            failures.push(*self.report_seed(runner, failed, directory));
+        }
+
+        let mut failures = failures.into_iter();
+        let Some(first) = failures.next() else { return Ok(()) };
+        Err(Box::new(Failure { others: failures.collect(), ..first }))
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn report_seed(&self, runner: &Runner, failed: &Failed, directory: &Path) -> Box<Failure> {
+        let Failed { seed, violation } = failed;
+        let mut failure = if is_nondeterministic(violation) {
+            violation.clone().into()
+        } else {
+            self.minimize(runner, &self.plan_of(runner, *seed), violation, directory)
         };
-        let by_seed =
-            || self.output.command(SEED_VARIABLE, &failed.seed.to_string(), "replay --seed");
+
+        let by_seed = || self.output.command(SEED_VARIABLE, &seed.to_string(), "replay --seed");
         failure.replay.get_or_insert_with(by_seed);
-        failure.seed = Some(failed.seed);
-        Err(failure)
+        failure.seed = Some(*seed);
+        failure
     }
 
     /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.

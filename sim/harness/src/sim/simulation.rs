@@ -15,6 +15,8 @@ pub(super) struct Simulation {
     /// The names of the `sometimes` assertions that must be evaluated.
     pub(super) reached: Vec<&'static str>,
     pub(super) shrink_for: Duration,
+    /// Whether a sweep goes on after a failure.
+    pub(super) keeps_going: bool,
 }
 
 impl Simulation {
@@ -28,6 +30,7 @@ impl Simulation {
             aimed_runs: None,
             reached: Vec::new(),
             shrink_for: Duration::from_secs(20),
+            keeps_going: false,
         }
     }
 }

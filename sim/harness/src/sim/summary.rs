@@ -22,6 +22,8 @@ use crate::{
 pub(super) const AIMED_RUN: &str = "aimed run";
 /// The number of runs that must try a case before its absence is a failure, and not chance.
 const MIN_RUNS: u64 = 20;
+/// The maximum number of nodes that a line of the summary names.
+const MAX_NAMED_NODES: usize = 8;
 
 /// The result of a sweep that passed.
 #[derive(Clone, Debug)]
@@ -68,12 +70,26 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Returns the names of the faults that a simulation can inject.
-pub(super) fn fault_names() -> impl Iterator<Item = &'static str> {
+/// Returns the names of the faults that a simulation can inject into a state machine, or into an async service.
+pub(super) fn fault_names(is_async: bool) -> impl Iterator<Item = &'static str> {
     let basic = FaultName::VARIANTS
         .iter()
         .filter(|fault| !matches!(fault, FaultName::Rot | FaultName::FullDisk));
-    basic.map(|fault| fault.name()).chain([PlannedKind::CLOG, PlannedKind::STALLED_FSYNC])
+    let planned = [
+        PlannedKind::CLOG,
+        PlannedKind::STALLED_FSYNC,
+        PlannedKind::TORN_LOG,
+        PlannedKind::LATE_DUPLICATE,
+        PlannedKind::HOT_SPOT,
+    ];
+    let of_services = [
+        PlannedKind::PROCESS_CRASH,
+        PlannedKind::FRAGMENTATION,
+        PlannedKind::STREAM_RESET,
+        PlannedKind::TASK_REORDERING,
+    ];
+    let of_services = of_services.into_iter().filter(move |_| is_async);
+    basic.map(|fault| fault.name()).chain(planned).chain(of_services)
 }
 
 impl Simulation {
@@ -102,7 +118,8 @@ impl Simulation {
             let advice = if case == stats::OBSERVED_WRITE {
                 "Every read returned the initial state, although the specification would not"
             } else {
-                "If that is intended, name the request in `expects_rejection`"
+                "Final requests do not count. If the system is slow to start, raise `duration`; if it is intended, name the \
+                 request in `expects_rejection`"
             };
             let message = format!("never true in {runs} runs: {case}. {advice}");
             return Err(Failure::new("vacuity", message));
@@ -126,6 +143,52 @@ impl Simulation {
             cases.remove(&*stats::success(kind, true));
         }
         cases.into_iter().filter_map(|(case, (tried, shown))| (shown == 0).then_some((case, tried)))
+    }
+
+    /// Describes the nodes, timers, cluster sizes and behaviors of the platform that a sweep has not tested.
+    fn gaps_of_the_world(&self, tally: &Tally) -> Vec<String> {
+        let mut gaps = Vec::new();
+        let sizes = &self.workload.nodes;
+
+        if self.checks.is_audited() && !self.checks.every_node_serves && *sizes.end() > 1 {
+            let silent =
+                Vec::from_iter((1..=*sizes.end()).filter(|node| !stats::has_served(tally, *node)));
+            let which = match silent.len() {
+                0 => String::new(),
+                1..=MAX_NAMED_NODES => format!(": {} never did", text::nodes(&silent)),
+                many => format!(": {many} never did"),
+            };
+            gaps.push(format!(
+                "whether every node serves after healing{which} (`every_node_serves`)"
+            ));
+        }
+
+        let timer_ms = stats::timers_ms(tally).max().unwrap_or(0);
+        if timer_ms > stats::longest_outage_ms(tally) {
+            let timer = text::length(timer_ms * 1_000);
+            gaps.push(format!(
+                "an outage that outlasts the nodes' timers, of up to {timer} (`duration`)"
+            ));
+        }
+
+        if sizes.start() == sizes.end() {
+            let size = count(*sizes.end(), "node");
+            let advice =
+                if *sizes.end() < 5 { "; a vote that is counted twice needs 5" } else { "" };
+            gaps.push(format!("any cluster size but {size}{advice} (`nodes`)"));
+        }
+
+        if self.workload.keepalive && stats::has_streams(tally) {
+            gaps.push(
+                "streams without keepalive, as real sockets are by default (`keepalive`)".into(),
+            );
+        }
+        if self.checks.node_type.is_async {
+            gaps.push(
+                "the order of new tasks before their first await, and races between threads".into(),
+            );
+        }
+        gaps
     }
 
     pub(super) fn summary(&self, regressions: usize, swept: Swept) -> Summary {
@@ -163,6 +226,7 @@ impl Simulation {
                 count(replies, "request")
             ));
         }
+        gaps.extend(self.gaps_of_the_world(tally));
         if self.reached.is_empty() {
             gaps.push("any `io.sometimes` in code that never ran (`reaches`)".into());
         }
@@ -174,7 +238,8 @@ impl Simulation {
             ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
             ("disk corruption", true),
         ];
-        let unused = fault_names().filter(|name| tally.count(Topic::Fault, name) == 0);
+        let unused = fault_names(self.checks.node_type.is_async)
+            .filter(|name| tally.count(Topic::Fault, name) == 0);
         let unused: Vec<_> = unused.chain(is_off.iter().filter(|it| it.1).map(|it| it.0)).collect();
         gaps.push(format!("faults never injected: {}", unused.join(", ")));
         Summary { regressions, swept, not_checked: gaps }

@@ -287,6 +287,9 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Annotation::FaultBegan(fault) if fault.kind.basic().is_some() => {
                 return self.planned_us = Some(fault.for_us);
             }
+            Annotation::FaultBegan(fault) if fault.kind.is_instantaneous() => {
+                (FAULT, Some(fault.kind.beginning()))
+            }
             Annotation::FaultBegan(fault) => {
                 (FAULT, Some(format!("{}, for {}", fault.kind.beginning(), length(fault.for_us))))
             }

@@ -123,7 +123,11 @@ fn layout<S: Narrated>(
                 .filter(|key| !key.is_empty())
                 .map(|key| format!(" (key {key:?})"))
                 .unwrap_or_default();
-            push_line(&format!("FAILED {}: {what}{key}", S::property_label(violation.property)), 2);
+            for line in
+                format!("FAILED {}: {what}{key}", S::property_label(violation.property)).lines()
+            {
+                push_line(line, 2);
+            }
             if !violation.also.is_empty() {
                 let others = violation.also.iter().map(|other| S::property_label(other));
                 push_line(&format!("also failed: {}", others.collect::<Vec<_>>().join(", ")), 2);

@@ -3,7 +3,9 @@
 use std::{
     any::Any,
     cell::{Cell, RefCell},
-    sync::Once,
+    fmt,
+    panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind},
+    sync::{Arc, Once, OnceLock},
 };
 
 /// Extracts the message from a panic payload.
@@ -18,36 +20,92 @@ pub fn quiet_panics() {
     std::panic::set_hook(Box::new(|_| {}));
 }
 
+/// The words with which a report gives the location of a panic.
+const LOCATION_PREFIX: &str = "\nThe panic is at ";
+
+/// Returns the location of the panic that a report describes, if any.
+pub(crate) fn panic_location(report: &str) -> Option<&str> {
+    report.split_once(LOCATION_PREFIX)?.1.lines().next()
+}
+
+/// A panic that the hook has seen.
+#[derive(Clone)]
+pub(crate) struct Panic {
+    pub(crate) message: String,
+    location: String,
+}
+
+impl fmt::Display for Panic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{LOCATION_PREFIX}{}", self.message.trim_end(), self.location)
+    }
+}
+
+/// Where a thread that would abort the process leaves its first panic, before it parks forever.
+pub(crate) type AbortTrap = Arc<OnceLock<Panic>>;
+
 thread_local! {
     static IS_QUIET: Cell<bool> = const { Cell::new(false) };
-    /// The message and the location of the last panic.
-    static LAST_PANIC: RefCell<Option<(String, String)>> = const { RefCell::new(None) };
+    /// Whether `FIRST_PANIC` has been set since [`forget_panics`].
+    static HAS_PANICKED: Cell<bool> = const { Cell::new(false) };
+    static FIRST_PANIC: RefCell<Option<Panic>> = const { RefCell::new(None) };
+    static LAST_PANIC: RefCell<Option<Panic>> = const { RefCell::new(None) };
+    static ABORT_TRAP: RefCell<Option<AbortTrap>> = const { RefCell::new(None) };
 }
 
 /// The start of the panic with which tokio follows a task's. It hides the cause.
 const TOKIO_SHUTDOWN: &str = "a spawned task panicked and the runtime";
 
-/// Installs a panic hook that keeps each thread's last panic, and passes those of threads that are not quiet to the existing
-/// hook.
+/// Installs a panic hook that keeps each thread's first and last panic, and passes those of threads that are not quiet to the
+/// existing hook.
 pub(crate) fn track_panics() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
         let previous = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| {
-            let message = panic_text(panic.payload());
+        std::panic::set_hook(Box::new(move |info| {
+            let message = panic_text(info.payload());
             if message.starts_with(TOKIO_SHUTDOWN) {
                 return;
             }
-            if let Some(location) = panic.location() {
-                // The thread may be ending.
-                let _ =
-                    LAST_PANIC.try_with(|last| last.replace(Some((message, location.to_string()))));
-            }
+
+            let location = info.location().map(ToString::to_string).unwrap_or_default();
+            record(Panic { message, location });
+            park_instead_of_aborting(info);
             if !IS_QUIET.get() {
-                previous(panic);
+                previous(info);
             }
         }));
     });
+}
+
+fn record(panic: Panic) {
+    // The thread may be ending, and its variables gone.
+    if !HAS_PANICKED.replace(true) {
+        let _ = FIRST_PANIC.try_with(|first| first.replace(Some(panic.clone())));
+    }
+    let _ = LAST_PANIC.try_with(|last| last.replace(Some(panic)));
+}
+
+/// A destructor that panics while its thread unwinds cannot be caught: std raises one more panic, which cannot unwind, and
+/// aborts once the hook returns. So the hook does not return.
+fn park_instead_of_aborting(info: &PanicHookInfo<'_>) {
+    // The method `can_unwind` is unstable.
+    if !format!("{info:?}").contains("can_unwind: false") {
+        return;
+    }
+    let Ok(Some(trap)) = ABORT_TRAP.try_with(RefCell::take) else { return };
+    let Some(first) = first_panic() else { return };
+
+    let _ = trap.set(first);
+    loop {
+        std::thread::park();
+    }
+}
+
+/// Makes the current thread set `trap` and park, where it would abort the process.
+pub(crate) fn trap_aborts(trap: &AbortTrap) {
+    track_panics();
+    ABORT_TRAP.set(Some(trap.clone()));
 }
 
 /// Stops panics of the current thread from being printed. A search calls this on the threads of its runs, so that a panic
@@ -57,18 +115,38 @@ pub(crate) fn quiet_this_thread() {
     IS_QUIET.set(true);
 }
 
-/// Removes the message and the location of this thread's last panic.
-#[cfg(any(feature = "fuzz", all(feature = "async", tokio_unstable)))]
-pub(crate) fn take_last_panic() -> Option<(String, String)> {
-    LAST_PANIC.take()
+/// Runs `action`, and neither prints its panic nor passes it on.
+pub(crate) fn ignore_panic(action: impl FnOnce()) {
+    let was_quiet = IS_QUIET.replace(true);
+    let _ = catch_unwind(AssertUnwindSafe(action));
+    IS_QUIET.set(was_quiet);
+}
+
+/// Makes this thread's next panic its first.
+#[inline]
+pub(crate) fn forget_panics() {
+    HAS_PANICKED.set(false);
+}
+
+/// Returns this thread's first panic since [`forget_panics`].
+pub(crate) fn first_panic() -> Option<Panic> {
+    FIRST_PANIC.with_borrow(|first| first.clone().filter(|_| HAS_PANICKED.get()))
+}
+
+/// Describes a panic that this thread has just caught, with its file and line.
+pub(crate) fn describe_panic(payload: &(dyn Any + Send)) -> String {
+    let message = panic_text(payload);
+    let last = LAST_PANIC.take().filter(|last| last.message == message);
+    last.map_or(message, |last| last.to_string())
 }
 
 /// Adds the location of this thread's last panic to a report that quotes its message.
 #[cfg(feature = "fuzz")]
 pub(crate) fn add_panic_location(report: &mut String) {
-    if let Some((message, location)) = take_last_panic()
+    if let Some(Panic { message, location }) = LAST_PANIC.take()
         && report.contains(message.lines().next().unwrap_or_default())
+        && !report.contains(&location)
     {
-        *report = format!("{}\nThe panic is at {location}", report.trim_end());
+        *report = format!("{}{LOCATION_PREFIX}{location}", report.trim_end());
     }
 }

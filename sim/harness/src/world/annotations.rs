@@ -2,6 +2,7 @@
 
 use crate::{
     events::{annotation::Annotation, log::Happened},
+    input::network::Fate,
     world::{cluster::World, watch::Watched},
 };
 
@@ -19,6 +20,8 @@ impl<S: Watched> World<S> {
             let text = S::show_entry(entry);
             if logs_entries {
                 self.log.record_line(self.at, &format!("n{node} appends {text}"));
+            } else {
+                self.log.write_detail(self.at, &format_args!("n{node} appends {text}"));
             }
             self.log.annotate(self.at, || Annotation::Append { node, position, text });
         }
@@ -28,6 +31,10 @@ impl<S: Watched> World<S> {
     #[inline]
     pub(super) fn annotate_fate(&mut self, id: u64, from: u32, to: u32, message: &S::Message) {
         let Some(fate) = self.network.take_scheduled_fate() else { return };
+        // The timing of an acknowledgement explains nothing to a reader, although its loss may.
+        if fate != Fate::Lost && S::summarize_segment(message).is_some_and(|it| it.is_control) {
+            return;
+        }
         if !S::is_told(message) {
             // The log left this message out of the story, which needs it after all.
             self.log.tell(self.at, || Happened::Sent(id, from, to, message.clone(), fate));

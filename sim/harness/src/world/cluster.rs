@@ -30,6 +30,7 @@ use crate::{
         host::{CrashPoint, Host, Hosts},
         network::{Endpoint, SimNetwork},
         own_disk::{CrashKind, DiskFaults, Storage},
+        planned::Copies,
         queue::{Queue, QueuedEvent, Wake, waiting::Pending},
         watch::{Scene, Watch as _, Watched},
     },
@@ -102,8 +103,14 @@ pub struct World<S: Watched> {
     /// Each node's end of each connection, if links are ordered.
     pub(super) connections: Option<BTreeMap<(u32, u32), Endpoint>>,
     /// The active faults that hold events back, and those events.
-    stalls: Vec<PlannedKind>,
-    stalled: Vec<QueuedEvent<S>>,
+    pub(super) stalls: Vec<PlannedKind>,
+    pub(super) stalled: Vec<QueuedEvent<S>>,
+    /// The nodes that get all requests, of which the last takes precedence.
+    pub(crate) hot_spots: Vec<u32>,
+    /// The messages that late duplicates need.
+    pub(super) copies: Copies<S::Message>,
+    /// The source of the records that a torn log keeps.
+    pub(super) torn_logs: Random,
 }
 
 impl<S: Watched> World<S> {
@@ -149,10 +156,13 @@ impl<S: Watched> World<S> {
             trace: None,
             meter: None,
             tuning: None,
-            aim: Aim::new(scenario.seed, &extension.aimed),
+            aim: Aim::new(scenario.seed, setup.nodes(), &extension.aimed),
             connections: extension.ordered_links.then(BTreeMap::new),
             stalls: Vec::new(),
             stalled: Vec::new(),
+            hot_spots: Vec::new(),
+            copies: Copies::for_faults(&extension.faults),
+            torn_logs: Random::new(scenario.seed, "torn logs"),
         }
     }
 
@@ -192,33 +202,10 @@ impl<S: Watched> World<S> {
         self.queue.len() + self.stalled.len()
     }
 
-    #[inline]
-    fn is_stalled(&self, event: &QueuedEvent<S>) -> bool {
-        self.stalls.iter().any(|stall| match (stall, event) {
-            (PlannedKind::Clog(senders, receivers), QueuedEvent::Arrive { from, to, .. }) => {
-                senders.contains(from) && receivers.contains(to)
-            }
-            (PlannedKind::StalledFsync(stalled), QueuedEvent::Synced { node, .. }) => {
-                stalled == node
-            }
-            _ => false,
-        })
-    }
-
-    /// Begins (`on`) or ends a fault that holds events back. At its end, they are delivered in order.
-    pub(crate) fn stall(&mut self, kind: &PlannedKind, on: bool) {
-        if on {
-            return self.stalls.push(kind.clone());
-        }
-        self.stalls.extract_if(.., |other| other == kind).next();
-        for event in std::mem::take(&mut self.stalled) {
-            if self.is_stalled(&event) { self.stalled.push(event) } else { self.dispatch(event) }
-        }
-    }
-
     /// Ends all network and disk faults.
     pub(crate) fn heal(&mut self) {
         self.network.heal();
+        self.network.bounds_latency = self.setup.bounds_healed_latency();
         self.stale = None;
         self.disk_faults.iter_mut().for_each(DiskFaults::heal);
         self.hosts.0.iter_mut().filter_map(|host| host.storage.as_mut()).for_each(Storage::heal);
@@ -319,10 +306,11 @@ impl<S: Watched> World<S> {
             QueuedEvent::Arrive { from, to, id, .. } if self.is_reset(from, to, id) => {
                 self.count(Counted::Cut)
             }
-            QueuedEvent::Arrive { from, to, id, .. } if !is_running => {
+            QueuedEvent::Arrive { from, to, id, message } if !is_running => {
                 self.reset(from, to);
                 self.count(Counted::Nowhere);
                 self.record(&Event::ArrivedNowhere(id, to));
+                self.refuse(to, from, &message);
             }
             _ if !is_running => {}
             QueuedEvent::Arrive { to, from, id, message } => {
@@ -384,6 +372,7 @@ impl<S: Watched> World<S> {
             meter(self.at, &message);
         }
         let id = self.sent;
+        self.copies.record(from, to, self.at, &message);
         if let Some(pending) = &mut self.pending {
             pending.message(id, from, to, message.clone());
             self.record(&Event::Sent(id, from, to, &message, Fate::Waits));

@@ -57,7 +57,9 @@ impl<S: Watched> World<S> {
 
     /// Notifies a node, if it is running, of the first `resets` resets of a connection.
     pub(super) fn disconnected(&mut self, node: u32, peer: u32, resets: u64) {
-        self.connections.get_or_insert_default().entry((node, peer)).or_default().notified = resets;
+        if let Some(connections) = &mut self.connections {
+            connections.entry((node, peer)).or_default().notified = resets;
+        }
         if self.hosts.node(node).is_some() {
             self.log.record_line(self.at, &format!("n{node} is disconnected from n{peer}"));
             let note = || Annotation::Note { node, text: format!("disconnected from n{peer}") };

@@ -40,6 +40,8 @@ pub(crate) struct Host<S: System> {
     pub(crate) start_args: Option<S::Birth>,
     /// The number of starts (the incarnation). Timers and fsyncs of earlier incarnations are ignored.
     pub(crate) starts: u32,
+    /// Whether the machine has outlived its last process.
+    pub(crate) is_kernel_alive: bool,
     /// The numbers of active faults that keep the node down, and paused.
     pub(crate) down: u32,
     pub(crate) paused: u32,
@@ -62,6 +64,7 @@ impl<S: System> Host<S> {
             node: None,
             start_args: None,
             starts: 0,
+            is_kernel_alive: false,
             down: 0,
             paused: 0,
             backlog: Vec::new(),

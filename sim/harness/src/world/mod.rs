@@ -8,6 +8,7 @@ pub mod host;
 mod journals;
 pub mod network;
 mod own_disk;
+mod planned;
 mod power;
 mod queue;
 mod schedule;

@@ -43,6 +43,8 @@ pub struct SimNetwork {
     long_tails: u32,
     /// Whether the network has healed, after which no message is lost.
     is_healed: bool,
+    /// Whether no message takes longer than its link's latency.
+    pub(super) bounds_latency: bool,
     /// Whether the audit has begun, after which requests must succeed.
     is_audited: bool,
     random: Random,
@@ -67,6 +69,7 @@ impl SimNetwork {
             storm,
             long_tails: 0,
             is_healed,
+            bounds_latency: false,
             is_audited: false,
             random,
             schedule,
@@ -162,6 +165,20 @@ impl SimNetwork {
 
     /// Decides the fate of the next message on a link.
     pub fn fate(&mut self, from: u32, to: u32) -> Fate {
+        let fate = self.unbounded_fate(from, to);
+        if !self.bounds_latency {
+            return fate;
+        }
+
+        let (_, max) = self.links.get(&(from, to)).unwrap_or(&self.default_link).latency_us;
+        match fate {
+            Fate::Arrives(after) | Fate::HeldBack(after) => Fate::Arrives(after.min(max)),
+            Fate::Twice(first, second) => Fate::Twice(first.min(max), second.min(max)),
+            Fate::Lost | Fate::Cut | Fate::Waits => fate,
+        }
+    }
+
+    fn unbounded_fate(&mut self, from: u32, to: u32) -> Fate {
         let separates = |island: &Vec<u32>| island.contains(&from) != island.contains(&to);
         let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(separates);
         let link = self.links.get(&(from, to)).copied().unwrap_or(self.default_link);

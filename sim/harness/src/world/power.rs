@@ -1,7 +1,7 @@
 //! Node lifecycle: starts, crashes, pauses and clock jumps.
 
 use crate::{
-    events::{log::Event, trace::Given},
+    events::{annotation::Annotation, log::Event, trace::Given},
     input::{clock::NodeClock, scenario::Setup as _},
     interface::system::Effects,
     record::tally::Sometimes,
@@ -58,6 +58,7 @@ impl<S: Watched> World<S> {
             let mut shared = host.io.0.borrow_mut();
             shared.now_us = host.clock.wall_us(at);
             shared.uptime_us = host.clock.uptime_us(at);
+            shared.started_us = at;
             shared.tuning = tuning;
             opened.unwrap_or_else(|| shared.journal.since(0).to_vec())
         };
@@ -71,10 +72,13 @@ impl<S: Watched> World<S> {
         self.take_effects(id, entries_before, Some(Box::new(Given::Start)));
     }
 
-    /// Crashes a node. Unsynced entries are lost; with the system's own journal, some may survive.
+    /// Crashes a node. Unsynced entries are lost; with the system's own journal or a torn log, some may survive.
     pub(crate) fn crash(&mut self, id: u32, ending: CrashKind) {
         self.stop_journal(id, ending);
         self.crash_points.retain(|_, point| point.node != id || point.steps.is_some());
+        self.close_streams(id);
+        self.tear_log(id);
+
         let Some(host) = self.host(id) else { return };
         host.down += 1;
         host.backlog.clear();
@@ -97,6 +101,49 @@ impl<S: Watched> World<S> {
         }
         for peer in self.hosts.nodes().filter(|peer| *peer != id) {
             self.reset(id, peer);
+        }
+    }
+
+    /// Lets the kernel close the streams of a node that crashes, if only the process dies.
+    fn close_streams(&mut self, id: u32) {
+        let Some(host) = self.host(id) else { return };
+        let Some(node) = &mut host.node else { return };
+        host.is_kernel_alive = host.io.0.borrow().conditions.process_crash > 0;
+        if host.is_kernel_alive {
+            for (to, segment) in S::closing_segments(node) {
+                self.send(id, to, segment);
+            }
+        }
+    }
+
+    /// Lets the kernel of a node that is down respond to a message, if only the process has died.
+    pub(super) fn refuse(&mut self, id: u32, peer: u32, message: &S::Message) {
+        if self.hosts.get(id).is_some_and(|host| host.is_kernel_alive)
+            && let Some(refusal) = S::refuse_segment(message)
+        {
+            self.send(id, peer, refusal);
+        }
+    }
+
+    /// Makes a prefix of the unsynced entries of a node that crashes durable, if its log is torn.
+    fn tear_log(&mut self, id: u32) {
+        let Some(host) = self.hosts.get(id).filter(|host| host.storage.is_none()) else { return };
+        let mut shared = host.io.0.borrow_mut();
+        let before = shared.journal.durable();
+        let appended = shared.journal.len() as u64;
+        if shared.conditions.torn_log == 0 || before == appended {
+            return;
+        }
+
+        let upto = self.torn_logs.random_range(before..=appended);
+        shared.journal.write_back(upto);
+        drop(shared);
+
+        self.look(|watch, scene| watch.synced(scene, id, before as usize, upto as usize));
+        if upto > before {
+            let text = format!("the disk has the records up to #{upto}, without an fsync");
+            self.log.annotate(self.at, || Annotation::Note { node: id, text });
+            self.log.annotate(self.at, || Annotation::Fsync { node: id, upto });
         }
     }
 

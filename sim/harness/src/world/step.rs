@@ -34,9 +34,9 @@ impl<S: Watched> World<S> {
     pub(super) fn step(&mut self, id: u32, input: Input<S>) {
         if let Some(aim) = &mut self.aim {
             match &input {
-                Input::Message(_, message) => aim.observe("received", message),
-                Input::Timer(timer) => aim.observe("fired", timer),
-                Input::Change(change) => aim.observe("change", change),
+                Input::Message(_, message) => aim.observe_received::<S>(message),
+                Input::Timer(timer) => _ = aim.observe("fired", timer),
+                Input::Change(change) => _ = aim.observe("change", change),
                 Input::Ask(..) => aim.mark("request"),
                 Input::Durable(_) => aim.mark("fsync"),
             }
@@ -89,14 +89,32 @@ impl<S: Watched> World<S> {
         let (Effects { messages, replies, notes, .. }, journal) =
             (&*shared.effects, &shared.journal);
         let entries = journal.since(entries_before);
-        messages.iter().for_each(|(_, message)| aim.observe("sent", message));
-        entries.iter().for_each(|entry| aim.observe("appended", entry));
+        let mut has_sent = false;
+        for (to, message) in messages {
+            has_sent |= aim.observe_sent::<S>(*to, message);
+        }
+        for entry in entries {
+            aim.observe("appended", entry);
+        }
         notes.iter().for_each(|note| aim.mark(note));
         if !replies.is_empty() {
             aim.mark("reply");
         }
-        let has_effect = messages.len() + entries.len() + notes.len() + replies.len() > 0;
+        let has_effect = has_sent || entries.len() + notes.len() + replies.len() > 0;
         aim.end_step(self.at, id, has_effect, journal.durable() < journal.len() as u64);
+        for key in aim.wanted_copies.drain(..) {
+            self.copies.expect(key);
+        }
+
+        if !replies.is_empty() && aim.wants_power_cut(self.at) {
+            let is_unsynced = |node: &u32| {
+                self.hosts.get(*node).is_some_and(|host| {
+                    let journal = &host.io.0.borrow().journal;
+                    journal.durable() < journal.len() as u64
+                })
+            };
+            aim.cut_power(self.at, id, self.hosts.nodes().filter(is_unsynced).collect());
+        }
     }
 
     /// Refreshes a node's clock readings, so that queries see the current time rather than that of its last step.

@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
 mod convergence;
+mod findings;
 mod fuzzing;
 mod gray_failures;
 mod refusals;

@@ -15,7 +15,7 @@ use textbook::{BUGS, Raft};
 fn defaults_find_the_planted_bugs() {
     let is_missed = |bug: &&'static str| {
         let dir = tempdir().unwrap();
-        let sim = || Sim::<Raft>::new().directory(dir.path());
+        let sim = || Sim::<Raft>::new().nodes(3..=5).directory(dir.path());
         let Err(failure) = sim().flag(bug).shrink_for(Duration::ZERO).run() else { return true };
         let property = failure.violation.property;
         println!("{bug}: {property} at seed {:?}", failure.seed);
@@ -23,7 +23,7 @@ fn defaults_find_the_planted_bugs() {
         sim().replay(failure.scenario.unwrap()).expect("the correct node passes the same plan");
         false
     };
-    assert_eq!(BUGS.into_iter().filter(is_missed).collect::<Vec<_>>(), ["count-stale-vote"]);
+    assert_eq!(BUGS.into_iter().filter(is_missed).collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]
@@ -62,6 +62,8 @@ fn unanimous_commit_does_not_tolerate_a_failure() {
 fn aimed_faults_shrink_like_plain_ones() {
     let dir = tempdir().unwrap();
     let sim = Sim::<Raft>::new().flag("commit-old-term").directory(dir.path());
+    // A failure that rests on late duplicates or on a burst of requests needs more of each.
+    let sim = sim.without_fault("late duplicate").without_fault("hot spot");
     let failure = sim.shrink_for(Duration::from_secs(600)).run().unwrap_err();
     println!("{failure}");
     let text = std::fs::read_to_string(failure.scenario.unwrap()).unwrap();

@@ -102,7 +102,8 @@ pub(super) fn simpler<S: Simpler, C: Setup>(
         add_variant(&|s| s.faults[index].for_ms /= 2);
     }
     for index in 0..scenario.planned_faults().len() {
-        add_variant(&|s| s.extension.faults[index].at_us = halved(s.extension.faults[index].at_us));
+        let at_us = halved(scenario.extension.faults[index].at_us);
+        add_variant(&|s| s.extension.faults[index].begin_at(at_us));
         add_variant(&|s| {
             s.extension.faults[index].for_us = halved(s.extension.faults[index].for_us)
         });

@@ -23,12 +23,14 @@ use super::sweep::caught;
 use crate::{
     check::violation::Violation,
     input::{
+        fault::FaultKind,
         network::Fate,
         plan::Plan,
         scenario::{Action as _, Operation, Setup},
     },
     interface::system::{DoneOf, PlanOf, ScenarioOf, System},
     run::{Verdict, clients::AUDITOR, property::Judged},
+    util::panics::panic_location,
     world::INVARIANT,
 };
 
@@ -155,7 +157,15 @@ where
         let mut independent = scenario.clone();
         independent.operations =
             first.history.iter().enumerate().filter_map(to_independent_operation::<S>).collect();
-        shrinker.try_candidates(vec![independent]);
+        // The operations now name the nodes that they went to, and a stall would divert every one of their many clients.
+        let mut undiverted = independent.clone();
+        for fault in &mut undiverted.faults {
+            if let FaultKind::Stall(node) = fault.kind {
+                fault.kind = FaultKind::Pause(node);
+            }
+        }
+        let undiverted = Some(undiverted).filter(|plan| *plan != independent);
+        shrinker.try_candidates([independent].into_iter().chain(undiverted).collect());
         // Operations on other keys are usually irrelevant.
         if let Some(key) = &shrinker.best.violation.key.clone() {
             let only_this_key = |from: &TunedPlan<S, C>| {
@@ -416,8 +426,8 @@ where
 }
 
 /// Returns whether `other` is the same failure as `first`. Many bugs violate "invariant", so those are distinguished by
-/// the first words of their messages, ignoring numbers and names.
-fn is_same_failure(first: &Violation, other: &Violation) -> bool {
+/// the lines of their panics, or else by the first words of their messages, ignoring numbers and names.
+pub(crate) fn is_same_failure(first: &Violation, other: &Violation) -> bool {
     let words = |violation: &Violation| -> Vec<String> {
         let is_word = |word: &&str| word.chars().all(char::is_alphabetic);
         violation
@@ -429,7 +439,9 @@ fn is_same_failure(first: &Violation, other: &Violation) -> bool {
             .collect()
     };
     if other.property == first.property {
-        first.property != INVARIANT || words(first) == words(other)
+        let locations = panic_location(&first.what).zip(panic_location(&other.what));
+        first.property != INVARIANT
+            || locations.map_or_else(|| words(first) == words(other), |(one, other)| one == other)
     } else {
         first.property != INVARIANT && other.also.contains(&first.property)
     }

@@ -7,7 +7,7 @@ use crate::{
         fault::FaultKind,
         scenario::sense::{MAX_US, Sense, within},
     },
-    util::text::nodes,
+    util::text::{length, nodes},
 };
 
 /// A fault of any kind, timed to the microsecond. It begins before any other event of its time.
@@ -29,16 +29,26 @@ impl PlannedFault {
         Self { at_us, for_us, kind: kind.into() }
     }
 
+    /// Moves the start to an earlier time.
+    pub(crate) fn begin_at(&mut self, at_us: u64) {
+        self.at_us = at_us;
+        if let PlannedKind::LateDuplicate { sent_us, .. } = &mut self.kind {
+            *sent_us = at_us.min(*sent_us);
+        }
+    }
+
     pub(super) fn check(&self) -> Sense {
         within("a fault's at_us", self.at_us, 0..=MAX_US)?;
         within("a fault's for_us", self.for_us, 0..=MAX_US)?;
+        if let PlannedKind::LateDuplicate { sent_us, .. } = self.kind {
+            within("a late duplicate's sent_us", sent_us, 0..=self.at_us)?;
+        }
         self.kind.basic().map_or(Ok(()), FaultKind::check)
     }
 }
 
 /// A kind of fault, with its parameters: the extensible successor of [`FaultKind`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(strum::EnumCount))]
 #[non_exhaustive]
 pub enum PlannedKind {
     /// A kind that a scenario can hold too.
@@ -47,6 +57,36 @@ pub enum PlannedKind {
     Clog(Vec<u32>, Vec<u32>),
     /// No fsync of the node completes until the fault ends. The node keeps running.
     StalledFsync(u32),
+    /// A crash of the node keeps a prefix of its unsynced records, which the seed chooses.
+    TornLog(u32),
+    /// A crash of the node ends only its process. The kernel closes its streams, and refuses new ones.
+    ProcessCrash(u32),
+    /// What the node writes to streams is cut into pieces at any byte, so that writes and the peer's reads are short.
+    Fragmentation(u32),
+    /// The node's tasks yield at any await and may be delayed there, as the seed chooses.
+    TaskReordering(u32),
+    /// All requests go to this node, as they do to a leader that the clients have found.
+    HotSpot(u32),
+    /// The first node's ends of its streams to the second are reset. The fault has no duration.
+    StreamReset(u32, u32),
+    /// A copy of an earlier message arrives. The fault has no duration.
+    LateDuplicate {
+        /// The sender.
+        from: u32,
+        /// The receiver.
+        to: u32,
+        /// The message is the last that was sent on the link by this time, in microseconds.
+        sent_us: u64,
+    },
+}
+
+/// The numbers of active faults that act within one node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Conditions {
+    pub(crate) torn_log: u32,
+    pub(crate) process_crash: u32,
+    pub(crate) fragmentation: u32,
+    pub(crate) task_reordering: u32,
 }
 
 impl From<FaultKind> for PlannedKind {
@@ -58,6 +98,13 @@ impl From<FaultKind> for PlannedKind {
 impl PlannedKind {
     pub(crate) const CLOG: &str = "clogged link";
     pub(crate) const STALLED_FSYNC: &str = "stalled fsync";
+    pub(crate) const TORN_LOG: &str = "torn log";
+    pub(crate) const PROCESS_CRASH: &str = "process crash";
+    pub(crate) const FRAGMENTATION: &str = "fragmentation";
+    pub(crate) const TASK_REORDERING: &str = "task reordering";
+    pub(crate) const HOT_SPOT: &str = "hot spot";
+    pub(crate) const STREAM_RESET: &str = "stream reset";
+    pub(crate) const LATE_DUPLICATE: &str = "late duplicate";
 
     /// Returns the name used in logs and tables.
     pub fn name(&self) -> &'static str {
@@ -65,6 +112,13 @@ impl PlannedKind {
             Self::Basic(kind) => kind.name(),
             Self::Clog(..) => Self::CLOG,
             Self::StalledFsync(_) => Self::STALLED_FSYNC,
+            Self::TornLog(_) => Self::TORN_LOG,
+            Self::ProcessCrash(_) => Self::PROCESS_CRASH,
+            Self::Fragmentation(_) => Self::FRAGMENTATION,
+            Self::TaskReordering(_) => Self::TASK_REORDERING,
+            Self::HotSpot(_) => Self::HOT_SPOT,
+            Self::StreamReset(..) => Self::STREAM_RESET,
+            Self::LateDuplicate { .. } => Self::LATE_DUPLICATE,
         }
     }
 
@@ -72,12 +126,23 @@ impl PlannedKind {
         if let Self::Basic(kind) = self { Some(kind) } else { None }
     }
 
+    /// Returns whether the fault is a single event, and so has no end.
+    pub(crate) fn is_instantaneous(&self) -> bool {
+        matches!(self, Self::StreamReset(..) | Self::LateDuplicate { .. })
+    }
+
     /// Returns the nodes that the fault names explicitly.
     pub(crate) fn nodes(&self) -> Vec<u32> {
         match self {
             Self::Basic(kind) => kind.nodes(),
             Self::Clog(from, to) => [&from[..], to].concat(),
-            Self::StalledFsync(node) => vec![*node],
+            Self::StalledFsync(node)
+            | Self::TornLog(node)
+            | Self::ProcessCrash(node)
+            | Self::Fragmentation(node)
+            | Self::HotSpot(node)
+            | Self::TaskReordering(node) => vec![*node],
+            Self::StreamReset(from, to) | Self::LateDuplicate { from, to, .. } => vec![*from, *to],
         }
     }
 
@@ -89,6 +154,17 @@ impl PlannedKind {
                 format!("clogged link: messages from {} to {} queue up", nodes(from), nodes(to))
             }
             Self::StalledFsync(node) => format!("n{node}'s fsyncs stall"),
+            Self::TornLog(node) => format!("a crash of n{node} may keep some unsynced records"),
+            Self::ProcessCrash(node) => {
+                format!("a crash of n{node} ends only its process, whose streams are closed")
+            }
+            Self::Fragmentation(node) => format!("n{node}'s writes to streams are cut into pieces"),
+            Self::TaskReordering(node) => format!("n{node}'s tasks are reordered and delayed"),
+            Self::HotSpot(node) => format!("all requests go to n{node}"),
+            Self::StreamReset(node, peer) => format!("n{node}'s streams to n{peer} are reset"),
+            Self::LateDuplicate { from, to, sent_us } => {
+                format!("n{from}'s last message to n{to} by {} is duplicated", length(*sent_us))
+            }
         }
     }
 
@@ -98,6 +174,12 @@ impl PlannedKind {
             Self::Basic(kind) => kind.ending(),
             Self::Clog(from, to) => format!("the clog from {} to {} ends", nodes(from), nodes(to)),
             Self::StalledFsync(node) => format!("the stall of n{node}'s fsyncs ends"),
+            Self::TornLog(node) => format!("a crash of n{node} loses all unsynced records again"),
+            Self::ProcessCrash(node) => format!("a crash of n{node} is a power failure again"),
+            Self::Fragmentation(node) => format!("n{node}'s writes are no longer cut"),
+            Self::TaskReordering(node) => format!("n{node}'s tasks run in queue order again"),
+            Self::HotSpot(node) => format!("requests no longer all go to n{node}"),
+            Self::StreamReset(..) | Self::LateDuplicate { .. } => String::new(),
         }
     }
 }

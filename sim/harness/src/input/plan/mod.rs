@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+pub(crate) use self::fault::Conditions;
 pub use self::fault::{PlannedFault, PlannedKind};
 use super::{
     fault::FaultName,
@@ -61,6 +62,24 @@ pub(crate) struct Aiming {
     /// The chance that a kind of step is a target, and that a rare step of such a kind is hit.
     pub(crate) target_percent: u32,
     pub(crate) hit_percent: u32,
+    /// Whether the targets are instead the steps in which a message makes a node send to all others, as a quorum does.
+    pub(crate) targets_broadcasts: bool,
+    /// The mean time between faults beyond an initial burst, in microseconds.
+    pub(crate) interval_us: u64,
+    /// The number of other nodes that an isolated node takes along.
+    pub(crate) companions: u32,
+    /// Whether a node gets all requests after a rare step in which a message makes it send to all others.
+    pub(crate) has_hot_spots: bool,
+    /// Whether the nodes with unsynced entries lose power right after some replies.
+    pub(crate) cuts_power: bool,
+    /// The chance that a rare step of a node brings it copies of earlier rare messages.
+    pub(crate) duplicate_percent: u32,
+}
+
+impl Aiming {
+    pub(crate) fn is_active(&self) -> bool {
+        !self.faults.is_empty() || self.duplicate_percent > 0 || self.has_hot_spots
+    }
 }
 
 impl<C, A, W> From<Scenario<C, A, W>> for Plan<C, A, W> {

@@ -112,6 +112,13 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         self.clocks().get(node as usize - 1).copied().unwrap_or_default()
     }
 
+    /// Returns whether no message takes longer than its link's latency once the faults have healed. Otherwise links keep
+    /// their rate of reordering.
+    #[doc(hidden)]
+    fn bounds_healed_latency(&self) -> bool {
+        false
+    }
+
     /// Returns a short description of the cluster, for the first line of a story.
     fn words(&self) -> String {
         match self.nodes() {

@@ -1,4 +1,5 @@
-//! One end of a reliable byte stream: a state machine with retransmission, flow control and keepalive, modelled on TCP.
+//! One end of a reliable byte stream: a state machine with retransmission, flow control and keepalive, modelled on the
+//! TCP of Linux. The differential test of `sim/async-example` compares it with real sockets.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -8,6 +9,7 @@ use std::{
 };
 
 use super::packet::{Ack, Body, Bytes, ResetCause};
+use crate::{node::kernel::Platform, util::random::Random};
 
 /// The maximum number of bytes that one end has written and the other has not read.
 const WINDOW_BYTES: u64 = 64 << 10;
@@ -23,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) enum StreamError {
     Reset(ResetCause),
     TimedOut,
-    /// The link was reset, under `Sim::ordered_links`.
+    /// Something between the nodes has reset the stream, or their ordered link.
     Disconnected,
 }
 
@@ -65,6 +67,9 @@ enum WriteState {
     /// The end of the stream has yet to be sent.
     Closing,
     Closed,
+    /// A reset has yet to be sent, after the bytes that were written.
+    Aborting,
+    Aborted,
 }
 
 /// One end of a stream.
@@ -74,7 +79,10 @@ pub(super) struct Connection {
     /// The incarnation of the server.
     pub(super) server: u32,
     pub(super) phase: Phase,
+    platform: Platform,
     pub(super) error: Option<StreamError>,
+    /// Whether an operation has returned the error.
+    is_error_reported: bool,
     /// Whether the service has dropped its handle. The connection remains until its bytes are acknowledged.
     is_orphan: bool,
     /// The tasks that wait to read or connect, and to write.
@@ -101,17 +109,35 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(port: u16, server: u32, phase: Phase, now: Duration) -> Self {
+    pub(super) fn new(
+        port: u16,
+        server: u32,
+        phase: Phase,
+        platform: Platform,
+        now: Duration,
+    ) -> Self {
         let asked_at = (phase == Phase::Established).then_some(now);
-        Self { port, server, phase, heard_at: now, asked_at, ..Self::default() }
+        Self { port, server, phase, platform, heard_at: now, asked_at, ..Self::default() }
     }
 
     /// Buffers as many bytes as the window allows, and returns their number.
     pub(super) fn write(&mut self, bytes: &[u8]) -> usize {
-        let buffered = self.sent + self.unsent.len() as u64 - self.peer_read;
-        let count = bytes.len().min((WINDOW_BYTES - buffered) as usize);
+        let count = bytes.len().min(self.window() as usize);
         self.unsent.extend(&bytes[..count]);
         count
+    }
+
+    /// Returns the number of bytes that can be written.
+    fn window(&self) -> u64 {
+        WINDOW_BYTES.saturating_sub(self.sent + self.unsent.len() as u64 - self.peer_read)
+    }
+
+    /// Returns the error for a read or a write that cannot go on. Linux reports it once, and only if the peer has not ended
+    /// the stream. Otherwise a read finds the end, and a write a broken pipe.
+    pub(super) fn take_error(&mut self) -> Option<StreamError> {
+        let error = self.error?;
+        let is_reported = std::mem::replace(&mut self.is_error_reported, true);
+        (self.platform.revision == 0 || !is_reported && !self.has_ended).then_some(error)
     }
 
     pub(super) fn is_writable(&self) -> bool {
@@ -132,16 +158,41 @@ impl Connection {
         }
     }
 
-    /// Handles the drop of the service's handle.
+    /// Handles the drop of the service's handle. Bytes that nobody will read reset the stream.
     pub(super) fn close(&mut self) {
+        if self.unread.is_empty() && self.out_of_order.is_empty() {
+            self.is_orphan = true;
+            self.shut_down();
+        } else {
+            self.abort();
+        }
+    }
+
+    /// Closes the stream with a reset.
+    pub(super) fn abort(&mut self) {
         self.is_orphan = true;
         self.shut_down();
+        if self.platform.revision > 0 {
+            self.write_state = WriteState::Aborting;
+        }
+    }
+
+    /// Closes the stream of a process that dies, and makes all that the peer lacks due at once.
+    pub(super) fn close_at_exit(&mut self) {
+        self.close();
+        if !self.unacknowledged.is_empty() {
+            self.asked_at = None;
+        }
     }
 
     /// Returns whether the connection can be removed.
     pub(super) fn is_finished(&self) -> bool {
-        let is_delivered = self.write_state == WriteState::Closed && self.unacknowledged.is_empty();
-        self.is_orphan && (is_delivered || self.error.is_some() || self.phase == Phase::Connecting)
+        let is_over = match self.write_state {
+            WriteState::Closed => self.unacknowledged.is_empty(),
+            WriteState::Aborted => true,
+            WriteState::Open | WriteState::Closing | WriteState::Aborting => false,
+        };
+        self.is_orphan && (is_over || self.error.is_some() || self.phase == Phase::Connecting)
     }
 
     pub(super) fn fail(&mut self, error: StreamError, wakers: &mut Vec<Waker>) {
@@ -158,6 +209,12 @@ impl Connection {
         wakers: &mut Vec<Waker>,
     ) {
         let ack = match body {
+            // The response to an earlier attempt to connect.
+            Body::Reset(ResetCause::Refused)
+                if self.phase != Phase::Connecting && self.platform.revision > 0 =>
+            {
+                return;
+            }
             Body::Reset(cause) => return self.fail(StreamError::Reset(cause), wakers),
             Body::Accept if self.phase == Phase::Connecting => {
                 (self.phase, self.server) = (Phase::Accepted, server);
@@ -173,6 +230,9 @@ impl Connection {
             Body::Data(ack, offset, bytes) => {
                 self.owes_ack = true;
                 self.reassemble(offset, bytes, wakers);
+                if self.is_orphan && !self.unread.is_empty() {
+                    self.abort();
+                }
                 ack
             }
         };
@@ -196,6 +256,14 @@ impl Connection {
         }
     }
 
+    /// Returns whether this end neither waits for the peer nor probes it, and so cannot notice that the peer is gone.
+    fn is_dormant(&self) -> bool {
+        !self.platform.has_keepalive
+            && self.phase == Phase::Established
+            && self.unacknowledged.is_empty()
+            && self.window() > 0
+    }
+
     /// Returns when a retransmission or a probe is due.
     fn retry_at(&self) -> Duration {
         let Some(asked_at) = self.asked_at else { return Duration::ZERO };
@@ -206,10 +274,11 @@ impl Connection {
         }
     }
 
-    /// Sends what is due, and returns when to call this again.
+    /// Sends what is due, and returns when to call this again. With `fragments`, new bytes are cut at random.
     pub(super) fn transmit(
         &mut self,
         now: Duration,
+        fragments: Option<&mut Random>,
         mut send: impl FnMut(Body),
     ) -> Option<Duration> {
         if self.error.is_some() {
@@ -218,7 +287,7 @@ impl Connection {
         let is_due = now >= self.retry_at();
         let first = if is_due { 0 } else { self.unacknowledged.len() };
         if self.phase != Phase::Connecting {
-            self.segment();
+            self.segment(fragments);
         }
         let (ack, has_data) = (self.progress, self.unacknowledged.len() > first);
         if has_data {
@@ -235,24 +304,47 @@ impl Connection {
         if is_due || (has_data && first == 0) {
             self.asked_at = Some(now);
         }
-        Some(self.retry_at().min(self.heard_at + TIMEOUT))
+
+        if self.write_state == WriteState::Aborting {
+            self.write_state = WriteState::Aborted;
+            send(Body::Reset(ResetCause::Closed));
+        }
+        (!self.is_dormant()).then(|| self.retry_at().min(self.heard_at + TIMEOUT))
     }
 
-    /// Returns whether the peer has been silent for too long.
-    pub(super) fn has_timed_out(&self, now: Duration) -> bool {
-        self.error.is_none() && now >= self.heard_at + TIMEOUT
+    /// Moves the clock, and fails the stream if the peer has been silent for too long.
+    pub(super) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
+        if self.is_dormant() {
+            self.heard_at = now;
+        } else if self.error.is_none() && now >= self.heard_at + TIMEOUT {
+            self.fail(StreamError::TimedOut, wakers);
+        }
     }
 
     /// Cuts the bytes that were written since the last step into segments.
-    fn segment(&mut self) {
+    fn segment(&mut self, mut fragments: Option<&mut Random>) {
         let unsent = std::mem::take(&mut self.unsent);
-        let end = (self.write_state == WriteState::Closing).then_some(&[][..]);
-        for bytes in unsent.chunks(SEGMENT_BYTES).chain(end) {
-            self.unacknowledged.push_back((self.sent, Bytes(bytes.to_vec())));
-            self.sent += bytes.len().max(1) as u64;
+        for mut bytes in unsent.chunks(SEGMENT_BYTES) {
+            while !bytes.is_empty() {
+                let length = fragments.as_mut().map_or(bytes.len(), |it| piece(bytes.len(), it));
+                self.push_segment(&bytes[..length]);
+                bytes = &bytes[length..];
+            }
         }
-        if end.is_some() {
+
+        if self.write_state == WriteState::Closing {
+            self.push_segment(&[]);
             self.write_state = WriteState::Closed;
         }
     }
+
+    fn push_segment(&mut self, bytes: &[u8]) {
+        self.unacknowledged.push_back((self.sent, Bytes(bytes.to_vec())));
+        self.sent += bytes.len().max(1) as u64;
+    }
+}
+
+/// Returns the length of the first piece of `length` bytes. Most are not cut, so that messages keep their kinds and stay few.
+pub(super) fn piece(length: usize, random: &mut Random) -> usize {
+    if length > 1 && random.random_bool(0.3) { random.random_range(1..length) } else { length }
 }

@@ -1,6 +1,6 @@
 //! A service on its own runtime, which turns the events of a node into tasks.
 
-use std::{panic::resume_unwind, pin::Pin, rc::Rc, time::Duration};
+use std::{cell::Cell, panic::resume_unwind, pin::Pin, rc::Rc, time::Duration};
 
 use derive_where::derive_where;
 use rustc_hash::FxHashSet;
@@ -9,15 +9,18 @@ use tokio::sync::SetOnce;
 use super::{
     executor::Executor,
     interface::{Boot, Effect, Env, PayloadOf, Refusal, Service},
-    packet::{Id, Packet, Payload},
+    packet::{Id, Packet, Payload, Segment},
 };
 use crate::{
     check::{spec::Spec, violation::Violation},
     explore::sweep::DETERMINISM,
     node::{
-        context::{NodeId, RequestId},
+        checks::micros,
+        context::{Context, NodeId, RequestId},
         interface::{Input, Node},
+        kernel::{Clocks, TimerLengths, Usage},
     },
+    util::panics::ignore_panic,
 };
 
 /// Spawns a task. It takes a box, so that tokio's task machinery is compiled here, and not for each future of each service.
@@ -65,6 +68,10 @@ pub(super) struct Step<S: Service> {
 pub(super) struct Instance<S: Service> {
     executor: Executor,
     dispatcher: Dispatcher<S>,
+    /// The waits for the runtime's earliest timer so far.
+    timers: TimerLengths,
+    /// The uptime that the test's callbacks see.
+    observed_uptime: Cell<Duration>,
 }
 
 struct Dispatcher<S: Service> {
@@ -87,26 +94,64 @@ impl ServedCalls {
 impl<S: Service> Instance<S> {
     /// Creates an instance whose first event must be [`Event::Start`], with `recovered` records.
     pub(super) fn new(boot: Boot, recovered: usize) -> Self {
-        let executor = Executor::new(boot.id, boot.seed);
+        let executor = Executor::new(boot.id, boot.seed, boot.platform);
         let env = Env::new(boot, recovered as u64);
         Self {
             executor,
             dispatcher: Dispatcher { env, service: Rc::default(), served: ServedCalls::default() },
+            timers: TimerLengths::default(),
+            observed_uptime: Cell::default(),
         }
     }
 
+    /// Returns the service, and makes the node's clock the thread's current one.
     pub(super) fn service(&self) -> Option<&S> {
+        self.enter();
         self.dispatcher.service.get()
     }
 
-    pub(super) fn status(&self) -> Option<String> {
-        self.executor.enter(|| self.service()?.status())
+    fn enter(&self) {
+        self.executor.set_clock(self.observed_uptime.get());
+        self.executor.stay_entered();
     }
 
-    /// Sets the wall clock for the next step, and whether it needs notes.
-    pub(super) fn prepare(&self, now: Duration, keeps_notes: bool) {
+    pub(super) fn status(&self) -> Option<String> {
+        self.service()?.status()
+    }
+
+    /// Sets the clocks that the test's callbacks see.
+    pub(super) fn set_clocks(&self, Clocks { wall, uptime }: Clocks) {
+        self.dispatcher.env.lock().now = wall;
+        self.observed_uptime.set(uptime);
+        self.enter();
+    }
+
+    /// Takes the wall clock and the faults of the next step, and whether it needs notes.
+    pub(super) fn prepare(&mut self, context: &Context) {
         let mut state = self.dispatcher.env.lock();
-        (state.now, state.keeps_notes) = (now, keeps_notes);
+        state.now = Duration::from_micros(context.now_us);
+        state.keeps_notes = context.keeps_notes;
+
+        self.dispatcher.env.sockets.lock().is_fragmenting = context.conditions.fragmentation > 0;
+        self.executor.reorder_tasks(context.conditions.task_reordering > 0);
+    }
+
+    /// Closes the streams, as the kernel does when the process dies, and returns the segments that this sends.
+    pub(super) fn close_streams(&mut self) -> Vec<(NodeId, Segment)> {
+        self.dispatcher.env.sockets.lock().close_all()
+    }
+
+    /// Returns what the service has used. It can take no step afterwards.
+    pub(super) fn final_usage(&self) -> Usage {
+        let has_streams = self.dispatcher.env.sockets.lock().has_streams;
+        Usage { timers: self.timers.union(self.executor.final_timers()), has_streams }
+    }
+
+    /// Crashes the service without running its destructors.
+    pub(super) fn leak(mut self) {
+        self.dispatcher.disconnect_env();
+        self.executor.release_thread();
+        std::mem::forget(self);
     }
 
     /// Handles an event. A violation unwinds, as the payload of a panic.
@@ -115,12 +160,15 @@ impl<S: Service> Instance<S> {
     }
 
     fn try_step(&mut self, uptime: Duration, event: Event<S>) -> Result<Step<S>, Violation> {
-        let Self { executor, dispatcher } = self;
+        let Self { executor, dispatcher, timers, .. } = self;
         dispatcher.env.lock().is_stepping = true;
         let mut event = Some(event);
         let mut deliver =
             || dispatcher.dispatch(uptime, event.take().expect("a step has one delivery"));
         let turn = executor.run(uptime, &mut deliver)?;
+        if let Some(deadline) = turn.deadline {
+            timers.insert(micros(deadline.saturating_sub(uptime)));
+        }
 
         let (env, mut state) = (&dispatcher.env, dispatcher.env.lock());
         (state.is_stepping, state.weight) = (false, 0);
@@ -141,6 +189,12 @@ impl<S: Service> Instance<S> {
 }
 
 impl<S: Service> Dispatcher<S> {
+    /// Makes the `Env` and the streams inert, as they are after a crash.
+    fn disconnect_env(&self) {
+        self.env.lock().is_stepping = false;
+        self.env.sockets.lock().crash();
+    }
+
     fn dispatch(&mut self, uptime: Duration, event: Event<S>) {
         let env = &self.env;
         env.sockets.update(|table, wakers| table.advance(uptime, wakers));
@@ -205,10 +259,9 @@ impl<S: Service> Dispatcher<S> {
 
 impl<S: Service> Drop for Instance<S> {
     fn drop(&mut self) {
-        let Dispatcher { env, service, .. } = &mut self.dispatcher;
-        env.lock().is_stepping = false;
-        env.sockets.lock().crash();
-        // A destructor may spawn a task, which needs a runtime.
-        self.executor.enter(|| drop(std::mem::take(service)));
+        self.dispatcher.disconnect_env();
+        let service = std::mem::take(&mut self.dispatcher.service);
+        // A destructor may spawn a task, which needs a runtime. Tokio itself ignores the panics of the tasks' destructors.
+        ignore_panic(|| self.executor.enter(|| drop(service)));
     }
 }

@@ -24,6 +24,7 @@ use crate::{
     node::{
         context::{Context, NodeId, RequestId},
         interface::{Io, Node},
+        kernel::Platform,
         limits::{sampled_weight, too_many_effects},
     },
     util::random::Random,
@@ -99,6 +100,7 @@ pub(super) struct Boot {
     nodes: u32,
     pub(super) seed: u64,
     incarnation: u32,
+    pub(super) platform: Platform,
     flags: Vec<&'static str>,
     max_effects: u64,
 }
@@ -108,7 +110,8 @@ impl Boot {
         Self {
             id: context.id,
             nodes: context.nodes,
-            seed: context.seed ^ u64::from(context.id).rotate_left(48),
+            seed: context.process_seed,
+            platform: context.platform,
             incarnation: context.incarnation,
             flags: context.flags.iter().map(|(flag, _)| *flag).collect(),
             max_effects: context.max_effects,
@@ -130,6 +133,7 @@ pub(super) enum Effect<S: Service> {
     Reply(RequestId, Option<<S::Spec as Spec>::Response>),
     Append(S::Record),
     Note(String),
+    Hint(&'static str),
     Sometimes(&'static str, bool),
     ReadFlag(&'static str),
 }
@@ -145,6 +149,7 @@ impl<S: Service> Effect<S> {
             Self::Reply(request, None) => io.reject(request),
             Self::Append(record) => _ = io.append(record),
             Self::Note(text) => io.note(text),
+            Self::Hint(name) => io.hint(name),
             Self::Sometimes(name, condition) => io.sometimes(name, condition),
             Self::ReadFlag(name) => _ = io.has_flag(name),
         }
@@ -207,7 +212,7 @@ impl<S: Service> Env<S> {
             synced: recovered,
             syncs: Vec::new(),
         };
-        let sockets = Sockets::new(boot.id, boot.incarnation);
+        let sockets = Sockets::new(boot.id, boot.incarnation, boot.platform, boot.seed);
         Self { boot: Arc::new(boot), state: Arc::new(Mutex::new(state)), sockets }
     }
 
@@ -299,7 +304,8 @@ impl<S: Service> Env<S> {
         Listener::bind(self.sockets.clone(), port)
     }
 
-    /// Appends a record to the log. An fsync starts by itself; until it ends, a crash loses the record.
+    /// Appends a record to the log. An fsync starts by itself; until it ends, a crash may lose the record, with all later
+    /// ones. So two records are not atomic, even if no await lies between them.
     pub fn append(&self, record: S::Record) {
         self.lock().appended += 1;
         self.emit(Effect::Append(record));
@@ -346,6 +352,11 @@ impl<S: Service> Env<S> {
         if self.lock().keeps_notes {
             self.emit(Effect::Note(text.to_string()));
         }
+    }
+
+    /// Names what the node is doing, such as `"commit"`, so that faults can be aimed at it. See [`Io::hint`].
+    pub fn hint(&self, name: &'static str) {
+        self.emit(Effect::Hint(name));
     }
 
     /// Asserts that `condition` is true at least once in a sweep. See [`Io::sometimes`].

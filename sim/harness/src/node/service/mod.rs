@@ -4,8 +4,9 @@
 //! own, whose clock only the simulation moves, so `tokio::spawn`, `tokio::time` and `tokio::sync` are the real ones. The
 //! service must reach its peers and its disk through its [`Env`], because nothing intercepts `tokio::net` or `tokio::fs`.
 //!
-//! A step moves the clock, delivers one input, and runs tasks in queue order until all of them wait. So the simulation
-//! explores races between nodes and timers, but not between threads. A crash drops the runtime.
+//! A step moves the clock, delivers one input, and runs tasks until all of them wait. In some runs a task yields at any await,
+//! and may be delayed there. So the simulation explores races between nodes, timers and tasks, but not between threads. A
+//! crash drops the runtime, and nothing that a destructor then does has any effect.
 //!
 //! # Limits
 //!
@@ -27,6 +28,7 @@ mod executor;
 mod http;
 mod instance;
 mod interface;
+mod loopback;
 mod node;
 mod packet;
 #[cfg(feature = "model")]

@@ -2,7 +2,13 @@
 
 use std::{panic::resume_unwind, time::Duration};
 
-use crate::{check::violation::Violation, node::context::NodeId};
+use crate::{
+    check::violation::Violation,
+    node::{
+        context::NodeId,
+        kernel::{Platform, TimerLengths},
+    },
+};
 
 const MISSING_FLAG: &str = "an async service needs `--cfg tokio_unstable`, without which tokio's scheduling is random. Add \
      these lines to .cargo/config.toml:\n\n[build]\nrustflags = [\"--cfg\", \"tokio_unstable\"]\n\n\
@@ -26,11 +32,31 @@ pub(super) struct Turn {
 pub(super) struct Executor;
 
 impl Executor {
-    pub(super) fn new(_: NodeId, _: u64) -> Self {
+    pub(super) fn new(_: NodeId, _: u64, _: Platform) -> Self {
         panic!("{MISSING_FLAG}")
     }
 
     pub(super) fn enter<T>(&self, _: impl FnOnce() -> T) -> T {
+        unreachable!("no executor is created")
+    }
+
+    pub(super) fn stay_entered(&self) {
+        unreachable!("no executor is created")
+    }
+
+    pub(super) fn set_clock(&self, _: Duration) {
+        unreachable!("no executor is created")
+    }
+
+    pub(super) fn final_timers(&self) -> TimerLengths {
+        unreachable!("no executor is created")
+    }
+
+    pub(super) fn release_thread(&mut self) {
+        unreachable!("no executor is created")
+    }
+
+    pub(super) fn reorder_tasks(&mut self, _: bool) {
         unreachable!("no executor is created")
     }
 

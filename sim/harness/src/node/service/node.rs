@@ -5,18 +5,21 @@ use std::{collections::BTreeSet, time::Duration};
 use super::{
     executor::check_build,
     instance::{Event, Instance, Step},
-    interface::{Boot, Service},
-    packet::{self, Packet},
+    interface::{Boot, Effect, Service},
+    loopback::Loopback,
+    packet::{self, Packet, Payload},
 };
 use crate::node::{
     context::{Context, NodeId},
     interface::{Input, Io, Node},
+    kernel::Kernel,
 };
 
 /// The [`Node`] that runs the service `S`, for [`Sim`](crate::Sim).
 pub struct Async<S: Service> {
     instance: Instance<S>,
     timers: Timers,
+    loopback: Loopback,
 }
 
 /// The timers that are set. The tag of each is its deadline, in microseconds of uptime.
@@ -41,20 +44,46 @@ impl Timers {
 
 impl<S: Service> Async<S> {
     /// Returns the service, for invariants and goals, once [`Service::start`] has returned.
+    ///
+    /// From this call on, `tokio::time::Instant::now` reads this node's clock. As on real machines, compare an instant only
+    /// with those of the same node.
     pub fn service(&self) -> Option<&S> {
         self.instance.service()
     }
 
     fn handle(&mut self, event: Event<S>, io: &mut Io<Self>) {
-        self.instance.prepare(io.now(), io.context.keeps_notes);
-        let Step { effects, deadline, .. } = self.instance.step(io.uptime(), event);
+        self.instance.prepare(&io.context);
+        let now = io.uptime();
 
-        for effect in effects {
-            effect.apply(io);
+        let mut deadline = self.step_instance(event, io);
+        while let Some(segment) = self.loopback.receive(now) {
+            deadline = self.step_instance(Event::Message(io.id(), Payload::Segment(segment)), io);
         }
-        if let Some(deadline) = deadline {
+
+        if let Some(deadline) = deadline.into_iter().chain(self.loopback.next_arrival()).min() {
             self.timers.wake_by(deadline, &mut io.context);
         }
+    }
+
+    /// Passes an event to the service, and returns the uptime at which it needs its next step.
+    fn step_instance(&mut self, event: Event<S>, io: &mut Io<Self>) -> Option<Duration> {
+        let Step { effects, deadline, .. } = self.instance.step(io.uptime(), event);
+        let has_loopback = io.context.platform.revision > 0;
+
+        for effect in effects {
+            match effect {
+                Effect::Send(to, Payload::Segment(segment)) if has_loopback && to == io.id() => {
+                    self.loopback.send(io.uptime(), segment);
+                }
+                effect => effect.apply(io),
+            }
+        }
+        deadline
+    }
+
+    fn close_streams(&mut self) -> Vec<(NodeId, Packet<S::Call, S::Answer>)> {
+        let segments = self.instance.close_streams().into_iter();
+        segments.map(|(to, segment)| (to, Packet(Payload::Segment(segment)))).collect()
     }
 }
 
@@ -65,9 +94,19 @@ impl<S: Service> Node for Async<S> {
 
     const LOGS_RECORDS: bool = true;
 
+    const KERNEL: Option<Kernel<Self>> = Some(Kernel {
+        summarize: Packet::summarize,
+        refuse: Packet::refuse,
+        close_streams: Self::close_streams,
+        set_clocks: |node, clocks| node.instance.set_clocks(clocks),
+        final_usage: |node| node.instance.final_usage(),
+        leak: |node| node.instance.leak(),
+    });
+
     fn start(io: &mut Io<Self>, recovered: Vec<S::Record>) -> Self {
         let instance = Instance::new(Boot::of(&io.context), recovered.len());
-        let mut node = Self { instance, timers: Timers::default() };
+        let loopback = Loopback::new(io.context.process_seed);
+        let mut node = Self { instance, timers: Timers::default(), loopback };
         node.handle(Event::Start(recovered), io);
         node
     }

@@ -1,13 +1,18 @@
 //! The messages between async nodes.
 
-use std::fmt;
+use std::{fmt, hash::BuildHasher as _};
 
+use rustc_hash::FxBuildHasher;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::util::text::count;
+use crate::{interface::segment::SegmentSummary, util::text::count};
 
 /// The number of bytes of a segment that a story shows.
 const SHOWN_BYTES: usize = 72;
+/// The maximum length of the word that names the kind of a message of a text protocol.
+const MAX_TAG_LETTERS: usize = 12;
+/// The first bytes below this are taken for the type of a message of a binary protocol.
+const TAG_BYTES: u8 = 16;
 
 /// A message between async nodes: a datagram, a call, an answer, or a segment of a stream.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -19,6 +24,19 @@ pub(super) enum Payload<Call, Answer> {
     Call(Id, Call),
     Answer(Id, Answer),
     Segment(Segment),
+}
+
+impl<Call, Answer> Packet<Call, Answer> {
+    pub(super) fn summarize(&self) -> Option<SegmentSummary> {
+        let Payload::Segment(segment) = &self.0 else { return None };
+        Some(segment.summarize())
+    }
+
+    /// Returns the response of a machine on which no process runs.
+    pub(super) fn refuse(&self) -> Option<Self> {
+        let Payload::Segment(segment) = &self.0 else { return None };
+        segment.refuse().map(|reset| Self(Payload::Segment(reset)))
+    }
 }
 
 impl<Call: fmt::Debug, Answer: fmt::Debug> fmt::Debug for Packet<Call, Answer> {
@@ -77,6 +95,43 @@ pub(super) struct Segment {
     /// The incarnation of the server that accepted the stream.
     pub(super) server: u32,
     pub(super) body: Body,
+}
+
+impl Segment {
+    fn summarize(&self) -> SegmentSummary {
+        let (offset, bytes) = match &self.body {
+            Body::Data(_, offset, Bytes(bytes)) => (*offset, &bytes[..]),
+            _ => (0, &[][..]),
+        };
+        let variant = std::mem::discriminant(&self.body);
+        let size_class = bytes.len().checked_ilog2();
+
+        SegmentSummary {
+            kind: FxBuildHasher.hash_one((variant, self.port, self.to, size_class, tag(bytes))),
+            id: FxBuildHasher.hash_one((variant, self.stream, self.to, offset)),
+            is_control: matches!(self.body, Body::Ack(_) | Body::Probe(_)),
+        }
+    }
+
+    fn refuse(&self) -> Option<Self> {
+        let cause = match self.body {
+            Body::Connect => ResetCause::Refused,
+            Body::Data(..) | Body::Probe(_) => ResetCause::Closed,
+            // The kernel still holds a closed stream, and takes the acknowledgements of its last segments.
+            Body::Accept | Body::Ack(_) | Body::Reset(_) => return None,
+        };
+        Some(Self { to: self.to.opposite(), body: Body::Reset(cause), ..*self })
+    }
+}
+
+/// Returns the first bytes of a segment, as far as they are likely to name a kind of message, and not to be its content.
+fn tag(bytes: &[u8]) -> &[u8] {
+    let letters = bytes.iter().take(MAX_TAG_LETTERS).take_while(|byte| byte.is_ascii_alphabetic());
+    match (letters.count(), bytes.first()) {
+        (length @ 3.., _) => &bytes[..length],
+        (_, Some(..TAG_BYTES)) => &bytes[..1],
+        _ => &[],
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

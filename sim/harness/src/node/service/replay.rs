@@ -25,6 +25,7 @@ use crate::{
     node::{
         context::NodeId,
         interface::{Input, Io, Node},
+        kernel::{Kernel, Usage},
     },
     run::RUNAWAY,
 };
@@ -222,6 +223,16 @@ where
     type Message = Packet<S::Call, S::Answer>;
     type Record = S::Record;
     type Spec = S::Spec;
+
+    /// No runtime outlives a step, so only the messages have anything to tell.
+    const KERNEL: Option<Kernel<Self>> = Some(Kernel {
+        summarize: Packet::summarize,
+        refuse: Packet::refuse,
+        close_streams: |_| Vec::new(),
+        set_clocks: |_, _| {},
+        final_usage: |_| Usage::default(),
+        leak: drop,
+    });
 
     fn start(io: &mut Io<Self>, recovered: Vec<S::Record>) -> Self {
         let cache = Self::cache();

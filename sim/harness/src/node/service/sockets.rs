@@ -9,10 +9,15 @@ use std::{
 };
 
 use super::{
-    connection::{Connection, Phase, StreamError},
+    connection::{Connection, Phase, StreamError, piece},
     packet::{Body, Id, ResetCause, Segment, Side},
 };
-use crate::{check::violation::Violation, node::context::NodeId, run::RUNAWAY};
+use crate::{
+    check::violation::Violation,
+    node::{context::NodeId, kernel::Platform},
+    run::RUNAWAY,
+    util::random::Random,
+};
 
 const MAX_STREAMS: usize = 1_024;
 
@@ -35,7 +40,13 @@ pub(super) struct SocketTable {
     pub(super) node: NodeId,
     pub(super) now: Duration,
     last_id: Id,
+    pub(super) platform: Platform,
     has_crashed: bool,
+    /// Whether a stream has ever been opened.
+    pub(super) has_streams: bool,
+    /// Whether writes are cut into pieces, and where.
+    pub(super) is_fragmenting: bool,
+    fragments: Random,
     connections: BTreeMap<StreamKey, Connection>,
     pub(super) listeners: BTreeMap<u16, Backlog>,
     /// Streams that have been closed, and that a late duplicate must not open again.
@@ -49,12 +60,16 @@ pub(super) struct SocketTable {
 pub(super) struct Sockets(Arc<Mutex<SocketTable>>);
 
 impl Sockets {
-    pub(super) fn new(node: NodeId, incarnation: u32) -> Self {
+    pub(super) fn new(node: NodeId, incarnation: u32, platform: Platform, seed: u64) -> Self {
         Self(Arc::new(Mutex::new(SocketTable {
             node,
             now: Duration::ZERO,
             last_id: Id { incarnation, number: 0 },
+            platform,
             has_crashed: false,
+            has_streams: false,
+            is_fragmenting: false,
+            fragments: Random::new(seed, "fragments"),
             connections: BTreeMap::new(),
             listeners: BTreeMap::new(),
             closed: BTreeSet::new(),
@@ -90,7 +105,9 @@ impl SocketTable {
 
     pub(super) fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
         let key = StreamKey { peer, id: self.last_id.advance(), side: Side::Client };
-        self.connections.insert(key, Connection::new(port, 0, Phase::Connecting, self.now));
+        let connection = Connection::new(port, 0, Phase::Connecting, self.platform, self.now);
+        self.connections.insert(key, connection);
+        self.has_streams = true;
         key
     }
 
@@ -100,6 +117,37 @@ impl SocketTable {
         }
     }
 
+    /// Removes a listener, and resets the streams that it has not accepted.
+    pub(super) fn unbind(&mut self, port: u16) {
+        for key in self.listeners.remove(&port).unwrap_or_default().streams {
+            if let Some(connection) = self.connections.get_mut(&key) {
+                connection.abort();
+            }
+        }
+    }
+
+    /// Returns how many of `length` bytes a write takes, if the window allows.
+    pub(super) fn write_length(&mut self, length: usize) -> usize {
+        if self.is_fragmenting { piece(length, &mut self.fragments) } else { length }
+    }
+
+    /// Closes all sockets of a process that dies, and returns the segments that this sends to other nodes.
+    pub(super) fn close_all(&mut self) -> Vec<(NodeId, Segment)> {
+        for connection in self.connections.values_mut() {
+            connection.close_at_exit();
+        }
+        while let Some((&port, _)) = self.listeners.first_key_value() {
+            self.unbind(port);
+        }
+
+        let node = self.node;
+        let mut segments = Vec::new();
+        // Closing opens no stream, so it cannot exceed their limit.
+        let _ = self
+            .transmit(&mut |to, segment| segments.extend((to != node).then_some((to, segment))));
+        segments
+    }
+
     pub(super) fn crash(&mut self) {
         self.has_crashed = true;
     }
@@ -107,8 +155,8 @@ impl SocketTable {
     /// Moves the clock, and fails the streams whose peers are silent.
     pub(super) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
         self.now = now;
-        for connection in self.connections.values_mut().filter(|one| one.has_timed_out(now)) {
-            connection.fail(StreamError::TimedOut, wakers);
+        for connection in self.connections.values_mut() {
+            connection.advance(now, wakers);
         }
     }
 
@@ -134,9 +182,11 @@ impl SocketTable {
             (Body::Reset(_) | Body::Accept, ..) => return,
             _ if owner != incarnation => Body::Reset(ResetCause::Restarted),
             (_, None, Some(backlog)) if to == Side::Server && !self.closed.contains(&key) => {
-                let mut connection = Connection::new(port, server, Phase::Established, self.now);
+                let mut connection =
+                    Connection::new(port, server, Phase::Established, self.platform, self.now);
                 connection.receive(server, body, self.now, wakers);
                 self.connections.insert(key, connection);
+                self.has_streams = true;
                 backlog.streams.push_back(key);
                 return wakers.extend(backlog.waker.take());
             }
@@ -157,7 +207,8 @@ impl SocketTable {
         self.connections.retain(|key, connection| {
             let (stream, to) = (key.id, key.side.opposite());
             let (port, server) = (connection.port, connection.server);
-            let due = connection.transmit(self.now, |body| {
+            let fragments = self.is_fragmenting.then_some(&mut self.fragments);
+            let due = connection.transmit(self.now, fragments, |body| {
                 send(key.peer, Segment { stream, to, port, server, body })
             });
             if connection.is_finished() {

@@ -5,22 +5,28 @@ use std::{
     future::poll_fn,
     io::{self, ErrorKind},
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    task::coop::poll_proceed,
+};
 
 use super::{
-    connection::{Connection, Phase},
-    sockets::{Backlog, Sockets, StreamKey},
+    connection::{Connection, Phase, StreamError},
+    sockets::{Backlog, SocketTable, Sockets, StreamKey},
 };
 use crate::node::context::NodeId;
 
 /// A reliable, ordered byte stream between two nodes: the counterpart of `tokio::net::TcpStream`.
 ///
-/// It retransmits every 200 ms, and probes an idle peer every second. It fails with `ConnectionReset` if the peer has
-/// restarted, and with `TimedOut` after 10 s of silence. A writer waits while the peer has 64 KiB to read. Dropping a stream
-/// closes it, once the bytes that were written have been delivered.
+/// It retransmits every 200 ms, and with [keepalive](crate::Sim::keepalive) probes an idle peer every second. It fails with
+/// `TimedOut` after 10 s without a response. A writer waits while the peer has 64 KiB to read. Reads and writes may end at any
+/// byte.
+///
+/// Dropping a stream closes it, once the bytes that were written have been delivered; with unread bytes it is reset instead. As
+/// on Linux, only one operation returns `ConnectionReset`: later reads find the end, and later writes `BrokenPipe`.
 pub struct Stream {
     sockets: Sockets,
     key: StreamKey,
@@ -31,12 +37,16 @@ impl Stream {
         let key = sockets.lock().connect(peer, port);
         let stream = Self { sockets, key };
         poll_fn(|context| {
-            stream.poll(|connection| {
-                if connection.phase == Phase::Connecting {
-                    connection.reader = Some(context.waker().clone());
-                    return Poll::Pending;
+            poll_cooperatively(&stream.sockets, context, |table, context| {
+                let connection = table.connection(key)?;
+                if connection.phase != Phase::Connecting {
+                    return Poll::Ready(Ok(()));
                 }
-                Poll::Ready(Ok(()))
+                if let Some(error) = connection.take_error() {
+                    return Poll::Ready(Err(stream.failure(error)));
+                }
+                connection.reader = Some(context.waker().clone());
+                Poll::Pending
             })
         })
         .await?;
@@ -48,22 +58,39 @@ impl Stream {
         self.key.peer
     }
 
-    /// Tries an operation. If it would wait on a stream that has failed, it returns the failure instead.
-    fn poll<T>(
-        &self,
-        operation: impl FnOnce(&mut Connection) -> Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        let mut table = self.sockets.lock();
-        let connection = table.connection(self.key)?;
-        match (operation(connection), connection.error) {
-            (Poll::Pending, Some(error)) => {
-                let ((kind, cause), peer) = (error.explain(), self.key.peer);
-                let message = format!("the stream to n{peer} has failed: {cause}");
-                Poll::Ready(Err(io::Error::new(kind, message)))
-            }
-            (result, _) => result,
+    fn failure(&self, error: StreamError) -> io::Error {
+        let (kind, cause) = error.explain();
+        io::Error::new(kind, format!("the stream to n{} has failed: {cause}", self.key.peer))
+    }
+
+    /// Returns the error of a write, if the stream takes no more bytes.
+    fn write_error(&self, connection: &mut Connection, revision: u32) -> Option<io::Error> {
+        let broken_pipe = |message| Some(io::Error::new(ErrorKind::BrokenPipe, message));
+        let error = connection.error.filter(|_| revision > 0 || connection.is_writable());
+
+        match error {
+            Some(error) if connection.take_error().is_some() => Some(self.failure(error)),
+            Some(error) => broken_pipe(self.failure(error).to_string()),
+            None if connection.is_writable() => None,
+            None => broken_pipe("the stream has been shut down for writing".into()),
         }
     }
+}
+
+/// Polls an operation on a socket under the task's cooperative budget, as tokio's own sockets do.
+fn poll_cooperatively<T>(
+    sockets: &Sockets,
+    context: &mut Context<'_>,
+    operation: impl FnOnce(&mut SocketTable, &Context<'_>) -> Poll<io::Result<T>>,
+) -> Poll<io::Result<T>> {
+    if sockets.lock().platform.revision == 0 {
+        return operation(&mut sockets.lock(), context);
+    }
+
+    let budget = ready!(poll_proceed(context));
+    let result = ready!(operation(&mut sockets.lock(), context));
+    budget.made_progress();
+    Poll::Ready(result)
 }
 
 impl AsyncRead for Stream {
@@ -72,14 +99,21 @@ impl AsyncRead for Stream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.poll(|connection| {
+        poll_cooperatively(&self.sockets, context, |table, context| {
+            let connection = table.connection(self.key)?;
             let bytes = connection.read(buffer.remaining());
-            if bytes.is_empty() && buffer.remaining() > 0 && !connection.has_ended {
-                connection.reader = Some(context.waker().clone());
-                return Poll::Pending;
+            if !bytes.is_empty() || buffer.remaining() == 0 || connection.has_ended {
+                buffer.put_slice(&bytes);
+                return Poll::Ready(Ok(()));
             }
-            buffer.put_slice(&bytes);
-            Poll::Ready(Ok(()))
+
+            if connection.error.is_some() {
+                return Poll::Ready(
+                    connection.take_error().map_or(Ok(()), |error| Err(self.failure(error))),
+                );
+            }
+            connection.reader = Some(context.waker().clone());
+            Poll::Pending
         })
     }
 }
@@ -90,12 +124,15 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll(|connection| {
-            if !connection.is_writable() {
-                let message = "the stream has been shut down for writing";
-                return Poll::Ready(Err(io::Error::new(ErrorKind::BrokenPipe, message)));
+        poll_cooperatively(&self.sockets, context, |table, context| {
+            let revision = table.platform.revision;
+            let length = table.write_length(bytes.len());
+            let connection = table.connection(self.key)?;
+            if let Some(error) = self.write_error(connection, revision) {
+                return Poll::Ready(Err(error));
             }
-            let count = if connection.error.is_some() { 0 } else { connection.write(bytes) };
+
+            let count = connection.write(&bytes[..length]);
             if count == 0 && !bytes.is_empty() {
                 connection.writer = Some(context.waker().clone());
                 return Poll::Pending;
@@ -109,10 +146,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(|connection| {
-            connection.shut_down();
-            Poll::Ready(Ok(()))
-        })
+        Poll::Ready(self.sockets.lock().connection(self.key).map(Connection::shut_down))
     }
 }
 
@@ -158,22 +192,22 @@ impl Listener {
 
     /// Polls for the next stream. See [`accept`](Self::accept).
     pub fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Stream>> {
-        let mut table = self.sockets.lock();
-        table.check_alive()?;
-        let backlog = table.listeners.get_mut(&self.port).expect("a port outlives its listener");
-        let Some(key) = backlog.streams.pop_front() else {
-            backlog.waker = Some(context.waker().clone());
-            return Poll::Pending;
-        };
-        Poll::Ready(Ok(Stream { sockets: self.sockets.clone(), key }))
+        poll_cooperatively(&self.sockets, context, |table, context| {
+            table.check_alive()?;
+            let backlog =
+                table.listeners.get_mut(&self.port).expect("a port outlives its listener");
+            let Some(key) = backlog.streams.pop_front() else {
+                backlog.waker = Some(context.waker().clone());
+                return Poll::Pending;
+            };
+            Poll::Ready(Ok(Stream { sockets: self.sockets.clone(), key }))
+        })
     }
 }
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        let mut table = self.sockets.lock();
-        let backlog = table.listeners.remove(&self.port).unwrap_or_default();
-        backlog.streams.into_iter().for_each(|key| table.close(key));
+        self.sockets.lock().unbind(self.port);
     }
 }
 

@@ -213,7 +213,11 @@ impl<'a, S: Narrated> Builder<'a, S> {
 
     fn fault_begins(&mut self, kind: PlannedKind) {
         let item = self.begin(Kind::Fault, &kind.nodes(), kind.name(), &kind.beginning());
-        self.faults.push((kind, item));
+        if kind.is_instantaneous() {
+            self.end(item, State::Ok, "");
+        } else {
+            self.faults.push((kind, item));
+        }
     }
 
     fn fault_ends(&mut self, kind: &PlannedKind) {

@@ -14,7 +14,7 @@ use super::Raft;
 /// - Guide: Gjengset, "Students' Guide to Raft".
 /// - Fuzzing: Scott, "Fuzzing Raft for Fun and Publication".
 /// - Jepsen: Kingsbury, "Jepsen: etcd and Consul".
-pub const BUGS: [&str; 12] = [
+pub const BUGS: [&str; 13] = [
     // A leader commits an entry of an earlier term by counting replicas. Paper, Figure 8.
     // Schedule: only A logs x in term 1, and only C logs y in term 2. A wins term 3, copies x to B
     // and answers. C wins term 4 and overwrites x.
@@ -55,6 +55,10 @@ pub const BUGS: [&str; 12] = [
     // A leader answers reads from its own state. Jepsen.
     // Schedule: B commits y, and then the isolated leader A returns the previous value.
     "local-read",
+    // A leader counts a reply to one of its appends of an earlier term. Guide, "Term confusion".
+    // Schedule, on five nodes: B acknowledges x to A, and C's entries replace x. A is elected again, logs
+    // y at that index, and commits it with the late reply and one follower. The other three elect D.
+    "count-stale-append",
 ];
 
 /// The flags that the test has set: one for each of [`BUGS`], and `unanimous-commit`.
@@ -72,6 +76,7 @@ pub(super) struct Flags {
     pub(super) match_entire_log: bool,
     pub(super) reply_by_index: bool,
     pub(super) local_read: bool,
+    pub(super) count_stale_append: bool,
     pub(super) unanimous_commit: bool,
 }
 
@@ -90,6 +95,7 @@ impl Flags {
             match_entire_log: io.has_flag("match-entire-log"),
             reply_by_index: io.has_flag("reply-by-index"),
             local_read: io.has_flag("local-read"),
+            count_stale_append: io.has_flag("count-stale-append"),
             unanimous_commit: io.has_flag("unanimous-commit"),
         }
     }

@@ -133,7 +133,9 @@ impl Raft {
                 self.count_vote(from, io);
             }
             Message::AppendEntries(append) => self.on_append_entries(from, append, io),
-            Message::Accepted { term, match_index, .. } if term == self.term => {
+            Message::Accepted { term, match_index, .. }
+                if term == self.term || self.flags.count_stale_append =>
+            {
                 self.on_accepted(from, match_index, io);
             }
             Message::Rejected { term, hint } if term == self.term => {

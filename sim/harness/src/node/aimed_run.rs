@@ -1,0 +1,270 @@
+//! The generation of a node's aimed runs. Each kind of fault has a random stream of its own, so turning one off leaves the
+//! others as they are.
+
+use super::{
+    checks::Checks,
+    workload::{Plan, SYNC_US, Workload},
+};
+use crate::{
+    explore::{
+        aimed::{self, Profile},
+        swarm::{pick, subset},
+    },
+    input::{
+        fault::{FaultKind, FaultName},
+        network::Link,
+        plan::{Aiming, PlannedFault, PlannedKind},
+    },
+    util::random::Random,
+};
+
+/// The name of the fault that outlasts the nodes' longest timer.
+pub(crate) const LONG_OUTAGE: &str = "long outage";
+/// The longest timer that an outage outlasts, and the longest outage, in milliseconds.
+const MAX_TIMER_MS: u64 = 1 << 16;
+const MAX_OUTAGE_MS: u64 = 120_000;
+
+/// The mean times between aimed faults that runs choose from, in microseconds. Some bugs need many faults in a row, and
+/// others need progress between two.
+const INTERVALS_US: [u64; 4] = [100_000, 100_000, 250_000, 600_000];
+
+/// The share of the runs without leader churn in which power fails after replies, and the mean time between two failures.
+const POWER_CUT_SHARE: f64 = 0.06;
+const POWER_CUT_INTERVAL_US: u64 = 500_000;
+
+/// A kind of fault that acts within one node, with the share of the aimed runs that have it.
+struct Condition {
+    kind: fn(u32) -> PlannedKind,
+    share: f64,
+    is_async_only: bool,
+}
+
+const CONDITIONS: [Condition; 4] = [
+    // A torn log keeps records whose loss would show a missing fsync, so most runs do without it.
+    Condition { kind: PlannedKind::TornLog, share: 0.3, is_async_only: false },
+    Condition { kind: PlannedKind::ProcessCrash, share: 0.5, is_async_only: true },
+    Condition { kind: PlannedKind::Fragmentation, share: 0.5, is_async_only: true },
+    Condition { kind: PlannedKind::TaskReordering, share: 0.5, is_async_only: true },
+];
+
+/// The share of the aimed runs in which streams are reset, and the maximum number of resets in a second.
+const RESET_SHARE: f64 = 0.4;
+const MAX_RESETS_PER_SECOND: u64 = 5;
+
+/// Chooses the length of an outage, in milliseconds, that outlasts the longest of `timers_ms` within the caps. Timeouts that
+/// are counted in periods have no timer of their own, so it lasts up to several times as long.
+pub(crate) fn outage_ms(
+    seed: u64,
+    timers_ms: impl Iterator<Item = u64>,
+    affordable_ms: u64,
+) -> Option<u64> {
+    let limit_ms = affordable_ms.min(MAX_OUTAGE_MS);
+    let timer_ms = timers_ms.filter(|timer_ms| *timer_ms <= limit_ms.min(MAX_TIMER_MS)).max()?;
+
+    let mut random = Random::new(seed, LONG_OUTAGE);
+    let outage_ms = timer_ms * pick(&[1, 2, 4, 8], &mut random) + random.random_range(1..1_000);
+    random.random_bool(0.5).then_some(outage_ms.min(limit_ms))
+}
+
+impl Workload {
+    /// Generates a run with gray failures and aimed faults.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn aimed(&self, seed: u64, checks: &Checks) -> Plan {
+        let mut random = Random::new(seed, "aimed run");
+        let mut plan = if self.has_leader_churn(seed) {
+            self.leader_churn(seed, checks, &mut random)
+        } else if self.allows(FaultName::Crash.name())
+            && Random::new(seed, "power cuts").random_bool(POWER_CUT_SHARE)
+        {
+            self.power_cuts(seed, checks, &mut random)
+        } else {
+            self.of_profile(seed, checks, &mut random)
+        };
+
+        // A test with one client may assume that requests do not overlap before they time out.
+        plan.extension.pipeline_after_us =
+            Some(self.client_timeout_us / u64::from(self.clients.min(2)));
+        plan.cluster.final_writes_above = Some(self.operations);
+
+        add_conditions(&mut plan, checks);
+        if checks.node_type.is_async {
+            add_stream_resets(&mut plan);
+        }
+        plan.extension.faults.retain(|fault| self.allows(fault.kind.name()));
+        plan.extension.aimed.faults.retain(|fault| self.allows(fault.name()));
+        plan.extension.aimed.has_hot_spots &= self.allows(PlannedKind::HOT_SPOT);
+        if !self.allows(PlannedKind::LATE_DUPLICATE) {
+            plan.extension.aimed.duplicate_percent = 0;
+        }
+
+        if checks.tolerated > 0 {
+            self.cut_off_nodes(&mut plan, checks.tolerated, &mut random);
+        }
+        plan
+    }
+
+    /// Generates a run of the seed's [`Profile`], with an intensity of its own.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn of_profile(&self, seed: u64, checks: &Checks, random: &mut Random) -> Plan {
+        let profile = Profile::of(seed);
+        // Each new request repairs some of what an isolation has left half done, so such a run has fewer.
+        let operations =
+            self.operations.div_ceil(if profile == Profile::Isolations { 2 } else { 1 });
+        let mut plan = aimed::plan(Self { operations, ..self.clone() }.scenario(seed, checks));
+
+        if profile != Profile::Mixed || random.random_bool(0.5) {
+            plan.faults.clear();
+        }
+        if profile != Profile::Mixed {
+            self.speed_up(&mut plan, random);
+        }
+
+        let aiming = &mut plan.extension.aimed;
+        aiming.interval_us = pick(&INTERVALS_US, &mut Random::new(seed, "intensity"));
+        aiming.has_hot_spots = Random::new(seed, PlannedKind::HOT_SPOT).random_bool(0.5);
+        aiming.duplicate_percent =
+            pick(&[0, 0, 10, 50], &mut Random::new(seed, PlannedKind::LATE_DUPLICATE));
+        plan
+    }
+
+    /// Returns whether a run has leader churn. It finds the most where a minority has several nodes.
+    fn has_leader_churn(&self, seed: u64) -> bool {
+        let share = match self.cluster_size(&mut Random::new(seed, "cluster")) {
+            ..3 => 0.0,
+            3..5 => 0.08,
+            5.. => 0.5,
+        };
+        self.allows(FaultName::Partition.name()) && Random::new(seed, "churn").random_bool(share)
+    }
+
+    /// Generates a run in which each node that gathers a quorum is at once isolated with a minority, and gets all requests and
+    /// the late duplicates of earlier messages. One leader after another then logs entries that the next overwrites.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn leader_churn(&self, seed: u64, checks: &Checks, random: &mut Random) -> Plan {
+        let workload = Self { operations: self.operations.div_ceil(3), ..self.clone() };
+        let mut plan = Plan::from(workload.scenario(seed, checks));
+        plan.faults.clear();
+        self.speed_up(&mut plan, random);
+
+        let minority = (plan.cluster.nodes - 1) / 2;
+        plan.extension.aimed = Aiming {
+            faults: vec![FaultName::Partition],
+            hit_percent: 100,
+            targets_broadcasts: true,
+            interval_us: INTERVALS_US[0],
+            companions: minority - 1,
+            has_hot_spots: true,
+            duplicate_percent: 80,
+            ..Aiming::default()
+        };
+        plan
+    }
+
+    /// Generates a run in which power fails right after replies. Its disks are slower than its network, so that a reply can
+    /// overtake an fsync.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn power_cuts(&self, seed: u64, checks: &Checks, random: &mut Random) -> Plan {
+        let mut plan = Plan::from(self.scenario(seed, checks));
+        plan.faults.clear();
+        self.speed_up(&mut plan, random);
+        plan.network.usual.latency_us.1 = self.max_latency_us.min(1_000);
+        plan.cluster.sync_us = SYNC_US[1];
+
+        plan.extension.aimed = Aiming {
+            faults: vec![FaultName::Crash, FaultName::Partition],
+            interval_us: POWER_CUT_INTERVAL_US,
+            has_hot_spots: true,
+            cuts_power: true,
+            ..Aiming::default()
+        };
+        plan
+    }
+
+    /// Generates a run whose only fault is an outage of some nodes, with the usual duration of load around it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn long_outage(&self, seed: u64, outage_ms: u64, checks: &Checks) -> Option<Plan> {
+        let mut random = Random::new(seed, LONG_OUTAGE);
+        let workload = Self { load_ms: self.load_ms + outage_ms, ..self.clone() };
+        let mut plan = Plan::from(workload.scenario(seed, checks));
+        plan.faults.clear();
+        self.speed_up(&mut plan, &mut random);
+        plan.cluster.final_writes_above = Some(self.operations);
+
+        let all: Vec<u32> = (1..=plan.cluster.nodes).collect();
+        let node = pick(&all, &mut random);
+        let mut kinds = vec![
+            FaultKind::Partition(subset(&all, &mut random)),
+            FaultKind::Partition(vec![node]),
+            FaultKind::Crash(vec![node]),
+            FaultKind::Pause(node),
+        ];
+        kinds.retain(|kind| self.allows(kind.name()));
+        if kinds.is_empty() {
+            return None;
+        }
+
+        let at_us = random.random_range(0..self.load_ms * 1_000);
+        Some(plan.with_fault(PlannedFault::new(
+            at_us,
+            outage_ms * 1_000,
+            pick(&kinds, &mut random),
+        )))
+    }
+
+    /// Makes the cluster quick enough to get from one rare step to the next.
+    fn speed_up(&self, plan: &mut Plan, random: &mut Random) {
+        let latency_us = (self.max_latency_us.min(100), self.max_latency_us.min(10_000));
+        plan.network.usual = Link { latency_us, loss: 0, ..plan.network.usual };
+        plan.network.links.clear();
+        plan.cluster.sync_us = pick(&SYNC_US[..2], random);
+    }
+
+    /// Keeps up to `tolerated` nodes down or cut off after healing.
+    fn cut_off_nodes(&self, plan: &mut Plan, tolerated: u32, random: &mut Random) {
+        let mut nodes: Vec<u32> = (1..=plan.cluster.nodes).collect();
+        let count = random.random_range(1..=2 * tolerated).min(tolerated);
+        while nodes.len() > count as usize {
+            nodes.remove(random.random_range(0..nodes.len()));
+        }
+
+        plan.cut_off = nodes;
+        plan.extension.cut_off_is_down = self.allows(FaultName::Crash.name())
+            && (random.random_bool(0.5) || !self.allows(FaultName::Partition.name()));
+    }
+}
+
+/// Adds the run's conditions to every node, for the entire load. Shrinking removes those that a failure does not need.
+fn add_conditions(plan: &mut Plan, checks: &Checks) {
+    let for_us = plan.heal_at_ms * 1_000;
+    for Condition { kind, share, is_async_only } in CONDITIONS {
+        let applies = checks.node_type.is_async || !is_async_only;
+        if applies && Random::new(plan.seed, kind(1).name()).random_bool(share) {
+            for node in 1..=plan.cluster.nodes {
+                plan.extension.faults.push(PlannedFault::new(0, for_us, kind(node)));
+            }
+        }
+    }
+}
+
+/// In some runs, resets the streams between pairs of live nodes, as a proxy or a NAT does. If only one end is reset, the other
+/// finds out when it next sends.
+fn add_stream_resets(plan: &mut Plan) {
+    let mut random = Random::new(plan.seed, PlannedKind::STREAM_RESET);
+    let nodes = plan.cluster.nodes;
+    if nodes < 2 || !random.random_bool(RESET_SHARE) {
+        return;
+    }
+
+    let max_resets = (plan.heal_at_ms * MAX_RESETS_PER_SECOND).div_ceil(1_000);
+    for _ in 0..random.random_range(1..=max_resets) {
+        let at_us = random.random_range(0..plan.heal_at_ms * 1_000);
+        let node = random.random_range(1..=nodes);
+        let peer = (node + random.random_range(0..nodes - 1)) % nodes + 1;
+
+        let ends = [(node, peer), (peer, node)];
+        for &(node, peer) in &ends[..random.random_range(1..=2)] {
+            let reset = PlannedKind::StreamReset(node, peer);
+            plan.extension.faults.push(PlannedFault::new(at_us, 0, reset));
+        }
+    }
+}

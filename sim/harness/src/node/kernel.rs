@@ -1,0 +1,83 @@
+//! The operating system's part of a node. An async service has one, for its sockets and its clock, and a state machine does
+//! not.
+
+use std::time::Duration;
+
+use super::{context::NodeId, interface::Node};
+use crate::interface::segment::SegmentSummary;
+
+/// The revision of the simulated platform in new scenarios. A scenario names its revision, and so keeps its verdict.
+///
+/// Revision 0 differs in this: seeds are derived by XOR; timers fire exactly on time; a stream to the own node takes no time;
+/// a close never resets a stream, and an error is reported at every call; streams never yield; and a healed network still
+/// delays messages beyond its latency.
+pub(crate) const REVISION: u32 = 1;
+
+/// The settings of the platform on which a process runs.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Platform {
+    pub(crate) revision: u32,
+    pub(crate) has_keepalive: bool,
+    /// The time of the run at which the process starts.
+    pub(crate) started: Duration,
+}
+
+impl Default for Platform {
+    fn default() -> Self {
+        Self { revision: REVISION, has_keepalive: true, started: Duration::ZERO }
+    }
+}
+
+/// The readings of a node's clocks.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "async"), allow(dead_code, reason = "only a service has a kernel"))]
+pub(crate) struct Clocks {
+    pub(crate) wall: Duration,
+    pub(crate) uptime: Duration,
+}
+
+/// What a process has used.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Usage {
+    pub(crate) timers: TimerLengths,
+    pub(crate) has_streams: bool,
+}
+
+/// A set of lengths of timers, each rounded up to a power of two of milliseconds.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TimerLengths(u64);
+
+impl TimerLengths {
+    #[inline]
+    pub(crate) fn insert(&mut self, length_us: u64) {
+        self.0 |= length_us.div_ceil(1_000).next_power_of_two();
+    }
+
+    pub(crate) fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Iterates over the lengths, in milliseconds.
+    pub(crate) fn iter(self) -> impl Iterator<Item = u64> {
+        (0..u64::BITS).map(|bit| 1 << bit).filter(move |length| self.0 & length != 0)
+    }
+}
+
+/// Messages, each with its receiver.
+type Messages<N> = Vec<(NodeId, <N as Node>::Message)>;
+
+/// The functions through which the engine reaches the kernel of the node type `N`.
+pub struct Kernel<N: Node> {
+    /// Summarizes a message, if it is a segment of a stream.
+    pub(super) summarize: fn(&N::Message) -> Option<SegmentSummary>,
+    /// Returns the response to a message from a machine whose process has died.
+    pub(super) refuse: fn(&N::Message) -> Option<N::Message>,
+    /// Closes the streams of a process that dies, and returns the segments that this sends.
+    pub(super) close_streams: fn(&mut N) -> Messages<N>,
+    /// Sets the clocks that the test's callbacks see.
+    pub(super) set_clocks: fn(&N, Clocks),
+    /// Returns what the process has used. It takes no step afterwards.
+    pub(super) final_usage: fn(&N) -> Usage,
+    /// Releases the threads of a process, and leaks the rest.
+    pub(super) leak: fn(N),
+}

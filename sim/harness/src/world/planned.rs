@@ -1,0 +1,130 @@
+//! The effects of the faults that only a plan can hold.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    events::log::Event,
+    input::{
+        network::Fate,
+        plan::{Conditions, PlannedFault, PlannedKind},
+    },
+    world::{cluster::World, queue::QueuedEvent, watch::Watched},
+};
+
+/// The last message on a link by a certain time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CopyKey {
+    pub(super) from: u32,
+    pub(super) to: u32,
+    pub(super) sent_us: u64,
+}
+
+/// The copies of the messages that late duplicates may deliver.
+pub(crate) struct Copies<M>(BTreeMap<CopyKey, Option<M>>);
+
+impl<M: Clone> Copies<M> {
+    pub(super) fn for_faults(faults: &[PlannedFault]) -> Self {
+        let mut copies = Self(BTreeMap::new());
+        for fault in faults {
+            if let PlannedKind::LateDuplicate { from, to, sent_us } = fault.kind {
+                copies.expect(CopyKey { from, to, sent_us });
+            }
+        }
+        copies
+    }
+
+    /// Keeps a copy of a message that has yet to be sent.
+    pub(super) fn expect(&mut self, key: CopyKey) {
+        self.0.entry(key).or_default();
+    }
+
+    /// Records a message that is sent at the time `at`.
+    #[inline]
+    pub(super) fn record(&mut self, from: u32, to: u32, at: u64, message: &M) {
+        if self.0.is_empty() {
+            return;
+        }
+        let key = |sent_us| CopyKey { from, to, sent_us };
+        for (_, copy) in self.0.range_mut(key(at)..=key(u64::MAX)) {
+            *copy = Some(message.clone());
+        }
+    }
+}
+
+impl<S: Watched> World<S> {
+    /// Begins (`on`) or ends a fault.
+    pub(crate) fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
+        match *kind {
+            PlannedKind::Basic(_) => unreachable!("the run applies basic faults"),
+            PlannedKind::Clog(..) | PlannedKind::StalledFsync(_) => self.stall(kind, on),
+            PlannedKind::TornLog(node) => self.count_condition(node, on, |it| &mut it.torn_log),
+            PlannedKind::ProcessCrash(node) => {
+                self.count_condition(node, on, |it| &mut it.process_crash);
+            }
+            PlannedKind::Fragmentation(node) => {
+                self.count_condition(node, on, |it| &mut it.fragmentation);
+            }
+            PlannedKind::TaskReordering(node) => {
+                self.count_condition(node, on, |it| &mut it.task_reordering);
+            }
+            PlannedKind::HotSpot(node) if on => self.hot_spots.push(node),
+            PlannedKind::HotSpot(node) => {
+                _ = self.hot_spots.extract_if(.., |it| *it == node).next()
+            }
+            PlannedKind::StreamReset(node, peer) => self.reset_streams(node, peer),
+            PlannedKind::LateDuplicate { from, to, sent_us } => {
+                self.deliver_copy(CopyKey { from, to, sent_us });
+            }
+        }
+    }
+
+    fn count_condition(&mut self, node: u32, on: bool, field: fn(&mut Conditions) -> &mut u32) {
+        let Some(host) = self.host(node) else { return };
+        let mut shared = host.io.0.borrow_mut();
+        let count = field(&mut shared.conditions);
+        *count = if on { *count + 1 } else { count.saturating_sub(1) };
+    }
+
+    fn reset_streams(&mut self, node: u32, peer: u32) {
+        if self.connections.is_some() {
+            self.reset(node, peer);
+        } else {
+            self.dispatch(QueuedEvent::Disconnected { node, peer, resets: 0 });
+        }
+    }
+
+    /// Delivers a copy now. It has been in the network all along, so no link decides its fate.
+    fn deliver_copy(&mut self, key: CopyKey) {
+        let Some(Some(message)) = self.copies.0.get(&key).cloned() else { return };
+        let CopyKey { from, to, .. } = key;
+        self.sent += 1;
+        let id = self.sent;
+
+        self.record(&Event::Sent(id, from, to, &message, Fate::Arrives(0)));
+        self.queue.push(self.at, QueuedEvent::Arrive { to, from, id, message });
+    }
+
+    #[inline]
+    pub(super) fn is_stalled(&self, event: &QueuedEvent<S>) -> bool {
+        self.stalls.iter().any(|stall| match (stall, event) {
+            (PlannedKind::Clog(senders, receivers), QueuedEvent::Arrive { from, to, .. }) => {
+                senders.contains(from) && receivers.contains(to)
+            }
+            (PlannedKind::StalledFsync(stalled), QueuedEvent::Synced { node, .. }) => {
+                stalled == node
+            }
+            _ => false,
+        })
+    }
+
+    /// Begins (`on`) or ends a fault that holds events back. At its end, they are delivered in order.
+    fn stall(&mut self, kind: &PlannedKind, on: bool) {
+        if on {
+            return self.stalls.push(kind.clone());
+        }
+        self.stalls.extract_if(.., |other| other == kind).next();
+        for event in std::mem::take(&mut self.stalled) {
+            if self.is_stalled(&event) { self.stalled.push(event) } else { self.dispatch(event) }
+        }
+    }
+}
