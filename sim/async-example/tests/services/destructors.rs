@@ -1,6 +1,7 @@
 //! Destructors neither fail a run at a crash, nor hide the first panic, nor end the test process.
 
 use std::{
+    future::pending,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -9,7 +10,7 @@ use harness::{
     Sim,
     service::{Async, Env, Refusal, Service},
 };
-use tokio::{task::spawn_local, time::sleep};
+use tokio::{sync::oneshot, task::spawn_local, time::sleep};
 
 use crate::failure;
 
@@ -55,6 +56,26 @@ impl Service for Guarded {
             }
         }
 
+        if env.has_flag("channels") {
+            // The drop of these senders wakes other tasks.
+            let (senders, receivers): (Vec<_>, Vec<_>) =
+                (0..3).map(|_| oneshot::channel::<()>()).unzip();
+            spawn_local(async move {
+                let _senders = senders;
+                pending::<()>().await;
+            });
+            for receiver in receivers {
+                spawn_local(receiver);
+            }
+        }
+        if env.has_flag("in another task") {
+            let guards = std::mem::take(&mut guards);
+            spawn_local(async move {
+                let _guards = guards;
+                pending::<()>().await;
+            });
+        }
+
         let has_bug = env.has_flag("bug");
         let in_task =
             if env.has_flag("in the task") { std::mem::take(&mut guards) } else { Vec::new() };
@@ -65,7 +86,7 @@ impl Service for Guarded {
                 let _held = lock.lock();
                 panic!("the real bug");
             }
-            std::future::pending::<()>().await;
+            pending::<()>().await;
         });
         Self { _guards: guards }
     }
@@ -105,5 +126,19 @@ fn first_panic_is_the_finding_although_destructors_panic_after_it() {
         assert!(what.contains("destructors.rs:"), "{flags:?}: {failure}");
         assert!(failure.seed.is_some(), "{flags:?}: {failure}");
         assert!(failure.scenario.is_some(), "{flags:?}: {failure}");
+    }
+}
+
+#[test]
+fn panic_is_shrunk_whatever_the_destructors_of_other_tasks_do() {
+    for flags in [
+        &["bug", "channels"][..],
+        &["bug", "block", "in another task"],
+        &["bug", "panic", "two", "in another task"],
+    ] {
+        let failure = failure(sim(flags).step_timeout(Duration::from_secs(2)));
+        let what = &failure.violation.what;
+        assert!(what.starts_with("n1 panicked: the real bug\n"), "{flags:?}: {failure}");
+        assert!(!what.contains("not shrunk"), "{flags:?}: {failure}");
     }
 }

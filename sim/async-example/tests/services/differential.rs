@@ -20,11 +20,13 @@ use harness::{
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::{TcpListener, TcpSocket, TcpStream},
-    task::{spawn_local, yield_now},
+    task::{JoinSet, spawn_local, yield_now},
     time::sleep,
 };
 
 const SEQUENCES: u64 = 10_000;
+/// The number of sequences that run on real sockets at a time.
+const CONCURRENT_SEQUENCES: usize = 50;
 const PORT: u16 = 1;
 const UNUSED_PORT: u16 = 2;
 
@@ -241,6 +243,24 @@ impl Network for Loopback {
     }
 }
 
+/// Runs the sequences of some seeds on real sockets, and returns each seed with its outcomes.
+fn run_real(seeds: &[u64], delay: Duration) -> Vec<(u64, Vec<Outcome>)> {
+    let run_seed = move |seed| async move {
+        let unused = TcpSocket::new_v4().unwrap();
+        unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        (seed, run(&Loopback { unused, delay }, &generate(seed)).await)
+    };
+
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let mut outcomes = Vec::new();
+    for batch in seeds.chunks(CONCURRENT_SEQUENCES) {
+        let tasks =
+            async { JoinSet::from_iter(batch.iter().copied().map(run_seed)).join_all().await };
+        outcomes.extend(runtime.block_on(tasks));
+    }
+    outcomes
+}
+
 /// The outcomes of each sequence in the simulation.
 static SIMULATED: Mutex<Vec<Vec<Outcome>>> = Mutex::new(Vec::new());
 
@@ -300,23 +320,16 @@ fn streams_give_the_results_of_real_sockets() {
     let simulated = std::mem::take(&mut *SIMULATED.lock().unwrap());
     assert_eq!(simulated.len() as u64, SEQUENCES);
 
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let run_real = |operations: Vec<Operation>, delay_ms| {
-        let task = async move {
-            let unused = TcpSocket::new_v4().unwrap();
-            unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
-            run(&Loopback { unused, delay: Duration::from_millis(delay_ms) }, &operations).await
-        };
-        runtime.block_on(task)
-    };
-
-    for (seed, simulated) in (0..).zip(&simulated) {
-        // A busy kernel may deliver late, so a difference must persist when it gets more time.
-        let mut attempts =
-            [0, 5, 200].into_iter().map(|delay_ms| run_real(generate(seed), delay_ms));
-        if !attempts.any(|real| real == *simulated) {
-            assert_eq!(*simulated, run_real(generate(seed), 200), "{:?}", generate(seed));
-        }
+    // The kernel may deliver late, if it is busy or waits for an acknowledgement. So a difference must persist when it
+    // gets more time.
+    let mut differing = Vec::from_iter((0..SEQUENCES).map(|seed| (seed, Vec::new())));
+    for delay_ms in [0, 5, 100, 500] {
+        let seeds = Vec::from_iter(differing.iter().map(|(seed, _)| *seed));
+        differing = run_real(&seeds, Duration::from_millis(delay_ms));
+        differing.retain(|(seed, real)| *real != simulated[*seed as usize]);
+    }
+    if let Some((seed, real)) = differing.first() {
+        assert_eq!(simulated[*seed as usize], *real, "{:?}", generate(*seed));
     }
 
     let seen = BTreeSet::from_iter(simulated.into_iter().flatten());

@@ -11,7 +11,11 @@ use harness::{
     service::{Async, Env, Refusal, Service},
     specs::{Counter, CounterRequest},
 };
-use tokio::{sync::oneshot, time::sleep};
+use tokio::{
+    io::{AsyncWriteExt as _, copy, sink},
+    sync::oneshot,
+    time::sleep,
+};
 
 use crate::failure;
 
@@ -89,10 +93,24 @@ impl Faulty {
                 streams.push(env.connect(1, 1).await);
             }
         }
+        for (flag, length) in [("large writes", 50_000), ("tiny writes", 1)] {
+            if is(flag) {
+                write_without_pause(env, length).await;
+            }
+        }
         if is("block") {
             std::thread::sleep(Duration::from_secs(3_600));
         }
     }
+}
+
+async fn write_without_pause(env: &Env<Faulty>, length: usize) {
+    let Ok(mut listener) = env.listen(1) else { return };
+    tokio::spawn(async move { copy(&mut listener.accept().await?, &mut sink()).await });
+
+    let Ok(mut stream) = env.connect(1, 1).await else { return };
+    let bytes = vec![0; length];
+    while stream.write_all(&bytes).await.is_ok() {}
 }
 
 impl Service for Faulty {
@@ -172,6 +190,8 @@ fn runaways_meet_their_limits() {
         ("slow tasks", "exceeded 100000 tasks"),
         ("bytes", "a large message counts as several"),
         ("streams", "exceeded 1024 open streams"),
+        ("large writes", "sends without a pause"),
+        ("tiny writes", "sends without a pause"),
     ] {
         assert_fails(sim().step_timeout(Duration::from_secs(60)).flag(flag), "runaway", limit);
     }

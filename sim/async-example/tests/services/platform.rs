@@ -368,3 +368,8 @@ fn seeded_select_is_the_same_with_this_toolchain() {
     });
     assert_eq!(branches, "aaaaababbbbbabaaabbaabab");
 }
+
+#[test]
+fn keepalive_probes_do_not_keep_a_cluster_from_going_quiet() {
+    without_faults::<Async<Probe>>().flag("silent peer").goes_quiet(ms(3_000)).seeds(2).check();
+}

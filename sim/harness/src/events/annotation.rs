@@ -70,6 +70,13 @@ pub enum Annotation {
         /// Its status, and what it waits for.
         text: String,
     },
+    /// Entries that a crash leaves on the disk, although no fsync has covered them.
+    WriteBack {
+        /// The node.
+        node: u32,
+        /// The position up to which the entries are now durable.
+        upto: u64,
+    },
 }
 
 impl Annotation {

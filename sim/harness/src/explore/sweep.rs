@@ -24,7 +24,7 @@ use crate::{
     events::log::is_detailed,
     record::tally::Tally,
     run::{Verdict, property::Judged},
-    util::panics::panic_text,
+    util::panics::describe_panic,
     world::INVARIANT,
 };
 
@@ -83,7 +83,7 @@ pub fn caught<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
 }
 
 fn panicked<S: Judged>(panic: &(dyn std::any::Any + Send)) -> Verdict<S> {
-    let message = format!("the run panicked: {}", panic_text(panic));
+    let message = format!("the run panicked: {}", describe_panic(panic));
     Verdict { violation: Some(Violation::new(INVARIANT, message)), ..Verdict::default() }
 }
 

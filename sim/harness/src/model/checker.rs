@@ -29,7 +29,7 @@ use crate::{
         context::NodeId,
         failure::{self, Failure, Output, SCENARIO_VARIABLE, invalid},
         runner,
-        watchdog::{Hung, Progress, Watchdog},
+        watchdog::{Activity, Hung, Progress, Watchdog},
         workload::{Call, Cluster, Plan, Scenario},
     },
     run::{LIVENESS, RUNAWAY},
@@ -117,10 +117,19 @@ impl Checker {
                 model.explore(start)
             })
         };
-        // The second exploration stops before the step that hangs, and so can name its input.
-        let explored = watched(Arc::default())
-            .or_else(|Hung { step, .. }| watched(Progress::new(true, Some(step), false)));
-        explored.unwrap_or_else(|Hung { step, .. }| Err(step.violation("a node").into()))
+        let mut explored = watched(Arc::default());
+        let skips_destructors = explored.as_ref().is_err_and(|hung| hung.suspects_destructors);
+        if skips_destructors {
+            explored = watched(Progress::new(false, None, true));
+        }
+
+        // The last exploration stops before the step that hangs, and so can name its input.
+        if let Err(Hung { step, .. }) = &explored
+            && step.activity != Activity::Callback
+        {
+            explored = watched(Progress::new(true, Some(step.clone()), skips_destructors));
+        }
+        explored.unwrap_or_else(|Hung { step, .. }| Err(step.violation().into()))
     }
 
     fn explore(&self, start: Start) -> Result<Exploration, Box<Failure>> {
@@ -142,7 +151,7 @@ impl Checker {
         let checker = builder.target_state_count(self.max_transitions).spawn_bfs().join();
 
         if let Some(step) = checks.progress.reached() {
-            let mut violation = step.violation("a node");
+            let mut violation = step.violation();
             checks.progress.explain(&mut violation);
             return Err(violation.into());
         }

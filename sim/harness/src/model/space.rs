@@ -44,7 +44,7 @@ impl Space {
             },
             |(state, _)| state.clone(),
         );
-        self.checks.progress.trap_aborts();
+        self.checks.progress.attach();
         let mut transition = Transition { space: self, state, script, fair_steps: None, now_us: 0 };
         let result = catch_unwind(AssertUnwindSafe(|| match from.map(|(_, event)| event) {
             Some(Event::Settle(down)) => fair::settle(&mut transition, down),

@@ -147,12 +147,8 @@ impl Transition<'_> {
 
         let started = self.state.machines.len() as u32;
         let nodes: Vec<_> = (1..=started).map(|id| self.state.running(id)).collect();
-        if let Some(name) = self.space.checks.violated_invariant(&nodes) {
-            return Err(Violation::new(
-                name,
-                format!("the invariant is false after a step of n{node}"),
-            ));
-        }
+        self.space.checks.check_invariants(&nodes, node)?;
+
         // The final requests of a fair schedule are not part of the history.
         if has_answered && self.state.answers.len() <= self.space.requests.len() {
             self.check_history()

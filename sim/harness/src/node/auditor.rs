@@ -1,10 +1,6 @@
 //! The operator of a cluster of nodes: it waits for the test's goals, and sends the final requests.
 
-use std::{
-    cell::Cell,
-    panic::{AssertUnwindSafe, catch_unwind},
-    rc::Rc,
-};
+use std::{cell::Cell, rc::Rc};
 
 use super::{
     adapter::{Adapter, Shared, process_at, running_nodes},
@@ -25,10 +21,7 @@ use crate::{
     interface::system::{DoneOf, ScenarioOf},
     record::history::Outcome,
     run::operator::{Operated, Operator},
-    util::{
-        panics::describe_panic,
-        text::{count, length},
-    },
+    util::text::{count, length},
     world::World,
 };
 
@@ -80,8 +73,7 @@ impl Auditor {
     /// Describes the first goal that the nodes outside `cut_off` have not reached.
     fn poll_goals(&mut self, world: &World<Adapter>, cut_off: &[u32]) -> Option<String> {
         let nodes = running_nodes(&world.hosts, world.at(), |id| !cut_off.contains(id));
-        let unmet = catch_unwind(AssertUnwindSafe(|| self.cluster.checks.unmet_goal(&nodes)))
-            .unwrap_or_else(|panic| Some(format!("a goal panicked: {}", describe_panic(&*panic))));
+        let unmet = self.cluster.checks.unmet_goal(&nodes);
 
         self.unmet_since = unmet.as_ref().map(|_| self.unmet_since.unwrap_or(world.at()));
         unmet
@@ -192,8 +184,8 @@ impl Operator<Adapter> for Auditor {
     }
 
     fn unsettled(&mut self, world: &World<Adapter>) -> Option<String> {
-        if self.traffic.0 != world.sent {
-            self.traffic = (world.sent, world.at());
+        if self.traffic.0 != world.sent_by_nodes {
+            self.traffic = (world.sent_by_nodes, world.at());
         }
         let missed = self.cluster.checks.quiet_us.filter(|us| world.at() - self.traffic.1 < *us);
         self.unsettled_without(world, &[]).or_else(|| missed.map(not_quiet))

@@ -14,6 +14,7 @@ use super::{
     context::{Context, NodeId},
     interface::{Io, Node, Request},
     process::{Outputs, Process, ProcessInput, ProcessView},
+    watchdog::run_callback,
 };
 use crate::{
     check::violation::Violation, interface::segment::SegmentSummary, util::text::abridged,
@@ -94,7 +95,9 @@ impl BoxedMessage {
 
     /// Describes the message in the node's words. A story has no use for more than a few lines of it.
     pub(super) fn describe(&self) -> Option<String> {
-        let text = (self.of_type.describe)(&*self.content.0)?;
+        // Only a story asks for it, so a panic must not change the verdict.
+        let text = run_callback(|| (self.of_type.describe)(&*self.content.0))
+            .unwrap_or_else(|_| Some("`describe` panicked".into()))?;
         Some(abridged(&format_args!("{text}"), 2_000))
     }
 }

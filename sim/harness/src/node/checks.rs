@@ -7,7 +7,7 @@ use super::{
     boxed_spec::{BoxedState, SpecType},
     context::{Context, NodeId},
     limits::{MAX_EFFECTS, MAX_STEPS},
-    watchdog::Progress,
+    watchdog::{Progress, run_callback},
 };
 use crate::{
     check::{
@@ -16,6 +16,7 @@ use crate::{
     },
     input::scenario::sense::within,
     util::text::count,
+    world::INVARIANT,
 };
 
 /// The property that a history violates if the specification cannot explain it.
@@ -33,6 +34,13 @@ const LIVENESS_US: u64 = 30_000_000;
 /// Converts a duration to microseconds, saturating.
 pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Runs the test's predicates after a step of `node`. Their panic is a violation.
+pub(super) fn run_check<T>(node: NodeId, check: impl FnOnce() -> T) -> Result<T, Violation> {
+    run_callback(check).map_err(|panic| {
+        Violation::new(INVARIANT, format!("a check panicked after a step of n{node}: {panic}"))
+    })
 }
 
 /// The configured checks, with the other options that belong to the test and not to a scenario file.
@@ -124,7 +132,8 @@ impl Checks {
 
     /// Describes the first goal that these nodes have not reached.
     pub(crate) fn unmet_goal(&self, nodes: &[RunningNode<'_>]) -> Option<String> {
-        self.goals.iter().find_map(|(_, goal)| goal(nodes))
+        run_callback(|| self.goals.iter().find_map(|(_, goal)| goal(nodes)))
+            .unwrap_or_else(|panic| Some(format!("a goal panicked: {panic}")))
     }
 
     /// Returns the time in which the cluster must reach its goals, hold them and go quiet, if the test asks for any of it.
@@ -201,9 +210,18 @@ impl Checks {
         })
     }
 
-    /// Returns the name of the first invariant that the running nodes violate.
-    pub(crate) fn violated_invariant(&self, nodes: &[RunningNode<'_>]) -> Option<&'static str> {
-        self.always.iter().find(|(_, holds)| !holds(nodes)).map(|(name, _)| *name)
+    /// Checks the invariants of the running nodes, after a step of `node`.
+    pub(crate) fn check_invariants(
+        &self,
+        nodes: &[RunningNode<'_>],
+        node: NodeId,
+    ) -> Result<(), Violation> {
+        if self.always.is_empty() {
+            return Ok(());
+        }
+        let violated = run_check(node, || self.always.iter().find(|(_, holds)| !holds(nodes)))?;
+        let Some((name, _)) = violated else { return Ok(()) };
+        Err(Violation::new(*name, format!("the invariant is false after a step of n{node}")))
     }
 
     /// Checks a history. `numbers` holds each entry's operation number, by which the violation refers to it.

@@ -245,7 +245,7 @@ impl Context {
         self.progress.count();
         if let Some(step) = self.progress.reached() {
             self.progress.count();
-            return Err(step.violation(&format!("n{}", self.id)));
+            return Err(step.violation());
         }
         forget_panics();
         Ok(())

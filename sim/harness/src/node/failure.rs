@@ -20,6 +20,8 @@ use crate::{
 
 /// The environment variable that names a scenario file to replay instead of a search.
 pub(crate) const SCENARIO_VARIABLE: &str = "HARNESS_SCENARIO";
+/// The environment variable that selects one seed.
+pub(crate) const SEED_VARIABLE: &str = "HARNESS_SEED";
 /// The property of a [`Failure`] that is a mistake in the options or an unusable file, and not a finding.
 pub(crate) const CONFIGURATION: &str = "configuration";
 /// The maximum size of a scenario file, in bytes.
@@ -143,6 +145,11 @@ impl Output {
         let target = program.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
         let default = || target.unwrap_or(Path::new("target")).join("harness").join(self.name());
         self.directory.clone().unwrap_or_else(default)
+    }
+
+    /// Returns the command that runs one seed.
+    pub(crate) fn seed_command(&self, seed: u64) -> String {
+        self.command(SEED_VARIABLE, &seed.to_string(), "replay --seed")
     }
 
     /// Returns the command that runs this test or program with an environment variable, or with `arguments`.

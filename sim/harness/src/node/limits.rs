@@ -47,8 +47,13 @@ impl<M: Debug> Hash for Hashed<M> {
         let _ = write!(sink, "{:?}", self.0);
         let largest = LARGEST_MESSAGE.replace(LARGEST_MESSAGE.get().max(sink.1));
         let bytes = if sink.1 > largest { sink.1 } else { sink.1 / STEADY_DIVISOR };
-        TRAFFIC.set(TRAFFIC.get() + bytes as u64);
+        count_traffic(bytes);
     }
+}
+
+/// Counts bytes against [`MAX_TRAFFIC`].
+pub(super) fn count_traffic(bytes: usize) {
+    TRAFFIC.set(TRAFFIC.get() + bytes as u64);
 }
 
 /// Returns the extra weight of a message that follows `earlier` ones in its step. A sample of them counts by size, so that

@@ -1,15 +1,13 @@
 //! The checks and records that follow each step of a node.
 
-use std::{
-    collections::BTreeMap,
-    panic::{AssertUnwindSafe, catch_unwind},
-    rc::Rc,
-};
+use std::{collections::BTreeMap, rc::Rc};
 
 use super::{
     adapter::{Adapter, Shared, StepReport, running_nodes},
+    checks::run_check,
     context::RequestId,
     process::ProcessView,
+    watchdog::run_callback,
     workload::Cluster,
 };
 use crate::{
@@ -17,11 +15,7 @@ use crate::{
     events::annotation::Annotation,
     record::tally::Topic,
     run::STEP_LIMIT,
-    util::panics::describe_panic,
-    world::{
-        INVARIANT,
-        watch::{Scene, Watch, Watched},
-    },
+    world::watch::{Scene, Watch, Watched},
 };
 
 /// The prefix under which a tally counts the evaluations of a "sometimes" assertion.
@@ -117,28 +111,10 @@ impl Watch<Adapter> for Observer {
         }
         if !(checks.always.is_empty() && checks.sometimes.is_empty()) {
             let nodes = running_nodes(hosts, scene.at_us, |_| true);
-            let violated = catch_unwind(AssertUnwindSafe(|| {
-                let violated = checks.violated_invariant(&nodes);
-                if violated.is_none() {
-                    let conditions = checks.sometimes.iter();
-                    assertions.extend(conditions.map(|(name, holds)| (*name, holds(&nodes))));
-                }
-                violated
-            }));
-            let violated = violated.map_err(|panic| {
-                let panic = describe_panic(&*panic);
-                Violation::new(
-                    INVARIANT,
-                    format!("a check panicked after a step of n{node}: {panic}"),
-                )
-            })?;
+            checks.check_invariants(&nodes, node)?;
+            let conditions = checks.sometimes.iter().map(|(name, holds)| (*name, holds(&nodes)));
+            run_check(node, || assertions.extend(conditions))?;
 
-            if let Some(name) = violated {
-                return Err(Violation::new(
-                    name,
-                    format!("the invariant is false after a step of n{node}"),
-                ));
-            }
             for (name, _) in &checks.always {
                 scene.tally.add_checks(*name, 1);
             }
@@ -153,8 +129,7 @@ impl Watch<Adapter> for Observer {
 
 /// Returns a node's status. Only a story asks for it, so a panic must not change the verdict.
 pub(super) fn status_of(process: &dyn ProcessView) -> Option<String> {
-    catch_unwind(AssertUnwindSafe(|| process.status()))
-        .unwrap_or_else(|_| Some("`status` panicked".into()))
+    run_callback(|| process.status()).unwrap_or_else(|_| Some("`status` panicked".into()))
 }
 
 fn check_replies(

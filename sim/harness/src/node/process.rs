@@ -4,7 +4,7 @@
 use std::{
     any::Any,
     collections::VecDeque,
-    fmt::Debug,
+    fmt::{self, Debug},
     mem::{replace, take},
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -121,6 +121,17 @@ impl<N: Node> ProcessView for Process<N> {
     }
 }
 
+/// Formats an input for the violation of a limit. The segments of a stream appear as they do in stories.
+fn show_input<N: Node>(input: &Input<N>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match (input, N::KERNEL) {
+        (Input::Message(from, message), Some(kernel)) if (kernel.summarize)(message).is_some() => {
+            let text = N::describe(message).unwrap_or_else(|| "a stream's acknowledgement".into());
+            write!(f, "from n{from}, {text}")
+        }
+        _ => input.fmt(f),
+    }
+}
+
 /// Runs a node's code under the limits of a step.
 fn limited<N: Node, T>(
     io: &mut Io<N>,
@@ -179,7 +190,7 @@ impl<N: Node> Process<N> {
             ProcessInput::Disconnected(peer) => return self.disconnected(peer, io),
         };
 
-        io.context.progress.record(io.id(), &input);
+        io.context.progress.record(io.id(), &fmt::from_fn(|f| show_input(&input, f)));
         self.run(io, |node, io| node.step(input, io))
     }
 

@@ -7,7 +7,7 @@ use super::{
     checks::Checks,
     failure::{Failure, Output},
     limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, TRAFFIC},
-    watchdog::{FatalStep, Hung, Progress, Watchdog},
+    watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
     workload::Plan,
 };
 use crate::{
@@ -50,7 +50,7 @@ impl Runner {
 
         // Leaking every process takes memory, so it is the last resort.
         let result = match attempt(false) {
-            Err(Hung { is_in_destructor: true, .. }) => attempt(true),
+            Err(Hung { suspects_destructors: true, .. }) => attempt(true),
             result => result,
         };
         result.unwrap_or_else(|hung| Err(Self::report_hung(checks, output, hung)))
@@ -61,11 +61,16 @@ impl Runner {
     fn report_hung(checks: &Checks, output: &Output, hung: Hung<Origin>) -> Box<Failure> {
         let Hung { input, step, .. } = hung;
         let seed = input.1;
-        let violation = step.violation("a node");
+        let violation = step.violation();
+        if step.activity == Activity::Callback {
+            // A story needs the callbacks too.
+            let replay = seed.map(|seed| output.seed_command(seed));
+            return Box::new(Failure { seed, replay, ..*Box::<Failure>::from(violation) });
+        }
         let output = output.clone();
 
         let rerun = Watchdog::guard(checks.step_timeout, move |watchdog| {
-            let violation = step.violation("a node");
+            let violation = step.violation();
             let runner = Self {
                 watchdog: watchdog.clone(),
                 fatal_step: Some(step),
@@ -89,7 +94,7 @@ impl Runner {
         keep_text: bool,
     ) -> Verdict<Adapter> {
         let progress = Progress::new(keep_text, self.fatal_step.clone(), self.skips_destructors);
-        progress.trap_aborts();
+        progress.attach();
         plan.cluster.checks.progress = progress.clone();
         // The limit belongs to the test, which may have gained goals since the scenario was saved.
         if let Some(limit_us) = plan.cluster.checks.convergence_us() {
@@ -182,7 +187,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
         run.advance(at);
         let exceeded = if TRAFFIC.get() > max_traffic {
             format!(
-                "the nodes sent more than {} MiB of `Debug` output in a second; look for a message that grows",
+                "the nodes sent more than {} MiB in a second; look for a message that grows, or a loop that sends without a pause",
                 max_traffic >> 20
             )
         } else if run.pending_events() as u64 > max_pending {

@@ -1,6 +1,6 @@
 //! The checks of a finished run of a node, and the wording of its story.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, panic::resume_unwind};
 
 use strum::VariantArray;
 
@@ -13,6 +13,7 @@ use super::{
     kernel::Usage,
     limits::Hashed,
     stats,
+    watchdog::run_callback,
     workload::Cluster,
 };
 use crate::{
@@ -133,10 +134,10 @@ impl Judged for Adapter {
             let succeeded = history.iter().filter(|op| op.outcome.answer().is_some());
             let requests: Vec<_> = succeeded.map(|op| &op.action.0).collect();
             let process = |id| process_at(&world.hosts, id, world.at());
-            world
-                .hosts
-                .nodes()
-                .find(|id| process(*id).is_some_and(|it| !reflects(it.node(), &requests)))
+            let has_lost =
+                |id: &u32| process(*id).is_some_and(|it| !reflects(it.node(), &requests));
+            run_callback(|| world.hosts.nodes().find(has_lost))
+                .unwrap_or_else(|panic| resume_unwind(Box::new(panic)))
         });
         Evidence {
             history: history.to_vec(),

@@ -1,22 +1,24 @@
-//! The watchdog, which detects a run whose thread does not go on: in an endless step, in an endless destructor, or parked
+//! The watchdog, which detects a run whose thread does not go on: in an endless step, destructor or callback, or stopped
 //! where it would abort the process.
 
 use std::{
+    cell::RefCell,
     fmt::Debug,
     panic::resume_unwind,
     sync::{
         Arc, Mutex, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
         mpsc::{self, RecvTimeoutError},
     },
     time::Duration,
 };
 
+use super::context::NodeId;
 use crate::{
     check::violation::Violation,
     run::RUNAWAY,
     util::{
-        panics::{AbortTrap, Panic, ignore_panic, trap_aborts},
+        panics::{AbortTrap, Panic, catch_quietly, forget_panics, trap_aborts},
         text::abridged,
     },
     world::INVARIANT,
@@ -25,9 +27,41 @@ use crate::{
 /// The interval at which the watchdog polls. It counts polls, so a process that a debugger has stopped does not time out.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A step that does not return. A rerun fails with its violation instead of taking it.
+thread_local! {
+    /// The progress of this thread's run. The callbacks on messages have no other way to reach it.
+    static CURRENT: RefCell<Option<Arc<Progress>>> = const { RefCell::new(None) };
+}
+
+/// Runs a callback of the test, such as an invariant or `status`, under the watchdog. Returns the description of its panic,
+/// if it has one.
+pub(crate) fn run_callback<T>(callback: impl FnOnce() -> T) -> Result<T, String> {
+    let count = || CURRENT.with_borrow(|it| it.as_ref().map(|it| increment(&it.callbacks)));
+    forget_panics();
+    count();
+    let result = catch_quietly(callback);
+    count();
+    result
+}
+
+fn increment(counter: &AtomicU64) {
+    counter.store(counter.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+}
+
+/// The kinds of user code in which a run can hang.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Activity {
+    Step,
+    /// The drop of a process.
+    Destructor,
+    Callback,
+}
+
+/// Code that does not return. If it is a step, a rerun fails with its violation instead of taking it.
 #[derive(Clone)]
 pub(crate) struct FatalStep {
+    pub(crate) activity: Activity,
+    /// The node of the latest step.
+    node: NodeId,
     /// The counter of the run's [`Progress`] during the step.
     counter: u64,
     /// The step's first panic, if a second one would abort the process.
@@ -35,18 +69,26 @@ pub(crate) struct FatalStep {
 }
 
 impl FatalStep {
-    /// Returns the violation. `node` is the subject of its sentence.
-    pub(crate) fn violation(&self, node: &str) -> Violation {
-        let Some(panic) = &self.panic else {
-            return Violation::new(
-                RUNAWAY,
-                "a step did not return within `step_timeout`; look for an endless loop or a blocking call",
-            );
+    pub(crate) fn violation(&self) -> Violation {
+        let node = self.node;
+        let subject = match self.activity {
+            Activity::Callback => {
+                format!("after a step of n{node}, an invariant, a goal, `status` or `describe`")
+            }
+            Activity::Step | Activity::Destructor if self.panic.is_some() => format!("n{node}"),
+            Activity::Step | Activity::Destructor => format!("a step of n{node}"),
         };
+
+        if let Some(panic) = &self.panic {
+            let message = format!(
+                "{subject} panicked: {panic}\nA destructor then panicked too, which aborts a process, so the scenario is not shrunk"
+            );
+            return Violation::new(INVARIANT, message);
+        }
         let message = format!(
-            "{node} panicked: {panic}\nA destructor then panicked too, which aborts a process, so the scenario is not shrunk"
+            "{subject} did not return within `step_timeout`; look for an endless loop or a blocking call"
         );
-        Violation::new(INVARIANT, message)
+        Violation::new(RUNAWAY, message)
     }
 }
 
@@ -55,8 +97,12 @@ impl FatalStep {
 pub(crate) struct Progress {
     /// Incremented before and after each step and each drop of a process, so it is odd during one.
     counter: AtomicU64,
+    /// The same for callbacks. They have their own counter, because a run with a story has more of them.
+    callbacks: AtomicU64,
+    /// The node of the latest step.
+    node: AtomicU32,
     is_dropping: AtomicBool,
-    abort_trap: AbortTrap,
+    abort_trap: Arc<AbortTrap>,
     /// The step that did not return in an earlier run.
     fatal_step: Option<FatalStep>,
     /// The node and the input of the latest step, if they are kept.
@@ -75,13 +121,17 @@ impl Progress {
         Arc::new(Self { fatal_step, last_input, skips_destructors, ..Self::default() })
     }
 
-    /// Makes the current thread report to the watchdog, where it would abort the process.
-    pub(crate) fn trap_aborts(&self) {
-        trap_aborts(&self.abort_trap);
+    /// Makes the current thread report its callbacks and panics here.
+    pub(crate) fn attach(self: &Arc<Self>) {
+        if !CURRENT.with_borrow(|it| it.as_ref().is_some_and(|it| Arc::ptr_eq(it, self))) {
+            trap_aborts(&self.abort_trap);
+            CURRENT.set(Some(self.clone()));
+        }
     }
 
     /// Records the input of the next step.
-    pub(super) fn record(&self, node: u32, input: &dyn Debug) {
+    pub(super) fn record(&self, node: NodeId, input: &dyn Debug) {
+        self.node.store(node, Ordering::Relaxed);
         if let Some(last) = self.last_input.as_ref().filter(|_| self.reached().is_none()) {
             *last.lock().expect("lock is not poisoned") =
                 format!(". The last input of n{node}: {}", abridged(input, 160));
@@ -90,14 +140,14 @@ impl Progress {
 
     /// Counts the start or the end of a step.
     pub(super) fn count(&self) {
-        self.counter.store(self.counter.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+        increment(&self.counter);
     }
 
     /// Drops a process. A real crash runs no destructor, so nothing that they do may fail the run.
     pub(super) fn drop_process(&self, drop: impl FnOnce()) {
         self.is_dropping.store(true, Ordering::Relaxed);
         self.count();
-        ignore_panic(drop);
+        let _ = catch_quietly(drop);
         self.count();
         self.is_dropping.store(false, Ordering::Relaxed);
     }
@@ -119,15 +169,15 @@ impl Progress {
 pub(crate) struct Hung<T> {
     pub(crate) input: Arc<T>,
     pub(crate) step: FatalStep,
-    /// Whether the step is the drop of a process.
-    pub(crate) is_in_destructor: bool,
+    /// Whether destructors may be the cause: those of a crash, or those that tokio runs after the panic of a task.
+    pub(crate) suspects_destructors: bool,
 }
 
 struct WatchedRun<T> {
     progress: Weak<Progress>,
     input: Weak<T>,
-    /// The counter at the last poll, and how long it has had this value.
-    counter: u64,
+    /// The counters of steps and callbacks at the last poll, and how long they have had these values.
+    counters: [u64; 2],
     unchanged: Duration,
 }
 
@@ -164,7 +214,7 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
     /// Watches a run for as long as both arguments exist.
     pub(crate) fn watch(&self, progress: &Arc<Progress>, input: &Arc<T>) {
         let (progress, input) = (Arc::downgrade(progress), Arc::downgrade(input));
-        let run = WatchedRun { progress, input, counter: 0, unchanged: Duration::ZERO };
+        let run = WatchedRun { progress, input, counters: [0; 2], unchanged: Duration::ZERO };
         self.runs.lock().expect("lock is not poisoned").push(run);
     }
 
@@ -173,18 +223,32 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
         runs.retain(|run| run.input.strong_count() > 0);
         runs.iter_mut().find_map(|run| {
             let progress = run.progress.upgrade()?;
-            let panic = progress.abort_trap.get().cloned();
+            let panic = progress.abort_trap.fatal_panic.get().cloned();
             let counter = progress.counter.load(Ordering::Relaxed);
+            let callbacks = progress.callbacks.load(Ordering::Relaxed);
+            let counters = [counter, callbacks];
 
-            let is_stuck =
-                std::mem::replace(&mut run.counter, counter) == counter && counter % 2 == 1;
+            let is_stuck = std::mem::replace(&mut run.counters, counters) == counters
+                && counters.iter().any(|counter| counter % 2 == 1);
             run.unchanged = if is_stuck { run.unchanged + POLL_INTERVAL } else { Duration::ZERO };
-            let is_hung = panic.is_some() || is_stuck && run.unchanged >= timeout;
+            if panic.is_none() && !(is_stuck && run.unchanged >= timeout) {
+                return None;
+            }
 
-            is_hung.then_some(Hung {
+            let activity = if progress.is_dropping.load(Ordering::Relaxed) {
+                Activity::Destructor
+            } else if callbacks % 2 == 1 {
+                Activity::Callback
+            } else {
+                Activity::Step
+            };
+            let node = progress.node.load(Ordering::Relaxed);
+            let has_panicked = progress.abort_trap.has_panicked.load(Ordering::Relaxed);
+            Some(Hung {
                 input: run.input.upgrade()?,
-                step: FatalStep { counter, panic },
-                is_in_destructor: progress.is_dropping.load(Ordering::Relaxed),
+                step: FatalStep { activity, node, counter, panic },
+                suspects_destructors: activity == Activity::Destructor
+                    || activity == Activity::Step && has_panicked,
             })
         })
     }

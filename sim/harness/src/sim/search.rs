@@ -28,7 +28,7 @@ use crate::{
         adapter::Adapter,
         aimed_run::{self, LONG_OUTAGE},
         auditor::TIMERS,
-        failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, invalid},
+        failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
         runner::{self, Runner},
         stats,
         workload::{Plan, Workload},
@@ -38,8 +38,6 @@ use crate::{
     util::panics::quiet_this_thread,
 };
 
-/// The environment variable that selects one seed.
-const SEED_VARIABLE: &str = "HARNESS_SEED";
 /// The environment variable that overrides the number of seeds.
 const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
 /// The default number of aimed runs for nodes that set timers. Elections and retries give faults more to hit.
@@ -326,8 +324,7 @@ impl Simulation {
             self.minimize(runner, &self.plan_of(runner, *seed), violation, directory)
         };
 
-        let by_seed = || self.output.command(SEED_VARIABLE, &seed.to_string(), "replay --seed");
-        failure.replay.get_or_insert_with(by_seed);
+        failure.replay.get_or_insert_with(|| self.output.seed_command(*seed));
         failure.seed = Some(*seed);
         failure
     }

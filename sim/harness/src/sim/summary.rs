@@ -40,6 +40,10 @@ pub struct Summary {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Swept { seeds, tally, simulated_us, wall, .. } = &self.swept;
+        if *seeds == 0 {
+            return write!(f, "the scenario passed");
+        }
+
         write!(f, "{} passed in {:.1} s", count(*seeds, "seed"), wall.as_secs_f64())?;
         if self.regressions > 0 {
             write!(f, ", and {}", count(self.regressions, "regression"))?;

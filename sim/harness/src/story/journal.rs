@@ -42,9 +42,18 @@ impl Journals {
 
     /// Describes an fsync, if it makes a shown append durable.
     pub(super) fn fsync(&mut self, node: u32, upto: u64) -> Option<String> {
+        Some(format!("n{node} fsyncs {}", self.make_durable(node, upto)?))
+    }
+
+    /// Describes the shown appends that reach the disk without an fsync, if any.
+    pub(super) fn write_back(&mut self, node: u32, upto: u64) -> Option<String> {
+        Some(format!("n{node}'s disk keeps {} without an fsync", self.make_durable(node, upto)?))
+    }
+
+    fn make_durable(&mut self, node: u32, upto: u64) -> Option<String> {
         let unsynced = self.unsynced.get_mut(&node)?;
         let durable: Vec<u64> = unsynced.extract_if(.., |position| *position <= upto).collect();
-        Some(format!("n{node} fsyncs {}", positions(&durable)?))
+        positions(&durable)
     }
 
     /// Lists the shown appends that were not durable when a node stopped, if any.

@@ -15,6 +15,7 @@ use crate::{
     input::{
         fault::{Fault, FaultKind, FaultName},
         network::Fate,
+        plan::PlannedKind,
         scenario::script::ScriptStep,
     },
     interface::system::ScenarioOf,
@@ -46,6 +47,8 @@ struct LineBuilder<'a, S: Narrated> {
     has_converged: bool,
     /// The duration of the planned fault that is about to begin.
     planned_us: Option<u64>,
+    /// The latest fault without a duration, until the next message is sent.
+    instant_fault: Option<PlannedKind>,
     /// The operations to show. `marked` has those that show the violation.
     shown: BTreeSet<usize>,
     marked: BTreeSet<usize>,
@@ -99,6 +102,7 @@ pub fn lines<S: Narrated>(
         is_folded,
         has_converged: false,
         planned_us: None,
+        instant_fault: None,
         shown,
         marked,
         in_flight: BTreeMap::new(),
@@ -211,7 +215,8 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Happened::Ended(_) if self.is_folded => {}
             Happened::Ended(index) => self.end(at, *index),
             Happened::Sent(id, from, to, message, fate) => {
-                self.in_flight.insert(*id, (*from, *to, message, at));
+                let sent_us = self.original_send_time(*id, *from, *to, *fate).unwrap_or(at);
+                self.in_flight.insert(*id, (*from, *to, message, sent_us));
                 self.narrator.sent(self.verdict, at, *from, message);
                 self.sent(at, *id, *fate);
             }
@@ -281,6 +286,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                 (JOURNAL, self.entry(&text).map(|text| self.journals.append(node, position, &text)))
             }
             Annotation::Fsync { node, upto } => (JOURNAL, self.journals.fsync(node, upto)),
+            Annotation::WriteBack { node, upto } => (JOURNAL, self.journals.write_back(node, upto)),
             Annotation::Compacted { node, text } => {
                 (JOURNAL, self.entry(&text).map(|text| format!("n{node} compacts away {text}")))
             }
@@ -288,6 +294,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                 return self.planned_us = Some(fault.for_us);
             }
             Annotation::FaultBegan(fault) if fault.kind.is_instantaneous() => {
+                self.instant_fault = Some(fault.kind.clone());
                 (FAULT, Some(fault.kind.beginning()))
             }
             Annotation::FaultBegan(fault) => {
@@ -307,6 +314,20 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
     fn entry(&self, text: &str) -> Option<String> {
         let is_wanted = self.verdict.violation.is_some() && self.journals.may_touch_key(text);
         is_wanted.then(|| self.narrator.entry(text)).flatten()
+    }
+
+    /// If a message is the copy of a late duplicate, marks it as one, and returns when the original was sent.
+    fn original_send_time(&mut self, id: u64, from: u32, to: u32, fate: Fate) -> Option<u64> {
+        let fault = self.instant_fault.take()?;
+        let PlannedKind::LateDuplicate { sent_us, .. } = fault else { return None };
+        if fault.nodes() != [from, to] || fate != Fate::Arrives(0) {
+            return None;
+        }
+
+        self.delivered.insert(id);
+        self.in_flight.values().rev().find_map(|&(sender, receiver, _, at)| {
+            ((sender, receiver) == (from, to) && at <= sent_us).then_some(at)
+        })
     }
 
     /// Adds a line for a message that is dropped at once, or that is necessary and never arrives.

@@ -1,5 +1,6 @@
 //! Utilities that do not depend on the simulation.
 
+mod abort;
 pub mod panics;
 pub mod random;
 pub mod text;

@@ -5,8 +5,13 @@ use std::{
     cell::{Cell, RefCell},
     fmt,
     panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind},
-    sync::{Arc, Once, OnceLock},
+    sync::{
+        Arc, Once, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
+
+use super::abort::block_before_abort;
 
 /// Extracts the message from a panic payload.
 pub fn panic_text(panic: &(dyn Any + Send)) -> String {
@@ -41,8 +46,13 @@ impl fmt::Display for Panic {
     }
 }
 
-/// Where a thread that would abort the process leaves its first panic, before it parks forever.
-pub(crate) type AbortTrap = Arc<OnceLock<Panic>>;
+/// What the hook reports of a thread to its watchdog.
+#[derive(Default)]
+pub(crate) struct AbortTrap {
+    pub(crate) has_panicked: AtomicBool,
+    /// The first panic of a thread that would abort the process, and blocks forever instead.
+    pub(crate) fatal_panic: OnceLock<Panic>,
+}
 
 thread_local! {
     static IS_QUIET: Cell<bool> = const { Cell::new(false) };
@@ -50,7 +60,7 @@ thread_local! {
     static HAS_PANICKED: Cell<bool> = const { Cell::new(false) };
     static FIRST_PANIC: RefCell<Option<Panic>> = const { RefCell::new(None) };
     static LAST_PANIC: RefCell<Option<Panic>> = const { RefCell::new(None) };
-    static ABORT_TRAP: RefCell<Option<AbortTrap>> = const { RefCell::new(None) };
+    static ABORT_TRAP: RefCell<Option<Arc<AbortTrap>>> = const { RefCell::new(None) };
 }
 
 /// The start of the panic with which tokio follows a task's. It hides the cause.
@@ -70,10 +80,10 @@ pub(crate) fn track_panics() {
 
             let location = info.location().map(ToString::to_string).unwrap_or_default();
             record(Panic { message, location });
-            park_instead_of_aborting(info);
             if !IS_QUIET.get() {
                 previous(info);
             }
+            report_to_trap(info);
         }));
     });
 }
@@ -87,23 +97,22 @@ fn record(panic: Panic) {
 }
 
 /// A destructor that panics while its thread unwinds cannot be caught: std raises one more panic, which cannot unwind, and
-/// aborts once the hook returns. So the hook does not return.
-fn park_instead_of_aborting(info: &PanicHookInfo<'_>) {
+/// aborts once the hook returns. The thread is then stopped for good.
+fn report_to_trap(info: &PanicHookInfo<'_>) {
+    let Ok(Some(trap)) = ABORT_TRAP.try_with(|trap| trap.borrow().clone()) else { return };
+    trap.has_panicked.store(true, Ordering::Relaxed);
+
     // The method `can_unwind` is unstable.
     if !format!("{info:?}").contains("can_unwind: false") {
         return;
     }
-    let Ok(Some(trap)) = ABORT_TRAP.try_with(RefCell::take) else { return };
     let Some(first) = first_panic() else { return };
 
-    let _ = trap.set(first);
-    loop {
-        std::thread::park();
-    }
+    let _ = block_before_abort(move || _ = trap.fatal_panic.set(first));
 }
 
-/// Makes the current thread set `trap` and park, where it would abort the process.
-pub(crate) fn trap_aborts(trap: &AbortTrap) {
+/// Makes the current thread set `trap` and block, where it would abort the process.
+pub(crate) fn trap_aborts(trap: &Arc<AbortTrap>) {
     track_panics();
     ABORT_TRAP.set(Some(trap.clone()));
 }
@@ -115,11 +124,12 @@ pub(crate) fn quiet_this_thread() {
     IS_QUIET.set(true);
 }
 
-/// Runs `action`, and neither prints its panic nor passes it on.
-pub(crate) fn ignore_panic(action: impl FnOnce()) {
+/// Runs `action`, and returns the description of its panic instead of printing it.
+pub(crate) fn catch_quietly<T>(action: impl FnOnce() -> T) -> Result<T, String> {
     let was_quiet = IS_QUIET.replace(true);
-    let _ = catch_unwind(AssertUnwindSafe(action));
+    let result = catch_unwind(AssertUnwindSafe(action));
     IS_QUIET.set(was_quiet);
+    result.map_err(|panic| describe_panic(&*panic))
 }
 
 /// Makes this thread's next panic its first.

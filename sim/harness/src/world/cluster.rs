@@ -79,6 +79,8 @@ pub struct World<S: Watched> {
     pub(super) events: HotCounters,
     /// The number of messages sent.
     pub(crate) sent: u64,
+    /// The same, without the acknowledgements and probes of streams.
+    pub(crate) sent_by_nodes: u64,
     /// An empty buffer, kept to reuse the previous step's allocations.
     pub(super) spare: Option<Box<Effects<S>>>,
     /// Replies to clients, which the run drains after each event.
@@ -146,6 +148,7 @@ impl<S: Watched> World<S> {
             notes: HotCounters::default(),
             events: HotCounters::default(),
             sent: 0,
+            sent_by_nodes: 0,
             spare: None,
             answers: Vec::new(),
             watch,
@@ -368,6 +371,8 @@ impl<S: Watched> World<S> {
             self.violated.get_or_insert(Violation::new(MISUSE, message));
         }
         self.sent += 1;
+        let is_control = S::summarize_segment(&message).is_some_and(|segment| segment.is_control);
+        self.sent_by_nodes += u64::from(!is_control);
         if let Some(meter) = &mut self.meter {
             meter(self.at, &message);
         }

@@ -141,9 +141,7 @@ impl<S: Watched> World<S> {
 
         self.look(|watch, scene| watch.synced(scene, id, before as usize, upto as usize));
         if upto > before {
-            let text = format!("the disk has the records up to #{upto}, without an fsync");
-            self.log.annotate(self.at, || Annotation::Note { node: id, text });
-            self.log.annotate(self.at, || Annotation::Fsync { node: id, upto });
+            self.log.annotate(self.at, || Annotation::WriteBack { node: id, upto });
         }
     }
 

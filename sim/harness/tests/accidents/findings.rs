@@ -88,6 +88,7 @@ fn first_panic_has_its_line_and_a_shrunk_story() {
     assert!(!failure.story.unwrap().contains(" fault "));
 }
 
+/// The test program must also be able to exit afterwards.
 #[test]
 fn panic_that_would_abort_the_process_gets_a_verdict() {
     let result = sim::<Clumsy>(|sim| sim.flag("abort").seeds(1));
@@ -101,6 +102,48 @@ fn panic_in_an_invariant_has_a_story() {
     let is_young = |nodes: &[&Clumsy]| nodes[2].uptime < Duration::MAX;
     let result = sim::<Clumsy>(|sim| sim.always("young", is_young));
     assert_story(result, "invariant", "a check panicked after a step of n1");
+}
+
+#[test]
+fn blocking_callback_gets_a_verdict() {
+    fn block(_: &[&Clumsy]) -> bool {
+        loop {
+            std::thread::park();
+        }
+    }
+
+    for is_goal in [false, true] {
+        let result = sim::<Clumsy>(|sim| {
+            let sim = sim.step_timeout(Duration::from_secs(1)).seeds(1);
+            if is_goal { sim.eventually("blocks", block) } else { sim.always("blocks", block) }
+        });
+        assert_eq!(assert_fails(result, "runaway", "an invariant, a goal").seed, Some(0));
+    }
+}
+
+/// A node whose messages cannot be described.
+struct Inscrutable;
+
+impl Node for Inscrutable {
+    type Message = ();
+    type Record = ();
+    type Spec = ();
+
+    fn start(io: &mut Io<Self>, _: Vec<()>) -> Self {
+        io.broadcast(());
+        Self
+    }
+
+    fn step(&mut self, _: Input<Self>, _: &mut Io<Self>) {}
+
+    fn describe((): &()) -> Option<String> {
+        panic!("only stories need this")
+    }
+}
+
+#[test]
+fn panic_in_describe_does_not_change_the_verdict() {
+    sim::<Inscrutable>(|sim| sim.seeds(3)).unwrap();
 }
 
 #[test]

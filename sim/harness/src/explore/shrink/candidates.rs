@@ -3,7 +3,7 @@
 use crate::{
     input::{
         network::Sent,
-        plan::Plan,
+        plan::{Plan, PlannedFault},
         scenario::{Operation, Setup},
     },
     interface::system::{ScenarioOf, System},
@@ -102,6 +102,9 @@ pub(super) fn simpler<S: Simpler, C: Setup>(
         add_variant(&|s| s.faults[index].for_ms /= 2);
     }
     for index in 0..scenario.planned_faults().len() {
+        add_variant(&|s| merge_with_next(&mut s.extension.faults, index));
+    }
+    for index in 0..scenario.planned_faults().len() {
         let at_us = halved(scenario.extension.faults[index].at_us);
         add_variant(&|s| s.extension.faults[index].begin_at(at_us));
         add_variant(&|s| {
@@ -123,6 +126,16 @@ pub(super) fn simpler<S: Simpler, C: Setup>(
         }
     }
     all
+}
+
+/// Extends a fault over the next one of its kind, which it replaces. Aiming often hits one node several times in a row.
+fn merge_with_next(faults: &mut Vec<PlannedFault>, index: usize) {
+    let first = faults[index].clone();
+    let is_repeat = |other: &PlannedFault| other.kind == first.kind && other.at_us >= first.at_us;
+    let Some(offset) = faults[index + 1..].iter().position(is_repeat) else { return };
+
+    let next = faults.remove(index + 1 + offset);
+    faults[index].for_us = first.for_us.max(next.at_us - first.at_us + next.for_us);
 }
 
 /// Halves a time in microseconds, and rounds it down to a millisecond.

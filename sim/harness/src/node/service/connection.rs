@@ -9,11 +9,16 @@ use std::{
 };
 
 use super::packet::{Ack, Body, Bytes, ResetCause};
-use crate::{node::kernel::Platform, util::random::Random};
+use crate::{
+    node::{kernel::Platform, limits::count_traffic},
+    util::random::Random,
+};
 
 /// The maximum number of bytes that one end has written and the other has not read.
 const WINDOW_BYTES: u64 = 64 << 10;
 const SEGMENT_BYTES: usize = 4 << 10;
+/// The traffic for which a write counts by itself, so that a storm of tiny writes meets the limit as soon as one of large ones.
+const WRITE_COST_BYTES: usize = 32;
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// The silence after which an idle end probes its peer. Probes detect a crash, and repair a lost window update.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -122,6 +127,7 @@ impl Connection {
 
     /// Buffers as many bytes as the window allows, and returns their number.
     pub(super) fn write(&mut self, bytes: &[u8]) -> usize {
+        count_traffic(WRITE_COST_BYTES);
         let count = bytes.len().min(self.window() as usize);
         self.unsent.extend(&bytes[..count]);
         count

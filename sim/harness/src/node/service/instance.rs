@@ -20,7 +20,7 @@ use crate::{
         interface::{Input, Node},
         kernel::{Clocks, TimerLengths, Usage},
     },
-    util::panics::ignore_panic,
+    util::panics::catch_quietly,
 };
 
 /// Spawns a task. It takes a box, so that tokio's task machinery is compiled here, and not for each future of each service.
@@ -94,7 +94,7 @@ impl ServedCalls {
 impl<S: Service> Instance<S> {
     /// Creates an instance whose first event must be [`Event::Start`], with `recovered` records.
     pub(super) fn new(boot: Boot, recovered: usize) -> Self {
-        let executor = Executor::new(boot.id, boot.seed, boot.platform);
+        let executor = Executor::new(boot.id, boot.seed, boot.platform, boot.skips_destructors);
         let env = Env::new(boot, recovered as u64);
         Self {
             executor,
@@ -262,6 +262,6 @@ impl<S: Service> Drop for Instance<S> {
         self.dispatcher.disconnect_env();
         let service = std::mem::take(&mut self.dispatcher.service);
         // A destructor may spawn a task, which needs a runtime. Tokio itself ignores the panics of the tasks' destructors.
-        ignore_panic(|| self.executor.enter(|| drop(service)));
+        let _ = catch_quietly(|| self.executor.enter(|| drop(service)));
     }
 }

@@ -101,6 +101,7 @@ pub(super) struct Boot {
     pub(super) seed: u64,
     incarnation: u32,
     pub(super) platform: Platform,
+    pub(super) skips_destructors: bool,
     flags: Vec<&'static str>,
     max_effects: u64,
 }
@@ -112,6 +113,7 @@ impl Boot {
             nodes: context.nodes,
             seed: context.process_seed,
             platform: context.platform,
+            skips_destructors: context.progress.skips_destructors,
             incarnation: context.incarnation,
             flags: context.flags.iter().map(|(flag, _)| *flag).collect(),
             max_effects: context.max_effects,

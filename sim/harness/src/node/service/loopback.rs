@@ -3,8 +3,8 @@
 
 use std::{collections::VecDeque, ops::RangeInclusive, time::Duration};
 
-use super::packet::Segment;
-use crate::util::random::Random;
+use super::packet::{Body, Bytes, Segment};
+use crate::{node::limits::count_traffic, util::random::Random};
 
 /// The latency, in microseconds.
 const LATENCY_US: RangeInclusive<u64> = 10..=100;
@@ -23,6 +23,10 @@ impl Loopback {
     }
 
     pub(super) fn send(&mut self, now: Duration, segment: Segment) {
+        if let Body::Data(_, _, Bytes(bytes)) = &segment.body {
+            count_traffic(bytes.len());
+        }
+
         let random =
             self.random.get_or_insert_with(|| Box::new(Random::new(self.seed, "loopback")));
         let latency = Duration::from_micros(random.random_range(LATENCY_US));

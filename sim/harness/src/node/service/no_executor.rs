@@ -32,7 +32,7 @@ pub(super) struct Turn {
 pub(super) struct Executor;
 
 impl Executor {
-    pub(super) fn new(_: NodeId, _: u64, _: Platform) -> Self {
+    pub(super) fn new(_: NodeId, _: u64, _: Platform, _: bool) -> Self {
         panic!("{MISSING_FLAG}")
     }
 

@@ -194,6 +194,10 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 let text = format!("n{node} fsync: durable up to #{upto}");
                 self.end_writes(node, upto, State::Ok, &text);
             }
+            Annotation::WriteBack { node, upto } => {
+                let text = format!("n{node}'s disk keeps up to #{upto} without an fsync");
+                self.end_writes(node, upto, State::Ok, &text);
+            }
             Annotation::Compacted { node, text } => {
                 let (text, relevance) = self.entry(text);
                 let line = format!("n{node} compacts away {text}");

@@ -30,7 +30,7 @@ use crate::{
         kernel::{Platform, TimerLengths},
     },
     run::RUNAWAY,
-    util::panics::{first_panic, forget_panics, panic_text, track_panics},
+    util::panics::{Panic, first_panic, forget_panics, panic_text, track_panics},
 };
 
 const MAX_TASKS: usize = 100_000;
@@ -53,6 +53,8 @@ const REAL_IO: &str = "used `tokio::net` or another real I/O resource, which the
 thread_local! {
     /// The violation for which a task has unwound. Tokio does not pass on the payload.
     static ABORTED: RefCell<Option<Violation>> = const { RefCell::new(None) };
+    /// The panic with which a task has ended, on a runtime that goes on after it.
+    static TASK_PANIC: RefCell<Option<Panic>> = const { RefCell::new(None) };
     /// The number of tasks that were spawned in this step.
     static SPAWNED: Cell<usize> = const { Cell::new(0) };
     /// The order of the tasks in this step, unless it is that of the queue. Tokio's hooks cannot borrow the executor.
@@ -71,6 +73,10 @@ pub(super) fn check_build() -> Result<(), String> {
 pub(super) fn abort(violation: Violation) -> ! {
     ABORTED.with_borrow_mut(|first| _ = first.get_or_insert(violation));
     resume_unwind(Box::new(()))
+}
+
+fn has_task_failed() -> bool {
+    TASK_PANIC.with_borrow(Option::is_some) || ABORTED.with_borrow(Option::is_some)
 }
 
 fn too_many_tasks(node: NodeId) -> Violation {
@@ -104,6 +110,7 @@ pub(super) struct Executor {
     signals: Arc<Signals>,
     now: Cell<Duration>,
     task_order: Option<Box<TaskOrder>>,
+    skips_destructors: bool,
 }
 
 /// Leaves the runtime that a callback has entered. Tokio requires that before any other is entered or dropped.
@@ -118,16 +125,28 @@ fn advance_clock(by: Duration) {
 }
 
 impl Executor {
-    pub(super) fn new(node: NodeId, seed: u64, platform: Platform) -> Self {
+    /// Creates a runtime. After the panic of a task, tokio drops all others in a state in which their destructors cannot even
+    /// wake a task. With `skips_destructors` it does not, but then a task also fails if it catches a panic in its last poll.
+    pub(super) fn new(
+        node: NodeId,
+        seed: u64,
+        platform: Platform,
+        skips_destructors: bool,
+    ) -> Self {
         track_panics();
         leave();
+        let on_panic = if skips_destructors {
+            UnhandledPanic::Ignore
+        } else {
+            UnhandledPanic::ShutdownRuntime
+        };
         let signals = Arc::<Signals>::default();
         let (for_wakes, for_holder) = (signals.clone(), signals.clone());
         let runtime = Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
-            .unhandled_panic(UnhandledPanic::ShutdownRuntime)
+            .unhandled_panic(on_panic)
             .max_blocking_threads(1)
             .thread_keep_alive(Duration::from_millis(1))
             .on_work_available(move || {
@@ -142,6 +161,11 @@ impl Executor {
                 forget_panics();
                 TASK_ORDER
                     .with_borrow_mut(|order| order.as_mut().map(|it| it.before_poll(task.id())));
+            })
+            .on_task_terminate(move |_| {
+                if skips_destructors {
+                    TASK_PANIC.set(first_panic());
+                }
             })
             .build_local_event_loop(LocalOptions::default())
             .expect("a runtime without I/O needs no resources");
@@ -164,6 +188,7 @@ impl Executor {
             signals,
             now: Cell::default(),
             task_order: None,
+            skips_destructors,
         };
         if platform.revision > 0 {
             // A runtime's clock begins at the real time. With the time of the run added, the instants of different nodes
@@ -252,12 +277,14 @@ impl Executor {
         deliver: &mut dyn FnMut(),
     ) -> Result<Turn, Violation> {
         SPAWNED.set(0);
+        TASK_PANIC.take();
         leave();
         if let Some(order) = &mut self.task_order {
             order.begin_step(now);
         }
 
-        let batch = if self.task_order.is_some() { 1 } else { POLLS_PER_TICK };
+        let batch =
+            if self.task_order.is_some() || self.skips_destructors { 1 } else { POLLS_PER_TICK };
         TASK_ORDER.set(self.task_order.take());
         let result = catch_unwind(AssertUnwindSafe(|| self.tick(now, batch, deliver)));
         self.task_order = TASK_ORDER.take();
@@ -271,7 +298,7 @@ impl Executor {
         };
 
         // Tokio drops all tasks after a panic, and their destructors may panic too.
-        let first = first_panic();
+        let first = TASK_PANIC.take().or_else(first_panic);
         if first.as_ref().is_some_and(|first| first.message.contains("IO is disabled")) {
             return Err(self.nondeterminism(REAL_IO));
         }
@@ -300,6 +327,9 @@ impl Executor {
         });
 
         for ticks in 0.. {
+            if self.skips_destructors && has_task_failed() {
+                resume_unwind(Box::new(()));
+            }
             if self.metrics.num_alive_tasks() > MAX_TASKS {
                 return Err(too_many_tasks(self.node));
             }
