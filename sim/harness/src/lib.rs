@@ -54,6 +54,7 @@ mod sim;
 pub mod specs;
 pub mod story;
 mod util;
+pub mod workload;
 pub mod world;
 
 #[cfg(feature = "fuzz")]

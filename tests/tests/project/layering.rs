@@ -60,7 +60,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
     (
         "sim/harness/src",
         "",
-        "util < check disk input < record specs < interface < events < world < run < story < explore < node register < model sim",
+        "util < check disk input < record specs < interface workload < events < world < run < story < explore < node register < model sim",
     ),
 ];
 /// The packages of the workspace.

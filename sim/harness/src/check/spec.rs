@@ -21,6 +21,10 @@ pub trait Spec: Clone + Debug + Default + Eq + Hash + Send + Sync + 'static {
     /// The response to a request.
     type Response: Clone + Debug + Eq + Hash + Send + Sync;
 
+    /// Whether the type has the behavior of a specification, and not only its types.
+    #[doc(hidden)]
+    const IS_SEQUENTIAL: bool = true;
+
     /// Applies a request, and returns its response.
     fn apply(&mut self, request: &Self::Request) -> Self::Response;
 

@@ -77,6 +77,15 @@ pub enum Annotation {
         /// The position up to which the entries are now durable.
         upto: u64,
     },
+    /// An edge of the cycle of dependencies that a checker has found.
+    Dependency {
+        /// The history index of the operation that must come first.
+        from: usize,
+        /// That of the operation that must follow.
+        to: usize,
+        /// The short name of the reason.
+        kind: String,
+    },
 }
 
 impl Annotation {

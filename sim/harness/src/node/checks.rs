@@ -16,13 +16,9 @@ use crate::{
     },
     input::scenario::sense::within,
     util::text::count,
+    workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
 };
-
-/// The property that a history violates if the specification cannot explain it.
-pub(crate) const LINEARIZABILITY: &str = "linearizability";
-/// Reported if the checker ran out of its budget, so that an unchecked history never counts as a pass.
-pub(crate) const UNDECIDED: &str = "linearizability undecided";
 
 /// The name of the goal that compares the replicas.
 pub(crate) const REPLICAS_AGREE: &str = "the replicas agree";

@@ -9,7 +9,6 @@ use super::{
     auditor::Auditor,
     boxed_node::BoxedMessage,
     boxed_spec::SpecType,
-    checks::{LINEARIZABILITY, UNDECIDED},
     kernel::Usage,
     limits::Hashed,
     stats,
@@ -31,6 +30,7 @@ use crate::{
         property::{Judged, Property},
     },
     story::narrator::{self, Narrated, Narrator},
+    workload::{LINEARIZABILITY, UNDECIDED},
     world::World,
 };
 

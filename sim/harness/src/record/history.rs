@@ -3,6 +3,9 @@
 /// The reason for an [`Outcome::Unknown`] that timed out. Unlike other reasons, it is counted separately per action.
 pub const TIMEOUT: &str = "timeout";
 
+/// The client number of the auditor, which sends the final requests after convergence.
+pub const AUDITOR: u32 = u32::MAX;
+
 /// The outcome of an operation, as its client observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<R> {

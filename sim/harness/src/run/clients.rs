@@ -1,6 +1,7 @@
 //! Simulated clients. Each runs its operations sequentially, unless the plan pipelines them.
 
 use super::{Phase, Run};
+pub use crate::record::history::AUDITOR;
 use crate::{
     check::violation::Violation,
     events::log::{Event, Happened},
@@ -11,8 +12,6 @@ use crate::{
     world::{INVARIANT, MISUSE, Wake, watch::Watch as _},
 };
 
-/// The client number of the auditor, which sends the final requests after convergence.
-pub const AUDITOR: u32 = u32::MAX;
 /// The reason for an unknown outcome when the client times out.
 const NO_ANSWER: &str = "no answer";
 

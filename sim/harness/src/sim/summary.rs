@@ -9,13 +9,13 @@ use crate::{
     explore::sweep::Swept,
     input::{fault::FaultName, plan::PlannedKind},
     node::{
-        checks::UNDECIDED,
         failure::{Failure, invalid},
         observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
         stats,
     },
     record::tally::{Tally, Topic},
     util::text::{self, count},
+    workload::UNDECIDED,
 };
 
 /// The event that counts aimed runs.

@@ -303,7 +303,9 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Annotation::FaultEnded(kind) => (FAULT, Some(kind.ending())),
             Annotation::Converged => return self.has_converged = true,
             // The message's own lines, and the end of the story, show these.
-            Annotation::Necessary { .. } | Annotation::FinalState { .. } => return,
+            Annotation::Necessary { .. }
+            | Annotation::FinalState { .. }
+            | Annotation::Dependency { .. } => return,
         };
         if let Some(text) = text {
             self.push_line(at, label, one_line(&text));

@@ -119,6 +119,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         false
     }
 
+    /// Returns the names of the nodes in their order, for stories and reports. With an empty list they are n1, n2, …
+    #[doc(hidden)]
+    fn node_names(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns a short description of the cluster, for the first line of a story.
     fn words(&self) -> String {
         match self.nodes() {

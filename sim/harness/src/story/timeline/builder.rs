@@ -210,6 +210,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
             Annotation::FaultEnded(kind) => self.fault_ends(&kind),
             Annotation::Converged => self.has_converged = true,
             Annotation::Necessary { .. }
+            | Annotation::Dependency { .. }
             | Annotation::FaultBegan(_)
             | Annotation::FinalState { .. } => {}
         }
