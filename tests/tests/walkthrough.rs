@@ -619,6 +619,12 @@ const BENCHMARKS: &[Entry] = &[
         Expect::Exits(0),
         "fewer operations, and reuses the test build",
     ),
+    entry(
+        "cargo run -p harness --example history_speed",
+        &["example history_speed --operations 1000 --seeds 1"],
+        Expect::Exits(0),
+        "fewer operations, and reuses the test build",
+    ),
     entry("cargo sim bench", &["cargo sim bench"], Expect::Exits(0), ""),
     entry(
         "cargo run --release -p kv --example bench",

@@ -12,3 +12,4 @@ mod released;
 mod shard;
 mod story;
 mod timeline;
+mod workloads;

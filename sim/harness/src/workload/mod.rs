@@ -4,13 +4,22 @@
 //! values, so they also judge a history that was recorded elsewhere.
 
 mod anomaly;
+mod log;
+mod set;
+mod transactions;
+mod validation;
 
 use std::{fmt::Debug, hash::Hash, marker::PhantomData};
 
 use derive_where::derive_where;
 use serde::{Serialize, de::DeserializeOwned};
 
-pub use self::anomaly::{Anomaly, Dependency};
+pub use self::{
+    anomaly::{Anomaly, Dependency},
+    log::{Log, LogRequest, LogResponse},
+    set::{Set, SetRequest, SetResponse},
+    transactions::{Access, Isolation, Transaction, Transactions},
+};
 use crate::{
     check::{
         linearizability::{self, DEFAULT_BUDGET, Entry, Verdict},

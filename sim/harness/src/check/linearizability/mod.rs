@@ -21,7 +21,7 @@ mod entry;
 mod search;
 mod window;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::entry::Entry;
 pub(crate) use self::entry::{Operation, StateMachine};
@@ -31,6 +31,12 @@ use crate::check::spec::Spec;
 /// The default budget of [`check`], in search steps for each key.
 pub const DEFAULT_BUDGET: u64 = 2_000_000;
 
+/// The length up to which a history is searched one key after another, so that the first illegal key is reported.
+const SMALL_HISTORY: usize = 500;
+
+/// The steps that a key of a longer history takes before the next key has its turn.
+const TURN: u64 = 256;
+
 /// The result of [`check`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
@@ -39,10 +45,12 @@ pub enum Verdict {
     Linearizable,
     /// A key has no legal order.
     Violation {
-        /// The first such key, in sorted order.
+        /// The first such key, in sorted order. In a history of more than 500 operations the keys take turns, and it is
+        /// the first whose search ends.
         key: String,
         /// Ascending indices into the history: operations whose responses contradict each other whatever the other
-        /// operations returned, and the operations whose effects they saw. It is minimal unless the budget ran out.
+        /// operations returned, and the operations whose effects they saw. It is minimal unless the search for it
+        /// ran out of steps.
         window: Vec<usize>,
         /// One sentence that names the operation that cannot be placed, and the responses that were allowed.
         explanation: String,
@@ -73,27 +81,76 @@ pub(crate) fn check_from<S: StateMachine>(
     history: &[Operation<'_, S>],
     budget: u64,
 ) -> Verdict {
+    let partitions = partition(history);
+    let mut queue: VecDeque<_> = partitions
+        .iter()
+        .map(|partition| (partition, Search::new(&partition.entries, budget)))
+        .collect();
+
+    // One violation settles the verdict, and it is often cheap to find on one key and costly on another. So keys take turns.
+    let mut paused_steps = 0;
+    let mut undecided = BTreeSet::new();
+    while let Some((partition, mut search)) = queue.pop_front() {
+        paused_steps -= search.steps;
+        // Paused searches hold memory, so together they get about one budget.
+        let takes_turns = history.len() > SMALL_HISTORY && paused_steps < budget;
+        let pause = if takes_turns { search.steps.saturating_add(TURN) } else { budget };
+
+        match search.run_until(initial, pause) {
+            None => {
+                paused_steps += search.steps;
+                queue.push_back((partition, search));
+            }
+            Some(Outcome::Legal(_)) => {}
+            Some(Outcome::Exhausted) => {
+                undecided.insert(partition.key);
+            }
+            Some(Outcome::Illegal { stuck }) => {
+                let steps = search.steps;
+                drop(search);
+                drop(queue);
+                return partition.violation(initial, stuck, steps, budget);
+            }
+        }
+    }
+
+    undecided.first().map_or(Verdict::Linearizable, |&key| Verdict::Undecided { key: key.into() })
+}
+
+/// The operations of one key: the completed ones in the order of their completion, and then the others.
+struct Partition<'a, S: StateMachine> {
+    key: &'a str,
+    entries: Vec<Operation<'a, S>>,
+    /// The index of each entry in the history.
+    indices: Vec<usize>,
+}
+
+/// Splits a history by key, in sorted order.
+fn partition<'a, S: StateMachine>(history: &[Operation<'a, S>]) -> Vec<Partition<'a, S>> {
     let mut keys: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, entry) in history.iter().enumerate() {
         keys.entry(S::key(entry.request)).or_default().push(index);
     }
-    let mut undecided = None;
+
+    let mut partitions = Vec::new();
     for (key, mut indices) in keys {
         indices
             .sort_by_key(|&index| (history[index].completion.is_none(), history[index].deadline()));
-        let entries: Vec<_> = indices.iter().map(|&index| history[index]).collect();
-        match Search::new(&entries, budget).run(initial) {
-            Outcome::Legal(_) => {}
-            Outcome::Exhausted => undecided = undecided.or(Some(key)),
-            Outcome::Illegal { stuck } => {
-                let (window, explanation) = window::explain(initial, &entries, stuck, budget);
-                let mut window: Vec<usize> =
-                    window.into_iter().map(|position| indices[position]).collect();
-                window.sort_unstable();
-                window.dedup();
-                return Verdict::Violation { key: key.to_owned(), window, explanation };
-            }
-        }
+        let entries = indices.iter().map(|&index| history[index]).collect();
+        partitions.push(Partition { key, entries, indices });
     }
-    undecided.map_or(Verdict::Linearizable, |key| Verdict::Undecided { key: key.to_owned() })
+    partitions
+}
+
+impl<S: StateMachine> Partition<'_, S> {
+    /// Explains a search that ended at `stuck` after this many `steps`.
+    fn violation(&self, initial: &S, stuck: usize, steps: u64, budget: u64) -> Verdict {
+        let (window, explanation) = window::explain(initial, &self.entries, stuck, steps, budget);
+
+        let mut window: Vec<usize> =
+            window.into_iter().map(|position| self.indices[position]).collect();
+        window.sort_unstable();
+        window.dedup();
+        Verdict::Violation { key: self.key.to_owned(), window, explanation }
+    }
 }

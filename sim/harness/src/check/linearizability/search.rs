@@ -12,7 +12,7 @@
 
 use std::{cmp::Reverse, collections::BinaryHeap, rc::Rc};
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 
 use super::entry::{Operation, StateMachine};
 
@@ -91,13 +91,17 @@ pub(super) struct Search<'a, S: StateMachine> {
     unknown: Vec<Unknown>,
     configurations: Vec<Configuration<S>>,
     /// For each frontier and state, the configurations whose used sets are minimal.
-    visited: FxHashMap<(Rc<Frontier>, Rc<S>), Vec<usize>>,
-    /// Every state so far, so that configurations share them.
-    states: FxHashSet<Rc<S>>,
+    visited: FxHashMap<(Rc<Frontier>, usize), Vec<usize>>,
+    /// Every state so far, so that configurations share them. Its number spares `visited` the hash of a large state.
+    states: FxHashMap<Rc<S>, usize>,
     /// The configurations to extend with completed operations.
     stack: Vec<usize>,
     /// The configurations to extend with unknown operations, by their first open operation: the furthest comes first.
     deferred: BinaryHeap<(usize, Reverse<usize>)>,
+    /// The furthest operation that has been the first open one.
+    stuck: usize,
+    /// The step at which unknown operations get their next turn.
+    next_unknown: u64,
     budget: u64,
     /// The steps taken so far.
     pub(super) steps: u64,
@@ -128,9 +132,11 @@ impl<'a, S: StateMachine> Search<'a, S> {
             unknown,
             configurations: Vec::new(),
             visited: FxHashMap::default(),
-            states: FxHashSet::default(),
+            states: FxHashMap::default(),
             stack: Vec::new(),
             deferred: BinaryHeap::new(),
+            stuck: 0,
+            next_unknown: PATIENCE,
             budget,
             steps: 0,
             probe: None,
@@ -140,28 +146,43 @@ impl<'a, S: StateMachine> Search<'a, S> {
 
     /// Runs the search from the `initial` state.
     pub(super) fn run(&mut self, initial: &S) -> Outcome {
-        let start = self.admit(Frontier::default());
-        self.visit(start, initial.clone(), Used::default(), None);
-        let (mut stuck, mut next_unknown) = (0, PATIENCE);
+        self.run_until(initial, self.budget).unwrap_or(Outcome::Exhausted)
+    }
+
+    /// Starts or resumes the search, and pauses it after step `pause`. Pauses do not change the outcome.
+    pub(super) fn run_until(&mut self, initial: &S, pause: u64) -> Option<Outcome> {
+        if self.configurations.is_empty() {
+            let start = self.admit(Frontier::default());
+            self.visit(start, initial.clone(), Used::default(), None);
+        }
+
         while self.steps <= self.budget {
-            if (self.stack.is_empty() || self.steps >= next_unknown)
+            if self.steps > pause {
+                return None;
+            }
+
+            if (self.stack.is_empty() || self.steps >= self.next_unknown)
                 && let Some((_, Reverse(id))) = self.deferred.pop()
             {
                 let before = self.steps;
                 self.place_unknown(id);
-                next_unknown = self.steps + (self.steps - before) * COMPLETED_SHARE;
+                self.next_unknown = self.steps + (self.steps - before) * COMPLETED_SHARE;
                 continue;
             }
-            let Some(id) = self.stack.pop() else { return Outcome::Illegal { stuck } };
-            let Some(&first) = self.configurations[id].frontier.open.first() else {
-                return Outcome::Legal(self.order(id));
+
+            let Some(id) = self.stack.pop() else {
+                return Some(Outcome::Illegal { stuck: self.stuck });
             };
-            if first > stuck {
-                (stuck, next_unknown) = (first, self.steps + PATIENCE);
+            let Some(&first) = self.configurations[id].frontier.open.first() else {
+                return Some(Outcome::Legal(self.order(id)));
+            };
+            if first > self.stuck {
+                self.stuck = first;
+                self.next_unknown = self.steps + PATIENCE;
             }
             self.place_completed(id);
         }
-        Outcome::Exhausted
+        Some(Outcome::Exhausted)
     }
 
     /// Opens every operation that no unplaced operation precedes.
@@ -186,9 +207,11 @@ impl<'a, S: StateMachine> Search<'a, S> {
         let (frontier, state) = (Rc::clone(frontier), Rc::clone(state));
         let mut fitting = Vec::new();
         let mut forced = false;
+        // A read leaves its copy of the state unchanged, so the next operation can use that copy.
+        let mut spare = None;
         for &entry in &frontier.open {
             let Operation { request, completion, .. } = self.entries[entry];
-            let mut after = S::clone(&state);
+            let mut after = spare.take().unwrap_or_else(|| S::clone(&state));
             let fits = after.apply_and_compare(request, completion.map(|(_, recorded)| recorded));
             self.steps += 1;
             if fits {
@@ -198,9 +221,13 @@ impl<'a, S: StateMachine> Search<'a, S> {
                     break;
                 }
                 fitting.push((entry, after));
-            } else if self.probe == Some(entry) {
+                continue;
+            }
+
+            if self.probe == Some(entry) {
                 self.rejected.push(S::clone(&state).apply(request));
             }
+            spare = S::is_read_only(request).then_some(after);
         }
         if !forced && !self.unknown.is_empty() {
             self.deferred.push((frontier.open[0], Reverse(id)));
@@ -248,12 +275,12 @@ impl<'a, S: StateMachine> Search<'a, S> {
         used: Used,
         parent: Option<(usize, usize)>,
     ) {
-        let state = self.states.get(&state).cloned().unwrap_or_else(|| {
-            let state = Rc::new(state);
-            self.states.insert(Rc::clone(&state));
-            state
-        });
-        let rivals = self.visited.entry((Rc::clone(&frontier), Rc::clone(&state))).or_default();
+        let fresh = self.states.len();
+        let shared = self.states.entry(Rc::new(state));
+        let state = Rc::clone(shared.key());
+        let number = *shared.or_insert(fresh);
+
+        let rivals = self.visited.entry((Rc::clone(&frontier), number)).or_default();
         // Long lists cost steps too, or the budget would bound neither time nor memory.
         self.steps +=
             ((rivals.len() + frontier.open.len() + used.0.len() + self.unknown.len() / 64) / 16)

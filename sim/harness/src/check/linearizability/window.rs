@@ -16,22 +16,28 @@ use super::{
 /// The most allowed responses that an explanation lists.
 const MAX_RESPONSES: usize = 4;
 
+/// The steps that one trial of the minimization may always take, if the budget has them.
+const MIN_TRIAL_STEPS: u64 = 250_000;
+
 /// Searches of variants of one history, which share a budget.
 struct Trials<'a, S: StateMachine> {
     initial: &'a S,
     entries: &'a [Operation<'a, S>],
     budget: u64,
+    /// The most steps that one search may take.
+    max_steps: u64,
 }
 
 /// Returns the window and the explanation of an illegal history, whose completed operations come first and in the order
-/// of their completion. `stuck` is where its search ended.
+/// of their completion. `stuck` is where its search ended, after this many `steps`.
 pub(super) fn explain<S: StateMachine>(
     initial: &S,
     entries: &[Operation<'_, S>],
     stuck: usize,
+    steps: u64,
     budget: u64,
 ) -> (Vec<usize>, String) {
-    let mut trials = Trials { initial, entries, budget };
+    let mut trials = Trials { initial, entries, budget, max_steps: budget };
     let completed = entries.partition_point(|entry| entry.completion.is_some());
     let Some((culprit, candidates)) = trials.first_illegal_response(stuck..completed) else {
         return ((0..entries.len()).collect(), sentence(&entries[stuck], &[], false));
@@ -40,7 +46,12 @@ pub(super) fn explain<S: StateMachine>(
     let (allowed, complete) = trials.allowed_responses(culprit, &candidates);
     // The remainder is for the causes, which are cheap to find and must not be starved by the minimization.
     let remainder = std::mem::replace(&mut trials.budget, budget);
+    // Where the state records the order of its writes, as a list does, forgetting the reads leaves a factorial number of
+    // states. No budget suffices for that, so a trial that is far costlier than the verdict ends the minimization.
+    trials.max_steps = MIN_TRIAL_STEPS.max(steps.saturating_mul(2));
     let mut window = trials.minimize(culprit);
+
+    trials.max_steps = budget;
     trials.budget = remainder;
     window.extend(trials.causes(&window, culprit));
     (window, sentence(&entries[culprit], &allowed, complete))
@@ -63,10 +74,13 @@ impl<'a, S: StateMachine> Trials<'a, S> {
         variant: &[Operation<'_, S>],
         probe: Option<usize>,
     ) -> (Outcome, Vec<S::Response>) {
-        let mut search = Search::new(variant, self.budget);
+        let mut search = Search::new(variant, self.budget.min(self.max_steps));
         search.probe = probe;
         let outcome = search.run(self.initial);
         self.budget = self.budget.saturating_sub(search.steps + variant.len() as u64 / 16);
+        if matches!(outcome, Outcome::Exhausted) {
+            self.budget = 0;
+        }
         (outcome, search.rejected)
     }
 

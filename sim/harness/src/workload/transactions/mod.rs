@@ -1,0 +1,158 @@
+//! Transactions on lists, checked as in Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
+//! Observations", 2020).
+//!
+//! Elements are unique, so a list shows who wrote each version of its key, and in which order ([`versions`]). That gives
+//! the dependencies between transactions ([`dependencies`]). An isolation level forbids certain cycles among them (Adya,
+//! "Weak Consistency", 1999), which [`graph`] finds. [`reads`] has the anomalies that need no cycle.
+//!
+//! One rule differs from Elle's. Two appends that extend the same version are a lost update, which read committed allows,
+//! and not an incompatible order, which no level allows.
+
+mod dependencies;
+mod graph;
+mod reads;
+mod versions;
+
+use serde::{Deserialize, Serialize};
+
+use self::{
+    graph::{Graph, Kind},
+    versions::Versions,
+};
+use super::{Anomaly, OperationOf, Workload, validation::check_times};
+use crate::util::random::Random;
+
+const DEFAULT_KEYS: u32 = 3;
+const MAX_ACCESSES: u64 = 4;
+
+const LOST_UPDATE: &str = "lost update";
+
+/// An isolation level. Each forbids all that the earlier ones forbid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Isolation {
+    /// Forbids `"G0"`, `"G1a"`, `"G1b"` and `"G1c"`, and lists that no store could hold: `"unknown element"`,
+    /// `"duplicate element"`, `"internal"` and `"incompatible order"`.
+    ReadCommitted,
+    /// Also forbids `"lost update"`, `"G-single"` and `"G-nonadjacent"`.
+    SnapshotIsolation,
+    /// Also forbids `"G2-item"`, such as write skew.
+    Serializable,
+    /// Also forbids `"G0-realtime"`, `"G1c-realtime"`, `"G-single-realtime"` and `"G2-item-realtime"`.
+    StrictSerializable,
+}
+
+/// A step of a [`Transaction`]. The enum is exhaustive, because a node must serve every variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Access {
+    /// `Append(key, element)` appends an element that nothing else appends to this key.
+    Append(u32, u64),
+    /// `Read(key)` reads the entire list, which is initially empty. It includes the transaction's own earlier appends.
+    Read(u32),
+}
+
+/// A request of [`Transactions`]. Its response has the list of each read, in order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Transaction(pub Vec<Access>);
+
+/// A workload of transactions that append to and read lists.
+///
+/// The check reports the most basic anomaly that the level forbids. An aborted transaction must have the outcome `Failed`.
+#[derive(Clone, Debug)]
+pub struct Transactions {
+    isolation: Isolation,
+    keys: u32,
+}
+
+impl Transactions {
+    /// Creates a workload on three keys, for a store that promises this level.
+    pub fn new(isolation: Isolation) -> Self {
+        Self { isolation, keys: DEFAULT_KEYS }
+    }
+
+    /// Sets the number of keys, which are `0..keys`. Fewer keys cause more conflicts.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `keys` is zero.
+    #[must_use]
+    pub fn keys(mut self, keys: u32) -> Self {
+        assert!(keys > 0, "transactions need at least one key");
+        self.keys = keys;
+        self
+    }
+}
+
+impl Workload for Transactions {
+    type Request = Transaction;
+    type Response = Vec<Vec<u64>>;
+
+    fn next_request(&self, random: &mut Random, unique: u64) -> Transaction {
+        let mut accesses = Vec::new();
+        for position in 0..random.random_range(1..=MAX_ACCESSES) {
+            let key = random.random_range(0..self.keys);
+            // In decimal, an element shows its request and its position.
+            let append = Access::Append(key, unique * 10 + position);
+            accesses.push(if random.random_bool(0.5) { append } else { Access::Read(key) });
+        }
+        Transaction(accesses)
+    }
+
+    fn final_requests(&self) -> Vec<Transaction> {
+        vec![Transaction((0..self.keys).map(Access::Read).collect())]
+    }
+
+    fn check_history(&self, history: &[OperationOf<Self>]) -> Result<(), Anomaly> {
+        check_times(history)?;
+        let versions = Versions::infer(history)?;
+        let mut graph = Graph::new(history.len());
+
+        check_read_committed(&versions, &mut graph)?;
+        if self.isolation >= Isolation::SnapshotIsolation {
+            check_snapshot_isolation(&versions, &mut graph)?;
+        }
+        if self.isolation >= Isolation::Serializable {
+            forbid(&versions, graph.cycle(&[Kind::Write, Kind::Read, Kind::Anti]))?;
+        }
+        if self.isolation >= Isolation::StrictSerializable {
+            check_real_time(&versions, &mut graph)?;
+        }
+        Ok(())
+    }
+}
+
+fn forbid(versions: &Versions<'_>, cycle: Option<Vec<graph::Edge>>) -> Result<(), Anomaly> {
+    cycle.map_or(Ok(()), |cycle| Err(dependencies::explain(versions, cycle)))
+}
+
+fn check_read_committed(versions: &Versions<'_>, graph: &mut Graph) -> Result<(), Anomaly> {
+    dependencies::add_observed(versions, graph);
+    forbid(versions, graph.cycle(&[Kind::Write]))?;
+
+    reads::check_aborted(versions)?;
+    reads::check_append_order(versions)?;
+    reads::check_intermediate(versions)?;
+    versions.inconsistency.clone().map_or(Ok(()), Err)?;
+
+    forbid(versions, graph.cycle(&[Kind::Write, Kind::Read]))
+}
+
+/// Snapshot isolation allows a cycle only if it has two anti-dependencies in a row (Cerone and Gotsman, "Analysing
+/// Snapshot Isolation", 2016).
+fn check_snapshot_isolation(versions: &Versions<'_>, graph: &mut Graph) -> Result<(), Anomaly> {
+    reads::check_lost_updates(versions)?;
+
+    dependencies::add_inferred(versions, graph);
+    forbid(versions, graph.cycle(&[Kind::Write, Kind::Read]))?;
+    forbid(versions, graph.nonadjacent_cycle(&[Kind::Write, Kind::Read, Kind::Anti]))
+}
+
+fn check_real_time(versions: &Versions<'_>, graph: &mut Graph) -> Result<(), Anomaly> {
+    let all = [Kind::Write, Kind::Read, Kind::Anti, Kind::RealTime];
+    dependencies::add_real_time(versions.history, graph);
+    let Some(any) = graph.cycle(&all) else { return Ok(()) };
+
+    forbid(versions, graph.cycle(&[Kind::Write, Kind::RealTime]))?;
+    forbid(versions, graph.cycle(&[Kind::Write, Kind::Read, Kind::RealTime]))?;
+    forbid(versions, graph.nonadjacent_cycle(&all).or(Some(any)))
+}
