@@ -4,13 +4,18 @@ use std::path::Path;
 
 use harness::{
     annotation::Annotation,
+    fault::FaultKind,
+    log::Happened,
+    plan::{PlannedFault, PlannedKind},
     register::{self, Action, Protocol, Register},
-    run::{Verdict, run},
+    run::{LIVENESS, Verdict, run},
     story::{story, story_of_file},
     system::{Io, ScenarioOf},
     violation::Violation,
     world::network::{Fate, Sent},
 };
+
+use crate::timeline::{roles, store};
 
 /// A node that sends each request to all nodes, which append it. It replies when its own copy arrives.
 struct Broadcast {
@@ -105,7 +110,7 @@ fn journal_lines_follow_the_key_through_fsync_and_compaction() {
         Annotation::Compacted { node: 2, text: "\"the register\" = 2".into() },
     ];
     verdict.told = events.map(|event| (1, event.into_event())).into();
-    verdict.told.push((1, harness::log::Happened::Stopped(2, 1)));
+    verdict.told.push((1, Happened::Stopped(2, 1)));
     let story = story(&scenario, &verdict, 200);
     let shown: Vec<&str> = lines_with(&story, "journal").iter().map(|line| &line[22..]).collect();
     let expected = [
@@ -141,4 +146,99 @@ fn story_of_a_scheduled_scenario_names_no_seed() {
     assert!(story(&scenario, &verdict, 200).starts_with("scenario: 3 nodes"));
     let story = story_of_file(Path::new("small.ron"), &scenario, &verdict, 200);
     assert!(story.starts_with("scenario small.ron: 3 nodes"), "{story}");
+}
+
+#[test]
+fn node_names_replace_numbers_outside_quotes_and_paths() {
+    let story = story_of_file(Path::new("n1.ron"), &roles::scenario(), &roles::eventful(), 200);
+
+    for text in [
+        "scenario n1.ron: 4 nodes",
+        "; broker2 is kept stale",
+        "node    bucket starts",
+        "end of \"broker1 paused\"; an overlapping",
+        "client1 -> bucket  \"n2\"",
+        "broker2: follows broker1",
+        "final state  bucket, waits for broker1",
+        "FAILED lost: broker2 lost \"n2\"",
+    ] {
+        assert!(story.contains(text), "{text}\n{story}");
+    }
+}
+
+#[test]
+fn node_names_count_toward_the_width() {
+    for width in 40..60 {
+        let story = story(&roles::scenario(), &roles::eventful(), width);
+        assert!(story.lines().all(|line| line.chars().count() <= width), "{width}\n{story}");
+    }
+}
+
+#[test]
+fn client_host_makes_its_own_operations() {
+    let story = story(&roles::scenario(), &roles::eventful(), 200);
+
+    for text in [
+        "op 0    client1: Put(\"n2\", 7)",
+        "op 1    c1 -> broker1: Get(\"n2\")",
+        "op 2    client1, for the audit: Get(\"n2\")",
+    ] {
+        assert!(story.contains(text), "{text}\n{story}");
+    }
+}
+
+#[test]
+fn planned_fault_shows_only_a_known_duration() {
+    for (for_us, suffix) in [(roles::OPEN_ENDED_US, ""), (0, ""), (500, ", for 500 us")] {
+        let planned = |kind| Annotation::FaultBegan(PlannedFault::new(0, for_us, kind));
+        let events = vec![
+            planned(PlannedKind::StalledFsync(2)).into_event(),
+            planned(PlannedKind::Basic(FaultKind::FullDisk(1))).into_event(),
+            Happened::FaultBegan(FaultKind::FullDisk(1)),
+        ];
+        let verdict = roles::failed(Violation::new("lost", "by this test"), events);
+
+        let story = story(&roles::scenario(), &verdict, 200);
+        let shown: Vec<&str> = lines_with(&story, "fault").iter().map(|line| &line[22..]).collect();
+        let expected = ["broker1's fsyncs stall", "bucket's disk is full"];
+        assert_eq!(shown, expected.map(|text| format!("{text}{suffix}")));
+    }
+}
+
+#[test]
+fn directives_survive_folding_and_omission() {
+    let mut events = Vec::new();
+    for round in 0..70 {
+        events.push(Happened::Said("admin", "adds n3".into()));
+        events.push(Happened::Said("script", "waits".into()));
+        events.push(Happened::Said("log", format!("line{round}")));
+    }
+    let verdict = roles::failed(Violation::new(LIVENESS, "by this test"), events);
+
+    let story = story(&roles::scenario(), &verdict, 200);
+    assert!(story.contains("Earlier lines omitted"), "{story}");
+    assert!(story.contains("line69"), "{story}");
+    assert_eq!(lines_with(&story, "admin").len(), 70, "{story}");
+    assert_eq!(lines_with(&story, "script").len(), 70, "{story}");
+}
+
+#[test]
+fn directives_are_shown_after_the_last_marked_operation() {
+    let violation = Violation::new("lost", "by this test").shown_by("a", &[0]);
+    let mut verdict = roles::failed(violation, Vec::new());
+    roles::add_operation(&mut verdict, 0, 1, store::Action::Get("a".into()));
+    verdict.told.push((9_000, Happened::Said("script", "restarts n2".into())));
+
+    let story = story(&roles::scenario(), &verdict, 200);
+    assert!(story.contains("script  restarts broker1"), "{story}");
+}
+
+#[test]
+fn final_states_are_found_before_the_edges_of_a_cycle() {
+    let mut verdict = roles::eventful();
+    let edge = Annotation::Dependency { from: 0, to: 1, kind: "ww".into() };
+    verdict.told.push((30_000, edge.into_event()));
+
+    let story = story(&roles::scenario(), &verdict, 200);
+    assert!(story.contains("final state  bucket"), "{story}");
 }

@@ -12,6 +12,8 @@ pub const STATUS: &str = "status";
 pub const PHASE: &str = "phase";
 pub const FAULT: &str = "fault";
 const REPEAT: &str = "repeat";
+/// The labels of the lines that report what the test itself did to the cluster. Abridging keeps them.
+pub const DIRECTIVES: [&str; 2] = ["admin", "script"];
 
 /// A line of a story.
 pub struct Line {
@@ -21,6 +23,8 @@ pub struct Line {
     pub is_marked: bool,
     /// Whether the line is a client's request that shrinking has kept.
     pub is_necessary: bool,
+    /// Whether the line reports an administrative step, or a step of the test's script.
+    pub is_directive: bool,
     /// The label column, such as `op 3`, `fault` or `ring`.
     pub label: String,
     /// The description of the event.
@@ -45,6 +49,7 @@ impl Line {
             at_us,
             is_marked: false,
             is_necessary: false,
+            is_directive: false,
             label: label.into(),
             text: text.into(),
         }
@@ -64,7 +69,7 @@ impl Line {
     /// Returns how much the line adds to a story that is too long. The lowest are omitted first.
     fn importance(&self) -> u8 {
         match self.category() {
-            _ if self.is_necessary => 6,
+            _ if self.is_necessary || self.is_directive => 6,
             PHASE | REPEAT => 7,
             FAULT => 5,
             NECESSARY => 4,
@@ -96,7 +101,7 @@ pub fn folded(lines: Vec<Line>) -> Vec<Line> {
         if line.label == PHASE {
             kept.extend(repeats.take().map(|repeats| summary(repeats, &kept)));
         }
-        if line.is_necessary || [PHASE, FAULT].contains(&line.category()) {
+        if line.is_necessary || line.is_directive || [PHASE, FAULT].contains(&line.category()) {
             seen.clear();
         }
         if seen.insert(line.shape()) || line.label == NECESSARY {
@@ -111,7 +116,8 @@ pub fn folded(lines: Vec<Line>) -> Vec<Line> {
 }
 
 impl Lines {
-    /// Omits the earliest of the least important lines. Returns false if only necessary requests and phases remain.
+    /// Omits the earliest of the least important lines. Returns false if only necessary requests, directives and
+    /// phases remain.
     pub fn omit_one(&mut self) -> bool {
         let least = self.lines.iter().enumerate().min_by_key(|(_, line)| line.importance());
         let Some((index, _)) = least.filter(|(_, line)| line.importance() < 6) else {

@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     abridge::{
-        COMPLETION_PREFIX, FAULT, JOURNAL, Line, Lines, NECESSARY, NOTE, PHASE, STATUS, folded,
-        keep_latest, merged,
+        COMPLETION_PREFIX, DIRECTIVES, FAULT, JOURNAL, Line, Lines, NECESSARY, NOTE, PHASE, STATUS,
+        folded, keep_latest, merged,
     },
+    faults::Faults,
     journal::Journals,
     narrator::{Message, Narrated, Narrator as _, is_about},
+    operation::{Caller, response},
 };
 use crate::{
     events::{annotation::Annotation, log::Happened},
     input::{
-        fault::{Fault, FaultKind, FaultName},
         network::Fate,
         plan::PlannedKind,
-        scenario::script::ScriptStep,
+        scenario::{Setup as _, script::ScriptStep},
     },
     interface::system::ScenarioOf,
-    record::history::Outcome,
     run::{LIVENESS, LOST_WRITE, RUNAWAY, STEP_LIMIT, Verdict, clients::AUDITOR},
     util::text::{length, ms, one_line, truncated},
 };
@@ -45,8 +45,6 @@ struct LineBuilder<'a, S: Narrated> {
     is_folded: bool,
     /// Whether the operator has compared the replicas.
     has_converged: bool,
-    /// The duration of the planned fault that is about to begin.
-    planned_us: Option<u64>,
     /// The latest fault without a duration, until the next message is sent.
     instant_fault: Option<PlannedKind>,
     /// The operations to show. `marked` has those that show the violation.
@@ -65,12 +63,7 @@ struct LineBuilder<'a, S: Narrated> {
     journals: Journals,
     /// Each node's latest status.
     statuses: BTreeMap<u32, String>,
-    /// The nodes that have started.
-    started: BTreeSet<u32>,
-    /// Active faults that had no effect, because their nodes had not started.
-    ineffective: Vec<&'a FaultKind>,
-    /// All other active faults.
-    active: Vec<&'a FaultKind>,
+    faults: Faults<'a>,
     /// The current step of the script.
     step: Option<usize>,
     changes: BTreeSet<String>,
@@ -101,7 +94,6 @@ pub fn lines<S: Narrated>(
         key,
         is_folded,
         has_converged: false,
-        planned_us: None,
         instant_fault: None,
         shown,
         marked,
@@ -112,9 +104,7 @@ pub fn lines<S: Narrated>(
         delivered: BTreeSet::new(),
         journals: Journals::new(&verdict.told, key),
         statuses: BTreeMap::new(),
-        started: BTreeSet::new(),
-        ineffective: Vec::new(),
-        active: Vec::new(),
+        faults: Faults::new(&scenario.faults, scenario.cluster.node_names()),
         step: None,
         changes: BTreeSet::new(),
         lines: Vec::new(),
@@ -123,7 +113,9 @@ pub fn lines<S: Narrated>(
         builder.add_event(*at, happened);
     }
     let mut lines = if is_folded { folded(merged(builder.lines)) } else { builder.lines };
-    lines.retain(|line| line.label == NECESSARY || cutoff_us.is_none_or(|us| line.at_us <= us));
+    lines.retain(|line| {
+        line.label == NECESSARY || line.is_directive || cutoff_us.is_none_or(|us| line.at_us <= us)
+    });
     let mut omitted_lines = keep_latest(&mut lines, |label| match label {
         "" => Some(MAX_MESSAGES),
         NECESSARY => Some(MAX_NECESSARY),
@@ -223,23 +215,17 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Happened::Arrived(id) => self.message(at, *id, ""),
             Happened::ArrivedNowhere(id) => self.message(at, *id, "DROPPED (receiver down)"),
             Happened::LostByScript(id) => self.message(at, *id, "DROPPED (by script)"),
-            Happened::FaultBegan(kind) if !self.has_effect(kind) => {
-                self.planned_us = None;
-                self.ineffective.push(kind);
-            }
             Happened::FaultBegan(kind) => {
-                let is_match = |fault: &&Fault| fault.kind == *kind && fault.at_ms * 1_000 == at;
-                let fault = self.scenario.faults.iter().find(is_match);
-                let lasts =
-                    self.planned_us.take().or(fault.map(|fault| fault.for_ms * 1_000)).map(length);
-                let lasts = lasts.map(|length| format!(", for {length}")).unwrap_or_default();
-                self.push_line(at, FAULT, kind.beginning() + &lasts);
-                self.active.push(kind);
+                let text = self.faults.begin(at, kind);
+                self.lines.extend(text.map(|text| Line::new(at, FAULT, text)));
             }
-            Happened::FaultEnded(kind) => self.fault_ends(at, kind),
+            Happened::FaultEnded(kind) => {
+                let text = self.faults.end(kind);
+                self.lines.extend(text.map(|text| Line::new(at, FAULT, text)));
+            }
             Happened::Stopped(node, lost) => self.stop(at, *node, *lost),
             Happened::Started(node) => {
-                self.started.insert(*node);
+                self.faults.node_started(*node);
                 // The initial start of each node is not worth a line.
                 if at > 0 {
                     self.push_line(at, "node", format!("n{node} starts"));
@@ -251,6 +237,10 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                 if self.changes.insert(format!("{change:?}")) {
                     self.push_line(at, label, text);
                 }
+            }
+            Happened::Said(label, text) if DIRECTIVES.contains(label) => {
+                let line = Line::new(at, *label, one_line(text));
+                self.lines.push(Line { is_directive: true, ..line });
             }
             Happened::Said(label, text) => match Annotation::of(happened) {
                 Some(annotation) => self.annotation(at, annotation),
@@ -290,15 +280,11 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Annotation::Compacted { node, text } => {
                 (JOURNAL, self.entry(&text).map(|text| format!("n{node} compacts away {text}")))
             }
-            Annotation::FaultBegan(fault) if fault.kind.basic().is_some() => {
-                return self.planned_us = Some(fault.for_us);
-            }
-            Annotation::FaultBegan(fault) if fault.kind.is_instantaneous() => {
-                self.instant_fault = Some(fault.kind.clone());
-                (FAULT, Some(fault.kind.beginning()))
-            }
             Annotation::FaultBegan(fault) => {
-                (FAULT, Some(format!("{}, for {}", fault.kind.beginning(), length(fault.for_us))))
+                if fault.kind.is_instantaneous() {
+                    self.instant_fault = Some(fault.kind.clone());
+                }
+                (FAULT, self.faults.begin_planned(&fault))
             }
             Annotation::FaultEnded(kind) => (FAULT, Some(kind.ending())),
             Annotation::Converged => return self.has_converged = true,
@@ -342,29 +328,6 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         }
     }
 
-    fn fault_ends(&mut self, at: u64, kind: &FaultKind) {
-        if self.ineffective.extract_if(.., |other| *other == kind).next().is_some() {
-            return;
-        }
-        self.active.extract_if(.., |other| *other == kind).next();
-        let text = match self.active.iter().any(|other| overlap(kind, other)) {
-            true => format!("end of \"{}\"; an overlapping fault continues", kind.beginning()),
-            false => kind.ending(),
-        };
-        self.push_line(at, FAULT, text);
-    }
-
-    /// Returns whether a fault has any effect. Process faults do not affect a node that has never started.
-    fn has_effect(&self, kind: &FaultKind) -> bool {
-        match kind {
-            FaultKind::Crash(nodes) => nodes.iter().any(|node| self.started.contains(node)),
-            FaultKind::Rot(node) | FaultKind::Pause(node) | FaultKind::Stall(node) => {
-                self.started.contains(node)
-            }
-            _ => true,
-        }
-    }
-
     fn phase(&mut self, at: u64, name: &str) {
         self.step = None;
         if let Some(text) = phase_text(name, self.has_converged) {
@@ -393,13 +356,10 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             return;
         }
         let op = &self.verdict.history[index];
-        let client = match op.client {
-            AUDITOR => "auditor".to_string(),
-            client => format!("c{client}"),
-        };
+        let caller = Caller::of::<S>(op, &self.scenario.cluster.client_hosts());
         let action =
             self.narrator.action(&op.action, !is_about::<S>(op, self.key) || self.key.is_none());
-        let text = format!("{client} -> n{}: {action}", op.node);
+        let text = format!("{}: {action}", caller.describe("->"));
         self.push_operation(at, index, text);
         if self.is_folded
             && let Some(end) = op.returned_us
@@ -421,11 +381,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             return;
         }
         let op = &self.verdict.history[index];
-        let answer = match &op.outcome {
-            Outcome::Ok(answer) => self.narrator.answer(op, answer),
-            Outcome::Failed(reason) => format!("failed: {reason}"),
-            Outcome::Unknown(reason) => format!("unknown: {reason}"),
-        };
+        let answer = response::<S>(op, self.narrator);
         let took = match at - op.invoked_us {
             0 => String::new(),
             took => format!(", after {}", length(took)),
@@ -463,20 +419,6 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         };
         self.push_line(at, label, format!("n{from} -> n{to}  {what}{sent}{fate}"));
     }
-}
-
-/// Whether two faults have the same effect on some node, so that the end of one does not end the effect.
-fn overlap(one: &FaultKind, other: &FaultKind) -> bool {
-    let effect = |kind: &FaultKind| match FaultName::from(kind) {
-        FaultName::CrashAll | FaultName::Rot => FaultName::Crash,
-        FaultName::Stall => FaultName::Pause,
-        name => name,
-    };
-    // A fault that names no node affects all.
-    let (ones, others) = (one.nodes(), other.nodes());
-    let share_a_node =
-        ones.is_empty() || others.is_empty() || ones.iter().any(|node| others.contains(node));
-    effect(one) == effect(other) && share_a_node
 }
 
 /// Returns the label of a dropped message, or `None` if the message is not dropped.

@@ -2,9 +2,11 @@
 //! messages and journal activity in time order, followed by each node's final state and the violation.
 
 mod abridge;
+mod faults;
 mod journal;
 mod lines;
 pub mod narrator;
+mod operation;
 pub mod timeline;
 
 use std::{fmt::Write as _, path::Path};
@@ -22,7 +24,10 @@ use crate::{
     interface::system::ScenarioOf,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
-    util::text::{TIED, ms, nodes, one_line, wrapped},
+    util::{
+        names::with_node_names,
+        text::{TIED, ms, nodes, one_line, wrapped},
+    },
 };
 
 /// The column at which the text of a line starts.
@@ -60,13 +65,21 @@ fn format_story<S: Narrated>(
 ) -> String {
     let mut narrator = S::Narrator::new(verdict);
     let mut lines = lines(scenario, verdict, &mut narrator);
-    let (header, states) = (header(origin, scenario, verdict), final_states(verdict));
+    let names = scenario.cluster.node_names();
+    let states = final_states(verdict);
+    // The origin may be a path, in which a word such as n1 is not a node.
+    let header = format!("{origin}: {}", with_node_names(&summary(scenario, verdict), &names));
+
+    // Directives are never omitted, so they must not displace the other events.
+    let directives = lines.lines.iter().filter(|line| line.is_directive).count();
+    let max_lines = MAX_PROGRESS_LINES + directives;
     let is_cut = is_about_progress(verdict);
-    while is_cut && lines.lines.len() > MAX_PROGRESS_LINES && lines.omit_one() {}
+    while is_cut && lines.lines.len() > max_lines && lines.omit_one() {}
+
     loop {
-        let text = layout(&header, &lines, &states, verdict, &narrator, width);
+        let text = layout(&header, &lines, &states, verdict, &narrator, &names, width);
         // The states of a large cluster must not displace the events.
-        let limit = MAX_PROGRESS_LINES + states.len().saturating_sub(7);
+        let limit = max_lines + states.len().saturating_sub(7);
         if !is_cut || text.lines().count() <= limit || !lines.omit_one() {
             return text;
         }
@@ -76,7 +89,11 @@ fn format_story<S: Narrated>(
 /// Returns each node's final state, if a violation has no operations to show it.
 fn final_states<S: Narrated>(verdict: &Verdict<S>) -> Vec<String> {
     let is_wanted = verdict.violation.as_ref().is_some_and(|it| it.operations.is_empty());
-    let last = verdict.told.iter().rev().map_while(|(_, event)| match Annotation::of(event)? {
+    let annotations = verdict.told.iter().rev().map_while(|(_, event)| Annotation::of(event));
+    // The edges of a cycle follow the final states.
+    let annotations = annotations.skip_while(|it| matches!(it, Annotation::Dependency { .. }));
+
+    let last = annotations.map_while(|annotation| match annotation {
         Annotation::FinalState { node, text } if is_wanted => {
             Some(format!("n{node}, {}", one_line(&text)))
         }
@@ -93,11 +110,14 @@ fn layout<S: Narrated>(
     states: &[String],
     verdict: &Verdict<S>,
     narrator: &S::Narrator,
+    node_names: &[String],
     width: usize,
 ) -> String {
-    let mut text = String::new();
-    let mut push_line = |line: &str, indent: usize| text.push_str(&wrapped(line, width, indent));
-    push_line(header, 2);
+    let mut text = wrapped(header, width, 2);
+    let mut push_line = |line: &str, indent: usize| {
+        text.push_str(&wrapped(&with_node_names(line, node_names), width, indent));
+    };
+
     let key = verdict.violation.as_ref().and_then(|violation| violation.key.as_deref());
     if let Some(legend) = key.and_then(|key| narrator.legend(key)) {
         push_line(&legend, 2);
@@ -163,13 +183,14 @@ fn remarks(lines: &Lines) -> Vec<String> {
     remarks
 }
 
-fn header<S: Narrated>(origin: &str, scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
+/// Describes the scenario and the run, for the header.
+fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
     let count = |count: usize, what: &str| match count {
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
     };
     let (words, operations) = (scenario.cluster.words(), scenario.operations.len());
-    let mut text = format!("{origin}: {words}; {}", count(operations, "operation"));
+    let mut text = format!("{words}; {}", count(operations, "operation"));
     let invoked = verdict.history.iter().filter(|op| op.client != AUDITOR).count();
     if invoked < operations {
         let _ = write!(text, " ({invoked} started before healing)");

@@ -112,6 +112,52 @@ async function hundredNodesFitAndTheLimitIsStated() {
   assert.deepEqual(await page.locator("#lanes b").allTextContents(), ["n1", "n77"]);
 }
 
+async function namesLabelLanesAndFilterThem() {
+  await open("roles");
+  assert.deepEqual(await page.locator("#lanes b").allTextContents(), ["c1", "bucket", "broker1", "broker2", "client1"]);
+  assert.match(await rows(), /script: pauses broker1[^]*admin: broker2 is removed[^]*broker1, broker2 stop/);
+  await page.click(".row span:has-text('client1 → bucket')");
+  for (const selector of ["#summary", "#diagram"]) assert.doesNotMatch(await text(selector), /(?<!")\bn\d/);
+
+  await page.click("#lanes button:has-text('client1')");
+  assert.equal(await page.inputValue("#nodes"), "client1");
+  assert.match(await rows(), /op 0 {2}client1: Put/);
+  assert.doesNotMatch(await rows(), /op 1/);
+}
+
+/** Returns each arrow of the ring as the boxes that lie behind and ahead of it on the screen, with its label. */
+function drawnEdges() {
+  return page.locator(".ring .edge").evaluateAll((edges) => edges.map((edge) => {
+    const { x, y, width, height } = edge.getBoundingClientRect();
+    const sign = (/** @type {string} */ plus, /** @type {string} */ minus) => Number(edge.matches(plus)) - Number(edge.matches(minus));
+    const boxAt = (/** @type {number} */ side) => {
+      const left = x + width / 2 + side * sign(".right", ".left") * (width / 2 + 5);
+      const top = y + height / 2 + side * sign(".down", ".up") * (height / 2 + 5);
+      return document.elementFromPoint(left, top)?.closest(".vertex")?.querySelector("b")?.textContent;
+    };
+    return `${boxAt(-1)} ${edge.textContent} ${boxAt(1)}`;
+  }));
+}
+
+async function cycleIsDrawnAndLinksToItsOperations() {
+  const kinds = ["ww", "rw", "realtime", "wr"];
+  for (const size of [2, 7, 12, 3]) {
+    await open(`cycle-${size}`);
+    const expected = Array.from({ length: size }, (_, at) => `op ${at} ${kinds[at % 4]} op ${(at + 1) % size}`);
+    assert.deepEqual(await drawnEdges(), expected);
+  }
+  assert.ok((await text("#cycle")).includes(hostile));
+  assert.equal(await page.locator("img").count(), 0);
+  assert.equal(await text("#explanation"), "op 0 precedes op 1, on broker1\nand so on");
+
+  await page.click(".vertex:has-text('op 1')");
+  assert.match(await text("#details"), /op 1 {2}client1: Put/);
+
+  await open("cycle-130");
+  assert.equal(await page.locator(".chain .edge").count(), 100);
+  assert.match(await text("figcaption"), /100 of 130 edges/);
+}
+
 async function otherRunsAndTheDarkThemeRender() {
   await open("passing");
   assert.match(await text("h1"), /All properties held/);
@@ -131,6 +177,8 @@ try {
   await clicksShowDetails();
   await hostileTextStaysText();
   await hundredNodesFitAndTheLimitIsStated();
+  await namesLabelLanesAndFilterThem();
+  await cycleIsDrawnAndLinksToItsOperations();
   await otherRunsAndTheDarkThemeRender();
 } finally {
   await browser.close();

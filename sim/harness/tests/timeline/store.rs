@@ -124,7 +124,7 @@ pub(crate) enum Promise {
     Durability,
 }
 
-type History = Vec<Done<Action, Option<u64>>>;
+pub(crate) type History = Vec<Done<Action, Option<u64>>>;
 
 impl Judged for Store {
     type Evidence = History;

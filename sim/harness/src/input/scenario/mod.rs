@@ -125,6 +125,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         Vec::new()
     }
 
+    /// Returns the nodes that are clients themselves. Stories and reports show their operations as their own.
+    #[doc(hidden)]
+    fn client_hosts(&self) -> std::ops::Range<u32> {
+        0..0
+    }
+
     /// Returns a short description of the cluster, for the first line of a story.
     fn words(&self) -> String {
         match self.nodes() {

@@ -1,6 +1,9 @@
 //! Conversion of a run's events into items: each event starts an item, ends one, or both.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use super::item::{Item, Kind, Point, Relevance, State, clipped};
 use crate::{
@@ -11,11 +14,13 @@ use crate::{
         scenario::{Action as _, script::ScriptStep},
     },
     record::history::Outcome,
-    run::{Verdict, clients::AUDITOR},
+    run::Verdict,
     story::{
+        abridge::DIRECTIVES,
         journal::Journals,
         lines::phase_text,
         narrator::{Message, Narrated, Narrator as _},
+        operation::{Caller, response},
     },
     util::text::length,
 };
@@ -35,6 +40,7 @@ struct Flight<'a, M> {
 struct Builder<'a, S: Narrated> {
     verdict: &'a Verdict<S>,
     narrator: &'a mut S::Narrator,
+    client_hosts: Range<u32>,
     items: Vec<Item>,
     /// The index and the time of the current event.
     now: (usize, u64),
@@ -57,7 +63,11 @@ struct Builder<'a, S: Narrated> {
 }
 
 /// Builds the items of a run.
-pub(super) fn items<S: Narrated>(verdict: &Verdict<S>, narrator: &mut S::Narrator) -> Vec<Item> {
+pub(super) fn items<S: Narrated>(
+    verdict: &Verdict<S>,
+    narrator: &mut S::Narrator,
+    client_hosts: Range<u32>,
+) -> Vec<Item> {
     let necessary = verdict.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
         Annotation::Necessary { message } => Some(message),
         _ => None,
@@ -66,6 +76,7 @@ pub(super) fn items<S: Narrated>(verdict: &Verdict<S>, narrator: &mut S::Narrato
     let mut builder = Builder {
         verdict,
         narrator,
+        client_hosts,
         items: Vec::new(),
         now: (0, 0),
         flights: BTreeMap::new(),
@@ -107,6 +118,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
             relevance: Relevance::Normal,
             key: None,
             detail: String::new(),
+            is_directive: false,
         });
         self.items.len() - 1
     }
@@ -155,6 +167,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 let rest = node.and(text.split_once(' ')).map_or(text.as_str(), |(_, rest)| rest);
                 let item =
                     self.begin(Kind::Note, node.as_slice(), rest, &format!("{label}: {text}"));
+                self.items[item].is_directive = DIRECTIVES.contains(label);
                 self.said.entry(label).or_default().push(item);
             }
             Happened::Script(_, step) => {
@@ -289,19 +302,16 @@ impl<'a, S: Narrated> Builder<'a, S> {
 
     fn invoke(&mut self, index: usize) {
         let Some(op) = self.verdict.history.get(index) else { return };
-        let client = match op.client {
-            AUDITOR => "auditor".to_string(),
-            client => format!("c{client}"),
-        };
+        let caller = Caller::of::<S>(op, &self.client_hosts);
         let violation = self.verdict.violation.as_ref();
         let key = op.action.key();
         let with_key = violation.is_none_or(|violation| violation.key.as_deref() != Some(key));
         let action = self.narrator.action(&op.action, with_key);
-        let text = format!("op {index}  {client} → n{}: {action}", op.node);
-        let item = self.begin(Kind::Operation, &[op.node], &format!("op {index} {action}"), &text);
+        let text = format!("op {index}  {}: {action}", caller.describe("→"));
+        let item = self.begin(Kind::Operation, &[], &format!("op {index} {action}"), &text);
         self.operations.insert(index, item);
         let item = &mut self.items[item];
-        item.lanes.insert(0, client);
+        item.lanes = caller.lanes();
         item.key = Some(clipped(key));
         item.state = State::Unknown;
         if violation.is_some_and(|violation| violation.operations.contains(&index)) {
@@ -312,11 +322,13 @@ impl<'a, S: Narrated> Builder<'a, S> {
     fn complete(&mut self, index: usize) {
         let Some(item) = self.operations.get(&index).copied() else { return };
         let op = &self.verdict.history[index];
-        let (state, result) = match &op.outcome {
-            Outcome::Ok(answer) => (State::Ok, self.narrator.answer(op, answer)),
-            Outcome::Failed(reason) => (State::Failed, format!("failed: {reason}")),
-            Outcome::Unknown(reason) => (State::Unknown, format!("unknown: {reason}")),
+        let result = response::<S>(op, self.narrator);
+        let state = match op.outcome {
+            Outcome::Ok(_) => State::Ok,
+            Outcome::Failed(_) => State::Failed,
+            Outcome::Unknown(_) => State::Unknown,
         };
+
         let took = length(self.now.1.saturating_sub(op.invoked_us));
         self.end(item, state, &format!("op {index}  returns {result}, after {took}"));
         self.items[item].detail = clipped(&result);

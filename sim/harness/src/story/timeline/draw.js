@@ -156,6 +156,8 @@ function drawFault(scene, item) {
 function drawOperation(scene, item, extent) {
   const [tone, client] = [toneOf(item), extent.left + extent.width];
   bar(scene, item, extent, scene.color(tone), item.state === "ok" ? 1 : 0.4);
+  // A host that is itself the client has no other lane to send its request to.
+  if (item.lanes.length === 1) return;
   const node = scene.lanes.get(item.lanes[1])?.x ?? client;
   const [top, bottom] = [scene.toPixels(item.start.y), scene.toPixels(bottomOf(item))];
   if (bottom - top < 6) return;

@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use crate::util::names::with_node_names;
+
 /// The maximum length of an item's text, in characters.
 const MAX_TEXT_CHARS: usize = 2_000;
 
@@ -9,7 +11,7 @@ const MAX_TEXT_CHARS: usize = 2_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Kind {
-    /// A client operation. Its lanes are the client and the node.
+    /// A client operation. Its lanes are the client and the node, or only the node if that is itself the client.
     Operation,
     /// One delivery or loss of a message. Its lanes are the sender and the receiver.
     Message,
@@ -70,7 +72,7 @@ pub(super) struct Point {
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Item {
     pub kind: Kind,
-    /// The names of the lanes involved, such as `n1` or `c0`.
+    /// The ids of the lanes involved, such as `n1` or `c0`. The page shows the name of a node that has one.
     pub lanes: Vec<String>,
     /// The short text in the diagram.
     pub label: String,
@@ -85,6 +87,20 @@ pub(super) struct Item {
     /// An operation's result, or a message in full.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub detail: String,
+    /// Whether the item reports an administrative step, or a step of the test's script.
+    #[serde(skip)]
+    pub is_directive: bool,
+}
+
+impl Item {
+    /// Replaces n1, n2, … in the item's texts by the nodes' names.
+    pub(super) fn name_nodes(&mut self, names: &[String]) {
+        let end = self.end.as_mut().map(|end| &mut end.text);
+        let texts = [&mut self.label, &mut self.start.text, &mut self.detail];
+        for text in texts.into_iter().chain(end) {
+            *text = with_node_names(text, names);
+        }
+    }
 }
 
 /// Cuts a text to [`MAX_TEXT_CHARS`].
@@ -103,7 +119,8 @@ pub(super) fn truncate(items: &mut Vec<Item>, limit: usize) -> usize {
         let violation = items.iter().find(|item| item.kind == Kind::Violation);
         let focus = violation.map_or(0, |item| item.start.order);
         items.sort_by_key(|item| {
-            let is_outline = matches!(item.kind, Kind::Fault | Kind::Down | Kind::Phase);
+            let is_outline =
+                item.is_directive || matches!(item.kind, Kind::Fault | Kind::Down | Kind::Phase);
             (item.relevance, !is_outline, item.start.order.abs_diff(focus))
         });
         items.truncate(limit);

@@ -59,19 +59,20 @@ function laneOf({ item, point }) {
 /**
  * Gives one row to the entries that one fsync covers, and one to nodes that stop or restart together.
  * @param {Row[]} all
+ * @param {(lane: string) => string} nameOf
  */
-function mergeRows(all) {
+function mergeRows(all, nameOf) {
   /** @type {Row|undefined} */
   let first;
   /** @type {string[]} */
   let nodes = [];
-  const verb = (/** @type {Row} */ row) => row.item.kind === "down" && /^n\d+ (stop|restart)s$/.exec(row.point.text)?.[1];
+  const verb = (/** @type {Row} */ row) => row.item.kind === "down" && / (stop|restart)s$/.exec(row.point.text)?.[1];
   for (const row of all.filter(({ text }) => text)) {
     if (first?.point.order === row.point.order && first.text === row.text) {
       row.text = "";
     } else if (first?.point.at === row.point.at && verb(row) && verb(row) === verb(first)) {
       nodes.push(row.item.lanes[0]);
-      first.text = `${nodes.length > 8 ? `${nodes.length} nodes` : nodes.join(", ")} ${verb(row)}`;
+      first.text = `${nodes.length > 8 ? `${nodes.length} nodes` : nodes.map(nameOf).join(", ")} ${verb(row)}`;
       row.text = "";
     } else {
       [first, nodes] = [row, [row.item.lanes[0]]];
@@ -83,13 +84,14 @@ function mergeRows(all) {
  * Sets the position of every point. In event order, a send shares the row of the event that caused it.
  * @param {Item[]} items
  * @param {boolean} isToScale Whether distance is proportional to time.
+ * @param {(lane: string) => string} nameOf
  * @returns {Layout}
  */
-export function arrange(items, isToScale) {
+export function arrange(items, isToScale, nameOf) {
   const all = items.flatMap((item) => [item.start, item.end].flatMap((point) => (point ? [{ item, point, text: point.text }] : [])));
   const rank = (/** @type {Row} */ row) => (row.item.kind === "violation" ? 2 : row.point.text ? 0 : 1);
   all.sort((a, b) => a.point.order - b.point.order || rank(a) - rank(b));
-  mergeRows(all);
+  mergeRows(all, nameOf);
   let y = -0.8;
   all.forEach((row, index) => {
     const [{ point }, before] = [row, all[index - 1]];

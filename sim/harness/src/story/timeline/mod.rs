@@ -4,6 +4,7 @@
 //! a canvas. The system's text reaches the page only through that JSON, so it is never parsed as markup.
 
 mod builder;
+mod cycle;
 mod item;
 
 use serde_json::{Value, json};
@@ -12,7 +13,10 @@ use super::{
     narrator::{Narrated, Narrator as _},
     story,
 };
-use crate::{interface::system::ScenarioOf, run::Verdict};
+use crate::{
+    input::scenario::Setup as _, interface::system::ScenarioOf, run::Verdict,
+    util::names::with_node_names,
+};
 
 /// The maximum number of items on a page: operations, messages, faults, journal entries, statuses and notes. A page of
 /// a longer run keeps those nearest to the violation, and says how many it omits.
@@ -22,21 +26,39 @@ pub const MAX_ITEMS: usize = 20_000;
 const STORY_WIDTH: usize = 140;
 
 /// The page's scripts, in dependency order. Each is an ES module, so that it can be checked alone.
-const SCRIPTS: [&str; 3] =
-    [include_str!("layout.js"), include_str!("draw.js"), include_str!("page.js")];
+const SCRIPTS: [&str; 5] = [
+    include_str!("dom.js"),
+    include_str!("layout.js"),
+    include_str!("draw.js"),
+    include_str!("cycle.js"),
+    include_str!("page.js"),
+];
 
 /// Formats a run as an HTML page that loads nothing else. The verdict must come from a run with `keep_text`; otherwise
 /// the diagram is empty, and the page says so.
 pub fn html<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
     let mut narrator = S::Narrator::new(verdict);
-    let mut items = builder::items(verdict, &mut narrator);
+    let names = scenario.cluster.node_names();
+
+    let mut items = builder::items(verdict, &mut narrator, scenario.cluster.client_hosts());
     let omitted = item::truncate(&mut items, MAX_ITEMS);
-    let run = json!({
-        "violation": violation(verdict, &narrator),
+    for item in &mut items {
+        item.name_nodes(&names);
+    }
+
+    let mut run = json!({
+        "violation": violation(verdict, &narrator, &names),
         "story": story(scenario, verdict, STORY_WIDTH),
         "items": items,
         "omitted": omitted,
     });
+    if let Some(cycle) = cycle::cycle(verdict, &narrator, &names) {
+        run["cycle"] = json!(cycle);
+    }
+    if !names.is_empty() {
+        run["names"] = json!(names);
+    }
+
     // The run goes in last, so that its text is never searched for a placeholder.
     include_str!("page.html")
         .replacen("/* style */", include_str!("page.css"), 1)
@@ -45,18 +67,20 @@ pub fn html<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Stri
 }
 
 /// Describes the violation for the top of the page, or returns `null`.
-fn violation<S: Narrated>(verdict: &Verdict<S>, narrator: &S::Narrator) -> Value {
+fn violation<S: Narrated>(verdict: &Verdict<S>, narrator: &S::Narrator, names: &[String]) -> Value {
     let Some(violation) = &verdict.violation else { return Value::Null };
     let key = violation.key.as_deref().unwrap_or_default();
     let held = verdict.held.iter().map(|(node, held)| (node, narrator.held(key, held)));
     let held = held.filter(|(_, text)| !text.is_empty());
+    let named = |text: String| with_node_names(&text, names);
+
     json!({
         "property": S::property_label(violation.property),
-        "what": narrator.named(key, &violation.what),
+        "what": named(narrator.named(key, &violation.what)),
         "key": violation.key,
-        "legend": violation.key.as_deref().and_then(|key| narrator.legend(key)),
+        "legend": violation.key.as_deref().and_then(|key| narrator.legend(key)).map(named),
         "also": violation.also.iter().map(|other| S::property_label(other)).collect::<Vec<_>>(),
-        "held": held.map(|(node, text)| format!("n{node}, {text}")).collect::<Vec<_>>(),
+        "held": held.map(|(node, text)| named(format!("n{node}, {text}"))).collect::<Vec<_>>(),
     })
 }
 

@@ -1,11 +1,14 @@
 // The page: the summary, the controls, and the scrolling view. Text from the run is set only with `textContent`.
 
+import { renderCycle } from "./cycle.js";
+import { add } from "./dom.js";
 import { draw, itemAt } from "./draw.js";
 import { arrange, bottomOf, duration, legibleRows, passes, placeLanes, toneOf } from "./layout.js";
 
 /**
  * @typedef {import("./layout.js").Item} PageItem
  * @typedef {{property: string, what: string, key: string|null, legend: string|null, also: string[], held: string[]}} Violation
+ * @typedef {import("./cycle.js").Cycle} PageCycle
  */
 
 /** The smallest row height at which every row has its text, and the usual one, in pixels. */
@@ -23,7 +26,7 @@ const byId = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.
 const input = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byId(id));
 const ms = (/** @type {number} */ us) => (us / 1000).toFixed(3);
 
-/** @type {{violation: Violation|null, story: string, items: PageItem[], omitted: number}} */
+/** @type {{violation: Violation|null, story: string, items: PageItem[], omitted: number, names?: string[], cycle?: PageCycle}} */
 const run = JSON.parse(byId("run").textContent ?? "");
 const keys = [...new Set(run.items.flatMap((item) => item.key ?? []))].sort();
 const marked = run.items.filter((item) => item.relevance === "marked");
@@ -31,8 +34,11 @@ const failure = run.items.find((item) => item.kind === "violation");
 const view = byId("view");
 const canvas = /** @type {HTMLCanvasElement} */ (byId("canvas"));
 const keyMenu = /** @type {HTMLSelectElement} */ (byId("key"));
+/** The names of the nodes that have one, by the ids of their lanes. */
+const laneNames = new Map(run.names?.map((name, index) => [`n${index + 1}`, name]));
+const nameOf = (/** @type {string} */ lane) => laneNames.get(lane) ?? lane;
 
-let layout = arrange([], false);
+let layout = arrange([], false, nameOf);
 let columns = placeLanes([], new Set(), 0);
 /** The height of a row, in pixels. */
 let scale = USUAL_ROW;
@@ -41,18 +47,11 @@ let selected = null;
 /** @type {import("./draw.js").Shape[]} */
 let shapes = [];
 
-/**
- * Appends an element that holds text.
- * @param {HTMLElement} parent
- * @param {string} tag
- */
-function add(parent, tag, text = "", className = "") {
-  return parent.appendChild(Object.assign(document.createElement(tag), { textContent: text, className }));
-}
-
+/** Returns the ids of the lanes that the reader filters by. */
 function chosenLanes() {
   const words = input("nodes").value.toLowerCase().split(/[\s,]+/).filter(Boolean);
-  return new Set(words.map((word) => (/^\d+$/.test(word) ? `n${word}` : word)));
+  const named = (/** @type {string} */ word) => [...laneNames.keys()].find((lane) => nameOf(lane).toLowerCase() === word);
+  return new Set(words.map((word) => named(word) ?? (/^\d+$/.test(word) ? `n${word}` : word)));
 }
 
 /** Converts a distance from the top of the view, in pixels, to a position in rows. */
@@ -102,7 +101,7 @@ function refilter() {
     lanes: chosenLanes(),
     text: input("text").value.toLowerCase(),
   };
-  layout = arrange(run.items.filter((item) => passes(item, filter)), input("axis").value === "time");
+  layout = arrange(run.items.filter((item) => passes(item, filter)), input("axis").value === "time", nameOf);
   columns = placeLanes(layout.items, filter.lanes, view.clientWidth);
   const hidden = run.items.length - layout.items.length;
   byId("count").textContent = hidden ? `Filters hide ${hidden} of ${run.items.length} items` : "";
@@ -163,15 +162,15 @@ function renderLanes(current) {
     const status = current.find((item) => isStatus(item) && item.lanes[0] === name)?.label ?? "";
     // Where lanes are too narrow for every name, the others have theirs in a tooltip.
     const hasRoom = lane.left >= free || lane.width >= 36;
-    add(head, "b", name).hidden = !hasRoom;
+    add(head, "b", nameOf(name)).hidden = !hasRoom;
     if (hasRoom) free = lane.left + 11;
     if (lane.width >= 36) add(head, "span", status || (name.startsWith("c") ? "client" : ""));
     Object.assign(head.style, { left: `${lane.left}px`, width: `${lane.width}px` });
-    head.title = `${name} ${status}\nClick to filter`;
+    head.title = `${nameOf(name)} ${status}\nClick to filter`;
     head.setAttribute("aria-pressed", String(chosen.has(name)));
     head.onclick = () => {
       if (!chosen.delete(name)) chosen.add(name);
-      input("nodes").value = [...chosen].join(" ");
+      input("nodes").value = [...chosen].map(nameOf).join(" ");
       refilter();
     };
   }
@@ -193,13 +192,13 @@ function select(/** @type {PageItem|null} */ item) {
   const current = run.items.filter((other) => other.start.order <= order && (other.end?.order ?? Infinity) > order);
   const statuses = current.filter((other) => isStatus(other) && item.lanes.includes(other.lanes[0]));
   const facts = [
-    [item.kind, item.lanes.join(item.kind === "fault" ? ", " : " → ") || item.label],
+    [item.kind, item.lanes.map(nameOf).join(item.kind === "fault" ? ", " : " → ") || item.label],
     ["key", item.key],
     [`${ms(item.start.at)} ms`, item.start.text || "sent"],
     [`${ms(item.end?.at ?? 0)} ms`, item.end && (item.end.text || (item.state === "lost" ? "the node crashes before the fsync" : "ends"))],
     ["duration", item.end && duration(item.end.at - item.start.at)],
     ["in full", item.kind === "message" ? item.detail : ""],
-    ["status", statuses.map((other) => `${other.lanes[0]}: ${other.label}`).join("\n")],
+    ["status", statuses.map((other) => `${nameOf(other.lanes[0])}: ${other.label}`).join("\n")],
     ["faults", current.flatMap((other) => (other.kind === "fault" ? other.start.text : [])).join("\n")],
   ];
   byId("facts").replaceChildren();
@@ -243,6 +242,23 @@ function summarize(heading, items) {
   }
 }
 
+/**
+ * Shows a cycle between the first line of the violation and the rest, which could otherwise push it out of view.
+ * @param {PageCycle} cycle
+ * @param {string} what
+ */
+function explainCycle(cycle, what) {
+  const [headline, ...rest] = what.split("\n");
+  byId("summary").classList.add("cyclic");
+  byId("what").textContent = headline;
+  Object.assign(byId("explanation"), { textContent: rest.join("\n"), hidden: rest.length === 0 });
+
+  renderCycle(byId("cycle"), cycle, ({ order }) => {
+    const item = run.items.find(({ kind, start }) => kind === "operation" && start.order === order);
+    if (item) reveal(item);
+  });
+}
+
 function renderSummary() {
   const { violation } = run;
   document.title = violation ? `FAILED ${violation.property}` : "All properties held";
@@ -257,8 +273,12 @@ function renderSummary() {
   Object.assign(byId("notice"), { textContent: notice, hidden: !notice });
   if (!violation) return;
   byId("summary").className = "failed";
-  byId("what").textContent = violation.what + (violation.key === null ? "" : ` (key ${JSON.stringify(violation.key)})`);
-  summarize("Shown by", marked.filter((item) => item.kind === "operation"));
+  const withKey = `${violation.what} (key ${JSON.stringify(violation.key)})`;
+  if (run.cycle) explainCycle(run.cycle, violation.key ? withKey : violation.what);
+  else byId("what").textContent = violation.key === null ? violation.what : withKey;
+
+  const inCycle = new Set(run.cycle?.edges.map((edge) => edge.from.order));
+  summarize("Shown by", marked.filter((item) => item.kind === "operation" && !inCycle.has(item.start.order)));
   summarize("Needs", marked.filter((item) => item.kind === "message"));
   summarize("Faults", run.items.filter((item) => item.kind === "fault" && item.start.order <= (failure?.start.order ?? 0)));
   for (const [heading, lines] of Object.entries({ "Final state": violation.held, "Also failed": violation.also })) {
@@ -313,6 +333,7 @@ function listen() {
 }
 
 renderSummary();
+if (run.names) input("nodes").placeholder = run.names.slice(0, 2).join(" ");
 for (const key of keys) add(keyMenu, "option", key.slice(0, 80));
 const markedKeys = new Set(marked.flatMap((item) => item.key ?? []));
 if (markedKeys.size <= 1) keyMenu.selectedIndex = keys.findIndex((key) => key === run.violation?.key) + 1;
