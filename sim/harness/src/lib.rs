@@ -6,6 +6,9 @@
 //! page. With the cargo feature `model`, `Model` explores every state of a small cluster of the same node. With `fuzz`,
 //! `Sim::fuzz` lets a coverage-guided fuzzer choose the runs. With `async`, the module `service` tests async code on tokio.
 //!
+//! A whole system has several [`Role`]s, its own clients and administrative steps, and a [`workload`] with a check of its own.
+//! [`Sim::cluster`] starts such a test.
+//!
 //! # Example
 //!
 //! A majority-replicated register with a bug, which `cargo run -p harness --example register` finds. In a test, call
@@ -17,8 +20,8 @@
 //!
 //! # The lower level
 //!
-//! [`Sim`] is an adapter over the following traits. Implement them yourself for membership changes, stateful clients,
-//! other consistency models, or a real write-ahead log on a [`disk`] with torn writes and bit rot. `examples/lock.rs`
+//! [`Sim`] is an adapter over the following traits. Implement them yourself for monitors that see every message and
+//! journal entry, or a real write-ahead log on a [`disk`] with torn writes and bit rot. `examples/lock.rs`
 //! does, and runs with [`search`](search::search).
 //!
 //! - [`system::System`]: the nodes, messages, timers, journal entries and client requests.
@@ -62,16 +65,19 @@ pub use self::explore::fuzz;
 #[cfg(feature = "model")]
 pub use self::model::Model;
 #[cfg(feature = "async")]
-pub use self::node::service;
+pub use self::node::service::{self, net};
 pub use self::{
     check::{linearizability, monitor, order, spec, spec::Spec, violation},
     events::{annotation, log, trace},
     explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
     input::{fault, plan, scenario},
     interface::{journal, system},
-    node::{Failure, Input, Io, Node, NodeId, RequestId},
+    node::{Failure, Input, Io, Node, NodeId, Nodes, RequestId, link::buggify},
     record::{history, tally},
-    sim::Sim,
+    sim::{
+        Sim,
+        role::{Role, Roles},
+    },
     util::{panics, random, text},
 };
 

@@ -9,6 +9,7 @@ mod node;
 mod raft_bugs;
 mod register;
 mod released;
+mod roles;
 mod shard;
 mod story;
 mod timeline;

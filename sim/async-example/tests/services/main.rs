@@ -1,5 +1,6 @@
 //! The tests of the examples, and of the harness's async interface.
 
+mod clients;
 mod destructors;
 #[cfg(target_os = "linux")]
 mod differential;
@@ -8,9 +9,11 @@ mod grpc;
 mod http;
 mod misuse;
 mod model;
+mod net;
 mod platform;
 #[cfg(feature = "libraries")]
 mod raft;
+mod scripts;
 mod streams;
 mod tutorial;
 
@@ -44,7 +47,11 @@ fn minimal_failure<N: Node>(sim: Sim<N>) -> Box<Failure> {
 fn requests(failure: &Failure) -> usize {
     let is_request = |line: &&str| {
         let words: Vec<_> = line.trim_start_matches('>').split_whitespace().collect();
-        matches!(words[..], [_, "op", _, client, "->", ..] if client != "auditor")
+        match words[..] {
+            [_, "op", _, client, "->", ..] => client != "auditor",
+            [_, "op", _, host, ..] => host.starts_with("client") && host.ends_with(':'),
+            _ => false,
+        }
     };
     failure.story.as_ref().expect("the failure has a story").lines().filter(is_request).count()
 }

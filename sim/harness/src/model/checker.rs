@@ -29,10 +29,13 @@ use crate::{
         context::NodeId,
         failure::{self, Failure, Output, SCENARIO_VARIABLE, invalid},
         runner,
+        scenario::{Call, Cluster, Plan, Scenario},
+        site::{Site, draw_configs},
+        topology::Topology,
         watchdog::{Activity, Hung, Progress, Watchdog},
-        workload::{Call, Cluster, Plan, Scenario},
     },
     run::{LIVENESS, RUNAWAY},
+    util::random::Random,
 };
 
 /// The result of a complete exploration that found no violation.
@@ -104,7 +107,6 @@ impl Checker {
 
     /// Explores every state, breadth first.
     pub(super) fn run(&self, start: Start) -> Result<Exploration, Box<Failure>> {
-        (self.checks.node_type.check_build)().map_err(invalid)?;
         self.validate().map_err(invalid)?;
         self.checks.validate(self.nodes, true).map_err(invalid)?;
 
@@ -134,8 +136,11 @@ impl Checker {
 
     fn explore(&self, start: Start) -> Result<Exploration, Box<Failure>> {
         let started = Instant::now();
+        let configs =
+            draw_configs(&self.checks.configs, &mut Random::new(0, "config"), &mut Vec::new());
         let space = Space {
             start,
+            site: Site::new(Topology::plain(self.nodes), 0, configs),
             nodes: self.nodes,
             requests: self.requests.clone(),
             budget: self.budget,

@@ -18,6 +18,7 @@ use crate::node::{
     context::NodeId,
     failure::Failure,
     interface::{Node, Request},
+    site::Config,
 };
 
 /// An exhaustive exploration of a small cluster of `N`, with stateright. It needs the cargo feature `model`.
@@ -25,6 +26,7 @@ use crate::node::{
 /// The checker tries every order of the requests, message deliveries, timers and faults within the budgets. It checks
 /// linearizability and the invariants in every state, that no order deadlocks, and that some order answers every request.
 /// The node sees no time: its clocks are zero, and any timer may fire at any point.
+/// It has no roles, own clients, administrative steps, fault points or workloads beyond a [`Spec`](crate::Spec).
 /// States are compared by a 64-bit hash.
 ///
 /// The state space grows exponentially, so start with three nodes and two requests, and use a release build.
@@ -104,6 +106,12 @@ impl<N: Node> Model<N> {
     /// By default there is none.
     pub fn flag(mut self, name: &'static str) -> Self {
         self.inner.checks.flags.push(name);
+        self
+    }
+
+    /// Hands a value to the nodes, which read it with [`Io::config`](crate::Io::config).
+    pub fn config(mut self, value: impl std::any::Any + Send + Sync) -> Self {
+        self.inner.checks.configs.push(Config::fixed(value));
         self
     }
 

@@ -11,6 +11,7 @@ use crate::node::{
     boxed_spec::{BoxedRequest, BoxedValue},
     checks::Checks,
     context::{NodeId, Reply},
+    site::Site,
 };
 
 /// The number of faults and timer firings that may still occur.
@@ -27,6 +28,7 @@ pub(super) struct Budget {
 pub(super) struct Space {
     pub(super) start: Start,
     pub(super) nodes: u32,
+    pub(super) site: Arc<Site>,
     pub(super) requests: Vec<(NodeId, BoxedRequest)>,
     pub(super) budget: Budget,
     pub(super) checks: Checks,
@@ -97,7 +99,7 @@ pub(super) struct State {
 impl State {
     /// Returns a node for the checks.
     pub(super) fn running(&self, id: NodeId) -> RunningNode<'_> {
-        RunningNode { id, node: self.machines[id as usize - 1].process.view().node() }
+        RunningNode { id, node: self.machines[id as usize - 1].process.view().node(), site: None }
     }
 
     /// Returns the nodes that have records to fsync.

@@ -66,7 +66,8 @@ impl Transition<'_> {
     }
 
     fn context(&self, node: NodeId) -> Context {
-        let mut context = self.space.checks.context(node, self.space.nodes);
+        let mut context =
+            self.space.checks.context(node, self.space.nodes, self.space.site.clone());
         context.issued = self.state.answers.len() as u64;
         context.incarnation = (self.space.budget.crashes - self.state.budget.crashes).into();
         context.seed_model_step(self.fair_steps.unwrap_or(0), context.incarnation);

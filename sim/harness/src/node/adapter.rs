@@ -2,20 +2,23 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
     rc::Rc,
     time::Duration,
 };
 
 use super::{
-    boxed_node::{BoxedData, BoxedMessage, BoxedNode, RunningNode},
+    boxed_node::{BoxedData, BoxedMessage, BoxedNode, NodeType, RunningNode},
     boxed_spec::BoxedValue,
     context::{Context, Effects, NodeId, Outgoing, Reply, RequestId},
-    kernel::{Clocks, Platform, TimerLengths},
+    kernel::{Clocks, Platform, Signal},
     limits::Hashed,
+    link::ProcessLink,
+    membership::AdminStep,
     process::{Outputs, ProcessInput, ProcessView},
-    workload::{Call, Cluster},
+    role::Purpose,
+    scenario::{Call, Cluster},
+    shared::Shared,
 };
 use crate::{
     check::violation::Violation,
@@ -26,7 +29,7 @@ use crate::{
         system::{DoneOf, Input, Io, System},
     },
     record::{history::Outcome, tally::Tally},
-    util::{panics::panic_text, random::derive_seed},
+    util::panics::panic_text,
     world::host::Hosts,
 };
 
@@ -40,63 +43,24 @@ pub(crate) enum Timer {
     Tag(u64),
     /// The end of an fsync in a model's counterexample. A script's journal is durable at once, so records wait outside it.
     Fsync,
+    /// The run has something for the process's link.
+    Wake,
 }
 
-/// What the processes of a run share.
-#[derive(Default)]
-pub(crate) struct Shared {
-    seed: u64,
-    /// One more than the highest request id so far.
-    issued: Cell<u64>,
-    /// The number of processes that have started, in all and on each node.
-    starts: Cell<u32>,
-    starts_by_node: RefCell<BTreeMap<NodeId, u64>>,
-    /// The seeds of the processes so far, in revision 0.
-    process_seeds: RefCell<BTreeSet<u64>>,
-    /// The timers that the nodes have set.
-    pub(super) timers: Cell<TimerLengths>,
-}
-
-impl Shared {
-    pub(super) fn new(seed: u64) -> Rc<Self> {
-        Rc::new(Self { seed, ..Self::default() })
-    }
-
-    /// Counts the start of a process, and seeds it.
-    fn seed_process(&self, setup: &Cluster, now_us: u64, context: &mut Context) {
-        self.starts.update(|starts| starts + 1);
-        context.incarnation = self.starts.get().saturating_sub(setup.nodes);
-
-        let mut starts_by_node = self.starts_by_node.borrow_mut();
-        let starts = starts_by_node.entry(context.id).or_default();
-        *starts += 1;
-        let hashed = derive_seed([self.seed, context.id.into(), *starts]);
-
-        let id_bits = u64::from(context.id).rotate_left(48);
-        match (setup.revision, setup.counterexample) {
-            (0, true) => context.process_seed = id_bits,
-            (0, false) => {
-                // A saved scenario keeps its random numbers, unless two of its processes would share them.
-                context.seed = self.seed ^ now_us.rotate_left(32);
-                let is_unique = self.process_seeds.borrow_mut().insert(context.seed ^ id_bits);
-                context.process_seed = if is_unique { context.seed ^ id_bits } else { hashed };
-            }
-            (_, true) => context.seed_model_process(),
-            (_, false) => {
-                context.seed = hashed;
-                context.process_seed = hashed;
-            }
-        }
-    }
-}
-
-/// Returns the running nodes that `is_wanted` selects, with their clocks set to the time `at`.
+/// Returns the running servers that `is_wanted` selects, with their clocks set to the time `at`.
 pub(super) fn running_nodes(
     hosts: &Hosts<Adapter>,
     at: u64,
     is_wanted: impl Fn(&NodeId) -> bool,
 ) -> Vec<RunningNode<'_>> {
-    let running = |id| Some(RunningNode { id, node: process_at(hosts, id, at)?.node() });
+    let running = |id| {
+        let host = hosts.node(id).filter(|host| host.purpose == Purpose::Server)?;
+        Some(RunningNode {
+            id,
+            node: process_at(hosts, id, at)?.node(),
+            site: Some(&host.context().site),
+        })
+    };
     hosts.nodes().filter(is_wanted).filter_map(running).collect()
 }
 
@@ -106,7 +70,7 @@ pub(super) fn process_at(hosts: &Hosts<Adapter>, id: NodeId, at: u64) -> Option<
     let host = machine.node.as_ref()?;
     let process = host.process()?;
 
-    if host.is_async && !host.is_counterexample {
+    if host.node_type.is_async && !host.is_counterexample {
         process.set_clocks(Clocks {
             wall: Duration::from_micros(machine.clock.wall_us(at)),
             uptime: Duration::from_micros(machine.clock.uptime_us(at)),
@@ -121,7 +85,9 @@ pub(crate) struct Host {
     /// Empty between steps.
     outputs: Outputs<BoxedMessage, BoxedData>,
     shared: Rc<Shared>,
-    is_async: bool,
+    pub(super) link: Rc<ProcessLink>,
+    node_type: NodeType,
+    pub(super) purpose: Purpose,
     is_counterexample: bool,
     fair_from: Option<u64>,
     drift_ppm: i64,
@@ -163,8 +129,7 @@ impl Host {
             if context.platform.revision == 0 {
                 context.seed = fair_steps;
             } else {
-                let restarts = self.shared.starts.get().saturating_sub(context.nodes);
-                context.seed_model_step(fair_steps, restarts);
+                context.seed_model_step(fair_steps, self.shared.restarts.get());
             }
             context.random = None;
         } else {
@@ -181,8 +146,41 @@ impl Host {
             return;
         }
         self.prepare(world);
+        let _entered = self.link.enter();
         let result = self.node.step(input);
         self.flush(result, world);
+    }
+
+    /// Handles a message of another type than the node's own.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn receive_foreign(&mut self, from: NodeId, message: BoxedMessage, world: &Io<Adapter>) {
+        if let Some(exported) = message.export().filter(|_| self.node_type.is_async) {
+            self.step(ProcessInput::Signal(Signal::Import(from, exported)), world);
+        } else if self.purpose == Purpose::Server {
+            let message = format!(
+                "n{from} sent n{} a message of the type `{}`, which `{}` does not take. Services of different types meet through \
+                 streams and `call_service`",
+                self.context().id,
+                message.type_name(),
+                self.node_type.name
+            );
+            self.report.get_mut().violation = Some(Violation::new(crate::world::MISUSE, message));
+        } else {
+            self.link.receive(from, message);
+            self.step(ProcessInput::Signal(Signal::Wake), world);
+        }
+    }
+
+    /// Passes on what a step has done through its link.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn flush_link(&mut self, world: &Io<Adapter>) {
+        for name in self.link.fired.take() {
+            world.note(name);
+            self.report.get_mut().notes.push(format!("the fault point {name:?} fires"));
+        }
+        for (to, message) in self.link.outbox.take() {
+            world.send(to, Hashed(message));
+        }
     }
 
     /// Passes the effects of a step to the simulated world.
@@ -209,9 +207,12 @@ impl Host {
 
         self.has_timers |= !timers.is_empty();
         for (tag, after_us) in timers {
-            let mut lengths = self.shared.timers.get();
-            lengths.insert(after_us);
-            self.shared.timers.set(lengths);
+            // Those of an async node are only the earliest of its runtime, and those of its streams.
+            if !self.node_type.is_async {
+                let mut lengths = self.shared.timers.get();
+                lengths.insert(after_us);
+                self.shared.timers.set(lengths);
+            }
 
             // A timer follows the node's own clock, by which it must not fire early.
             let rate = 1_000_000_u128.saturating_add_signed(self.drift_ppm.into());
@@ -225,6 +226,7 @@ impl Host {
                 Outgoing::Reply(request, response) => world.answer(request, response),
             }
         }
+        self.flush_link(world);
     }
 }
 
@@ -247,7 +249,7 @@ impl System for Adapter {
     type Reply = Reply;
     type Answer = BoxedValue;
     type Client = ();
-    type Wish = ();
+    type Wish = AdminStep;
     type Change = ();
 
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -258,7 +260,9 @@ impl System for Adapter {
         recovered: Vec<BoxedData>,
         world: Io<Self>,
     ) -> Host {
-        let mut context = setup.checks.context(id, setup.nodes);
+        let site = shared.site_of(id).clone();
+        let role = &setup.checks.roles[site.role];
+        let mut context = setup.checks.context(id, setup.nodes, site);
         shared.seed_process(setup, world.now_us(), &mut context);
         let started_us = if setup.counterexample { 0 } else { world.0.borrow().started_us };
         context.platform = Platform {
@@ -268,10 +272,12 @@ impl System for Adapter {
         };
 
         let mut host = Host {
-            node: (setup.checks.node_type.create)(context),
+            node: (role.node_type.create)(context),
             outputs: Outputs::new(),
+            link: ProcessLink::new(id, shared.link.clone()),
             shared,
-            is_async: setup.checks.node_type.is_async,
+            node_type: role.node_type,
+            purpose: role.purpose,
             is_counterexample: setup.counterexample,
             has_timers: false,
             fair_from: setup.fair_from,
@@ -281,6 +287,7 @@ impl System for Adapter {
             keeps_notes: Cell::new(true),
         };
         host.prepare(&world);
+        let _entered = host.link.enter();
 
         // Catch a panic here, so that a failed recovery has a story and can be shrunk.
         match catch_unwind(AssertUnwindSafe(|| host.node.start(recovered))) {
@@ -295,13 +302,21 @@ impl System for Adapter {
     }
 
     fn logs_entries(setup: &Cluster) -> bool {
-        setup.checks.node_type.logs_records
+        setup.checks.roles.iter().all(|role| role.node_type.logs_records)
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn step(host: &mut Host, input: Input<Self>, world: &Io<Self>) {
         let input = match input {
+            Input::Message(from, Hashed(message)) if !message.is(host.node_type.message_type) => {
+                return host.receive_foreign(from, message, world);
+            }
             Input::Message(from, Hashed(message)) => ProcessInput::Message(from, message),
+            Input::Ask(id, Call(request)) if host.purpose == Purpose::Client => {
+                host.link.inbox.borrow_mut().operations.push_back((id, request));
+                ProcessInput::Signal(Signal::Wake)
+            }
+            Input::Timer(Timer::Wake) => ProcessInput::Signal(Signal::Wake),
             Input::Ask(id, Call(request)) => ProcessInput::Request(id, request),
             Input::Timer(Timer::Tag(tag)) => ProcessInput::Timer(tag),
             Input::Durable(position) => ProcessInput::Synced(position),
@@ -369,11 +384,21 @@ impl System for Adapter {
 impl Simpler for Adapter {
     fn simpler_clusters(setup: &Cluster, named: u32) -> Vec<Cluster> {
         let nodes = setup.nodes - 1;
-        let fewer = (nodes >= named.max(setup.checks.min_nodes))
+        let fewer = (nodes >= named.max(setup.checks.min_nodes) && setup.roles.is_empty())
             .then(|| Cluster { nodes, ..setup.clone() });
         let (min, max) = setup.sync_us;
         let steady_disks = [min, max].map(|us| Cluster { sync_us: (us, us), ..setup.clone() });
         let perfect_clocks = Cluster { clocks: Vec::new(), ..setup.clone() };
-        fewer.into_iter().chain(steady_disks).chain([perfect_clocks]).collect()
+        let fewer_fault_points = (0..setup.fault_points.len()).map(|index| {
+            let mut cluster = setup.clone();
+            cluster.fault_points.remove(index);
+            cluster
+        });
+        fewer
+            .into_iter()
+            .chain(fewer_fault_points)
+            .chain(steady_disks)
+            .chain([perfect_clocks])
+            .collect()
     }
 }

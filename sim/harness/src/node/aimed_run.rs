@@ -3,7 +3,9 @@
 
 use super::{
     checks::Checks,
-    workload::{Plan, SYNC_US, Workload},
+    role_plans::cut_off_nodes,
+    scenario::{Cluster, Plan},
+    settings::{SYNC_US, Settings},
 };
 use crate::{
     explore::{
@@ -66,12 +68,12 @@ pub(crate) fn outage_ms(
     random.random_bool(0.5).then_some(outage_ms.min(limit_ms))
 }
 
-impl Workload {
+impl Settings {
     /// Generates a run with gray failures and aimed faults.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn aimed(&self, seed: u64, checks: &Checks) -> Plan {
         let mut random = Random::new(seed, "aimed run");
-        let mut plan = if self.has_leader_churn(seed) {
+        let mut plan = if self.has_leader_churn(seed, checks) {
             self.leader_churn(seed, checks, &mut random)
         } else if self.allows(FaultName::Crash.name())
             && Random::new(seed, "power cuts").random_bool(POWER_CUT_SHARE)
@@ -87,7 +89,7 @@ impl Workload {
         plan.cluster.final_writes_above = Some(self.operations);
 
         add_conditions(&mut plan, checks);
-        if checks.node_type.is_async {
+        if checks.is_async() {
             add_stream_resets(&mut plan);
         }
         plan.extension.faults.retain(|fault| self.allows(fault.kind.name()));
@@ -98,7 +100,7 @@ impl Workload {
         }
 
         if checks.tolerated > 0 {
-            self.cut_off_nodes(&mut plan, checks.tolerated, &mut random);
+            self.keep_nodes_cut_off(&mut plan, &mut random);
         }
         plan
     }
@@ -128,8 +130,8 @@ impl Workload {
     }
 
     /// Returns whether a run has leader churn. It finds the most where a minority has several nodes.
-    fn has_leader_churn(&self, seed: u64) -> bool {
-        let share = match self.cluster_size(&mut Random::new(seed, "cluster")) {
+    fn has_leader_churn(&self, seed: u64, checks: &Checks) -> bool {
+        let share = match quorum_group_size(&self.cluster(seed, checks)) {
             ..3 => 0.0,
             3..5 => 0.08,
             5.. => 0.5,
@@ -141,12 +143,12 @@ impl Workload {
     /// the late duplicates of earlier messages. One leader after another then logs entries that the next overwrites.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn leader_churn(&self, seed: u64, checks: &Checks, random: &mut Random) -> Plan {
-        let workload = Self { operations: self.operations.div_ceil(3), ..self.clone() };
-        let mut plan = Plan::from(workload.scenario(seed, checks));
+        let settings = Self { operations: self.operations.div_ceil(3), ..self.clone() };
+        let mut plan = Plan::from(settings.scenario(seed, checks));
         plan.faults.clear();
         self.speed_up(&mut plan, random);
 
-        let minority = (plan.cluster.nodes - 1) / 2;
+        let minority = (quorum_group_size(&plan.cluster) - 1) / 2;
         plan.extension.aimed = Aiming {
             faults: vec![FaultName::Partition],
             hit_percent: 100,
@@ -184,13 +186,13 @@ impl Workload {
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn long_outage(&self, seed: u64, outage_ms: u64, checks: &Checks) -> Option<Plan> {
         let mut random = Random::new(seed, LONG_OUTAGE);
-        let workload = Self { load_ms: self.load_ms + outage_ms, ..self.clone() };
-        let mut plan = Plan::from(workload.scenario(seed, checks));
+        let settings = Self { load_ms: self.load_ms + outage_ms, ..self.clone() };
+        let mut plan = Plan::from(settings.scenario(seed, checks));
         plan.faults.clear();
         self.speed_up(&mut plan, &mut random);
         plan.cluster.final_writes_above = Some(self.operations);
 
-        let all: Vec<u32> = (1..=plan.cluster.nodes).collect();
+        let all: Vec<u32> = (1..=plan.cluster.layout().servers()).collect();
         let node = pick(&all, &mut random);
         let mut kinds = vec![
             FaultKind::Partition(subset(&all, &mut random)),
@@ -219,25 +221,25 @@ impl Workload {
         plan.cluster.sync_us = pick(&SYNC_US[..2], random);
     }
 
-    /// Keeps up to `tolerated` nodes down or cut off after healing.
-    fn cut_off_nodes(&self, plan: &mut Plan, tolerated: u32, random: &mut Random) {
-        let mut nodes: Vec<u32> = (1..=plan.cluster.nodes).collect();
-        let count = random.random_range(1..=2 * tolerated).min(tolerated);
-        while nodes.len() > count as usize {
-            nodes.remove(random.random_range(0..nodes.len()));
-        }
-
-        plan.cut_off = nodes;
+    /// Keeps some nodes down or cut off after healing.
+    fn keep_nodes_cut_off(&self, plan: &mut Plan, random: &mut Random) {
+        plan.cut_off = cut_off_nodes(&plan.cluster.layout(), random);
         plan.extension.cut_off_is_down = self.allows(FaultName::Crash.name())
             && (random.random_bool(0.5) || !self.allows(FaultName::Partition.name()));
     }
+}
+
+/// Returns the number of nodes among which quorums are most likely formed.
+fn quorum_group_size(cluster: &Cluster) -> u32 {
+    let layout = cluster.layout();
+    layout.topology.0[layout.main_role()].nodes
 }
 
 /// Adds the run's conditions to every node, for the entire load. Shrinking removes those that a failure does not need.
 fn add_conditions(plan: &mut Plan, checks: &Checks) {
     let for_us = plan.heal_at_ms * 1_000;
     for Condition { kind, share, is_async_only } in CONDITIONS {
-        let applies = checks.node_type.is_async || !is_async_only;
+        let applies = checks.is_async() || !is_async_only;
         if applies && Random::new(plan.seed, kind(1).name()).random_bool(share) {
             for node in 1..=plan.cluster.nodes {
                 plan.extension.faults.push(PlannedFault::new(0, for_us, kind(node)));

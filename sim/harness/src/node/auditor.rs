@@ -1,22 +1,24 @@
 //! The operator of a cluster of nodes: it waits for the test's goals, and sends the final requests.
 
-use std::{cell::Cell, rc::Rc};
+use std::{cell::Cell, ops::Range, rc::Rc};
 
 use super::{
-    adapter::{Adapter, Shared, process_at, running_nodes},
+    adapter::{Adapter, process_at, running_nodes},
     boxed_spec::BoxedRequest,
     checks::STABLE_US,
     observer::status_of,
     process::ProcessView,
     requests::{always_changes, final_reads, final_writes},
+    role::Purpose,
+    scenario::{Call, Cluster},
+    shared::Shared,
     stats,
-    workload::{Call, Cluster},
 };
 use crate::{
     events::annotation::Annotation,
     input::{
         fault::{FaultKind, FaultName},
-        plan::PlannedFault,
+        plan::{PlannedFault, PlannedKind},
     },
     interface::system::{DoneOf, ScenarioOf},
     record::history::Outcome,
@@ -35,7 +37,11 @@ pub(crate) struct Auditor {
     seed: u64,
     pub(super) shared: Rc<Shared>,
     heal_at_us: u64,
+    /// The time of the next poll of the goals under faults.
+    next_poll_us: u64,
     cut_off: Vec<u32>,
+    /// The hosts that take the requests.
+    entry_hosts: Range<u32>,
     /// The longest time for which a fault has stopped or isolated a node, in microseconds.
     longest_outage_us: u64,
     /// The time since which a goal has been unmet at every poll.
@@ -81,8 +87,9 @@ impl Auditor {
 
     /// Returns the final requests for the nodes outside `cut_off`. Reads come first, because a write may hide a lost one.
     fn requests(&self, history: &[DoneOf<Adapter>], cut_off: &[u32]) -> Vec<(u32, Call)> {
-        let Cluster { nodes, checks, .. } = &self.cluster;
-        let mut nodes: Vec<u32> = (1..=*nodes).filter(|node| !cut_off.contains(node)).collect();
+        let checks = &self.cluster.checks;
+        let is_reachable = |node: &u32| self.may_be_audited(*node) && !cut_off.contains(node);
+        let mut nodes: Vec<u32> = self.entry_hosts.clone().filter(is_reachable).collect();
         let Some(&first) = nodes.first().filter(|_| checks.is_audited()) else { return Vec::new() };
         if !checks.every_node_serves {
             nodes.truncate(1);
@@ -122,13 +129,15 @@ impl Operator<Adapter> for Auditor {
             [first, final_writes(checks.spec(), seed, u64::from(used) + 1, &checks.rejected)]
         });
         let reads_back = used.is_some()
-            && checks.linearizability.is_none()
+            && !checks.checks_history()
             && checks.compares_replicas()
             && !cluster.counterexample
             && !scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::ClockJump(..)));
         let mut auditor = Self {
             seed,
-            shared: Shared::new(seed),
+            shared: Shared::new(scenario),
+            next_poll_us: 0,
+            entry_hosts: cluster.layout().entry_hosts(),
             heal_at_us: scenario.heal_at_ms * 1_000,
             cut_off: scenario.cut_off.clone(),
             longest_outage_us: 0,
@@ -159,12 +168,17 @@ impl Operator<Adapter> for Auditor {
 
     /// Polls the goals under faults, only so that a failure can say since when they are unmet.
     fn look(&mut self, world: &mut World<Adapter>, _: bool) -> Vec<u32> {
-        if world.log.keeps_text() && world.at() < self.heal_at_us {
+        let has_goals = self.first_look().is_some();
+        if has_goals
+            && world.log.keeps_text()
+            && (self.next_poll_us..self.heal_at_us).contains(&world.at())
+        {
             // A goal may assume that no node is down.
-            if world.hosts.nodes().all(|id| world.hosts.node(id).is_some()) {
+            if world.hosts.that_go_on().all(|id| world.hosts.node(id).is_some()) {
                 self.poll_goals(world, &self.cut_off.clone());
             }
-            world.wake_operator(world.at() + STORY_POLL_US);
+            self.next_poll_us = world.at() + STORY_POLL_US;
+            world.wake_operator(self.next_poll_us);
         }
         Vec::new()
     }
@@ -173,6 +187,18 @@ impl Operator<Adapter> for Auditor {
         if let Some(kind) = fault.kind.basic() {
             self.record_outage(kind, fault.at_us, fault.for_us);
         }
+    }
+
+    fn restrict_fault(&self, kind: PlannedKind) -> Option<PlannedKind> {
+        if self.cluster.roles.is_empty() {
+            Some(kind)
+        } else {
+            self.cluster.layout().restrict(kind)
+        }
+    }
+
+    fn may_be_audited(&self, node: u32) -> bool {
+        self.entry_hosts.contains(&node) && self.shared.membership.borrow().is_member(node)
     }
 
     fn compares_replicas(&self) -> bool {
@@ -184,6 +210,9 @@ impl Operator<Adapter> for Auditor {
     }
 
     fn unsettled(&mut self, world: &World<Adapter>) -> Option<String> {
+        if self.shared.is_admin_busy.get() {
+            return Some("an administrative step has not ended".into());
+        }
         if self.traffic.0 != world.sent_by_nodes {
             self.traffic = (world.sent_by_nodes, world.at());
         }
@@ -234,7 +263,8 @@ impl Operator<Adapter> for Auditor {
             return Vec::new();
         };
         let mut requests = self.requests(history, &[]);
-        requests.retain(|(node, call)| *node == 1 && !self.repeats(call));
+        let first = requests.first().map(|(node, _)| *node);
+        requests.retain(|(node, call)| Some(*node) == first && !self.repeats(call));
         requests.into_iter().map(|(_, read)| (last.node, read)).collect()
     }
 
@@ -262,8 +292,11 @@ impl Operator<Adapter> for Auditor {
         }
         stats::count_outage(self.longest_outage_us, &mut world.tally);
 
+        self.shared.link.fault_points.borrow().add_to(&mut world.tally);
+
         let at = world.at();
-        for node in world.hosts.nodes() {
+        let servers = self.cluster.layout().hosts_for(Purpose::Server);
+        for node in servers.filter(|node| self.shared.membership.borrow().is_member(*node)) {
             let text =
                 || process_at(&world.hosts, node, at).map_or_else(|| "down".into(), final_state);
             world.log.annotate(at, || Annotation::FinalState { node, text: text() });

@@ -4,7 +4,7 @@
 //! its own type and not by that of its sender, and a predicate sees only the nodes of the type that it was written for.
 
 use std::{
-    any::{Any, type_name},
+    any::{Any, TypeId, type_name},
     fmt::{self, Debug},
     sync::Arc,
 };
@@ -14,6 +14,7 @@ use super::{
     context::{Context, NodeId},
     interface::{Io, Node, Request},
     process::{Outputs, Process, ProcessInput, ProcessView},
+    site::Site,
     watchdog::run_callback,
 };
 use crate::{
@@ -59,9 +60,11 @@ impl Debug for BoxedData {
 
 /// The functions of a sender's type on its messages.
 struct MessageType {
+    name: fn() -> &'static str,
     describe: fn(&dyn Any) -> Option<String>,
     summarize: fn(&dyn Any) -> Option<SegmentSummary>,
     refuse: fn(&dyn Any) -> Option<BoxedMessage>,
+    export: fn(&dyn Any) -> Option<Box<dyn Any>>,
 }
 
 /// A message, with its sender's way to describe it.
@@ -72,15 +75,37 @@ pub(crate) struct BoxedMessage {
 }
 
 impl BoxedMessage {
-    fn new<N: Node>(message: N::Message) -> Self {
+    pub(crate) fn new<N: Node>(message: N::Message) -> Self {
         let of_type = const {
             &MessageType {
+                name: type_name::<N::Message>,
+                export: |message| (N::KERNEL?.export)(message.downcast_ref()?),
                 describe: |message| N::describe(message.downcast_ref()?),
                 summarize: |message| (N::KERNEL?.summarize)(message.downcast_ref()?),
                 refuse: |message| (N::KERNEL?.refuse)(message.downcast_ref()?).map(Self::new::<N>),
             }
         };
         Self { content: BoxedData::new(message), of_type }
+    }
+
+    /// Returns whether the message has the type with this id.
+    pub(crate) fn is(&self, message_type: TypeId) -> bool {
+        let content: &dyn Any = &*self.content.0;
+        content.type_id() == message_type
+    }
+
+    pub(super) fn type_name(&self) -> &'static str {
+        (self.of_type.name)()
+    }
+
+    #[cfg(feature = "async")]
+    pub(crate) fn into_inner<T: Any>(self) -> T {
+        self.content.into_inner()
+    }
+
+    /// Returns the message in a form that an async service of any type takes, if it has one.
+    pub(super) fn export(&self) -> Option<Box<dyn Any>> {
+        (self.of_type.export)(&*self.content.0)
     }
 
     /// Summarizes the message, if it is a segment of a stream.
@@ -189,7 +214,8 @@ impl<N: Node> BoxedNode for TypedNode<N> {
 #[derive(Clone, Copy)]
 pub(crate) struct NodeType {
     pub(crate) name: &'static str,
-    pub(crate) spec: SpecType,
+    pub(crate) spec: fn() -> SpecType,
+    pub(crate) message_type: TypeId,
     pub(crate) logs_records: bool,
     pub(crate) is_async: bool,
     pub(crate) check_build: fn() -> Result<(), String>,
@@ -201,7 +227,8 @@ impl NodeType {
     pub(crate) fn of<N: Node>() -> Self {
         Self {
             name: type_name::<N>(),
-            spec: SpecType::of::<N::Spec>(),
+            spec: SpecType::of::<N::Spec>,
+            message_type: TypeId::of::<N::Message>(),
             logs_records: N::LOGS_RECORDS,
             is_async: N::KERNEL.is_some(),
             check_build: N::check_build,
@@ -215,13 +242,18 @@ impl NodeType {
 pub(crate) struct RunningNode<'a> {
     pub(crate) id: NodeId,
     pub(crate) node: &'a dyn Any,
+    /// A model has no roles.
+    pub(crate) site: Option<&'a Site>,
 }
 
+/// A function of the running nodes.
+type Condition<T> = Arc<dyn Fn(&[RunningNode<'_>]) -> T + Send + Sync>;
+
 /// A predicate of the running nodes.
-pub(crate) type Predicate = Arc<dyn Fn(&[RunningNode<'_>]) -> bool + Send + Sync>;
+pub(crate) type Predicate = Condition<bool>;
 
 /// A condition that the nodes must reach after healing. It describes what is missing.
-pub(crate) type Goal = Arc<dyn Fn(&[RunningNode<'_>]) -> Option<String> + Send + Sync>;
+pub(crate) type Goal = Condition<Option<String>>;
 
 /// A predicate of a node and the requests that have succeeded.
 pub(crate) type Durability = Arc<dyn Fn(&dyn Any, &[&BoxedRequest]) -> bool + Send + Sync>;
@@ -231,6 +263,15 @@ pub(crate) fn predicate<N: Node>(
     holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
 ) -> Predicate {
     Arc::new(move |running| holds(&nodes_of_type(running)))
+}
+
+/// Limits a predicate or a goal to the nodes of one role.
+pub(crate) fn in_role<T: 'static>(role: String, condition: Condition<T>) -> Condition<T> {
+    Arc::new(move |running| {
+        let has_role =
+            |node: &&RunningNode<'_>| node.site.is_some_and(|site| site.role_name() == role);
+        condition(&Vec::from_iter(running.iter().filter(has_role).copied()))
+    })
 }
 
 fn nodes_of_type<'a, N: Node>(running: &[RunningNode<'a>]) -> Vec<&'a N> {
@@ -265,7 +306,7 @@ pub(crate) fn durability<N: Node>(
     reflects: impl Fn(&N, &[&Request<N>]) -> bool + Send + Sync + 'static,
 ) -> Durability {
     Arc::new(move |node, requests| {
-        let requests: Vec<_> = requests.iter().map(|request| request.get::<N::Spec>()).collect();
+        let requests: Vec<_> = requests.iter().map(|request| request.get()).collect();
         node.downcast_ref().is_none_or(|node| reflects(node, &requests))
     })
 }

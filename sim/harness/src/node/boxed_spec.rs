@@ -1,4 +1,4 @@
-//! A [`Spec`] behind trait objects, so that the engine is compiled once for all specifications.
+//! A [`Spec`] or a [`Workload`] behind trait objects, so that the engine is compiled once for all specifications.
 //!
 //! Each box formats, compares, hashes and serializes exactly as its content does, so event logs and scenario files do not
 //! show it.
@@ -11,12 +11,13 @@ use std::{
     sync::Arc,
 };
 
-use derive_where::derive_where;
 use serde::{Serialize, Serializer};
 
 use crate::{
     check::{linearizability::StateMachine, spec::Spec},
+    record::history::Done,
     util::random::Random,
+    workload::{Anomaly, SpecVisitor, Workload},
 };
 
 /// `Eq` and `Hash` for trait objects.
@@ -92,6 +93,7 @@ impl Debug for BoxedValue {
 }
 
 trait AnyRequest: DynEq {
+    fn as_any(&self) -> &dyn Any;
     fn as_debug(&self) -> &dyn Debug;
     fn as_serialize(&self) -> &dyn erased_serde::Serialize;
     fn key(&self) -> &str;
@@ -99,32 +101,42 @@ trait AnyRequest: DynEq {
     fn type_name(&self) -> &'static str;
 }
 
-#[derive_where(PartialEq, Eq, Hash)]
-struct RequestOf<S: Spec>(S::Request);
+#[derive_where::derive_where(PartialEq, Eq, Hash; R)]
+struct RequestOf<R> {
+    request: R,
+    #[derive_where(skip)]
+    key: fn(&R) -> &str,
+    #[derive_where(skip)]
+    is_read_only: fn(&R) -> bool,
+}
 
-impl<S: Spec> AnyRequest for RequestOf<S> {
+impl<R: Any + Debug + Eq + Hash + Serialize + Send + Sync> AnyRequest for RequestOf<R> {
+    fn as_any(&self) -> &dyn Any {
+        &self.request
+    }
+
     fn as_debug(&self) -> &dyn Debug {
-        &self.0
+        &self.request
     }
 
     fn as_serialize(&self) -> &dyn erased_serde::Serialize {
-        &self.0
+        &self.request
     }
 
     fn key(&self) -> &str {
-        S::key(&self.0)
+        (self.key)(&self.request)
     }
 
     fn is_read_only(&self) -> bool {
-        S::is_read_only(&self.0)
+        (self.is_read_only)(&self.request)
     }
 
     fn type_name(&self) -> &'static str {
-        type_name::<S::Request>()
+        type_name::<R>()
     }
 }
 
-/// A request of a specification.
+/// A request of a specification or a workload.
 #[derive(Clone)]
 pub(crate) struct BoxedRequest(Arc<dyn AnyRequest>);
 
@@ -132,11 +144,15 @@ compare_by_content!(BoxedRequest);
 
 impl BoxedRequest {
     pub(crate) fn new<S: Spec>(request: S::Request) -> Self {
-        Self(Arc::new(RequestOf::<S>(request)))
+        Self(Arc::new(RequestOf { request, key: S::key, is_read_only: S::is_read_only }))
     }
 
-    pub(crate) fn get<S: Spec>(&self) -> &S::Request {
-        &unbox::<RequestOf<S>>(&*self.0).0
+    fn of_workload<W: Workload>(request: W::Request) -> Self {
+        Self(Arc::new(RequestOf { request, key: |_| "", is_read_only: |_| false }))
+    }
+
+    pub(crate) fn get<R: Any>(&self) -> &R {
+        unbox(self.0.as_any())
     }
 
     pub(crate) fn key(&self) -> &str {
@@ -181,7 +197,7 @@ impl<S: Spec> AnyState for S {
     }
 
     fn apply_boxed(&mut self, request: &BoxedRequest) -> BoxedValue {
-        BoxedValue::new(self.apply(request.get::<S>()))
+        BoxedValue::new(self.apply(request.get()))
     }
 
     fn apply_and_compare_boxed(
@@ -189,7 +205,7 @@ impl<S: Spec> AnyState for S {
         request: &BoxedRequest,
         recorded: Option<&BoxedValue>,
     ) -> bool {
-        let response = self.apply(request.get::<S>());
+        let response = self.apply(request.get());
         recorded.is_some_and(|recorded| *recorded.get::<S::Response>() == response)
     }
 }
@@ -226,14 +242,26 @@ impl StateMachine for BoxedState {
     }
 }
 
-/// The associated functions of a specification.
-#[derive(Clone, Copy)]
+/// An operation of a history, in its boxes.
+pub(crate) type BoxedOperation<'a> = Done<&'a BoxedRequest, &'a BoxedValue>;
+
+type Generate = Arc<dyn Fn(&mut Random, u64) -> BoxedRequest + Send + Sync>;
+type CheckHistory = Arc<dyn Fn(&[BoxedOperation<'_>]) -> Result<(), Anomaly> + Send + Sync>;
+
+/// The associated functions of a specification or a workload.
+#[derive(Clone)]
 pub(crate) struct SpecType {
+    pub(crate) name: &'static str,
     /// Whether the system serves requests.
     pub(crate) has_clients: bool,
-    pub(crate) initial_state: fn() -> BoxedState,
-    pub(crate) generate: fn(&mut Random, u64) -> BoxedRequest,
-    pub(crate) final_reads: fn() -> Vec<BoxedRequest>,
+    /// The types of the requests and of the responses.
+    pub(crate) types: [TypeId; 2],
+    /// The state of a sequential specification, if there is one.
+    pub(crate) initial_state: Option<fn() -> BoxedState>,
+    /// The check of a workload that has none.
+    pub(crate) check_history: Option<CheckHistory>,
+    pub(crate) generate: Generate,
+    pub(crate) final_reads: Arc<dyn Fn() -> Vec<BoxedRequest> + Send + Sync>,
     /// Parses a request. It gets RON's own deserializer, which must see the request's types to read a tagged or untagged enum.
     pub(crate) parse: fn(&ron::Options, &str) -> ron::error::SpannedResult<BoxedRequest>,
 }
@@ -241,11 +269,73 @@ pub(crate) struct SpecType {
 impl SpecType {
     pub(crate) fn of<S: Spec>() -> Self {
         Self {
+            name: type_name::<S>(),
             has_clients: TypeId::of::<S>() != TypeId::of::<()>(),
-            initial_state: || BoxedState(Box::new(S::default())),
-            generate: |random, unique| BoxedRequest::new::<S>(S::generate(random, unique)),
-            final_reads: || S::final_reads().into_iter().map(BoxedRequest::new::<S>).collect(),
+            types: [TypeId::of::<S::Request>(), TypeId::of::<S::Response>()],
+            initial_state: S::IS_SEQUENTIAL.then_some(|| BoxedState(Box::new(S::default()))),
+            check_history: None,
+            generate: Arc::new(|random, unique| {
+                BoxedRequest::new::<S>(S::generate(random, unique))
+            }),
+            final_reads: Arc::new(|| {
+                S::final_reads().into_iter().map(BoxedRequest::new::<S>).collect()
+            }),
             parse: |options, text| options.from_str(text).map(BoxedRequest::new::<S>),
         }
+    }
+
+    pub(crate) fn of_workload<W: Workload>(workload: W) -> Self {
+        if let Some(spec) = W::visit_spec(BoxSpec) {
+            return spec;
+        }
+
+        let workload = Arc::new(workload);
+        let generator = workload.clone();
+        let checker = workload.clone();
+        Self {
+            name: type_name::<W>(),
+            has_clients: true,
+            types: [TypeId::of::<W::Request>(), TypeId::of::<W::Response>()],
+            initial_state: None,
+            check_history: Some(Arc::new(move |history| {
+                checker.check_history(&Vec::from_iter(history.iter().map(unbox_operation)))
+            })),
+            generate: Arc::new(move |random, unique| {
+                BoxedRequest::of_workload::<W>(generator.next_request(random, unique))
+            }),
+            final_reads: Arc::new(move || {
+                workload.final_requests().into_iter().map(BoxedRequest::of_workload::<W>).collect()
+            }),
+            parse: |options, text| options.from_str(text).map(BoxedRequest::of_workload::<W>),
+        }
+    }
+
+    pub(crate) fn accepts(&self, request: &BoxedRequest) -> bool {
+        self.types[0] == request.0.as_any().type_id()
+    }
+}
+
+struct BoxSpec;
+
+impl SpecVisitor for BoxSpec {
+    type Output = SpecType;
+
+    fn visit<S: Spec>(self) -> SpecType {
+        SpecType::of::<S>()
+    }
+}
+
+fn unbox_operation<A: Any + Clone, R: Any + Clone>(op: &BoxedOperation<'_>) -> Done<A, R> {
+    let Done { client, node, action, invoked, invoked_us, returned, returned_us, .. } = *op;
+    let outcome = op.outcome.map(|response| response.get::<R>().clone());
+    Done {
+        client,
+        node,
+        action: action.get::<A>().clone(),
+        invoked,
+        invoked_us,
+        returned,
+        returned_us,
+        outcome,
     }
 }

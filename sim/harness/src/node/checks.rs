@@ -7,6 +7,9 @@ use super::{
     boxed_spec::{BoxedState, SpecType},
     context::{Context, NodeId},
     limits::{MAX_EFFECTS, MAX_STEPS},
+    role::{Purpose, RoleOptions},
+    site::{Config, ConfigValue, Site},
+    topology::DEFAULT_ROLE,
     watchdog::{Progress, run_callback},
 };
 use crate::{
@@ -26,6 +29,8 @@ pub(crate) const REPLICAS_AGREE: &str = "the replicas agree";
 pub(crate) const STABLE_US: u64 = 3_000_000;
 /// The default time limit for a final request, and for the goals, in microseconds.
 const LIVENESS_US: u64 = 30_000_000;
+/// The default time limit for a script, in microseconds.
+const SCRIPT_LIMIT_US: u64 = 60_000_000;
 
 /// Converts a duration to microseconds, saturating.
 pub(crate) fn micros(duration: Duration) -> u64 {
@@ -42,7 +47,17 @@ pub(super) fn run_check<T>(node: NodeId, check: impl FnOnce() -> T) -> Result<T,
 /// The configured checks, with the other options that belong to the test and not to a scenario file.
 #[derive(Clone)]
 pub(crate) struct Checks {
-    pub(crate) node_type: NodeType,
+    /// The roles, in the order of their purposes.
+    pub(crate) roles: Arc<Vec<RoleOptions>>,
+    /// The workload, which is the specification of the first role that has one unless the test names another.
+    pub(crate) spec: SpecType,
+    /// The configuration of all roles.
+    pub(crate) configs: Vec<Config>,
+    /// The test's own administrative steps.
+    pub(crate) admin_steps: Vec<(&'static str, ConfigValue)>,
+    /// The condition for which the load waits.
+    pub(crate) readiness: Option<(&'static str, Predicate)>,
+    pub(crate) script_limit_us: u64,
     pub(crate) always: Vec<(&'static str, Predicate)>,
     pub(crate) sometimes: Vec<(&'static str, Predicate)>,
     /// The checker's budget. `None` turns the check off.
@@ -53,7 +68,7 @@ pub(crate) struct Checks {
     pub(crate) goals: Vec<(&'static str, Goal)>,
     /// The time without messages that an idle cluster must reach, in microseconds.
     pub(crate) quiet_us: Option<u64>,
-    /// The number of nodes without which the rest must serve.
+    /// The number of nodes, of all roles, without which the rest must serve.
     pub(crate) tolerated: u32,
     /// The kinds of request that need not succeed.
     pub(crate) rejected: Vec<&'static str>,
@@ -73,7 +88,12 @@ impl Checks {
     /// Returns the default checks of a node type.
     pub(crate) fn new(node_type: NodeType) -> Self {
         Self {
-            node_type,
+            roles: Arc::new(vec![RoleOptions::new(DEFAULT_ROLE, node_type, 3..=3)]),
+            spec: (node_type.spec)(),
+            configs: Vec::new(),
+            admin_steps: Vec::new(),
+            readiness: None,
+            script_limit_us: SCRIPT_LIMIT_US,
             always: Vec::new(),
             sometimes: Vec::new(),
             linearizability: Some(DEFAULT_BUDGET),
@@ -94,7 +114,45 @@ impl Checks {
     }
 
     pub(crate) fn spec(&self) -> &SpecType {
-        &self.node_type.spec
+        &self.spec
+    }
+
+    /// Returns whether the cluster has only the default role.
+    pub(crate) fn is_plain(&self) -> bool {
+        matches!(&self.roles[..], [role] if role.is_default())
+    }
+
+    pub(crate) fn is_async(&self) -> bool {
+        self.roles.iter().any(|role| role.node_type.is_async)
+    }
+
+    pub(crate) fn has_role_for(&self, purpose: Purpose) -> bool {
+        self.roles.iter().any(|role| role.purpose == purpose)
+    }
+
+    /// Returns the role that takes the requests: the test's own clients, or else the first that serves the workload.
+    pub(crate) fn entry_role(&self) -> Option<usize> {
+        if self.is_plain() {
+            return Some(0);
+        }
+        let serves = |role: &RoleOptions| (role.node_type.spec)().types == self.spec.types;
+        let clients = self.roles.iter().position(|role| role.purpose == Purpose::Client);
+        clients.or_else(|| self.roles.iter().position(serves))
+    }
+
+    /// Returns the time within which a client's operation or an administrative step must end once the faults have healed.
+    pub(crate) fn time_limit_us(&self) -> u64 {
+        self.liveness_us.unwrap_or(LIVENESS_US)
+    }
+
+    /// Returns whether histories are checked for linearizability.
+    pub(crate) fn checks_linearizability(&self) -> bool {
+        self.linearizability.is_some() && self.spec.initial_state.is_some()
+    }
+
+    /// Returns whether anything checks the responses in a history.
+    pub(crate) fn checks_history(&self) -> bool {
+        self.checks_linearizability() || self.spec.check_history.is_some()
     }
 
     /// Returns whether the system serves requests.
@@ -103,8 +161,8 @@ impl Checks {
     }
 
     /// Creates the environment of a node.
-    pub(crate) fn context(&self, id: NodeId, nodes: u32) -> Context {
-        Context::new(id, nodes, &self.flags, self.scaled(MAX_EFFECTS), self.progress.clone())
+    pub(crate) fn context(&self, id: NodeId, nodes: u32, site: Arc<Site>) -> Context {
+        Context::new(id, nodes, site, &self.flags, self.scaled(MAX_EFFECTS), self.progress.clone())
     }
 
     /// Raises a limit by as much as the test has raised `max_steps`.
@@ -134,9 +192,8 @@ impl Checks {
 
     /// Returns the time in which the cluster must reach its goals, hold them and go quiet, if the test asks for any of it.
     pub(crate) fn convergence_us(&self) -> Option<u64> {
-        (!self.goals.is_empty() || self.quiet_us.is_some()).then(|| {
-            self.liveness_us.unwrap_or(LIVENESS_US) + self.quiet_us.unwrap_or(0).max(STABLE_US)
-        })
+        (!self.goals.is_empty() || self.quiet_us.is_some())
+            .then(|| self.time_limit_us() + self.quiet_us.unwrap_or(0).max(STABLE_US))
     }
 
     /// Returns whether the healed cluster gets final requests.
@@ -152,13 +209,20 @@ impl Checks {
             within(name, us.unwrap_or(0) / 1_000, 0..=3_600_000)
                 .map_err(|error| error.to_string())?;
         }
-        let (tolerated, cluster) = (self.tolerated, count(nodes, "node"));
-        let needs_majority = has_partitions && self.is_audited() && self.linearizability.is_some();
+        for role in self.roles.iter() {
+            (role.node_type.check_build)()?;
+        }
+        self.validate_workload()?;
+
+        let cluster = count(nodes, "node");
+        let tolerated = self.tolerated;
+        let needs_majority =
+            has_partitions && self.is_audited() && self.checks_linearizability() && self.is_plain();
         Err(if self.quiet_us == Some(0) {
             "goes_quiet needs a period above zero".into()
         } else if self.keeps_writes.is_some() && self.goals.is_empty() {
             "keeps_writes needs `converges` or `eventually`, which decide when it is checked".into()
-        } else if tolerated >= nodes {
+        } else if tolerated >= nodes && self.is_plain() {
             format!("tolerates({tolerated}) leaves no node in a cluster of {cluster}")
         } else if needs_majority && 2 * tolerated >= nodes {
             format!(
@@ -172,14 +236,30 @@ impl Checks {
         })
     }
 
+    fn validate_workload(&self) -> Result<(), String> {
+        let SpecType { name, types, initial_state, check_history, .. } = &self.spec;
+        if initial_state.is_none() && check_history.is_none() {
+            return Err(format!(
+                "`{name}` has no behavior; pass the workload to `Sim::workload`, since `Model` has none"
+            ));
+        }
+
+        let serves = |role: &RoleOptions| {
+            role.purpose == Purpose::Client || (role.node_type.spec)().types == *types
+        };
+        if self.has_clients() && !self.roles.iter().any(serves) {
+            return Err(format!(
+                "no role serves the requests of `{name}`; set a node's `Spec` to `Requests<{name}>`, or use `own_clients`"
+            ));
+        }
+        Ok(())
+    }
+
     /// Describes the properties that are off, each with its option.
     pub(crate) fn gaps(&self) -> [Option<&'static str>; 5] {
         let has_clients = self.has_clients();
         [
-            (
-                has_clients && self.linearizability.is_none(),
-                "linearizability (`linearizability_budget`)",
-            ),
+            (has_clients && !self.checks_history(), "linearizability (`linearizability_budget`)"),
             (has_clients && self.liveness_us.is_none(), "liveness (`liveness`)"),
             (self.tolerated == 0, "no progress was required while a node was down (`tolerates`)"),
             (!self.compares_replicas(), "nothing compared the replicas (`converges`)"),
@@ -195,7 +275,11 @@ impl Checks {
         let limits = [self.linearizability, self.liveness_us, self.quiet_us];
         let switches =
             [self.every_node_serves, self.consistent_replies, self.keeps_writes.is_some()];
-        format!("{:?}", (names, limits, switches, self.tolerated, &self.rejected))
+        let roles: Vec<_> = self.roles.iter().map(RoleOptions::identity).collect();
+        format!(
+            "{:?}",
+            (names, limits, switches, self.tolerated, &self.rejected, roles, self.spec.name)
+        )
     }
 
     /// Fails if a flag has not been read, which catches a misspelling.
@@ -227,9 +311,11 @@ impl Checks {
         history: &[Operation<'_, BoxedState>],
         numbers: &[usize],
     ) -> Result<(), Violation> {
-        let Some(budget) = self.linearizability else { return Ok(()) };
-        let initial = (self.spec().initial_state)();
-        match linearizability::check_from(&initial, history, budget) {
+        let Some((budget, initial_state)) = self.linearizability.zip(self.spec.initial_state)
+        else {
+            return Ok(());
+        };
+        match linearizability::check_from(&initial_state(), history, budget) {
             Verdict::Linearizable => Ok(()),
             Verdict::Violation { key, window, explanation } => {
                 let operations: Vec<usize> = window.iter().map(|index| numbers[*index]).collect();

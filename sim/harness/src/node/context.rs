@@ -17,6 +17,7 @@ use super::{
     boxed_spec::BoxedValue,
     kernel::Platform,
     limits::{sampled_weight, too_many_effects},
+    site::Site,
     watchdog::Progress,
 };
 use crate::{
@@ -86,7 +87,9 @@ impl Ledger {
 /// The state behind an [`Io`](super::interface::Io).
 pub(crate) struct Context {
     pub(crate) id: NodeId,
+    /// The number of hosts, of all roles.
     pub(crate) nodes: u32,
+    pub(crate) site: Arc<Site>,
     /// The seed of [`random`](Self::random).
     pub(crate) seed: u64,
     /// The seed of an async service, which differs for each process of a run.
@@ -118,6 +121,7 @@ impl Context {
     pub(super) fn new(
         id: NodeId,
         nodes: u32,
+        site: Arc<Site>,
         flags: &[&'static str],
         max_effects: u64,
         progress: Arc<Progress>,
@@ -125,6 +129,7 @@ impl Context {
         Self {
             id,
             nodes,
+            site,
             seed: 0,
             process_seed: 0,
             platform: Platform::default(),

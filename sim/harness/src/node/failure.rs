@@ -9,7 +9,7 @@ use std::{
 use super::{
     adapter::Adapter,
     checks::Checks,
-    workload::{self, Plan},
+    scenario::{self, Plan},
 };
 use crate::{
     check::violation::Violation,
@@ -265,5 +265,5 @@ pub(crate) fn read(path: &Path, checks: &Checks) -> Result<Plan, Box<Failure>> {
     if text.len() as u64 > MAX_FILE_BYTES {
         return Err(invalid(&format_args!("a scenario file has at most {MAX_FILE_BYTES} bytes")));
     }
-    workload::parse(text.trim_start_matches('\u{feff}'), checks).map_err(|error| invalid(&error))
+    scenario::parse(text.trim_start_matches('\u{feff}'), checks).map_err(|error| invalid(&error))
 }

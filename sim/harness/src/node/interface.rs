@@ -1,8 +1,10 @@
 //! The interface between a node and the harness: the [`Node`] trait, its inputs, and the [`Io`] through which it acts.
 
 use std::{
+    any::Any,
     fmt::{Debug, Display},
     ops::RangeInclusive,
+    sync::Arc,
     time::Duration,
 };
 
@@ -140,14 +142,35 @@ impl<N: Node> Io<N> {
         self.context.id
     }
 
-    /// Returns the numbers of all nodes, including this one.
+    /// Returns the numbers of all nodes, including this one. In a cluster of several [roles](crate::Role), they are those with
+    /// which this node's role starts, so a spare is not among them.
     pub fn nodes(&self) -> RangeInclusive<NodeId> {
-        1..=self.context.nodes
+        self.context.site.members.clone()
     }
 
-    /// Returns the size of the smallest majority of the nodes.
+    /// Returns the size of the smallest majority of the [`nodes`](Self::nodes).
     pub fn majority(&self) -> usize {
-        self.context.nodes as usize / 2 + 1
+        self.context.site.majority()
+    }
+
+    /// Returns the numbers of the nodes with which a role starts.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is no such role.
+    #[track_caller]
+    pub fn nodes_of(&self, role: &str) -> RangeInclusive<NodeId> {
+        self.context.site.nodes_of(role)
+    }
+
+    /// Returns the value of the type `T` that the test has set with [`Sim::config`](crate::Sim::config), or for this node's role.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is none.
+    #[track_caller]
+    pub fn config<T: Any + Send + Sync>(&self) -> Arc<T> {
+        self.context.site.config()
     }
 
     /// Returns whether the test has set this flag with [`Sim::flag`](crate::Sim::flag). Use flags to select a configuration of
@@ -163,7 +186,7 @@ impl<N: Node> Io<N> {
         self.outgoing.push(Outgoing::Message(to, message));
     }
 
-    /// Sends a message to every node, including this one.
+    /// Sends a message to each of the [`nodes`](Self::nodes).
     pub fn broadcast(&mut self, message: N::Message) {
         for to in self.nodes() {
             self.send(to, message.clone());

@@ -1,9 +1,12 @@
 //! The operating system's part of a node. An async service has one, for its sockets and its clock, and a state machine does
 //! not.
 
-use std::time::Duration;
+use std::{any::Any, time::Duration};
 
-use super::{context::NodeId, interface::Node};
+use super::{
+    context::NodeId,
+    interface::{Io, Node},
+};
 use crate::interface::segment::SegmentSummary;
 
 /// The revision of the simulated platform in new scenarios. A scenario names its revision, and so keeps its verdict.
@@ -63,6 +66,15 @@ impl TimerLengths {
     }
 }
 
+/// An input that only a node with a kernel takes.
+#[cfg_attr(not(feature = "async"), allow(dead_code, reason = "only a service has a kernel"))]
+pub(crate) enum Signal {
+    /// The run has something for the process's link.
+    Wake,
+    /// A message from another type of service, as its kernel has exported it.
+    Import(NodeId, Box<dyn Any>),
+}
+
 /// Messages, each with its receiver.
 type Messages<N> = Vec<(NodeId, <N as Node>::Message)>;
 
@@ -72,6 +84,9 @@ pub struct Kernel<N: Node> {
     pub(super) summarize: fn(&N::Message) -> Option<SegmentSummary>,
     /// Returns the response to a message from a machine whose process has died.
     pub(super) refuse: fn(&N::Message) -> Option<N::Message>,
+    /// Converts a message to a form that does not depend on the type of the service, if it has one.
+    pub(super) export: fn(&N::Message) -> Option<Box<dyn Any>>,
+    pub(super) signal: fn(&mut N, Signal, &mut Io<N>),
     /// Closes the streams of a process that dies, and returns the segments that this sends.
     pub(super) close_streams: fn(&mut N) -> Messages<N>,
     /// Sets the clocks that the test's callbacks see.

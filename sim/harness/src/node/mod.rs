@@ -1,7 +1,7 @@
 //! The short way to test a system: implement [`Node`], and run it under [`Sim`] or, exhaustively, under `Model`.
 //!
 //! Both engines drive the same implementation. They are adapters over [`crate::system::System`], which remains available
-//! for systems that need membership changes, stateful clients or a journal on a simulated disk.
+//! for systems that need monitors of their protocol, or a journal on a simulated disk.
 
 // Code that is generic over a node is compiled again in each test, after each edit. Only `interface`, `process` and the
 // two `boxed` modules are; everything else here works on their boxes.
@@ -13,25 +13,38 @@ pub(crate) mod boxed_node;
 pub(crate) mod boxed_spec;
 pub(crate) mod checks;
 pub(crate) mod context;
+pub(crate) mod director;
 pub(crate) mod failure;
+pub(crate) mod fault_points;
 pub(crate) mod interface;
 pub(crate) mod kernel;
+pub(crate) mod layout;
 pub(crate) mod limits;
+pub(crate) mod link;
+pub(crate) mod membership;
 pub(crate) mod observer;
 pub(crate) mod process;
 pub(crate) mod requests;
+pub(crate) mod role;
+pub(crate) mod role_plans;
 pub(crate) mod runner;
+pub(crate) mod scenario;
 #[cfg(feature = "async")]
 pub mod service;
+pub(crate) mod settings;
+pub(crate) mod shared;
+pub(crate) mod site;
 pub(crate) mod stats;
+pub(crate) mod topology;
 pub(crate) mod verdict;
+pub(crate) mod view;
 pub(crate) mod watchdog;
-pub(crate) mod workload;
 
 pub use self::{
     context::{NodeId, RequestId},
     failure::Failure,
     interface::{Input, Io, Node, Request, Response},
+    view::Nodes,
 };
 
 released_names!(node);

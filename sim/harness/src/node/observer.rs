@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, rc::Rc};
 
 use super::{
-    adapter::{Adapter, Shared, StepReport, running_nodes},
+    adapter::{Adapter, StepReport, running_nodes},
     checks::run_check,
     context::RequestId,
     process::ProcessView,
+    scenario::Cluster,
+    shared::Shared,
     watchdog::run_callback,
-    workload::Cluster,
 };
 use crate::{
     check::violation::Violation,

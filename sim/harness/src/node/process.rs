@@ -14,8 +14,8 @@ use derive_where::derive_where;
 use super::{
     boxed_spec::BoxedRequest,
     context::{Ledger, NodeId, Outgoing, RequestId, TooManyEffects},
-    interface::{Input, Io, Node},
-    kernel::{Clocks, Usage},
+    interface::{Input, Io, Node, Request},
+    kernel::{Clocks, Signal, Usage},
     limits::MAX_TRAFFIC,
 };
 use crate::{check::violation::Violation, util::text::abridged, world::MISUSE};
@@ -33,6 +33,7 @@ pub(crate) enum ProcessInput<M> {
     Synced(u64),
     /// The connection to this peer has been reset.
     Disconnected(NodeId),
+    Signal(Signal),
 }
 
 /// The messages, replies and records of a step, in the engine's boxes.
@@ -176,7 +177,7 @@ impl<N: Node> Process<N> {
         let input = match input {
             ProcessInput::Request(id, request) => {
                 self.ledger.accept(id);
-                Input::Request(id, request.get::<N::Spec>().clone())
+                Input::Request(id, request.get::<Request<N>>().clone())
             }
             ProcessInput::Message(from, message) => Input::Message(from, unbox_message(message)),
             ProcessInput::Timer(tag) => Input::Timer(tag),
@@ -188,6 +189,7 @@ impl<N: Node> Process<N> {
                 Input::Synced(position)
             }
             ProcessInput::Disconnected(peer) => return self.disconnected(peer, io),
+            ProcessInput::Signal(signal) => return self.signal(signal, io),
         };
 
         io.context.progress.record(io.id(), &fmt::from_fn(|f| show_input(&input, f)));
@@ -212,6 +214,17 @@ impl<N: Node> Process<N> {
         io.context.progress.record(io.id(), &format_args!("the disconnect from n{peer}"));
         self.held.retain(|(_, output)| !matches!(output, Outgoing::Message(to, _) if *to == peer));
         self.run(io, |node, io| node.disconnected(peer, io))
+    }
+
+    fn signal(&mut self, signal: Signal, io: &mut Io<N>) -> Result<(), Violation> {
+        let Some(kernel) = N::KERNEL else { return Ok(()) };
+        match &signal {
+            Signal::Wake => io.context.progress.record(io.id(), &format_args!("from the harness")),
+            Signal::Import(from, _) => {
+                io.context.progress.record(io.id(), &format_args!("from n{from}"))
+            }
+        }
+        self.run(io, |node, io| (kernel.signal)(node, signal, io))
     }
 
     fn run(

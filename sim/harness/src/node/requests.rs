@@ -74,7 +74,7 @@ pub(crate) fn always_changes<'a>(
     write: &BoxedRequest,
     mut requests: impl Iterator<Item = &'a BoxedRequest>,
 ) -> bool {
-    let mut state = (spec.initial_state)();
+    let Some(mut state) = spec.initial_state.map(|create| create()) else { return false };
     let check = || {
         changes(&state, write)
             && requests.all(|request| {

@@ -5,21 +5,31 @@ use std::{path::Path, sync::Arc};
 use super::{
     adapter::Adapter,
     checks::Checks,
+    director::Director,
     failure::{Failure, Output},
+    fault_points::firings,
     limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, TRAFFIC},
+    role::Purpose,
+    role_plans::fit_to_roles,
+    scenario::Plan,
+    verdict::check_workload,
     watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
-    workload::Plan,
 };
 use crate::{
     check::violation::Violation,
-    events::log::{Happened, Told},
+    events::{
+        annotation::Annotation,
+        log::{Happened, Told},
+    },
     explore::{
         determinism::recheck,
         sweep::{caught, is_nondeterministic},
     },
+    input::scenario::Setup as _,
     record::history::Outcome,
     run::{LIVENESS, RUNAWAY, Run, STEP_LIMIT, Verdict, clients::AUDITOR, pinned},
-    util::panics::quiet_this_thread,
+    util::{names::with_node_names, panics::quiet_this_thread},
+    workload::Dependency,
 };
 
 /// The plan of a run, and the seed that generated it, if any.
@@ -61,7 +71,8 @@ impl Runner {
     fn report_hung(checks: &Checks, output: &Output, hung: Hung<Origin>) -> Box<Failure> {
         let Hung { input, step, .. } = hung;
         let seed = input.1;
-        let violation = step.violation();
+        let mut violation = step.violation();
+        violation.what = with_node_names(&violation.what, &input.0.cluster.node_names());
         if step.activity == Activity::Callback {
             // A story needs the callbacks too.
             let replay = seed.map(|seed| output.seed_command(seed));
@@ -100,6 +111,13 @@ impl Runner {
         if let Some(limit_us) = plan.cluster.checks.convergence_us() {
             plan.converge_within_ms = (limit_us + plan.cluster.client_timeout_us) / 1_000;
         }
+        let checks = &plan.cluster.checks;
+        if checks.has_role_for(Purpose::Client) || checks.has_role_for(Purpose::Admin) {
+            // Their operations and steps may take their time before the goals get theirs.
+            plan.converge_within_ms += checks.time_limit_us() / 1_000;
+        }
+        fit_to_roles(&mut plan);
+
         let origin = Arc::new((plan, seed));
         self.watchdog.watch(&progress, &origin);
         let mut verdict = caught(|| run_limited(&origin.0, keep_text));
@@ -120,13 +138,26 @@ impl Runner {
         {
             violation.what += ". If the rejection is intended, see `expects_rejection`";
         }
+
+        if let Some(violation) = &mut verdict.violation {
+            violation.what = with_node_names(&violation.what, &origin.0.cluster.node_names());
+            if keep_text {
+                annotate_cycle(&origin.0, &mut verdict);
+            }
+        }
         verdict
     }
 
-    /// Returns a plan that lists the faults that `plan` aims.
+    /// Returns a plan that lists the faults that `plan` aims, and the fault points that fire in it.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn pinned(&self, plan: &Plan) -> Plan {
-        pinned(plan, || self.run(plan.clone(), None, true))
+        let mut listed = pinned(plan, || self.run(plan.clone(), None, true));
+        if std::mem::take(&mut listed.cluster.draws_fault_points) {
+            let tally = self.run(plan.clone(), None, false).tally;
+            let fired = firings(&tally).filter(|(_, firings)| *firings > 0);
+            listed.cluster.fault_points = fired.map(|(name, _)| name.into()).collect();
+        }
+        listed
     }
 
     /// Runs a plan for its story, and fails if a second run differs.
@@ -162,6 +193,20 @@ pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String,
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
 }
 
+/// Adds the cycle of dependencies to the story of a run, if its workload has found one.
+#[cfg_attr(feature = "lazy-engine", inline)]
+fn annotate_cycle(plan: &Plan, verdict: &mut Verdict<Adapter>) {
+    let Some(Err(anomaly)) = check_workload(&plan.cluster, &verdict.history) else { return };
+    if verdict.violation.as_ref().is_none_or(|violation| violation.property != anomaly.name) {
+        return;
+    }
+
+    for Dependency { from, to, kind } in anomaly.cycle {
+        let edge = Annotation::Dependency { from, to, kind: kind.into() };
+        verdict.told.push((verdict.simulated_us, edge.into_event()));
+    }
+}
+
 /// Keeps only the first messages of a storm, because its story and report would otherwise take longer than its run.
 fn omit_late_messages(told: &mut Told<Adapter>) {
     const MAX_EVENTS: usize = 10_000;
@@ -178,13 +223,22 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let (max_pending, max_traffic) =
         (checks.scaled(MAX_EFFECTS + 100 * nodes * nodes), checks.scaled(MAX_TRAFFIC * nodes));
     let (mut run, mut second) = (Run::of_plan(plan, keep_text), 0);
+    let mut director = Director::new(plan, &mut run);
     TRAFFIC.set(0);
     LARGEST_MESSAGE.set(0);
+
+    // The first call starts the nodes, which may give commands at once.
+    run.next_at();
+    director.direct(&mut run);
+
     while let Some(at) = run.next_at() {
         if std::mem::replace(&mut second, at / 1_000_000) != second {
             TRAFFIC.set(0);
         }
+        director.prepare(&run, at);
         run.advance(at);
+        director.direct(&mut run);
+
         let exceeded = if TRAFFIC.get() > max_traffic {
             format!(
                 "the nodes sent more than {} MiB in a second; look for a message that grows, or a loop that sends without a pause",

@@ -9,7 +9,7 @@ use super::{
     boxed_spec::{BoxedValue, SpecType},
     kernel::Usage,
     requests::{SAMPLES, changes, kinds},
-    workload::Call,
+    scenario::Call,
 };
 use crate::{
     check::linearizability::StateMachine as _,
@@ -68,7 +68,7 @@ fn count_cases(
     tally: &mut Tally,
 ) {
     let mut cases = BTreeMap::<_, bool>::new();
-    let mut state = (spec.initial_state)();
+    let mut state = spec.initial_state.map(|create| create());
     let kinds = kinds(history.iter().map(|op| &op.action.0));
     let mut ignored = BTreeMap::<_, bool>::new();
     let all = || history.iter().zip(kinds.iter().map(|kind| &**kind));
@@ -79,12 +79,14 @@ fn count_cases(
         let is_after_restart = restarted_us.is_some_and(|at| at < op.invoked_us)
             && (op.outcome.answer().is_some()
                 || request.is_read_only()
-                || similar.any(|(other, _)| changes(&state, &other.action.0)));
-        if !matches!(op.outcome, Outcome::Failed(_)) {
+                || state.as_ref().is_some_and(|state| {
+                    similar.any(|(other, _)| changes(state, &other.action.0))
+                }));
+        if let Some(state) = state.as_mut().filter(|_| !matches!(op.outcome, Outcome::Failed(_))) {
             let before = (!request.is_read_only() && !ignored.get(kind).is_some_and(|it| *it))
                 .then(|| state.clone());
             let is_expected = state.apply_and_compare(request, op.outcome.answer());
-            if before.is_some_and(|before| before == state) {
+            if before.is_some_and(|before| before == *state) {
                 ignored.insert(kind, is_expected);
             }
         }
@@ -108,7 +110,7 @@ fn count_cases(
 
 /// Returns whether a response depends on a write, or `None` if none would in a sequential run.
 fn observes_write(spec: &SpecType, history: &[Done<Call, BoxedValue>]) -> Option<bool> {
-    let initial = (spec.initial_state)();
+    let initial = spec.initial_state?();
     let mut sequential = initial.clone();
     let mut result = None;
     for op in history {

@@ -9,20 +9,22 @@ use super::{
     auditor::Auditor,
     boxed_node::BoxedMessage,
     boxed_spec::SpecType,
+    director::SCRIPT,
     kernel::Usage,
     limits::Hashed,
+    scenario::Cluster,
     stats,
     watchdog::run_callback,
-    workload::Cluster,
 };
 use crate::{
     check::{
         linearizability::{Operation, StateMachine as _},
         violation::Violation,
     },
+    input::scenario::Setup as _,
     interface::system::{DoneOf, ScenarioOf, System as _},
     record::{
-        history::Outcome,
+        history::{AUDITOR, Done, Outcome},
         tally::{Tally, Topic},
     },
     run::{
@@ -30,12 +32,15 @@ use crate::{
         property::{Judged, Property},
     },
     story::narrator::{self, Narrated, Narrator},
-    workload::{LINEARIZABILITY, UNDECIDED},
-    world::World,
+    util::panics::catch_quietly,
+    workload::{Anomaly, LINEARIZABILITY, UNDECIDED},
+    world::{INVARIANT, World},
 };
 
 /// An aimed run gets a fraction of the checker's budget, so that a few hard histories do not dominate a sweep.
 const AIMED_BUDGET_DIVISOR: u64 = 20;
+/// The maximum number of a script's own lines in a story. A script may loop.
+const MAX_SCRIPT_LINES: usize = 24;
 
 /// Returns the violation of a request that a fault-free cluster leaves unanswered.
 pub(crate) fn deadlock(number: usize, node: u32, request: &dyn std::fmt::Debug) -> Violation {
@@ -51,12 +56,13 @@ fn check_read_back(
     history: &[DoneOf<Adapter>],
     audit_from: usize,
 ) -> Result<(), Violation> {
+    let Some(initial_state) = spec.initial_state else { return Ok(()) };
     let reads = (spec.final_reads)();
     let audit = &history[audit_from..];
     if reads.is_empty() || audit.iter().any(|op| matches!(op.outcome, Outcome::Unknown(_))) {
         return Ok(());
     }
-    let mut state = (spec.initial_state)();
+    let mut state = initial_state();
     let mut first = vec![None; reads.len()];
     for (index, op) in history.iter().enumerate() {
         let Some(response) = op.outcome.answer() else { continue };
@@ -75,6 +81,44 @@ fn check_read_back(
         }
     }
     Ok(())
+}
+
+/// Applies the check of a workload that is not a specification, if the test has one.
+pub(super) fn check_workload(
+    cluster: &Cluster,
+    history: &[DoneOf<Adapter>],
+) -> Option<Result<(), Anomaly>> {
+    let check = cluster.checks.spec().check_history.as_ref()?;
+    let clients = cluster.client_hosts();
+
+    let mut operations = Vec::with_capacity(history.len());
+    for op in history {
+        // Shrinking renumbers the plan's clients, but a session belongs to its host.
+        let is_own = clients.contains(&op.node) && op.client != AUDITOR;
+        operations.push(Done {
+            client: if is_own { op.node - clients.start } else { op.client },
+            node: op.node,
+            action: &op.action.0,
+            invoked: op.invoked,
+            invoked_us: op.invoked_us,
+            returned: op.returned,
+            returned_us: op.returned_us,
+            outcome: op.outcome.map(|response| response),
+        });
+    }
+
+    let result = catch_quietly(|| check(&operations)).unwrap_or_else(|panic| {
+        Err(Anomaly::new(INVARIANT, format!("the check of the history panicked: {panic}")))
+    });
+    Some(result.map_err(|mut anomaly| {
+        anomaly.operations.retain(|index| *index < history.len());
+        anomaly
+    }))
+}
+
+fn violation_of(Anomaly { name, explanation, operations, .. }: Anomaly) -> Violation {
+    let violation = Violation::new(name, explanation);
+    if operations.is_empty() { violation } else { violation.shown_by("", &operations) }
 }
 
 /// The only property of a finished run.
@@ -99,12 +143,7 @@ pub(crate) struct Evidence {
 
 /// Returns what the nodes of a run have used. They must take no step afterwards.
 fn final_usage(world: &World<Adapter>, auditor: &Auditor) -> Usage {
-    if !world.setup().checks.node_type.is_async {
-        return Usage { timers: auditor.shared.timers.get(), has_streams: false };
-    }
-
-    // The timers that an async node sets are only the earliest of its runtime, and those of its streams.
-    let mut total = Usage::default();
+    let mut total = Usage { timers: auditor.shared.timers.get(), has_streams: false };
     for id in world.hosts.nodes() {
         let usage = world.hosts.node(id).and_then(|host| host.process()?.final_usage());
         let Usage { timers, has_streams } = usage.unwrap_or_default();
@@ -178,6 +217,16 @@ impl Property<Evidence> for HistoryProperty {
         }
         stats::count(cluster.checks.spec(), history, *restarted_us, tally);
         stats::count_usage(*usage, tally);
+        if let Some(result) = check_workload(cluster, history) {
+            let name = cluster.checks.spec().name;
+            let completed = history.iter().filter(|op| op.outcome.answer().is_some()).count();
+            tally.add_checks(
+                format!("the history of {}", name.rsplit("::").next().unwrap_or(name)),
+                completed as u64,
+            );
+            return result.map_err(violation_of);
+        }
+
         let possible =
             history.iter().enumerate().filter(|(_, op)| !matches!(op.outcome, Outcome::Failed(_)));
         let (numbers, entries): (Vec<usize>, Vec<_>) = possible
@@ -233,6 +282,10 @@ impl Narrator<Adapter> for NodeNarrator {
     fn legend(&self, key: &str) -> Option<String> {
         let key = if key.is_empty() { String::new() } else { format!("The key is {key:?}. ") };
         Some(format!("{key}> marks the operations that show the violation."))
+    }
+
+    fn max_lines(&self, label: &str) -> Option<usize> {
+        (label == SCRIPT).then_some(MAX_SCRIPT_LINES)
     }
 
     fn message(

@@ -13,7 +13,6 @@ use std::{
     time::Duration,
 };
 
-use super::context::NodeId;
 use crate::{
     check::violation::Violation,
     run::RUNAWAY,
@@ -61,7 +60,7 @@ pub(crate) enum Activity {
 pub(crate) struct FatalStep {
     pub(crate) activity: Activity,
     /// The node of the latest step.
-    node: NodeId,
+    node: u32,
     /// The counter of the run's [`Progress`] during the step.
     counter: u64,
     /// The step's first panic, if a second one would abort the process.
@@ -130,12 +129,17 @@ impl Progress {
     }
 
     /// Records the input of the next step.
-    pub(super) fn record(&self, node: NodeId, input: &dyn Debug) {
+    pub(super) fn record(&self, node: u32, input: &dyn Debug) {
         self.node.store(node, Ordering::Relaxed);
         if let Some(last) = self.last_input.as_ref().filter(|_| self.reached().is_none()) {
             *last.lock().expect("lock is not poisoned") =
                 format!(". The last input of n{node}: {}", abridged(input, 160));
         }
+    }
+
+    /// Returns the node of the latest step.
+    pub(super) fn last_node(&self) -> u32 {
+        self.node.load(Ordering::Relaxed)
     }
 
     /// Counts the start or the end of a step.
@@ -242,7 +246,7 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
             } else {
                 Activity::Step
             };
-            let node = progress.node.load(Ordering::Relaxed);
+            let node = progress.last_node();
             let has_panicked = progress.abort_trap.has_panicked.load(Ordering::Relaxed);
             Some(Hung {
                 input: run.input.upgrade()?,

@@ -25,6 +25,15 @@ impl<R> Outcome<R> {
             Outcome::Failed(_) | Outcome::Unknown(_) => None,
         }
     }
+
+    /// Converts the result.
+    pub(crate) fn map<'a, T>(&'a self, convert: impl FnOnce(&'a R) -> T) -> Outcome<T> {
+        match self {
+            Outcome::Ok(answer) => Outcome::Ok(convert(answer)),
+            Outcome::Failed(reason) => Outcome::Failed(reason),
+            Outcome::Unknown(reason) => Outcome::Unknown(reason),
+        }
+    }
 }
 
 /// An operation in a history, completed or not (an *op* in Jepsen). Logical times are event numbers, so no two are

@@ -222,13 +222,17 @@ impl<S: Judged> Run<'_, S> {
             Phase::ServeWithout => format!(" all but {}", nodes(&self.scenario.cut_off)),
             _ => String::new(),
         };
+        let timeout = if self.control.has_own_clients {
+            String::new()
+        } else {
+            format!(", and clients time out after {}", length(S::patience_us(cluster)))
+        };
         let message = format!(
             "after healing{except}, {failed} {action:?}{twice} within {}: {reason}. The healed network has a one-way latency of up to \
-                 {}, an fsync takes up to {}, and clients time out after {}",
+                 {}, an fsync takes up to {}{timeout}",
             length(self.deadline() - self.audit_since),
             length(self.world.network.max_latency_us()),
             length(cluster.sync_us().1),
-            length(S::patience_us(cluster)),
         );
         Violation::new(LIVENESS, message)
     }

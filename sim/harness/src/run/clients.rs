@@ -27,6 +27,9 @@ impl<S: Judged> Run<'_, S> {
         if self.phase != Phase::Load {
             return;
         }
+        if let Some(held) = &mut self.control.held_clients {
+            return held.push(client);
+        }
         if let Some(index) = self.clients[client].pop_front() {
             let operation = &self.scenario.operations[index];
             let hot_spot = self.world.hot_spots.last().copied();
@@ -60,6 +63,7 @@ impl<S: Judged> Run<'_, S> {
         self.answered.push(false);
         self.incarnations.push(self.world.hosts.get(node).map_or(0, |host| host.starts));
         match ask {
+            Some(ask) if self.control.has_own_clients => self.world.ask(node, index as u64, ask),
             Some(ask) => {
                 self.world.ask(node, index as u64, ask);
                 let pipeline_us = self.pipeline_after_us.filter(|_| client != AUDITOR);

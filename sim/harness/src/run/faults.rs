@@ -16,7 +16,10 @@ impl<S: Judged> Run<'_, S> {
     /// Puts the faults that the latest steps attracted on the agenda.
     #[inline]
     pub(super) fn schedule_aimed_faults(&mut self) {
-        while let Some(fault) = self.world.aim.as_mut().and_then(|aim| aim.chosen.pop()) {
+        while let Some(mut fault) = self.world.aim.as_mut().and_then(|aim| aim.chosen.pop()) {
+            let Some(kind) = self.operator.restrict_fault(fault.kind) else { continue };
+            fault.kind = kind;
+
             // A plan must be able to store the fault, and cannot name a node that the operator has started on its own.
             let is_known = |node| self.scenario.check_node_exists(node, "a fault").is_ok();
             if fault.kind.nodes().into_iter().all(is_known)

@@ -2,6 +2,7 @@
 
 mod after;
 pub mod clients;
+mod control;
 mod faults;
 pub(crate) mod operator;
 pub(crate) mod property;
@@ -29,7 +30,7 @@ use crate::{
     },
     interface::system::{DoneOf, PlanOf, ScenarioOf},
     record::tally::{Tally, Topic},
-    run::{operator::Operator as _, property::Judged},
+    run::{control::Control, operator::Operator as _, property::Judged},
     world::{MISUSE, Turn, Wake, World},
 };
 
@@ -157,6 +158,7 @@ pub struct Run<'a, S: Judged> {
     scenario: &'a ScenarioOf<S>,
     world: World<S>,
     operator: S::Operator,
+    control: Control,
     /// Each client's remaining operations, as indices into the scenario's list.
     clients: Vec<VecDeque<usize>>,
     /// Each client's session state.
@@ -227,6 +229,7 @@ impl<'a, S: Judged> Run<'a, S> {
             scenario,
             world,
             operator,
+            control: Control::default(),
             sessions: (0..count).map(|_| S::client(&scenario.cluster)).collect(),
             clients,
             audit: VecDeque::new(),
@@ -368,7 +371,9 @@ impl<'a, S: Judged> Run<'a, S> {
         if let Some(at) = self.operator.first_look() {
             self.world.wake(at, Wake::Operator);
         }
-        self.world.wake(self.scenario.heal_at_ms * 1_000, Wake::Phase);
+        if !self.control.heals_on_demand {
+            self.world.wake(self.scenario.heal_at_ms * 1_000, Wake::Phase);
+        }
     }
 
     fn handle_wake(&mut self, wake: Wake) {

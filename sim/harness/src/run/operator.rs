@@ -1,7 +1,10 @@
 //! The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 
 use crate::{
-    input::{fault::FaultKind, plan::PlannedFault},
+    input::{
+        fault::FaultKind,
+        plan::{PlannedFault, PlannedKind},
+    },
     interface::system::{DoneOf, ScenarioOf, System},
     world::{World, watch::Watched},
 };
@@ -71,6 +74,12 @@ pub trait Operator<S: Watched>: Sized {
     /// Called when a fault begins that the scenario does not list. If its kind is basic, [`Operator::fault_began`] follows.
     fn planned_fault_began(&mut self, fault: &PlannedFault) {
         let _ = fault;
+    }
+
+    /// Returns the part of an aimed fault that the cluster permits, if any.
+    #[doc(hidden)]
+    fn restrict_fault(&self, kind: PlannedKind) -> Option<PlannedKind> {
+        Some(kind)
     }
 
     /// Returns whether [`Operator::unsettled`] compares the replicas. Only then does a story say that they converged.

@@ -20,7 +20,7 @@ use crate::{
         adapter::Adapter,
         failure::{self, CONFIGURATION, Failure, invalid},
         runner::Runner,
-        workload::Plan,
+        scenario::Plan,
     },
     story::{self, timeline},
     util::text,
@@ -180,9 +180,17 @@ impl Simulation {
 
     fn identity(&self) -> Identity {
         let settings = [
-            ("node", self.checks.node_type.name.to_string()),
+            (
+                "node",
+                self.checks
+                    .roles
+                    .iter()
+                    .map(|role| role.node_type.name)
+                    .collect::<Vec<_>>()
+                    .join(", "),
+            ),
             ("flags", format!("{:?}", self.checks.flags)),
-            ("workload", format!("{:?}", self.workload)),
+            ("workload", format!("{:?}", self.settings)),
             ("aimed runs", format!("{:?}", self.aimed_runs)),
             ("checks", self.checks.identity()),
         ];

@@ -11,7 +11,8 @@ use crate::{
     input::{fault::FaultKind, network::Fate},
     node::{
         failure::Failure,
-        workload::{Call, Cluster, Plan},
+        membership::AdminStep,
+        scenario::{Call, Cluster, Plan},
     },
     util::{panics::quiet_this_thread, random::Random},
 };
@@ -44,12 +45,12 @@ struct Plans<'a>(&'a Simulation);
 impl Generator for Plans<'_> {
     type Cluster = Cluster;
     type Action = Call;
-    type Change = ();
+    type Change = AdminStep;
 
     fn plan(&self, seed: u64) -> Plan {
-        let Simulation { workload, checks, aimed_runs, .. } = self.0;
+        let Simulation { settings, checks, aimed_runs, .. } = self.0;
         let round = Random::new(seed, "round").random_range(0..=aimed_runs.unwrap_or(3));
-        let mut plan = workload.plan(seed, round, checks);
+        let mut plan = settings.plan(seed, round, checks);
         if let Some(highest) = &mut plan.cluster.final_writes_above {
             *highest += MAX_EDITS;
         }
@@ -57,20 +58,20 @@ impl Generator for Plans<'_> {
     }
 
     fn action(&self, _: &Self::Action, edit: u32, random: &mut Random) -> Self::Action {
-        let generate = self.0.checks.spec().generate;
-        Call(generate(random, u64::from(self.0.workload.operations + edit)))
+        let generate = &self.0.checks.spec().generate;
+        Call(generate(random, u64::from(self.0.settings.operations + edit)))
     }
 
     fn is_within_budget(&self, plan: &Plan) -> bool {
-        let (workload, has_gray_failures) = (&self.0.workload, self.0.aimed_runs != Some(0));
+        let (settings, has_gray_failures) = (&self.0.settings, self.0.aimed_runs != Some(0));
         let mut wrong_clocks = BTreeSet::new();
         let mut allows_fault = |kind: &FaultKind| match *kind {
-            _ if !workload.allows(kind.name()) => false,
+            _ if !settings.allows(kind.name()) => false,
             FaultKind::Rot(_) | FaultKind::FullDisk(_) => false,
             FaultKind::SlowDisk(..) => has_gray_failures,
             FaultKind::Storm { loss, duplicate, .. } => {
-                (loss == 0 || workload.message_loss)
-                    && (duplicate == 0 || workload.message_duplication)
+                (loss == 0 || settings.message_loss)
+                    && (duplicate == 0 || settings.message_duplication)
             }
             FaultKind::ClockJump(node, _) => {
                 wrong_clocks.insert(node);
@@ -79,15 +80,15 @@ impl Generator for Plans<'_> {
             _ => true,
         };
         let allows_fate = |fate| match fate {
-            Fate::Lost => workload.message_loss,
-            Fate::Twice(..) => workload.message_duplication,
+            Fate::Lost => settings.message_loss,
+            Fate::Twice(..) => settings.message_duplication,
             _ => true,
         };
         plan.faults.iter().all(|fault| allows_fault(&fault.kind))
             && plan
                 .planned_faults()
                 .iter()
-                .all(|it| has_gray_failures && workload.allows(it.kind.name()))
+                .all(|it| has_gray_failures && settings.allows(it.kind.name()))
             && plan.extension.fates.iter().all(|sent| allows_fate(sent.fate))
     }
 }

@@ -1,8 +1,12 @@
 //! The simulation builder: a thin typed layer over [`Simulation`].
 
 mod cli;
+mod cluster;
 #[cfg(feature = "fuzz")]
 mod fuzz;
+#[cfg(feature = "async")]
+mod hosts;
+pub(crate) mod role;
 mod search;
 mod simulation;
 pub(crate) mod summary;
@@ -84,40 +88,40 @@ impl<N: Node> Sim<N> {
 
     /// Sets the cluster sizes that seeds choose from, within 1 to 100. Default: `3..=3`.
     pub fn nodes(mut self, sizes: RangeInclusive<u32>) -> Self {
-        self.inner.checks.min_nodes = *sizes.start();
-        self.inner.workload.nodes = sizes;
+        self.inner.set_sizes(sizes);
         self
     }
 
     /// Sets the number of concurrent clients, at most 100. Each sends its requests to random nodes. Default: 4.
     pub fn clients(mut self, count: u32) -> Self {
-        self.inner.workload.clients = count;
+        self.inner.set_clients(count);
         self
     }
 
     /// Sets the number of requests in a run, at most 10,000. Those that have not started when the faults heal are skipped.
     /// Default: 120.
     pub fn requests(mut self, count: u32) -> Self {
-        self.inner.workload.operations = count;
+        self.inner.settings.operations = count;
+        self.inner.has_request_count = true;
         self
     }
 
     /// Sets the simulated time during which clients run and faults occur, from 100 ms to 10 minutes. Default: 4 s.
     pub fn duration(mut self, duration: Duration) -> Self {
-        self.inner.workload.load_ms = micros(duration) / 1_000;
+        self.inner.settings.load_ms = micros(duration) / 1_000;
         self
     }
 
     /// Sets the simulated time after which a client gives up on a request, from 1 ms to a minute. Default: 500 ms.
     pub fn client_timeout(mut self, timeout: Duration) -> Self {
-        self.inner.workload.client_timeout_us = micros(timeout);
+        self.inner.settings.client_timeout_us = micros(timeout);
         self
     }
 
     /// Caps the one-way latency of a link without faults, and of every message that is sent after healing. Seeds choose
     /// latencies of up to 100 ms. Default: 50 ms.
     pub fn max_latency(mut self, latency: Duration) -> Self {
-        self.inner.workload.max_latency_us = micros(latency).max(1);
+        self.inner.settings.max_latency_us = micros(latency).max(1);
         self
     }
 
@@ -132,7 +136,7 @@ impl<N: Node> Sim<N> {
     /// Like [`without`](Self::without), by a name such as `"clogged link"` or `"stalled fsync"`. An
     /// unknown name fails the test, with the list of names.
     pub fn without_fault(mut self, name: &'static str) -> Self {
-        self.inner.workload.disabled_faults.push(name);
+        self.inner.settings.disabled_faults.push(name);
         self
     }
 
@@ -143,39 +147,39 @@ impl<N: Node> Sim<N> {
 
     /// Sets whether one node's wall clock may jump, by up to 100 s in either direction. Default: `false`.
     pub fn clock_jumps(mut self, enabled: bool) -> Self {
-        self.inner.workload.clock_jumps = enabled;
+        self.inner.settings.clock_jumps = enabled;
         self
     }
 
     /// Sets by how much a node's clocks and timers may run fast or slow, in parts per million, at most 100,000. Default: 0.
     pub fn clock_drift(mut self, ppm: u32) -> Self {
-        self.inner.workload.drift_ppm = ppm;
+        self.inner.settings.drift_ppm = ppm;
         self
     }
 
     /// Sets whether links behave like TCP connections: messages arrive in order and at most once, and are lost only in a
     /// disconnect, which both ends see in [`Node::disconnected`]. Default: `false`.
     pub fn ordered_links(mut self, enabled: bool) -> Self {
-        self.inner.workload.ordered_links = enabled;
+        self.inner.settings.ordered_links = enabled;
         self
     }
 
     /// Sets whether the streams of an async service probe an idle peer. Real sockets do not by default, and then a read from a
     /// peer that has lost power waits forever. Default: `true`.
     pub fn keepalive(mut self, enabled: bool) -> Self {
-        self.inner.workload.keepalive = enabled;
+        self.inner.settings.keepalive = enabled;
         self
     }
 
     /// Sets whether the network loses messages at random. Partitions drop them regardless. Default: `true`.
     pub fn message_loss(mut self, enabled: bool) -> Self {
-        self.inner.workload.message_loss = enabled;
+        self.inner.settings.message_loss = enabled;
         self
     }
 
     /// Sets whether the network duplicates messages. Default: `true`.
     pub fn message_duplication(mut self, enabled: bool) -> Self {
-        self.inner.workload.message_duplication = enabled;
+        self.inner.settings.message_duplication = enabled;
         self
     }
 
@@ -256,7 +260,7 @@ impl<N: Node> Sim<N> {
     /// requests without them, and are all that [`eventually`](Self::eventually) and [`converges`](Self::converges) see until
     /// then. Default: 0.
     pub fn tolerates(mut self, nodes: u32) -> Self {
-        self.inner.checks.tolerated = nodes;
+        self.inner.set_tolerated(nodes);
         self
     }
 

@@ -29,9 +29,12 @@ use crate::{
         aimed_run::{self, LONG_OUTAGE},
         auditor::TIMERS,
         failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
+        role::{self, Purpose},
+        role_plans::fit_to_roles,
         runner::{self, Runner},
+        scenario::Plan,
+        settings::Settings,
         stats,
-        workload::{Plan, Workload},
     },
     record::tally::{Tally, Topic},
     run::{RUNAWAY, STEP_LIMIT, Verdict},
@@ -101,22 +104,37 @@ impl Simulation {
     /// Runs a scenario file, and returns its story.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn replay(&self, path: &Path) -> Result<String, Box<Failure>> {
+        self.validate_roles()?;
         runner::replay(failure::read(path, &self.checks)?, path, &self.output)
+    }
+
+    fn validate_roles(&self) -> Result<(), Box<Failure>> {
+        if let Some(mistake) = &self.mistake {
+            return Err(invalid(mistake));
+        }
+        if self.checks.is_plain() {
+            Ok(())
+        } else {
+            role::validate(&self.checks.roles).map_err(invalid)
+        }
     }
 
     /// Checks that the options are within their limits.
     pub(super) fn validate(&self) -> Result<(), Box<Failure>> {
-        (self.checks.node_type.check_build)().map_err(invalid)?;
-        let Workload { nodes, clients, operations, load_ms, client_timeout_us, .. } =
-            &self.workload;
+        self.validate_roles()?;
+        let min_requests = u32::from(!self.checks.has_role_for(Purpose::Script));
+        let Settings { nodes, clients, operations, load_ms, client_timeout_us, .. } =
+            &self.settings;
         let check = || -> Sense {
             within("the smallest cluster size", *nodes.start(), 1..=100)?;
             within("the largest cluster size", *nodes.end(), *nodes.start()..=100)?;
             within("clients", *clients, 1..=100)?;
-            within("requests", *operations, 1..=10_000)?;
+            within("requests", *operations, min_requests..=10_000)?;
+            within("warm_up, in ms,", self.settings.warm_up_ms, 0..=600_000)?;
+            within("script_limit, in ms,", self.checks.script_limit_us / 1_000, 1..=3_600_000)?;
             within("duration, in ms,", *load_ms, 100..=600_000)?;
             within("client_timeout, in ms,", client_timeout_us / 1_000, 1..=60_000)?;
-            within("clock_drift, in ppm,", self.workload.drift_ppm, 0..=100_000)?;
+            within("clock_drift, in ppm,", self.settings.drift_ppm, 0..=100_000)?;
             within("aimed_runs", self.aimed_runs.unwrap_or(0), 0..=1_000)
         };
         check().map_err(invalid)?;
@@ -126,17 +144,20 @@ impl Simulation {
                 .chain(FaultName::VARIANTS.iter().map(|fault| fault.name()))
         };
         let is_unknown = |name: &&&str| !all().any(|known| known.eq_ignore_ascii_case(name));
-        if let Some(name) = self.workload.disabled_faults.iter().find(is_unknown) {
+        if let Some(name) = self.settings.disabled_faults.iter().find(is_unknown) {
             let known = fault_names(true).chain([LONG_OUTAGE]).collect::<Vec<_>>().join(", ");
             return Err(invalid(format!(
                 "there is no fault named {name:?}; the faults are: {known}"
             )));
         }
-        if self.checks.tolerated > 0 && self.aimed_runs == Some(0) {
+        if self.checks.tolerated > 0
+            && self.aimed_runs == Some(0)
+            && !self.checks.has_role_for(Purpose::Script)
+        {
             return Err(invalid("tolerates applies to aimed runs, but aimed_runs is 0"));
         }
         self.checks
-            .validate(*nodes.start(), self.workload.allows(FaultName::Partition.name()))
+            .validate(*nodes.start(), self.settings.allows(FaultName::Partition.name()))
             .map_err(invalid)
     }
 
@@ -190,7 +211,7 @@ impl Simulation {
             round += 1;
             let is_last = round == rounds(&total.tally);
             let long_plan = is_last.then(|| self.long_plan(seed, round, &total)).flatten();
-            let plan = long_plan.unwrap_or_else(|| self.workload.plan(seed, round, &self.checks));
+            let plan = long_plan.unwrap_or_else(|| self.settings.plan(seed, round, &self.checks));
 
             let mut next = runner.run(plan.clone(), Some(seed), keep_text);
             next.tally.add(Topic::Event, AIMED_RUN);
@@ -208,7 +229,7 @@ impl Simulation {
     /// For some seeds, returns a run in which an outage outlasts the timers of the seed's `earlier` runs.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn long_plan(&self, seed: u64, round: u32, earlier: &Verdict<Adapter>) -> Option<Plan> {
-        if !self.workload.allows(LONG_OUTAGE) {
+        if !self.settings.allows(LONG_OUTAGE) {
             return None;
         }
 
@@ -218,7 +239,7 @@ impl Simulation {
             events.saturating_mul(earlier.simulated_us / 1_000).checked_div(earlier.events)?;
         let outage_ms =
             aimed_run::outage_ms(seed, stats::timers_ms(&earlier.tally), affordable_ms)?;
-        self.workload.long_plan(seed, round, outage_ms, &self.checks)
+        self.settings.long_plan(seed, round, outage_ms, &self.checks)
     }
 
     /// Returns the plan of a seed's first failing run, or else that of its first run.
@@ -226,14 +247,14 @@ impl Simulation {
     pub(super) fn plan_of(&self, runner: &Runner, seed: u64) -> Plan {
         let find = || {
             quiet_this_thread();
-            let first = self.workload.plan(seed, 0, &self.checks);
+            let first = self.settings.plan(seed, 0, &self.checks);
             if runner.run(first.clone(), Some(seed), false).violation.is_none()
                 && let (Some(plan), Verdict { violation: Some(_), .. }) =
                     self.run_aimed(runner, seed, false)
             {
                 return runner.pinned(&plan);
             }
-            first
+            runner.pinned(&first)
         };
         // A fresh thread, as in the sweep.
         let found = std::thread::scope(|scope| scope.spawn(find).join());
@@ -258,7 +279,7 @@ impl Simulation {
                 if is_aimed {
                     return self.run_aimed(runner, seed, keep_text).1;
                 }
-                runner.run(self.workload.plan(seed, 0, &self.checks), Some(seed), keep_text)
+                runner.run(self.settings.plan(seed, 0, &self.checks), Some(seed), keep_text)
             };
             let progress = |done| progress(done + sweep.seeds * u64::from(is_aimed));
             abandonable_sweep(sweep, run, progress, &runner.watchdog.is_abandoned).map_err(invalid)
@@ -352,7 +373,8 @@ impl Simulation {
         } else {
             shrink_plan(scenario, budget, run_candidate, |_| {}).map(|shrunk| shrunk.scenario)
         };
-        let replayed = shrunk.map(|plan| {
+        let replayed = shrunk.map(|mut plan| {
+            fit_to_roles(&mut plan);
             runner.replay(&plan, &self.output.save(&plan, violation, directory)?, &self.output)
         });
         match replayed {

@@ -1,13 +1,21 @@
 //! The options of a simulation, apart from the type of its nodes. The other modules here run it.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
-use crate::node::{boxed_node::NodeType, checks::Checks, failure::Output, workload::Workload};
+use super::role::BoxedRole;
+use crate::node::{
+    boxed_node::NodeType,
+    boxed_spec::SpecType,
+    checks::Checks,
+    failure::Output,
+    role::{Purpose, RoleOptions},
+    settings::Settings,
+};
 
 /// The content of a [`Sim`](crate::Sim).
 #[derive(Clone)]
 pub(super) struct Simulation {
-    pub(super) workload: Workload,
+    pub(super) settings: Settings,
     pub(super) checks: Checks,
     pub(super) output: Output,
     pub(super) seeds: u64,
@@ -17,13 +25,20 @@ pub(super) struct Simulation {
     pub(super) shrink_for: Duration,
     /// Whether a sweep goes on after a failure.
     pub(super) keeps_going: bool,
+    /// The fault points that the test has declared.
+    pub(super) fault_points: Vec<&'static str>,
+    /// Whether the test has set the number of requests, and a workload.
+    pub(super) has_request_count: bool,
+    has_workload: bool,
+    /// The first mistake in the options that later ones would hide.
+    pub(super) mistake: Option<String>,
 }
 
 impl Simulation {
     /// Creates a simulation with the defaults.
     pub(super) fn new(node_type: NodeType) -> Self {
         Self {
-            workload: Workload::default(),
+            settings: Settings::default(),
             checks: Checks::new(node_type),
             output: Output::of_current_test(),
             seeds: 200,
@@ -31,6 +46,116 @@ impl Simulation {
             reached: Vec::new(),
             shrink_for: Duration::from_secs(20),
             keeps_going: false,
+            fault_points: Vec::new(),
+            has_request_count: false,
+            has_workload: false,
+            mistake: None,
+        }
+    }
+
+    /// Changes the role of the nodes of `Sim::<N>::new()`, for the option of this name.
+    fn change_default_role(&mut self, option: &str, change: impl FnOnce(&mut RoleOptions)) {
+        match Arc::make_mut(&mut self.checks.roles).iter_mut().find(|role| role.is_default()) {
+            Some(role) => change(role),
+            None => {
+                _ = self.mistake.get_or_insert(format!(
+                    "`Sim::cluster` has no nodes of its own; set `{option}` on a `Role`"
+                ))
+            }
+        }
+        self.checks.tolerated = self.total_tolerated();
+    }
+
+    fn total_tolerated(&self) -> u32 {
+        self.checks.roles.iter().fold(0, |total, role| total.saturating_add(role.tolerated))
+    }
+
+    pub(super) fn set_sizes(&mut self, sizes: RangeInclusive<u32>) {
+        self.checks.min_nodes = *sizes.start();
+        self.settings.nodes = sizes.clone();
+        self.change_default_role("nodes", |role| role.sizes = sizes);
+    }
+
+    pub(super) fn set_tolerated(&mut self, nodes: u32) {
+        self.change_default_role("tolerates", |role| role.tolerated = nodes);
+    }
+
+    pub(super) fn set_clients(&mut self, count: u32) {
+        self.settings.clients = count;
+        for role in Arc::make_mut(&mut self.checks.roles) {
+            if role.purpose == Purpose::Client {
+                role.sizes = count..=count;
+            }
+        }
+    }
+
+    pub(super) fn set_workload(&mut self, spec: SpecType) {
+        if std::mem::replace(&mut self.has_workload, true) {
+            self.mistake.get_or_insert(
+                "a test has one workload, which `workload` or `own_clients` sets".into(),
+            );
+        }
+        self.checks.spec = spec;
+    }
+
+    pub(super) fn add_role(&mut self, role: RoleOptions) {
+        if !self.has_workload && !self.checks.has_clients() {
+            self.checks.spec = (role.node_type.spec)();
+        }
+
+        let roles = Arc::make_mut(&mut self.checks.roles);
+        let index = roles.partition_point(|other| other.purpose <= role.purpose);
+        roles.insert(index, role);
+
+        self.checks.tolerated = self.total_tolerated();
+        self.set_clients(self.settings.clients);
+    }
+
+    /// Adds a role whose name the test has chosen.
+    pub(super) fn add_named_role(&mut self, role: RoleOptions) {
+        if role.is_default() {
+            self.mistake.get_or_insert(format!(
+                "the name {:?} is reserved for the nodes of `Sim::new`",
+                role.name
+            ));
+        }
+        self.add_role(role);
+    }
+
+    pub(super) fn add_server_role(&mut self, role: BoxedRole) {
+        let BoxedRole { options, always, eventually, agreements, admin } = role;
+        self.add_named_role(options);
+
+        self.checks.always.extend(always);
+        for (name, holds) in eventually {
+            self.checks.eventually(name, holds);
+        }
+        for agreement in agreements {
+            self.checks.converges(agreement);
+        }
+        if let Some(admin) = admin {
+            self.add_admin(admin);
+        }
+    }
+
+    /// Adds the host that takes the administrative steps, unless there is one.
+    pub(super) fn add_admin(&mut self, role: fn() -> RoleOptions) {
+        if !self.checks.has_role_for(Purpose::Admin) {
+            self.add_role(role());
+        }
+    }
+
+    #[cfg(feature = "async")]
+    pub(super) fn add_script(&mut self, role: RoleOptions) {
+        if self.checks.has_role_for(Purpose::Script) {
+            self.mistake
+                .get_or_insert("a test has one script; spawn tasks in it, or add a `host`".into());
+        }
+        self.add_named_role(role);
+
+        self.aimed_runs = Some(0);
+        if !self.has_request_count {
+            self.settings.operations = 0;
         }
     }
 }

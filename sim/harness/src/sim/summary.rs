@@ -1,6 +1,6 @@
 //! The verdict on a sweep whose runs all passed: whether it showed anything, and what it left unchecked.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use strum::VariantArray as _;
 
@@ -9,8 +9,12 @@ use crate::{
     explore::sweep::Swept,
     input::{fault::FaultName, plan::PlannedKind},
     node::{
+        director::{ADMIN_STEP, READY},
         failure::{Failure, invalid},
+        fault_points::{FAULT_POINT, firings},
+        membership::AdminStep,
         observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
+        role::{Purpose, RoleOptions},
         stats,
     },
     record::tally::{Tally, Topic},
@@ -61,6 +65,14 @@ impl fmt::Display for Summary {
         for (name, checks) in tally.checks() {
             if let Some(event) = name.strip_prefix(SOMETIMES) {
                 write!(f, "\n  {name}: true {} times", tally.count(Topic::Event, event))?;
+            } else if name.starts_with(FAULT_POINT) {
+                write!(
+                    f,
+                    "\n  {name}: fired in {} of {checks} calls",
+                    tally.count(Topic::Event, name)
+                )?;
+            } else if name.starts_with(ADMIN_STEP) {
+                write!(f, "\n  {name}: {checks} times")?;
             } else if !name.starts_with(FLAG) && !stats::is_statistic(name) {
                 write!(f, "\n  {name}: {checks} checks")?;
             }
@@ -103,6 +115,15 @@ impl Simulation {
         let is_read =
             |flag: &str| tally.checks().any(|(name, _)| name.strip_prefix(FLAG) == Some(flag));
         self.checks.check_flags(is_read).map_err(invalid)?;
+        if let Some((name, _)) = &self.checks.readiness
+            && tally.count(Topic::Event, READY) == 0
+        {
+            let message = format!(
+                "{name:?} never held before the faults healed, so no request was made under them; raise `warm_up` or `duration`"
+            );
+            return Err(Failure::new("vacuity", message));
+        }
+
         let kinds: Vec<&str> =
             cases.keys().filter_map(|case| case.strip_suffix(&stats::success("", false))).collect();
         if let Some(kind) = self.checks.rejected.iter().find(|kind| !kinds.contains(kind)) {
@@ -116,8 +137,7 @@ impl Simulation {
         if let Some((case, runs)) = self
             .unseen(tally)
             .find(|(case, runs)| *runs >= MIN_RUNS && !case.ends_with(stats::WITHOUT_EFFECT))
-            && (checks_requests
-                || self.checks.linearizability.is_some() && self.checks.always.is_empty())
+            && (checks_requests || self.checks.checks_history() && self.checks.always.is_empty())
         {
             let advice = if case == stats::OBSERVED_WRITE {
                 "Every read returned the initial state, although the specification would not"
@@ -152,9 +172,13 @@ impl Simulation {
     /// Describes the nodes, timers, cluster sizes and behaviors of the platform that a sweep has not tested.
     fn gaps_of_the_world(&self, tally: &Tally) -> Vec<String> {
         let mut gaps = Vec::new();
-        let sizes = &self.workload.nodes;
+        let sizes = &self.settings.nodes;
 
-        if self.checks.is_audited() && !self.checks.every_node_serves && *sizes.end() > 1 {
+        if self.checks.is_plain()
+            && self.checks.is_audited()
+            && !self.checks.every_node_serves
+            && *sizes.end() > 1
+        {
             let silent =
                 Vec::from_iter((1..=*sizes.end()).filter(|node| !stats::has_served(tally, *node)));
             let which = match silent.len() {
@@ -175,19 +199,19 @@ impl Simulation {
             ));
         }
 
-        if sizes.start() == sizes.end() {
+        if self.checks.is_plain() && sizes.start() == sizes.end() {
             let size = count(*sizes.end(), "node");
             let advice =
                 if *sizes.end() < 5 { "; a vote that is counted twice needs 5" } else { "" };
             gaps.push(format!("any cluster size but {size}{advice} (`nodes`)"));
         }
 
-        if self.workload.keepalive && stats::has_streams(tally) {
+        if self.settings.keepalive && stats::has_streams(tally) {
             gaps.push(
                 "streams without keepalive, as real sockets are by default (`keepalive`)".into(),
             );
         }
-        if self.checks.node_type.is_async {
+        if self.checks.is_async() {
             gaps.push(
                 "the order of new tasks before their first await, and races between threads".into(),
             );
@@ -195,12 +219,63 @@ impl Simulation {
         gaps
     }
 
+    /// Describes the sizes, the faults and the administrative steps of roles that a sweep has not tested.
+    fn gaps_of_roles(&self, tally: &Tally) -> Vec<String> {
+        if self.checks.is_plain() {
+            return Vec::new();
+        }
+        if self.checks.has_role_for(Purpose::Script) {
+            return vec!["any fault that the script does not cause".into()];
+        }
+
+        let mut gaps = Vec::new();
+        let mut steps: Vec<&str> = self.checks.admin_steps.iter().map(|(name, _)| *name).collect();
+        let mut add_gap = |what: &str, option: &str, applies: fn(&RoleOptions) -> bool| {
+            let servers = self.checks.roles.iter().filter(|role| role.purpose == Purpose::Server);
+            let names: Vec<_> =
+                servers.filter(|role| applies(role)).map(|role| role.name.as_str()).collect();
+            if !names.is_empty() {
+                gaps.push(format!("{what} of {} (`{option}`)", names.join(", ")));
+            }
+        };
+        add_gap("crashes", "reliable", |role| role.is_reliable);
+        add_gap("a second size", "Role::new", |role| {
+            !role.is_reliable && role.sizes.start() == role.sizes.end()
+        });
+        add_gap("lost disks", "wipes", |role| !role.is_reliable && role.wipes == 0);
+
+        for role in self.checks.roles.iter() {
+            steps.extend((role.spares > 0).then_some(AdminStep::ADD));
+            steps.extend(role.on_remove.as_ref().map(|_| AdminStep::REMOVE));
+        }
+        steps.retain(|step| {
+            tally.checks().all(|(name, _)| name.strip_prefix(ADMIN_STEP) != Some(step))
+        });
+        if !steps.is_empty() {
+            gaps.push(format!("administrative steps never taken: {}", steps.join(", ")));
+        }
+        gaps
+    }
+
+    fn unfired_fault_points(&self, tally: &Tally) -> Option<String> {
+        let mut unfired: BTreeSet<&str> = self.fault_points.iter().copied().collect();
+        for (name, firings) in firings(tally) {
+            if firings > 0 {
+                unfired.remove(name);
+            } else {
+                unfired.insert(name);
+            }
+        }
+        let names = Vec::from_iter(unfired);
+        (!names.is_empty()).then(|| format!("fault points that never fired: {}", names.join(", ")))
+    }
+
     pub(super) fn summary(&self, regressions: usize, swept: Swept) -> Summary {
-        let (tally, workload) = (&swept.tally, &self.workload);
+        let (tally, settings) = (&swept.tally, &self.settings);
         let mut gaps: Vec<String> =
             self.checks.gaps().into_iter().flatten().map(String::from).collect();
         if self.checks.has_clients()
-            && self.checks.linearizability.is_none()
+            && !self.checks.checks_history()
             && self.checks.keeps_writes.is_none()
         {
             gaps.push("whether acknowledged writes survive (`keeps_writes`)".into());
@@ -211,7 +286,9 @@ impl Simulation {
                 count(runs, "aimed run")
             ));
         }
-        if self.checks.has_clients() && self.aimed_runs == Some(0) {
+        if self.checks.spec().check_history.is_some() {
+            gaps.push("whether any but the workload's final requests succeed after healing".into());
+        } else if self.checks.has_clients() && self.aimed_runs == Some(0) {
             gaps.push("whether writes succeed after healing (`aimed_runs`)".into());
         }
         gaps.extend(
@@ -231,19 +308,21 @@ impl Simulation {
             ));
         }
         gaps.extend(self.gaps_of_the_world(tally));
+        gaps.extend(self.gaps_of_roles(tally));
+        gaps.extend(self.unfired_fault_points(tally));
         if self.reached.is_empty() {
             gaps.push("any `io.sometimes` in code that never ran (`reaches`)".into());
         }
         let is_off = [
-            ("clock drift", workload.drift_ppm == 0),
-            ("message loss", !workload.message_loss),
-            ("duplication", !workload.message_duplication || workload.ordered_links),
-            ("reordering", workload.ordered_links),
+            ("clock drift", settings.drift_ppm == 0),
+            ("message loss", !settings.message_loss),
+            ("duplication", !settings.message_duplication || settings.ordered_links),
+            ("reordering", settings.ordered_links),
             ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
             ("disk corruption", true),
         ];
-        let unused = fault_names(self.checks.node_type.is_async)
-            .filter(|name| tally.count(Topic::Fault, name) == 0);
+        let unused =
+            fault_names(self.checks.is_async()).filter(|name| tally.count(Topic::Fault, name) == 0);
         let unused: Vec<_> = unused.chain(is_off.iter().filter(|it| it.1).map(|it| it.0)).collect();
         gaps.push(format!("faults never injected: {}", unused.join(", ")));
         Summary { regressions, swept, not_checked: gaps }

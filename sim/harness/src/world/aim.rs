@@ -19,7 +19,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHasher};
 use crate::{
     input::{
         fault::{FaultKind, FaultName},
-        plan::{Aiming, PlannedFault, PlannedKind},
+        plan::{AimScope, Aiming, PlannedFault, PlannedKind},
     },
     interface::system::System,
     util::{random::Random, variants},
@@ -54,7 +54,7 @@ const MIN_COPY_WEIGHT: f64 = 0.25;
 pub(crate) struct Aim {
     random: Random,
     aiming: Aiming,
-    nodes: u32,
+    scope: AimScope,
     /// A buffer for `Debug` output.
     text: String,
     /// The hashes that make up the kind of the current step.
@@ -87,7 +87,11 @@ struct Duplicates {
 impl Aim {
     pub(crate) fn new(seed: u64, nodes: u32, aiming: &Aiming) -> Option<Self> {
         aiming.is_active().then(|| Self {
-            nodes,
+            scope: aiming.scope.clone().unwrap_or(AimScope {
+                servers: u32::MAX,
+                group: 1..=nodes,
+                clients: 0..0,
+            }),
             duplicates: Duplicates {
                 random: Random::new(seed, "late duplicates"),
                 sent: BTreeMap::new(),
@@ -156,9 +160,15 @@ impl Aim {
 
     /// Ends a step of `node` at the time `at`, and may aim a fault at it.
     pub(super) fn end_step(&mut self, at: u64, node: u32, has_effect: bool, is_unsynced: bool) {
-        let is_broadcast = self.has_received && self.sent + 1 >= self.nodes;
+        let group = &self.scope.group;
+        let is_broadcast = self.has_received && self.sent + group.start() >= *group.end();
         self.has_received = false;
         self.sent = 0;
+        if node > self.scope.servers || at < self.aiming.from_us {
+            self.features.clear();
+            self.duplicates.sent.clear();
+            return;
+        }
 
         self.features.sort_unstable();
         self.features.dedup();
@@ -220,7 +230,9 @@ impl Aim {
 
     /// Returns whether the run may cut the power after the current step, which replies to a client.
     pub(super) fn wants_power_cut(&self, at: u64) -> bool {
-        self.aiming.cuts_power && self.faults < at / self.aiming.interval_us
+        self.aiming.cuts_power
+            && at >= self.aiming.from_us
+            && self.faults < at / self.aiming.interval_us
     }
 
     /// May crash the nodes that have `unsynced` entries after a reply of `node`, and isolate that node. The reply is then
@@ -243,10 +255,15 @@ impl Aim {
     fn with_companions(&mut self, node: u32) -> Vec<u32> {
         let mut side = vec![node];
         while side.len() <= self.aiming.companions as usize {
-            let companion = self.random.random_range(1..=self.nodes);
+            let companion = self.random.random_range(self.scope.group.clone());
             if !side.contains(&companion) {
                 side.push(companion);
             }
+        }
+
+        // A deposed leader does harm only if some clients still reach it.
+        if !self.scope.clients.is_empty() && self.random.random_bool(0.5) {
+            side.extend(self.scope.clients.clone().filter(|_| self.random.random_bool(0.5)));
         }
         side.sort_unstable();
         side

@@ -229,6 +229,12 @@ impl<S: Watched> World<S> {
         self.schedule_now(QueuedEvent::Change { node, change: Box::new(change) });
     }
 
+    /// Fires a timer of a node one microsecond from now.
+    pub(crate) fn fire_now(&mut self, node: u32, timer: S::Timer) {
+        let starts = self.hosts.get(node).map_or(0, |host| host.starts);
+        self.schedule_now(QueuedEvent::Timer { node, starts, timer });
+    }
+
     /// Schedules an event one microsecond from now.
     pub(super) fn schedule_now(&mut self, due: QueuedEvent<S>) {
         self.queue.push(self.at + 1, due);

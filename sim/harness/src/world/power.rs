@@ -31,12 +31,17 @@ impl<S: Watched> World<S> {
         self.start(node);
     }
 
-    /// Stops a node permanently.
-    pub fn retire(&mut self, node: u32) {
-        self.crash(node, CrashKind::Power);
+    /// Keeps a node from starting until it [joins](Self::join).
+    pub(crate) fn hold_back(&mut self, node: u32) {
         if let Some(host) = self.host(node) {
             host.start_args = None;
         }
+    }
+
+    /// Stops a node permanently.
+    pub fn retire(&mut self, node: u32) {
+        self.crash(node, CrashKind::Power);
+        self.hold_back(node);
     }
 
     /// Starts or restarts a node, recovering its journal.

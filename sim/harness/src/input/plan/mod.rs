@@ -2,7 +2,7 @@
 
 mod fault;
 
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -74,6 +74,20 @@ pub(crate) struct Aiming {
     pub(crate) cuts_power: bool,
     /// The chance that a rare step of a node brings it copies of earlier rare messages.
     pub(crate) duplicate_percent: u32,
+    /// The time before which no fault is aimed, in microseconds.
+    pub(crate) from_us: u64,
+    /// The nodes that matter, if the cluster has several roles.
+    pub(crate) scope: Option<AimScope>,
+}
+
+/// The parts of a cluster with several roles that aiming tells apart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AimScope {
+    /// The number of nodes at which faults are aimed. They are the first.
+    pub(crate) servers: u32,
+    /// The nodes among which quorums are formed.
+    pub(crate) group: RangeInclusive<u32>,
+    pub(crate) clients: Range<u32>,
 }
 
 impl Aiming {

@@ -31,8 +31,8 @@ const DEFAULT_PORT: u16 = 80;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// A connector for hyper's client and tonic's `Endpoint`. The URI `http://n2:8080` names port 8080 of node 2. It needs the
-/// cargo feature `hyper`.
+/// A connector for hyper's client and tonic's `Endpoint`. The URI `http://n2:8080` names port 8080 of node 2, and
+/// `http://broker2` port 80 of the node with that [name](crate::Role). It needs the cargo feature `hyper`.
 #[derive(Clone)]
 pub struct Connector(Sockets);
 
@@ -55,10 +55,11 @@ impl TowerService<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let sockets = self.0.clone();
         Box::pin(async move {
-            let peer = uri.host().and_then(|host| host.strip_prefix(['n', 'N'])?.parse().ok());
-            let peer = peer.ok_or_else(|| {
-                let message = format!("{uri} names no node; use a host such as http://n1");
-                io::Error::new(ErrorKind::InvalidInput, message)
+            let host = uri.host().unwrap_or_default();
+            let by_number = host.strip_prefix(['n', 'N']).and_then(|number| number.parse().ok());
+            let by_name = || sockets.lock().site.topology.resolve(host).map(|nodes| *nodes.start());
+            let peer = by_number.map_or_else(by_name, Ok).map_err(|error| {
+                io::Error::new(ErrorKind::InvalidInput, format!("{uri} names no node: {error}"))
             })?;
             let port = uri.port_u16().unwrap_or(DEFAULT_PORT);
             Ok(TokioIo::new(Stream::connect(sockets, peer, port).await?))

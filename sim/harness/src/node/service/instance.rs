@@ -1,6 +1,6 @@
 //! A service on its own runtime, which turns the events of a node into tasks.
 
-use std::{cell::Cell, panic::resume_unwind, pin::Pin, rc::Rc, time::Duration};
+use std::{any::Any, cell::Cell, panic::resume_unwind, pin::Pin, rc::Rc, time::Duration};
 
 use derive_where::derive_where;
 use rustc_hash::FxHashSet;
@@ -8,8 +8,9 @@ use tokio::sync::SetOnce;
 
 use super::{
     executor::Executor,
-    interface::{Boot, Effect, Env, PayloadOf, Refusal, Service},
+    interface::{Boot, Effect, Env, PayloadOf, Refusal, Service, current_link},
     packet::{Id, Packet, Payload, Segment},
+    sockets::Sockets,
 };
 use crate::{
     check::{spec::Spec, violation::Violation},
@@ -39,6 +40,8 @@ pub(super) enum Event<S: Service> {
     Timer,
     Synced(u64),
     Disconnected(NodeId),
+    /// The run has something for the process's link, or an answer has been imported.
+    Wake,
 }
 
 impl<S: Service> Event<S> {
@@ -78,6 +81,8 @@ struct Dispatcher<S: Service> {
     env: Env<S>,
     service: Rc<SetOnce<S>>,
     served: ServedCalls,
+    /// An answer from another type of service, until the step that delivers it.
+    imported_answer: Option<(Id, Box<dyn Any + Send>)>,
 }
 
 /// The calls that have been served, with their callers.
@@ -98,7 +103,12 @@ impl<S: Service> Instance<S> {
         let env = Env::new(boot, recovered as u64);
         Self {
             executor,
-            dispatcher: Dispatcher { env, service: Rc::default(), served: ServedCalls::default() },
+            dispatcher: Dispatcher {
+                env,
+                service: Rc::default(),
+                served: ServedCalls::default(),
+                imported_answer: None,
+            },
             timers: TimerLengths::default(),
             observed_uptime: Cell::default(),
         }
@@ -113,6 +123,15 @@ impl<S: Service> Instance<S> {
     fn enter(&self) {
         self.executor.set_clock(self.observed_uptime.get());
         self.executor.stay_entered();
+    }
+
+    pub(super) fn id(&self) -> NodeId {
+        self.dispatcher.env.id()
+    }
+
+    /// Keeps an answer for the next [`Event::Wake`].
+    pub(super) fn import_answer(&mut self, id: Id, answer: Box<dyn Any + Send>) {
+        self.dispatcher.imported_answer = Some((id, answer));
     }
 
     pub(super) fn status(&self) -> Option<String> {
@@ -162,10 +181,14 @@ impl<S: Service> Instance<S> {
     fn try_step(&mut self, uptime: Duration, event: Event<S>) -> Result<Step<S>, Violation> {
         let Self { executor, dispatcher, timers, .. } = self;
         dispatcher.env.lock().is_stepping = true;
+        Sockets::set_current(Some(dispatcher.env.sockets.clone()));
         let mut event = Some(event);
         let mut deliver =
             || dispatcher.dispatch(uptime, event.take().expect("a step has one delivery"));
-        let turn = executor.run(uptime, &mut deliver)?;
+        let turn = executor.run(uptime, &mut deliver);
+        Sockets::set_current(None);
+
+        let turn = turn?;
         if let Some(deadline) = turn.deadline {
             timers.insert(micros(deadline.saturating_sub(uptime)));
         }
@@ -181,6 +204,9 @@ impl<S: Service> Instance<S> {
             return Err(Violation::new(DETERMINISM, message));
         }
         let mut effects = std::mem::take(&mut state.effects);
+        for (to, datagram) in std::mem::take(&mut env.sockets.lock().udp.sent) {
+            effects.push(Effect::Send(to, Payload::Udp(datagram)));
+        }
         let mut send = |to, segment| effects.push(Effect::Send(to, Payload::Segment(segment)));
         let deadline =
             env.sockets.lock().transmit(&mut send)?.into_iter().chain(turn.deadline).min();
@@ -215,6 +241,12 @@ impl<S: Service> Dispatcher<S> {
             }
             Event::Message(from, payload) => self.receive(from, payload),
             Event::Timer => {}
+            Event::Wake => {
+                if let Some((id, answer)) = self.imported_answer.take() {
+                    self.complete_call(id, answer);
+                }
+                current_link().wake_waiters();
+            }
             Event::Synced(position) => {
                 let mut state = env.lock();
                 state.synced = position;
@@ -226,6 +258,13 @@ impl<S: Service> Dispatcher<S> {
             Event::Disconnected(peer) => {
                 env.sockets.update(|table, wakers| table.disconnect(peer, wakers));
             }
+        }
+    }
+
+    fn complete_call(&self, id: Id, answer: Box<dyn Any + Send>) {
+        let caller = self.env.lock().calls.remove(&id);
+        if let Some(caller) = caller {
+            let _ = caller.send(answer);
         }
     }
 
@@ -244,11 +283,11 @@ impl<S: Service> Dispatcher<S> {
                 }));
             }
             Payload::Call(..) => {}
-            Payload::Answer(id, answer) => {
-                let caller = self.env.lock().calls.remove(&id);
-                if let Some(caller) = caller {
-                    let _ = caller.send(answer);
-                }
+            Payload::Answer(id, answer) => self.complete_call(id, Box::new(answer)),
+            Payload::Udp(datagram) => {
+                self.env
+                    .sockets
+                    .update(|table, wakers| table.udp.receive(table.node, from, datagram, wakers));
             }
             Payload::Segment(segment) => {
                 self.env.sockets.update(|table, wakers| table.receive(from, segment, wakers));

@@ -1,11 +1,13 @@
 //! The interface between an async service and the harness: the [`Service`] trait, and the [`Env`] through which it acts.
 
 use std::{
+    any::Any,
     collections::BTreeMap,
     fmt::{self, Debug, Display},
     future::{pending, ready},
     io,
     ops::RangeInclusive,
+    rc::Rc,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -26,6 +28,8 @@ use crate::{
         interface::{Io, Node},
         kernel::Platform,
         limits::{sampled_weight, too_many_effects},
+        link::ProcessLink,
+        site::Site,
     },
     util::random::Random,
 };
@@ -93,11 +97,24 @@ pub enum Refusal {
 
 pub(super) type PayloadOf<S> = Payload<<S as Service>::Call, <S as Service>::Answer>;
 
+/// Returns the link of the process whose task is running.
+///
+/// # Panics
+///
+/// Panics under `Model`, and outside a step.
+pub(super) fn current_link() -> Rc<ProcessLink> {
+    ProcessLink::current()
+        .expect("a node reaches other roles only from its tasks, and not under `Model`")
+}
+
 /// The startup parameters of a node.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone)]
+#[derive_where(PartialEq, Eq, Hash)]
 pub(super) struct Boot {
     pub(super) id: NodeId,
     nodes: u32,
+    #[derive_where(skip)]
+    site: Arc<Site>,
     pub(super) seed: u64,
     incarnation: u32,
     pub(super) platform: Platform,
@@ -111,6 +128,7 @@ impl Boot {
         Self {
             id: context.id,
             nodes: context.nodes,
+            site: context.site.clone(),
             seed: context.process_seed,
             platform: context.platform,
             skips_destructors: context.progress.skips_destructors,
@@ -171,7 +189,7 @@ pub(super) struct EnvState<S: Service> {
     unread_flags: Vec<&'static str>,
     generators: u64,
     last_call: Id,
-    pub(super) calls: BTreeMap<Id, oneshot::Sender<S::Answer>>,
+    pub(super) calls: BTreeMap<Id, oneshot::Sender<Box<dyn Any + Send>>>,
     appended: u64,
     pub(super) synced: u64,
     /// The tasks that wait for a log position. A `watch` channel would wake them in random order.
@@ -214,7 +232,8 @@ impl<S: Service> Env<S> {
             synced: recovered,
             syncs: Vec::new(),
         };
-        let sockets = Sockets::new(boot.id, boot.incarnation, boot.platform, boot.seed);
+        let sockets =
+            Sockets::new(boot.id, boot.site.clone(), boot.incarnation, boot.platform, boot.seed);
         Self { boot: Arc::new(boot), state: Arc::new(Mutex::new(state)), sockets }
     }
 
@@ -249,14 +268,49 @@ impl<S: Service> Env<S> {
         self.boot.id
     }
 
-    /// Returns the numbers of all nodes, including this one.
-    pub fn nodes(&self) -> RangeInclusive<NodeId> {
-        1..=self.boot.nodes
+    pub(super) fn site(&self) -> &Site {
+        &self.boot.site
     }
 
-    /// Returns the size of the smallest majority of the nodes.
+    /// Returns the numbers of all nodes, including this one. In a cluster of several [roles](crate::Role), they are those with
+    /// which this node's role starts, so a spare is not among them.
+    pub fn nodes(&self) -> RangeInclusive<NodeId> {
+        self.site().members.clone()
+    }
+
+    /// Returns the size of the smallest majority of the [`nodes`](Self::nodes).
     pub fn majority(&self) -> usize {
-        self.boot.nodes as usize / 2 + 1
+        self.site().majority()
+    }
+
+    /// Returns the numbers of the nodes with which a role starts.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is no such role.
+    #[track_caller]
+    pub fn nodes_of(&self, role: &str) -> RangeInclusive<NodeId> {
+        self.site().nodes_of(role)
+    }
+
+    /// Returns the host name of a node, such as `n2` or `broker1`.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is no such node.
+    #[track_caller]
+    pub fn name_of(&self, node: NodeId) -> String {
+        self.site().name_of(node)
+    }
+
+    /// Returns the value of the type `T` that the test has set. See [`Io::config`].
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is none.
+    #[track_caller]
+    pub fn config<T: Any + Send + Sync>(&self) -> Arc<T> {
+        self.site().config()
     }
 
     /// Returns whether the test has set this flag with [`Sim::flag`](crate::Sim::flag).
@@ -277,13 +331,19 @@ impl<S: Service> Env<S> {
     ///
     /// A process serves each call at most once, even if the network duplicates it.
     pub async fn call(&self, to: NodeId, call: S::Call) -> S::Answer {
+        self.exchange(|id| self.emit(Effect::Send(to, Payload::Call(id, call)))).await
+    }
+
+    /// Sends a call with a new id, and waits for its answer.
+    pub(super) async fn exchange<A: Any>(&self, send: impl FnOnce(Id)) -> A {
         let (sender, answer) = oneshot::channel();
         let id = self.lock().last_call.advance();
         self.lock().calls.insert(id, sender);
         let _pending = PendingCall(self, id);
-        self.emit(Effect::Send(to, Payload::Call(id, call)));
+
+        send(id);
         match answer.await {
-            Ok(answer) => answer,
+            Ok(answer) => *answer.downcast().expect("only a service that takes a call answers it"),
             Err(_) => pending().await,
         }
     }
@@ -303,7 +363,7 @@ impl<S: Service> Env<S> {
     ///
     /// Fails with `AddrInUse` if the port already has a listener.
     pub fn listen(&self, port: u16) -> io::Result<Listener> {
-        Listener::bind(self.sockets.clone(), port)
+        Listener::bind(self.sockets.clone(), port, false)
     }
 
     /// Appends a record to the log. An fsync starts by itself; until it ends, a crash may lose the record, with all later

@@ -2,7 +2,7 @@
 //!
 //! Implement [`Service`], and run it with `Sim::<Async<MyService>>::new().check()`. Each node gets a tokio runtime of its
 //! own, whose clock only the simulation moves, so `tokio::spawn`, `tokio::time` and `tokio::sync` are the real ones. The
-//! service must reach its peers and its disk through its [`Env`], because nothing intercepts `tokio::net` or `tokio::fs`.
+//! service must reach its peers and its disk through its [`Env`] or [`net`], because nothing intercepts `tokio::net` or `tokio::fs`.
 //!
 //! A step moves the clock, delivers one input, and runs tasks until all of them wait. In some runs a task yields at any await,
 //! and may be delayed there. So the simulation explores races between nodes, timers and tasks, but not between threads. A
@@ -21,14 +21,19 @@
 //!
 //! A stream buffers 64 KiB in each direction, and then its writer waits.
 
+pub(crate) mod client;
 mod connection;
+pub(crate) mod control;
+mod datagrams;
 #[cfg_attr(not(tokio_unstable), path = "no_executor.rs")]
 mod executor;
+pub(crate) mod host;
 #[cfg(feature = "hyper")]
 mod http;
 mod instance;
 mod interface;
 mod loopback;
+pub mod net;
 mod node;
 mod packet;
 #[cfg(feature = "model")]
@@ -41,6 +46,9 @@ pub use self::http::Connector;
 #[cfg(feature = "model")]
 pub use self::replay::Replayed;
 pub use self::{
+    client::{Client, Operation},
+    control::Control,
+    host::{Host, HostResult},
     interface::{Env, Refusal, Service},
     node::Async,
     packet::Packet,

@@ -5,14 +5,16 @@ use std::{collections::BTreeSet, time::Duration};
 use super::{
     executor::check_build,
     instance::{Event, Instance, Step},
-    interface::{Boot, Effect, Service},
+    interface::{Boot, Effect, Env, Service, current_link},
     loopback::Loopback,
-    packet::{self, Packet, Payload},
+    packet::{self, Packet, Payload, Portable},
 };
 use crate::node::{
+    boxed_node::BoxedMessage,
     context::{Context, NodeId},
     interface::{Input, Io, Node},
-    kernel::Kernel,
+    kernel::{Kernel, Signal},
+    view::Nodes,
 };
 
 /// The [`Node`] that runs the service `S`, for [`Sim`](crate::Sim).
@@ -81,9 +83,47 @@ impl<S: Service> Async<S> {
         deadline
     }
 
+    fn signal(&mut self, signal: Signal, io: &mut Io<Self>) {
+        let Signal::Import(from, portable) = signal else { return self.handle(Event::Wake, io) };
+        let event = match *portable.downcast().expect("a kernel exports only this type") {
+            Portable::Segment(segment) => Event::Message(from, Payload::Segment(segment)),
+            Portable::Udp(datagram) => Event::Message(from, Payload::Udp(datagram)),
+            Portable::Answer(id, answer) => {
+                self.instance.import_answer(id, answer);
+                Event::Wake
+            }
+        };
+        self.handle(event, io);
+    }
+
     fn close_streams(&mut self) -> Vec<(NodeId, Packet<S::Call, S::Answer>)> {
         let segments = self.instance.close_streams().into_iter();
         segments.map(|(to, segment)| (to, Packet(Payload::Segment(segment)))).collect()
+    }
+}
+
+impl<'a> Nodes<'a> {
+    /// Returns the services of a role's running nodes, each with its node's number, once they have started. It needs the cargo
+    /// feature `async`.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is no such role, or if it runs another service.
+    #[track_caller]
+    pub fn services<S: Service>(&self, role: &str) -> Vec<(NodeId, &'a S)> {
+        let nodes = self.role::<Async<S>>(role).into_iter();
+        nodes.filter_map(|node| Some((node.instance.id(), node.service()?))).collect()
+    }
+}
+
+impl<S: Service> Env<S> {
+    /// Like [`call`](Self::call), to a node that runs the service `T`, which may be another than this one. It does not work under
+    /// `Model`.
+    pub async fn call_service<T: Service>(&self, to: NodeId, call: T::Call) -> T::Answer {
+        self.exchange(|id| {
+            current_link().send(to, BoxedMessage::new::<Async<T>>(Packet(Payload::Call(id, call))))
+        })
+        .await
     }
 }
 
@@ -97,6 +137,8 @@ impl<S: Service> Node for Async<S> {
     const KERNEL: Option<Kernel<Self>> = Some(Kernel {
         summarize: Packet::summarize,
         refuse: Packet::refuse,
+        export: Packet::export,
+        signal: Self::signal,
         close_streams: Self::close_streams,
         set_clocks: |node, clocks| node.instance.set_clocks(clocks),
         final_usage: |node| node.instance.final_usage(),
@@ -137,10 +179,7 @@ impl<S: Service> Node for Async<S> {
 
 #[cfg(all(test, not(tokio_unstable)))]
 mod tests {
-    use super::{
-        super::interface::{Env, Refusal},
-        *,
-    };
+    use super::{super::interface::Refusal, *};
     use crate::sim::Sim;
 
     struct Idle;

@@ -1,6 +1,6 @@
 //! The messages between async nodes.
 
-use std::{fmt, hash::BuildHasher as _};
+use std::{any::Any, fmt, hash::BuildHasher as _};
 
 use rustc_hash::FxBuildHasher;
 use xxhash_rust::xxh3::xxh3_64;
@@ -24,6 +24,34 @@ pub(super) enum Payload<Call, Answer> {
     Call(Id, Call),
     Answer(Id, Answer),
     Segment(Segment),
+    Udp(Udp),
+}
+
+/// A datagram between two UDP sockets.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Udp {
+    pub(super) from_port: u16,
+    pub(super) to_port: u16,
+    pub(super) bytes: Bytes,
+}
+
+/// A payload in a form that does not depend on the type of a service.
+pub(super) enum Portable {
+    Answer(Id, Box<dyn Any + Send>),
+    Segment(Segment),
+    Udp(Udp),
+}
+
+impl<Call, Answer: Any + Clone + Send> Packet<Call, Answer> {
+    /// Returns the payload as a [`Portable`], unless only a service with these calls can take it.
+    pub(super) fn export(&self) -> Option<Box<dyn Any>> {
+        Some(Box::new(match &self.0 {
+            Payload::Answer(id, answer) => Portable::Answer(*id, Box::new(answer.clone())),
+            Payload::Segment(segment) => Portable::Segment(segment.clone()),
+            Payload::Udp(datagram) => Portable::Udp(datagram.clone()),
+            Payload::Datagram(_) | Payload::Call(..) => return None,
+        }))
+    }
 }
 
 impl<Call, Answer> Packet<Call, Answer> {
@@ -181,6 +209,9 @@ pub(super) fn describe<Call, Answer>(
         Payload::Call(id, call) => Some(format!("call {id:?}: {}", describe_call(call)?)),
         Payload::Answer(id, answer) => Some(format!("answer {id:?}: {}", describe_answer(answer)?)),
         Payload::Segment(segment) => describe_segment(segment),
+        Payload::Udp(Udp { to_port, bytes, .. }) => {
+            Some(format!("UDP to port {to_port}: {}", describe_bytes(bytes)))
+        }
     }
 }
 
@@ -189,14 +220,21 @@ fn describe_segment(Segment { stream, port, body, .. }: &Segment) -> Option<Stri
         Body::Connect => format!("connect to port {port}"),
         Body::Accept => "accept".into(),
         Body::Data(_, _, Bytes(bytes)) if bytes.is_empty() => "end".into(),
-        Body::Data(_, _, Bytes(bytes)) if bytes.len() > SHOWN_BYTES => {
-            // The checksum shows where two runs differ, if it is in the omitted part.
-            let (shown, checksum) = (bytes[..SHOWN_BYTES].escape_ascii(), xxh3_64(bytes) as u16);
-            format!("\"{shown}…\", {}, checksum {checksum:04x}", count(bytes.len(), "byte"))
-        }
-        Body::Data(_, _, bytes) => format!("{bytes:?}"),
+        Body::Data(_, _, bytes) => describe_bytes(bytes),
         Body::Ack(_) | Body::Probe(_) => return None,
         Body::Reset(_) => "reset".into(),
     };
     Some(format!("stream {stream:?}: {text}"))
+}
+
+fn describe_bytes(bytes: &Bytes) -> String {
+    let Bytes(content) = bytes;
+    if content.len() <= SHOWN_BYTES {
+        return format!("{bytes:?}");
+    }
+
+    // The checksum shows where two runs differ, if it is in the omitted part.
+    let shown = content[..SHOWN_BYTES].escape_ascii();
+    let checksum = xxh3_64(content) as u16;
+    format!("\"{shown}…\", {}, checksum {checksum:04x}", count(content.len(), "byte"))
 }

@@ -228,6 +228,8 @@ where
     const KERNEL: Option<Kernel<Self>> = Some(Kernel {
         summarize: Packet::summarize,
         refuse: Packet::refuse,
+        export: |_| None,
+        signal: |_, _, _| {},
         close_streams: |_| Vec::new(),
         set_clocks: |_, _| {},
         final_usage: |_| Usage::default(),

@@ -1,8 +1,10 @@
 //! The table of a node's streams and listeners.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     io::{self, ErrorKind},
+    ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::Waker,
     time::Duration,
@@ -10,16 +12,29 @@ use std::{
 
 use super::{
     connection::{Connection, Phase, StreamError, piece},
+    datagrams::UdpTable,
     packet::{Body, Id, ResetCause, Segment, Side},
 };
 use crate::{
     check::violation::Violation,
-    node::{context::NodeId, kernel::Platform},
+    node::{context::NodeId, kernel::Platform, site::Site},
     run::RUNAWAY,
     util::random::Random,
 };
 
 const MAX_STREAMS: usize = 1_024;
+/// The ports that a node chooses by itself, as on Linux.
+const EPHEMERAL_PORTS: RangeInclusive<u16> = 32_768..=60_999;
+
+thread_local! {
+    /// The sockets of the node that takes a step on this thread.
+    static CURRENT: RefCell<Option<Sockets>> = const { RefCell::new(None) };
+}
+
+fn ephemeral_port(number: u32) -> u16 {
+    let count = u32::from(EPHEMERAL_PORTS.end() - EPHEMERAL_PORTS.start()) + 1;
+    EPHEMERAL_PORTS.start() + (number % count) as u16
+}
 
 /// The key of a stream's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,15 +44,37 @@ pub(super) struct StreamKey {
     side: Side,
 }
 
+impl StreamKey {
+    /// Returns the ports of this end and of the other.
+    pub(super) fn ports(&self, server_port: u16) -> (u16, u16) {
+        // Each process begins elsewhere, as a kernel does.
+        let client_port =
+            ephemeral_port(self.id.number.wrapping_add(self.id.incarnation.wrapping_mul(1_009)));
+        if self.side == Side::Client {
+            (client_port, server_port)
+        } else {
+            (server_port, client_port)
+        }
+    }
+}
+
 /// The streams that a listener has yet to accept, and the task that waits for one.
 #[derive(Default)]
 pub(super) struct Backlog {
     pub(super) streams: VecDeque<StreamKey>,
     pub(super) waker: Option<Waker>,
+    /// The tasks that wait on a listener which several can share.
+    pub(super) shared_wakers: Vec<Waker>,
+    /// Whether it is bound to the loopback address, which no other node reaches.
+    pub(super) is_local: bool,
 }
 
 pub(super) struct SocketTable {
     pub(super) node: NodeId,
+    pub(super) site: Arc<Site>,
+    pub(super) udp: UdpTable,
+    /// The number of ports that the node has chosen for sockets that are bound to port 0.
+    chosen_ports: u32,
     pub(super) now: Duration,
     last_id: Id,
     pub(super) platform: Platform,
@@ -60,9 +97,18 @@ pub(super) struct SocketTable {
 pub(super) struct Sockets(Arc<Mutex<SocketTable>>);
 
 impl Sockets {
-    pub(super) fn new(node: NodeId, incarnation: u32, platform: Platform, seed: u64) -> Self {
+    pub(super) fn new(
+        node: NodeId,
+        site: Arc<Site>,
+        incarnation: u32,
+        platform: Platform,
+        seed: u64,
+    ) -> Self {
         Self(Arc::new(Mutex::new(SocketTable {
             node,
+            site,
+            udp: UdpTable::default(),
+            chosen_ports: 0,
             now: Duration::ZERO,
             last_id: Id { incarnation, number: 0 },
             platform,
@@ -75,6 +121,21 @@ impl Sockets {
             closed: BTreeSet::new(),
             responses: Vec::new(),
         })))
+    }
+
+    /// Returns the sockets of the node whose task is running.
+    pub(super) fn current() -> io::Result<Self> {
+        let outside = || {
+            io::Error::other(
+                "the sockets of `harness::net` work only in a task of a simulated node",
+            )
+        };
+        CURRENT.with_borrow(Clone::clone).ok_or_else(outside)
+    }
+
+    /// Makes these the current sockets, or none.
+    pub(super) fn set_current(sockets: Option<Self>) {
+        CURRENT.set(sockets);
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, SocketTable> {
@@ -101,6 +162,14 @@ impl SocketTable {
     pub(super) fn connection(&mut self, key: StreamKey) -> io::Result<&mut Connection> {
         self.check_alive()?;
         Ok(self.connections.get_mut(&key).expect("a connection outlives its handle"))
+    }
+
+    /// Returns a port that is free, if there is one.
+    pub(super) fn choose_port(&mut self, is_free: fn(&Self, u16) -> bool) -> Option<u16> {
+        EPHEMERAL_PORTS.into_iter().find_map(|_| {
+            self.chosen_ports = self.chosen_ports.wrapping_add(1);
+            Some(ephemeral_port(self.chosen_ports)).filter(|port| is_free(self, *port))
+        })
     }
 
     pub(super) fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
@@ -172,7 +241,8 @@ impl SocketTable {
             (StreamKey { peer, id: stream, side: to }, self.last_id.incarnation);
         let owner = if to == Side::Client { stream.incarnation } else { server };
         let is_open = self.connections.get(&key).map(|connection| connection.error.is_none());
-        let response = match (&body, is_open, self.listeners.get_mut(&port)) {
+        let listener = self.listeners.get_mut(&port).filter(|it| peer == self.node || !it.is_local);
+        let response = match (&body, is_open, listener) {
             (Body::Connect, None, Some(_)) => Body::Accept,
             (Body::Connect, None, None) => Body::Reset(ResetCause::Refused),
             (_, Some(true), _) => {
@@ -188,6 +258,7 @@ impl SocketTable {
                 self.connections.insert(key, connection);
                 self.has_streams = true;
                 backlog.streams.push_back(key);
+                wakers.append(&mut backlog.shared_wakers);
                 return wakers.extend(backlog.waker.take());
             }
             _ => Body::Reset(ResetCause::Closed),

@@ -5,7 +5,7 @@ use std::{
     future::poll_fn,
     io::{self, ErrorKind},
     pin::Pin,
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
 };
 
 use tokio::{
@@ -78,7 +78,7 @@ impl Stream {
 }
 
 /// Polls an operation on a socket under the task's cooperative budget, as tokio's own sockets do.
-fn poll_cooperatively<T>(
+pub(super) fn poll_cooperatively<T>(
     sockets: &Sockets,
     context: &mut Context<'_>,
     operation: impl FnOnce(&mut SocketTable, &Context<'_>) -> Poll<io::Result<T>>,
@@ -93,9 +93,30 @@ fn poll_cooperatively<T>(
     Poll::Ready(result)
 }
 
-impl AsyncRead for Stream {
-    fn poll_read(
-        self: Pin<&mut Self>,
+/// Adds the task to those that wait, unless it is among them.
+pub(super) fn add_waker(wakers: &mut Vec<Waker>, context: &Context<'_>) {
+    if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
+        wakers.push(context.waker().clone());
+    }
+}
+
+/// The operations that the halves of a split stream share.
+impl Stream {
+    pub(super) fn node(&self) -> NodeId {
+        self.sockets.lock().node
+    }
+
+    /// Returns the ports of this end and of the other.
+    pub(super) fn ports(&self, server_port: u16) -> (u16, u16) {
+        self.key.ports(server_port)
+    }
+
+    pub(super) fn shut_down(&self) -> io::Result<()> {
+        self.sockets.lock().connection(self.key).map(Connection::shut_down)
+    }
+
+    pub(super) fn poll_read_shared(
+        &self,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
@@ -116,11 +137,9 @@ impl AsyncRead for Stream {
             Poll::Pending
         })
     }
-}
 
-impl AsyncWrite for Stream {
-    fn poll_write(
-        self: Pin<&mut Self>,
+    pub(super) fn poll_write_shared(
+        &self,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
@@ -140,13 +159,33 @@ impl AsyncWrite for Stream {
             Poll::Ready(Ok(count))
         })
     }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.poll_read_shared(context, buffer)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_shared(context, bytes)
+    }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.sockets.lock().connection(self.key).map(Connection::shut_down))
+        Poll::Ready(self.shut_down())
     }
 }
 
@@ -169,14 +208,14 @@ pub struct Listener {
 }
 
 impl Listener {
-    pub(super) fn bind(sockets: Sockets, port: u16) -> io::Result<Self> {
+    pub(super) fn bind(sockets: Sockets, port: u16, is_local: bool) -> io::Result<Self> {
         {
             let mut table = sockets.lock();
             if table.listeners.contains_key(&port) {
                 let message = format!("n{} already listens on port {port}", table.node);
                 return Err(io::Error::new(ErrorKind::AddrInUse, message));
             }
-            table.listeners.insert(port, Backlog::default());
+            table.listeners.insert(port, Backlog { is_local, ..Backlog::default() });
         }
         Ok(Self { sockets, port })
     }
@@ -192,12 +231,27 @@ impl Listener {
 
     /// Polls for the next stream. See [`accept`](Self::accept).
     pub fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Stream>> {
+        self.poll_backlog(context, |backlog, context| backlog.waker = Some(context.waker().clone()))
+    }
+
+    /// Like [`poll_accept`](Self::poll_accept), for a listener on which several tasks may wait.
+    pub(super) fn poll_accept_shared(&self, context: &mut Context<'_>) -> Poll<io::Result<Stream>> {
+        self.poll_backlog(context, |backlog, context| {
+            add_waker(&mut backlog.shared_wakers, context)
+        })
+    }
+
+    fn poll_backlog(
+        &self,
+        context: &mut Context<'_>,
+        wait: fn(&mut Backlog, &Context<'_>),
+    ) -> Poll<io::Result<Stream>> {
         poll_cooperatively(&self.sockets, context, |table, context| {
             table.check_alive()?;
             let backlog =
                 table.listeners.get_mut(&self.port).expect("a port outlives its listener");
             let Some(key) = backlog.streams.pop_front() else {
-                backlog.waker = Some(context.waker().clone());
+                wait(backlog, context);
                 return Poll::Pending;
             };
             Poll::Ready(Ok(Stream { sockets: self.sockets.clone(), key }))

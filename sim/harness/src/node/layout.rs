@@ -1,0 +1,101 @@
+//! The roles of a test together with their sizes in a run, and the faults that they permit.
+
+use std::ops::Range;
+
+use super::{
+    context::NodeId,
+    role::{Purpose, RoleOptions},
+    topology::Topology,
+};
+use crate::input::{fault::FaultKind, plan::PlannedKind};
+
+/// The roles of one run.
+pub(crate) struct Layout<'a> {
+    pub(crate) roles: &'a [RoleOptions],
+    pub(crate) topology: Topology,
+    /// The role that takes the requests, if any.
+    pub(crate) entry_role: Option<usize>,
+}
+
+impl Layout<'_> {
+    pub(crate) fn role_of(&self, node: NodeId) -> Option<&RoleOptions> {
+        self.roles.get(self.topology.role_of(node)?)
+    }
+
+    /// Returns the hosts that have a purpose. The range is empty if none has.
+    pub(crate) fn hosts_for(&self, purpose: Purpose) -> Range<NodeId> {
+        let count = |is_counted: &dyn Fn(Purpose) -> bool| -> u32 {
+            let roles = self.roles.iter().zip(&self.topology.0);
+            roles.filter(|(role, _)| is_counted(role.purpose)).map(|(_, size)| size.hosts()).sum()
+        };
+        1 + count(&|other| other < purpose)..1 + count(&|other| other <= purpose)
+    }
+
+    pub(crate) fn servers(&self) -> u32 {
+        self.hosts_for(Purpose::Server).end - 1
+    }
+
+    /// Returns the hosts that take the requests.
+    pub(crate) fn entry_hosts(&self) -> Range<NodeId> {
+        self.entry_role.map_or(1..1, |role| self.topology.hosts(role))
+    }
+
+    /// Returns the role that is most likely to run a consensus protocol: the largest of those that can crash.
+    pub(crate) fn main_role(&self) -> usize {
+        let servers =
+            self.roles.iter().enumerate().filter(|(_, role)| role.purpose == Purpose::Server);
+        let main =
+            servers.max_by_key(|(index, role)| (!role.is_reliable, self.topology.0[*index].nodes));
+        main.map_or(0, |(index, _)| index)
+    }
+
+    /// Maps any node to one that takes requests. Shrinking and fuzzing choose nodes without regard to roles.
+    pub(crate) fn route(&self, node: NodeId) -> NodeId {
+        let hosts = self.entry_hosts();
+        if hosts.is_empty() || hosts.contains(&node) {
+            return node;
+        }
+        hosts.start + node.saturating_sub(1) % (hosts.end - hosts.start)
+    }
+
+    fn may_crash(&self, node: NodeId) -> bool {
+        self.role_of(node).is_none_or(|role| !role.is_reliable && !role.is_fault_free())
+    }
+
+    /// Returns whether requests may be diverted to a node. Those of the test's own clients go where the clients send them.
+    fn may_attract_requests(&self, node: NodeId) -> bool {
+        self.entry_hosts().contains(&node) && self.hosts_for(Purpose::Client).is_empty()
+    }
+
+    /// Returns the part of a fault that the roles permit, if any.
+    pub(crate) fn restrict_basic(&self, kind: FaultKind) -> Option<FaultKind> {
+        let crash = |mut nodes: Vec<NodeId>| {
+            nodes.retain(|node| self.may_crash(*node));
+            (!nodes.is_empty()).then_some(FaultKind::Crash(nodes))
+        };
+        let is_fault_free = |node| self.role_of(node).is_some_and(RoleOptions::is_fault_free);
+
+        match kind {
+            FaultKind::Crash(nodes) => crash(nodes),
+            FaultKind::CrashAll => crash(self.hosts_for(Purpose::Server).collect()),
+            FaultKind::CrashPoint { node, .. } => self.may_crash(node).then_some(kind),
+            FaultKind::Pause(node) | FaultKind::Stall(node) if is_fault_free(node) => None,
+            FaultKind::Stall(node) if !self.may_attract_requests(node) => {
+                Some(FaultKind::Pause(node))
+            }
+            _ => Some(kind),
+        }
+    }
+
+    /// Like [`restrict_basic`](Self::restrict_basic), for a fault of any kind.
+    pub(crate) fn restrict(&self, kind: PlannedKind) -> Option<PlannedKind> {
+        match kind {
+            PlannedKind::Basic(kind) => self.restrict_basic(kind).map(PlannedKind::Basic),
+            PlannedKind::HotSpot(node) => self.may_attract_requests(node).then_some(kind),
+            PlannedKind::TornLog(node) | PlannedKind::ProcessCrash(node) => {
+                self.may_crash(node).then_some(kind)
+            }
+            _ => Some(kind),
+        }
+    }
+}

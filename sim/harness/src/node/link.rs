@@ -1,0 +1,191 @@
+//! The link between a run and the code inside it that the typed [`Io`](super::interface::Io) cannot carry: fault points, messages
+//! to other types of node, and the commands of clients and scripts.
+
+#![cfg_attr(
+    not(feature = "async"),
+    allow(dead_code, reason = "clients and scripts are async code")
+)]
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::VecDeque,
+    future::poll_fn,
+    rc::Rc,
+    task::{Poll, Waker},
+    time::Duration,
+};
+
+use super::{
+    boxed_node::BoxedMessage,
+    boxed_spec::{BoxedRequest, BoxedValue},
+    context::{NodeId, RequestId},
+    fault_points::FaultPoints,
+    limits::MAX_EFFECTS,
+    site::ConfigValue,
+    view::Nodes,
+};
+use crate::{input::plan::PlannedKind, record::history::Outcome};
+
+/// The number of unread messages that a client or a script holds. Later ones are dropped.
+const MAX_UNREAD: usize = 10_000;
+
+/// Returns whether the code under test should take a rare but legal path here: return an error that can occur, wait longer, or
+/// use a tiny buffer. This is `BUGGIFY` of FoundationDB.
+///
+/// Each run enables half of the names, and an enabled one is true in 5 to 50% of its calls until the faults heal. Shrinking
+/// disables the names that a failure does not need, and a pass lists those that never fired. Outside the step of a simulated
+/// node, and under `Model`, it is false.
+///
+/// ```
+/// let batch_size = if harness::buggify("tiny batch") { 1 } else { 100 };
+/// # assert_eq!(batch_size, 100);
+/// ```
+pub fn buggify(name: &'static str) -> bool {
+    let Some(process) = ProcessLink::current() else { return false };
+    let fires = process.run.fault_points.borrow_mut().fires(name);
+
+    let mut fired = process.fired.borrow_mut();
+    if fires && !fired.contains(&name) {
+        fired.push(name);
+    }
+    fires
+}
+
+/// A place for the result of a command.
+pub(crate) type Slot<T> = Rc<Cell<Option<T>>>;
+
+/// A condition that a script waits for. It returns true when it is done.
+pub(crate) type Probe = Box<dyn FnMut(Nodes<'_>) -> bool>;
+
+/// What a client, a script or an administrative step asks of the run.
+pub(crate) enum Command {
+    /// Records the outcome of a client's operation.
+    Complete(RequestId, Outcome<BoxedValue>),
+    Request(NodeId, BoxedRequest, Slot<Outcome<BoxedValue>>),
+    BeginFault(PlannedKind),
+    EndFault(PlannedKind),
+    Start(NodeId),
+    Stop(NodeId),
+    Wipe(NodeId),
+    /// Waits for the condition with this name.
+    Wait(String, Probe),
+    /// Reports an attempt at the current administrative step.
+    EndStep(Result<(), String>),
+    EndScript(Result<(), String>),
+    /// Reports that all earlier commands have been applied.
+    Acknowledge(Slot<()>),
+}
+
+/// What the processes of a run share with it.
+#[derive(Default)]
+pub(crate) struct RunLink {
+    pub(crate) fault_points: RefCell<FaultPoints>,
+    /// The commands that the run has yet to apply, each with its sender.
+    pub(crate) commands: RefCell<Vec<(NodeId, Command)>>,
+}
+
+/// An administrative step for the test's code.
+pub(crate) struct AdminTask {
+    pub(crate) handler: ConfigValue,
+    /// The node, or the number that the plan has drawn for the step.
+    pub(crate) argument: u32,
+    /// The time limit of one attempt.
+    pub(crate) timeout: Duration,
+}
+
+/// The inputs of a client or a script that it has not taken yet.
+#[derive(Default)]
+pub(crate) struct Inbox {
+    pub(crate) operations: VecDeque<(RequestId, BoxedRequest)>,
+    pub(crate) messages: VecDeque<(NodeId, BoxedMessage)>,
+    pub(crate) admin_task: Option<AdminTask>,
+}
+
+/// The link of one process.
+pub(crate) struct ProcessLink {
+    node: NodeId,
+    run: Rc<RunLink>,
+    pub(crate) inbox: RefCell<Inbox>,
+    /// The messages of this step to other types of node.
+    pub(super) outbox: RefCell<Vec<(NodeId, BoxedMessage)>>,
+    /// The fault points that have fired in this step.
+    pub(super) fired: RefCell<Vec<&'static str>>,
+    waiters: RefCell<Vec<Waker>>,
+}
+
+thread_local! {
+    static CURRENT: RefCell<Option<Rc<ProcessLink>>> = const { RefCell::new(None) };
+}
+
+/// The time during which a process is the current one of its thread.
+pub(super) struct Entered(());
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        CURRENT.set(None);
+    }
+}
+
+impl ProcessLink {
+    pub(super) fn new(node: NodeId, run: Rc<RunLink>) -> Rc<Self> {
+        Rc::new(Self {
+            node,
+            run,
+            inbox: RefCell::default(),
+            outbox: RefCell::default(),
+            fired: RefCell::default(),
+            waiters: RefCell::default(),
+        })
+    }
+
+    /// Returns the process that takes a step on this thread, if any.
+    pub(crate) fn current() -> Option<Rc<Self>> {
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
+    }
+
+    pub(super) fn enter(self: &Rc<Self>) -> Entered {
+        CURRENT.set(Some(self.clone()));
+        Entered(())
+    }
+
+    pub(crate) fn send(&self, to: NodeId, message: BoxedMessage) {
+        let mut outbox = self.outbox.borrow_mut();
+        assert!(
+            (outbox.len() as u64) < MAX_EFFECTS,
+            "more than {MAX_EFFECTS} messages in one step"
+        );
+        outbox.push((to, message));
+    }
+
+    pub(super) fn receive(&self, from: NodeId, message: BoxedMessage) {
+        let mut inbox = self.inbox.borrow_mut();
+        if inbox.messages.len() < MAX_UNREAD {
+            inbox.messages.push_back((from, message));
+        }
+    }
+
+    pub(crate) fn command(&self, command: Command) {
+        self.run.commands.borrow_mut().push((self.node, command));
+    }
+
+    /// Waits until `take` returns a value. It is tried again whenever the run has something for this process.
+    pub(crate) async fn wait<T>(&self, mut take: impl FnMut() -> Option<T>) -> T {
+        poll_fn(|context| {
+            if let Some(value) = take() {
+                return Poll::Ready(value);
+            }
+            let mut waiters = self.waiters.borrow_mut();
+            if !waiters.iter().any(|waiter| waiter.will_wake(context.waker())) {
+                waiters.push(context.waker().clone());
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    pub(crate) fn wake_waiters(&self) {
+        for waiter in self.waiters.take() {
+            waiter.wake();
+        }
+    }
+}

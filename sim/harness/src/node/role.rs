@@ -1,0 +1,156 @@
+//! The roles of a test, apart from the types of their nodes.
+
+use std::{collections::BTreeSet, ops::RangeInclusive};
+
+use super::{
+    boxed_node::NodeType,
+    site::{Config, ConfigValue},
+    topology::{DEFAULT_ROLE, RoleSize, Topology},
+};
+use crate::input::scenario::sense::{Sense, no_sense, within};
+
+/// The maximum number of hosts in a run, with spares, clients and scripts.
+pub(crate) const MAX_HOSTS: u32 = 100;
+/// The maximum length of a role's name, which is that of a label in DNS with room for a number.
+const MAX_NAME_BYTES: usize = 60;
+
+/// What the hosts of a role are for. Roles are kept in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(not(feature = "async"), allow(dead_code, reason = "all but servers run async code"))]
+pub(crate) enum Purpose {
+    /// The system under test.
+    Server,
+    Client,
+    /// The host of the administrative steps.
+    Admin,
+    Script,
+}
+
+/// The options of one role.
+#[derive(Clone)]
+pub(crate) struct RoleOptions {
+    pub(crate) name: String,
+    pub(crate) node_type: NodeType,
+    pub(crate) purpose: Purpose,
+    pub(crate) sizes: RangeInclusive<u32>,
+    pub(crate) spares: u32,
+    /// Whether its nodes never crash.
+    pub(crate) is_reliable: bool,
+    /// The number of its nodes without which the rest must serve.
+    pub(crate) tolerated: u32,
+    /// The numbers of its nodes that may lose their disks in a run, and that may fail for good.
+    pub(crate) wipes: u32,
+    pub(crate) permanent_failures: u32,
+    pub(crate) configs: Vec<Config>,
+    /// The test's code for the administrative steps.
+    pub(crate) on_add: Option<ConfigValue>,
+    pub(crate) on_remove: Option<ConfigValue>,
+    pub(crate) on_wipe: Option<ConfigValue>,
+}
+
+impl RoleOptions {
+    pub(crate) fn new(name: &str, node_type: NodeType, sizes: RangeInclusive<u32>) -> Self {
+        Self {
+            name: name.into(),
+            node_type,
+            purpose: Purpose::Server,
+            sizes,
+            spares: 0,
+            is_reliable: false,
+            tolerated: 0,
+            wipes: 0,
+            permanent_failures: 0,
+            configs: Vec::new(),
+            on_add: None,
+            on_remove: None,
+            on_wipe: None,
+        }
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        self.name == DEFAULT_ROLE
+    }
+
+    /// Returns whether the role's hosts are exempt from every fault, and not only from crashes.
+    pub(crate) fn is_fault_free(&self) -> bool {
+        matches!(self.purpose, Purpose::Admin | Purpose::Script)
+    }
+
+    pub(crate) fn size(&self, nodes: u32) -> RoleSize {
+        RoleSize { name: self.name.clone(), nodes, spares: self.spares }
+    }
+
+    /// Describes the options, so that the shards of a sweep can be compared.
+    pub(crate) fn identity(&self) -> String {
+        let Self { name, node_type, sizes, is_reliable, .. } = self;
+        let counts = [self.spares, self.tolerated, self.wipes, self.permanent_failures];
+        format!("{name}: {} {sizes:?} {is_reliable} {counts:?}", node_type.name)
+    }
+
+    fn validate(&self) -> Sense {
+        let Self { name, sizes, .. } = self;
+        let is_label = name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+            && name.len() <= MAX_NAME_BYTES;
+        let is_number = name.strip_prefix(DEFAULT_ROLE).is_some_and(|it| it.parse::<u32>().is_ok());
+        if !is_label || is_number || name.eq_ignore_ascii_case("localhost") {
+            return no_sense(format!(
+                "{name:?} cannot name a role: use a letter and then letters, digits, `-` and `_`, up to {MAX_NAME_BYTES} in all, \
+                 but not `localhost` or a name such as `n1`"
+            ));
+        }
+
+        let smallest = *sizes.start();
+        within(&format!("the smallest size of {name}"), smallest, 1..=MAX_HOSTS)?;
+        within(&format!("the largest size of {name}"), *sizes.end(), smallest..=MAX_HOSTS)?;
+        within(&format!("the spares of {name}"), self.spares, 0..=MAX_HOSTS)?;
+        within(&format!("the tolerated nodes of {name}"), self.tolerated, 0..=smallest - 1)?;
+        within(
+            &format!("the permanent failures of {name}"),
+            self.permanent_failures,
+            0..=smallest - 1,
+        )?;
+
+        if self.is_reliable && (self.wipes > 0 || self.permanent_failures > 0) {
+            return no_sense(format!(
+                "{name} is reliable, so it cannot have wipes or permanent failures"
+            ));
+        }
+        if self.on_add.is_some() && self.spares == 0 {
+            return no_sense(format!("{name} has `on_add`, but no `spares` to add"));
+        }
+        if self.on_wipe.is_some() && self.wipes == 0 {
+            return no_sense(format!("{name} has `on_wipe`, but no `wipes`"));
+        }
+        let may_shrink = self.spares > 0 || self.permanent_failures > 0 || smallest < *sizes.end();
+        if self.on_remove.is_some() && !may_shrink {
+            return no_sense(format!(
+                "{name} has `on_remove`, but never more than its smallest size; add `spares`"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Checks the roles of a test.
+pub(crate) fn validate(roles: &[RoleOptions]) -> Sense {
+    for role in roles {
+        role.validate()?;
+    }
+    if roles.iter().all(|role| role.purpose != Purpose::Server) {
+        return no_sense("the cluster has no nodes; add a `role` or a `host`".to_string());
+    }
+
+    let largest = Topology(roles.iter().map(|role| role.size(*role.sizes.end())).collect());
+    let names = largest.names();
+    within("the number of hosts, with spares and clients,", names.len(), 1..=MAX_HOSTS as usize)?;
+
+    let of_groups = largest.0.iter().filter(|role| role.hosts() > 1 || role.name == DEFAULT_ROLE);
+    let mut seen = BTreeSet::new();
+    for name in of_groups.map(|role| &role.name).chain(&names) {
+        if !seen.insert(name.to_ascii_lowercase()) {
+            return no_sense(format!("two roles or hosts have the name {name:?}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,259 @@
+//! The scenarios of a node: their cluster settings and requests.
+
+use std::{cell::RefCell, fmt, ops::Range};
+
+use derive_where::derive_where;
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+
+use super::{
+    boxed_spec::BoxedRequest,
+    checks::Checks,
+    kernel::REVISION,
+    layout::Layout,
+    membership::AdminStep,
+    role::{MAX_HOSTS, Purpose},
+    topology::{RoleSize, Topology},
+};
+use crate::{
+    input::{
+        clock::ClockSpec,
+        plan,
+        scenario::{
+            self, ScenarioError, Setup,
+            sense::{MAX_MS, MAX_US, Sense, no_sense_of, within},
+        },
+    },
+    util::text::count,
+};
+
+/// A scenario of a cluster of nodes.
+pub(crate) type Scenario = scenario::Scenario<Cluster, Call, AdminStep>;
+
+/// A plan of a cluster of nodes.
+pub(crate) type Plan = plan::Plan<Cluster, Call, AdminStep>;
+
+/// What the derived `Deserialize` of a scenario cannot pass down to its parts.
+struct Parsing {
+    /// The checks of the test, which know the type of its requests.
+    checks: Checks,
+    /// The extensions that the file enables, which apply to its requests too.
+    options: ron::Options,
+}
+
+thread_local! {
+    static PARSING: RefCell<Option<Parsing>> = const { RefCell::new(None) };
+}
+
+/// Parses a scenario file, and gives it the test's checks.
+#[cfg_attr(feature = "lazy-engine", inline)]
+pub(super) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
+    let extensions = ron::Deserializer::from_str(text).map(|header| header.extensions());
+    let options = ron::Options::default().with_default_extension(extensions.unwrap_or_default());
+
+    PARSING.set(Some(Parsing { checks: checks.clone(), options }));
+    let plan = Plan::parse(text);
+    PARSING.set(None);
+    plan
+}
+
+fn with_parsing<T>(read: impl FnOnce(&Parsing) -> T) -> T {
+    PARSING.with_borrow(|parsing| read(parsing.as_ref().expect("only `parse` reads a plan")))
+}
+
+fn parsed_checks() -> Checks {
+    with_parsing(|parsing| parsing.checks.clone())
+}
+
+/// A request, as a scenario's action.
+#[derive(Clone, PartialEq, Hash, Serialize)]
+#[serde(transparent)]
+pub(crate) struct Call(pub(crate) BoxedRequest);
+
+impl<'de> Deserialize<'de> for Call {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = Box::<ron::value::RawValue>::deserialize(deserializer)?;
+        let request = with_parsing(|it| (it.checks.spec().parse)(&it.options, text.get_ron()));
+        request.map(Self).map_err(|error| D::Error::custom(error.code))
+    }
+}
+
+impl fmt::Debug for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl scenario::Action for Call {
+    fn key(&self) -> &str {
+        self.0.key()
+    }
+
+    fn name(&self) -> &'static str {
+        "request"
+    }
+}
+
+/// The cluster settings of a scenario.
+#[derive(Clone, Serialize, Deserialize)]
+#[derive_where(Debug, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Cluster {
+    /// The number of hosts, with spares, clients and scripts.
+    pub(crate) nodes: u32,
+    /// The size of each role, unless the cluster has only the default one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) roles: Vec<RoleSize>,
+    /// The fault points that are enabled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) fault_points: Vec<String>,
+    /// Whether the seed enables fault points instead. A file lists those that have fired.
+    #[serde(skip)]
+    pub(crate) draws_fault_points: bool,
+    /// The time before which no fault point fires, in milliseconds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) warm_up_ms: u64,
+    /// The [revision](REVISION) of the simulated platform.
+    #[serde(default)]
+    pub(crate) revision: u32,
+    /// Whether idle streams send no probes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) without_keepalive: bool,
+    /// The minimum and maximum fsync latency, in microseconds.
+    pub(crate) sync_us: (u64, u64),
+    pub(crate) client_timeout_us: u64,
+    /// Whether the scenario is a model's counterexample, whose nodes must see the model's clocks and random numbers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) counterexample: bool,
+    /// The number of a counterexample's steps before its fair schedule, in which the random numbers vary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fair_from: Option<u64>,
+    /// Whether every request needs an answer, as in the counterexample of a deadlock.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) requires_answers: bool,
+    /// If the final requests include writes, as in an aimed run, the highest unique value that they must avoid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) final_writes_above: Option<u32>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) clocks: Vec<ClockSpec>,
+    /// The checks are code, so the test supplies them and the file does not.
+    #[serde(skip, default = "parsed_checks")]
+    #[derive_where(skip)]
+    pub(crate) checks: Checks,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+impl Cluster {
+    pub(crate) fn new(
+        nodes: u32,
+        sync_us: (u64, u64),
+        client_timeout_us: u64,
+        checks: &Checks,
+    ) -> Self {
+        Self {
+            nodes,
+            roles: Vec::new(),
+            fault_points: Vec::new(),
+            draws_fault_points: false,
+            warm_up_ms: 0,
+            revision: REVISION,
+            without_keepalive: false,
+            sync_us,
+            client_timeout_us,
+            counterexample: false,
+            fair_from: None,
+            requires_answers: false,
+            final_writes_above: None,
+            clocks: Vec::new(),
+            checks: checks.clone(),
+        }
+    }
+
+    pub(crate) fn layout(&self) -> Layout<'_> {
+        let topology = if self.roles.is_empty() {
+            Topology::plain(self.nodes)
+        } else {
+            Topology(self.roles.clone())
+        };
+        Layout { roles: &self.checks.roles, topology, entry_role: self.checks.entry_role() }
+    }
+
+    /// Checks that the roles are those of the test.
+    fn check_roles(&self) -> Sense {
+        let in_file: Vec<_> = self.roles.iter().map(|role| &role.name).collect();
+        let in_test: Vec<_> = self
+            .checks
+            .roles
+            .iter()
+            .filter(|_| !self.checks.is_plain())
+            .map(|role| &role.name)
+            .collect();
+        if in_file != in_test {
+            return no_sense_of(
+                "cluster.roles",
+                format!("the scenario has the roles {in_file:?}, but the test has {in_test:?}"),
+            );
+        }
+
+        for role in &self.roles {
+            within("a role's nodes", role.nodes, 1..=MAX_HOSTS)?;
+            within("a role's spares", role.spares, 0..=MAX_HOSTS)?;
+        }
+        let hosts: u32 = self.roles.iter().map(RoleSize::hosts).sum();
+        if !self.roles.is_empty() && hosts != self.nodes {
+            return no_sense_of(
+                "cluster.nodes",
+                format!("cluster.nodes is {}, but the roles have {hosts}", self.nodes),
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Setup for Cluster {
+    fn nodes(&self) -> u32 {
+        self.nodes
+    }
+
+    fn clocks(&self) -> &[ClockSpec] {
+        &self.clocks
+    }
+
+    fn sync_us(&self) -> (u64, u64) {
+        self.sync_us
+    }
+
+    fn bounds_healed_latency(&self) -> bool {
+        self.revision > 0
+    }
+
+    fn node_names(&self) -> Vec<String> {
+        Topology(self.roles.clone()).names()
+    }
+
+    fn client_hosts(&self) -> Range<u32> {
+        self.layout().hosts_for(Purpose::Client)
+    }
+
+    fn words(&self) -> String {
+        if self.roles.is_empty() {
+            return count(self.nodes, "node");
+        }
+        let sizes: Vec<_> =
+            self.roles.iter().map(|role| format!("{} × {}", role.nodes, role.name)).collect();
+        sizes.join(", ")
+    }
+
+    fn check(&self, changes: usize) -> Sense {
+        within("cluster.revision", self.revision, 0..=REVISION)?;
+        within("cluster.warm_up_ms", self.warm_up_ms, 0..=MAX_MS)?;
+        self.check_roles()?;
+        if self.roles.is_empty() {
+            within("the number of changes", changes, 0..=0)?;
+        }
+        within("cluster.client_timeout_us", self.client_timeout_us, 1..=MAX_US)
+    }
+}

@@ -1,0 +1,105 @@
+//! What the processes of a run share.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+};
+
+use super::{
+    context::{Context, NodeId},
+    fault_points::FaultPoints,
+    kernel::TimerLengths,
+    link::RunLink,
+    membership::Membership,
+    scenario::{Cluster, Scenario},
+    site::{Site, draw_configs},
+};
+use crate::util::random::{Random, derive_seed};
+
+/// The state of a run that outlives its processes.
+pub(crate) struct Shared {
+    seed: u64,
+    /// One more than the highest request id so far.
+    pub(super) issued: Cell<u64>,
+    /// The number of restarts so far, and of the processes that have started on each node.
+    pub(super) restarts: Cell<u32>,
+    starts_by_node: RefCell<BTreeMap<NodeId, u64>>,
+    /// The seeds of the processes so far, in revision 0.
+    process_seeds: RefCell<BTreeSet<u64>>,
+    /// The timers that the nodes have set.
+    pub(super) timers: Cell<TimerLengths>,
+    /// The site of each role.
+    sites: Vec<Arc<Site>>,
+    /// The descriptions of the configuration values that the seed has drawn.
+    pub(super) drawn_configs: Vec<String>,
+    pub(super) link: Rc<RunLink>,
+    pub(super) membership: RefCell<Membership>,
+    /// Whether the test's code is taking an administrative step.
+    pub(super) is_admin_busy: Cell<bool>,
+}
+
+impl Shared {
+    pub(super) fn new(scenario: &Scenario) -> Rc<Self> {
+        let Scenario { seed, cluster, cut_off, .. } = scenario;
+        let layout = cluster.layout();
+
+        let mut random = Random::new(*seed, "config");
+        let mut drawn_configs = Vec::new();
+        let common = draw_configs(&cluster.checks.configs, &mut random, &mut drawn_configs);
+        let mut sites = Vec::new();
+        for (index, role) in layout.roles.iter().enumerate() {
+            let own = draw_configs(&role.configs, &mut random, &mut drawn_configs);
+            sites.push(Site::new(layout.topology.clone(), index, [&common[..], &own].concat()));
+        }
+
+        let enabled = (!cluster.draws_fault_points).then(|| cluster.fault_points.clone());
+        let link =
+            RunLink { fault_points: FaultPoints::new(*seed, enabled).into(), ..RunLink::default() };
+        Rc::new(Self {
+            seed: *seed,
+            issued: Cell::default(),
+            restarts: Cell::default(),
+            starts_by_node: RefCell::default(),
+            process_seeds: RefCell::default(),
+            timers: Cell::default(),
+            sites,
+            drawn_configs,
+            link: Rc::new(link),
+            membership: Membership::new(layout.roles, &layout.topology, cut_off.is_empty()).into(),
+            is_admin_busy: Cell::default(),
+        })
+    }
+
+    pub(super) fn site_of(&self, node: NodeId) -> &Arc<Site> {
+        let role = self.sites[0].topology.role_of(node);
+        &self.sites[role.expect("every host has a role")]
+    }
+
+    /// Counts the start of a process, and seeds it.
+    pub(super) fn seed_process(&self, setup: &Cluster, now_us: u64, context: &mut Context) {
+        let mut starts_by_node = self.starts_by_node.borrow_mut();
+        let starts = starts_by_node.entry(context.id).or_default();
+        *starts += 1;
+        self.restarts.update(|restarts| restarts + u32::from(*starts > 1));
+        context.incarnation = self.restarts.get();
+
+        let hashed = derive_seed([self.seed, context.id.into(), *starts]);
+        let id_bits = u64::from(context.id).rotate_left(48);
+        match (setup.revision, setup.counterexample) {
+            (0, true) => context.process_seed = id_bits,
+            (0, false) => {
+                // A saved scenario keeps its random numbers, unless two of its processes would share them.
+                context.seed = self.seed ^ now_us.rotate_left(32);
+                let is_unique = self.process_seeds.borrow_mut().insert(context.seed ^ id_bits);
+                context.process_seed = if is_unique { context.seed ^ id_bits } else { hashed };
+            }
+            (_, true) => context.seed_model_process(),
+            (_, false) => {
+                context.seed = hashed;
+                context.process_seed = hashed;
+            }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The control of a run from outside, between two instants: for clients, scripts and operators that are simulated hosts themselves.
+
+use super::{Phase, Run};
+use crate::{
+    events::log::Event,
+    input::{
+        plan::{PlannedFault, PlannedKind},
+        scenario::sense::MAX_US,
+    },
+    interface::system::DoneOf,
+    record::history::Outcome,
+    run::property::Judged,
+    world::{CrashKind, Wake, World},
+};
+
+/// The parts of a run that its controller takes over. By default there are none.
+#[derive(Default)]
+pub(crate) struct Control {
+    /// Whether operations have no timeout, because their clients decide when they end.
+    pub(crate) has_own_clients: bool,
+    /// Whether the faults heal at [`Run::heal_now`], and not at the scenario's time.
+    pub(crate) heals_on_demand: bool,
+    /// The clients that wait for [`Run::release_load`], if the load is held.
+    pub(crate) held_clients: Option<Vec<usize>>,
+}
+
+impl<S: Judged> Run<'_, S> {
+    pub(crate) fn control_mut(&mut self) -> &mut Control {
+        &mut self.control
+    }
+
+    pub(crate) fn world(&self) -> &World<S> {
+        &self.world
+    }
+
+    pub(crate) fn world_mut(&mut self) -> &mut World<S> {
+        &mut self.world
+    }
+
+    pub(crate) fn history(&self) -> &[DoneOf<S>] {
+        &self.history
+    }
+
+    /// Returns the index of the oldest operation that has not ended.
+    pub(crate) fn oldest_pending(&self) -> Option<usize> {
+        self.pending.first().copied()
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.phase == Phase::Over
+    }
+
+    /// Returns the time of the last healing, or `None` while faults occur.
+    pub(crate) fn healed_at(&self) -> Option<u64> {
+        (!matches!(self.phase, Phase::Ready | Phase::Load)).then_some(self.healed_at)
+    }
+
+    pub(crate) fn heal_now(&mut self) {
+        if self.phase == Phase::Load {
+            self.heal();
+        }
+    }
+
+    pub(crate) fn release_load(&mut self) {
+        for client in self.control.held_clients.take().unwrap_or_default() {
+            self.world.wake(self.world.at(), Wake::Client(client));
+        }
+    }
+
+    /// Invokes an operation that the scenario does not list, and returns its index in the history.
+    pub(crate) fn invoke_extra(&mut self, node: u32, action: S::Action) -> usize {
+        let index = self.history.len();
+        let client = u32::try_from(self.clients.len()).expect("the client count fits in u32");
+        self.invoke(client, node, action);
+        self.handle_replies();
+        index
+    }
+
+    /// Ends an operation, unless a crash already has.
+    pub(crate) fn complete_operation(&mut self, index: usize, outcome: Outcome<S::Answer>) {
+        if !self.pending.contains(&index) {
+            return;
+        }
+        if let Outcome::Ok(answer) = &outcome {
+            self.world.log.record_line(self.world.at(), &format!("op{index} {answer:?}"));
+        }
+        self.answered[index] = !matches!(outcome, Outcome::Unknown(_));
+        self.end(index, outcome);
+    }
+
+    /// Begins a fault that lasts until [`end_open_fault`](Self::end_open_fault), or until the run heals. It does nothing if such a
+    /// fault is active.
+    pub(crate) fn begin_open_fault(&mut self, kind: PlannedKind) {
+        if self.phase == Phase::Load && self.active_fault(&kind).is_none() {
+            self.planned_fault_begins(PlannedFault::new(self.world.at(), MAX_US, kind));
+        }
+    }
+
+    pub(crate) fn end_open_fault(&mut self, kind: &PlannedKind) {
+        if let Some(index) = self.active_fault(kind) {
+            self.fault_ends(index);
+            self.handle_replies();
+        }
+    }
+
+    fn active_fault(&self, kind: &PlannedKind) -> Option<usize> {
+        self.faults.iter().position(|fault| fault.is_active && fault.kind == *kind)
+    }
+
+    /// Restarts a node with an empty journal.
+    pub(crate) fn wipe(&mut self, node: u32) {
+        self.crash(node, CrashKind::Power);
+        if let Some(host) = self.world.hosts.get(node) {
+            let (_, lost) = host.io.0.borrow_mut().journal.found(0);
+            self.world.record(&Event::Found(node, 0, lost));
+        }
+        self.world.restart(node);
+    }
+
+    pub(crate) fn stop_for_good(&mut self, node: u32) {
+        self.fail_permanently(node);
+    }
+}

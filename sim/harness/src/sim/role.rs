@@ -1,0 +1,152 @@
+//! The builder of a role: a thin typed layer over its options.
+
+use std::{any::Any, fmt::Debug, marker::PhantomData, ops::RangeInclusive};
+
+use crate::{
+    node::{
+        boxed_node::{Goal, NodeType, Predicate, agreement, in_role, predicate},
+        interface::{Input, Io, Node},
+        role::RoleOptions,
+        site::Config,
+    },
+    util::random::Random,
+};
+
+/// The node type of [`Sim::cluster`](crate::Sim::cluster), whose nodes all belong to named [roles](Role). It has no values.
+#[non_exhaustive]
+pub enum Roles {}
+
+impl Node for Roles {
+    type Message = ();
+    type Record = ();
+    type Spec = ();
+
+    fn start(_: &mut Io<Self>, _: Vec<()>) -> Self {
+        unreachable!("`Sim::cluster` has no nodes of its own")
+    }
+
+    fn step(&mut self, _: Input<Self>, _: &mut Io<Self>) {}
+}
+
+/// A role with its checks, apart from the type of its nodes.
+pub(super) struct BoxedRole {
+    pub(super) options: RoleOptions,
+    pub(super) always: Vec<(&'static str, Predicate)>,
+    pub(super) eventually: Vec<(&'static str, Predicate)>,
+    pub(super) agreements: Vec<Goal>,
+    /// The role that takes its administrative steps, if it has any.
+    pub(super) admin: Option<fn() -> RoleOptions>,
+}
+
+/// A named group of nodes of the type `N`, for [`Sim::role`](crate::Sim::role).
+///
+/// Nodes are numbered role by role. Those of the role `"broker"` have the names `broker1`, `broker2` and so on, and a role's only
+/// node has the name of the role. Stories and reports show these names, and they resolve as host names.
+///
+/// ```no_run
+/// # use harness::{Node, Role, Sim};
+/// # fn test<Bucket: Node, Broker: Node>() {
+/// Sim::cluster()
+///     .role(Role::<Bucket>::new("bucket", 1..=1).reliable())
+///     .role(Role::<Broker>::new("broker", 3..=5).tolerates(1))
+///     .check();
+/// # }
+/// ```
+#[must_use = "pass it to `Sim::role`"]
+pub struct Role<N: Node> {
+    pub(super) inner: BoxedRole,
+    node: PhantomData<fn() -> N>,
+}
+
+impl<N: Node> Role<N> {
+    /// Creates a role whose number of nodes each seed chooses from `sizes`. The name is a letter and then letters, digits, `-`
+    /// and `_`. A run has at most 100 hosts, with spares and clients.
+    pub fn new(name: &str, sizes: RangeInclusive<u32>) -> Self {
+        let options = RoleOptions::new(name, NodeType::of::<N>(), sizes);
+        let inner = BoxedRole {
+            options,
+            always: Vec::new(),
+            eventually: Vec::new(),
+            agreements: Vec::new(),
+            admin: None,
+        };
+        Self { inner, node: PhantomData }
+    }
+
+    /// Exempts the nodes from crashes, as an object store or a database is. They are still paused, and their links still fail.
+    pub fn reliable(mut self) -> Self {
+        self.inner.options.is_reliable = true;
+        self
+    }
+
+    /// Like [`Sim::config`](crate::Sim::config), for these nodes. It hides a value of the same type for all nodes.
+    pub fn config(mut self, value: impl Any + Send + Sync) -> Self {
+        self.inner.options.configs.push(Config::fixed(value));
+        self
+    }
+
+    /// Like [`Sim::config_with`](crate::Sim::config_with), for these nodes.
+    pub fn config_with<T: Any + Debug + Send + Sync>(
+        mut self,
+        draw: impl Fn(&mut Random) -> T + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.options.configs.push(Config::drawn(draw));
+        self
+    }
+
+    /// Like [`Sim::tolerates`](crate::Sim::tolerates), for these nodes.
+    pub fn tolerates(mut self, nodes: u32) -> Self {
+        self.inner.options.tolerated = nodes;
+        self
+    }
+
+    /// Like [`Sim::always`](crate::Sim::always), for these nodes.
+    pub fn always(
+        mut self,
+        name: &'static str,
+        holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.always.push((name, in_role(self.inner.options.name.clone(), predicate(holds))));
+        self
+    }
+
+    /// Like [`Sim::eventually`](crate::Sim::eventually), for these nodes.
+    pub fn eventually(
+        mut self,
+        name: &'static str,
+        holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.inner
+            .eventually
+            .push((name, in_role(self.inner.options.name.clone(), predicate(holds))));
+        self
+    }
+
+    /// Like [`Sim::converges`](crate::Sim::converges), for these nodes.
+    pub fn converges<V: PartialEq + Debug>(
+        mut self,
+        view: impl Fn(&N) -> V + Send + Sync + 'static,
+    ) -> Self {
+        self.inner.agreements.push(in_role(self.inner.options.name.clone(), agreement(view)));
+        self
+    }
+
+    /// Adds nodes that some runs start later. A spare knows that it is one because it is not among its own
+    /// [`nodes`](crate::Io::nodes). Default: 0.
+    pub fn spares(mut self, count: u32) -> Self {
+        self.inner.options.spares = count;
+        self
+    }
+
+    /// Sets how often in a run a node may restart with an empty disk. Default: 0.
+    pub fn wipes(mut self, count: u32) -> Self {
+        self.inner.options.wipes = count;
+        self
+    }
+
+    /// Sets how many nodes may stop for good in a run, without notice. Default: 0.
+    pub fn permanent_failures(mut self, count: u32) -> Self {
+        self.inner.options.permanent_failures = count;
+        self
+    }
+}
