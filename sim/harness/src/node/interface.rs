@@ -13,9 +13,9 @@ use derive_where::derive_where;
 use super::{
     boxed_spec::BoxedValue,
     context::{Context, NodeId, Outgoing, RequestId},
-    kernel::Kernel,
+    kernel::{Clocks, Signal, Usage},
 };
-use crate::{check::spec::Spec, util::random::Random};
+use crate::{check::spec::Spec, interface::segment::SegmentSummary, util::random::Random};
 
 /// The requests that the node `N` serves.
 pub type Request<N> = <<N as Node>::Spec as Spec>::Request;
@@ -95,6 +95,28 @@ pub trait Node: Sized + 'static {
     fn check_build() -> Result<(), String> {
         Ok(())
     }
+}
+
+/// Messages, each with its receiver.
+type Messages<N> = Vec<(NodeId, <N as Node>::Message)>;
+
+/// The functions through which the engine reaches the kernel of the node type `N`.
+pub struct Kernel<N: Node> {
+    /// Summarizes a message, if it is a segment of a stream.
+    pub(super) summarize: fn(&N::Message) -> Option<SegmentSummary>,
+    /// Returns the response to a message from a machine whose process has died.
+    pub(super) refuse: fn(&N::Message) -> Option<N::Message>,
+    /// Converts a message to a form that does not depend on the type of the service, if it has one.
+    pub(super) export: fn(&N::Message) -> Option<Box<dyn Any>>,
+    pub(super) signal: fn(&mut N, Signal, &mut Io<N>),
+    /// Closes the streams of a process that dies, and returns the segments that this sends.
+    pub(super) close_streams: fn(&mut N) -> Messages<N>,
+    /// Sets the clocks that the test's callbacks see.
+    pub(super) set_clocks: fn(&N, Clocks),
+    /// Returns what the process has used. It takes no step afterwards.
+    pub(super) final_usage: fn(&N) -> Usage,
+    /// Releases the threads of a process, and leaks the rest.
+    pub(super) leak: fn(N),
 }
 
 /// An input to a node.

@@ -3,12 +3,6 @@
 
 use std::{any::Any, time::Duration};
 
-use super::{
-    context::NodeId,
-    interface::{Io, Node},
-};
-use crate::interface::segment::SegmentSummary;
-
 /// The revision of the simulated platform in new scenarios. A scenario names its revision, and so keeps its verdict.
 ///
 /// Revision 0 differs in this: seeds are derived by XOR; timers fire exactly on time; a stream to the own node takes no time;
@@ -72,27 +66,5 @@ pub(crate) enum Signal {
     /// The run has something for the process's link.
     Wake,
     /// A message from another type of service, as its kernel has exported it.
-    Import(NodeId, Box<dyn Any>),
-}
-
-/// Messages, each with its receiver.
-type Messages<N> = Vec<(NodeId, <N as Node>::Message)>;
-
-/// The functions through which the engine reaches the kernel of the node type `N`.
-pub struct Kernel<N: Node> {
-    /// Summarizes a message, if it is a segment of a stream.
-    pub(super) summarize: fn(&N::Message) -> Option<SegmentSummary>,
-    /// Returns the response to a message from a machine whose process has died.
-    pub(super) refuse: fn(&N::Message) -> Option<N::Message>,
-    /// Converts a message to a form that does not depend on the type of the service, if it has one.
-    pub(super) export: fn(&N::Message) -> Option<Box<dyn Any>>,
-    pub(super) signal: fn(&mut N, Signal, &mut Io<N>),
-    /// Closes the streams of a process that dies, and returns the segments that this sends.
-    pub(super) close_streams: fn(&mut N) -> Messages<N>,
-    /// Sets the clocks that the test's callbacks see.
-    pub(super) set_clocks: fn(&N, Clocks),
-    /// Returns what the process has used. It takes no step afterwards.
-    pub(super) final_usage: fn(&N) -> Usage,
-    /// Releases the threads of a process, and leaks the rest.
-    pub(super) leak: fn(N),
+    Import(u32, Box<dyn Any>),
 }

@@ -1,6 +1,6 @@
 //! The control of a run from outside, between two instants: for clients, scripts and operators that are simulated hosts themselves.
 
-use super::{Phase, Run};
+use super::{Control, Phase, Run};
 use crate::{
     events::log::Event,
     input::{
@@ -12,17 +12,6 @@ use crate::{
     run::property::Judged,
     world::{CrashKind, Wake, World},
 };
-
-/// The parts of a run that its controller takes over. By default there are none.
-#[derive(Default)]
-pub(crate) struct Control {
-    /// Whether operations have no timeout, because their clients decide when they end.
-    pub(crate) has_own_clients: bool,
-    /// Whether the faults heal at [`Run::heal_now`], and not at the scenario's time.
-    pub(crate) heals_on_demand: bool,
-    /// The clients that wait for [`Run::release_load`], if the load is held.
-    pub(crate) held_clients: Option<Vec<usize>>,
-}
 
 impl<S: Judged> Run<'_, S> {
     pub(crate) fn control_mut(&mut self) -> &mut Control {

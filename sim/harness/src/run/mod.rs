@@ -30,7 +30,7 @@ use crate::{
     },
     interface::system::{DoneOf, PlanOf, ScenarioOf},
     record::tally::{Tally, Topic},
-    run::{control::Control, operator::Operator as _, property::Judged},
+    run::{operator::Operator as _, property::Judged},
     world::{MISUSE, Turn, Wake, World},
 };
 
@@ -151,6 +151,17 @@ enum Phase {
     Serve,
     Settle,
     Over,
+}
+
+/// The parts of a run that its controller takes over. By default there are none.
+#[derive(Default)]
+pub(crate) struct Control {
+    /// Whether operations have no timeout, because their clients decide when they end.
+    pub(crate) has_own_clients: bool,
+    /// Whether the faults heal at [`Run::heal_now`], and not at the scenario's time.
+    pub(crate) heals_on_demand: bool,
+    /// The clients that wait for [`Run::release_load`], if the load is held.
+    pub(crate) held_clients: Option<Vec<usize>>,
 }
 
 /// A run in progress. [`run`], or a runtime of the caller's, advances it from one event time to the next.

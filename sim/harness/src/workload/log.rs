@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Anomaly, OperationOf, Workload,
+    anomaly::Anomaly,
+    interface::{OperationOf, Workload},
     validation::{check_origin, check_times, malformed},
 };
 use crate::{record::history::AUDITOR, util::random::Random};

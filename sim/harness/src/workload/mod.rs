@@ -1,148 +1,20 @@
 //! Workloads: the requests of a test, and the check of their history.
 //!
-//! A [`Spec`] is a workload that is checked for linearizability. The others here need no specification. Their checks take plain
+//! A [`Spec`](crate::Spec) is a workload that is checked for linearizability. The others here need no specification. Their checks take plain
 //! values, so they also judge a history that was recorded elsewhere.
 
 mod anomaly;
+mod interface;
 mod log;
 mod set;
 mod transactions;
 mod validation;
 
-use std::{fmt::Debug, hash::Hash, marker::PhantomData};
-
-use derive_where::derive_where;
-use serde::{Serialize, de::DeserializeOwned};
-
+pub(crate) use self::interface::{LINEARIZABILITY, UNDECIDED};
 pub use self::{
     anomaly::{Anomaly, Dependency},
+    interface::{OperationOf, Requests, SpecVisitor, Workload},
     log::{Log, LogRequest, LogResponse},
     set::{Set, SetRequest, SetResponse},
     transactions::{Access, Isolation, Transaction, Transactions},
 };
-use crate::{
-    check::{
-        linearizability::{self, DEFAULT_BUDGET, Entry, Verdict},
-        spec::Spec,
-    },
-    record::history::{Done, Outcome},
-    util::random::Random,
-};
-
-/// The property that a history violates if the specification cannot explain it.
-pub(crate) const LINEARIZABILITY: &str = "linearizability";
-/// Reported if the checker ran out of its budget, so that an unchecked history never counts as a pass.
-pub(crate) const UNDECIDED: &str = "linearizability undecided";
-
-/// An operation in a history of the workload `W`.
-pub type OperationOf<W> = Done<<W as Workload>::Request, <W as Workload>::Response>;
-
-/// The requests that clients make, and the check of their history.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a workload",
-    note = "choose one from `harness::workload` or `harness::specs`, or implement `harness::workload::Workload`"
-)]
-pub trait Workload: Send + Sync + 'static {
-    /// A client request. Scenario files store it.
-    type Request: Clone + Debug + Eq + Hash + Serialize + DeserializeOwned + Send + Sync + 'static;
-    /// The response to a request.
-    type Response: Clone + Debug + Eq + Hash + Send + Sync + 'static;
-
-    /// Generates a request. `unique` is a small positive number that differs for each request of a run; derive written values
-    /// from it, so that a read identifies its write.
-    fn next_request(&self, random: &mut Random, unique: u64) -> Self::Request;
-
-    /// Returns the requests that read the entire state once the faults have healed. Their client is
-    /// [`AUDITOR`](crate::history::AUDITOR). By default there are none, and a generated request runs instead.
-    fn final_requests(&self) -> Vec<Self::Request> {
-        Vec::new()
-    }
-
-    /// Checks a history, whose operations are in the order of their invocations. Shrinking removes operations, so the check
-    /// must be sound for any subset of the requests.
-    ///
-    /// # Errors
-    ///
-    /// Returns the first anomaly. A history that is malformed or cannot be decided is an error too.
-    fn check_history(&self, history: &[OperationOf<Self>]) -> Result<(), Anomaly>;
-
-    /// Passes the specification to `visitor`, if the workload is one.
-    #[doc(hidden)]
-    fn visit_spec<V: SpecVisitor>(visitor: V) -> Option<V::Output> {
-        let _ = visitor;
-        None
-    }
-}
-
-/// A function of the type of a specification.
-#[doc(hidden)]
-pub trait SpecVisitor {
-    type Output;
-
-    fn visit<S: Spec>(self) -> Self::Output;
-}
-
-impl<S: Spec> Workload for S {
-    type Request = S::Request;
-    type Response = S::Response;
-
-    fn next_request(&self, random: &mut Random, unique: u64) -> S::Request {
-        S::generate(random, unique)
-    }
-
-    fn final_requests(&self) -> Vec<S::Request> {
-        S::final_reads()
-    }
-
-    fn check_history(&self, history: &[OperationOf<S>]) -> Result<(), Anomaly> {
-        let mut numbers = Vec::new();
-        let mut entries = Vec::new();
-        for (number, op) in history.iter().enumerate() {
-            if !matches!(op.outcome, Outcome::Failed(_)) {
-                let completion = op.returned.zip(op.outcome.answer());
-                numbers.push(number);
-                entries.push(Entry::<S> { request: &op.action, invoked: op.invoked, completion });
-            }
-        }
-
-        match linearizability::check(&entries, DEFAULT_BUDGET) {
-            Verdict::Linearizable => Ok(()),
-            Verdict::Violation { window, explanation, .. } => {
-                let operations = window.into_iter().map(|index| numbers[index]);
-                Err(Anomaly::new(LINEARIZABILITY, explanation).with_operations(operations))
-            }
-            Verdict::Undecided { key } => {
-                let message = format!(
-                    "the checker took {DEFAULT_BUDGET} steps on the key {key:?} without a verdict"
-                );
-                Err(Anomaly::new(UNDECIDED, message))
-            }
-        }
-    }
-
-    fn visit_spec<V: SpecVisitor>(visitor: V) -> Option<V::Output> {
-        Some(visitor.visit::<S>())
-    }
-}
-
-/// The `Spec` of a node that serves the requests of the workload `W`, which has no sequential specification. Pass the workload
-/// itself to [`Sim::workload`](crate::Sim::workload).
-#[derive_where(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Requests<W>(PhantomData<fn() -> W>);
-
-impl<W: Workload> Spec for Requests<W> {
-    type Request = W::Request;
-    type Response = W::Response;
-
-    const IS_SEQUENTIAL: bool = false;
-
-    fn apply(&mut self, _: &W::Request) -> W::Response {
-        panic!("`Requests` only names the types of a workload, and has no state")
-    }
-
-    fn generate(_: &mut Random, _: u64) -> W::Request {
-        panic!(
-            "`Requests` only names the types of a workload; pass the workload to `Sim::workload`"
-        )
-    }
-}

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Anomaly, OperationOf, Workload,
+    anomaly::Anomaly,
+    interface::{OperationOf, Workload},
     validation::{acknowledged, check_origin, check_times, has_failed, malformed},
 };
 use crate::{record::history::AUDITOR, util::random::Random};

@@ -1,6 +1,6 @@
 //! The checks that every history must pass before its responses mean anything.
 
-use super::Anomaly;
+use super::anomaly::Anomaly;
 use crate::record::history::{Done, Outcome};
 
 /// Returns the anomaly of a history that no client could have recorded.

@@ -23,7 +23,7 @@ use crate::{
     },
     interface::system::System,
     util::{random::Random, variants},
-    world::planned::CopyKey,
+    world::copies::CopyKey,
 };
 
 /// The number of names that identify a value. Later ones describe its payload.

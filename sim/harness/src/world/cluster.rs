@@ -27,10 +27,10 @@ use crate::{
     util::{panics::panic_text, random::Random},
     world::{
         aim::Aim,
+        copies::Copies,
         host::{CrashPoint, Host, Hosts},
         network::{Endpoint, SimNetwork},
         own_disk::{CrashKind, DiskFaults, Storage},
-        planned::Copies,
         queue::{Queue, QueuedEvent, Wake, waiting::Pending},
         watch::{Scene, Watch as _, Watched},
     },

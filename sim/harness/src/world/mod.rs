@@ -4,6 +4,7 @@ pub(crate) mod aim;
 mod annotations;
 mod cluster;
 mod connections;
+mod copies;
 pub mod host;
 mod journals;
 pub mod network;

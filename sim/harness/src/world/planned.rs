@@ -1,55 +1,13 @@
 //! The effects of the faults that only a plan can hold.
 
-use std::collections::BTreeMap;
-
 use crate::{
     events::log::Event,
     input::{
         network::Fate,
-        plan::{Conditions, PlannedFault, PlannedKind},
+        plan::{Conditions, PlannedKind},
     },
-    world::{cluster::World, queue::QueuedEvent, watch::Watched},
+    world::{cluster::World, copies::CopyKey, queue::QueuedEvent, watch::Watched},
 };
-
-/// The last message on a link by a certain time.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CopyKey {
-    pub(super) from: u32,
-    pub(super) to: u32,
-    pub(super) sent_us: u64,
-}
-
-/// The copies of the messages that late duplicates may deliver.
-pub(crate) struct Copies<M>(BTreeMap<CopyKey, Option<M>>);
-
-impl<M: Clone> Copies<M> {
-    pub(super) fn for_faults(faults: &[PlannedFault]) -> Self {
-        let mut copies = Self(BTreeMap::new());
-        for fault in faults {
-            if let PlannedKind::LateDuplicate { from, to, sent_us } = fault.kind {
-                copies.expect(CopyKey { from, to, sent_us });
-            }
-        }
-        copies
-    }
-
-    /// Keeps a copy of a message that has yet to be sent.
-    pub(super) fn expect(&mut self, key: CopyKey) {
-        self.0.entry(key).or_default();
-    }
-
-    /// Records a message that is sent at the time `at`.
-    #[inline]
-    pub(super) fn record(&mut self, from: u32, to: u32, at: u64, message: &M) {
-        if self.0.is_empty() {
-            return;
-        }
-        let key = |sent_us| CopyKey { from, to, sent_us };
-        for (_, copy) in self.0.range_mut(key(at)..=key(u64::MAX)) {
-            *copy = Some(message.clone());
-        }
-    }
-}
 
 impl<S: Watched> World<S> {
     /// Begins (`on`) or ends a fault.
@@ -95,7 +53,7 @@ impl<S: Watched> World<S> {
 
     /// Delivers a copy now. It has been in the network all along, so no link decides its fate.
     fn deliver_copy(&mut self, key: CopyKey) {
-        let Some(Some(message)) = self.copies.0.get(&key).cloned() else { return };
+        let Some(message) = self.copies.get(key).cloned() else { return };
         let CopyKey { from, to, .. } = key;
         self.sent += 1;
         let id = self.sent;

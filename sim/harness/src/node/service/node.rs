@@ -12,8 +12,8 @@ use super::{
 use crate::node::{
     boxed_node::BoxedMessage,
     context::{Context, NodeId},
-    interface::{Input, Io, Node},
-    kernel::{Kernel, Signal},
+    interface::{Input, Io, Kernel, Node},
+    kernel::Signal,
     view::Nodes,
 };
 

@@ -24,8 +24,8 @@ use crate::{
     explore::determinism::{CAUSES, DETERMINISM},
     node::{
         context::NodeId,
-        interface::{Input, Io, Node},
-        kernel::{Kernel, Usage},
+        interface::{Input, Io, Kernel, Node},
+        kernel::Usage,
     },
     run::RUNAWAY,
 };

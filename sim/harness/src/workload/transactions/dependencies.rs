@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Access, LOST_UPDATE, Transactions,
     graph::{Edge, Graph, Kind},
-    reads::{Sighted, sighted},
+    reads::{LOST_UPDATE, Sighted, sighted},
+    request::{Access, Operation},
     versions::{Element, Version, Versions},
 };
 use crate::{
     record::history::AUDITOR,
     workload::{
-        Anomaly, Dependency, OperationOf,
+        anomaly::{Anomaly, Dependency},
         validation::{acknowledged, has_failed},
     },
 };
@@ -113,7 +113,7 @@ fn add_tails(versions: &Versions<'_>, graph: &mut Graph) -> BTreeMap<u32, Tail> 
 }
 
 /// Orders each transaction before those that began after its acknowledgement, through a chain of junctions.
-pub(super) fn add_real_time(history: &[OperationOf<Transactions>], graph: &mut Graph) {
+pub(super) fn add_real_time(history: &[Operation], graph: &mut Graph) {
     let mut times: Vec<u64> = history.iter().filter_map(acknowledged).collect();
     times.sort_unstable();
     times.dedup();
@@ -234,7 +234,7 @@ fn describe(versions: &Versions<'_>, &Edge { from, to, kind, element }: &Edge) -
     }
 }
 
-fn last_append(operation: &OperationOf<Transactions>, key: u32) -> Option<u64> {
+fn last_append(operation: &Operation, key: u32) -> Option<u64> {
     operation.action.0.iter().rev().find_map(|&access| match access {
         Access::Append(appended_to, value) if appended_to == key => Some(value),
         _ => None,

@@ -11,21 +11,23 @@
 mod dependencies;
 mod graph;
 mod reads;
+mod request;
 mod versions;
 
-use serde::{Deserialize, Serialize};
-
+pub use self::request::{Access, Transaction};
 use self::{
     graph::{Graph, Kind},
     versions::Versions,
 };
-use super::{Anomaly, OperationOf, Workload, validation::check_times};
+use super::{
+    anomaly::Anomaly,
+    interface::{OperationOf, Workload},
+    validation::check_times,
+};
 use crate::util::random::Random;
 
 const DEFAULT_KEYS: u32 = 3;
 const MAX_ACCESSES: u64 = 4;
-
-const LOST_UPDATE: &str = "lost update";
 
 /// An isolation level. Each forbids all that the earlier ones forbid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,19 +43,6 @@ pub enum Isolation {
     /// Also forbids `"G0-realtime"`, `"G1c-realtime"`, `"G-single-realtime"` and `"G2-item-realtime"`.
     StrictSerializable,
 }
-
-/// A step of a [`Transaction`]. The enum is exhaustive, because a node must serve every variant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Access {
-    /// `Append(key, element)` appends an element that nothing else appends to this key.
-    Append(u32, u64),
-    /// `Read(key)` reads the entire list, which is initially empty. It includes the transaction's own earlier appends.
-    Read(u32),
-}
-
-/// A request of [`Transactions`]. Its response has the list of each read, in order.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Transaction(pub Vec<Access>);
 
 /// A workload of transactions that append to and read lists.
 ///

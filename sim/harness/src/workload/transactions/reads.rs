@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    LOST_UPDATE,
-    versions::{Element, Sighting, Version, Versions},
-};
-use crate::workload::{Anomaly, validation::has_failed};
+use super::versions::{Element, Sighting, Version, Versions};
+use crate::workload::{anomaly::Anomaly, validation::has_failed};
+
+pub(super) const LOST_UPDATE: &str = "lost update";
 
 /// Returns each element that was read, with its index and its first sighting.
 pub(super) fn sighted<'v>(versions: &'v Versions<'_>) -> impl Iterator<Item = Sighted<'v>> {

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::{Access, Transactions};
-use crate::workload::{Anomaly, OperationOf, validation::malformed};
+use super::request::{Access, Operation};
+use crate::workload::{anomaly::Anomaly, validation::malformed};
 
 /// The most elements of a list that an explanation shows.
 const SHOWN: usize = 4;
@@ -54,7 +54,7 @@ pub(super) struct Read {
 
 /// The appends and reads of a history.
 pub(super) struct Versions<'a> {
-    pub(super) history: &'a [OperationOf<Transactions>],
+    pub(super) history: &'a [Operation],
     pub(super) elements: Vec<Element>,
     pub(super) reads: Vec<Read>,
     /// The first read that contradicts its own transaction or another read. A dirty read can cause that, and is the better
@@ -67,7 +67,7 @@ type Index = BTreeMap<u32, FxHashMap<u64, usize>>;
 
 impl<'a> Versions<'a> {
     /// Traces each element of each read to its append.
-    pub(super) fn infer(history: &'a [OperationOf<Transactions>]) -> Result<Self, Anomaly> {
+    pub(super) fn infer(history: &'a [Operation]) -> Result<Self, Anomaly> {
         let mut versions =
             Self { history, elements: Vec::new(), reads: Vec::new(), inconsistency: None };
         let mut index = Index::new();

@@ -1,0 +1,21 @@
+//! The requests of the workload.
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::history::Done;
+
+/// A step of a [`Transaction`]. The enum is exhaustive, because a node must serve every variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Access {
+    /// `Append(key, element)` appends an element that nothing else appends to this key.
+    Append(u32, u64),
+    /// `Read(key)` reads the entire list, which is initially empty. It includes the transaction's own earlier appends.
+    Read(u32),
+}
+
+/// A request of [`Transactions`]. Its response has the list of each read, in order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Transaction(pub Vec<Access>);
+
+/// A transaction in a history, with the lists that it has read.
+pub(super) type Operation = Done<Transaction, Vec<Vec<u64>>>;
