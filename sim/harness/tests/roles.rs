@@ -289,6 +289,42 @@ fn workload_judges_the_history_without_a_specification() {
     assert_eq!(failure.violation.property, "configuration");
 }
 
+/// A workload with a mistake in its own code.
+enum Broken {
+    GeneratorPanics,
+    CheckBlocks,
+    WrongIndex,
+}
+
+impl Workload for Broken {
+    type Request = u64;
+    type Response = u64;
+
+    fn next_request(&self, _: &mut Random, unique: u64) -> u64 {
+        assert!(!matches!(self, Self::GeneratorPanics), "out of requests");
+        unique
+    }
+
+    fn check_history(&self, history: &[Done<u64, u64>]) -> Result<(), Anomaly> {
+        while matches!(self, Self::CheckBlocks) {
+            std::thread::park();
+        }
+        Err(Anomaly::new("anything", "").with_operations([history.len()]))
+    }
+}
+
+#[test]
+fn mistakes_in_a_workload_name_their_cause() {
+    let sim = |workload| Sim::<Member>::new().workload(workload).seeds(1);
+    assert_fails(sim(Broken::GeneratorPanics), "invariant", "out of requests");
+    assert_fails(
+        sim(Broken::CheckBlocks).step_timeout(Duration::from_secs(1)),
+        "runaway",
+        "a workload's check",
+    );
+    assert_fails(sim(Broken::WrongIndex), "misuse", "but the history has");
+}
+
 #[test]
 fn spares_start_later_and_the_steps_shrink() {
     let has_no_spare = |role: Role<Member>| {

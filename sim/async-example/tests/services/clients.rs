@@ -109,6 +109,12 @@ fn clients_crash() {
 fn client_that_never_ends_or_records_nothing_is_named() {
     assert_fails(with_clients(|_| pending()), "liveness", "has not taken it with `next`");
 
+    assert_fails(
+        with_clients(|_| async { Err("no such host".into()) }),
+        "liveness",
+        "with the error: no such host",
+    );
+
     let hangs = with_clients(|client| async move {
         let _operation = client.next().await;
         pending().await

@@ -5,7 +5,7 @@ use std::time::Duration;
 use harness::{
     Input, Io, Node, Role, Roles, Sim,
     history::Outcome,
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, UdpSocket},
     service::{Control, HostResult},
     specs::{Counter, CounterRequest},
 };
@@ -118,6 +118,28 @@ fn mistakes_in_a_script_name_their_cause() {
         Ok(())
     });
     assert_fails(unknown_target, "invariant", "there is no host named \"sever\"");
+
+    let spins = with_echo(|control| async move {
+        loop {
+            control.repair("client", "server").await;
+        }
+    });
+    assert_fails(spins.seeds(1), "runaway", "calls of `Control`");
+
+    let floods = with_echo(|_| async {
+        let socket = UdpSocket::bind("0.0.0.0:0").await?;
+        loop {
+            socket.send_to(&[0; 60_000], "server:1").await?;
+        }
+    });
+    assert_fails(floods.seeds(1).step_timeout(60 * SECOND), "runaway", "in one step");
+
+    let revives = with_echo(|control| async move {
+        control.stop("server").await;
+        control.restart("server").await;
+        Ok(())
+    });
+    assert_fails(revives, "misuse", "has stopped for good");
 
     let exits = with_echo(|_| async { Ok(()) }).host("broken", || async { Err("no luck".into()) });
     assert_fails(exits, "invariant", "broken has exited with an error: no luck");

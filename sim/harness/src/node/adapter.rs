@@ -158,8 +158,8 @@ impl Host {
             self.step(ProcessInput::Signal(Signal::Import(from, exported)), world);
         } else if self.purpose == Purpose::Server {
             let message = format!(
-                "n{from} sent n{} a message of the type `{}`, which `{}` does not take. Services of different types meet through \
-                 streams and `call_service`",
+                "n{from} sent n{} a message of the type `{}`, which `{}` does not take. Another type of service takes only streams, UDP, \
+                 and `call_service` with its own type",
                 self.context().id,
                 message.type_name(),
                 self.node_type.name

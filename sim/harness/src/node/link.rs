@@ -61,6 +61,8 @@ pub(crate) type Probe = Box<dyn FnMut(Nodes<'_>) -> bool>;
 pub(crate) enum Command {
     /// Records the outcome of a client's operation.
     Complete(RequestId, Outcome<BoxedValue>),
+    /// Reports that a client's function has returned.
+    EndSession(Result<(), String>),
     Request(NodeId, BoxedRequest, Slot<Outcome<BoxedValue>>),
     BeginFault(PlannedKind),
     EndFault(PlannedKind),

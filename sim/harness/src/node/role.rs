@@ -149,7 +149,9 @@ pub(crate) fn validate(roles: &[RoleOptions]) -> Sense {
     let mut seen = BTreeSet::new();
     for name in of_groups.map(|role| &role.name).chain(&names) {
         if !seen.insert(name.to_ascii_lowercase()) {
-            return no_sense(format!("two roles or hosts have the name {name:?}"));
+            return no_sense(format!(
+                "two roles or hosts have the name {name:?}; `own_clients` takes \"client\", and administrative steps \"admin\""
+            ));
         }
     }
     Ok(())

@@ -32,9 +32,8 @@ use crate::{
         property::{Judged, Property},
     },
     story::narrator::{self, Narrated, Narrator},
-    util::panics::catch_quietly,
     workload::{Anomaly, LINEARIZABILITY, UNDECIDED},
-    world::{INVARIANT, World},
+    world::{INVARIANT, MISUSE, World},
 };
 
 /// An aimed run gets a fraction of the checker's budget, so that a few hard histories do not dominate a sweep.
@@ -107,12 +106,21 @@ pub(super) fn check_workload(
         });
     }
 
-    let result = catch_quietly(|| check(&operations)).unwrap_or_else(|panic| {
+    let result = run_callback(|| check(&operations)).unwrap_or_else(|panic| {
         Err(Anomaly::new(INVARIANT, format!("the check of the history panicked: {panic}")))
     });
-    Some(result.map_err(|mut anomaly| {
-        anomaly.operations.retain(|index| *index < history.len());
-        anomaly
+    Some(result.map_err(|anomaly| {
+        match anomaly.operations.iter().find(|index| **index >= history.len()) {
+            Some(index) => Anomaly::new(
+                MISUSE,
+                format!(
+                    "the anomaly {:?} names operation {index}, but the history has {}",
+                    anomaly.name,
+                    history.len()
+                ),
+            ),
+            None => anomaly,
+        }
     }))
 }
 

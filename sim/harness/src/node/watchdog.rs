@@ -72,7 +72,9 @@ impl FatalStep {
         let node = self.node;
         let subject = match self.activity {
             Activity::Callback => {
-                format!("after a step of n{node}, an invariant, a goal, `status` or `describe`")
+                format!(
+                    "after a step of n{node}, an invariant, a goal, `status`, `describe` or a workload's check"
+                )
             }
             Activity::Step | Activity::Destructor if self.panic.is_some() => format!("n{node}"),
             Activity::Step | Activity::Destructor => format!("a step of n{node}"),

@@ -38,7 +38,7 @@ use crate::{
     },
     record::tally::{Tally, Topic},
     run::{RUNAWAY, STEP_LIMIT, Verdict},
-    util::panics::quiet_this_thread,
+    util::panics::{catch_quietly, quiet_this_thread},
 };
 
 /// The environment variable that overrides the number of seeds.
@@ -121,7 +121,6 @@ impl Simulation {
 
     /// Checks that the options are within their limits.
     pub(super) fn validate(&self) -> Result<(), Box<Failure>> {
-        self.validate_roles()?;
         let min_requests = u32::from(!self.checks.has_role_for(Purpose::Script));
         let Settings { nodes, clients, operations, load_ms, client_timeout_us, .. } =
             &self.settings;
@@ -138,6 +137,8 @@ impl Simulation {
             within("aimed_runs", self.aimed_runs.unwrap_or(0), 0..=1_000)
         };
         check().map_err(invalid)?;
+        self.validate_roles()?;
+
         let all = || {
             fault_names(true)
                 .chain([LONG_OUTAGE])
@@ -342,7 +343,11 @@ impl Simulation {
         let mut failure = if is_nondeterministic(violation) {
             violation.clone().into()
         } else {
-            self.minimize(runner, &self.plan_of(runner, *seed), violation, directory)
+            // The test's generator of requests may be what has panicked.
+            catch_quietly(|| self.plan_of(runner, *seed)).map_or_else(
+                |_| violation.clone().into(),
+                |plan| self.minimize(runner, &plan, violation, directory),
+            )
         };
 
         failure.replay.get_or_insert_with(|| self.output.seed_command(*seed));
@@ -368,17 +373,28 @@ impl Simulation {
             runner.run(scenario.clone(), None, keep_text)
         };
         // Every run of a runaway takes as long as its limit allows.
+        let mut is_cut_short = false;
         let shrunk = if [RUNAWAY, STEP_LIMIT].contains(&violation.property) {
             Some(scenario.clone())
         } else {
-            shrink_plan(scenario, budget, run_candidate, |_| {}).map(|shrunk| shrunk.scenario)
+            shrink_plan(scenario, budget, run_candidate, |_| {}).map(|shrunk| {
+                is_cut_short = !shrunk.is_done && !self.shrink_for.is_zero();
+                shrunk.scenario
+            })
         };
         let replayed = shrunk.map(|mut plan| {
             fit_to_roles(&mut plan);
             runner.replay(&plan, &self.output.save(&plan, violation, directory)?, &self.output)
         });
         match replayed {
-            Some(Err(failure)) => failure,
+            Some(Err(mut failure)) => {
+                if let Some(story) = failure.story.as_mut().filter(|_| is_cut_short) {
+                    story.push_str(
+                        "Shrinking ran out of time; raise `shrink_for` for a shorter story.\n",
+                    );
+                }
+                failure
+            }
             // The violation stands, even if a rerun passes.
             Some(Ok(_)) | None => {
                 let what = format!(

@@ -225,7 +225,12 @@ impl Simulation {
             return Vec::new();
         }
         if self.checks.has_role_for(Purpose::Script) {
-            return vec!["any fault that the script does not cause".into()];
+            let requests = (self.checks.has_clients() && self.settings.operations == 0)
+                .then_some("generated requests (`requests`)");
+            let gaps = ["any fault or administrative step that the script does not cause"]
+                .into_iter()
+                .chain(requests);
+            return gaps.map(String::from).collect();
         }
 
         let mut gaps = Vec::new();
@@ -321,10 +326,18 @@ impl Simulation {
             ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
             ("disk corruption", true),
         ];
-        let unused =
-            fault_names(self.checks.is_async()).filter(|name| tally.count(Topic::Fault, name) == 0);
+        // Among roles, these become crashes and pauses of the nodes that may have them.
+        let is_converted = |name| {
+            !self.checks.is_plain()
+                && [FaultName::CrashAll.name(), FaultName::Stall.name()].contains(&name)
+        };
+        let unused = fault_names(self.checks.is_async())
+            .filter(|name| !is_converted(*name))
+            .filter(|name| tally.count(Topic::Fault, name) == 0);
         let unused: Vec<_> = unused.chain(is_off.iter().filter(|it| it.1).map(|it| it.0)).collect();
-        gaps.push(format!("faults never injected: {}", unused.join(", ")));
+        if !self.checks.has_role_for(Purpose::Script) {
+            gaps.push(format!("faults never injected: {}", unused.join(", ")));
+        }
         Summary { regressions, swept, not_checked: gaps }
     }
 }

@@ -119,10 +119,12 @@ fn supervised_role(
         let session = session.clone();
         Box::pin(async move {
             loop {
-                match session(env.clone()).await {
+                let result = session(env.clone()).await.map_err(|error| error.to_string());
+                match &result {
                     Ok(()) => env.note("has returned, and starts again"),
                     Err(error) => env.note(format_args!("starts again after an error: {error}")),
                 }
+                current_link().command(Command::EndSession(result));
                 tokio::time::sleep(RESTART_DELAY).await;
             }
         })

@@ -8,10 +8,10 @@ use std::{
 use super::packet::Udp;
 use crate::node::context::NodeId;
 
-/// The number of datagrams that a socket holds for its reader, and that a node sends in one step. Later ones are dropped, as
-/// they are when a kernel's buffers are full.
+/// The number of datagrams that a socket holds for its reader. Later ones are dropped, as they are when a kernel's buffer is full.
 const MAX_RECEIVED: usize = 256;
-const MAX_SENT: usize = 10_000;
+/// The number of bytes that count as one more effect, so that the default limit of a step allows about 256 MiB.
+const BYTES_PER_EFFECT: u64 = 2_700;
 
 /// A bound UDP socket.
 #[derive(Default)]
@@ -28,14 +28,23 @@ pub(super) struct UdpPort {
 pub(super) struct UdpTable {
     pub(super) ports: BTreeMap<u16, UdpPort>,
     /// The datagrams of this step, each with its receiver.
-    pub(super) sent: Vec<(NodeId, Udp)>,
+    sent: Vec<(NodeId, Udp)>,
+    /// Their number, where a large one counts as several.
+    weight: u64,
 }
 
 impl UdpTable {
-    pub(super) fn send(&mut self, to: NodeId, datagram: Udp) {
-        if self.sent.len() < MAX_SENT {
-            self.sent.push((to, datagram));
-        }
+    /// Sends a datagram, and returns the weight of those of this step.
+    pub(super) fn send(&mut self, to: NodeId, datagram: Udp) -> u64 {
+        self.weight += 1 + datagram.bytes.0.len() as u64 / BYTES_PER_EFFECT;
+        self.sent.push((to, datagram));
+        self.weight
+    }
+
+    /// Ends a step, and returns its datagrams.
+    pub(super) fn take_sent(&mut self) -> Vec<(NodeId, Udp)> {
+        self.weight = 0;
+        std::mem::take(&mut self.sent)
     }
 
     /// Handles a datagram that arrives at `node`.

@@ -204,7 +204,7 @@ impl<S: Service> Instance<S> {
             return Err(Violation::new(DETERMINISM, message));
         }
         let mut effects = std::mem::take(&mut state.effects);
-        for (to, datagram) in std::mem::take(&mut env.sockets.lock().udp.sent) {
+        for (to, datagram) in env.sockets.lock().udp.take_sent() {
             effects.push(Effect::Send(to, Payload::Udp(datagram)));
         }
         let mut send = |to, segment| effects.push(Effect::Send(to, Payload::Segment(segment)));

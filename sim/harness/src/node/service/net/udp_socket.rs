@@ -11,8 +11,10 @@ use std::{
 use super::address::{ToSocketAddrs, address_of, address_to_bind, node_at, resolve_first};
 use crate::node::{
     context::NodeId,
+    limits::{MAX_EFFECTS, too_many_effects},
     service::{
         datagrams::UdpPort,
+        executor::abort,
         packet::{Bytes, Udp},
         sockets::Sockets,
         stream::{add_waker, poll_cooperatively},
@@ -120,17 +122,20 @@ impl UdpSocket {
             return Err(io::Error::new(ErrorKind::InvalidInput, message));
         }
 
-        poll_fn(|context| {
+        let weight = poll_fn(|context| {
             poll_cooperatively(&self.sockets, context, |table, _| {
                 table.check_alive()?;
-                table.udp.send(
-                    peer,
-                    Udp { from_port: self.address.port(), to_port, bytes: Bytes(bytes.to_vec()) },
-                );
-                Poll::Ready(Ok(bytes.len()))
+                let datagram =
+                    Udp { from_port: self.address.port(), to_port, bytes: Bytes(bytes.to_vec()) };
+                Poll::Ready(Ok(table.udp.send(peer, datagram)))
             })
-        })
-        .await
+        });
+
+        if weight.await? > MAX_EFFECTS {
+            let node = self.sockets.lock().node;
+            abort(too_many_effects(node, MAX_EFFECTS));
+        }
+        Ok(bytes.len())
     }
 
     /// Waits for a datagram, and returns its length and its sender. What does not fit into `buffer` is dropped.

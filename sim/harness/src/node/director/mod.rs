@@ -1,7 +1,13 @@
 //! The director of a run. After each instant it applies the commands of clients and scripts, takes the administrative steps, and
 //! fails the run if one of them does not end.
 
-use std::{collections::VecDeque, rc::Rc, time::Duration};
+mod deadlines;
+mod steps;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    rc::Rc,
+};
 
 use super::{
     adapter::{Adapter, Timer, running_nodes},
@@ -9,21 +15,20 @@ use super::{
     checks::{Checks, run_check},
     context::NodeId,
     layout::Layout,
-    link::{AdminTask, Command, Probe, Slot},
+    link::{Command, Probe, Slot},
     membership::AdminStep,
     role::Purpose,
     scenario::{Call, Plan},
     shared::Shared,
-    site::ConfigValue,
     view::Nodes,
 };
 use crate::{
     check::violation::Violation,
     events::log::Happened,
-    input::scenario::{Wanted, Wish as _},
+    input::{fault::FaultKind, plan::PlannedKind, scenario::Wanted},
     record::{history::Outcome, tally::Topic},
-    run::{LIVENESS, Run},
-    util::text::{length, one_line},
+    run::{RUNAWAY, Run},
+    util::text::one_line,
     world::MISUSE,
 };
 
@@ -33,8 +38,8 @@ pub(crate) const SCRIPT: &str = "script";
 pub(crate) const ADMIN_STEP: &str = "administrative step ";
 /// The event of a run in which the condition of `load_after` has held.
 pub(crate) const READY: &str = "the cluster is ready";
-/// The time limit for one attempt at an administrative step, as a multiple of the client timeout.
-const STEP_TIMEOUTS: u64 = 4;
+/// The maximum number of commands in a run, under the default `max_steps`. Each takes only a microsecond of simulated time.
+const MAX_COMMANDS: u64 = 20_000;
 
 type NodeRun<'a> = Run<'a, Adapter>;
 
@@ -68,6 +73,10 @@ pub(super) struct Director<'a> {
     current_step: Option<CurrentStep>,
     waits: Vec<Wait>,
     requests: Vec<ScriptRequest>,
+    /// For each client whose function has returned since its last operation, how it last did.
+    ended_sessions: BTreeMap<NodeId, Result<(), String>>,
+    /// The number of commands that scripts and administrative steps have given.
+    commands: u64,
     /// The time by which the script must end, while it runs.
     script_deadline_us: Option<u64>,
     /// The number of events in the log when the conditions were last polled, unless one has been added since.
@@ -108,6 +117,8 @@ impl<'a> Director<'a> {
             current_step: None,
             waits: Vec::new(),
             requests: Vec::new(),
+            ended_sessions: BTreeMap::new(),
+            commands: 0,
             script_deadline_us: has_script.then_some(checks.script_limit_us),
             polled_events: None,
             wake_at_us: None,
@@ -141,6 +152,7 @@ impl<'a> Director<'a> {
         // A command may cause a step, and that further commands.
         while !self.shared.link.commands.borrow().is_empty() {
             for (host, command) in self.shared.link.commands.take() {
+                self.count(host, &command)?;
                 self.apply(run, host, command)?;
             }
         }
@@ -153,6 +165,21 @@ impl<'a> Director<'a> {
         Ok(())
     }
 
+    fn count(&mut self, host: NodeId, command: &Command) -> Result<(), Violation> {
+        self.commands += u64::from(matches!(
+            command,
+            Command::Acknowledge(_) | Command::Wait(..) | Command::Request(..)
+        ));
+        let limit = self.checks.scaled(MAX_COMMANDS);
+        if self.commands <= limit {
+            return Ok(());
+        }
+        let message = format!(
+            "n{host} exceeded {limit} calls of `Control`; look for a loop that never sleeps, or raise `max_steps`"
+        );
+        Err(Violation::new(RUNAWAY, message))
+    }
+
     fn apply(
         &mut self,
         run: &mut NodeRun<'_>,
@@ -161,14 +188,19 @@ impl<'a> Director<'a> {
     ) -> Result<(), Violation> {
         match command {
             Command::Complete(request, outcome) => {
-                run.complete_operation(request as usize, outcome)
+                self.ended_sessions.remove(&host);
+                run.complete_operation(request as usize, outcome);
             }
+            Command::EndSession(result) => _ = self.ended_sessions.insert(host, result),
             Command::Request(node, request, outcome) => {
                 self.check_request(node, &request)?;
                 let index = run.invoke_extra(node, Call(request));
                 self.requests.push(ScriptRequest { host, index, outcome });
             }
-            Command::BeginFault(kind) => run.begin_open_fault(kind),
+            Command::BeginFault(kind) => {
+                self.check_fault(host, &kind)?;
+                run.begin_open_fault(kind);
+            }
             Command::EndFault(kind) => run.end_open_fault(&kind),
             Command::Start(node) => {
                 if !self.shared.membership.borrow().allows(&AdminStep::Add(node)) {
@@ -207,6 +239,19 @@ impl<'a> Director<'a> {
         Ok(())
     }
 
+    fn check_fault(&self, host: NodeId, kind: &PlannedKind) -> Result<(), Violation> {
+        let is_gone = |node: &NodeId| !self.shared.membership.borrow().is_member(*node);
+        let gone = kind.nodes().into_iter().find(is_gone);
+        let Some(node) = gone.filter(|_| matches!(kind.basic(), Some(FaultKind::Crash(_)))) else {
+            return Ok(());
+        };
+
+        let message = format!(
+            "n{host} crashes or restarts n{node}, which has stopped for good or is an unused spare"
+        );
+        Err(Violation::new(MISUSE, message))
+    }
+
     fn check_request(&self, node: NodeId, request: &BoxedRequest) -> Result<(), Violation> {
         if self.layout.entry_hosts().contains(&node) && self.checks.spec().accepts(request) {
             return Ok(());
@@ -215,90 +260,6 @@ impl<'a> Director<'a> {
             "the script sends {request:?} to n{node}, which does not take the requests of the workload"
         );
         Err(Violation::new(MISUSE, message))
-    }
-
-    fn change_by_script(&self, run: &mut NodeRun<'_>, step: &AdminStep) {
-        tell(run, SCRIPT, step.to_string());
-        self.change_hosts(run, step);
-    }
-
-    /// Does the harness's part of a step that precedes the test's.
-    fn change_hosts(&self, run: &mut NodeRun<'_>, step: &AdminStep) {
-        self.shared.membership.borrow_mut().apply(step);
-        match *step {
-            AdminStep::Add(node) => run.world_mut().join(node, self.shared.clone(), Vec::new()),
-            AdminStep::Fail(node) => run.stop_for_good(node),
-            AdminStep::Wipe(node) => run.wipe(node),
-            AdminStep::Remove(_) | AdminStep::Custom(..) => {}
-        }
-    }
-
-    /// Begins the steps that are due, one at a time. Those that have not begun when the faults heal are skipped.
-    fn begin_due_steps(&mut self, run: &mut NodeRun<'_>) -> Result<(), Violation> {
-        if run.healed_at().is_some() {
-            self.steps.clear();
-        }
-        while self.current_step.is_none()
-            && run.control_mut().held_clients.is_none()
-            && let Some(Wanted { kind: step, .. }) =
-                self.steps.pop_front_if(|it| it.at_ms * 1_000 <= run.world().at())
-        {
-            if !self.shared.membership.borrow().allows(&step) {
-                continue;
-            }
-            let task = self.task_of(&step)?;
-            tell(run, "admin", step.to_string());
-            self.change_hosts(run, &step);
-            self.current_step = Some(CurrentStep { step, last_error: None });
-
-            let admin = self.layout.hosts_for(Purpose::Admin).start;
-            if let Some((task, host)) = task.zip(run.world().hosts.node(admin)) {
-                host.link.inbox.borrow_mut().admin_task = Some(task);
-                self.shared.is_admin_busy.set(true);
-                wake(run, admin);
-            } else {
-                self.end_step(run);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the test's part of a step, if it has one.
-    fn task_of(&self, step: &AdminStep) -> Result<Option<AdminTask>, Violation> {
-        let timeout = Duration::from_micros(STEP_TIMEOUTS * self.plan.cluster.client_timeout_us);
-        let task = |handler: &ConfigValue, argument| AdminTask {
-            handler: handler.clone(),
-            argument,
-            timeout,
-        };
-        let role = step.node().and_then(|node| self.layout.role_of(node));
-
-        let (handler, argument) = match step {
-            AdminStep::Add(node) => (role.and_then(|role| role.on_add.as_ref()), *node),
-            AdminStep::Remove(node) | AdminStep::Fail(node) => {
-                (role.and_then(|role| role.on_remove.as_ref()), *node)
-            }
-            AdminStep::Wipe(node) => (role.and_then(|role| role.on_wipe.as_ref()), *node),
-            AdminStep::Custom(name, choice) => {
-                let known = self.checks.admin_steps.iter().find(|(known, _)| known == name);
-                let unknown = || {
-                    Violation::new(MISUSE, format!("the test has no `admin_step` named {name:?}"))
-                };
-                (Some(&known.ok_or_else(unknown)?.1), *choice)
-            }
-        };
-        Ok(handler.map(|handler| task(handler, argument)))
-    }
-
-    fn end_step(&mut self, run: &mut NodeRun<'_>) {
-        let Some(CurrentStep { step, .. }) = self.current_step.take() else { return };
-        if self.shared.is_admin_busy.replace(false) {
-            tell(run, "admin", format!("done: {step}"));
-        }
-        run.world_mut().tally.add_checks(format!("{ADMIN_STEP}{}", step.name()), 1);
-        if let AdminStep::Remove(node) = step {
-            run.stop_for_good(node);
-        }
     }
 
     /// Polls the conditions for which the load and the scripts wait.
@@ -339,88 +300,6 @@ impl<'a> Director<'a> {
             } else {
                 self.requests.push(request);
             }
-        }
-    }
-
-    /// Returns the oldest operation of the test's own clients after healing, with the time by which it must end.
-    fn client_deadline(&self, run: &NodeRun<'_>) -> Option<(usize, u64)> {
-        let healed_at = run.healed_at().filter(|_| self.checks.has_role_for(Purpose::Client))?;
-        let index = run.oldest_pending()?;
-        Some((index, healed_at.max(run.history()[index].invoked_us) + self.checks.time_limit_us()))
-    }
-
-    fn step_deadline_us(&self, run: &NodeRun<'_>) -> Option<u64> {
-        self.current_step.as_ref().and(run.healed_at()).map(|at| at + self.checks.time_limit_us())
-    }
-
-    fn check_deadlines(&self, run: &NodeRun<'_>) -> Result<(), Violation> {
-        let is_past = |deadline_us: u64| run.world().at() >= deadline_us;
-        let limit = || length(self.checks.time_limit_us());
-
-        if let Some((index, _)) = self.client_deadline(run).filter(|(_, at)| is_past(*at)) {
-            let operation = &run.history()[index];
-            let (node, action) = (operation.node, &operation.action);
-            let is_unread = run.world().hosts.node(node).is_some_and(|host| {
-                host.link
-                    .inbox
-                    .borrow()
-                    .operations
-                    .iter()
-                    .any(|(request, _)| *request == index as u64)
-            });
-            let cause = if is_unread {
-                "has not taken it with `next`; look for an await without a timeout before that call"
-            } else {
-                "has not completed it; look for an await without a timeout, or for retries that never succeed"
-            };
-            let message = format!(
-                "operation {index}, {action:?}, is open after {} without faults: n{node} {cause}",
-                limit()
-            );
-            return Err(Violation::new(LIVENESS, message));
-        }
-
-        if let Some(CurrentStep { step, last_error }) = &self.current_step
-            && self.step_deadline_us(run).is_some_and(is_past)
-        {
-            let error = last_error.as_deref().unwrap_or("none");
-            let message = format!(
-                "the step \"{}\", {step}, has not succeeded {} after healing. Its last error: {error}",
-                step.name(),
-                limit()
-            );
-            return Err(Violation::new(LIVENESS, message));
-        }
-
-        if let Some(deadline_us) = self.script_deadline_us.filter(|at| is_past(*at)) {
-            let cause = self.waits.first().map_or_else(
-                || "It waits in its own code; look for an await without a timeout".into(),
-                |wait| format!("It waits until {:?}", wait.name),
-            );
-            let message = format!(
-                "the script has not ended after {} (`script_limit`). {cause}",
-                length(deadline_us)
-            );
-            return Err(Violation::new(SCRIPT, message));
-        }
-        Ok(())
-    }
-
-    /// Makes sure that the run has an instant at the next deadline or step, even if the cluster is idle.
-    fn schedule_wake(&mut self, run: &mut NodeRun<'_>) {
-        let now_us = run.world().at();
-        let step_at_us = self.steps.front().map(|step| step.at_ms * 1_000);
-        let times = [
-            step_at_us.filter(|at| *at > now_us || self.wake_at_us.is_none()),
-            self.client_deadline(run).map(|(_, at)| at),
-            self.step_deadline_us(run),
-            self.script_deadline_us,
-        ];
-
-        let Some(next_us) = times.into_iter().flatten().min() else { return };
-        if self.wake_at_us.is_none_or(|at| at <= now_us || next_us < at) {
-            self.wake_at_us = Some(next_us);
-            run.world_mut().wake_operator(next_us.max(now_us));
         }
     }
 }

@@ -1,0 +1,105 @@
+//! The administrative steps of a run.
+
+use std::time::Duration;
+
+use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, SCRIPT, tell, wake};
+use crate::{
+    check::violation::Violation,
+    input::scenario::{Wanted, Wish as _},
+    node::{link::AdminTask, membership::AdminStep, role::Purpose, site::ConfigValue},
+    world::MISUSE,
+};
+
+/// The time limit for one attempt at an administrative step, as a multiple of the client timeout.
+const STEP_TIMEOUTS: u64 = 4;
+
+impl Director<'_> {
+    pub(super) fn change_by_script(&self, run: &mut NodeRun<'_>, step: &AdminStep) {
+        tell(run, SCRIPT, step.to_string());
+        self.change_hosts(run, step);
+    }
+
+    /// Does the harness's part of a step that precedes the test's.
+    fn change_hosts(&self, run: &mut NodeRun<'_>, step: &AdminStep) {
+        self.shared.membership.borrow_mut().apply(step);
+        match *step {
+            AdminStep::Add(node) => run.world_mut().join(node, self.shared.clone(), Vec::new()),
+            AdminStep::Fail(node) => run.stop_for_good(node),
+            AdminStep::Wipe(node) => run.wipe(node),
+            AdminStep::Remove(_) | AdminStep::Custom(..) => {}
+        }
+    }
+
+    /// Begins the steps that are due, one at a time. Those that have not begun when the faults heal are skipped.
+    pub(super) fn begin_due_steps(&mut self, run: &mut NodeRun<'_>) -> Result<(), Violation> {
+        if run.healed_at().is_some() {
+            self.steps.clear();
+        }
+        while self.current_step.is_none()
+            && run.control_mut().held_clients.is_none()
+            && let Some(Wanted { kind: step, .. }) =
+                self.steps.pop_front_if(|it| it.at_ms * 1_000 <= run.world().at())
+        {
+            if !self.shared.membership.borrow().allows(&step) {
+                tell(
+                    run,
+                    "admin",
+                    format!("skipped, because the roles do not allow it now: {step}"),
+                );
+                continue;
+            }
+            let task = self.task_of(&step)?;
+            tell(run, "admin", step.to_string());
+            self.change_hosts(run, &step);
+            self.current_step = Some(CurrentStep { step, last_error: None });
+
+            let admin = self.layout.hosts_for(Purpose::Admin).start;
+            if let Some((task, host)) = task.zip(run.world().hosts.node(admin)) {
+                host.link.inbox.borrow_mut().admin_task = Some(task);
+                self.shared.is_admin_busy.set(true);
+                wake(run, admin);
+            } else {
+                self.end_step(run);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the test's part of a step, if it has one.
+    fn task_of(&self, step: &AdminStep) -> Result<Option<AdminTask>, Violation> {
+        let timeout = Duration::from_micros(STEP_TIMEOUTS * self.plan.cluster.client_timeout_us);
+        let task = |handler: &ConfigValue, argument| AdminTask {
+            handler: handler.clone(),
+            argument,
+            timeout,
+        };
+        let role = step.node().and_then(|node| self.layout.role_of(node));
+
+        let (handler, argument) = match step {
+            AdminStep::Add(node) => (role.and_then(|role| role.on_add.as_ref()), *node),
+            AdminStep::Remove(node) | AdminStep::Fail(node) => {
+                (role.and_then(|role| role.on_remove.as_ref()), *node)
+            }
+            AdminStep::Wipe(node) => (role.and_then(|role| role.on_wipe.as_ref()), *node),
+            AdminStep::Custom(name, choice) => {
+                let known = self.checks.admin_steps.iter().find(|(known, _)| known == name);
+                let unknown = || {
+                    Violation::new(MISUSE, format!("the test has no `admin_step` named {name:?}"))
+                };
+                (Some(&known.ok_or_else(unknown)?.1), *choice)
+            }
+        };
+        Ok(handler.map(|handler| task(handler, argument)))
+    }
+
+    pub(super) fn end_step(&mut self, run: &mut NodeRun<'_>) {
+        let Some(CurrentStep { step, .. }) = self.current_step.take() else { return };
+        if self.shared.is_admin_busy.replace(false) {
+            tell(run, "admin", format!("done: {step}"));
+        }
+        run.world_mut().tally.add_checks(format!("{ADMIN_STEP}{}", step.name()), 1);
+        if let AdminStep::Remove(node) = step {
+            run.stop_for_good(node);
+        }
+    }
+}
