@@ -1,5 +1,6 @@
 //! The tests of the examples, and of the harness's async interface.
 
+mod brokers;
 mod clients;
 mod destructors;
 #[cfg(target_os = "linux")]
@@ -15,6 +16,7 @@ mod platform;
 mod raft;
 mod scripts;
 mod streams;
+mod transactions;
 mod tutorial;
 
 use std::{env, process::Command, thread};
