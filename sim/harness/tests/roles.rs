@@ -306,8 +306,10 @@ impl Workload for Broken {
     }
 
     fn check_history(&self, history: &[Done<u64, u64>]) -> Result<(), Anomaly> {
-        while matches!(self, Self::CheckBlocks) {
-            std::thread::park();
+        if matches!(self, Self::CheckBlocks) {
+            loop {
+                std::thread::park();
+            }
         }
         Err(Anomaly::new("anything", "").with_operations([history.len()]))
     }
