@@ -1,59 +1,52 @@
 //! A key-value store on openraft, as published. It takes snapshots, compacts its log, and restarts from both.
+//!
+//! [`RaftKv`] has fixed members, and serves the harness's requests. [`Server`] changes its members, and has clients of its own.
 
+mod client;
+mod machine;
 mod network;
+mod replica;
+mod server;
 mod storage;
 mod types;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use harness::{
     NodeId, Spec as _,
     service::{Env, Refusal, Service},
     specs::{Kv, KvRequest, KvResponse},
 };
-use openraft::{Config, Raft, ReadPolicy, SnapshotPolicy, async_runtime::WatchReceiver as _};
+use openraft::ReadPolicy;
 
-use self::{network::Network, storage::Storage, types::SeededRuntime};
+use self::replica::Replica;
 pub use self::{
+    client::{add_voter, remove_voter, run_client},
+    machine::Machine,
     network::{Rpc, RpcResponse},
+    server::{Answer, Call, SERVER_ROLE, Server},
     storage::Record,
     types::{
-        Command, EARLY_ACKNOWLEDGEMENT, SHARED_FIRST_ENTRY, Types, UNCONFIRMED_READ, VOLATILE_VOTE,
+        Command, EARLY_ACKNOWLEDGEMENT, RENUMBERED_RETRY, REUSED_SESSION, SHARED_FIRST_ENTRY,
+        SPARE_BOOTSTRAPS, Types, UNCONFIRMED_READ, VOLATILE_VOTE,
     },
 };
 
 /// A node of the store.
 pub struct RaftKv {
     env: Env<Self>,
-    raft: Raft<Types, Storage<Self>>,
-    storage: Storage<Self>,
-}
-
-/// Returns a configuration in which a run of a few seconds has elections, snapshots and compactions.
-fn config() -> Config {
-    let config = Config {
-        heartbeat_interval: 100,
-        election_timeout_min: 300,
-        election_timeout_max: 600,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(10),
-        max_in_snapshot_log_to_keep: 2,
-        replication_lag_threshold: 10,
-        ..Config::default()
-    };
-    config.validate().expect("the configuration is valid")
+    replica: Replica<Self>,
 }
 
 impl RaftKv {
     /// Returns the term that this node leads, if it believes that it does.
     pub fn leader_term(&self) -> Option<u64> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.state.is_leader().then(|| metrics.vote.leader_id.term)
+        self.replica.leader_term()
     }
 
     /// Returns the replicated state.
     pub fn contents(&self) -> Kv {
-        self.storage.contents()
+        self.replica.contents()
     }
 }
 
@@ -64,57 +57,47 @@ impl Service for RaftKv {
     type Spec = Kv;
 
     async fn start(env: Env<Self>, recovered: Vec<Record>) -> Self {
-        let (storage, network) = (Storage::recover(env.clone(), recovered), Network(env.clone()));
-        let raft =
-            Raft::new(env.id(), Arc::new(config()), network, storage.clone(), storage.clone());
-        let raft = SeededRuntime::scope(env.seed(), raft).await.expect("openraft starts");
-        if !raft.is_initialized().await.expect("openraft runs") {
-            let members: BTreeSet<_> = env.nodes().collect();
-            raft.initialize(members).await.expect("a new node can be initialized");
+        let members: BTreeSet<_> = env.nodes().collect();
+        let founders = env.has_flag(SHARED_FIRST_ENTRY).then(|| members.clone());
+        let replica = Replica::start(&env, founders, recovered).await;
+
+        if !replica.raft.is_initialized().await.expect("openraft runs") {
+            replica.raft.initialize(members).await.expect("a new node can be initialized");
         }
-        Self { env, raft, storage }
+        Self { env, replica }
     }
 
     async fn request(&self, request: KvRequest) -> Result<KvResponse, Refusal> {
+        let raft = &self.replica.raft;
         self.leader_term().ok_or(Refusal::Rejected)?;
+
         if Kv::is_read_only(&request) {
             if !self.env.has_flag(UNCONFIRMED_READ) {
-                let confirmed = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+                let confirmed = raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
                 confirmed.map_err(|_| Refusal::Rejected)?;
             }
             return Ok(self.contents().apply(&request));
         }
+
         // An entry that a deposed leader has appended may still commit.
-        let written =
-            self.raft.client_write(Command(request)).await.map_err(|_| Refusal::Unknown)?;
+        let written = raft.client_write(Command { request, id: None }).await;
+        let written = written.map_err(|_| Refusal::Unknown)?;
         Ok(written.data.expect("a command has a response"))
     }
 
     async fn serve(&self, _: NodeId, rpc: Rpc) -> Option<RpcResponse> {
-        const RUNS: &str = "openraft has had no fatal error";
-        Some(match rpc {
-            Rpc::Append(request) => {
-                RpcResponse::Append(self.raft.append_entries(request).await.expect(RUNS))
-            }
-            Rpc::Vote(request) => RpcResponse::Vote(self.raft.vote(request).await.expect(RUNS)),
-            Rpc::Snapshot(vote, snapshot) => RpcResponse::Snapshot(
-                self.raft.install_full_snapshot(vote, snapshot).await.expect(RUNS).vote,
-            ),
-        })
+        Some(self.replica.serve(rpc).await)
     }
 
     fn status(&self) -> Option<String> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        Some(format!("{:?} in term {}", metrics.state, metrics.vote.leader_id.term))
+        Some(self.replica.status())
     }
 
     fn describe_call(rpc: &Rpc) -> Option<String> {
-        let is_heartbeat = matches!(rpc, Rpc::Append(request) if request.entries.is_empty());
-        (!is_heartbeat).then(|| format!("{rpc:?}"))
+        rpc.describe()
     }
 
     fn describe_answer(response: &RpcResponse) -> Option<String> {
-        (!matches!(response, RpcResponse::Append(Ok(_)))).then(|| format!("{response:?}"))
+        response.describe()
     }
 }

@@ -5,7 +5,6 @@ use std::{fmt, time::Duration};
 use harness::{
     NodeId,
     service::{Env, Service},
-    specs::Kv,
 };
 use openraft::{
     RaftNetworkFactory, RaftNetworkV2,
@@ -16,7 +15,7 @@ use openraft::{
 };
 use tokio::time::timeout;
 
-use super::types::Types;
+use super::{machine::Machine, types::Types};
 
 /// This must exceed the slowest round trip, fsync included.
 const RPC_TIMEOUT: Duration = Duration::from_millis(300);
@@ -29,7 +28,7 @@ pub enum Rpc {
     /// A request for a vote.
     Vote(VoteRequest<Types>),
     /// A snapshot, with the leader's vote.
-    Snapshot(VoteOf<Types>, SnapshotOf<Types, Kv>),
+    Snapshot(VoteOf<Types>, SnapshotOf<Types, Machine>),
 }
 
 /// The response to the [`Rpc`] of the same name.
@@ -41,6 +40,21 @@ pub enum RpcResponse {
     Vote(VoteResponse<Types>),
     /// The follower's vote.
     Snapshot(VoteOf<Types>),
+}
+
+impl Rpc {
+    /// Returns the text for stories, which omit heartbeats.
+    pub(super) fn describe(&self) -> Option<String> {
+        let is_heartbeat = matches!(self, Self::Append(request) if request.entries.is_empty());
+        (!is_heartbeat).then(|| format!("{self:?}"))
+    }
+}
+
+impl RpcResponse {
+    /// Returns the text for stories, which omit successful appends.
+    pub(super) fn describe(&self) -> Option<String> {
+        (!matches!(self, Self::Append(Ok(_)))).then(|| format!("{self:?}"))
+    }
 }
 
 // openraft's `Display` output is a fraction of the size of its `Debug` output, and stories show it.
@@ -65,6 +79,11 @@ impl fmt::Debug for RpcResponse {
     }
 }
 
+/// A service whose messages include those of openraft.
+pub(super) trait CarriesRpc: Service<Call: From<Rpc>, Answer: TryInto<RpcResponse>> {}
+
+impl<S: Service<Call: From<Rpc>, Answer: TryInto<RpcResponse>>> CarriesRpc for S {}
+
 pub(super) struct Network<S: Service>(pub(super) Env<S>);
 
 pub(super) struct Peer<S: Service> {
@@ -72,7 +91,7 @@ pub(super) struct Peer<S: Service> {
     id: NodeId,
 }
 
-impl<S: Service<Call = Rpc, Answer = RpcResponse>> RaftNetworkFactory<Types> for Network<S> {
+impl<S: CarriesRpc> RaftNetworkFactory<Types> for Network<S> {
     type Network = Peer<S>;
 
     async fn new_client(&mut self, id: NodeId, (): &()) -> Peer<S> {
@@ -80,15 +99,16 @@ impl<S: Service<Call = Rpc, Answer = RpcResponse>> RaftNetworkFactory<Types> for
     }
 }
 
-impl<S: Service<Call = Rpc, Answer = RpcResponse>> Peer<S> {
+impl<S: CarriesRpc> Peer<S> {
     async fn call(&self, rpc: Rpc) -> Result<RpcResponse, NetworkError<Types>> {
-        let response = timeout(RPC_TIMEOUT, self.env.call(self.id, rpc)).await;
-        response.map_err(|elapsed| NetworkError::new(&elapsed))
+        let answer = timeout(RPC_TIMEOUT, self.env.call(self.id, rpc.into())).await;
+        let answer = answer.map_err(|elapsed| NetworkError::new(&elapsed))?;
+        Ok(answer.try_into().ok().expect("a peer answers an RPC with its response"))
     }
 }
 
-impl<S: Service<Call = Rpc, Answer = RpcResponse>> RaftNetworkV2<Types> for Peer<S> {
-    type SnapshotData = Kv;
+impl<S: CarriesRpc> RaftNetworkV2<Types> for Peer<S> {
+    type SnapshotData = Machine;
 
     async fn append_entries(
         &mut self,
@@ -115,7 +135,7 @@ impl<S: Service<Call = Rpc, Answer = RpcResponse>> RaftNetworkV2<Types> for Peer
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Types>,
-        snapshot: SnapshotOf<Types, Kv>,
+        snapshot: SnapshotOf<Types, Machine>,
         _: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {

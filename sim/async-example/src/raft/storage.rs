@@ -1,7 +1,7 @@
 //! openraft's storage traits, on the harness's log. Votes, entries and snapshots are all records of that one log.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     ops::RangeBounds,
     sync::{Arc, Mutex, MutexGuard},
@@ -9,7 +9,7 @@ use std::{
 
 use futures_util::{Stream, TryStreamExt as _};
 use harness::{
-    Spec as _,
+    NodeId,
     service::{Env, Service},
     specs::Kv,
 };
@@ -26,9 +26,12 @@ use openraft::{
     },
 };
 
-use super::types::{Command, EARLY_ACKNOWLEDGEMENT, SHARED_FIRST_ENTRY, Types, VOLATILE_VOTE};
+use super::{
+    machine::Machine,
+    types::{EARLY_ACKNOWLEDGEMENT, Types, VOLATILE_VOTE},
+};
 
-type Snapshot = SnapshotOf<Types, Kv>;
+type Snapshot = SnapshotOf<Types, Machine>;
 
 /// A record of a node's log.
 #[derive(Clone)]
@@ -64,7 +67,7 @@ struct State {
     purged: Option<LogIdOf<Types>>,
     snapshot: Option<Snapshot>,
     /// The state machine, which a restart rebuilds from the snapshot and the entries.
-    machine: (SnapshotMetaOf<Types>, Kv),
+    machine: (SnapshotMetaOf<Types>, Machine),
 }
 
 impl State {
@@ -94,10 +97,15 @@ impl<S: Service> Clone for Storage<S> {
 }
 
 impl<S: Service<Record = Record>> Storage<S> {
-    pub(super) fn recover(env: Env<S>, records: Vec<Record>) -> Self {
+    /// Replays `records`, after a first entry with the membership `founders` if there is one.
+    pub(super) fn recover(
+        env: Env<S>,
+        founders: Option<BTreeSet<NodeId>>,
+        records: Vec<Record>,
+    ) -> Self {
         let mut state = State::default();
-        if env.has_flag(SHARED_FIRST_ENTRY) {
-            let members = Membership::new_with_defaults(vec![env.nodes().collect()], []);
+        if let Some(founders) = founders {
+            let members = Membership::new_with_defaults(vec![founders], []);
             let log_id =
                 LogIdOf::<Types>::new(CommittedLeaderIdOf::<Types> { term: 0, node_id: 0 }, 0);
             state.apply(Record::Entry(EntryOf::<Types>::new_membership(log_id, members)));
@@ -111,7 +119,8 @@ impl<S: Service<Record = Record>> Storage<S> {
     }
 
     pub(super) fn contents(&self) -> Kv {
-        self.lock().machine.1.clone()
+        let (_, machine) = &self.lock().machine;
+        machine.contents().clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -192,7 +201,7 @@ impl<S: Service<Record = Record>> RaftLogStorage<Types> for Storage<S> {
 }
 
 impl<S: Service<Record = Record>> RaftSnapshotBuilder<Types> for Storage<S> {
-    type SnapshotData = Kv;
+    type SnapshotData = Machine;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (meta, snapshot) = self.lock().machine.clone();
@@ -203,7 +212,7 @@ impl<S: Service<Record = Record>> RaftSnapshotBuilder<Types> for Storage<S> {
 }
 
 impl<S: Service<Record = Record>> RaftStateMachine<Types> for Storage<S> {
-    type SnapshotData = Kv;
+    type SnapshotData = Machine;
     type SnapshotBuilder = Self;
 
     async fn applied_state(
@@ -221,7 +230,7 @@ impl<S: Service<Record = Record>> RaftStateMachine<Types> for Storage<S> {
             let (meta, contents) = &mut self.lock().machine;
             meta.last_log_id = Some(entry.log_id);
             let response = match entry.payload {
-                EntryPayload::Normal(Command(request)) => Some(contents.apply(&request)),
+                EntryPayload::Normal(command) => Some(contents.apply(&command)),
                 EntryPayload::Membership(members) => {
                     meta.last_membership = StoredMembership::new(meta.last_log_id, members);
                     None
@@ -242,7 +251,7 @@ impl<S: Service<Record = Record>> RaftStateMachine<Types> for Storage<S> {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMetaOf<Types>,
-        contents: Kv,
+        contents: Machine,
     ) -> io::Result<()> {
         self.env.sometimes("a follower installs a snapshot", true);
         self.lock().machine = (meta.clone(), contents.clone());

@@ -15,6 +15,12 @@ pub const EARLY_ACKNOWLEDGEMENT: &str = "early acknowledgement";
 pub const UNCONFIRMED_READ: &str = "unconfirmed read";
 /// The flag of a planted bug: votes stay in memory.
 pub const VOLATILE_VOTE: &str = "volatile vote";
+/// The flag of a planted bug: a client retries a write with a new sequence number.
+pub const RENUMBERED_RETRY: &str = "renumbered retry";
+/// The flag of a planted bug: a client names its session after its host, and so uses it again after a crash.
+pub const REUSED_SESSION: &str = "reused session";
+/// The flag of a planted bug: a spare with an empty log founds a cluster of its own.
+pub const SPARE_BOOTSTRAPS: &str = "spare bootstraps";
 /// The flag with which every log starts with the same membership entry, instead of one from the node's own `initialize`.
 pub const SHARED_FIRST_ENTRY: &str = "shared first entry";
 
@@ -28,10 +34,25 @@ openraft::declare_raft_types!(
 
 /// A request in the Raft log.
 #[derive(Clone, Debug)]
-pub struct Command(pub(super) KvRequest);
+pub struct Command {
+    pub(super) request: KvRequest,
+    /// Without an id, each copy of the command in the log takes effect.
+    pub(super) id: Option<CommandId>,
+}
+
+/// The identity of a command, which all its retries share.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CommandId {
+    pub(super) client: u64,
+    pub(super) sequence: u64,
+}
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
+        write!(f, "{:?}", self.request)?;
+        if let Some(CommandId { client, sequence }) = self.id {
+            write!(f, " as {client:x}#{sequence}")?;
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,7 @@
 //! openraft passes, and the mistakes that are planted in its adapter are found.
 
+mod membership;
+
 use async_example::raft::{
     EARLY_ACKNOWLEDGEMENT, RaftKv, SHARED_FIRST_ENTRY, UNCONFIRMED_READ, VOLATILE_VOTE,
 };
