@@ -13,9 +13,16 @@ use tokio::{
 };
 
 use super::{
-    EARLY_ACKNOWLEDGEMENT, Entry, NO_DEDUPLICATION, NO_FENCING,
     bucket::{self, Bucket, Segment},
+    entry::Entry,
 };
+
+/// The flag of a planted bug: a broker acknowledges entries before they are in the bucket.
+pub const EARLY_ACKNOWLEDGEMENT: &str = "early acknowledgement";
+/// The flag of a planted bug: a broker appends a retry as if it were new.
+pub const NO_DEDUPLICATION: &str = "no deduplication";
+/// The flag of a planted bug: a broker that believes it holds the lease writes unconditionally.
+pub const NO_FENCING: &str = "no fencing";
 
 const LEASE: Duration = Duration::from_millis(300);
 const BUCKET_TIMEOUT: Duration = Duration::from_millis(200);

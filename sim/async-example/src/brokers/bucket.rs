@@ -7,7 +7,7 @@ use harness::{
     service::{Env, Refusal, Service},
 };
 
-use super::Entry;
+use super::entry::Entry;
 
 /// The object store. It keeps its objects in memory, so its role must be `reliable`.
 pub struct Bucket {

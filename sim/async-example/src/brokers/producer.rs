@@ -8,7 +8,10 @@ use harness::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::{Broker, Entry, EntryId, broker::Call};
+use super::{
+    broker::{Broker, Call},
+    entry::{Entry, EntryId},
+};
 
 const BROKER_TIMEOUT: Duration = Duration::from_millis(400);
 const BACKOFF: Duration = Duration::from_millis(20);

@@ -8,7 +8,10 @@ use harness::{
 };
 use tokio::time::timeout;
 
-use super::{Answer, Call, Server};
+use super::{
+    protocol::{Answer, Call},
+    server::Server,
+};
 
 const SERVER_TIMEOUT: Duration = Duration::from_millis(300);
 

@@ -11,9 +11,23 @@ use harness::{
     workload::Access,
 };
 
-use super::{Answer, Call, Mode, TransactionId};
+use super::protocol::{Answer, Call, TransactionId};
 
 type Lists = BTreeMap<u32, Vec<u64>>;
+
+/// The server's configured concurrency control. Every mode but the first is a planted bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mode {
+    /// Strictly serializable.
+    Correct,
+    /// A commit validates only the keys that it has written. This is snapshot isolation.
+    WriteSkew,
+    /// A commit validates nothing, so it may overwrite another. This is still read committed.
+    LostUpdate,
+    /// A read returns the writes of a transaction that has not committed.
+    DirtyRead,
+}
 
 /// The store's only server. It needs a [`Mode`].
 pub struct Server {
