@@ -13,7 +13,7 @@ pub enum Access {
     Read(u32),
 }
 
-/// A request of [`Transactions`]. Its response has the list of each read, in order.
+/// A request of [`Transactions`](super::Transactions). Its response has the list of each read, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Transaction(pub Vec<Access>);
 
