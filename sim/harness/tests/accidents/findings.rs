@@ -97,6 +97,24 @@ fn panic_that_would_abort_the_process_gets_a_verdict() {
     assert!(failure.story.is_some());
 }
 
+/// Each of these redirects the standard error for a moment.
+#[test]
+#[cfg(target_os = "linux")]
+fn concurrent_panics_that_would_abort_leave_the_standard_error_as_it_was() {
+    let standard_error = || {
+        let _lock = std::io::stderr().lock();
+        std::fs::read_link("/proc/self/fd/2").unwrap()
+    };
+    let before = standard_error();
+
+    std::thread::scope(|scope| {
+        for _ in 0..16 {
+            scope.spawn(|| sim::<Clumsy>(|sim| sim.flag("abort").seeds(2)).unwrap_err());
+        }
+    });
+    assert_eq!(standard_error(), before);
+}
+
 #[test]
 fn panic_in_an_invariant_has_a_story() {
     let is_young = |nodes: &[&Clumsy]| nodes[2].uptime < Duration::MAX;
