@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use tracing::debug;
 
 use crate::{
-    core::{ring::Change, types::NodeId},
+    core::{ring::Change, topology::TopologyInput, types::NodeId},
     server::state::Server,
 };
 
@@ -21,14 +21,21 @@ pub async fn announce(server: Arc<Server>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let changes = needed_changes(&server);
-        if !changes.is_empty() {
-            debug!(?changes, "proposing client addresses");
+        if changes.is_empty() {
+            continue;
         }
-        for change in changes {
-            // A node that is moving to another cluster advertises its address there.
-            server.events.unless_moving(|| server.node.change(change));
-        }
+
+        debug!(?changes, "proposing client addresses");
+        // A node that is moving to another cluster advertises its address there.
+        server.events.unless_moving(|| propose_together(&server, changes));
     }
+}
+
+/// Requests the changes in one batch. One by one, the round of the first could end before the others are requested.
+fn propose_together(server: &Server, changes: Vec<Change>) {
+    let mut batch = server.node.batch();
+    batch.topology.extend(changes.into_iter().map(TopologyInput::Change));
+    server.node.run_and_flush(&mut batch);
 }
 
 /// Returns the changes that this node should propose for missing or outdated addresses.
