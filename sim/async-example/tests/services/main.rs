@@ -60,8 +60,13 @@ fn requests(failure: &Failure) -> usize {
 
 /// Runs the calling test again in a child process, and compares the logs of a few seeds.
 fn assert_same_logs_in_another_process<N: Node>(sim: Sim<N>) {
+    assert_same_logs_of_seeds(sim, 3);
+}
+
+/// Like [`assert_same_logs_in_another_process`], for a system that needs more seeds to meet its coverage assertions.
+fn assert_same_logs_of_seeds<N: Node>(sim: Sim<N>, seeds: u64) {
     const CHILD: &str = "ASYNC_EXAMPLE_CHILD";
-    let hash = format!("log hash {:x}", sim.seeds(3).aimed_runs(1).run().unwrap().swept.hash);
+    let hash = format!("log hash {:x}", sim.seeds(seeds).aimed_runs(1).run().unwrap().swept.hash);
     if env::var_os(CHILD).is_some() {
         return println!("{hash}");
     }

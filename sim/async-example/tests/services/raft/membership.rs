@@ -8,7 +8,7 @@ use async_example::raft::{
 };
 use harness::{Failure, Role, Roles, Sim, service::Async, specs::Kv};
 
-use crate::{assert_same_logs_in_another_process, minimal_failure, requests};
+use crate::{assert_same_logs_of_seeds, minimal_failure, requests};
 
 fn sim() -> Sim<Roles> {
     let servers = Role::<Async<Server>>::new(SERVER_ROLE, 3..=3)
@@ -41,7 +41,7 @@ fn membership_changes_and_retries_are_linearizable() {
 
 #[test]
 fn seeds_give_the_same_logs_in_another_process() {
-    assert_same_logs_in_another_process(sim());
+    assert_same_logs_of_seeds(sim(), 12);
 }
 
 #[track_caller]
