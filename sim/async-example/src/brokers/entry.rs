@@ -9,7 +9,7 @@ pub struct Entry {
     pub(super) value: u64,
 }
 
-/// What all attempts to append an entry have in common.
+/// The idempotency key, which all attempts to append an entry share.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct EntryId {
     pub(super) producer: u64,

@@ -129,7 +129,7 @@ fn client_that_never_ends_or_records_nothing_is_named() {
     assert_fails(records_nothing, "liveness", "dropped by its client");
 }
 
-/// A node that serves once the administrator has told it to, and until it is told to stop.
+/// A node that serves while the administrator has it activated.
 struct Worker {
     env: Env<Self>,
     is_active: Cell<bool>,

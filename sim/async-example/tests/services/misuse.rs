@@ -88,7 +88,8 @@ impl Faulty {
             env.append("x".repeat(100_000));
         }
         if is("streams") {
-            let (_listener, mut streams) = (env.listen(1), Vec::new());
+            let _listener = env.listen(1);
+            let mut streams = Vec::new();
             loop {
                 streams.push(env.connect(1, 1).await);
             }

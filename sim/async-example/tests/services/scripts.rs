@@ -145,7 +145,7 @@ fn mistakes_in_a_script_name_their_cause() {
     assert_fails(exits, "invariant", "broken has exited with an error: no luck");
 }
 
-/// A durable counter, which also reports its count to whoever asks.
+/// A durable counter, which also answers any message with its count.
 struct Tally(u64);
 
 impl Node for Tally {

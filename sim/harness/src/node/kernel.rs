@@ -33,7 +33,7 @@ pub(crate) struct Clocks {
     pub(crate) uptime: Duration,
 }
 
-/// What a process has used.
+/// The timers and streams that a process has used.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Usage {
     pub(crate) timers: TimerLengths,

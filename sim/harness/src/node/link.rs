@@ -57,7 +57,7 @@ pub(crate) type Slot<T> = Rc<Cell<Option<T>>>;
 /// A condition that a script waits for. It returns true when it is done.
 pub(crate) type Probe = Box<dyn FnMut(Nodes<'_>) -> bool>;
 
-/// What a client, a script or an administrative step asks of the run.
+/// A request to the run from a client, a script or an administrative step.
 pub(crate) enum Command {
     /// Records the outcome of a client's operation.
     Complete(RequestId, Outcome<BoxedValue>),
@@ -78,7 +78,7 @@ pub(crate) enum Command {
     Acknowledge(Slot<()>),
 }
 
-/// What the processes of a run share with it.
+/// The state that the processes of a run share with it.
 #[derive(Default)]
 pub(crate) struct RunLink {
     pub(crate) fault_points: RefCell<FaultPoints>,

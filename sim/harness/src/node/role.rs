@@ -14,7 +14,7 @@ pub(crate) const MAX_HOSTS: u32 = 100;
 /// The maximum length of a role's name, which is that of a label in DNS with room for a number.
 const MAX_NAME_BYTES: usize = 60;
 
-/// What the hosts of a role are for. Roles are kept in this order.
+/// The purpose of a role's hosts. Roles are kept in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(not(feature = "async"), allow(dead_code, reason = "all but servers run async code"))]
 pub(crate) enum Purpose {

@@ -98,7 +98,8 @@ impl Settings {
     fn with_platform(&self, mut plan: Plan) -> Plan {
         plan.cluster.without_keepalive = !self.keepalive;
         if self.drift_ppm > 0 {
-            let (mut random, max) = (Random::new(plan.seed, "drift"), i64::from(self.drift_ppm));
+            let mut random = Random::new(plan.seed, "drift");
+            let max = i64::from(self.drift_ppm);
             let clock = |_| ClockSpec {
                 drift_ppm: swarm::pick(&[-max, 0, max], &mut random),
                 ..ClockSpec::default()
@@ -200,7 +201,9 @@ impl Settings {
     }
 
     fn faults(&self, seed: u64, nodes: u32) -> Vec<Fault> {
-        let (load_ms, random) = (self.load_ms, |purpose| Random::new(seed, purpose));
+        let load_ms = self.load_ms;
+        let random = |purpose| Random::new(seed, purpose);
+
         let mut faults = swarm::faults(nodes, nodes, load_ms, &mut random("faults"));
         faults.extend(swarm::crash_of_all(load_ms, &mut random("crash of all")));
         faults.extend(swarm::restarts(nodes, load_ms, &mut random("restarts")));

@@ -219,7 +219,8 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
 
     /// Watches a run for as long as both arguments exist.
     pub(crate) fn watch(&self, progress: &Arc<Progress>, input: &Arc<T>) {
-        let (progress, input) = (Arc::downgrade(progress), Arc::downgrade(input));
+        let progress = Arc::downgrade(progress);
+        let input = Arc::downgrade(input);
         let run = WatchedRun { progress, input, counters: [0; 2], unchanged: Duration::ZERO };
         self.runs.lock().expect("lock is not poisoned").push(run);
     }

@@ -63,7 +63,8 @@ impl Generator for Plans<'_> {
     }
 
     fn is_within_budget(&self, plan: &Plan) -> bool {
-        let (settings, has_gray_failures) = (&self.0.settings, self.0.aimed_runs != Some(0));
+        let settings = &self.0.settings;
+        let has_gray_failures = self.0.aimed_runs != Some(0);
         let mut wrong_clocks = BTreeSet::new();
         let mut allows_fault = |kind: &FaultKind| match *kind {
             _ if !settings.allows(kind.name()) => false,

@@ -227,9 +227,12 @@ impl Simulation {
         if self.checks.has_role_for(Purpose::Script) {
             let requests = (self.checks.has_clients() && self.settings.operations == 0)
                 .then_some("generated requests (`requests`)");
-            let gaps = ["any fault or administrative step that the script does not cause"]
-                .into_iter()
-                .chain(requests);
+            let gaps = [
+                "any fault or administrative step that the script does not cause",
+                "the outcome of tasks that the script does not join",
+            ]
+            .into_iter()
+            .chain(requests);
             return gaps.map(String::from).collect();
         }
 
@@ -276,7 +279,8 @@ impl Simulation {
     }
 
     pub(super) fn summary(&self, regressions: usize, swept: Swept) -> Summary {
-        let (tally, settings) = (&swept.tally, &self.settings);
+        let tally = &swept.tally;
+        let settings = &self.settings;
         let mut gaps: Vec<String> =
             self.checks.gaps().into_iter().flatten().map(String::from).collect();
         if self.checks.has_clients()

@@ -46,7 +46,7 @@ impl fmt::Display for Panic {
     }
 }
 
-/// What the hook reports of a thread to its watchdog.
+/// The hook's report on a thread, for its watchdog.
 #[derive(Default)]
 pub(crate) struct AbortTrap {
     pub(crate) has_panicked: AtomicBool,

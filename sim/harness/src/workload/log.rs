@@ -126,7 +126,7 @@ impl Read<'_> {
     }
 }
 
-/// What a history claims about the log.
+/// A history's claims about the log.
 struct Evidence<'a> {
     history: &'a [OperationOf<Log>],
     /// The operation that appends each value.

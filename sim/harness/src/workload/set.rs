@@ -121,7 +121,7 @@ struct Completion {
     op: usize,
 }
 
-/// What a history shows about an element.
+/// A history's evidence about an element.
 struct Life {
     add: usize,
     /// The first success that proves the add: its own, or that of a read.

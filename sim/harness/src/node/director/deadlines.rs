@@ -21,7 +21,8 @@ impl Director<'_> {
 
         if let Some((index, _)) = self.client_deadline(run).filter(|(_, at)| is_past(*at)) {
             let operation = &run.history()[index];
-            let (node, action) = (operation.node, &operation.action);
+            let node = operation.node;
+            let action = &operation.action;
             let is_unread = run.world().hosts.node(node).is_some_and(|host| {
                 host.link
                     .inbox

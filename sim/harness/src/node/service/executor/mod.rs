@@ -141,7 +141,8 @@ impl Executor {
             UnhandledPanic::ShutdownRuntime
         };
         let signals = Arc::<Signals>::default();
-        let (for_wakes, for_holder) = (signals.clone(), signals.clone());
+        let for_wakes = signals.clone();
+        let for_holder = signals.clone();
         let runtime = Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
