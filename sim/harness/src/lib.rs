@@ -7,7 +7,8 @@
 //! `Sim::fuzz` lets a coverage-guided fuzzer choose the runs. With `async`, the module `service` tests async code on tokio.
 //!
 //! A whole system has several [`Role`]s, its own clients and administrative steps, and a [`workload`] with a check of its own.
-//! [`Sim::cluster`] starts such a test.
+//! [`Sim::cluster`] starts such a test. A node keeps its data in the files of [`fs`], and [`Sim::hooks`] makes std's clocks and
+//! randomness follow the seed, so that libraries run as they are.
 //!
 //! # Example
 //!
@@ -72,14 +73,22 @@ pub use self::{
     explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
     input::{fault, plan, scenario},
     interface::{journal, system},
-    node::{Failure, Input, Io, Node, NodeId, Nodes, RequestId, link::buggify},
+    node::{Failure, Input, Io, NoMessage, Node, NodeId, Nodes, RequestId, fs, link::buggify},
     record::{history, tally},
     sim::{
         Sim,
         role::{Role, Roles},
     },
-    util::{panics, random, text},
+    util::{ambient::Hooks, panics, random, text},
 };
+
+/// The interface to the crate `hooks`. It may change in any release.
+#[doc(hidden)]
+pub mod ambient {
+    pub use crate::util::ambient::{
+        Escape, is_active, monotonic_clock, random_bytes, report, wall_clock,
+    };
+}
 
 /// The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 pub mod operator {

@@ -3,6 +3,7 @@
 mod accidents;
 mod audit;
 mod boxing;
+mod files;
 mod linearizability;
 mod lock;
 mod node;

@@ -60,14 +60,15 @@ const LAYERS: [(&str, &str, &str); 8] = [
     (
         "sim/harness/src",
         "",
-        "util < check disk input < record specs < interface workload < events < world < run < story < explore < node register < model sim",
+        "util < check input < disk record specs < interface workload < events < world < run < story < explore < node register < model sim",
     ),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 13] = [
+const PACKAGES: [&str; 14] = [
     "kv/src",
     "sim/src",
     "sim/harness/src",
+    "sim/hooks/src",
     "sim/pipes/src",
     "sim/planted/src",
     "sim/mutants/src",

@@ -274,7 +274,7 @@ fn long_tier(sim: &str) -> Vec<Step> {
         ignored("manifests", "operations", "packaging::lints::manifests_"),
         ignored("upgrade", "compatibility", "upgrade::"),
         ignored("semver", "compatibility", "semver::"),
-        Step::tests("async-libs", Last, &format!("{ASYNC} --tests -- raft:: grpc::"))
+        Step::tests("async-libs", Last, &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),
         ignored("tokio-newest", "compatibility", "newest_tokio::"),
         Step::tests("async-flag", Last, "-p harness --features async --lib service::"),

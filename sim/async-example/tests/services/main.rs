@@ -5,9 +5,12 @@ mod clients;
 mod destructors;
 #[cfg(target_os = "linux")]
 mod differential;
+mod files;
 #[cfg(feature = "libraries")]
 mod grpc;
 mod http;
+#[cfg(all(feature = "libraries", target_os = "linux"))]
+mod libraries;
 mod misuse;
 mod model;
 mod net;

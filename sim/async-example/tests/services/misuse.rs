@@ -58,8 +58,6 @@ impl Faulty {
                 drop(go);
             });
             let _ = receiver.await;
-        } else if is("spawn_blocking") {
-            tokio::task::spawn_blocking(|| ()).await.unwrap();
         } else if is("socket") {
             drop(
                 tokio::net::TcpListener::bind(std::net::SocketAddr::from(([127, 0, 0, 1], 0)))
@@ -166,7 +164,6 @@ fn nondeterminism_is_reported_with_its_likely_cause() {
         ("system time", "likely cause is a real clock"),
         ("instant", "likely cause is a real clock"),
         ("thread", "thread"),
-        ("spawn_blocking", "called `spawn_blocking`"),
         ("socket", "used `tokio::net`"),
     ] {
         assert_fails(sim().flag(flag), "determinism", cause);

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use super::lengths::{Lengths, Truncation};
 use crate::util::random::Random;
 
 /// The number of versions of a sector kept between fsyncs. Older versions never survive a power failure.
@@ -78,6 +79,8 @@ pub(super) struct Content {
     /// `real`.
     ideal: Option<Image>,
     pending: BTreeMap<usize, Pending>,
+    /// The lengths, once the file has been resized. Until then they are those of the cache and the platter.
+    lengths: Option<Box<Lengths>>,
 }
 
 /// The effect of a power failure on a file.
@@ -137,7 +140,13 @@ fn put(into: &mut [u8], index: usize, sector: &[u8]) {
 
 impl Content {
     pub(super) fn new(sector_bytes: usize) -> Self {
-        Self { sector_bytes, real: Image::default(), ideal: None, pending: BTreeMap::new() }
+        Self {
+            sector_bytes,
+            real: Image::default(),
+            ideal: None,
+            pending: BTreeMap::new(),
+            lengths: None,
+        }
     }
 
     fn images(&mut self) -> impl Iterator<Item = &mut Image> {
@@ -161,13 +170,52 @@ impl Content {
         &self.real.platter
     }
 
+    /// Returns the number of bytes in the cache. Zeros may follow them, up to the [file's length](Self::file_length).
     pub(super) fn length(&self) -> usize {
         self.real.cache.len()
+    }
+
+    pub(super) fn file_length(&self) -> usize {
+        self.lengths.as_ref().map_or(self.length(), |lengths| lengths.current)
+    }
+
+    /// Truncates the file, or extends it with zeros.
+    pub(super) fn set_len(&mut self, length: usize) {
+        let Image { cache, platter } = &self.real;
+        let initial = || Box::new(Lengths::new(platter.len(), cache.len()));
+        self.lengths.get_or_insert_with(initial).resize(length, platter);
+        self.discard_from(length);
+    }
+
+    /// Discards the bytes from an offset on, with every version of them.
+    fn discard_from(&mut self, at: usize) {
+        for image in self.images() {
+            image.cache.truncate(at);
+            image.platter.truncate(at);
+        }
+        self.pending.split_off(&at.div_ceil(self.sector_bytes));
+
+        let last = self.pending.get_mut(&(at / self.sector_bytes));
+        for Version { real, ideal } in last.into_iter().flat_map(|pending| &mut pending.versions) {
+            for bytes in std::iter::once(real).chain(ideal) {
+                bytes[at % self.sector_bytes..].fill(0);
+            }
+        }
+    }
+
+    /// Makes a length durable, if the file has been resized.
+    fn settle_length(&mut self, length: usize) {
+        if let Some(lengths) = &mut self.lengths {
+            **lengths = Lengths::new(length, length);
+        }
     }
 
     /// Writes at an offset, which may be beyond the end. The gap reads as zeros, and is not marked dirty.
     pub(super) fn write(&mut self, at: usize, bytes: &[u8], fault: Option<WriteFault>) {
         let end = at + bytes.len();
+        if let Some(lengths) = &mut self.lengths {
+            lengths.write_up_to(end);
+        }
         for index in at / self.sector_bytes..end.div_ceil(self.sector_bytes) {
             self.touch(index, fault);
         }
@@ -209,6 +257,7 @@ impl Content {
 
     /// Fsyncs the file. Returns the sectors that a write fault kept from becoming durable.
     pub(super) fn sync(&mut self) -> Vec<FaultySector> {
+        self.settle_length(self.file_length());
         if self.pending.values().all(|pending| pending.fate == Fate::Written) {
             for (first, count) in consecutive_runs(std::mem::take(&mut self.pending).into_keys()) {
                 let range = self.range(first).start..self.range(first + count - 1).end;
@@ -267,7 +316,7 @@ impl Content {
 
     /// Returns whether every write has been fsynced.
     pub(super) fn is_synced(&self) -> bool {
-        self.pending.is_empty()
+        self.pending.is_empty() && self.lengths.as_ref().is_none_or(|lengths| lengths.is_synced())
     }
 
     /// Iterates over the sectors that the kernel still intends to write back.
@@ -291,28 +340,73 @@ impl Content {
         }
     }
 
-    /// Simulates a power failure: some dirty sectors reach the platter, which then replaces the cache.
-    pub(super) fn power_off(&mut self, random: &mut Random) -> Loss {
+    /// Simulates a power failure: some dirty sectors reach the platter, which then replaces the cache. With
+    /// `has_ordered_appends`, no sector is torn, and the file grows only by bytes that were written.
+    pub(super) fn power_off(&mut self, has_ordered_appends: bool, random: &mut Random) -> Loss {
+        // If a truncation is lost, so is all that was written beyond it.
+        let truncation = self.lengths.as_mut().and_then(|lengths| lengths.truncation.take());
+        let undone = truncation.filter(|_| random.random_bool(0.5));
+        if let Some(truncation) = &undone {
+            self.discard_from(truncation.at);
+        }
         for index in self.dirty().collect::<Vec<_>>() {
             self.keep_version(index);
         }
-        let length = self.surviving_length(random);
+
+        let stored = self.real.platter.len();
+        let durable = self.lengths.as_ref().map_or(stored, |lengths| lengths.durable);
+        let file_length = match (&undone, &self.lengths) {
+            (Some(truncation), _) => truncation.at,
+            (None, Some(lengths)) => lengths.draw(random).max(stored),
+            (None, None) => self.surviving_length(random),
+        };
+        let length = file_length.min(self.length());
         self.grow_platters(length);
+
         let share = SURVIVAL_RATES[random.random_range(0..SURVIVAL_RATES.len())];
         let dirty: Vec<usize> =
             self.dirty().filter(|index| index * self.sector_bytes < length).collect();
-        let tears = !dirty.is_empty() && random.random_bool(0.5);
+        let tears = !has_ordered_appends && !dirty.is_empty() && random.random_bool(0.5);
         let torn = tears.then(|| dirty[random.random_range(0..dirty.len())]);
+        let is_ordered = has_ordered_appends && length > durable;
+
         let mut loss = Loss::default();
         for (index, pending) in std::mem::take(&mut self.pending) {
-            if torn == Some(index) && self.tear(index, &pending, random) {
+            if is_ordered && index >= durable / self.sector_bytes && pending.fate == Fate::Written {
+                self.keep_appended(index);
+            } else if torn == Some(index) && self.tear(index, &pending, random) {
                 loss.torn = torn;
             } else if !self.survive(index, &pending, share, random) {
                 loss.lost.push(index);
             }
         }
-        self.images().for_each(|image| image.cache.clone_from(&image.platter));
+
+        self.settle_length(file_length);
+        if let Some(truncation) = undone {
+            self.restore(&truncation);
+        }
+        for image in self.images() {
+            image.cache.clone_from(&image.platter);
+        }
         loss
+    }
+
+    /// Persists the latest version of a sector, as far as the file's surviving length.
+    fn keep_appended(&mut self, index: usize) {
+        let range = self.range(index);
+        for image in self.images() {
+            let length = image.platter.len();
+            image.persist(range.start.min(length)..range.end.min(length));
+        }
+    }
+
+    /// Returns the end of the file to the platter.
+    fn restore(&mut self, Truncation { at, bytes, length }: &Truncation) {
+        self.settle_length(*length);
+        for image in self.images().filter(|_| !bytes.is_empty()) {
+            image.platter.resize(*at, 0);
+            image.platter.extend(bytes);
+        }
     }
 
     /// Draws the file's length after a power failure. None, all or part of any unsynced growth survives.

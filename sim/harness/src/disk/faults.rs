@@ -39,7 +39,7 @@ impl State {
         for id in ids {
             // Work on a copy, so that extents are reported with the names and lengths from before the failure.
             let mut after = self.content(id).clone();
-            let loss = after.power_off(random);
+            let loss = after.power_off(self.has_ordered_appends, random);
             let (lost, torn) = (loss.lost.len(), loss.torn.iter().count());
             self.counts.lost_sectors += lost as u64;
             self.counts.torn_sectors += torn as u64;
@@ -76,12 +76,24 @@ impl State {
 
     /// Fsyncs the directory. After a failure, the operations stay unsynced, and a later fsync can persist them.
     pub(super) fn sync_names(&mut self) -> io::Result<()> {
+        self.count_directory_sync()?;
+        self.names.sync();
+        Ok(())
+    }
+
+    /// Like [`sync_names`](Self::sync_names), for one directory of a tree.
+    pub(super) fn sync_directory(&mut self, id: FileId) -> io::Result<()> {
+        self.count_directory_sync()?;
+        self.names.sync_directory(id);
+        Ok(())
+    }
+
+    fn count_directory_sync(&mut self) -> io::Result<()> {
         if self.next_sync.take().is_some() {
             self.counts.failed_syncs += 1;
             return Err(fsync_error());
         }
         self.counts.name_syncs += 1;
-        self.names.sync();
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! The public handles to a simulated disk and its files.
 
-use std::{cell::RefCell, collections::BTreeMap, fmt, io, ops::Range, rc::Rc};
+use std::{cell::RefCell, collections::BTreeMap, fmt, io, ops::Range, rc::Rc, sync::Arc};
 
 use super::{
     content::WriteFault,
@@ -25,7 +25,7 @@ pub struct File {
     disk: Rc<RefCell<State>>,
     id: FileId,
     generation: u64,
-    _held: Rc<()>,
+    _held: Arc<()>,
 }
 
 impl Default for Disk {

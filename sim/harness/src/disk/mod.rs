@@ -4,6 +4,8 @@
 //! nothing about entries. It draws only from the random streams that it is given, so a seed always yields the same
 //! bytes.
 //!
+//! A [`Node`](crate::Node) reaches such a disk through [`fs`](crate::fs), which adds directories and `set_len`.
+//!
 //! # Example
 //!
 //! A program writes a file without fsync. After a power failure, the contents are missing in some runs:
@@ -76,14 +78,21 @@
 //!   2018. A failed directory fsync changes nothing.
 //! - *A slow disk* ([`Disk::set_latency_us`]). The simulation reads the latency, and delays each fsync by it.
 
+pub(crate) mod activity;
 mod content;
+pub(crate) mod crash_points;
 mod damage;
 mod faults;
 mod handle;
+mod lengths;
 mod names;
+mod operation;
+mod power_report;
 mod state;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tree;
+pub(crate) mod volume;
 
 pub use self::{
     damage::{Counts, Damage, Place, PowerLoss},

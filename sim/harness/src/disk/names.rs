@@ -1,6 +1,9 @@
 //! The directory: its current entries, and those that survive a power failure.
 
-use std::{collections::BTreeMap, io};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
 use crate::util::random::Random;
 
@@ -21,8 +24,12 @@ impl Change {
         match self {
             Change::Create(name, id) => drop(names.insert(name.clone(), *id)),
             Change::Rename(from, to) => {
-                if let Some(id) = names.remove(from) {
-                    names.insert(to.clone(), id);
+                // The paths within a directory lie between these two, because `0` follows `/`.
+                let within = format!("{from}/")..format!("{from}0");
+                let mut moved: Vec<_> = names.extract_if(within, |_, _| true).collect();
+                moved.extend(names.remove_entry(from));
+                for (path, id) in moved {
+                    names.insert(format!("{to}{}", &path[from.len()..]), id);
                 }
             }
             Change::Remove(name) => drop(names.remove(name)),
@@ -30,13 +37,26 @@ impl Change {
     }
 }
 
-/// The entries of a directory.
+/// A change with the inodes whose fsync makes it durable.
+#[derive(Clone, Debug)]
+struct Unsynced {
+    change: Change,
+    directories: [Option<FileId>; 2],
+    file: Option<FileId>,
+}
+
+/// Returns the path of the directory that holds an entry.
+pub(super) fn parent_of(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
+}
+
+/// The entries of a directory, or by their paths those of a tree of directories.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     current: BTreeMap<String, FileId>,
     durable: BTreeMap<String, FileId>,
     /// The operations since the last directory fsync, in order.
-    changes: Vec<Change>,
+    changes: Vec<Unsynced>,
 }
 
 impl Names {
@@ -61,17 +81,37 @@ impl Names {
             .map_or_else(|| "an unlinked file".to_string(), |(name, _)| name.clone())
     }
 
-    /// Returns whether a file has a name, or could regain one after a power failure.
-    pub(super) fn references(&self, id: FileId) -> bool {
-        let given =
-            |change: &Change| matches!(change, Change::Create(_, file_id) if *file_id == id);
-        self.current.values().chain(self.durable.values()).any(|file_id| *file_id == id)
-            || self.changes.iter().any(given)
+    /// Returns the files that have a name, or could regain one after a power failure.
+    pub(super) fn referenced(&self) -> BTreeSet<FileId> {
+        let named = self.current.values().chain(self.durable.values()).copied();
+        named.chain(self.changes.iter().filter_map(|unsynced| unsynced.file)).collect()
     }
 
     fn change(&mut self, change: Change) {
         change.apply(&mut self.current);
-        self.changes.push(change);
+
+        let (first, last) = match &change {
+            Change::Create(path, _) | Change::Remove(path) => (path, path),
+            Change::Rename(from, to) => (from, to),
+        };
+        let directories = [first, last].map(|path| self.current.get(parent_of(path)).copied());
+        let file = self.current.get(last).copied();
+        self.changes.push(Unsynced { change, directories, file });
+    }
+
+    /// Returns the number of operations that are not durable.
+    pub(super) fn unsynced(&self) -> usize {
+        self.changes.len()
+    }
+
+    /// Describes the operations that are not durable, oldest first.
+    pub(super) fn describe_unsynced(&self) -> Vec<String> {
+        let describe = |unsynced: &Unsynced| match &unsynced.change {
+            Change::Create(path, _) => format!("the creation of {path}"),
+            Change::Rename(from, to) => format!("the rename of {from} to {to}"),
+            Change::Remove(path) => format!("the removal of {path}"),
+        };
+        self.changes.iter().map(describe).collect()
     }
 
     /// Checks that a name is valid and unused.
@@ -97,9 +137,14 @@ impl Names {
             Ok(()) | Err(_) => {}
         }
         if from != to {
-            self.change(Change::Rename(from.to_string(), to.to_string()));
+            self.move_entry(from, to);
         }
         Ok(())
+    }
+
+    /// Renames an entry with all that it holds. The caller has checked both paths.
+    pub(super) fn move_entry(&mut self, from: &str, to: &str) {
+        self.change(Change::Rename(from.to_string(), to.to_string()));
     }
 
     pub(super) fn remove(&mut self, name: &str) -> io::Result<()> {
@@ -113,11 +158,32 @@ impl Names {
         self.changes.clear();
     }
 
+    /// Makes the operations in one directory durable, with all that precede them.
+    pub(super) fn sync_directory(&mut self, id: FileId) {
+        self.sync_through(|unsynced| unsynced.directories.contains(&Some(id)));
+    }
+
+    /// Makes the names of a file durable, with all operations that precede them.
+    pub(super) fn sync_file(&mut self, id: FileId) {
+        self.sync_through(|unsynced| unsynced.file == Some(id));
+    }
+
+    fn sync_through(&mut self, is_needed: impl Fn(&Unsynced) -> bool) {
+        let count = self.changes.iter().rposition(is_needed).map_or(0, |last| last + 1);
+        self.commit(count);
+    }
+
+    fn commit(&mut self, count: usize) {
+        for unsynced in self.changes.drain(..count) {
+            unsynced.change.apply(&mut self.durable);
+        }
+    }
+
     /// Simulates a power failure, which keeps a random prefix of the unsynced operations. Returns the number lost.
     pub(super) fn power_off(&mut self, random: &mut Random) -> usize {
         let kept = random.random_range(0..=self.changes.len());
-        self.changes[..kept].iter().for_each(|change| change.apply(&mut self.durable));
+        self.commit(kept);
         self.current.clone_from(&self.durable);
-        std::mem::take(&mut self.changes).len() - kept
+        std::mem::take(&mut self.changes).len()
     }
 }

@@ -1,6 +1,6 @@
 //! The state of a host's disk, and its file operations.
 
-use std::{collections::BTreeMap, io, rc::Rc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use super::{
     content::{Content, WriteFault},
@@ -9,19 +9,21 @@ use super::{
 };
 
 /// The maximum file size, so that a wrong offset fails instead of exhausting the simulation's memory.
-const MAX_FILE_BYTES: u64 = 1 << 28;
+pub(super) const MAX_FILE_BYTES: u64 = 1 << 28;
 
 /// A file's contents, and the reference count of its open handles.
 #[derive(Debug)]
 pub(super) struct Inode {
     pub(super) content: Content,
-    handles: Rc<()>,
+    handles: Arc<()>,
 }
 
 /// The state of a host's disk.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) sector_bytes: usize,
+    /// Whether a power failure tears no sector, and leaves no gap in what was appended, as on ext4.
+    pub(super) has_ordered_appends: bool,
     pub(super) names: Names,
     pub(super) files: BTreeMap<FileId, Inode>,
     next: u64,
@@ -42,6 +44,7 @@ impl State {
     pub(super) fn new(sector_bytes: usize) -> Self {
         Self {
             sector_bytes,
+            has_ordered_appends: false,
             names: Names::default(),
             files: BTreeMap::new(),
             next: 0,
@@ -59,7 +62,7 @@ impl State {
     /// Returns an independent copy with no open files.
     pub(super) fn copy(&self) -> Self {
         let files = self.files.iter().map(|(id, inode)| {
-            (*id, Inode { content: inode.content.clone(), handles: Rc::default() })
+            (*id, Inode { content: inode.content.clone(), handles: Arc::default() })
         });
         let mut copy = Self {
             files: files.collect(),
@@ -92,22 +95,22 @@ impl State {
     }
 
     /// Returns the reference with which a handle keeps its file alive.
-    pub(super) fn hold(&mut self, id: FileId) -> Rc<()> {
-        Rc::clone(&self.inode(id).handles)
+    pub(super) fn hold(&mut self, id: FileId) -> Arc<()> {
+        Arc::clone(&self.inode(id).handles)
     }
 
     /// Frees the files that are not open, and that have no name and cannot regain one.
-    fn free_unreferenced(&mut self) {
-        let names = &self.names;
+    pub(super) fn free_unreferenced(&mut self) {
+        let referenced = self.names.referenced();
         self.files
-            .retain(|id, inode| Rc::strong_count(&inode.handles) > 1 || names.references(*id));
+            .retain(|id, inode| Arc::strong_count(&inode.handles) > 1 || referenced.contains(id));
     }
 
     /// Makes all handles stale.
     pub(super) fn invalidate_handles(&mut self) {
         self.generation += 1;
         self.changes_left = None;
-        self.files.values_mut().for_each(|inode| inode.handles = Rc::default());
+        self.files.values_mut().for_each(|inode| inode.handles = Arc::default());
         self.free_unreferenced();
     }
 
@@ -132,6 +135,11 @@ impl State {
 
     pub(super) fn create(&mut self, name: &str) -> io::Result<FileId> {
         self.names.check_available(name)?;
+        self.create_at(name)
+    }
+
+    /// Creates a file at a path that the caller has checked.
+    pub(super) fn create_at(&mut self, name: &str) -> io::Result<FileId> {
         if self.free_sectors() < self.taken_sectors(0) {
             self.counts.refused += 1;
             return Err(io::ErrorKind::StorageFull.into());
@@ -139,7 +147,7 @@ impl State {
         let id = FileId(self.next);
         self.next += 1;
         let content = Content::new(self.sector_bytes);
-        self.files.insert(id, Inode { content, handles: Rc::default() });
+        self.files.insert(id, Inode { content, handles: Arc::default() });
         self.names.link(name, id);
         Ok(id)
     }
@@ -169,10 +177,14 @@ impl State {
 
     /// Reads from offset `at`, and returns the number of bytes read.
     pub(super) fn read(&mut self, id: FileId, at: u64, into: &mut [u8]) -> usize {
-        let all = self.content(id).cache();
-        let from = usize::try_from(at).unwrap_or(usize::MAX).min(all.len());
-        let count = into.len().min(all.len() - from);
-        into[..count].copy_from_slice(&all[from..from + count]);
+        let content = self.content(id);
+        let from = usize::try_from(at).unwrap_or(usize::MAX).min(content.file_length());
+        let count = into.len().min(content.file_length() - from);
+
+        let stored = content.cache().get(from..).unwrap_or_default();
+        let (bytes, zeros) = into[..count].split_at_mut(count.min(stored.len()));
+        bytes.copy_from_slice(&stored[..bytes.len()]);
+        zeros.fill(0);
         count
     }
 }

@@ -15,6 +15,7 @@ use rustc_hash::FxHasher;
 use crate::{
     input::{fault::FaultKind, network::Fate, scenario::script::ScriptStep},
     interface::system::System,
+    util::text::one_line,
 };
 
 /// An event in the log.
@@ -221,6 +222,16 @@ impl<S: System> Log<S> {
         self.events += 1;
         (at, line).hash(&mut self.hash);
         self.write_line(at, &line);
+    }
+
+    /// Records several actions of a node as one event, by their hash. `lines` describe them, if the log keeps its text.
+    pub(crate) fn record_digest(&mut self, at: u64, node: u32, digest: u64, lines: &[String]) {
+        self.events += 1;
+        (at, node, digest).hash(&mut self.hash);
+        for line in lines {
+            self.write_line(at, &format_args!("n{node} {}", one_line(line)));
+        }
+        self.write_detail(at, &format_args!("n{node} has the digest {digest:016x}"));
     }
 
     #[cold]

@@ -14,7 +14,9 @@ const OUTLIVING_STATE: &str =
 /// The number of further runs in which to look for the first differing event.
 const ATTEMPTS: usize = 5;
 pub(crate) const CAUSES: &str = "The usual causes are random numbers from outside the harness (thread_rng), the iteration order of \
-     a HashMap or HashSet, the system time, threads, and state that outlives a run.";
+     a HashMap or HashSet, the system time, threads, and state that outlives a run. \
+    `Sim::hooks` makes the first three follow the seed. No hook reaches a hasher that is seeded from addresses, as those of \
+    hashbrown, foldhash and ahash are.";
 
 /// Returns whether a violation comes from a run that could not be repeated. Such a run has no story, and cannot be shrunk.
 pub fn is_nondeterministic(violation: &Violation) -> bool {

@@ -9,7 +9,7 @@ use derive_where::derive_where;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    disk::Disk,
+    disk::{Disk, volume::Volume},
     input::{
         plan::{Conditions, Plan},
         scenario::{Action, Scenario, Setup},
@@ -301,6 +301,17 @@ pub(crate) struct Shared<S: System> {
     pub(crate) effects: Box<Effects<S>>,
     pub(crate) tuning: Option<Rc<dyn Any>>,
     pub(crate) conditions: Conditions,
+    /// The host's files, if the system has any.
+    pub(crate) volume: Option<Volume>,
+}
+
+impl<S: System> Shared<S> {
+    /// Sets the time of the run, for the host's files.
+    pub(crate) fn set_time(&self, at: u64) {
+        if let Some(volume) = &self.volume {
+            volume.set_time(at);
+        }
+    }
 }
 
 /// A node's interface to its environment: clocks, timers, journal and network.

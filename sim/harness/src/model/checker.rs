@@ -187,7 +187,7 @@ impl Checker {
             depth: checker.max_depth(),
             seconds: started.elapsed().as_secs_f64(),
             may_deadlock: space.may_deadlock.get().is_some(),
-            not_checked: checks.gaps(),
+            not_checked: checks.gaps(true),
             never_injected: [
                 (budget.losses, "losses"),
                 (budget.duplicates, "duplicates"),

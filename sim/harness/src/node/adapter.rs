@@ -29,7 +29,10 @@ use crate::{
         system::{DoneOf, Input, Io, System},
     },
     record::{history::Outcome, tally::Tally},
-    util::panics::panic_text,
+    util::{
+        ambient::{self, Escape},
+        panics::panic_text,
+    },
     world::host::Hosts,
 };
 
@@ -54,7 +57,10 @@ pub(super) fn running_nodes(
     is_wanted: impl Fn(&NodeId) -> bool,
 ) -> Vec<RunningNode<'_>> {
     let running = |id| {
-        let host = hosts.node(id).filter(|host| host.purpose == Purpose::Server)?;
+        // The state of a node that has run past a crash point never existed.
+        let is_visible =
+            |host: &&Host| host.purpose == Purpose::Server && !host.link.volume.has_struck();
+        let host = hosts.node(id).filter(is_visible)?;
         Some(RunningNode {
             id,
             node: process_at(hosts, id, at)?.node(),
@@ -89,6 +95,7 @@ pub(crate) struct Host {
     node_type: NodeType,
     pub(super) purpose: Purpose,
     is_counterexample: bool,
+    has_hooks: bool,
     fair_from: Option<u64>,
     drift_ppm: i64,
     pub(super) has_timers: bool,
@@ -104,6 +111,7 @@ pub(super) struct StepReport {
     pub(super) assertions: Vec<(&'static str, bool)>,
     pub(super) conflicts: Vec<RequestId>,
     pub(super) violation: Option<Violation>,
+    pub(super) escapes: Vec<Escape>,
 }
 
 impl Host {
@@ -137,6 +145,11 @@ impl Host {
             context.now_us = world.now_us;
             context.uptime_us = world.uptime_us;
             context.conditions = world.conditions;
+            if self.has_hooks {
+                // Tokio's clock counts whole milliseconds of the run up to the start.
+                let started_us = world.started_us / 1_000 * 1_000;
+                ambient::begin_step(world.now_us, started_us + world.uptime_us);
+            }
         }
     }
 
@@ -190,8 +203,9 @@ impl Host {
         let Outputs { outgoing, records } = &mut self.outputs;
         let Effects { timers, notes, assertions, hints, conflicts, .. } =
             std::mem::take(&mut self.node.context_mut().effects);
+        let escapes = if self.has_hooks { ambient::end_step() } else { Vec::new() };
         *self.report.get_mut() =
-            StepReport { notes, assertions, conflicts, violation: result.err() };
+            StepReport { notes, assertions, conflicts, violation: result.err(), escapes };
         for hint in hints {
             world.note(hint);
         }
@@ -271,14 +285,19 @@ impl System for Adapter {
             started: Duration::from_micros(started_us),
         };
 
+        let volume = world.0.borrow().volume.clone().expect("the runner attaches the volumes");
+        context.volume = Some(volume.clone());
+        context.defers_effects = role.node_type.is_async;
+
         let mut host = Host {
             node: (role.node_type.create)(context),
             outputs: Outputs::new(),
-            link: ProcessLink::new(id, shared.link.clone()),
+            link: ProcessLink::new(id, shared.link.clone(), volume),
             shared,
             node_type: role.node_type,
             purpose: role.purpose,
             is_counterexample: setup.counterexample,
+            has_hooks: setup.checks.has_hooks,
             has_timers: false,
             fair_from: setup.fair_from,
             drift_ppm: setup.clock(id).drift_ppm,
@@ -293,6 +312,7 @@ impl System for Adapter {
         match catch_unwind(AssertUnwindSafe(|| host.node.start(recovered))) {
             Ok(result) => host.flush(result, &world),
             Err(panic) => {
+                ambient::end_step();
                 let message = format!("n{id} panicked at its start: {}", panic_text(&*panic));
                 host.report.get_mut().violation =
                     Some(Violation::new(crate::world::INVARIANT, message));

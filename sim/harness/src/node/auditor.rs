@@ -6,6 +6,7 @@ use super::{
     adapter::{Adapter, process_at, running_nodes},
     boxed_spec::BoxedRequest,
     checks::STABLE_US,
+    file_export::export_files,
     observer::status_of,
     process::ProcessView,
     requests::{always_changes, final_reads, final_writes},
@@ -29,6 +30,9 @@ use crate::{
 
 /// The event of a run in which a node has set a timer.
 pub(crate) const TIMERS: &str = "a node set a timer";
+
+/// The event of a run in which a node has used its files.
+pub(crate) const FILES: &str = "a node used files";
 
 /// The interval at which a run with a story polls the goals under faults, in microseconds.
 const STORY_POLL_US: u64 = 50_000;
@@ -289,6 +293,12 @@ impl Operator<Adapter> for Auditor {
         }
         if world.hosts.nodes().any(|id| world.hosts.node(id).is_some_and(|host| host.has_timers)) {
             world.tally.sometimes(TIMERS);
+        }
+        if world.hosts.nodes().any(|id| world.volume(id).is_some_and(|volume| volume.is_used())) {
+            world.tally.sometimes(FILES);
+        }
+        if let Some(directory) = &checks.files_to {
+            export_files(world, &self.cluster, directory);
         }
         stats::count_outage(self.longest_outage_us, &mut world.tally);
 

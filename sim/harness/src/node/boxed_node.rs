@@ -67,6 +67,20 @@ struct MessageType {
     export: fn(&dyn Any) -> Option<Box<dyn Any>>,
 }
 
+/// All that a story needs of a message. Unlike the message, it can leave its thread.
+#[derive(Clone)]
+pub(super) struct Transcript {
+    debug: String,
+    description: Option<String>,
+    summary: Option<SegmentSummary>,
+}
+
+impl Debug for Transcript {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.debug)
+    }
+}
+
 /// A message, with its sender's way to describe it.
 #[derive(Clone)]
 pub(crate) struct BoxedMessage {
@@ -86,6 +100,26 @@ impl BoxedMessage {
             }
         };
         Self { content: BoxedData::new(message), of_type }
+    }
+
+    pub(super) fn transcript(&self) -> Transcript {
+        Transcript {
+            debug: abridged(self, 2_000),
+            description: self.describe(),
+            summary: self.summarize(),
+        }
+    }
+
+    /// Returns a message that a story shows as it would the original.
+    pub(super) fn of_transcript(transcript: Transcript) -> Self {
+        let of_type = &MessageType {
+            name: type_name::<Transcript>,
+            describe: |message| message.downcast_ref::<Transcript>()?.description.clone(),
+            summarize: |message| message.downcast_ref::<Transcript>()?.summary,
+            refuse: |_| None,
+            export: |_| None,
+        };
+        Self { content: BoxedData::new(transcript), of_type }
     }
 
     /// Returns whether the message has the type with this id.

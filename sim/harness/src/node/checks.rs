@@ -1,6 +1,6 @@
 //! The checks that both engines apply to a node: the user's invariants, and linearizability.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
@@ -18,7 +18,7 @@ use crate::{
         violation::Violation,
     },
     input::scenario::sense::within,
-    util::text::count,
+    util::{ambient, text::count},
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
 };
@@ -31,6 +31,9 @@ pub(crate) const STABLE_US: u64 = 3_000_000;
 const LIVENESS_US: u64 = 30_000_000;
 /// The default time limit for a script, in microseconds.
 const SCRIPT_LIMIT_US: u64 = 60_000_000;
+
+const NO_HOOKS: &str = "the hooks have no effect in this program. They need Linux on x86-64 with the GNU C library, and a test \
+    program that does not also link madsim under `--cfg madsim`, whose own hooks take their place";
 
 /// Converts a duration to microseconds, saturating.
 pub(crate) fn micros(duration: Duration) -> u64 {
@@ -82,6 +85,11 @@ pub(crate) struct Checks {
     pub(crate) min_nodes: u32,
     /// The flags that the nodes can read.
     pub(crate) flags: Vec<&'static str>,
+    /// Whether std's clocks and randomness follow the seed, and whether a node may then use the real machine.
+    pub(crate) has_hooks: bool,
+    pub(crate) allows_real_io: bool,
+    /// The directory to which a run copies the nodes' files when it ends, if any.
+    pub(crate) files_to: Option<PathBuf>,
 }
 
 impl Checks {
@@ -110,6 +118,9 @@ impl Checks {
             progress: Arc::default(),
             min_nodes: 3,
             flags: Vec::new(),
+            has_hooks: false,
+            allows_real_io: false,
+            files_to: None,
         }
     }
 
@@ -213,6 +224,9 @@ impl Checks {
             (role.node_type.check_build)()?;
         }
         self.validate_workload()?;
+        if self.has_hooks && !ambient::hooks_work() {
+            return Err(NO_HOOKS.into());
+        }
 
         let cluster = count(nodes, "node");
         let tolerated = self.tolerated;
@@ -256,14 +270,20 @@ impl Checks {
     }
 
     /// Describes the properties that are off, each with its option.
-    pub(crate) fn gaps(&self) -> [Option<&'static str>; 5] {
+    pub(crate) fn gaps(&self, has_peers: bool) -> [Option<&'static str>; 5] {
         let has_clients = self.has_clients();
         [
             (has_clients && !self.checks_history(), "linearizability (`linearizability_budget`)"),
             (has_clients && self.liveness_us.is_none(), "liveness (`liveness`)"),
-            (self.tolerated == 0, "no progress was required while a node was down (`tolerates`)"),
-            (!self.compares_replicas(), "nothing compared the replicas (`converges`)"),
-            (self.quiet_us.is_none(), "whether an idle cluster stops sending (`goes_quiet`)"),
+            (
+                has_peers && self.tolerated == 0,
+                "no progress was required while a node was down (`tolerates`)",
+            ),
+            (has_peers && !self.compares_replicas(), "nothing compared the replicas (`converges`)"),
+            (
+                has_peers && self.quiet_us.is_none(),
+                "whether an idle cluster stops sending (`goes_quiet`)",
+            ),
         ]
         .map(|(is_off, gap)| is_off.then_some(gap))
     }
@@ -273,8 +293,12 @@ impl Checks {
         let predicates = self.always.iter().chain(&self.sometimes).map(|it| it.0);
         let names: Vec<_> = predicates.chain(self.goals.iter().map(|it| it.0)).collect();
         let limits = [self.linearizability, self.liveness_us, self.quiet_us];
-        let switches =
-            [self.every_node_serves, self.consistent_replies, self.keeps_writes.is_some()];
+        let switches = [
+            self.every_node_serves,
+            self.consistent_replies,
+            self.keeps_writes.is_some(),
+            self.has_hooks,
+        ];
         let roles: Vec<_> = self.roles.iter().map(RoleOptions::identity).collect();
         format!(
             "{:?}",

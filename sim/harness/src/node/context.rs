@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     check::violation::Violation,
+    disk::volume::Volume,
     input::plan::Conditions,
     util::{
         panics::{describe_panic, forget_panics},
@@ -95,6 +96,10 @@ pub(crate) struct Context {
     /// The seed of an async service, which differs for each process of a run.
     pub(crate) process_seed: u64,
     pub(crate) platform: Platform,
+    /// The node's files. A model has none.
+    pub(crate) volume: Option<Volume>,
+    /// Whether the node collects its effects by itself, and passes on only those that precede a crash point.
+    pub(crate) defers_effects: bool,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
     /// The number of restarts in the run, up to and including the start of this process.
@@ -133,6 +138,8 @@ impl Context {
             seed: 0,
             process_seed: 0,
             platform: Platform::default(),
+            volume: None,
+            defers_effects: false,
             conditions: Conditions::default(),
             incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
@@ -160,6 +167,12 @@ impl Context {
     /// Seeds a process of a model.
     pub(crate) fn seed_model_process(&mut self) {
         self.process_seed = derive_seed([0, self.id.into(), self.incarnation.into()]);
+    }
+
+    /// Returns whether the step has passed a crash point between two file operations. Its further effects never happen.
+    #[inline]
+    pub(super) fn is_past_crash_point(&self) -> bool {
+        !self.defers_effects && self.volume.as_ref().is_some_and(Volume::has_struck)
     }
 
     /// Counts one more effect. Beyond the limit it unwinds, which is the only way out of a loop in the node.
@@ -197,7 +210,7 @@ impl Context {
 
     pub(super) fn note(&mut self, text: &dyn Display) {
         self.count_effect();
-        if self.keeps_notes {
+        if self.keeps_notes && !self.is_past_crash_point() {
             self.effects.notes.push(text.to_string());
         }
     }
@@ -209,7 +222,7 @@ impl Context {
 
     pub(super) fn sometimes(&mut self, name: &'static str, condition: bool) {
         self.count_effect();
-        self.effects.assertions.push((name, condition));
+        self.effects.assertions.push((name, condition && !self.is_past_crash_point()));
     }
 
     /// Fails if a message has no receiver.

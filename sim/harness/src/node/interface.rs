@@ -24,9 +24,9 @@ pub type Response<N> = <<N as Node>::Spec as Spec>::Response;
 
 /// One node of the system under test: a state machine that takes one input at a time.
 ///
-/// A node must act only through its [`Io`]. Threads, the system clock, `thread_rng` and the iteration order of std's
-/// `HashMap` all make runs irreproducible, which [`Sim`](crate::Sim) reports as a failure. A panic is a failure too, so
-/// assertions inside the node are checked.
+/// A node must act only through its [`Io`] and the files of [`fs`](crate::fs). Threads make runs irreproducible, which
+/// [`Sim`](crate::Sim) reports as a failure. Without [hooks](crate::Sim::hooks), so do the system clock, `thread_rng` and the
+/// iteration order of std's `HashMap`. A panic is a failure too, so assertions inside the node are checked.
 ///
 /// The compiler rejects a type that lacks a trait where the node names it:
 ///
@@ -97,6 +97,11 @@ pub trait Node: Sized + 'static {
     }
 }
 
+/// The `Message` of a node that has no peers, such as a storage engine. [`Sim`](crate::Sim) then runs a single node by default.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum NoMessage {}
+
 /// Messages, each with its receiver.
 type Messages<N> = Vec<(NodeId, <N as Node>::Message)>;
 
@@ -159,6 +164,18 @@ impl<N: Node> Io<N> {
         self.context.count_message(self.outgoing.len() + self.held.len(), message);
     }
 
+    fn emit(&mut self, output: Outgoing<N::Message>) {
+        if !self.context.is_past_crash_point() {
+            self.outgoing.push(output);
+        }
+    }
+
+    fn hold(&mut self, output: Outgoing<N::Message>) {
+        if !self.context.is_past_crash_point() {
+            self.held.push((self.context.appended, output));
+        }
+    }
+
     /// Returns this node's number.
     pub fn id(&self) -> NodeId {
         self.context.id
@@ -205,7 +222,7 @@ impl<N: Node> Io<N> {
     /// reliably, right after this step.
     pub fn send(&mut self, to: NodeId, message: N::Message) {
         self.count_message(&message);
-        self.outgoing.push(Outgoing::Message(to, message));
+        self.emit(Outgoing::Message(to, message));
     }
 
     /// Sends a message to each of the [`nodes`](Self::nodes).
@@ -218,7 +235,7 @@ impl<N: Node> Io<N> {
     /// Sends a message once all records appended so far are durable. A crash before that discards it.
     pub fn send_after_sync(&mut self, to: NodeId, message: N::Message) {
         self.count_message(&message);
-        self.held.push((self.context.appended, Outgoing::Message(to, message)));
+        self.hold(Outgoing::Message(to, message));
     }
 
     /// Answers a request.
@@ -228,27 +245,28 @@ impl<N: Node> Io<N> {
     /// failure.
     pub fn reply(&mut self, request: RequestId, response: Response<N>) {
         self.context.count_effect();
-        self.outgoing.push(Outgoing::Reply(request, Some(BoxedValue::new(response))));
+        self.emit(Outgoing::Reply(request, Some(BoxedValue::new(response))));
     }
 
     /// Answers a request once all records appended so far are durable.
     pub fn reply_after_sync(&mut self, request: RequestId, response: Response<N>) {
         self.context.count_effect();
-        let reply = Outgoing::Reply(request, Some(BoxedValue::new(response)));
-        self.held.push((self.context.appended, reply));
+        self.hold(Outgoing::Reply(request, Some(BoxedValue::new(response))));
     }
 
     /// Rejects a request, which promises that it has not taken effect and never will.
     pub fn reject(&mut self, request: RequestId) {
         self.context.count_effect();
-        self.outgoing.push(Outgoing::Reply(request, None));
+        self.emit(Outgoing::Reply(request, None));
     }
 
     /// Appends a record to the log, and returns its position, which counts from 1 across restarts. An fsync starts by
     /// itself, and ends with [`Input::Synced`]. Until then a crash may lose the record, with all later ones.
     pub fn append(&mut self, record: N::Record) -> u64 {
         self.context.count_effect();
-        self.records.push(record);
+        if !self.context.is_past_crash_point() {
+            self.records.push(record);
+        }
         self.context.appended += 1;
         self.context.appended
     }

@@ -58,7 +58,7 @@ impl Layout<'_> {
         hosts.start + node.saturating_sub(1) % (hosts.end - hosts.start)
     }
 
-    fn may_crash(&self, node: NodeId) -> bool {
+    pub(crate) fn may_crash(&self, node: NodeId) -> bool {
         self.role_of(node).is_none_or(|role| !role.is_reliable && !role.is_fault_free())
     }
 
@@ -92,9 +92,9 @@ impl Layout<'_> {
         match kind {
             PlannedKind::Basic(kind) => self.restrict_basic(kind).map(PlannedKind::Basic),
             PlannedKind::HotSpot(node) => self.may_attract_requests(node).then_some(kind),
-            PlannedKind::TornLog(node) | PlannedKind::ProcessCrash(node) => {
-                self.may_crash(node).then_some(kind)
-            }
+            PlannedKind::TornLog(node)
+            | PlannedKind::ProcessCrash(node)
+            | PlannedKind::FileCrashPoint { node, .. } => self.may_crash(node).then_some(kind),
             _ => Some(kind),
         }
     }

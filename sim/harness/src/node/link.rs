@@ -24,7 +24,7 @@ use super::{
     site::ConfigValue,
     view::Nodes,
 };
-use crate::{input::plan::PlannedKind, record::history::Outcome};
+use crate::{disk::volume::Volume, input::plan::PlannedKind, record::history::Outcome};
 
 /// The number of unread messages that a client or a script holds. Later ones are dropped.
 const MAX_UNREAD: usize = 10_000;
@@ -107,6 +107,7 @@ pub(crate) struct Inbox {
 pub(crate) struct ProcessLink {
     node: NodeId,
     run: Rc<RunLink>,
+    pub(crate) volume: Volume,
     pub(crate) inbox: RefCell<Inbox>,
     /// The messages of this step to other types of node.
     pub(super) outbox: RefCell<Vec<(NodeId, BoxedMessage)>>,
@@ -129,10 +130,11 @@ impl Drop for Entered {
 }
 
 impl ProcessLink {
-    pub(super) fn new(node: NodeId, run: Rc<RunLink>) -> Rc<Self> {
+    pub(super) fn new(node: NodeId, run: Rc<RunLink>, volume: Volume) -> Rc<Self> {
         Rc::new(Self {
             node,
             run,
+            volume,
             inbox: RefCell::default(),
             outbox: RefCell::default(),
             fired: RefCell::default(),
@@ -156,7 +158,9 @@ impl ProcessLink {
             (outbox.len() as u64) < MAX_EFFECTS,
             "more than {MAX_EFFECTS} messages in one step"
         );
-        outbox.push((to, message));
+        if !self.volume.has_struck() {
+            outbox.push((to, message));
+        }
     }
 
     pub(super) fn receive(&self, from: NodeId, message: BoxedMessage) {
@@ -167,7 +171,9 @@ impl ProcessLink {
     }
 
     pub(crate) fn command(&self, command: Command) {
-        self.run.commands.borrow_mut().push((self.node, command));
+        if !self.volume.has_struck() {
+            self.run.commands.borrow_mut().push((self.node, command));
+        }
     }
 
     /// Waits until `take` returns a value. It is tried again whenever the run has something for this process.

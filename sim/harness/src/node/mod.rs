@@ -14,9 +14,13 @@ pub(crate) mod boxed_spec;
 pub(crate) mod checks;
 pub(crate) mod context;
 pub(crate) mod director;
+pub(crate) mod escapes;
 pub(crate) mod failure;
 pub(crate) mod fault_points;
+pub(crate) mod file_export;
+pub mod fs;
 pub(crate) mod interface;
+pub(crate) mod isolation;
 pub(crate) mod kernel;
 pub(crate) mod layout;
 pub(crate) mod limits;
@@ -35,6 +39,7 @@ pub(crate) mod settings;
 pub(crate) mod shared;
 pub(crate) mod site;
 pub(crate) mod stats;
+pub(crate) mod storage_run;
 pub(crate) mod topology;
 pub(crate) mod verdict;
 pub(crate) mod view;
@@ -43,7 +48,7 @@ pub(crate) mod watchdog;
 pub use self::{
     context::{NodeId, RequestId},
     failure::Failure,
-    interface::{Input, Io, Node, Request, Response},
+    interface::{Input, Io, NoMessage, Node, Request, Response},
     view::Nodes,
 };
 

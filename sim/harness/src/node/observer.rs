@@ -6,6 +6,7 @@ use super::{
     adapter::{Adapter, StepReport, running_nodes},
     checks::run_check,
     context::RequestId,
+    escapes,
     process::ProcessView,
     scenario::Cluster,
     shared::Shared,
@@ -86,7 +87,8 @@ impl Watch<Adapter> for Observer {
     ) -> Result<(), Violation> {
         let (hosts, checks) = (scene.hosts, &scene.setup.checks);
         let Some(host) = hosts.node(node) else { return Ok(()) };
-        let StepReport { notes, mut assertions, conflicts, violation } = host.report.take();
+        let StepReport { notes, mut assertions, conflicts, violation, escapes } =
+            host.report.take();
         host.keeps_notes.set(scene.log.keeps_text());
         for (flag, _) in host.context().flags.iter().filter(|(_, is_read)| is_read.take()) {
             scene.tally.add_checks(format!("{FLAG}{flag}"), 1);
@@ -94,12 +96,15 @@ impl Watch<Adapter> for Observer {
         for text in notes {
             scene.log.annotate(scene.at_us, || Annotation::Note { node, text });
         }
-        if scene.log.keeps_text()
+        // With hooks, each hash map that `status` creates changes the order of later ones, so every run must call it.
+        if (scene.log.keeps_text() || checks.has_hooks)
+            && !host.link.volume.has_struck()
             && let Some(text) = host.process().and_then(status_of)
             && self.statuses.insert(node, text.clone()).as_ref() != Some(&text)
         {
             scene.log.annotate(scene.at_us, || Annotation::Status { node, text });
         }
+        escapes::check(node, &escapes, checks.allows_real_io, scene.tally)?;
         violation.map_or(Ok(()), Err)?;
         check_replies(scene, node, &conflicts)?;
         self.steps += 1;

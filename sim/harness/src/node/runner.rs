@@ -1,6 +1,9 @@
 //! Runs the plans of a node under the limits that stop a runaway.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, Once},
+};
 
 use super::{
     adapter::Adapter,
@@ -8,6 +11,7 @@ use super::{
     director::Director,
     failure::{Failure, Output},
     fault_points::firings,
+    isolation::run_isolated,
     limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, TRAFFIC},
     role::Purpose,
     role_plans::fit_to_roles,
@@ -41,6 +45,8 @@ pub(crate) struct Runner {
     /// The step before which every run stops, because it does not return.
     fatal_step: Option<FatalStep>,
     skips_destructors: bool,
+    /// The run with hooks that precedes all others.
+    warm_up: Once,
 }
 
 impl Runner {
@@ -54,7 +60,12 @@ impl Runner {
         let attempt = |skips_destructors| {
             let job = job.clone();
             Watchdog::guard(checks.step_timeout, move |watchdog| {
-                job(&Self { watchdog: watchdog.clone(), fatal_step: None, skips_destructors })
+                job(&Self {
+                    watchdog: watchdog.clone(),
+                    fatal_step: None,
+                    skips_destructors,
+                    warm_up: Once::new(),
+                })
             })
         };
 
@@ -86,6 +97,7 @@ impl Runner {
                 watchdog: watchdog.clone(),
                 fatal_step: Some(step),
                 skips_destructors: true,
+                warm_up: Once::new(),
             };
             let plan = runner.pinned(&input.0);
             runner.replay(&plan, &output.save(&plan, &violation, &output.scratch())?, &output)
@@ -98,12 +110,26 @@ impl Runner {
 
     /// Runs a plan, which may be that of a `seed`.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(crate) fn run(
-        &self,
-        mut plan: Plan,
-        seed: Option<u64>,
-        keep_text: bool,
-    ) -> Verdict<Adapter> {
+    pub(crate) fn run(&self, plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
+        if !plan.cluster.checks.has_hooks {
+            return self.run_here(plan, seed, keep_text);
+        }
+
+        // Libraries initialize their statics in the first run of a process, with random numbers and hash maps that no later run
+        // takes. So that run is discarded.
+        self.warm_up.call_once(|| {
+            run_isolated(0, &|| {
+                quiet_this_thread();
+                let mut plan = plan.clone();
+                plan.cluster.checks.files_to = None;
+                self.run_here(plan, seed, false)
+            });
+        });
+        run_isolated(plan.seed, &|| self.run_here(plan.clone(), seed, keep_text))
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn run_here(&self, mut plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
         let progress = Progress::new(keep_text, self.fatal_step.clone(), self.skips_destructors);
         progress.attach();
         plan.cluster.checks.progress = progress.clone();
@@ -223,6 +249,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let (max_pending, max_traffic) =
         (checks.scaled(MAX_EFFECTS + 100 * nodes * nodes), checks.scaled(MAX_TRAFFIC * nodes));
     let (mut run, mut second) = (Run::of_plan(plan, keep_text), 0);
+    run.world_mut().attach_volumes(plan.seed, &plan.extension.aimed);
     let mut director = Director::new(plan, &mut run);
     TRAFFIC.set(0);
     LARGEST_MESSAGE.set(0);

@@ -24,6 +24,11 @@ use crate::{
 /// records.
 pub(super) const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
 
+/// Returns the names of the faults that a correct system may fail, and which are off unless a test turns them on.
+pub(crate) fn optional_faults() -> [&'static str; 3] {
+    [FaultName::FullDisk.name(), PlannedKind::FAILED_FSYNC, PlannedKind::CORRUPTION]
+}
+
 /// The settings from which each seed's scenario is generated.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
@@ -35,6 +40,8 @@ pub(crate) struct Settings {
     pub(crate) client_timeout_us: u64,
     pub(crate) max_latency_us: u64,
     pub(crate) disabled_faults: Vec<&'static str>,
+    /// The optional faults that are on.
+    pub(crate) enabled_faults: Vec<&'static str>,
     pub(crate) drift_ppm: u32,
     pub(crate) ordered_links: bool,
     pub(crate) keepalive: bool,
@@ -54,6 +61,7 @@ impl Default for Settings {
             client_timeout_us: 500_000,
             max_latency_us: 50_000,
             disabled_faults: Vec::new(),
+            enabled_faults: Vec::new(),
             drift_ppm: 0,
             ordered_links: false,
             keepalive: true,
@@ -78,6 +86,14 @@ impl Settings {
         } else {
             self.aimed(aimed_seed(seed, round), checks)
         };
+        self.with_platform(plan)
+    }
+
+    /// Like [`plan`](Self::plan), for an aimed run of nodes that are known to use files.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(crate) fn storage_plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
+        let mut plan = self.aimed(aimed_seed(seed, round), checks);
+        self.add_file_faults(&mut plan);
         self.with_platform(plan)
     }
 
@@ -131,6 +147,12 @@ impl Settings {
                     [FaultName::Crash, FaultName::CrashAll, FaultName::CrashPoint]
                         .into_iter()
                         .any(is_on)
+                }
+                PlannedKind::FILE_CRASH_POINT => {
+                    is_on(FaultName::Crash) && is_on(FaultName::CrashPoint)
+                }
+                _ if optional_faults().contains(&name) => {
+                    self.enabled_faults.iter().any(|enabled| enabled.eq_ignore_ascii_case(name))
                 }
                 _ if name == FaultName::SlowDisk.name() => is_on(FaultName::Pause),
                 _ => self.clock_jumps || name != FaultName::ClockJump.name(),

@@ -96,9 +96,12 @@ impl<S: Judged> Run<'_, S> {
         self.faults.iter().position(|fault| fault.is_active && fault.kind == *kind)
     }
 
-    /// Restarts a node with an empty journal.
+    /// Restarts a node with an empty journal, and no files.
     pub(crate) fn wipe(&mut self, node: u32) {
         self.crash(node, CrashKind::Power);
+        if let Some(volume) = self.world.volume(node) {
+            volume.wipe();
+        }
         if let Some(host) = self.world.hosts.get(node) {
             let (_, lost) = host.io.0.borrow_mut().journal.found(0);
             self.world.record(&Event::Found(node, 0, lost));

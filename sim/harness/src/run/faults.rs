@@ -32,10 +32,14 @@ impl<S: Judged> Run<'_, S> {
         }
     }
 
-    /// Begins the reordering that is planned from time zero, so that it applies to the nodes' starts too.
-    pub(super) fn begin_initial_task_reordering(&mut self) {
+    /// Begins the reordering and the crash points that are planned from time zero, so that they apply to the nodes' starts too.
+    pub(super) fn begin_initial_faults(&mut self) {
         let is_initial = |fault: &PlannedFault| {
-            fault.at_us == 0 && matches!(fault.kind, PlannedKind::TaskReordering(_))
+            fault.at_us == 0
+                && matches!(
+                    fault.kind,
+                    PlannedKind::TaskReordering(_) | PlannedKind::FileCrashPoint { .. }
+                )
         };
         while let Some(index) = self.agenda.iter().position(is_initial) {
             let fault = self.agenda.remove(index).expect("the index is in the agenda");

@@ -368,10 +368,11 @@ impl<'a, S: Judged> Run<'a, S> {
             self.clients.clear();
             self.world.wake(1, Wake::Script(0));
         }
-        self.begin_initial_task_reordering();
+        self.begin_initial_faults();
         for node in self.world.hosts.nodes() {
             self.world.start(node);
         }
+
         self.world.stale = self.scenario.stale;
         for client in 0..self.clients.len() {
             self.schedule(client);

@@ -1,6 +1,11 @@
 //! The command line of a simulation: `sweep`, `replay`, `shrink` and `merge`.
 
-use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use indicatif::ProgressBar;
@@ -61,6 +66,9 @@ enum Command {
         /// Write the event log to this file.
         #[arg(long, value_name = "FILE")]
         log: Option<PathBuf>,
+        /// Copy each node's files, as they are when the run ends or fails, into this new directory.
+        #[arg(long, value_name = "DIR")]
+        files: Option<PathBuf>,
     },
     /// Minimize a failing seed or scenario file.
     Shrink(Source),
@@ -138,7 +146,10 @@ impl Simulation {
         let swept = match &cli.command {
             None => self.sweep_command(runner, &cli.sweep, cli.json)?,
             Some(Command::Sweep(args)) => self.sweep_command(runner, args, cli.json)?,
-            Some(Command::Replay { source, html, log }) => {
+            Some(Command::Replay { source, html, log, files }) => {
+                if let Some(directory) = files {
+                    self.export_files(runner, source, directory)?;
+                }
                 return self.replay_command(runner, source, html.as_ref(), log.as_ref());
             }
             Some(Command::Shrink(source)) => {
@@ -246,6 +257,23 @@ impl Simulation {
             Some(path) => failure::read(path, &self.checks),
             None => Ok(self.plan_of(runner, source.seed.unwrap_or_default())),
         }
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn export_files(
+        &self,
+        runner: &Runner,
+        source: &Source,
+        directory: &Path,
+    ) -> Result<(), Box<Failure>> {
+        let mut plan = self.load(runner, source)?;
+        std::fs::create_dir(directory).map_err(|error| {
+            invalid(format!("--files needs a new directory: {}: {error}", directory.display()))
+        })?;
+
+        plan.cluster.checks.files_to = Some(directory.into());
+        runner.run(plan, None, false);
+        Ok(())
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]

@@ -30,6 +30,7 @@ use crate::{
         failure::Failure,
         interface::{Node, Request},
     },
+    util::ambient::Hooks,
 };
 
 /// A seeded simulation of a cluster of `N` under faults.
@@ -79,14 +80,15 @@ impl<N: Node> Sim<N> {
     }
 
     /// Sets the number of aimed runs for each seed, at most 1,000. Such a run has gray failures, and crashes, isolates or
-    /// pauses nodes right after steps of rare kinds. Its final requests include writes. Default: 6 if the nodes set timers, and
-    /// otherwise 1.
+    /// pauses nodes right after steps of rare kinds. Its final requests include writes. Default: 6 if the nodes set timers or use
+    /// files, and otherwise 1.
     pub fn aimed_runs(mut self, count: u32) -> Self {
         self.inner.aimed_runs = Some(count);
         self
     }
 
-    /// Sets the cluster sizes that seeds choose from, within 1 to 100. Default: `3..=3`.
+    /// Sets the cluster sizes that seeds choose from, within 1 to 100. Default: `3..=3`, or one node if its `Message` is
+    /// [`NoMessage`](crate::NoMessage).
     pub fn nodes(mut self, sizes: RangeInclusive<u32>) -> Self {
         self.inner.set_sizes(sizes);
         self
@@ -125,7 +127,7 @@ impl<N: Node> Sim<N> {
         self
     }
 
-    /// Turns off one kind of fault. By default all are on, except clock faults, full disks and corruption.
+    /// Turns off one kind of fault. By default all are on, except clock faults and those of [`with_fault`](Self::with_fault).
     ///
     /// Turning off `Slow` or `LongTail` also turns off clogged links and late duplicates, `Pause` or `SlowDisk` slow and
     /// stalled fsyncs, and `Pause` task reordering.
@@ -137,6 +139,30 @@ impl<N: Node> Sim<N> {
     /// unknown name fails the test, with the list of names.
     pub fn without_fault(mut self, name: &'static str) -> Self {
         self.inner.settings.disabled_faults.push(name);
+        self
+    }
+
+    /// Turns on a fault of [files](crate::fs) that a correct system may fail: `"full disk"`, `"failed fsync"` or
+    /// `"disk corruption"`. In a run they all hit one node. By default they are off.
+    pub fn with_fault(mut self, name: &'static str) -> Self {
+        self.inner.settings.enabled_faults.push(name);
+        self
+    }
+
+    /// Makes std's clocks and randomness follow the seed, for libraries that use them: `Instant`, `SystemTime`, the order of a
+    /// `HashMap`, `thread_rng` and `getrandom`. Pass `hooks::install()`, from the crate `hooks`.
+    ///
+    /// Each node reads its own clocks, which stand still during a step. A node that changes a real file, opens a real socket or
+    /// starts a thread then fails the run. Other threads, and so other tests, see the real system. By default there are no hooks.
+    pub fn hooks(mut self, _: Hooks) -> Self {
+        self.inner.checks.has_hooks = true;
+        self
+    }
+
+    /// Lets a node with [hooks](Self::hooks) change real files, open real sockets and start threads, as a logger may. A pass
+    /// lists each of them under `not checked`.
+    pub fn allows_real_io(mut self) -> Self {
+        self.inner.checks.allows_real_io = true;
         self
     }
 

@@ -22,18 +22,20 @@ use crate::{
     },
     input::{
         fault::FaultName,
+        plan::PlannedKind,
         scenario::sense::{Sense, within},
     },
     node::{
         adapter::Adapter,
         aimed_run::{self, LONG_OUTAGE},
-        auditor::TIMERS,
+        auditor::{FILES, TIMERS},
+        escapes,
         failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
         role::{self, Purpose},
         role_plans::fit_to_roles,
         runner::{self, Runner},
         scenario::Plan,
-        settings::Settings,
+        settings::{Settings, optional_faults},
         stats,
     },
     record::tally::{Tally, Topic},
@@ -43,8 +45,8 @@ use crate::{
 
 /// The environment variable that overrides the number of seeds.
 const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
-/// The default number of aimed runs for nodes that set timers. Elections and retries give faults more to hit.
-const AIMED_RUNS_WITH_TIMERS: u32 = 6;
+/// The default number of aimed runs for nodes that set timers or use files. These give faults more to hit.
+const MORE_AIMED_RUNS: u32 = 6;
 /// A run with a long outage may take this fraction of `max_steps`.
 const LONG_RUN_DIVISOR: u64 = 5;
 /// The maximum number of distinct failures that a sweep reports.
@@ -141,14 +143,24 @@ impl Simulation {
 
         let all = || {
             fault_names(true)
-                .chain([LONG_OUTAGE])
+                .chain([LONG_OUTAGE, PlannedKind::FILE_CRASH_POINT])
+                .chain(optional_faults())
                 .chain(FaultName::VARIANTS.iter().map(|fault| fault.name()))
         };
         let is_unknown = |name: &&&str| !all().any(|known| known.eq_ignore_ascii_case(name));
         if let Some(name) = self.settings.disabled_faults.iter().find(is_unknown) {
-            let known = fault_names(true).chain([LONG_OUTAGE]).collect::<Vec<_>>().join(", ");
+            let known = fault_names(true).chain([LONG_OUTAGE, PlannedKind::FILE_CRASH_POINT]);
+            let known = known.collect::<Vec<_>>().join(", ");
             return Err(invalid(format!(
                 "there is no fault named {name:?}; the faults are: {known}"
+            )));
+        }
+        let is_optional =
+            |name: &str| optional_faults().iter().any(|it| it.eq_ignore_ascii_case(name));
+        if let Some(name) = self.settings.enabled_faults.iter().find(|name| !is_optional(name)) {
+            let optional = optional_faults().join(", ");
+            return Err(invalid(format!(
+                "with_fault names {name:?}, but the faults that are off by default are: {optional}"
             )));
         }
         if self.checks.tolerated > 0
@@ -204,15 +216,25 @@ impl Simulation {
         let mut last_plan = None;
         let mut total = Verdict::<Adapter>::default();
         let rounds = |tally: &Tally| {
-            let has_timers = tally.count(Topic::Event, TIMERS) > 0;
-            self.aimed_runs.unwrap_or(if has_timers { AIMED_RUNS_WITH_TIMERS } else { 1 })
+            let needs_more =
+                [TIMERS, FILES].iter().any(|event| tally.count(Topic::Event, event) > 0);
+            self.aimed_runs.unwrap_or(if needs_more { MORE_AIMED_RUNS } else { 1 })
         };
 
         while total.violation.is_none() && round < rounds(&total.tally) {
             round += 1;
             let is_last = round == rounds(&total.tally);
             let long_plan = is_last.then(|| self.long_plan(seed, round, &total)).flatten();
-            let plan = long_plan.unwrap_or_else(|| self.settings.plan(seed, round, &self.checks));
+            let plan = long_plan.unwrap_or_else(|| {
+                // The first run shows whether the nodes use files, unless the test has asked for a fault of them.
+                if total.tally.count(Topic::Event, FILES) > 0
+                    || !self.settings.enabled_faults.is_empty()
+                {
+                    self.settings.storage_plan(seed, round, &self.checks)
+                } else {
+                    self.settings.plan(seed, round, &self.checks)
+                }
+            });
 
             let mut next = runner.run(plan.clone(), Some(seed), keep_text);
             next.tally.add(Topic::Event, AIMED_RUN);
@@ -220,6 +242,7 @@ impl Simulation {
             next.hash ^= total.hash.rotate_left(1);
             next.events += total.events;
             next.simulated_us += total.simulated_us;
+            next.cpu_beside += total.cpu_beside;
             next.text = next.text.map(|text| total.text.unwrap_or_default() + &text);
             total = next;
             last_plan = Some(plan);
@@ -280,7 +303,11 @@ impl Simulation {
                 if is_aimed {
                     return self.run_aimed(runner, seed, keep_text).1;
                 }
-                runner.run(self.settings.plan(seed, 0, &self.checks), Some(seed), keep_text)
+
+                let mut verdict =
+                    runner.run(self.settings.plan(seed, 0, &self.checks), Some(seed), keep_text);
+                escapes::count_thread_io(&mut verdict.tally);
+                verdict
             };
             let progress = |done| progress(done + sweep.seeds * u64::from(is_aimed));
             abandonable_sweep(sweep, run, progress, &runner.watchdog.is_abandoned).map_err(invalid)

@@ -1,6 +1,6 @@
 //! The options of a simulation, apart from the type of its nodes. The other modules here run it.
 
-use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{any::TypeId, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use super::role::BoxedRole;
 use crate::node::{
@@ -8,6 +8,7 @@ use crate::node::{
     boxed_spec::SpecType,
     checks::Checks,
     failure::Output,
+    interface::NoMessage,
     role::{Purpose, RoleOptions},
     settings::Settings,
 };
@@ -37,7 +38,7 @@ pub(super) struct Simulation {
 impl Simulation {
     /// Creates a simulation with the defaults.
     pub(super) fn new(node_type: NodeType) -> Self {
-        Self {
+        let mut simulation = Self {
             settings: Settings::default(),
             checks: Checks::new(node_type),
             output: Output::of_current_test(),
@@ -50,7 +51,11 @@ impl Simulation {
             has_request_count: false,
             has_workload: false,
             mistake: None,
+        };
+        if node_type.message_type == TypeId::of::<NoMessage>() {
+            simulation.set_sizes(1..=1);
         }
+        simulation
     }
 
     /// Changes the role of the nodes of `Sim::<N>::new()`, for the option of this name.

@@ -1,6 +1,6 @@
 //! The verdict on a sweep whose runs all passed: whether it showed anything, and what it left unchecked.
 
-use std::{collections::BTreeSet, fmt};
+use std::{any::TypeId, collections::BTreeSet, fmt};
 
 use strum::VariantArray as _;
 
@@ -9,12 +9,16 @@ use crate::{
     explore::sweep::Swept,
     input::{fault::FaultName, plan::PlannedKind},
     node::{
+        auditor::FILES,
         director::{ADMIN_STEP, READY},
+        escapes::{self, NOT_CHECKED},
         failure::{Failure, invalid},
         fault_points::{FAULT_POINT, firings},
+        interface::NoMessage,
         membership::AdminStep,
         observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
         role::{Purpose, RoleOptions},
+        settings::optional_faults,
         stats,
     },
     record::tally::{Tally, Topic},
@@ -28,6 +32,8 @@ pub(super) const AIMED_RUN: &str = "aimed run";
 const MIN_RUNS: u64 = 20;
 /// The maximum number of nodes that a line of the summary names.
 const MAX_NAMED_NODES: usize = 8;
+/// The maximum number of lines on what the nodes have done outside the simulation.
+const MAX_REPORTED_GAPS: usize = 12;
 
 /// The result of a sweep that passed.
 #[derive(Clone, Debug)]
@@ -73,7 +79,10 @@ impl fmt::Display for Summary {
                 )?;
             } else if name.starts_with(ADMIN_STEP) {
                 write!(f, "\n  {name}: {checks} times")?;
-            } else if !name.starts_with(FLAG) && !stats::is_statistic(name) {
+            } else if !name.starts_with(FLAG)
+                && !stats::is_statistic(name)
+                && !escapes::is_counter(name)
+            {
                 write!(f, "\n  {name}: {checks} checks")?;
             }
         }
@@ -199,7 +208,7 @@ impl Simulation {
             ));
         }
 
-        if self.checks.is_plain() && sizes.start() == sizes.end() {
+        if self.checks.is_plain() && sizes.start() == sizes.end() && !self.is_standalone() {
             let size = count(*sizes.end(), "node");
             let advice =
                 if *sizes.end() < 5 { "; a vote that is counted twice needs 5" } else { "" };
@@ -215,6 +224,39 @@ impl Simulation {
             gaps.push(
                 "the order of new tasks before their first await, and races between threads".into(),
             );
+        }
+        gaps
+    }
+
+    /// Returns whether the system is one node, which has no network.
+    fn is_standalone(&self) -> bool {
+        self.checks.is_plain()
+            && self.checks.roles[0].node_type.message_type == TypeId::of::<NoMessage>()
+    }
+
+    /// Describes the faults of files that a sweep has not tested, and what the nodes have done outside the simulation.
+    fn gaps_of_the_machine(&self, tally: &Tally) -> Vec<String> {
+        let mut gaps = Vec::new();
+        if !self.checks.has_hooks {
+            gaps.extend(escapes::gaps_without_hooks(tally));
+        }
+
+        let reported: Vec<_> =
+            tally.checks().filter_map(|(name, _)| name.strip_prefix(NOT_CHECKED)).collect();
+        gaps.extend(reported.iter().take(MAX_REPORTED_GAPS).map(|gap| text::one_line(gap)));
+        if let more @ 1.. = reported.len().saturating_sub(MAX_REPORTED_GAPS) {
+            gaps.push(format!("{more} more of that kind, which `--verbose` lists"));
+        }
+
+        if tally.count(Topic::Event, FILES) > 0 {
+            let mut off = optional_faults().to_vec();
+            off.retain(|name| !self.settings.allows(name));
+            if !off.is_empty() {
+                gaps.push(format!("{} (`with_fault`)", off.join(", ")));
+            }
+            if tally.count(Topic::Fault, PlannedKind::FILE_CRASH_POINT) == 0 {
+                gaps.push("crashes between the file operations of one step, which need at least two `aimed_runs`".into());
+            }
         }
         gaps
     }
@@ -281,8 +323,10 @@ impl Simulation {
     pub(super) fn summary(&self, regressions: usize, swept: Swept) -> Summary {
         let tally = &swept.tally;
         let settings = &self.settings;
-        let mut gaps: Vec<String> =
-            self.checks.gaps().into_iter().flatten().map(String::from).collect();
+        let mut gaps = self.gaps_of_the_machine(tally);
+        gaps.extend(
+            self.checks.gaps(!self.is_standalone()).into_iter().flatten().map(String::from),
+        );
         if self.checks.has_clients()
             && !self.checks.checks_history()
             && self.checks.keeps_writes.is_none()
@@ -328,7 +372,7 @@ impl Simulation {
             ("duplication", !settings.message_duplication || settings.ordered_links),
             ("reordering", settings.ordered_links),
             ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
-            ("disk corruption", true),
+            (PlannedKind::CORRUPTION, tally.count(Topic::Event, FILES) == 0),
         ];
         // Among roles, these become crashes and pauses of the nodes that may have them.
         let is_converted = |name| {
@@ -339,7 +383,7 @@ impl Simulation {
             .filter(|name| !is_converted(*name))
             .filter(|name| tally.count(Topic::Fault, name) == 0);
         let unused: Vec<_> = unused.chain(is_off.iter().filter(|it| it.1).map(|it| it.0)).collect();
-        if !self.checks.has_role_for(Purpose::Script) {
+        if !self.checks.has_role_for(Purpose::Script) && !self.is_standalone() {
             gaps.push(format!("faults never injected: {}", unused.join(", ")));
         }
         Summary { regressions, swept, not_checked: gaps }

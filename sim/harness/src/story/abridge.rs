@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::util::text::{count, ms};
+use crate::{
+    util::text::{count, ms},
+    world::FILE,
+};
 
 /// The label of a message whose fate the scenario's schedule decides.
 pub const NECESSARY: &str = "network";
@@ -75,7 +78,7 @@ impl Line {
             NECESSARY => 4,
             "op" | "step" => 3,
             "" => 1,
-            JOURNAL => 0,
+            JOURNAL | FILE => 0,
             _ => 2,
         }
     }

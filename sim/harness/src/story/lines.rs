@@ -22,6 +22,7 @@ use crate::{
     interface::system::ScenarioOf,
     run::{LIVENESS, LOST_WRITE, RUNAWAY, STEP_LIMIT, Verdict, clients::AUDITOR},
     util::text::{length, ms, one_line, truncated},
+    world::FILE,
 };
 
 /// The maximum number of operations in a story, besides those that show the violation.
@@ -32,7 +33,7 @@ const MAX_MESSAGES: usize = 24;
 const MAX_NECESSARY: usize = 200;
 /// The maximum number of notes, and that of status changes.
 const MAX_NOTES: usize = 16;
-/// The maximum number of appends, fsyncs and compactions.
+/// The maximum number of appends, fsyncs and compactions, and that of file operations.
 const MAX_JOURNAL_LINES: usize = 24;
 
 struct LineBuilder<'a, S: Narrated> {
@@ -120,7 +121,7 @@ pub fn lines<S: Narrated>(
         "" => Some(MAX_MESSAGES),
         NECESSARY => Some(MAX_NECESSARY),
         NOTE | STATUS => Some(MAX_NOTES),
-        JOURNAL => Some(MAX_JOURNAL_LINES),
+        JOURNAL | FILE => Some(MAX_JOURNAL_LINES),
         FAULT | "node" => Some(MAX_NECESSARY),
         label => narrator.max_lines(label),
     });
@@ -286,7 +287,9 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                 }
                 (FAULT, self.faults.begin_planned(&fault))
             }
-            Annotation::FaultEnded(kind) => (FAULT, Some(kind.ending())),
+            Annotation::FaultEnded(kind) => {
+                (FAULT, Some(kind.ending()).filter(|text| !text.is_empty()))
+            }
             Annotation::Converged => return self.has_converged = true,
             // The message's own lines, and the end of the story, show these.
             Annotation::Necessary { .. }

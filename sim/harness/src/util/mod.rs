@@ -1,8 +1,10 @@
 //! Utilities that do not depend on the simulation.
 
 mod abort;
+pub mod ambient;
 pub(crate) mod names;
 pub mod panics;
 pub mod random;
 pub mod text;
+pub(crate) mod thread_io;
 pub(crate) mod variants;

@@ -124,6 +124,10 @@ pub(crate) fn quiet_this_thread() {
     IS_QUIET.set(true);
 }
 
+pub(crate) fn is_quiet() -> bool {
+    IS_QUIET.get()
+}
+
 /// Runs `action`, and returns the description of its panic instead of printing it.
 pub(crate) fn catch_quietly<T>(action: impl FnOnce() -> T) -> Result<T, String> {
     let was_quiet = IS_QUIET.replace(true);

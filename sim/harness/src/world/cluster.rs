@@ -210,6 +210,9 @@ impl<S: Watched> World<S> {
         self.network.heal();
         self.network.bounds_latency = self.setup.bounds_healed_latency();
         self.stale = None;
+        for volume in self.hosts.nodes().filter_map(|node| self.volume(node)) {
+            volume.heal();
+        }
         self.disk_faults.iter_mut().for_each(DiskFaults::heal);
         self.hosts.0.iter_mut().filter_map(|host| host.storage.as_mut()).for_each(Storage::heal);
     }

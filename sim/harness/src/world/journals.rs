@@ -2,6 +2,7 @@
 
 use crate::{
     check::violation::Violation,
+    disk::volume::VolumeFault,
     events::{annotation::Annotation, log::Event},
     interface::journal::{Failed, Opened, Sometimes, Unopened},
     record::tally::Tally,
@@ -72,6 +73,7 @@ impl<S: Watched> World<S> {
 
     /// Adds or removes one fault that keeps a node's disk full.
     pub(crate) fn fill_disk(&mut self, id: u32, on: bool) {
+        self.set_volume_fault(id, VolumeFault::Full, on);
         if let Some((storage, _)) = self.storage(id) {
             storage.fill(on);
         }
@@ -79,6 +81,7 @@ impl<S: Watched> World<S> {
 
     /// Adds or removes `by_us` of fsync latency on a node's disk.
     pub(crate) fn slow_down_disk(&mut self, id: u32, by_us: u64, on: bool) {
+        self.set_volume_fault(id, VolumeFault::Slow(by_us), on);
         if let Some((storage, _)) = self.storage(id) {
             let now = storage.disk.latency_us();
             storage.disk.set_latency_us(if on { now + by_us } else { now.saturating_sub(by_us) });

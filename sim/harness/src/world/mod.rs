@@ -5,6 +5,7 @@ mod annotations;
 mod cluster;
 mod connections;
 mod copies;
+mod files;
 pub mod host;
 mod journals;
 pub mod network;
@@ -17,9 +18,9 @@ mod script;
 mod step;
 pub(crate) mod watch;
 
-pub(crate) use self::own_disk::CrashKind;
 pub use self::{
     cluster::{INVARIANT, MISUSE, Turn, World},
     queue::Wake,
 };
+pub(crate) use self::{files::FILE, own_disk::CrashKind};
 pub use crate::{input::clock, interface::ideal_journal as disk};

@@ -1,6 +1,7 @@
 //! The effects of the faults that only a plan can hold.
 
 use crate::{
+    disk::{crash_points::FileCrashPoint, volume::VolumeFault},
     events::log::Event,
     input::{
         network::Fate,
@@ -14,7 +15,20 @@ impl<S: Watched> World<S> {
     pub(crate) fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
         match *kind {
             PlannedKind::Basic(_) => unreachable!("the run applies basic faults"),
-            PlannedKind::Clog(..) | PlannedKind::StalledFsync(_) => self.stall(kind, on),
+            PlannedKind::Clog(..) => self.stall(kind, on),
+            PlannedKind::StalledFsync(node) => {
+                self.set_volume_fault(node, VolumeFault::Stalled, on);
+                self.stall(kind, on);
+            }
+            PlannedKind::FileCrashPoint { node, operations, is_kill } => {
+                if let Some(volume) = self.volume(node) {
+                    volume.arm(FileCrashPoint { operations, is_kill }, on);
+                }
+            }
+            PlannedKind::FailedFsync(node) => {
+                self.set_volume_fault(node, VolumeFault::FailedFsync, on)
+            }
+            PlannedKind::Corruption(node) => self.corrupt_volume(node),
             PlannedKind::TornLog(node) => self.count_condition(node, on, |it| &mut it.torn_log),
             PlannedKind::ProcessCrash(node) => {
                 self.count_condition(node, on, |it| &mut it.process_crash);

@@ -64,12 +64,14 @@ impl<S: Watched> World<S> {
             shared.now_us = host.clock.wall_us(at);
             shared.uptime_us = host.clock.uptime_us(at);
             shared.started_us = at;
+            shared.set_time(at);
             shared.tuning = tuning;
             opened.unwrap_or_else(|| shared.journal.since(0).to_vec())
         };
         let entries_before = host.io.0.borrow().journal.len();
         host.node = Some(S::start(&setup, id, birth, recovered, host.io.clone()));
         self.record(&Event::Started(id));
+        self.log_file_operations(id);
         if entries_before > 0 {
             self.tally.sometimes(Sometimes::Restarted);
         }
@@ -81,7 +83,10 @@ impl<S: Watched> World<S> {
     pub(crate) fn crash(&mut self, id: u32, ending: CrashKind) {
         self.stop_journal(id, ending);
         self.crash_points.retain(|_, point| point.node != id || point.steps.is_some());
-        self.close_streams(id);
+        let kills = |host: &Host<S>| host.io.0.borrow().conditions.process_crash > 0;
+        let is_kill = ending == CrashKind::Process || self.hosts.get(id).is_some_and(kills);
+        self.close_streams(id, is_kill);
+        self.crash_volume(id, is_kill);
         self.tear_log(id);
 
         let Some(host) = self.host(id) else { return };
@@ -109,11 +114,18 @@ impl<S: Watched> World<S> {
         }
     }
 
+    /// Makes a process end after its current step, unless it already does.
+    pub(super) fn exit(&mut self, id: u32, ending: CrashKind) {
+        if self.exited.iter().all(|(other, _)| *other != id) {
+            self.exited.push((id, ending));
+        }
+    }
+
     /// Lets the kernel close the streams of a node that crashes, if only the process dies.
-    fn close_streams(&mut self, id: u32) {
+    fn close_streams(&mut self, id: u32, is_kill: bool) {
         let Some(host) = self.host(id) else { return };
         let Some(node) = &mut host.node else { return };
-        host.is_kernel_alive = host.io.0.borrow().conditions.process_crash > 0;
+        host.is_kernel_alive = is_kill;
         if host.is_kernel_alive {
             for (to, segment) in S::closing_segments(node) {
                 self.send(id, to, segment);

@@ -58,6 +58,7 @@ impl<S: Watched> World<S> {
         let set_clocks = |at: u64| {
             let mut shared = io.0.borrow_mut();
             (shared.now_us, shared.uptime_us) = (clock.wall_us(at), clock.uptime_us(at));
+            shared.set_time(at);
         };
         let stepped = catch_unwind(AssertUnwindSafe(|| {
             for look in due_ticks {
@@ -71,6 +72,7 @@ impl<S: Watched> World<S> {
                 Cause::Ticks => {}
             }
         }));
+        self.log_file_operations(id);
         if let Err(panic) = stepped {
             let what = format!("n{id} panicked: {}", panic_text(&*panic));
             self.violated.get_or_insert(Violation::new(INVARIANT, what));

@@ -7,7 +7,7 @@ use crate::{
         fault::FaultKind,
         scenario::sense::{MAX_US, Sense, within},
     },
-    util::text::{length, nodes},
+    util::text::{count, length, nodes},
 };
 
 /// A fault of any kind, timed to the microsecond. It begins before any other event of its time.
@@ -59,7 +59,7 @@ pub enum PlannedKind {
     StalledFsync(u32),
     /// A crash of the node keeps a prefix of its unsynced records, which the seed chooses.
     TornLog(u32),
-    /// A crash of the node ends only its process. The kernel closes its streams, and refuses new ones.
+    /// A crash of the node ends only its process. The kernel closes its streams, refuses new ones, and keeps its page cache.
     ProcessCrash(u32),
     /// What the node writes to streams is cut into pieces at any byte, so that writes and the peer's reads are short.
     Fragmentation(u32),
@@ -78,6 +78,19 @@ pub enum PlannedKind {
         /// The message is the last that was sent on the link by this time, in microseconds.
         sent_us: u64,
     },
+    /// The node crashes between two of its file operations, and restarts soon after. The rest of that step never happens.
+    FileCrashPoint {
+        /// The node.
+        node: u32,
+        /// The number of operations that change its files first, even across a restart.
+        operations: u32,
+        /// Whether only the process dies, so that the page cache survives.
+        is_kill: bool,
+    },
+    /// The node's next fsync of a file or a directory fails.
+    FailedFsync(u32),
+    /// A bit flips in one of the node's durable files. The fault has no duration.
+    Corruption(u32),
 }
 
 /// The numbers of active faults that act within one node.
@@ -105,6 +118,9 @@ impl PlannedKind {
     pub(crate) const HOT_SPOT: &str = "hot spot";
     pub(crate) const STREAM_RESET: &str = "stream reset";
     pub(crate) const LATE_DUPLICATE: &str = "late duplicate";
+    pub(crate) const FILE_CRASH_POINT: &str = "crash between file operations";
+    pub(crate) const FAILED_FSYNC: &str = "failed fsync";
+    pub(crate) const CORRUPTION: &str = "disk corruption";
 
     /// Returns the name used in logs and tables.
     pub fn name(&self) -> &'static str {
@@ -119,6 +135,9 @@ impl PlannedKind {
             Self::HotSpot(_) => Self::HOT_SPOT,
             Self::StreamReset(..) => Self::STREAM_RESET,
             Self::LateDuplicate { .. } => Self::LATE_DUPLICATE,
+            Self::FileCrashPoint { .. } => Self::FILE_CRASH_POINT,
+            Self::FailedFsync(_) => Self::FAILED_FSYNC,
+            Self::Corruption(_) => Self::CORRUPTION,
         }
     }
 
@@ -128,7 +147,7 @@ impl PlannedKind {
 
     /// Returns whether the fault is a single event, and so has no end.
     pub(crate) fn is_instantaneous(&self) -> bool {
-        matches!(self, Self::StreamReset(..) | Self::LateDuplicate { .. })
+        matches!(self, Self::StreamReset(..) | Self::LateDuplicate { .. } | Self::Corruption(_))
     }
 
     /// Returns the nodes that the fault names explicitly.
@@ -141,6 +160,9 @@ impl PlannedKind {
             | Self::ProcessCrash(node)
             | Self::Fragmentation(node)
             | Self::HotSpot(node)
+            | Self::FileCrashPoint { node, .. }
+            | Self::FailedFsync(node)
+            | Self::Corruption(node)
             | Self::TaskReordering(node) => vec![*node],
             Self::StreamReset(from, to) | Self::LateDuplicate { from, to, .. } => vec![*from, *to],
         }
@@ -160,6 +182,12 @@ impl PlannedKind {
             }
             Self::Fragmentation(node) => format!("n{node}'s writes to streams are cut into pieces"),
             Self::TaskReordering(node) => format!("n{node}'s tasks are reordered and delayed"),
+            Self::FileCrashPoint { node, operations, is_kill } => {
+                let fate = if *is_kill { "be killed" } else { "lose power" };
+                format!("n{node} will {fate} after {}", count(*operations, "more file operation"))
+            }
+            Self::FailedFsync(node) => format!("n{node}'s next fsync fails"),
+            Self::Corruption(node) => format!("a bit flips in n{node}'s files"),
             Self::HotSpot(node) => format!("all requests go to n{node}"),
             Self::StreamReset(node, peer) => format!("n{node}'s streams to n{peer} are reset"),
             Self::LateDuplicate { from, to, sent_us } => {
@@ -179,7 +207,11 @@ impl PlannedKind {
             Self::Fragmentation(node) => format!("n{node}'s writes are no longer cut"),
             Self::TaskReordering(node) => format!("n{node}'s tasks run in queue order again"),
             Self::HotSpot(node) => format!("requests no longer all go to n{node}"),
-            Self::StreamReset(..) | Self::LateDuplicate { .. } => String::new(),
+            Self::FailedFsync(node) => format!("n{node}'s fsyncs succeed again"),
+            Self::StreamReset(..)
+            | Self::LateDuplicate { .. }
+            | Self::FileCrashPoint { .. }
+            | Self::Corruption(_) => String::new(),
         }
     }
 }

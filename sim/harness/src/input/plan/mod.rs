@@ -78,6 +78,19 @@ pub(crate) struct Aiming {
     pub(crate) from_us: u64,
     /// The nodes that matter, if the cluster has several roles.
     pub(crate) scope: Option<AimScope>,
+    /// The nodes at whose file operations crashes are aimed, and how.
+    pub(crate) file_nodes: Vec<u32>,
+    pub(crate) files: FileAiming,
+}
+
+/// How a run aims crashes at file operations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FileAiming {
+    /// The chance that the first crash point of a kind is hit, and that a hit kills only the process.
+    pub(crate) hit_percent: u32,
+    pub(crate) kill_percent: u32,
+    /// The mean time between crashes beyond an initial burst, in microseconds.
+    pub(crate) interval_us: u64,
 }
 
 /// The parts of a cluster with several roles that aiming tells apart.
@@ -92,7 +105,10 @@ pub(crate) struct AimScope {
 
 impl Aiming {
     pub(crate) fn is_active(&self) -> bool {
-        !self.faults.is_empty() || self.duplicate_percent > 0 || self.has_hot_spots
+        !self.faults.is_empty()
+            || self.duplicate_percent > 0
+            || self.has_hot_spots
+            || !self.file_nodes.is_empty()
     }
 }
 

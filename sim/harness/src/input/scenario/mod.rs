@@ -119,6 +119,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         false
     }
 
+    /// Returns whether the nodes' files promise only what POSIX does, and not what ext4 adds.
+    #[doc(hidden)]
+    fn has_strict_disks(&self) -> bool {
+        true
+    }
+
     /// Returns the names of the nodes in their order, for stories and reports. With an empty list they are n1, n2, …
     #[doc(hidden)]
     fn node_names(&self) -> Vec<String> {

@@ -90,6 +90,7 @@ pub(super) struct Connection {
     is_error_reported: bool,
     /// Whether the service has dropped its handle. The connection remains until its bytes are acknowledged.
     is_orphan: bool,
+    is_muted: bool,
     /// The tasks that wait to read or connect, and to write.
     pub(super) reader: Option<Waker>,
     pub(super) writer: Option<Waker>,
@@ -172,6 +173,11 @@ impl Connection {
         } else {
             self.abort();
         }
+    }
+
+    /// Makes a stream that has yet to connect send nothing.
+    pub(super) fn mute(&mut self) {
+        self.is_muted = true;
     }
 
     /// Closes the stream with a reset.
@@ -287,7 +293,7 @@ impl Connection {
         fragments: Option<&mut Random>,
         mut send: impl FnMut(Body),
     ) -> Option<Duration> {
-        if self.error.is_some() {
+        if self.error.is_some() || self.is_muted {
             return None;
         }
         let is_due = now >= self.retry_at();

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     check::{spec::Spec, violation::Violation},
+    disk::volume::Volume,
     node::{
         context::{Context, NodeId, RequestId},
         interface::{Io, Node},
@@ -121,6 +122,8 @@ pub(super) struct Boot {
     pub(super) skips_destructors: bool,
     flags: Vec<&'static str>,
     max_effects: u64,
+    #[derive_where(skip)]
+    volume: Option<Volume>,
 }
 
 impl Boot {
@@ -135,6 +138,7 @@ impl Boot {
             incarnation: context.incarnation,
             flags: context.flags.iter().map(|(flag, _)| *flag).collect(),
             max_effects: context.max_effects,
+            volume: context.volume.clone(),
         }
     }
 
@@ -234,6 +238,7 @@ impl<S: Service> Env<S> {
         };
         let sockets =
             Sockets::new(boot.id, boot.site.clone(), boot.incarnation, boot.platform, boot.seed);
+        sockets.lock().volume.clone_from(&boot.volume);
         Self { boot: Arc::new(boot), state: Arc::new(Mutex::new(state)), sockets }
     }
 
@@ -259,7 +264,9 @@ impl<S: Service> Env<S> {
             state.is_stepping = false;
             return Err(too_many_effects(self.id(), self.boot.max_effects));
         }
-        state.effects.push(effect);
+        if !self.boot.volume.as_ref().is_some_and(Volume::has_struck) {
+            state.effects.push(effect);
+        }
         Ok(())
     }
 

@@ -2,11 +2,14 @@
 //!
 //! Implement [`Service`], and run it with `Sim::<Async<MyService>>::new().check()`. Each node gets a tokio runtime of its
 //! own, whose clock only the simulation moves, so `tokio::spawn`, `tokio::time` and `tokio::sync` are the real ones. The
-//! service must reach its peers and its disk through its [`Env`] or [`net`], because nothing intercepts `tokio::net` or `tokio::fs`.
+//! service must reach its peers and its disk through its [`Env`], [`net`] or [`fs`], because nothing intercepts `tokio::net` or `tokio::fs`.
 //!
 //! A step moves the clock, delivers one input, and runs tasks until all of them wait. In some runs a task yields at any await,
 //! and may be delayed there. So the simulation explores races between nodes, timers and tasks, but not between threads. A
 //! crash drops the runtime, and nothing that a destructor then does has any effect.
+//!
+//! The jobs of `spawn_blocking` run one at a time and in their order, each after a delay that the seed chooses. No task runs
+//! during a job, so one that waits for a task fails the run.
 //!
 //! # Limits
 //!
@@ -27,6 +30,7 @@ pub(crate) mod control;
 mod datagrams;
 #[cfg_attr(not(tokio_unstable), path = "no_executor.rs")]
 mod executor;
+pub mod fs;
 pub(crate) mod host;
 #[cfg(feature = "hyper")]
 mod http;

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     check::violation::Violation,
+    disk::volume::Volume,
     node::{context::NodeId, kernel::Platform, site::Site},
     run::RUNAWAY,
     util::random::Random,
@@ -79,6 +80,8 @@ pub(super) struct SocketTable {
     last_id: Id,
     pub(super) platform: Platform,
     has_crashed: bool,
+    /// The node's files, at whose crash points the sockets stop too.
+    pub(super) volume: Option<Volume>,
     /// Whether a stream has ever been opened.
     pub(super) has_streams: bool,
     /// Whether writes are cut into pieces, and where.
@@ -113,6 +116,7 @@ impl Sockets {
             last_id: Id { incarnation, number: 0 },
             platform,
             has_crashed: false,
+            volume: None,
             has_streams: false,
             is_fragmenting: false,
             fragments: Random::new(seed, "fragments"),
@@ -151,6 +155,11 @@ impl Sockets {
 }
 
 impl SocketTable {
+    /// Returns whether the step has passed a crash point. What the process then does to its sockets never happens.
+    pub(super) fn is_past_crash_point(&self) -> bool {
+        self.volume.as_ref().is_some_and(Volume::has_struck)
+    }
+
     pub(super) fn check_alive(&self) -> io::Result<()> {
         if self.has_crashed {
             let message = format!("n{} has crashed, which closed all its streams", self.node);
@@ -174,13 +183,19 @@ impl SocketTable {
 
     pub(super) fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
         let key = StreamKey { peer, id: self.last_id.advance(), side: Side::Client };
-        let connection = Connection::new(port, 0, Phase::Connecting, self.platform, self.now);
+        let mut connection = Connection::new(port, 0, Phase::Connecting, self.platform, self.now);
+        if self.is_past_crash_point() {
+            connection.mute();
+        }
         self.connections.insert(key, connection);
         self.has_streams = true;
         key
     }
 
     pub(super) fn close(&mut self, key: StreamKey) {
+        if self.is_past_crash_point() {
+            return;
+        }
         if let Some(connection) = self.connections.get_mut(&key) {
             connection.close();
         }

@@ -112,7 +112,11 @@ impl Stream {
     }
 
     pub(super) fn shut_down(&self) -> io::Result<()> {
-        self.sockets.lock().connection(self.key).map(Connection::shut_down)
+        let mut table = self.sockets.lock();
+        if table.is_past_crash_point() {
+            return Ok(());
+        }
+        table.connection(self.key).map(Connection::shut_down)
     }
 
     pub(super) fn poll_read_shared(
@@ -144,6 +148,9 @@ impl Stream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         poll_cooperatively(&self.sockets, context, |table, context| {
+            if table.is_past_crash_point() {
+                return Poll::Pending;
+            }
             let revision = table.platform.revision;
             let length = table.write_length(bytes.len());
             let connection = table.connection(self.key)?;

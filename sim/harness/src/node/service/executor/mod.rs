@@ -1,5 +1,6 @@
 //! A node's tokio runtime, whose clock only the harness moves.
 
+mod blocking;
 mod task_order;
 
 use std::{
@@ -10,7 +11,6 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
-        mpsc,
     },
     task::{Context, Waker},
     time::Duration,
@@ -21,7 +21,10 @@ use tokio::runtime::{
     event_loop::LocalEventLoop,
 };
 
-use self::task_order::TaskOrder;
+use self::{
+    blocking::{Gate, JobFailure},
+    task_order::TaskOrder,
+};
 use crate::{
     check::violation::Violation,
     explore::sweep::DETERMINISM,
@@ -30,7 +33,12 @@ use crate::{
         kernel::{Platform, TimerLengths},
     },
     run::RUNAWAY,
-    util::panics::{Panic, first_panic, forget_panics, panic_text, track_panics},
+    util::{
+        ambient,
+        panics::{Panic, first_panic, forget_panics, panic_text, track_panics},
+        random::derive_seed,
+    },
+    world::INVARIANT,
 };
 
 const MAX_TASKS: usize = 100_000;
@@ -40,11 +48,13 @@ const POLLS_PER_TICK: usize = 64;
 /// The lead of the clock. Tokio rounds deadlines up to whole milliseconds, so on a clock that is never at one, every timer
 /// fires after its deadline, and a sleep of zero takes time, as on a real clock.
 const CLOCK_LEAD: Duration = Duration::from_nanos(1);
+/// The binary logarithm of the longest delay of a blocking job, in microseconds.
+const MAX_JOB_DELAY_EXPONENT: u64 = 12;
 /// The binary logarithms of the lengths, in milliseconds, among which the pending timers of a runtime are sought.
 const TIMER_EXPONENTS: std::ops::RangeInclusive<u32> = 9..=22;
 
-const BLOCKING: &str = "called `spawn_blocking`, which runs on a real thread. `tokio::fs` and the lookup of host names call \
-     it too. Do the work in a task, persist with `Env::append`, and reach peers through `Env`";
+const JOB_WAITS: &str = "has a job of `spawn_blocking` that waits or sleeps. No task and no other job runs until it returns, so it \
+    cannot wait for one. Make it a task, or run the node as a program with the crate `programs`";
 const OUTSIDE_WAKE: &str = "had a task woken from outside its runtime. The likely cause is a real thread, or a channel or \
      lock in a `static` that several nodes share";
 const REAL_IO: &str = "used `tokio::net` or another real I/O resource, which the simulation cannot control. Use \
@@ -88,7 +98,7 @@ fn too_many_tasks(node: NodeId) -> Violation {
 
 #[derive(Default)]
 struct Signals {
-    is_clock_holder_running: AtomicBool,
+    gate: Gate,
     is_woken_from_outside: AtomicBool,
 }
 
@@ -102,15 +112,17 @@ pub(super) struct Turn {
 pub(super) struct Executor {
     node: NodeId,
     seed: u64,
-    /// Ends the clock holder. It is dropped first, because the runtime waits for that task.
-    release: Option<mpsc::Sender<()>>,
-    runtime: RefCell<LocalEventLoop>,
+    /// It is `None` only while the executor is dropped.
+    runtime: RefCell<Option<LocalEventLoop>>,
     handle: Handle,
     metrics: RuntimeMetrics,
     signals: Arc<Signals>,
     now: Cell<Duration>,
     task_order: Option<Box<TaskOrder>>,
     skips_destructors: bool,
+    /// The number of blocking jobs that have run, and the time at which the next one does.
+    jobs: u64,
+    job_due: Option<Duration>,
 }
 
 /// Leaves the runtime that a callback has entered. Tokio requires that before any other is entered or dropped.
@@ -142,7 +154,8 @@ impl Executor {
         };
         let signals = Arc::<Signals>::default();
         let for_wakes = signals.clone();
-        let for_holder = signals.clone();
+        let for_thread = signals.clone();
+        let for_tasks = signals.clone();
         let runtime = Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
@@ -163,35 +176,35 @@ impl Executor {
                 TASK_ORDER
                     .with_borrow_mut(|order| order.as_mut().map(|it| it.before_poll(task.id())));
             })
+            .on_thread_start(move || for_thread.gate.thread_started())
             .on_task_terminate(move |_| {
-                if skips_destructors {
+                let is_job = for_tasks.gate.task_ended();
+                if skips_destructors && !is_job {
                     TASK_PANIC.set(first_panic());
                 }
             })
             .build_local_event_loop(LocalOptions::default())
             .expect("a runtime without I/O needs no resources");
-        // Tokio skips ahead on a paused clock, unless a blocking task is running. This one, the clock holder, also occupies
-        // the only blocking thread, so that the service's blocking tasks stay queued, where they are detected.
-        let (release, released) = mpsc::channel::<()>();
-        runtime.handle().spawn_blocking(move || {
-            for_holder.is_clock_holder_running.store(true, Ordering::SeqCst);
-            let _ = released.recv();
-        });
+        ambient::exempt(|| runtime.handle().spawn_blocking(|| ()));
 
         let handle = runtime.handle().clone();
         let executor = Self {
             node,
             seed,
-            release: Some(release),
-            runtime: RefCell::new(runtime),
+            runtime: RefCell::new(Some(runtime)),
             metrics: handle.metrics(),
             handle,
             signals,
             now: Cell::default(),
             task_order: None,
             skips_destructors,
+            jobs: 0,
+            job_due: None,
         };
-        if platform.revision > 0 {
+        if ambient::is_active() {
+            // The runtime's clock has begun at the node's, so it agrees with std's.
+            executor.skip(CLOCK_LEAD);
+        } else if platform.revision > 0 {
             // A runtime's clock begins at the real time. With the time of the run added, the instants of different nodes
             // differ only by the real time between their starts.
             let started = Duration::from_millis(platform.started.as_millis() as u64);
@@ -246,7 +259,7 @@ impl Executor {
             let length_ms = 1 << exponent;
             self.set_clock(began + Duration::from_millis(length_ms));
             leave();
-            self.runtime.borrow_mut().tick(0);
+            self.runtime.borrow_mut().as_mut().map(|runtime| runtime.tick(0));
 
             let depth = self.metrics.worker_local_queue_depth(0);
             if std::mem::replace(&mut ready, depth) < depth {
@@ -256,10 +269,10 @@ impl Executor {
         lengths
     }
 
-    /// Leaves the runtime and ends its only thread, for an executor that is then leaked.
+    /// Leaves the runtime and lets its only thread end, for an executor that is then leaked.
     pub(super) fn release_thread(&mut self) {
         leave();
-        self.release = None;
+        self.signals.gate.open();
     }
 
     /// Sets whether the next steps run tasks in a seeded order.
@@ -319,7 +332,7 @@ impl Executor {
         let now = self.now.get() + elapsed;
         self.now.set(now);
 
-        let runtime = self.runtime.get_mut();
+        let runtime = self.runtime.get_mut().as_mut().expect("the executor is alive");
         let (mut polls, ()) = runtime.tick_with(batch, || {
             if !elapsed.is_zero() {
                 advance_clock(elapsed);
@@ -334,13 +347,20 @@ impl Executor {
             if self.metrics.num_alive_tasks() > MAX_TASKS {
                 return Err(too_many_tasks(self.node));
             }
-            if let Some(until) = TASK_ORDER.with_borrow(|order| order.as_ref()?.stalled_until()) {
-                return Ok(Turn { polls, deadline: Some(until) });
+            if polls.max(ticks) > MAX_POLLS {
+                break;
             }
-            match runtime.next_sleep() {
-                Some(Duration::ZERO) if polls.max(ticks) > MAX_POLLS => break,
-                Some(Duration::ZERO) => polls += runtime.tick(batch),
-                delay => return Ok(Turn { polls, deadline: delay.map(|delay| now + delay) }),
+
+            let runtime = self.runtime.get_mut().as_mut().expect("the executor is alive");
+            let stalled_until = TASK_ORDER.with_borrow(|order| order.as_ref()?.stalled_until());
+            let delay = if stalled_until.is_none() { runtime.next_sleep() } else { None };
+            if delay == Some(Duration::ZERO) {
+                polls += runtime.tick(batch);
+            } else if self.run_due_job(now)? {
+                polls += 1;
+            } else {
+                let deadlines = [stalled_until, delay.map(|delay| now + delay), self.job_due];
+                return Ok(Turn { polls, deadline: deadlines.into_iter().flatten().min() });
             }
         }
         let message = format!(
@@ -351,15 +371,42 @@ impl Executor {
         Err(Violation::new(RUNAWAY, message))
     }
 
-    fn check_threads(&self) -> Result<(), Violation> {
-        let is_running = self.signals.is_clock_holder_running.load(Ordering::SeqCst);
-        if self.metrics.blocking_queue_depth() > usize::from(!is_running) {
-            Err(self.nondeterminism(BLOCKING))
-        } else if self.signals.is_woken_from_outside.load(Ordering::Relaxed) {
-            Err(self.nondeterminism(OUTSIDE_WAKE))
-        } else {
-            Ok(())
+    /// Schedules the oldest blocking job. If it is due, runs it, and returns true.
+    fn run_due_job(&mut self, now: Duration) -> Result<bool, Violation> {
+        let Signals { gate, is_woken_from_outside } = &*self.signals;
+        if self.job_due.is_none() && gate.queued_jobs(&self.metrics) > 0 {
+            // Half of the jobs run as soon as all tasks wait.
+            let exponent = derive_seed([self.seed, self.jobs, 0]) % (2 * MAX_JOB_DELAY_EXPONENT);
+            let delay_us = if exponent < MAX_JOB_DELAY_EXPONENT { 2 << exponent } else { 0 };
+            self.job_due = Some(now + Duration::from_micros(delay_us));
         }
+        if self.job_due.take_if(|due| *due <= now).is_none() {
+            return Ok(false);
+        }
+
+        // The end of a job wakes a task from its thread, but at a point that the seed has chosen.
+        let was_woken = is_woken_from_outside.load(Ordering::Relaxed);
+        let result = gate.run_job();
+        is_woken_from_outside.store(was_woken, Ordering::Relaxed);
+        self.jobs += 1;
+
+        match result {
+            Ok(()) => Ok(true),
+            Err(JobFailure::Waits) => {
+                Err(Violation::new(RUNAWAY, format!("n{} {JOB_WAITS}", self.node)))
+            }
+            Err(JobFailure::Panicked(panic)) => Err(Violation::new(
+                INVARIANT,
+                format!("a blocking job of n{} panicked: {panic}", self.node),
+            )),
+        }
+    }
+
+    fn check_threads(&self) -> Result<(), Violation> {
+        if self.signals.is_woken_from_outside.load(Ordering::Relaxed) {
+            return Err(self.nondeterminism(OUTSIDE_WAKE));
+        }
+        Ok(())
     }
 
     fn nondeterminism(&self, cause: &str) -> Violation {
@@ -370,5 +417,10 @@ impl Executor {
 impl Drop for Executor {
     fn drop(&mut self) {
         leave();
+        // The blocking thread may go on only after the shutdown, or it would run the jobs of a node that has crashed.
+        if let Some(runtime) = self.runtime.get_mut().take() {
+            runtime.shutdown_background();
+        }
+        self.signals.gate.open();
     }
 }

@@ -125,6 +125,9 @@ impl UdpSocket {
         let weight = poll_fn(|context| {
             poll_cooperatively(&self.sockets, context, |table, _| {
                 table.check_alive()?;
+                if table.is_past_crash_point() {
+                    return Poll::Pending;
+                }
                 let datagram =
                     Udp { from_port: self.address.port(), to_port, bytes: Bytes(bytes.to_vec()) };
                 Poll::Ready(Ok(table.udp.send(peer, datagram)))

@@ -1,0 +1,21 @@
+//! Published crates, unmodified, on the simulated files, sockets, clocks and randomness.
+
+mod chitchat;
+mod redb;
+mod tarpc;
+
+/// Defines a module with the adapter of redb, for one of its releases.
+macro_rules! with_redb {
+    ($module:ident, $release:ident, $error:ty) => {
+        pub mod $module {
+            use ::$release as redb;
+
+            type BackendError = $error;
+
+            include!("redb_node.rs");
+        }
+    };
+}
+
+with_redb!(redb_4_1, redb_4_1, std::io::Error);
+with_redb!(redb_newest, redb, redb::BackendError);

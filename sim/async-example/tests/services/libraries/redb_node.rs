@@ -1,0 +1,45 @@
+use std::os::unix::fs::FileExt as _;
+
+use harness::{Input, Io, NoMessage, Node, fs::File, specs::{Register, RegisterRequest}};
+use redb::{Database, ReadableDatabase as _, StorageBackend, TableDefinition};
+
+const TABLE: TableDefinition<(), (u64, &[u8])> = TableDefinition::new("register");
+
+#[derive(Debug)]
+struct Backend(File);
+
+impl StorageBackend for Backend {
+    fn len(&self) -> Result<u64, BackendError> { Ok(self.0.metadata()?.len()) }
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> { Ok(self.0.read_exact_at(out, offset)?) }
+    fn set_len(&self, length: u64) -> Result<(), BackendError> { Ok(self.0.set_len(length)?) }
+    fn sync_data(&self) -> Result<(), BackendError> { Ok(self.0.sync_data()?) }
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> { Ok(self.0.write_all_at(data, offset)?) }
+}
+
+pub struct Redb(Database);
+
+impl Node for Redb {
+    type Message = NoMessage;
+    type Record = ();
+    type Spec = Register;
+
+    fn start(_: &mut Io<Self>, _: Vec<()>) -> Self {
+        let file = File::options().read(true).write(true).create(true).open("redb").unwrap();
+        File::open(".").unwrap().sync_all().unwrap();
+        Self(Database::builder().create_with_backend(Backend(file)).unwrap())
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        let Input::Request(id, request) = input else { return };
+        if let RegisterRequest::Write(value) = request {
+            // Values of many sizes make the file grow and shrink.
+            let padding = vec![1; if value % 16 == 0 { 300_000 } else { 10 << (value % 10) }];
+            let transaction = self.0.begin_write().unwrap();
+            transaction.open_table(TABLE).unwrap().insert((), (value, &padding[..])).unwrap();
+            transaction.commit().unwrap();
+        }
+
+        let table = self.0.begin_read().unwrap().open_table(TABLE).ok();
+        io.reply(id, table.map_or(0, |table| table.get(()).unwrap().unwrap().value().0));
+    }
+}

@@ -1,0 +1,71 @@
+//! The record of a step's file operations, for the event log and the story.
+
+use std::{hash::BuildHasher as _, io};
+
+use rustc_hash::FxBuildHasher;
+
+use super::{crash_points::Strike, operation::FileOperation};
+
+/// The maximum number of operations of one step that are described. The hash covers all.
+const MAX_LINES: usize = 10_000;
+
+/// Consecutive writes to one file, which a story shows in one line.
+struct Writes {
+    file: String,
+    count: usize,
+    bytes: usize,
+}
+
+/// What a node has done to its files since the world last looked.
+#[derive(Default)]
+pub(crate) struct Activity {
+    pub(crate) hash: u64,
+    /// A line for each operation, and the story's shorter version. Both are empty unless the run keeps its text.
+    pub(crate) log: Vec<String>,
+    pub(crate) story: Vec<String>,
+    /// The crash point that the step has reached, if any.
+    pub(crate) strike: Option<Strike>,
+    last_writes: Option<Writes>,
+}
+
+impl Activity {
+    pub(super) fn record(
+        &mut self,
+        operation: FileOperation<'_>,
+        error: Option<&io::Error>,
+        keeps_text: bool,
+    ) {
+        self.hash = FxBuildHasher.hash_one((self.hash, operation, error.is_some()));
+        if !keeps_text || self.log.len() == MAX_LINES {
+            return;
+        }
+
+        let earlier = self.last_writes.take();
+        let line = match (operation, error) {
+            (_, Some(error)) => format!("{operation}, which fails: {error}"),
+            (FileOperation::Write { file, length, checksum, .. }, None) => {
+                self.log.push(format!("{operation}, checksum {:04x}", checksum as u16));
+                return self.fold(earlier.filter(|it| it.file == file), operation, length);
+            }
+            (_, None) => operation.to_string(),
+        };
+        self.log.push(line.clone());
+        self.story.push(line);
+    }
+
+    /// Adds a write to the story, in the line of the `earlier` ones if there are any.
+    fn fold(&mut self, earlier: Option<Writes>, write: FileOperation<'_>, bytes: usize) {
+        let Some(mut writes) = earlier else {
+            self.story.push(write.to_string());
+            self.last_writes = Some(Writes { file: write.path().into(), count: 1, bytes });
+            return;
+        };
+
+        writes.count += 1;
+        writes.bytes += bytes;
+        let Writes { file, count, bytes } = &writes;
+        self.story.pop();
+        self.story.push(format!("writes {bytes} bytes to {file} in {count} writes"));
+        self.last_writes = Some(writes);
+    }
+}

@@ -1,0 +1,293 @@
+//! A tree of directories on a disk, with the rules and the error kinds of Linux.
+//!
+//! A path is relative to the root, whose own path is empty. It has no empty, `.` or `..` component, and passes through no
+//! symbolic link.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, ErrorKind},
+};
+
+use super::{
+    names::{FileId, parent_of},
+    state::{MAX_FILE_BYTES, State},
+};
+
+const SECTOR_BYTES: usize = 512;
+/// The maximum number of files and directories, and the maximum depth of a path.
+const MAX_ENTRIES: usize = 4_096;
+const MAX_DEPTH: usize = 32;
+const MAX_NAME_BYTES: usize = 255;
+/// The maximum number of bytes in all files, without the zeros after the last write of each.
+const MAX_STORED_BYTES: u64 = 512 << 20;
+
+/// The kind of an inode.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum InodeKind {
+    /// A regular file.
+    File,
+    /// A directory.
+    Directory,
+    /// A symbolic link, with its target.
+    Symlink(String),
+    /// The address of a Unix socket.
+    Socket,
+}
+
+/// What `stat` reports of an inode.
+#[derive(Clone, Debug)]
+pub struct InodeStatus {
+    /// The inode's number.
+    pub number: u64,
+    /// Its kind.
+    pub kind: InodeKind,
+    /// Its length in bytes.
+    pub length: u64,
+    /// The number of its names.
+    pub links: u64,
+    /// Its permission bits, which nothing enforces.
+    pub mode: u32,
+    /// The time of its last change, in microseconds since the Unix epoch.
+    pub modified_us: u64,
+}
+
+/// The parts of an inode that no crash changes.
+#[derive(Clone)]
+pub(super) struct Attributes {
+    pub(super) kind: InodeKind,
+    /// The latest name that it was given, for stories.
+    pub(super) name: String,
+    pub(super) mode: u32,
+    pub(super) modified_us: u64,
+}
+
+pub(super) struct Tree {
+    pub(super) disk: State,
+    attributes: BTreeMap<FileId, Attributes>,
+    /// An upper bound on the bytes in all files.
+    stored_bytes: u64,
+}
+
+fn beyond_limit(kind: ErrorKind, limit: std::fmt::Arguments<'_>) -> io::Error {
+    io::Error::new(kind, format!("a simulated node's directory holds at most {limit}"))
+}
+
+fn is_within(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
+}
+
+impl Tree {
+    pub(super) fn new() -> Self {
+        let disk = State::new(SECTOR_BYTES);
+        let mut tree = Self { disk, attributes: BTreeMap::new(), stored_bytes: 0 };
+        tree.insert("", InodeKind::Directory, 0).expect("a new disk has space");
+        tree.disk.names.sync();
+        tree
+    }
+
+    /// Returns an independent copy with no open files.
+    pub(super) fn copy(&self) -> Self {
+        Self {
+            disk: self.disk.copy(),
+            attributes: self.attributes.clone(),
+            stored_bytes: self.stored_bytes,
+        }
+    }
+
+    pub(super) fn attributes(&mut self, id: FileId) -> &mut Attributes {
+        self.attributes.get_mut(&id).expect("every inode has attributes")
+    }
+
+    pub(super) fn is_directory(&self, id: FileId) -> bool {
+        self.attributes[&id].kind == InodeKind::Directory
+    }
+
+    pub(super) fn find(&self, path: &str) -> io::Result<FileId> {
+        self.disk.names.get(path).or_else(|missing| {
+            self.check_parent(path)?;
+            Err(missing)
+        })
+    }
+
+    fn check_parent(&self, path: &str) -> io::Result<()> {
+        if path.is_empty() {
+            return Ok(());
+        }
+        if path.split('/').count() > MAX_DEPTH {
+            return Err(beyond_limit(
+                ErrorKind::InvalidFilename,
+                format_args!("{MAX_DEPTH} levels"),
+            ));
+        }
+        if !self.is_directory(self.find(parent_of(path))?) {
+            return Err(ErrorKind::NotADirectory.into());
+        }
+        if path.rsplit('/').next().is_some_and(|name| name.len() > MAX_NAME_BYTES) {
+            let limit = format_args!("names of {MAX_NAME_BYTES} bytes");
+            return Err(beyond_limit(ErrorKind::InvalidFilename, limit));
+        }
+        Ok(())
+    }
+
+    fn check_available(&self, path: &str) -> io::Result<()> {
+        self.check_parent(path)?;
+        if self.disk.names.get(path).is_ok() {
+            return Err(ErrorKind::AlreadyExists.into());
+        }
+        if self.disk.names.current().len() > MAX_ENTRIES {
+            let limit = format_args!("{MAX_ENTRIES} files and directories");
+            return Err(beyond_limit(ErrorKind::QuotaExceeded, limit));
+        }
+        Ok(())
+    }
+
+    pub(super) fn status(&self, id: FileId) -> InodeStatus {
+        let Attributes { kind, mode, modified_us, .. } = &self.attributes[&id];
+        let length = match kind {
+            InodeKind::Symlink(target) => target.len(),
+            _ => self.disk.files[&id].content.file_length(),
+        };
+        InodeStatus {
+            number: id.0,
+            kind: kind.clone(),
+            length: length as u64,
+            links: self.disk.names.current().values().filter(|other| **other == id).count() as u64,
+            mode: *mode,
+            modified_us: *modified_us,
+        }
+    }
+
+    /// Lists the names in a directory, sorted.
+    pub(super) fn list(&self, path: &str) -> io::Result<Vec<(String, FileId)>> {
+        if !self.is_directory(self.find(path)?) {
+            return Err(ErrorKind::NotADirectory.into());
+        }
+
+        let mut entries = Vec::new();
+        for (other, id) in self.disk.names.current() {
+            if !other.is_empty() && parent_of(other) == path {
+                entries.push((other[path.len()..].trim_start_matches('/').to_owned(), *id));
+            }
+        }
+        Ok(entries)
+    }
+
+    pub(super) fn create(
+        &mut self,
+        path: &str,
+        kind: InodeKind,
+        now_us: u64,
+    ) -> io::Result<FileId> {
+        self.check_available(path)?;
+        if self.disk.files.len() > 2 * MAX_ENTRIES {
+            self.reclaim();
+        }
+        self.insert(path, kind, now_us)
+    }
+
+    fn insert(&mut self, path: &str, kind: InodeKind, modified_us: u64) -> io::Result<FileId> {
+        let id = self.disk.create_at(path)?;
+        let mode = if kind == InodeKind::File { 0o644 } else { 0o755 };
+        self.attributes.insert(id, Attributes { kind, name: path.into(), mode, modified_us });
+        Ok(id)
+    }
+
+    /// Commits the directory operations, as a file system does by itself, and frees the files that they have removed.
+    pub(super) fn reclaim(&mut self) {
+        self.disk.names.sync();
+        self.disk.free_unreferenced();
+        self.attributes.retain(|id, _| self.disk.files.contains_key(id));
+        self.stored_bytes = self.disk.files.values().map(|it| it.content.length() as u64).sum();
+    }
+
+    pub(super) fn link(&mut self, original: &str, link: &str) -> io::Result<()> {
+        let id = self.find(original)?;
+        self.check_available(link)?;
+        if self.is_directory(id) {
+            return Err(ErrorKind::PermissionDenied.into());
+        }
+        self.disk.names.link(link, id);
+        Ok(())
+    }
+
+    pub(super) fn remove_file(&mut self, path: &str) -> io::Result<()> {
+        if self.is_directory(self.find(path)?) {
+            return Err(ErrorKind::IsADirectory.into());
+        }
+        self.disk.names.remove(path)
+    }
+
+    pub(super) fn remove_directory(&mut self, path: &str) -> io::Result<()> {
+        if !self.list(path)?.is_empty() {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        if path.is_empty() {
+            return Err(ErrorKind::ResourceBusy.into());
+        }
+        self.disk.names.remove(path)
+    }
+
+    pub(super) fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
+        self.check_parent(from)?;
+        self.check_parent(to)?;
+        let id = self.find(from)?;
+        if from.is_empty() || to.is_empty() {
+            return Err(ErrorKind::ResourceBusy.into());
+        } else if is_within(to, from) {
+            return Err(ErrorKind::InvalidInput.into());
+        } else if is_within(from, to) {
+            return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+
+        if let Ok(replaced) = self.find(to) {
+            if replaced == id {
+                return Ok(());
+            } else if self.is_directory(id) && !self.list(to)?.is_empty() {
+                return Err(ErrorKind::DirectoryNotEmpty.into());
+            } else if !self.is_directory(id) && self.is_directory(replaced) {
+                return Err(ErrorKind::IsADirectory.into());
+            }
+        }
+
+        self.disk.names.move_entry(from, to);
+        for (path, id) in self.disk.names.current() {
+            if let Some(moved) =
+                self.attributes.get_mut(id).filter(|_| path == to || is_within(path, to))
+            {
+                moved.name.clone_from(path);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn write(&mut self, id: FileId, at: u64, bytes: &[u8]) -> io::Result<()> {
+        let end = at.saturating_add(bytes.len() as u64);
+        check_length(end)?;
+
+        let growth = end.saturating_sub(self.disk.content(id).length() as u64);
+        if self.stored_bytes + growth > MAX_STORED_BYTES {
+            self.reclaim();
+        }
+        if self.stored_bytes + growth > MAX_STORED_BYTES {
+            let limit = format_args!("{} MiB", MAX_STORED_BYTES >> 20);
+            return Err(beyond_limit(ErrorKind::QuotaExceeded, limit));
+        }
+
+        self.stored_bytes += growth;
+        self.disk.write(id, at, bytes)
+    }
+
+    pub(super) fn set_len(&mut self, id: FileId, length: u64) -> io::Result<()> {
+        check_length(length)?;
+        self.disk.content(id).set_len(length as usize);
+        Ok(())
+    }
+}
+
+fn check_length(length: u64) -> io::Result<()> {
+    if length > MAX_FILE_BYTES {
+        let limit = format_args!("{} MiB in one file", MAX_FILE_BYTES >> 20);
+        return Err(beyond_limit(ErrorKind::FileTooLarge, limit));
+    }
+    Ok(())
+}

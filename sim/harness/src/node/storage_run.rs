@@ -1,0 +1,101 @@
+//! The aimed runs of nodes that use files: crashes between file operations, kills, and the disk faults that a test asks for.
+
+use super::{role::Purpose, scenario::Plan, settings::Settings};
+use crate::{
+    explore::swarm::pick,
+    input::{
+        fault::FaultKind,
+        plan::{Aiming, FileAiming, PlannedFault, PlannedKind},
+    },
+    util::random::Random,
+};
+
+/// The chances that the first crash point of a kind is hit. Some bugs need several crashes, and others progress between two.
+const HIT_PERCENTS: [u32; 4] = [5, 15, 30, 60];
+/// The chances that a crash kills only the process.
+const KILL_PERCENTS: [u32; 3] = [0, 20, 50];
+/// The mean time between crashes of a node that is alone, and of one whose cluster must recover, in microseconds.
+const ALONE_INTERVAL_US: u64 = 60_000;
+const CLUSTER_INTERVAL_US: u64 = 1_000_000;
+/// The share of a cluster's aimed runs that have crash points, and of all that have an optional fault.
+const CLUSTER_SHARE: f64 = 0.5;
+const OPTIONAL_SHARE: f64 = 0.5;
+/// The maximum number of optional faults of one kind in a run.
+const MAX_OPTIONAL: u32 = 3;
+
+impl Settings {
+    /// Adds the faults of files to an aimed run. For a single node they replace those of the network.
+    pub(super) fn add_file_faults(&self, plan: &mut Plan) {
+        let mut random = Random::new(plan.seed, "file faults");
+        let layout = plan.cluster.layout();
+        let is_alone = plan.cluster.nodes == 1;
+        let nodes: Vec<u32> =
+            layout.hosts_for(Purpose::Server).filter(|node| layout.may_crash(*node)).collect();
+        if nodes.is_empty() {
+            return;
+        }
+
+        if is_alone {
+            self.keep_only_crashes(plan, &mut random);
+        }
+
+        if self.allows(PlannedKind::FILE_CRASH_POINT)
+            && (is_alone || random.random_bool(CLUSTER_SHARE))
+        {
+            let kill_percent = pick(&KILL_PERCENTS, &mut random);
+            plan.extension.aimed.file_nodes.clone_from(&nodes);
+            plan.extension.aimed.files = FileAiming {
+                hit_percent: pick(&HIT_PERCENTS, &mut random),
+                kill_percent: kill_percent * u32::from(self.allows(PlannedKind::PROCESS_CRASH)),
+                interval_us: if is_alone { ALONE_INTERVAL_US } else { CLUSTER_INTERVAL_US },
+            };
+        }
+
+        self.add_optional_faults(plan, &nodes);
+    }
+
+    /// Replaces the faults of a single node with brief crashes, some of which are followed by one in the recovery.
+    fn keep_only_crashes(&self, plan: &mut Plan, random: &mut Random) {
+        plan.faults.clear();
+        plan.extension.faults.retain(|fault| {
+            matches!(fault.kind, PlannedKind::TaskReordering(_) | PlannedKind::TornLog(_))
+        });
+        plan.extension.aimed = Aiming::default();
+
+        for _ in 0..random.random_range(1..=4_u32) {
+            let at_us = random.random_range(0..plan.heal_at_ms * 1_000);
+            let mut kinds = vec![FaultKind::Crash(vec![1]).into()];
+            if random.random_bool(0.3) {
+                kinds.insert(0, PlannedKind::ProcessCrash(1));
+            }
+            for kind in kinds.into_iter().filter(|kind| self.allows(kind.name())) {
+                plan.extension.faults.push(PlannedFault::new(at_us, 1_000, kind));
+            }
+        }
+    }
+
+    fn add_optional_faults(&self, plan: &mut Plan, nodes: &[u32]) {
+        let kinds: [fn(u32) -> PlannedKind; 3] = [
+            |node| FaultKind::FullDisk(node).into(),
+            PlannedKind::FailedFsync,
+            PlannedKind::Corruption,
+        ];
+        let load_us = plan.heal_at_ms * 1_000;
+
+        for kind in kinds {
+            let name = kind(1).name();
+            let mut random = Random::new(plan.seed, name);
+            if !self.allows(name) || !random.random_bool(OPTIONAL_SHARE) {
+                continue;
+            }
+
+            // They all hit one node, so that a replicated system keeps an intact copy.
+            let node = pick(nodes, &mut Random::new(plan.seed, "failing disk"));
+            for _ in 0..random.random_range(1..=MAX_OPTIONAL) {
+                let at_us = random.random_range(0..load_us);
+                let for_us = random.random_range(1..=load_us / 4);
+                plan.extension.faults.push(PlannedFault::new(at_us, for_us, kind(node)));
+            }
+        }
+    }
+}

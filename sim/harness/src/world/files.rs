@@ -1,0 +1,102 @@
+//! The volumes of the nodes: their faults, their crashes, and their part of the log.
+
+use crate::{
+    disk::{
+        crash_points::{FileCrashPoint, Strike},
+        volume::{Volume, VolumeFault, VolumeOptions},
+    },
+    events::{annotation::Annotation, log::Happened},
+    input::{
+        clock::START_US,
+        plan::{Aiming, PlannedFault, PlannedKind},
+        scenario::Setup as _,
+    },
+    record::tally::Topic,
+    util::{random::derive_seed, text::one_line},
+    world::{cluster::World, own_disk::CrashKind, watch::Watched},
+};
+
+/// The labels of a story's lines on file operations, and on what a crash or corruption does to files.
+pub(crate) const FILE: &str = "file";
+const DISK: &str = "disk";
+/// The time for which a plan arms a crash point that was aimed, in microseconds. Shrinking can then move it.
+const ARMED_US: u64 = 500_000;
+
+impl<S: Watched> World<S> {
+    /// Gives each host a volume.
+    pub(crate) fn attach_volumes(&mut self, seed: u64, aiming: &Aiming) {
+        for (node, host) in (1..).zip(&self.hosts.0) {
+            let volume = Volume::new(VolumeOptions {
+                seed: derive_seed([seed, node.into(), 0]),
+                epoch_us: START_US,
+                sync_us: self.setup.sync_us(),
+                is_strict: self.setup.has_strict_disks(),
+                keeps_text: self.log.keeps_text(),
+            });
+            if aiming.file_nodes.contains(&node) {
+                volume.aim(aiming.files, aiming.from_us);
+            }
+            host.io.0.borrow_mut().volume = Some(volume);
+        }
+    }
+
+    pub(crate) fn volume(&self, node: u32) -> Option<Volume> {
+        self.hosts.get(node)?.io.0.borrow().volume.clone()
+    }
+
+    pub(super) fn set_volume_fault(&self, node: u32, fault: VolumeFault, is_on: bool) {
+        if let Some(volume) = self.volume(node) {
+            volume.set_fault(fault, is_on);
+        }
+    }
+
+    pub(super) fn corrupt_volume(&mut self, node: u32) {
+        if let Some(damage) = self.volume(node).and_then(|volume| volume.corrupt()) {
+            self.tell_of_files(DISK, || format!("n{node}: {damage}"));
+        }
+    }
+
+    /// Logs the file operations of a node's step, and makes the node crash if one of them has reached a crash point.
+    #[inline]
+    pub(super) fn log_file_operations(&mut self, node: u32) {
+        let activity = self
+            .hosts
+            .get(node)
+            .and_then(|host| host.io.0.borrow().volume.as_ref()?.take_activity());
+        let Some(activity) = activity else { return };
+
+        if let Some(Strike { point, is_aimed: true }) = activity.strike {
+            // The plan that repeats this run lists the fault.
+            let FileCrashPoint { operations, is_kill } = point;
+            let kind = PlannedKind::FileCrashPoint { node, operations, is_kill };
+            self.tally.add(Topic::Fault, kind.name());
+            self.log.annotate(self.at, || {
+                Annotation::FaultBegan(PlannedFault::new(self.at, ARMED_US, kind))
+            });
+        }
+
+        self.log.record_digest(self.at, node, activity.hash, &activity.log);
+        for line in &activity.story {
+            self.tell_of_files(FILE, || format!("n{node} {line}"));
+        }
+
+        if let Some(Strike { point, .. }) = activity.strike {
+            self.exit(node, if point.is_kill { CrashKind::Process } else { CrashKind::Power });
+        }
+    }
+
+    /// Applies a crash to a node's files, before any destructor of its process can reach them.
+    pub(super) fn crash_volume(&mut self, node: u32, is_kill: bool) {
+        let Some(volume) = self.volume(node) else { return };
+        for line in volume.crash(is_kill) {
+            self.tell_of_files(DISK, || format!("n{node}'s power failure {line}"));
+        }
+        if is_kill && volume.is_used() && self.hosts.node(node).is_some() {
+            self.tell_of_files(DISK, || format!("n{node}'s page cache outlives its process"));
+        }
+    }
+
+    fn tell_of_files(&mut self, label: &'static str, text: impl FnOnce() -> String) {
+        self.log.tell(self.at, || Happened::Said(label, one_line(&text())));
+    }
+}

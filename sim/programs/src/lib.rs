@@ -1,0 +1,3 @@
+//! Runs unmodified Linux programs under the simulation harness.
+
+pub mod protocol;

@@ -1,0 +1,56 @@
+//! The trait of a protocol.
+
+use harness::workload::Workload;
+
+/// The translation between a workload's requests and a program's bytes.
+///
+/// A connection has one request in flight. It is used again after [`Decoded::Ok`] and [`Decoded::Failed`], unless the program
+/// has closed it. The standard input and output of a client program are one such connection.
+pub trait Protocol: Send + Sync + 'static {
+    /// The workload whose requests it carries.
+    type Workload: Workload;
+
+    /// Returns the bytes of a request. With `None` the request is rejected, and nothing is sent.
+    fn encode(&self, exchange: &Exchange<'_, Self::Workload>) -> Option<Vec<u8>>;
+
+    /// Interprets all bytes that have arrived since the request was sent. It is called again whenever more arrive.
+    fn decode(
+        &self,
+        exchange: &Exchange<'_, Self::Workload>,
+        reply: &[u8],
+    ) -> Decoded<<Self::Workload as Workload>::Response>;
+}
+
+/// A request, with the state of its connection.
+#[non_exhaustive]
+pub struct Exchange<'a, W: Workload> {
+    /// The request.
+    pub request: &'a W::Request,
+    /// Whether it is the first on its connection, so that a handshake must precede it.
+    pub is_first: bool,
+    /// Whether the program has closed the connection, so that no further bytes will arrive.
+    pub has_ended: bool,
+}
+
+impl<'a, W: Workload> Exchange<'a, W> {
+    /// Creates the first exchange of a connection that is open.
+    pub fn new(request: &'a W::Request) -> Self {
+        Self { request, is_first: true, has_ended: false }
+    }
+}
+
+/// The meaning of a reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Decoded<R> {
+    /// More bytes must arrive.
+    Incomplete,
+    /// The request has succeeded, with this response.
+    Ok(R),
+    /// The request has not taken effect, and never will. The story shows the reason.
+    Failed(String),
+    /// The request may take effect, now or later. The story shows the reason.
+    Unknown(String),
+    /// The bytes are not a reply of this protocol. That ends the test with an error, and is not a verdict on the system.
+    Invalid(String),
+}
