@@ -1,5 +1,18 @@
 //! The protocols in which the harness's clients talk to a program.
 
+mod http;
+mod http_reply;
 mod interface;
+mod json_lines;
+mod outcome;
+mod resp;
+mod resp_reply;
+mod template;
 
-pub use self::interface::{Decoded, Exchange, Protocol};
+pub use self::{
+    http::{Http, HttpBuilder, HttpRequest},
+    interface::{Decoded, Exchange, Protocol},
+    json_lines::JsonLines,
+    resp::{Resp, RespBuilder},
+    template::TemplateError,
+};

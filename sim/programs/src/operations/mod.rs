@@ -1,0 +1,24 @@
+//! The named workloads: the harness's workloads, with their requests as named operations and their results as JSON values.
+//!
+//! Templates, client programs and recorded histories share this one vocabulary, which `docs/reference/orrery-sim.md` lists.
+
+mod interface;
+mod key_value;
+mod lock;
+mod log;
+mod numbers;
+mod set;
+mod transactions;
+mod values;
+
+pub use harness::{
+    specs::{Counter, Register},
+    workload::{Isolation, Log, Set, Transactions},
+};
+
+pub use self::{
+    interface::{Call, NamedWorkload, Signature},
+    key_value::{ConditionalKeyValue, KeyValue, KeyValueResponse},
+    lock::{Lock, LockResponse},
+    set::GrowOnlySet,
+};

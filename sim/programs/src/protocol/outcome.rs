@@ -1,0 +1,20 @@
+//! The last step of decoding, which the protocols of named workloads share.
+
+use serde_json::Value;
+
+use super::interface::{Decoded, Exchange};
+use crate::operations::NamedWorkload;
+
+/// Returns the meaning of a success with this result. A result of the wrong type is invalid.
+pub(super) fn success<W: NamedWorkload>(
+    exchange: &Exchange<'_, W>,
+    result: &Value,
+) -> Decoded<W::Response> {
+    match W::response(exchange.request, result) {
+        Ok(response) => Decoded::Ok(response),
+        Err(cause) => {
+            let call = W::call(exchange.request);
+            Decoded::Invalid(format!("the result of `{}`: {cause}", call.operation()))
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! RESP2, the protocol of Redis, with a command for each operation.
+
+use std::{collections::BTreeMap, marker::PhantomData};
+
+use serde_json::Value;
+
+use super::{
+    interface::{Decoded, Exchange, Protocol},
+    outcome::success,
+    resp_reply::{self, ParseError, Reply},
+    template::{Template, TemplateError, parse_each},
+};
+use crate::{
+    operations::{Call, NamedWorkload, Signature},
+    text::excerpt,
+};
+
+/// The commands of a [`Resp`].
+///
+/// ```
+/// use programs::{operations::KeyValue, protocol::RespBuilder};
+///
+/// let protocol = RespBuilder::new()
+///     .command("get", ["GET", "{key}"])
+///     .command("put", ["SET", "{key}", "{value}"])
+///     .not_applied("LOADING")
+///     .build::<KeyValue>()?;
+/// # Ok::<(), programs::protocol::TemplateError>(())
+/// ```
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct RespBuilder {
+    handshake: Vec<Vec<String>>,
+    commands: BTreeMap<String, Vec<String>>,
+    not_applied: Vec<String>,
+}
+
+impl RespBuilder {
+    /// Starts without commands.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds a command that precedes the first request of each connection. If it fails, that request's outcome is unknown.
+    pub fn handshake(mut self, command: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.handshake.push(command.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Sets the command of an operation. Its reply is the result. Transactions take a command for `append` and one for `read`,
+    /// which are sent between `MULTI` and `EXEC`.
+    pub fn command(
+        mut self,
+        operation: impl Into<String>,
+        command: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        self.commands.insert(operation.into(), command.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Declares that an error which starts with `prefix` means that the request had no effect. After any other error its outcome
+    /// is unknown.
+    pub fn not_applied(mut self, prefix: impl Into<String>) -> Self {
+        self.not_applied.push(prefix.into());
+        self
+    }
+
+    /// Returns the protocol for the workload `W`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if an operation has no command, or if a command is empty or has an unknown operation or placeholder.
+    pub fn build<W: NamedWorkload>(self) -> Result<Resp<W>, TemplateError> {
+        let operations = if W::STEPS.is_empty() { W::OPERATIONS } else { W::STEPS };
+        let commands =
+            parse_each(&self.commands, operations, |words, signature| parse(words, signature))?;
+        Ok(Resp {
+            handshake: self.handshake,
+            commands,
+            not_applied: self.not_applied,
+            workload: PhantomData,
+        })
+    }
+}
+
+fn parse(words: &[String], signature: &Signature) -> Result<Vec<Template>, String> {
+    if words.is_empty() {
+        return Err("the command is empty".to_owned());
+    }
+    words.iter().map(|word| Template::parse(word, signature)).collect()
+}
+
+/// RESP2 for the workload `W`. [`RespBuilder`] creates it.
+#[derive(Clone, Debug)]
+pub struct Resp<W> {
+    handshake: Vec<Vec<String>>,
+    commands: BTreeMap<String, Vec<Template>>,
+    not_applied: Vec<String>,
+    workload: PhantomData<fn() -> W>,
+}
+
+impl<W: NamedWorkload> Resp<W> {
+    fn handshake(&self, exchange: &Exchange<'_, W>) -> &[Vec<String>] {
+        if exchange.is_first { &self.handshake } else { &[] }
+    }
+
+    fn command(&self, call: &Call) -> Option<Vec<String>> {
+        let words = self.commands.get(call.operation())?;
+        Some(words.iter().map(|word| word.fill(call)).collect())
+    }
+
+    fn interpret(
+        &self,
+        exchange: &Exchange<'_, W>,
+        mut input: &[u8],
+    ) -> Result<Decoded<W::Response>, ParseError> {
+        // The request was sent behind these commands, so it may have run without their effect.
+        for _ in self.handshake(exchange) {
+            if let Reply::Error(error) = resp_reply::parse(&mut input)? {
+                return Ok(Decoded::Unknown(format!("handshake: {}", excerpt(error.as_bytes()))));
+            }
+        }
+
+        let is_transaction = !W::STEPS.is_empty();
+        if is_transaction {
+            if let Reply::Error(error) = resp_reply::parse(&mut input)? {
+                return Ok(Decoded::Unknown(format!("MULTI: {}", excerpt(error.as_bytes()))));
+            }
+            for _ in W::steps(exchange.request) {
+                resp_reply::parse(&mut input)?;
+            }
+        }
+
+        let reply = resp_reply::parse(&mut input)?;
+        if !input.is_empty() {
+            return Err(ParseError::Invalid);
+        }
+
+        Ok(match reply {
+            Reply::Value(Value::Null) if is_transaction => Decoded::Failed("aborted".to_owned()),
+            Reply::Value(result) => success(exchange, &result),
+            Reply::Error(error)
+                if self.not_applied.iter().any(|start| error.starts_with(start)) =>
+            {
+                Decoded::Failed(excerpt(error.as_bytes()))
+            }
+            Reply::Error(error) | Reply::PartialError(error) => {
+                Decoded::Unknown(excerpt(error.as_bytes()))
+            }
+        })
+    }
+}
+
+impl<W: NamedWorkload> Protocol for Resp<W> {
+    type Workload = W;
+
+    fn encode(&self, exchange: &Exchange<'_, W>) -> Option<Vec<u8>> {
+        let mut commands = self.handshake(exchange).to_vec();
+        if W::STEPS.is_empty() {
+            commands.push(self.command(&W::call(exchange.request))?);
+        } else {
+            commands.push(vec!["MULTI".to_owned()]);
+            for step in W::steps(exchange.request) {
+                commands.push(self.command(&step)?);
+            }
+            commands.push(vec!["EXEC".to_owned()]);
+        }
+
+        let mut text = String::new();
+        for words in commands {
+            text += &format!("*{}\r\n", words.len());
+            for word in words {
+                text += &format!("${}\r\n{word}\r\n", word.len());
+            }
+        }
+        Some(text.into_bytes())
+    }
+
+    fn decode(&self, exchange: &Exchange<'_, W>, reply: &[u8]) -> Decoded<W::Response> {
+        match self.interpret(exchange, reply) {
+            Ok(decoded) => decoded,
+            Err(ParseError::Incomplete) => Decoded::Incomplete,
+            Err(ParseError::Invalid) => Decoded::Invalid(format!(
+                "expected one reply in RESP2, but found {}",
+                excerpt(reply)
+            )),
+        }
+    }
+}

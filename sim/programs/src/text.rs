@@ -1,0 +1,47 @@
+//! Text for messages that quote a user's or a program's input.
+
+/// The number of characters of an input that a message quotes.
+const MAX_EXCERPT: usize = 200;
+
+/// The Jaro-Winkler similarity above which a name is taken for a misspelling of another.
+const MIN_SIMILARITY: f64 = 0.7;
+
+/// Returns the start of `bytes` as one line without control characters.
+pub(crate) fn excerpt(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let mut characters = text.trim().chars();
+
+    let mut excerpt = String::new();
+    for character in characters.by_ref().take(MAX_EXCERPT) {
+        if character.is_control() {
+            excerpt.extend(character.escape_default());
+        } else {
+            excerpt.push(character);
+        }
+    }
+
+    if characters.next().is_some() {
+        excerpt.push_str("...");
+    }
+    excerpt
+}
+
+/// Returns the message for a `name` that is none of `known`. It suggests the nearest one, or else lists them.
+pub(crate) fn unknown<'a>(
+    kind: &str,
+    name: &str,
+    known: impl IntoIterator<Item = &'a str>,
+) -> String {
+    let name = excerpt(name.as_bytes());
+    let known = Vec::from_iter(known);
+    let similarity = |candidate: &str| strsim::jaro_winkler(&name, candidate);
+    let nearest = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+
+    match nearest {
+        None => format!("unknown {kind} `{name}`; there is none here"),
+        Some(nearest) if similarity(nearest) > MIN_SIMILARITY => {
+            format!("unknown {kind} `{name}`; did you mean `{nearest}`?")
+        }
+        Some(_) => format!("unknown {kind} `{name}`; use one of `{}`", known.join("`, `")),
+    }
+}
