@@ -90,6 +90,12 @@ pub mod ambient {
     };
 }
 
+/// The interface to the crate `programs`. It may change in any release.
+#[doc(hidden)]
+pub mod guest {
+    pub use crate::node::guest::*;
+}
+
 /// The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 pub mod operator {
     pub use crate::run::operator::{Idle, Operated, Operator};

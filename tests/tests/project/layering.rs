@@ -64,13 +64,14 @@ const LAYERS: [(&str, &str, &str); 8] = [
     ),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 14] = [
+const PACKAGES: [&str; 15] = [
     "kv/src",
     "sim/src",
     "sim/harness/src",
     "sim/hooks/src",
     "sim/pipes/src",
     "sim/planted/src",
+    "sim/programs/src",
     "sim/mutants/src",
     "sim/raft-example/src",
     "sim/redis-model/src",

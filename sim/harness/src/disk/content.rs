@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use super::lengths::{Lengths, Truncation};
+use super::{
+    lengths::{Lengths, Truncation},
+    sector::{Tear, put, sector},
+};
 use crate::util::random::Random;
 
 /// The number of versions of a sector kept between fsyncs. Older versions never survive a power failure.
@@ -97,45 +100,6 @@ pub(super) struct FaultySector {
     pub(super) sector: usize,
     pub(super) fault: WriteFault,
     pub(super) bytes: Vec<u8>,
-}
-
-/// The offset at which a sector is torn, and whether the part before it is the new one.
-#[derive(Clone, Copy)]
-struct Tear {
-    at: usize,
-    begins_new: bool,
-}
-
-impl Tear {
-    /// Draws a visible tear, which has changed bytes on both sides.
-    fn draw(old: &[u8], new: &[u8], random: &mut Random) -> Option<Self> {
-        let changed: Vec<usize> = (0..old.len()).filter(|at| old[*at] != new[*at]).collect();
-        let (first, last) = (*changed.first()?, *changed.last()?);
-        (first < last).then(|| Self {
-            at: random.random_range(first + 1..=last),
-            begins_new: random.random_bool(0.5),
-        })
-    }
-
-    fn apply(self, old: &[u8], new: &[u8]) -> Vec<u8> {
-        let (head, tail) = if self.begins_new { (new, old) } else { (old, new) };
-        [&head[..self.at], &tail[self.at..]].concat()
-    }
-}
-
-/// Returns a full sector, zero-padded beyond the end of the file.
-fn sector(content: &[u8], index: usize, size: usize) -> Vec<u8> {
-    let from = (index * size).min(content.len());
-    let mut bytes = content[from..(from + size).min(content.len())].to_vec();
-    bytes.resize(size, 0);
-    bytes
-}
-
-/// Copies a sector into a file, truncated at the end of the file.
-fn put(into: &mut [u8], index: usize, sector: &[u8]) {
-    let from = (index * sector.len()).min(into.len());
-    let count = sector.len().min(into.len() - from);
-    into[from..from + count].copy_from_slice(&sector[..count]);
 }
 
 impl Content {

@@ -110,7 +110,7 @@ impl CrashPoints {
 
     fn pass_aimed(&mut self, operation: FileOperation<'_>, at_us: u64) -> Option<Strike> {
         let aim = self.aim.as_mut().filter(|aim| at_us >= aim.from_us)?;
-        let FileAiming { hit_percent, kill_percent, interval_us } = aim.aiming;
+        let FileAiming { hit_percent, kill_percent, interval_us, max_crashes } = aim.aiming;
 
         let mut hasher = FxHasher::default();
         let is_recovering = self.recovery_us == Some(at_us);
@@ -121,7 +121,8 @@ impl CrashPoints {
         let count = aim.kinds.entry(hasher.finish()).or_default();
         *count += 1;
 
-        let is_affordable = aim.strikes < BURST + (at_us - aim.from_us) / interval_us;
+        let is_affordable = aim.strikes < BURST + (at_us - aim.from_us) / interval_us
+            && max_crashes.is_none_or(|max| aim.strikes < max);
         let chance = f64::from(hit_percent) / 100.0 / f64::from(*count);
         if !is_affordable || !aim.random.random_bool(chance) {
             return None;

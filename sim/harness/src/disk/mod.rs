@@ -84,10 +84,12 @@ pub(crate) mod crash_points;
 mod damage;
 mod faults;
 mod handle;
+pub(crate) mod inode;
 mod lengths;
 mod names;
 mod operation;
 mod power_report;
+mod sector;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -4,32 +4,22 @@
 //! the step runs on to its end with files that still work. The node's later outputs are dropped, and the crash that follows the
 //! step returns to the copy. So no library sees an error or a panic that a real crash would not cause.
 
-use std::{
-    io::{self, ErrorKind},
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError, Weak,
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
-
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{
     activity::Activity,
     crash_points::{CrashPoints, FileCrashPoint},
     names::FileId,
-    operation::FileOperation,
     power_report,
-    tree::{InodeKind, InodeStatus, Tree},
+    tree::Tree,
 };
 use crate::{
     input::plan::FileAiming,
     util::random::{Random, derive_seed},
 };
-
-/// The number of unsynced directory operations at which the file system commits them by itself.
-const MAX_UNSYNCED_NAMES: usize = 8_192;
 
 /// The settings of a volume.
 #[derive(Clone, Copy)]
@@ -56,52 +46,45 @@ pub(crate) enum VolumeFault {
 }
 
 /// A lock on a file, which ends when its owner is dropped.
-struct FileLock {
-    file: FileId,
-    owner: Weak<()>,
-    is_exclusive: bool,
+pub(super) struct FileLock {
+    pub(super) file: FileId,
+    pub(super) owner: Weak<()>,
+    pub(super) is_exclusive: bool,
 }
 
-struct VolumeState {
+pub(super) struct VolumeState {
     /// The files, from their first use on.
-    tree: Option<Box<Tree>>,
+    pub(super) tree: Option<Box<Tree>>,
     /// The files as they were at the crash point that the current step has reached.
-    at_crash: Option<Box<Tree>>,
+    pub(super) at_crash: Option<Box<Tree>>,
     /// The number of crashes, by which a handle knows that its process has exited.
-    generation: u64,
+    pub(super) generation: u64,
     /// The number of random choices so far.
-    draws: u64,
-    crash_points: CrashPoints,
-    faults: Vec<VolumeFault>,
-    locks: Vec<FileLock>,
-    activity: Activity,
+    pub(super) draws: u64,
+    pub(super) crash_points: CrashPoints,
+    pub(super) faults: Vec<VolumeFault>,
+    pub(super) locks: Vec<FileLock>,
+    /// Whether the process writes through mappings, of which the volume learns only later.
+    pub(super) has_mappings: bool,
+    pub(super) activity: Activity,
 }
 
-struct SharedVolume {
-    options: VolumeOptions,
-    state: Mutex<VolumeState>,
+pub(super) struct SharedVolume {
+    pub(super) options: VolumeOptions,
+    pub(super) state: Mutex<VolumeState>,
     /// The time of the current step, in microseconds since the run began.
-    now_us: AtomicU64,
+    pub(super) now_us: AtomicU64,
     /// These repeat the state, so that a step of a node without files takes no lock.
-    has_activity: AtomicBool,
-    has_struck: AtomicBool,
+    pub(super) has_activity: AtomicBool,
+    pub(super) has_struck: AtomicBool,
 }
 
 /// The files of one node. Clones refer to the same volume. Paths are relative to its root, and already resolved.
 #[derive(Clone)]
-pub struct Volume(Arc<SharedVolume>);
-
-/// An open file or directory of a [`Volume`]. It fails once its process has exited.
-#[derive(Clone)]
-pub struct Inode {
-    volume: Volume,
-    id: FileId,
-    generation: u64,
-    _held: Arc<()>,
-}
+pub struct Volume(pub(super) Arc<SharedVolume>);
 
 impl VolumeState {
-    fn tree(&mut self, options: &VolumeOptions) -> &mut Tree {
+    pub(super) fn tree(&mut self, options: &VolumeOptions) -> &mut Tree {
         self.tree.get_or_insert_with(|| {
             let mut tree = Tree::new();
             tree.disk.has_ordered_appends = !options.is_strict;
@@ -109,7 +92,7 @@ impl VolumeState {
         })
     }
 
-    fn draw_seed(&mut self, options: &VolumeOptions) -> u64 {
+    pub(super) fn draw_seed(&mut self, options: &VolumeOptions) -> u64 {
         self.draws += 1;
         derive_seed([options.seed, self.generation, self.draws])
     }
@@ -130,6 +113,7 @@ impl Volume {
             crash_points: CrashPoints::default(),
             faults: Vec::new(),
             locks: Vec::new(),
+            has_mappings: false,
             activity: Activity::default(),
         };
         Self(Arc::new(SharedVolume {
@@ -146,7 +130,7 @@ impl Volume {
         Self::new(VolumeOptions { keeps_text: false, ..self.0.options })
     }
 
-    fn lock(&self) -> MutexGuard<'_, VolumeState> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, VolumeState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -214,6 +198,7 @@ impl Volume {
         state.generation += 1;
         state.draws = 0;
         state.locks.clear();
+        state.has_mappings = false;
         state.crash_points.crashed();
         if let Some(at_crash) = state.at_crash.take() {
             state.tree = Some(at_crash);
@@ -230,268 +215,5 @@ impl Volume {
 
     pub(crate) fn wipe(&self) {
         self.lock().tree = None;
-    }
-}
-
-/// The node's side. The errors are those of Linux.
-#[allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
-impl Volume {
-    fn read<T>(&self, read: impl FnOnce(&mut Tree) -> T) -> T {
-        read(self.lock().tree(&self.0.options))
-    }
-
-    fn wall_us(&self) -> u64 {
-        self.0.options.epoch_us + self.0.now_us.load(Relaxed)
-    }
-
-    /// Passes the crash point before an operation, applies it, and records it.
-    fn change<T>(
-        &self,
-        operation: FileOperation<'_>,
-        apply: impl FnOnce(&mut Tree) -> io::Result<T>,
-    ) -> io::Result<T> {
-        let options = &self.0.options;
-        let state = &mut *self.lock();
-        self.0.has_activity.store(true, Relaxed);
-
-        if state.at_crash.is_none()
-            && let Some(strike) = state.crash_points.pass(operation, self.0.now_us.load(Relaxed))
-        {
-            state.at_crash = Some(Box::new(state.tree(options).copy()));
-            state.activity.strike = Some(strike);
-            if options.keeps_text {
-                state.activity.story.push(format!("crashes before it {operation}"));
-            }
-            self.0.has_struck.store(true, Relaxed);
-        }
-
-        if operation.is_fsync()
-            && state.faults.extract_if(.., |it| *it == VolumeFault::FailedFsync).next().is_some()
-        {
-            state.tree(options).disk.next_sync = Some(state.draw_seed(options));
-        }
-
-        let tree = state.tree(options);
-        let result = apply(tree);
-        if tree.disk.names.unsynced() > MAX_UNSYNCED_NAMES {
-            tree.reclaim();
-        }
-        if state.at_crash.is_none() {
-            state.activity.record(operation, result.as_ref().err(), options.keeps_text);
-        }
-        result
-    }
-
-    fn hold(&self, id: FileId) -> Inode {
-        let state = &mut *self.lock();
-        let generation = state.generation;
-        let held = state.tree(&self.0.options).disk.hold(id);
-        Inode { volume: self.clone(), id, generation, _held: held }
-    }
-
-    /// Opens a file or a directory.
-    pub fn open(&self, path: &str) -> io::Result<Inode> {
-        Ok(self.hold(self.read(|tree| tree.find(path))?))
-    }
-
-    /// Describes a file or a directory.
-    pub fn status(&self, path: &str) -> io::Result<InodeStatus> {
-        self.read(|tree| Ok(tree.status(tree.find(path)?)))
-    }
-
-    /// Lists a directory in an order that the seed chooses, because that of a real one is arbitrary.
-    pub fn list(&self, path: &str) -> io::Result<Vec<(String, InodeStatus)>> {
-        let mut entries = self.read(|tree| -> io::Result<Vec<_>> {
-            Ok(tree.list(path)?.into_iter().map(|(name, id)| (name, tree.status(id))).collect())
-        })?;
-        entries.sort_by_key(|(name, _)| xxh3_64_with_seed(name.as_bytes(), self.0.options.seed));
-        Ok(entries)
-    }
-
-    /// Creates an inode under a name that is not in use, and opens it.
-    pub fn create(&self, path: &str, kind: InodeKind) -> io::Result<Inode> {
-        if self.read(|tree| tree.find(path).is_ok()) {
-            return Err(ErrorKind::AlreadyExists.into());
-        }
-        let create = |tree: &mut Tree| tree.create(path, kind, self.wall_us());
-        Ok(self.hold(self.change(FileOperation::Create(path), create)?))
-    }
-
-    /// Creates a durable file with its directories, as an installer has before the run. Only the first start may call this.
-    pub fn install(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
-        self.read(|tree| {
-            for (end, _) in path.match_indices('/') {
-                if tree.find(&path[..end]).is_err() {
-                    tree.create(&path[..end], InodeKind::Directory, self.wall_us())?;
-                }
-            }
-            if !path.ends_with('/') {
-                let id = tree.create(path, InodeKind::File, self.wall_us())?;
-                tree.write(id, 0, bytes)?;
-                tree.disk.sync(id)?;
-            }
-            tree.disk.names.sync();
-            Ok(())
-        })
-    }
-
-    /// Returns whether no process has used the volume since it was created or wiped.
-    pub fn is_new(&self) -> bool {
-        !self.is_used()
-    }
-
-    /// Gives a file a further name.
-    pub fn link(&self, original: &str, link: &str) -> io::Result<()> {
-        self.change(FileOperation::Link { original, link }, |tree| tree.link(original, link))
-    }
-
-    /// Renames a file or a directory, and replaces what has the new name.
-    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.change(FileOperation::Rename { from, to }, |tree| tree.rename(from, to))
-    }
-
-    /// Removes a name of anything but a directory.
-    pub fn remove_file(&self, path: &str) -> io::Result<()> {
-        self.read(|tree| tree.find(path))?;
-        self.change(FileOperation::Remove(path), |tree| tree.remove_file(path))
-    }
-
-    /// Removes an empty directory.
-    pub fn remove_directory(&self, path: &str) -> io::Result<()> {
-        self.read(|tree| tree.find(path))?;
-        self.change(FileOperation::Remove(path), |tree| tree.remove_directory(path))
-    }
-
-    /// Draws the time that an fsync takes. The caller waits for it, and until [`is_stalled`](Self::is_stalled) is false.
-    pub fn fsync_latency(&self) -> Duration {
-        let state = &mut *self.lock();
-        let (min_us, max_us) = self.0.options.sync_us;
-        let mut latency_us = min_us + state.draw_seed(&self.0.options) % (max_us - min_us + 1);
-        for fault in &state.faults {
-            if let VolumeFault::Slow(by_us) = fault {
-                latency_us += by_us;
-            }
-        }
-        Duration::from_micros(latency_us)
-    }
-
-    /// Returns whether no fsync completes at present.
-    pub fn is_stalled(&self) -> bool {
-        self.lock().faults.contains(&VolumeFault::Stalled)
-    }
-}
-
-#[allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
-impl Inode {
-    fn read<T>(&self, read: impl FnOnce(&mut Tree) -> T) -> io::Result<T> {
-        let state = &mut *self.volume.lock();
-        if state.generation != self.generation {
-            return Err(io::Error::new(
-                ErrorKind::StaleNetworkFileHandle,
-                "the process that opened this file has crashed; a handle must not outlive its node, as it does in a `static`",
-            ));
-        }
-        Ok(read(state.tree(&self.volume.0.options)))
-    }
-
-    /// Returns the volume that holds it.
-    pub fn volume(&self) -> &Volume {
-        &self.volume
-    }
-
-    /// Returns its number.
-    pub fn number(&self) -> u64 {
-        self.id.0
-    }
-
-    /// Returns the latest path that it was given.
-    pub fn path(&self) -> io::Result<String> {
-        self.read(|tree| tree.attributes(self.id).name.clone())
-    }
-
-    /// Describes it.
-    pub fn status(&self) -> io::Result<InodeStatus> {
-        self.read(|tree| tree.status(self.id))
-    }
-
-    /// Returns its length in bytes.
-    pub fn length(&self) -> io::Result<u64> {
-        self.read(|tree| tree.disk.content(self.id).file_length() as u64)
-    }
-
-    /// Sets its permission bits.
-    pub fn set_mode(&self, mode: u32) -> io::Result<()> {
-        self.read(|tree| tree.attributes(self.id).mode = mode)
-    }
-
-    /// Reads from an offset until the buffer is full or the file ends, and returns the number of bytes.
-    pub fn read_at(&self, at: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        self.read(|tree| {
-            if tree.is_directory(self.id) {
-                return Err(ErrorKind::IsADirectory.into());
-            }
-            Ok(tree.disk.read(self.id, at, buffer))
-        })?
-    }
-
-    /// Writes all bytes at an offset. On a full disk it fails after writing those that fit.
-    pub fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let file = &self.path()?;
-        if bytes.is_empty() {
-            return Ok(());
-        }
-
-        let write =
-            FileOperation::Write { file, at, length: bytes.len(), checksum: xxh3_64(bytes) };
-        self.volume.change(write, |tree| {
-            tree.attributes(self.id).modified_us = self.volume.wall_us();
-            tree.write(self.id, at, bytes)
-        })
-    }
-
-    /// Truncates the file, or extends it with zeros.
-    pub fn set_len(&self, length: u64) -> io::Result<()> {
-        let file = &self.path()?;
-        if length == self.length()? {
-            return Ok(());
-        }
-
-        self.volume.change(FileOperation::SetLen { file, length }, |tree| {
-            tree.attributes(self.id).modified_us = self.volume.wall_us();
-            tree.set_len(self.id, length)
-        })
-    }
-
-    /// Makes the contents and the length of a file durable, or the entries of a directory. It takes no time.
-    pub fn sync(&self) -> io::Result<()> {
-        let path = &self.path()?;
-        if self.read(|tree| tree.is_directory(self.id))? {
-            let sync = |tree: &mut Tree| tree.disk.sync_directory(self.id);
-            return self.volume.change(FileOperation::FsyncDirectory(path), sync);
-        }
-
-        self.volume.change(FileOperation::Fsync(path), |tree| {
-            tree.disk.sync(self.id)?;
-            if !self.volume.0.options.is_strict {
-                tree.disk.names.sync_file(self.id);
-            }
-            Ok(())
-        })
-    }
-
-    /// Releases the lock of `owner`, and takes an exclusive or a shared one if asked to. Returns false if another owner's
-    /// lock conflicts.
-    pub(crate) fn relock(&self, owner: &Arc<()>, is_exclusive: Option<bool>) -> io::Result<bool> {
-        self.read(|_| ())?;
-        let owner = Arc::downgrade(owner);
-        let locks = &mut self.volume.lock().locks;
-        locks.retain(|lock| lock.owner.strong_count() > 0 && !lock.owner.ptr_eq(&owner));
-
-        let Some(is_exclusive) = is_exclusive else { return Ok(true) };
-        if locks.iter().any(|lock| lock.file == self.id && (lock.is_exclusive || is_exclusive)) {
-            return Ok(false);
-        }
-        locks.push(FileLock { file: self.id, owner, is_exclusive });
-        Ok(true)
     }
 }

@@ -108,15 +108,17 @@ pub fn sweep<S: Judged>(
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
 ) -> std::io::Result<Swept> {
-    abandonable_sweep(config, run, progress, &AtomicBool::new(false))
+    abandonable_sweep(config, run, progress, &AtomicBool::new(false), None)
 }
 
 /// Like [`sweep`]. Once the caller has reported a hung seed and set `is_abandoned`, no seed starts, and the process goes on.
+/// Nor does any but the first start after `time_limit`.
 pub(crate) fn abandonable_sweep<S: Judged>(
     config: &Sweep,
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
     is_abandoned: &AtomicBool,
+    time_limit: Option<Duration>,
 ) -> std::io::Result<Swept> {
     if let Some(dir) = &config.logs {
         std::fs::create_dir_all(dir)?;
@@ -134,7 +136,9 @@ pub(crate) fn abandonable_sweep<S: Judged>(
             workers.push(scope.spawn(|| {
                 while !stop.load(Ordering::Relaxed) && !is_abandoned.load(Ordering::Relaxed) {
                     let offset = next.fetch_add(1, Ordering::Relaxed);
-                    if offset >= config.seeds {
+                    let is_late =
+                        offset > 0 && time_limit.is_some_and(|limit| started.elapsed() >= limit);
+                    if offset >= config.seeds || is_late {
                         return;
                     }
                     let seed = config.from.wrapping_add(offset);

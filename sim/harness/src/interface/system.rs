@@ -130,6 +130,12 @@ pub trait System: Sized + 'static {
         let _ = (node, peer, io);
     }
 
+    /// Returns the timer on which a node only looks at its conditions, if there is one.
+    #[doc(hidden)]
+    fn wake_timer() -> Option<Self::Timer> {
+        None
+    }
+
     /// Summarizes a message, if it is a segment of a stream.
     #[doc(hidden)]
     fn summarize_segment(message: &Self::Message) -> Option<SegmentSummary> {
@@ -303,6 +309,10 @@ pub(crate) struct Shared<S: System> {
     pub(crate) conditions: Conditions,
     /// The host's files, if the system has any.
     pub(crate) volume: Option<Volume>,
+    /// Further features of the step, for aimed faults.
+    pub(crate) marks: Vec<u64>,
+    /// Whether the process has ended by itself in this step.
+    pub(crate) has_exited: bool,
 }
 
 impl<S: System> Shared<S> {

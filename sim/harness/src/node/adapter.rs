@@ -10,7 +10,7 @@ use std::{
 use super::{
     boxed_node::{BoxedData, BoxedMessage, BoxedNode, NodeType, RunningNode},
     boxed_spec::BoxedValue,
-    context::{Context, Effects, NodeId, Outgoing, Reply, RequestId},
+    context::{Context, Effects, GuestEffects, NodeId, Outgoing, Reply, RequestId},
     kernel::{Clocks, Platform, Signal},
     limits::Hashed,
     link::ProcessLink,
@@ -112,6 +112,7 @@ pub(super) struct StepReport {
     pub(super) conflicts: Vec<RequestId>,
     pub(super) violation: Option<Violation>,
     pub(super) escapes: Vec<Escape>,
+    pub(super) guest: Option<Box<GuestEffects>>,
 }
 
 impl Host {
@@ -201,11 +202,16 @@ impl Host {
     fn flush(&mut self, result: Result<(), Violation>, world: &Io<Adapter>) {
         self.node.move_outputs(&mut self.outputs);
         let Outputs { outgoing, records } = &mut self.outputs;
-        let Effects { timers, notes, assertions, hints, conflicts, .. } =
+        let Effects { timers, notes, assertions, hints, conflicts, mut guest, .. } =
             std::mem::take(&mut self.node.context_mut().effects);
+        if let Some(guest) = &mut guest {
+            let mut world = world.0.borrow_mut();
+            world.marks = std::mem::take(&mut guest.marks);
+            world.has_exited |= guest.has_exited;
+        }
         let escapes = if self.has_hooks { ambient::end_step() } else { Vec::new() };
         *self.report.get_mut() =
-            StepReport { notes, assertions, conflicts, violation: result.err(), escapes };
+            StepReport { notes, assertions, conflicts, violation: result.err(), escapes, guest };
         for hint in hints {
             world.note(hint);
         }
@@ -288,6 +294,7 @@ impl System for Adapter {
         let volume = world.0.borrow().volume.clone().expect("the runner attaches the volumes");
         context.volume = Some(volume.clone());
         context.defers_effects = role.node_type.is_async;
+        context.is_rehearsal = setup.is_rehearsal;
 
         let mut host = Host {
             node: (role.node_type.create)(context),
@@ -354,6 +361,10 @@ impl System for Adapter {
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn disconnected(host: &mut Host, peer: u32, world: &Io<Self>) {
         host.step(ProcessInput::Disconnected(peer), world);
+    }
+
+    fn wake_timer() -> Option<Timer> {
+        Some(Timer::Wake)
     }
 
     fn summarize_segment(Hashed(message): &Self::Message) -> Option<SegmentSummary> {

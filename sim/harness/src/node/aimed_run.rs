@@ -38,15 +38,19 @@ const POWER_CUT_INTERVAL_US: u64 = 500_000;
 struct Condition {
     kind: fn(u32) -> PlannedKind,
     share: f64,
-    is_async_only: bool,
+    applies: fn(&Checks) -> bool,
 }
 
 const CONDITIONS: [Condition; 4] = [
     // A torn log keeps records whose loss would show a missing fsync, so most runs do without it.
-    Condition { kind: PlannedKind::TornLog, share: 0.3, is_async_only: false },
-    Condition { kind: PlannedKind::ProcessCrash, share: 0.5, is_async_only: true },
-    Condition { kind: PlannedKind::Fragmentation, share: 0.5, is_async_only: true },
-    Condition { kind: PlannedKind::TaskReordering, share: 0.5, is_async_only: true },
+    Condition {
+        kind: PlannedKind::TornLog,
+        share: 0.3,
+        applies: |checks| !checks.has_programs() || checks.has_services(),
+    },
+    Condition { kind: PlannedKind::ProcessCrash, share: 0.5, applies: Checks::is_async },
+    Condition { kind: PlannedKind::Fragmentation, share: 0.5, applies: Checks::is_async },
+    Condition { kind: PlannedKind::TaskReordering, share: 0.5, applies: Checks::has_services },
 ];
 
 /// The share of the aimed runs in which streams are reset, and the maximum number of resets in a second.
@@ -238,9 +242,8 @@ fn quorum_group_size(cluster: &Cluster) -> u32 {
 /// Adds the run's conditions to every node, for the entire load. Shrinking removes those that a failure does not need.
 fn add_conditions(plan: &mut Plan, checks: &Checks) {
     let for_us = plan.heal_at_ms * 1_000;
-    for Condition { kind, share, is_async_only } in CONDITIONS {
-        let applies = checks.is_async() || !is_async_only;
-        if applies && Random::new(plan.seed, kind(1).name()).random_bool(share) {
+    for Condition { kind, share, applies } in CONDITIONS {
+        if applies(checks) && Random::new(plan.seed, kind(1).name()).random_bool(share) {
             for node in 1..=plan.cluster.nodes {
                 plan.extension.faults.push(PlannedFault::new(0, for_us, kind(node)));
             }

@@ -137,6 +137,23 @@ impl Checks {
         self.roles.iter().any(|role| role.node_type.is_async)
     }
 
+    pub(crate) fn has_programs(&self) -> bool {
+        self.roles.iter().any(|role| role.program.is_some())
+    }
+
+    /// Returns whether any node runs tasks.
+    pub(crate) fn has_services(&self) -> bool {
+        self.roles.iter().any(|role| role.node_type.is_async && role.program.is_none())
+    }
+
+    /// Returns the name and the fingerprint of each role that runs a program.
+    pub(crate) fn fingerprints(&self) -> Vec<(String, String)> {
+        let fingerprint = |role: &RoleOptions| {
+            Some((role.name.clone(), format!("{:016x}", role.program.as_ref()?.fingerprint)))
+        };
+        self.roles.iter().filter_map(fingerprint).collect()
+    }
+
     pub(crate) fn has_role_for(&self, purpose: Purpose) -> bool {
         self.roles.iter().any(|role| role.purpose == purpose)
     }
@@ -279,9 +296,12 @@ impl Checks {
                 has_peers && self.tolerated == 0,
                 "no progress was required while a node was down (`tolerates`)",
             ),
-            (has_peers && !self.compares_replicas(), "nothing compared the replicas (`converges`)"),
             (
-                has_peers && self.quiet_us.is_none(),
+                has_peers && !self.compares_replicas() && !self.has_programs(),
+                "nothing compared the replicas (`converges`)",
+            ),
+            (
+                has_peers && self.quiet_us.is_none() && !self.has_programs(),
                 "whether an idle cluster stops sending (`goes_quiet`)",
             ),
         ]

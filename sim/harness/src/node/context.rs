@@ -56,8 +56,22 @@ pub(crate) struct Effects {
     pub(crate) hints: Vec<&'static str>,
     /// The requests that got a second, different answer.
     pub(crate) conflicts: Vec<RequestId>,
+    pub(crate) guest: Option<Box<GuestEffects>>,
     /// The number of calls that had an effect.
     count: u64,
+}
+
+/// The effects that only a program has.
+#[derive(Default)]
+pub(crate) struct GuestEffects {
+    /// The hash of its system calls, and their descriptions.
+    pub(crate) digest: Option<u64>,
+    pub(crate) lines: Vec<String>,
+    /// The features of the step, for aimed faults.
+    pub(crate) marks: Vec<u64>,
+    /// What it was refused, or has done beyond the simulation's control.
+    pub(crate) gaps: Vec<String>,
+    pub(crate) has_exited: bool,
 }
 
 /// The payload that unwinds a step with too many effects.
@@ -100,6 +114,7 @@ pub(crate) struct Context {
     pub(crate) volume: Option<Volume>,
     /// Whether the node collects its effects by itself, and passes on only those that precede a crash point.
     pub(crate) defers_effects: bool,
+    pub(crate) is_rehearsal: bool,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
     /// The number of restarts in the run, up to and including the start of this process.
@@ -140,6 +155,7 @@ impl Context {
             platform: Platform::default(),
             volume: None,
             defers_effects: false,
+            is_rehearsal: false,
             conditions: Conditions::default(),
             incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),

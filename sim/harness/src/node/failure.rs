@@ -118,13 +118,21 @@ pub(crate) struct Output {
     pub(crate) is_command_line: bool,
     /// Whether a fuzzer finds the failure, which a test of unknown name then replays.
     pub(crate) is_fuzzer: bool,
+    /// The words before the arguments of `replay`, if they are not this program and that subcommand.
+    pub(crate) replay_command: Option<String>,
 }
 
 impl Output {
     /// Returns the output of the calling test, whose thread the test runner names after it.
     pub(crate) fn of_current_test() -> Self {
         let test = std::thread::current().name().filter(|name| *name != "main").map(String::from);
-        Self { test, directory: None, is_command_line: false, is_fuzzer: false }
+        Self {
+            test,
+            directory: None,
+            is_command_line: false,
+            is_fuzzer: false,
+            replay_command: None,
+        }
     }
 
     fn name(&self) -> String {
@@ -158,6 +166,11 @@ impl Output {
         let package =
             env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}")).unwrap_or_default();
         let value = quoted(value);
+        if let Some((command, flags)) =
+            self.replay_command.as_ref().zip(arguments.strip_prefix("replay"))
+        {
+            return format!("{command}{flags} {value}");
+        }
         match (&self.test, self.is_command_line) {
             _ if self.is_fuzzer => format!("{variable}={value} cargo test"),
             (_, true) => format!("{program} {arguments} {value}"),
@@ -230,10 +243,21 @@ impl Output {
 /// Formats the story of a run, whose scenario may come from a file.
 #[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option<&Path>) -> String {
-    match file {
+    let mut story = match file {
         Some(file) => story_of_file(file, scenario, verdict, text::width()),
         None => story(scenario, verdict, text::width()),
+    };
+
+    let cluster = &scenario.cluster;
+    for (role, _) in
+        cluster.checks.fingerprints().iter().filter(|it| !cluster.programs.contains(it))
+    {
+        let remark = format!(
+            "The program of {role} or its files differ from those that the scenario was saved with, so the run may too."
+        );
+        story += &text::wrapped(&remark, text::width(), 2);
     }
+    story
 }
 
 /// Quotes a word for the shell, if it needs that.

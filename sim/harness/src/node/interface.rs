@@ -120,6 +120,8 @@ pub struct Kernel<N: Node> {
     pub(super) set_clocks: fn(&N, Clocks),
     /// Returns what the process has used. It takes no step afterwards.
     pub(super) final_usage: fn(&N) -> Usage,
+    /// Returns whether the process has finished starting.
+    pub(super) is_ready: fn(&N) -> bool,
     /// Releases the threads of a process, and leaks the rest.
     pub(super) leak: fn(N),
 }

@@ -94,6 +94,7 @@ impl Layout<'_> {
             PlannedKind::HotSpot(node) => self.may_attract_requests(node).then_some(kind),
             PlannedKind::TornLog(node)
             | PlannedKind::ProcessCrash(node)
+            | PlannedKind::GracefulStop(node)
             | PlannedKind::FileCrashPoint { node, .. } => self.may_crash(node).then_some(kind),
             _ => Some(kind),
         }

@@ -87,11 +87,19 @@ impl Watch<Adapter> for Observer {
     ) -> Result<(), Violation> {
         let (hosts, checks) = (scene.hosts, &scene.setup.checks);
         let Some(host) = hosts.node(node) else { return Ok(()) };
-        let StepReport { notes, mut assertions, conflicts, violation, escapes } =
+        let StepReport { notes, mut assertions, conflicts, violation, escapes, guest } =
             host.report.take();
         host.keeps_notes.set(scene.log.keeps_text());
         for (flag, _) in host.context().flags.iter().filter(|(_, is_read)| is_read.take()) {
             scene.tally.add_checks(format!("{FLAG}{flag}"), 1);
+        }
+        if let Some(guest) = guest {
+            if let Some(digest) = guest.digest {
+                scene.log.record_digest(scene.at_us, node, digest, &guest.lines);
+            }
+            for gap in guest.gaps {
+                scene.tally.add_checks(format!("{}{gap}", escapes::NOT_CHECKED), 1);
+            }
         }
         for text in notes {
             scene.log.annotate(scene.at_us, || Annotation::Note { node, text });

@@ -82,6 +82,8 @@ pub(crate) trait ProcessView {
     fn set_clocks(&self, clocks: Clocks);
     /// Returns what the process has used of its kernel, if it has one. It must take no step afterwards.
     fn final_usage(&self) -> Option<Usage>;
+    /// Returns whether the process has finished starting.
+    fn is_ready(&self) -> bool;
 }
 
 /// A running node.
@@ -119,6 +121,10 @@ impl<N: Node> ProcessView for Process<N> {
 
     fn final_usage(&self) -> Option<Usage> {
         Some((N::KERNEL?.final_usage)(&self.node))
+    }
+
+    fn is_ready(&self) -> bool {
+        N::KERNEL.is_none_or(|kernel| (kernel.is_ready)(&self.node))
     }
 }
 

@@ -26,6 +26,19 @@ pub(crate) enum Purpose {
     Script,
 }
 
+/// What the harness knows of the program of a role.
+#[derive(Clone, Debug, Default)]
+pub struct ProgramTraits {
+    /// A hash of its executables and its files.
+    pub fingerprint: u64,
+    /// Whether it has a newer executable.
+    pub has_upgrade: bool,
+    /// Whether it is a client of the others.
+    pub is_client: bool,
+    /// Why it cannot run, if that is known beforehand.
+    pub mistake: Option<String>,
+}
+
 /// The options of one role.
 #[derive(Clone)]
 pub(crate) struct RoleOptions {
@@ -46,6 +59,7 @@ pub(crate) struct RoleOptions {
     pub(crate) on_add: Option<ConfigValue>,
     pub(crate) on_remove: Option<ConfigValue>,
     pub(crate) on_wipe: Option<ConfigValue>,
+    pub(crate) program: Option<ProgramTraits>,
 }
 
 impl RoleOptions {
@@ -64,11 +78,17 @@ impl RoleOptions {
             on_add: None,
             on_remove: None,
             on_wipe: None,
+            program: None,
         }
     }
 
     pub(crate) fn is_default(&self) -> bool {
         self.name == DEFAULT_ROLE
+    }
+
+    pub(crate) fn is_client(&self) -> bool {
+        self.purpose == Purpose::Client
+            || self.program.as_ref().is_some_and(|program| program.is_client)
     }
 
     /// Returns whether the role's hosts are exempt from every fault, and not only from crashes.
@@ -84,7 +104,7 @@ impl RoleOptions {
     pub(crate) fn identity(&self) -> String {
         let Self { name, node_type, sizes, is_reliable, .. } = self;
         let counts = [self.spares, self.tolerated, self.wipes, self.permanent_failures];
-        format!("{name}: {} {sizes:?} {is_reliable} {counts:?}", node_type.name)
+        format!("{name}: {} {sizes:?} {is_reliable} {counts:?} {:?}", node_type.name, self.program)
     }
 
     fn validate(&self) -> Sense {
@@ -98,6 +118,10 @@ impl RoleOptions {
                 "{name:?} cannot name a role: use a letter and then letters, digits, `-` and `_`, up to {MAX_NAME_BYTES} in all, \
                  but not `localhost` or a name such as `n1`"
             ));
+        }
+
+        if let Some(mistake) = self.program.as_ref().and_then(|program| program.mistake.as_ref()) {
+            return no_sense(format!("{name}: {mistake}"));
         }
 
         let smallest = *sizes.start();

@@ -115,7 +115,7 @@ pub(crate) fn fit_to_roles(plan: &mut Plan) {
         return;
     }
     let Plan { scenario, extension, .. } = plan;
-    let Scenario { cluster, operations, faults, changes, network, cut_off, .. } = scenario;
+    let Scenario { cluster, operations, faults, cut_off, .. } = scenario;
     let layout = cluster.layout();
 
     for operation in operations {
@@ -139,16 +139,7 @@ pub(crate) fn fit_to_roles(plan: &mut Plan) {
 
     // The assertions of a script assume that it causes every fault.
     if !layout.hosts_for(Purpose::Script).is_empty() {
-        faults.clear();
-        changes.clear();
-        cut_off.clear();
-        extension.faults.clear();
-        extension.fates.clear();
-        extension.aimed = Aiming::default();
-        network.links.clear();
-        network.usual =
-            Link { latency_us: network.usual.latency_us, loss: 0, duplicate: 0, reorder: 0 };
-        cluster.draws_fault_points = false;
+        remove_faults(plan);
     }
 }
 
@@ -177,4 +168,18 @@ pub(super) fn add_warm_up(plan: &mut Plan, delay_ms: u64) {
     plan.heal_at_ms += delay_ms;
     plan.cluster.warm_up_ms = delay_ms;
     plan.extension.aimed.from_us = delay_us;
+}
+
+/// Removes all faults and administrative steps from a plan.
+pub(super) fn remove_faults(plan: &mut Plan) {
+    plan.faults.clear();
+    plan.changes.clear();
+    plan.cut_off.clear();
+    plan.extension.faults.clear();
+    plan.extension.fates.clear();
+    plan.extension.aimed = Aiming::default();
+    plan.network.links.clear();
+    plan.network.usual =
+        Link { latency_us: plan.network.usual.latency_us, loss: 0, duplicate: 0, reorder: 0 };
+    plan.cluster.draws_fault_points = false;
 }

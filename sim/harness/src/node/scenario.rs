@@ -118,6 +118,15 @@ pub(crate) struct Cluster {
     /// Whether idle streams send no probes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) without_keepalive: bool,
+    /// Whether files survive a power failure as on ext4, and not only as POSIX promises.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ordered_disks: bool,
+    /// The name and the fingerprint of each role that runs a program.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) programs: Vec<(String, String)>,
+    /// Whether the run has no load, and heals once all nodes are ready.
+    #[serde(skip)]
+    pub(crate) is_rehearsal: bool,
     /// The minimum and maximum fsync latency, in microseconds.
     pub(crate) sync_us: (u64, u64),
     pub(crate) client_timeout_us: u64,
@@ -161,6 +170,9 @@ impl Cluster {
             warm_up_ms: 0,
             revision: REVISION,
             without_keepalive: false,
+            ordered_disks: false,
+            programs: checks.fingerprints(),
+            is_rehearsal: false,
             sync_us,
             client_timeout_us,
             counterexample: false,
@@ -228,6 +240,10 @@ impl Setup for Cluster {
 
     fn bounds_healed_latency(&self) -> bool {
         self.revision > 0
+    }
+
+    fn has_strict_disks(&self) -> bool {
+        !self.ordered_disks
     }
 
     fn node_names(&self) -> Vec<String> {

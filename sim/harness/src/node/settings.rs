@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::{
     checks::Checks,
-    role_plans::{add_roles, add_warm_up, draw_sizes, fit_to_roles},
+    role_plans::{add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults},
     scenario::{Call, Cluster, Plan, Scenario},
     topology::RoleSize,
 };
@@ -45,6 +45,9 @@ pub(crate) struct Settings {
     pub(crate) drift_ppm: u32,
     pub(crate) ordered_links: bool,
     pub(crate) keepalive: bool,
+    pub(crate) strict_disks: bool,
+    /// Whether the runs have no fault at all.
+    pub(crate) is_fault_free: bool,
     pub(crate) clock_jumps: bool,
     pub(crate) message_loss: bool,
     pub(crate) message_duplication: bool,
@@ -65,6 +68,8 @@ impl Default for Settings {
             drift_ppm: 0,
             ordered_links: false,
             keepalive: true,
+            strict_disks: true,
+            is_fault_free: false,
             clock_jumps: false,
             message_loss: true,
             message_duplication: true,
@@ -110,6 +115,15 @@ impl Settings {
         Some(self.with_platform(self.long_outage(aimed_seed(seed, round), outage_ms, checks)?))
     }
 
+    /// Generates the run without load or faults that shows whether programs start, and how long that takes.
+    pub(crate) fn rehearsal(&self, checks: &Checks) -> Plan {
+        let settings = Self { is_fault_free: true, warm_up_ms: 0, ..self.clone() };
+        let mut plan = settings.plan(0, 0, checks);
+        plan.operations.clear();
+        plan.cluster.is_rehearsal = true;
+        plan
+    }
+
     /// Adds the settings that all runs share.
     fn with_platform(&self, mut plan: Plan) -> Plan {
         plan.cluster.without_keepalive = !self.keepalive;
@@ -124,6 +138,14 @@ impl Settings {
         }
         plan.extension.ordered_links = self.ordered_links;
         plan.cluster.draws_fault_points = true;
+
+        plan.cluster.ordered_disks = !self.strict_disks;
+        if plan.cluster.checks.has_programs() {
+            self.fit_to_programs(&mut plan);
+        }
+        if self.is_fault_free {
+            remove_faults(&mut plan);
+        }
 
         add_warm_up(&mut plan, self.warm_up_ms);
         fit_to_roles(&mut plan);
@@ -143,7 +165,7 @@ impl Settings {
                         && !self.ordered_links
                         && self.allows(PlannedKind::CLOG)
                 }
-                PlannedKind::TORN_LOG | PlannedKind::PROCESS_CRASH => {
+                PlannedKind::TORN_LOG | PlannedKind::PROCESS_CRASH | PlannedKind::GRACEFUL_STOP => {
                     [FaultName::Crash, FaultName::CrashAll, FaultName::CrashPoint]
                         .into_iter()
                         .any(is_on)

@@ -48,6 +48,7 @@ impl Settings {
                 hit_percent: pick(&HIT_PERCENTS, &mut random),
                 kill_percent: kill_percent * u32::from(self.allows(PlannedKind::PROCESS_CRASH)),
                 interval_us: if is_alone { ALONE_INTERVAL_US } else { CLUSTER_INTERVAL_US },
+                max_crashes: None,
             };
         }
 

@@ -1,20 +1,19 @@
-//! The command line of a simulation: `sweep`, `replay`, `shrink` and `merge`.
+//! The command line of a simulation: `sweep`, `replay`, `shrink`, `merge` and `doctor`.
 
 use std::{
     collections::BTreeMap,
     ffi::OsString,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     process::ExitCode,
+    time::{Duration, Instant},
 };
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
-use indicatif::ProgressBar;
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
-use super::{
-    search::{Regressions, cores},
-    simulation::Simulation,
-};
+use super::{junit, rehearsal::diagnosis, search::Regressions, simulation::Simulation};
 use crate::{
     explore::{
         report,
@@ -57,19 +56,7 @@ enum Command {
     /// Replay the regressions, run many seeds, and shrink the first that fails.
     Sweep(SweepArgs),
     /// Run one seed or scenario file, and print its story.
-    Replay {
-        #[command(flatten)]
-        source: Source,
-        /// Write the report of the run to this file.
-        #[arg(long, value_name = "FILE")]
-        html: Option<PathBuf>,
-        /// Write the event log to this file.
-        #[arg(long, value_name = "FILE")]
-        log: Option<PathBuf>,
-        /// Copy each node's files, as they are when the run ends or fails, into this new directory.
-        #[arg(long, value_name = "DIR")]
-        files: Option<PathBuf>,
-    },
+    Replay(ReplayArgs),
     /// Minimize a failing seed or scenario file.
     Shrink(Source),
     /// Combine the results of all shards of a sweep into one verdict.
@@ -78,6 +65,26 @@ enum Command {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
+    /// Run the cluster without faults, and report whether it serves, repeats, and was refused anything.
+    Doctor,
+}
+
+#[derive(Args)]
+struct ReplayArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Write the report of the run to this file.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// Write the event log to this file.
+    #[arg(long, value_name = "FILE")]
+    log: Option<PathBuf>,
+    /// Copy each node's files, as they are when the run ends or fails, into this new directory.
+    #[arg(long, value_name = "DIR")]
+    files: Option<PathBuf>,
+    /// Print the system calls of this node's program before the story.
+    #[arg(long, value_name = "NODE")]
+    calls: Option<String>,
 }
 
 #[derive(Args)]
@@ -97,6 +104,28 @@ struct SweepArgs {
     /// Write the shard's result to this file, for `merge`.
     #[arg(long, value_name = "FILE", requires = "shard")]
     out: Option<PathBuf>,
+    /// Start no further seed after this many seconds [default: as the program sets it].
+    #[arg(long, value_name = "SECONDS", conflicts_with = "shard", value_parser = clap::value_parser!(u32).range(1..))]
+    time: Option<u32>,
+    /// Also write the verdict to this file, as JUnit's XML.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+}
+
+impl Cli {
+    /// Returns the arguments of the sweep, if the command is one.
+    fn sweep(&self) -> Option<&SweepArgs> {
+        match &self.command {
+            None => Some(&self.sweep),
+            Some(Command::Sweep(args)) => Some(args),
+            Some(_) => None,
+        }
+    }
+
+    /// Returns whether the command generates no run, because it reads one from a file.
+    fn reads_scenario(&self) -> bool {
+        matches!(&self.command, Some(Command::Replay(ReplayArgs { source, .. }) | Command::Shrink(source)) if source.file.is_some())
+    }
 }
 
 #[derive(Args)]
@@ -123,9 +152,24 @@ impl Simulation {
         let cli = Cli::parse_from(arguments);
         self.output.is_command_line = true;
         self.keeps_going |= cli.keep_going;
+        if let Some(SweepArgs { time, shard, .. }) = cli.sweep() {
+            let time = time.map(|seconds| Duration::from_secs(seconds.into()));
+            self.time_limit = time.or(self.time_limit).filter(|_| shard.is_none());
+        }
+
         let is_json = cli.json;
-        let execute = |()| self.guard(move |sim, runner| sim.execute(runner, &cli));
-        let printed = match self.validate().and_then(execute) {
+        let junit = cli.sweep().and_then(|args| args.junit.clone());
+        let began = Instant::now();
+        let mut result = self.prepare_and_execute(cli);
+        if let Some(path) = junit {
+            let name = path.file_stem().unwrap_or_default().to_string_lossy();
+            let verdict =
+                result.as_ref().map(|printed| printed.text.as_str()).map_err(|failure| &**failure);
+            result =
+                failure::write(&path, &junit::report(&name, verdict, began.elapsed())).and(result);
+        }
+
+        let printed = match result {
             Ok(printed) => printed,
             Err(failure) if failure.violation.property == CONFIGURATION => {
                 text::tell(&format!("error: {}", failure.violation.what));
@@ -142,15 +186,23 @@ impl Simulation {
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
+    fn prepare_and_execute(&self, cli: Cli) -> Result<Printed, Box<Failure>> {
+        self.validate()?;
+        let prepared = if cli.reads_scenario() { self.clone() } else { self.rehearsed()? };
+        prepared.guard(move |sim, runner| sim.execute(runner, &cli))
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
     fn execute(&self, runner: &Runner, cli: &Cli) -> Result<Printed, Box<Failure>> {
         let swept = match &cli.command {
             None => self.sweep_command(runner, &cli.sweep, cli.json)?,
             Some(Command::Sweep(args)) => self.sweep_command(runner, args, cli.json)?,
-            Some(Command::Replay { source, html, log, files }) => {
-                if let Some(directory) = files {
-                    self.export_files(runner, source, directory)?;
-                }
-                return self.replay_command(runner, source, html.as_ref(), log.as_ref());
+            Some(Command::Replay(args)) => return self.replay_command(runner, args),
+            Some(Command::Doctor) => {
+                let summary = self.examine(runner)?;
+                let mut json = report::json(&summary.swept, &[], "the cluster serves and repeats");
+                json["not_checked"] = json!(summary.not_checked);
+                return Ok(Printed { text: diagnosis(&summary), json, passed: true });
             }
             Some(Command::Shrink(source)) => {
                 let scenario = self.load(runner, source)?;
@@ -219,7 +271,7 @@ impl Simulation {
         is_quiet: bool,
     ) -> Result<Swept, Box<Failure>> {
         let (seeds, jobs) =
-            (args.seeds.unwrap_or(self.seeds), args.jobs.map_or_else(cores, usize::from));
+            (args.seeds.unwrap_or(self.seeds), args.jobs.map_or_else(Self::cores, usize::from));
         // A shard runs all of its seeds, so that the merged counts are complete.
         let all = Sweep {
             from: args.from,
@@ -232,7 +284,7 @@ impl Simulation {
         args.out.iter().try_for_each(shard::prepare).map_err(invalid)?;
         let regressions =
             if args.shard.is_none() { self.replay_regressions()? } else { Regressions::default() };
-        let bar = if is_quiet { ProgressBar::hidden() } else { ProgressBar::new(2 * sweep.seeds) };
+        let bar = if is_quiet { ProgressBar::hidden() } else { self.progress_bar(&sweep) };
         let swept = self.sweep(runner, &sweep, |done| bar.set_position(done))?;
         bar.finish_and_clear();
         if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {
@@ -251,6 +303,14 @@ impl Simulation {
         Ok(swept)
     }
 
+    fn progress_bar(&self, sweep: &Sweep) -> ProgressBar {
+        let bar = ProgressBar::new(self.passes() * sweep.seeds);
+        let Some(limit) = self.time_limit else { return bar };
+
+        let template = format!("{{pos}} seeds in {{elapsed}}, of at most {} s", limit.as_secs());
+        bar.with_style(ProgressStyle::with_template(&template).expect("the template is valid"))
+    }
+
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn load(&self, runner: &Runner, source: &Source) -> Result<Plan, Box<Failure>> {
         match &source.file {
@@ -260,39 +320,37 @@ impl Simulation {
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn export_files(
-        &self,
-        runner: &Runner,
-        source: &Source,
-        directory: &Path,
-    ) -> Result<(), Box<Failure>> {
-        let mut plan = self.load(runner, source)?;
-        std::fs::create_dir(directory).map_err(|error| {
-            invalid(format!("--files needs a new directory: {}: {error}", directory.display()))
-        })?;
-
-        plan.cluster.checks.files_to = Some(directory.into());
-        runner.run(plan, None, false);
-        Ok(())
-    }
-
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn replay_command(
         &self,
         runner: &Runner,
-        source: &Source,
-        html: Option<&PathBuf>,
-        log: Option<&PathBuf>,
+        ReplayArgs { source, html, log, files, calls }: &ReplayArgs,
     ) -> Result<Printed, Box<Failure>> {
         let resolve =
             |path: &PathBuf| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
         let paths: Vec<PathBuf> =
-            [source.file.as_ref(), html, log].into_iter().flatten().filter_map(resolve).collect();
+            [&source.file, html, log].into_iter().flatten().filter_map(resolve).collect();
         if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
             return Err(invalid("the scenario, --html and --log each need their own file"));
         }
         let scenario = self.load(runner, source)?;
+        let topology = scenario.cluster.layout().topology;
+        let traced =
+            calls.as_ref().map(|name| topology.resolve(name)).transpose().map_err(invalid)?;
+        if let Some(directory) = files {
+            export_files(runner, scenario.clone(), directory)?;
+        }
+
         let verdict = runner.run_repeatably(&scenario)?;
+        if let Some(violation) =
+            verdict.violation.as_ref().filter(|it| it.property == CONFIGURATION)
+        {
+            return Err(invalid(&violation.what));
+        }
+        let mut text = traced.map_or_else(String::new, |nodes| {
+            calls_of(&nodes, verdict.text.as_deref().unwrap_or_default())
+        });
+        text += failure::story_of(&scenario, &verdict, source.file.as_deref()).trim_end();
+
         html.iter().try_for_each(|path| {
             failure::write(path, &timeline::html::<Adapter>(&scenario, &verdict))
         })?;
@@ -300,11 +358,32 @@ impl Simulation {
             failure::write(path, verdict.text.as_deref().unwrap_or_default())
         })?;
         Ok(Printed {
-            text: failure::story_of(&scenario, &verdict, source.file.as_deref()).trim_end().into(),
+            text,
             json: story::json::<Adapter>(&scenario, &verdict),
             passed: verdict.violation.is_none(),
         })
     }
+}
+
+#[cfg_attr(feature = "lazy-engine", inline)]
+fn export_files(runner: &Runner, mut plan: Plan, directory: &Path) -> Result<(), Box<Failure>> {
+    std::fs::create_dir(directory).map_err(|error| {
+        invalid(format!("--files needs a new directory: {}: {error}", directory.display()))
+    })?;
+
+    plan.cluster.checks.files_to = Some(directory.into());
+    runner.run(plan, None, false);
+    Ok(())
+}
+
+/// Returns the lines of an event log that are system calls of these nodes.
+fn calls_of(nodes: &RangeInclusive<u32>, log: &str) -> String {
+    let is_call = |line: &&str| {
+        let mut words = line.split_whitespace().skip(1);
+        let node = words.next().and_then(|name| name.strip_prefix('n')?.parse().ok());
+        node.is_some_and(|node| nodes.contains(&node)) && words.next() == Some("thread")
+    };
+    log.split_inclusive('\n').filter(is_call).collect()
 }
 
 fn failure_json(failure: &Failure) -> Value {

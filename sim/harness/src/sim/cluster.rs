@@ -87,9 +87,10 @@ impl<N: Node> Sim<N> {
     }
 
     /// Gives the cluster this much simulated time, at most 10 minutes, before the [`duration`](Self::duration) of requests and
-    /// faults begins. Default: none.
+    /// faults begins. Default: none, or for programs the time that they take to serve without faults.
     pub fn warm_up(mut self, duration: Duration) -> Self {
         self.inner.settings.warm_up_ms = micros(duration) / 1_000;
+        self.inner.has_warm_up = true;
         self
     }
 

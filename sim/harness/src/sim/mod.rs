@@ -6,8 +6,11 @@ mod cluster;
 mod fuzz;
 #[cfg(feature = "async")]
 mod hosts;
+mod junit;
+mod rehearsal;
 pub(crate) mod role;
 mod search;
+mod shrinking;
 mod simulation;
 pub(crate) mod summary;
 
@@ -163,6 +166,14 @@ impl<N: Node> Sim<N> {
     /// lists each of them under `not checked`.
     pub fn allows_real_io(mut self) -> Self {
         self.inner.checks.allows_real_io = true;
+        self
+    }
+
+    /// Sets whether [files](crate::fs) promise only what POSIX does. Otherwise they behave as on ext4: a power failure tears no
+    /// sector and leaves no gap in what was appended, and the fsync of a file makes its name durable too. Default: `true`, but
+    /// `false` for programs.
+    pub fn strict_disks(mut self, enabled: bool) -> Self {
+        self.inner.settings.strict_disks = enabled;
         self
     }
 
@@ -344,6 +355,20 @@ impl<N: Node> Sim<N> {
         self
     }
 
+    /// Makes shrinking count runs, of which it takes about this many, and try the largest cuts first. It suits runs that are
+    /// slow, shows its progress, and saves each improvement, so that the command `shrink` can resume it. By default shrinking
+    /// has only its [time limit](Self::shrink_for).
+    pub fn shrink_runs(mut self, count: usize) -> Self {
+        self.inner.shrink_runs = Some(count);
+        self
+    }
+
+    /// Sets the real time after which a sweep starts no further seed. A shard ignores it. By default there is none.
+    pub fn time_limit(mut self, limit: Duration) -> Self {
+        self.inner.time_limit = Some(limit);
+        self
+    }
+
     /// Sets whether a sweep goes on after a failure. It then shrinks up to 10 distinct failures, and lists the later ones in
     /// [`Failure::others`]. Failures are distinct if they violate different properties, or panic at different lines. Default:
     /// `false`.
@@ -385,6 +410,16 @@ impl<N: Node> Sim<N> {
         self.inner.run()
     }
 
+    /// Runs the cluster twice without faults. The summary's `not_checked` lists only what its nodes were refused.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the cluster does not start, serve or repeat.
+    pub fn doctor(&self) -> Result<Summary, Box<Failure>> {
+        self.inner.validate()?;
+        self.inner.rehearsed()?.guard(Simulation::examine)
+    }
+
     /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story.
     ///
     /// # Errors
@@ -397,13 +432,20 @@ impl<N: Node> Sim<N> {
 
 /// The command line.
 impl<N: Node> Sim<N> {
-    /// Runs the simulation as a program, with the commands `sweep` (the default), `replay`, `shrink` and `merge`. Return
-    /// the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+    /// Runs the simulation as a program, with the commands `sweep` (the default), `replay`, `shrink`, `merge` and
+    /// `doctor`. Return the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
     ///
     /// Its flags replace the `HARNESS_` environment variables, which it does not read.
     #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
     pub fn main(self) -> ExitCode {
         self.main_with(std::env::args_os())
+    }
+
+    /// Sets the command that a failure prints before its scenario file or its seed, for a program that wraps this command line.
+    /// By default it is the program's name and `replay`.
+    pub fn replay_command(mut self, command: impl Into<String>) -> Self {
+        self.inner.output.replay_command = Some(command.into());
+        self
     }
 
     /// Does the same as [`main`](Self::main), with these arguments. The first is the program's name.

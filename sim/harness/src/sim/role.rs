@@ -6,7 +6,7 @@ use crate::{
     node::{
         boxed_node::{Goal, NodeType, Predicate, agreement, in_role, predicate},
         interface::{Input, Io, Node},
-        role::RoleOptions,
+        role::{ProgramTraits, RoleOptions},
         site::Config,
     },
     util::random::Random,
@@ -71,6 +71,13 @@ impl<N: Node> Role<N> {
             admin: None,
         };
         Self { inner, node: PhantomData }
+    }
+
+    /// Declares that the nodes run a program.
+    #[doc(hidden)]
+    pub fn program(mut self, traits: ProgramTraits) -> Self {
+        self.inner.options.program = Some(traits);
+        self
     }
 
     /// Exempts the nodes from crashes, as an object store or a database is. They are still paused, and their links still fail.

@@ -15,10 +15,8 @@ use crate::{
     check::violation::Violation,
     events::log::detail_this_thread,
     explore::{
-        shrink::{Budget, is_same_failure, shrink_plan},
-        sweep::{
-            DETERMINISM, FIRST_RERUNS, Failed, Sweep, Swept, abandonable_sweep, is_nondeterministic,
-        },
+        shrink::is_same_failure,
+        sweep::{FIRST_RERUNS, Failed, Sweep, Swept, abandonable_sweep, is_nondeterministic},
     },
     input::{
         fault::FaultName,
@@ -32,14 +30,13 @@ use crate::{
         escapes,
         failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
         role::{self, Purpose},
-        role_plans::fit_to_roles,
         runner::{self, Runner},
         scenario::Plan,
         settings::{Settings, optional_faults},
         stats,
     },
     record::tally::{Tally, Topic},
-    run::{RUNAWAY, STEP_LIMIT, Verdict},
+    run::Verdict,
     util::panics::{catch_quietly, quiet_this_thread},
 };
 
@@ -51,6 +48,10 @@ const MORE_AIMED_RUNS: u32 = 6;
 const LONG_RUN_DIVISOR: u64 = 5;
 /// The maximum number of distinct failures that a sweep reports.
 const MAX_FAILURES: usize = 10;
+
+/// The faults that only some systems get.
+const OTHER_FAULTS: [&str; 4] =
+    [LONG_OUTAGE, PlannedKind::FILE_CRASH_POINT, PlannedKind::GRACEFUL_STOP, PlannedKind::UPGRADE];
 
 /// The result of replaying the saved regressions.
 #[derive(Default)]
@@ -80,11 +81,11 @@ impl Simulation {
         let sweep = Sweep {
             from: seed.unwrap_or(0),
             seeds,
-            jobs: cores(),
+            jobs: Self::cores(),
             stop_at_first: !self.keeps_going,
             logs: None,
         };
-        self.guard(move |sim, runner| {
+        self.rehearsed()?.guard(move |sim, runner| {
             let swept = sim.sweep(runner, &sweep, |_| {})?;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
@@ -143,13 +144,13 @@ impl Simulation {
 
         let all = || {
             fault_names(true)
-                .chain([LONG_OUTAGE, PlannedKind::FILE_CRASH_POINT])
+                .chain(OTHER_FAULTS)
                 .chain(optional_faults())
                 .chain(FaultName::VARIANTS.iter().map(|fault| fault.name()))
         };
         let is_unknown = |name: &&&str| !all().any(|known| known.eq_ignore_ascii_case(name));
         if let Some(name) = self.settings.disabled_faults.iter().find(is_unknown) {
-            let known = fault_names(true).chain([LONG_OUTAGE, PlannedKind::FILE_CRASH_POINT]);
+            let known = fault_names(true).chain(OTHER_FAULTS);
             let known = known.collect::<Vec<_>>().join(", ");
             return Err(invalid(format!(
                 "there is no fault named {name:?}; the faults are: {known}"
@@ -226,10 +227,10 @@ impl Simulation {
             let is_last = round == rounds(&total.tally);
             let long_plan = is_last.then(|| self.long_plan(seed, round, &total)).flatten();
             let plan = long_plan.unwrap_or_else(|| {
-                // The first run shows whether the nodes use files, unless the test has asked for a fault of them.
-                if total.tally.count(Topic::Event, FILES) > 0
-                    || !self.settings.enabled_faults.is_empty()
-                {
+                // The first run shows whether the nodes use files, unless that is known.
+                let expects_files =
+                    self.checks.has_programs() || !self.settings.enabled_faults.is_empty();
+                if expects_files || total.tally.count(Topic::Event, FILES) > 0 {
                     self.settings.storage_plan(seed, round, &self.checks)
                 } else {
                     self.settings.plan(seed, round, &self.checks)
@@ -238,13 +239,7 @@ impl Simulation {
 
             let mut next = runner.run(plan.clone(), Some(seed), keep_text);
             next.tally.add(Topic::Event, AIMED_RUN);
-            next.tally.merge(&total.tally);
-            next.hash ^= total.hash.rotate_left(1);
-            next.events += total.events;
-            next.simulated_us += total.simulated_us;
-            next.cpu_beside += total.cpu_beside;
-            next.text = next.text.map(|text| total.text.unwrap_or_default() + &text);
-            total = next;
+            total = combine(total, next);
             last_plan = Some(plan);
         }
         (last_plan, total)
@@ -285,7 +280,29 @@ impl Simulation {
         found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// Runs all seeds without aiming first, because their failures are simpler. `progress` counts up to twice the seeds.
+    /// Returns the number of passes over the seeds. All seeds run without aiming first, because those failures are simpler. Where
+    /// time is short, each seed's aimed runs follow its first at once.
+    pub(super) fn passes(&self) -> u64 {
+        if self.checks.has_programs() || self.time_limit.is_some() { 1 } else { 2 }
+    }
+
+    /// Runs the first run of a seed, and its aimed runs if the sweep has one pass.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn run_first(&self, runner: &Runner, seed: u64, keep_text: bool) -> Verdict<Adapter> {
+        let mut first =
+            runner.run(self.settings.plan(seed, 0, &self.checks), Some(seed), keep_text);
+        // The supervisor of a program reads and writes real files itself.
+        if !self.checks.has_programs() {
+            escapes::count_thread_io(&mut first.tally);
+        }
+
+        if self.passes() == 2 || first.violation.is_some() || self.aimed_runs == Some(0) {
+            return first;
+        }
+        combine(first, self.run_aimed(runner, seed, keep_text).1)
+    }
+
+    /// Runs the seeds. `progress` counts up to their number times that of the [passes](Self::passes).
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn sweep(
         &self,
@@ -298,22 +315,24 @@ impl Simulation {
                 quiet_this_thread();
                 // State that outlives a run may make only the very first runs differ, which no rerun would show again.
                 detail_this_thread();
-                let keep_text =
-                    keep_text || !is_aimed && seed.wrapping_sub(sweep.from) < FIRST_RERUNS;
                 if is_aimed {
                     return self.run_aimed(runner, seed, keep_text).1;
                 }
-
-                let mut verdict =
-                    runner.run(self.settings.plan(seed, 0, &self.checks), Some(seed), keep_text);
-                escapes::count_thread_io(&mut verdict.tally);
-                verdict
+                self.run_first(
+                    runner,
+                    seed,
+                    keep_text || seed.wrapping_sub(sweep.from) < FIRST_RERUNS,
+                )
             };
             let progress = |done| progress(done + sweep.seeds * u64::from(is_aimed));
-            abandonable_sweep(sweep, run, progress, &runner.watchdog.is_abandoned).map_err(invalid)
+            abandonable_sweep(sweep, run, progress, &runner.watchdog.is_abandoned, self.time_limit)
+                .map_err(invalid)
         };
         let mut swept = pass(false)?;
-        if self.aimed_runs != Some(0) && (swept.failed.is_empty() || !sweep.stop_at_first) {
+        if self.passes() == 2
+            && self.aimed_runs != Some(0)
+            && (swept.failed.is_empty() || !sweep.stop_at_first)
+        {
             let aimed = pass(true)?;
             swept.failed.extend(aimed.failed);
             swept.failed.sort_by_key(|failed| failed.seed);
@@ -367,7 +386,7 @@ impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn report_seed(&self, runner: &Runner, failed: &Failed, directory: &Path) -> Box<Failure> {
         let Failed { seed, violation } = failed;
-        let mut failure = if is_nondeterministic(violation) {
+        let mut failure = if is_nondeterministic(violation) || violation.property == CONFIGURATION {
             violation.clone().into()
         } else {
             // The test's generator of requests may be what has panicked.
@@ -381,61 +400,17 @@ impl Simulation {
         failure.seed = Some(*seed);
         failure
     }
-
-    /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn minimize(
-        &self,
-        runner: &Runner,
-        scenario: &Plan,
-        violation: &Violation,
-        directory: &Path,
-    ) -> Box<Failure> {
-        let budget = Budget { time: self.shrink_for, jobs: cores() };
-        let caller = std::thread::current().id();
-        let run_candidate = |scenario: &Plan, keep_text| {
-            if std::thread::current().id() != caller {
-                quiet_this_thread();
-            }
-            runner.run(scenario.clone(), None, keep_text)
-        };
-        // Every run of a runaway takes as long as its limit allows.
-        let mut is_cut_short = false;
-        let shrunk = if [RUNAWAY, STEP_LIMIT].contains(&violation.property) {
-            Some(scenario.clone())
-        } else {
-            shrink_plan(scenario, budget, run_candidate, |_| {}).map(|shrunk| {
-                is_cut_short = !shrunk.is_done && !self.shrink_for.is_zero();
-                shrunk.scenario
-            })
-        };
-        let replayed = shrunk.map(|mut plan| {
-            fit_to_roles(&mut plan);
-            runner.replay(&plan, &self.output.save(&plan, violation, directory)?, &self.output)
-        });
-        match replayed {
-            Some(Err(mut failure)) => {
-                if let Some(story) = failure.story.as_mut().filter(|_| is_cut_short) {
-                    story.push_str(
-                        "Shrinking ran out of time; raise `shrink_for` for a shorter story.\n",
-                    );
-                }
-                failure
-            }
-            // The violation stands, even if a rerun passes.
-            Some(Ok(_)) | None => {
-                let what = format!(
-                    "{}\nA rerun passed, so the system is nondeterministic.",
-                    violation.what
-                );
-                Violation { what, also: vec![DETERMINISM], ..violation.clone() }.into()
-            }
-        }
-    }
 }
 
-pub(super) fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
+/// Returns the verdict of a run, with the counters and the log of the `earlier` runs of its seed added.
+fn combine(earlier: Verdict<Adapter>, mut next: Verdict<Adapter>) -> Verdict<Adapter> {
+    next.tally.merge(&earlier.tally);
+    next.hash ^= earlier.hash.rotate_left(1);
+    next.events += earlier.events;
+    next.simulated_us += earlier.simulated_us;
+    next.cpu_beside += earlier.cpu_beside;
+    next.text = next.text.map(|text| earlier.text.unwrap_or_default() + &text);
+    next
 }
 
 /// Reads a number from an environment variable. An empty variable counts as unset.

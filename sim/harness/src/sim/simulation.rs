@@ -24,6 +24,10 @@ pub(super) struct Simulation {
     /// The names of the `sometimes` assertions that must be evaluated.
     pub(super) reached: Vec<&'static str>,
     pub(super) shrink_for: Duration,
+    pub(super) shrink_runs: Option<usize>,
+    pub(super) time_limit: Option<Duration>,
+    /// Whether the test has set the warm-up.
+    pub(super) has_warm_up: bool,
     /// Whether a sweep goes on after a failure.
     pub(super) keeps_going: bool,
     /// The fault points that the test has declared.
@@ -46,6 +50,9 @@ impl Simulation {
             aimed_runs: None,
             reached: Vec::new(),
             shrink_for: Duration::from_secs(20),
+            shrink_runs: None,
+            time_limit: None,
+            has_warm_up: false,
             keeps_going: false,
             fault_points: Vec::new(),
             has_request_count: false,
@@ -73,6 +80,11 @@ impl Simulation {
 
     fn total_tolerated(&self) -> u32 {
         self.checks.roles.iter().fold(0, |total, role| total.saturating_add(role.tolerated))
+    }
+
+    /// Returns the number of seeds that can run in parallel.
+    pub(super) fn cores() -> usize {
+        std::thread::available_parallelism().map_or(1, usize::from)
     }
 
     pub(super) fn set_sizes(&mut self, sizes: RangeInclusive<u32>) {

@@ -95,6 +95,14 @@ impl fmt::Display for Summary {
     }
 }
 
+/// Returns what the nodes were refused, or have done beyond the simulation's control.
+pub(super) fn reported_gaps(tally: &Tally) -> Vec<String> {
+    tally
+        .checks()
+        .filter_map(|(name, _)| Some(text::one_line(name.strip_prefix(NOT_CHECKED)?)))
+        .collect()
+}
+
 /// Returns the names of the faults that a simulation can inject into a state machine, or into an async service.
 pub(super) fn fault_names(is_async: bool) -> impl Iterator<Item = &'static str> {
     let basic = FaultName::VARIANTS
@@ -220,7 +228,7 @@ impl Simulation {
                 "streams without keepalive, as real sockets are by default (`keepalive`)".into(),
             );
         }
-        if self.checks.is_async() {
+        if self.checks.has_services() {
             gaps.push(
                 "the order of new tasks before their first await, and races between threads".into(),
             );
@@ -237,18 +245,24 @@ impl Simulation {
     /// Describes the faults of files that a sweep has not tested, and what the nodes have done outside the simulation.
     fn gaps_of_the_machine(&self, tally: &Tally) -> Vec<String> {
         let mut gaps = Vec::new();
-        if !self.checks.has_hooks {
+        if !self.checks.has_hooks && self.checks.roles.iter().any(|role| role.program.is_none()) {
             gaps.extend(escapes::gaps_without_hooks(tally));
         }
 
-        let reported: Vec<_> =
-            tally.checks().filter_map(|(name, _)| name.strip_prefix(NOT_CHECKED)).collect();
-        gaps.extend(reported.iter().take(MAX_REPORTED_GAPS).map(|gap| text::one_line(gap)));
-        if let more @ 1.. = reported.len().saturating_sub(MAX_REPORTED_GAPS) {
-            gaps.push(format!("{more} more of that kind, which `--verbose` lists"));
+        let reported = reported_gaps(tally);
+        let omitted = reported.len().saturating_sub(MAX_REPORTED_GAPS);
+        gaps.extend(reported.into_iter().take(MAX_REPORTED_GAPS));
+        if omitted > 0 {
+            gaps.push(format!("{omitted} more of that kind, which `doctor` lists"));
+        }
+        if self.checks.has_programs() {
+            gaps.push("races between the threads of a program that need a switch between two system calls".into());
         }
 
         if tally.count(Topic::Event, FILES) > 0 {
+            if !self.settings.strict_disks {
+                gaps.push("torn sectors, and names that only a directory's fsync makes durable (`strict_disks`)".into());
+            }
             let mut off = optional_faults().to_vec();
             off.retain(|name| !self.settings.allows(name));
             if !off.is_empty() {
@@ -363,7 +377,7 @@ impl Simulation {
         gaps.extend(self.gaps_of_the_world(tally));
         gaps.extend(self.gaps_of_roles(tally));
         gaps.extend(self.unfired_fault_points(tally));
-        if self.reached.is_empty() {
+        if self.reached.is_empty() && !self.checks.has_programs() {
             gaps.push("any `io.sometimes` in code that never ran (`reaches`)".into());
         }
         let is_off = [
@@ -379,8 +393,14 @@ impl Simulation {
             !self.checks.is_plain()
                 && [FaultName::CrashAll.name(), FaultName::Stall.name()].contains(&name)
         };
+        // A program has no records, tasks or messages of its own.
+        let is_meaningless = |name: &str| {
+            let names =
+                [PlannedKind::TORN_LOG, PlannedKind::TASK_REORDERING, PlannedKind::LATE_DUPLICATE];
+            self.checks.has_programs() && !self.checks.has_services() && names.contains(&name)
+        };
         let unused = fault_names(self.checks.is_async())
-            .filter(|name| !is_converted(*name))
+            .filter(|name| !is_converted(*name) && !is_meaningless(name))
             .filter(|name| tally.count(Topic::Fault, name) == 0);
         let unused: Vec<_> = unused.chain(is_off.iter().filter(|it| it.1).map(|it| it.0)).collect();
         if !self.checks.has_role_for(Purpose::Script) && !self.is_standalone() {

@@ -26,7 +26,7 @@ use crate::{
     run::{Verdict, clients::AUDITOR},
     util::{
         names::with_node_names,
-        text::{TIED, ms, nodes, one_line, wrapped},
+        text::{TIED, ms, nodes, one_line, truncated, wrapped},
     },
 };
 
@@ -216,6 +216,23 @@ fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Strin
     }
     let _ = write!(text, "; {} events, log hash {:016x}", verdict.events, verdict.hash);
     text
+}
+
+/// Returns the last notes of a run, each on a new line, for an error that has no story.
+pub(crate) fn last_notes<S: Narrated>(verdict: &Verdict<S>, cluster: &S::Setup) -> String {
+    const MAX_NOTES: usize = 10;
+    let names = cluster.node_names();
+
+    let mut notes = Vec::new();
+    for (_, event) in verdict.told.iter().rev() {
+        if let Some(Annotation::Note { node, text }) = Annotation::of(event)
+            && notes.len() < MAX_NOTES
+        {
+            let name = with_node_names(&format!("n{node}"), &names);
+            notes.push(format!("\n  {name}: {}", one_line(&truncated(text))));
+        }
+    }
+    notes.into_iter().rev().collect()
 }
 
 /// Returns the violation and the history of a run as JSON.

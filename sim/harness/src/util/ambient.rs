@@ -121,6 +121,10 @@ pub(crate) fn begin_run(seed: u64, wall_us: u64) {
 }
 
 /// Replaces the state of this thread, and returns the previous one.
+#[cfg_attr(
+    not(all(feature = "async", tokio_unstable)),
+    allow(dead_code, reason = "only a service has jobs")
+)]
 pub(crate) fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
     AMBIENT.replace(ambient)
 }

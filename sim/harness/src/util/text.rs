@@ -119,7 +119,8 @@ fn fill_lines(
 }
 
 /// Escapes control characters, so that a node's text can neither forge a line nor control the terminal.
-pub(crate) fn one_line(text: &str) -> String {
+#[doc(hidden)]
+pub fn one_line(text: &str) -> String {
     let escaped = |c: char| match c.is_control() {
         true => c.escape_default().to_string(),
         false => c.to_string(),

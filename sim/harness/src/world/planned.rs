@@ -29,6 +29,8 @@ impl<S: Watched> World<S> {
                 self.set_volume_fault(node, VolumeFault::FailedFsync, on)
             }
             PlannedKind::Corruption(node) => self.corrupt_volume(node),
+            PlannedKind::GracefulStop(node) => self.request_stop(node, false),
+            PlannedKind::Upgrade(node) => self.request_stop(node, true),
             PlannedKind::TornLog(node) => self.count_condition(node, on, |it| &mut it.torn_log),
             PlannedKind::ProcessCrash(node) => {
                 self.count_condition(node, on, |it| &mut it.process_crash);
@@ -55,6 +57,18 @@ impl<S: Watched> World<S> {
         let mut shared = host.io.0.borrow_mut();
         let count = field(&mut shared.conditions);
         *count = if on { *count + 1 } else { count.saturating_sub(1) };
+    }
+
+    fn request_stop(&mut self, node: u32, is_upgrade: bool) {
+        let Some(host) = self.host(node) else { return };
+        {
+            let conditions = &mut host.io.0.borrow_mut().conditions;
+            conditions.stop_requests += 1;
+            conditions.is_upgraded |= is_upgrade;
+        }
+        if let Some(timer) = S::wake_timer() {
+            self.fire_now(node, timer);
+        }
     }
 
     fn reset_streams(&mut self, node: u32, peer: u32) {

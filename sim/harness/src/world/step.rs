@@ -14,6 +14,7 @@ use crate::{
     util::panics::panic_text,
     world::{
         cluster::{INVARIANT, World},
+        own_disk::CrashKind,
         queue::QueuedEvent,
         watch::{Watch as _, Watched},
     },
@@ -87,6 +88,10 @@ impl<S: Watched> World<S> {
     fn aim_at_step(&mut self, id: u32, entries_before: usize) {
         let Some(aim) = &mut self.aim else { return };
         let Some(host) = self.hosts.get(id) else { return };
+        let marks = std::mem::take(&mut host.io.0.borrow_mut().marks);
+        for mark in &marks {
+            aim.mark_feature(*mark);
+        }
         let shared = host.io.0.borrow();
         let (Effects { messages, replies, notes, .. }, journal) =
             (&*shared.effects, &shared.journal);
@@ -102,7 +107,7 @@ impl<S: Watched> World<S> {
         if !replies.is_empty() {
             aim.mark("reply");
         }
-        let has_effect = has_sent || entries.len() + notes.len() + replies.len() > 0;
+        let has_effect = has_sent || entries.len() + notes.len() + replies.len() + marks.len() > 0;
         aim.end_step(self.at, id, has_effect, journal.durable() < journal.len() as u64);
         for key in aim.wanted_copies.drain(..) {
             self.copies.expect(key);
@@ -151,6 +156,7 @@ impl<S: Watched> World<S> {
     ) {
         let Some(host) = self.hosts.get_mut(id) else { return };
         let starts = host.starts;
+        let has_exited = std::mem::take(&mut host.io.0.borrow_mut().has_exited);
         let spare = self.spare.take().unwrap_or_default();
         let mut effects = std::mem::replace(&mut host.io.0.borrow_mut().effects, spare);
         if let Some(given) = given {
@@ -190,6 +196,9 @@ impl<S: Watched> World<S> {
             self.answers.append(&mut effects.replies);
         }
         self.spare = Some(effects);
+        if has_exited {
+            self.exit(id, CrashKind::Process);
+        }
         if begins_sync && self.pending.is_some() {
             self.dispatch(QueuedEvent::Synced { node: id, starts });
         }

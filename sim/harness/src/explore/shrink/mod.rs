@@ -7,6 +7,7 @@
 //! number of jobs unless time runs out.
 
 mod candidates;
+pub(crate) mod frugal;
 
 use std::{
     ops::Range,
@@ -92,6 +93,7 @@ struct Shrinker<'a, S: Judged, C, R, P> {
     jobs: usize,
     /// The current limit on the number of seeds per candidate.
     max_seeds: u64,
+    max_runs: usize,
 }
 
 /// Shrinks a failing scenario. `run` runs a scenario; its second argument is `keep_text`. `progress` receives each
@@ -140,19 +142,10 @@ where
     TunedPlan<S, C>: Sync + Send,
 {
     let first = caught(|| run(scenario, true));
-    let violation = first.violation?;
-    let best = Shrunk { scenario: scenario.clone(), violation, runs: 1, is_done: false };
-    let deadline = Instant::now() + budget.time;
-    let mut shrinker = Shrinker::<S, C, _, _> {
-        is_fair,
-        simpler_clusters,
-        run: &run,
-        progress: &progress,
-        best,
-        deadline,
-        jobs: budget.jobs.max(1),
-        max_seeds: u64::MAX,
-    };
+    let mut shrinker =
+        Shrinker::<S, C, _, _>::new(scenario, first.violation?, budget, &run, &progress);
+    shrinker.is_fair = is_fair;
+    shrinker.simpler_clusters = simpler_clusters;
     if scenario.script.is_empty() && scenario.network.schedule.is_none() {
         let mut independent = scenario.clone();
         independent.operations =
@@ -202,12 +195,32 @@ fn to_independent_operation<S: System>(
     })
 }
 
-impl<S: Judged + Simpler, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<'a, S: Judged + Simpler, C: Setup, R, P> Shrinker<'a, S, C, R, P>
 where
     TunedPlan<S, C>: Sync + Send,
     R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
     P: Fn(&Shrunk<TunedPlan<S, C>>) + Sync,
 {
+    fn new(
+        scenario: &TunedPlan<S, C>,
+        violation: Violation,
+        budget: Budget,
+        run: &'a R,
+        progress: &'a P,
+    ) -> Self {
+        Self {
+            is_fair: |_| true,
+            simpler_clusters: |_, _| Vec::new(),
+            run,
+            progress,
+            best: Shrunk { scenario: scenario.clone(), violation, runs: 1, is_done: false },
+            deadline: Instant::now() + budget.time,
+            jobs: budget.jobs.max(1),
+            max_seeds: u64::MAX,
+            max_runs: usize::MAX,
+        }
+    }
+
     /// Shrinks to a fixed point. Coarse cuts of all lists come before fine cuts of any, because they need few runs and
     /// shorten all later ones.
     fn shrink_to_fixed_point(&mut self) {
@@ -224,8 +237,8 @@ where
             if before == self.best.scenario {
                 self.try_candidates(renumbered(&before));
             }
-            self.best.is_done = !self.is_timed_out() && before == self.best.scenario;
-            if self.best.is_done || self.is_timed_out() {
+            self.best.is_done = !self.is_exhausted() && before == self.best.scenario;
+            if self.best.is_done || self.is_exhausted() {
                 return;
             }
         }
@@ -233,6 +246,12 @@ where
 
     /// Removes items from every list, splitting each into at most about `pieces` chunks.
     fn cut(&mut self, pieces: usize) {
+        self.cut_operations(pieces);
+        self.shorten();
+        self.cut_faults(pieces);
+    }
+
+    fn cut_operations(&mut self, pieces: usize) {
         // A script refers to operations by index.
         if self.best.scenario.script.is_empty() {
             let operations = ListAccess {
@@ -241,7 +260,10 @@ where
             };
             self.remove_chunks(&operations, pieces);
         }
-        self.shorten();
+    }
+
+    /// Removes administrative steps, faults and the fates of messages.
+    fn cut_faults(&mut self, pieces: usize) {
         let changes = ListAccess {
             count: |s| s.changes.len(),
             take: |s, range| drop(s.changes.drain(range)),
@@ -278,8 +300,8 @@ where
         }
     }
 
-    fn is_timed_out(&self) -> bool {
-        Instant::now() >= self.deadline
+    fn is_exhausted(&self) -> bool {
+        Instant::now() >= self.deadline || self.best.runs >= self.max_runs
     }
 
     /// Removes unneeded chunks of a list: first all of it, then halves, and so on until there would be over `pieces`
@@ -288,11 +310,11 @@ where
         let mut size = (parts.count)(&self.best.scenario);
         while size > 0
             && size >= (parts.count)(&self.best.scenario) / pieces
-            && !self.is_timed_out()
+            && !self.is_exhausted()
         {
             // Start at the end, because later items depend on earlier ones.
             let mut end = (parts.count)(&self.best.scenario);
-            while end > 0 && !self.is_timed_out() {
+            while end > 0 && !self.is_exhausted() {
                 let ends: Vec<usize> =
                     (0..self.jobs).map_while(|n| end.checked_sub(n * size)).collect();
                 let without = |end: &usize| {
@@ -336,7 +358,7 @@ where
 
     /// Moves healing earlier, which skips the operations that have not started by then.
     fn shorten(&mut self) {
-        while !self.is_timed_out() {
+        while !self.is_exhausted() {
             let candidates = [1, 2, 4, 6, 7].map(|eighths| {
                 let mut scenario = self.best.scenario.clone();
                 scenario.heal_at_ms = scenario.heal_at_ms * eighths / 8;
@@ -353,7 +375,7 @@ where
     /// Applies the simplifications in one pass, without retrying rejected ones after each success.
     fn simplify(&mut self) {
         let mut rejected = 0;
-        while !self.is_timed_out() {
+        while !self.is_exhausted() {
             let simpler = simpler::<S, C>(&self.best.scenario, self.simpler_clusters)
                 .into_iter()
                 .skip(rejected);
@@ -411,7 +433,7 @@ where
             return None;
         }
         (0..seeds_to_try(scenario).min(self.max_seeds)).find_map(|seed_offset| {
-            if self.is_timed_out() {
+            if self.is_exhausted() {
                 return None;
             }
             let mut scenario = scenario.clone();

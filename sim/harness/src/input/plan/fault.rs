@@ -91,6 +91,10 @@ pub enum PlannedKind {
     FailedFsync(u32),
     /// A bit flips in one of the node's durable files. The fault has no duration.
     Corruption(u32),
+    /// The node's program gets SIGTERM, and restarts once it has exited. The fault has no duration.
+    GracefulStop(u32),
+    /// Like [`GracefulStop`](Self::GracefulStop), but from then on the node starts its newer program.
+    Upgrade(u32),
 }
 
 /// The numbers of active faults that act within one node.
@@ -100,6 +104,9 @@ pub(crate) struct Conditions {
     pub(crate) process_crash: u32,
     pub(crate) fragmentation: u32,
     pub(crate) task_reordering: u32,
+    /// The number of graceful stops so far, and whether one of them was an upgrade.
+    pub(crate) stop_requests: u32,
+    pub(crate) is_upgraded: bool,
 }
 
 impl From<FaultKind> for PlannedKind {
@@ -121,6 +128,8 @@ impl PlannedKind {
     pub(crate) const FILE_CRASH_POINT: &str = "crash between file operations";
     pub(crate) const FAILED_FSYNC: &str = "failed fsync";
     pub(crate) const CORRUPTION: &str = "disk corruption";
+    pub(crate) const GRACEFUL_STOP: &str = "graceful stop";
+    pub(crate) const UPGRADE: &str = "upgrade";
 
     /// Returns the name used in logs and tables.
     pub fn name(&self) -> &'static str {
@@ -138,6 +147,8 @@ impl PlannedKind {
             Self::FileCrashPoint { .. } => Self::FILE_CRASH_POINT,
             Self::FailedFsync(_) => Self::FAILED_FSYNC,
             Self::Corruption(_) => Self::CORRUPTION,
+            Self::GracefulStop(_) => Self::GRACEFUL_STOP,
+            Self::Upgrade(_) => Self::UPGRADE,
         }
     }
 
@@ -147,7 +158,14 @@ impl PlannedKind {
 
     /// Returns whether the fault is a single event, and so has no end.
     pub(crate) fn is_instantaneous(&self) -> bool {
-        matches!(self, Self::StreamReset(..) | Self::LateDuplicate { .. } | Self::Corruption(_))
+        matches!(
+            self,
+            Self::StreamReset(..)
+                | Self::LateDuplicate { .. }
+                | Self::Corruption(_)
+                | Self::GracefulStop(_)
+                | Self::Upgrade(_)
+        )
     }
 
     /// Returns the nodes that the fault names explicitly.
@@ -163,6 +181,8 @@ impl PlannedKind {
             | Self::FileCrashPoint { node, .. }
             | Self::FailedFsync(node)
             | Self::Corruption(node)
+            | Self::GracefulStop(node)
+            | Self::Upgrade(node)
             | Self::TaskReordering(node) => vec![*node],
             Self::StreamReset(from, to) | Self::LateDuplicate { from, to, .. } => vec![*from, *to],
         }
@@ -188,6 +208,8 @@ impl PlannedKind {
             }
             Self::FailedFsync(node) => format!("n{node}'s next fsync fails"),
             Self::Corruption(node) => format!("a bit flips in n{node}'s files"),
+            Self::GracefulStop(node) => format!("n{node} is stopped with SIGTERM"),
+            Self::Upgrade(node) => format!("n{node} is stopped with SIGTERM, for an upgrade"),
             Self::HotSpot(node) => format!("all requests go to n{node}"),
             Self::StreamReset(node, peer) => format!("n{node}'s streams to n{peer} are reset"),
             Self::LateDuplicate { from, to, sent_us } => {
@@ -211,7 +233,9 @@ impl PlannedKind {
             Self::StreamReset(..)
             | Self::LateDuplicate { .. }
             | Self::FileCrashPoint { .. }
-            | Self::Corruption(_) => String::new(),
+            | Self::Corruption(_)
+            | Self::GracefulStop(_)
+            | Self::Upgrade(_) => String::new(),
         }
     }
 }

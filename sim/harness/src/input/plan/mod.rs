@@ -81,6 +81,8 @@ pub(crate) struct Aiming {
     /// The nodes at whose file operations crashes are aimed, and how.
     pub(crate) file_nodes: Vec<u32>,
     pub(crate) files: FileAiming,
+    /// The maximum number of crashes, pauses and partitions that are aimed at steps, if there is one.
+    pub(crate) max_faults: Option<u64>,
 }
 
 /// How a run aims crashes at file operations.
@@ -91,6 +93,8 @@ pub(crate) struct FileAiming {
     pub(crate) kill_percent: u32,
     /// The mean time between crashes beyond an initial burst, in microseconds.
     pub(crate) interval_us: u64,
+    /// The maximum number of crashes of one node, if there is one.
+    pub(crate) max_crashes: Option<u64>,
 }
 
 /// The parts of a cluster with several roles that aiming tells apart.

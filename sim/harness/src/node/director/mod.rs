@@ -95,7 +95,7 @@ impl<'a> Director<'a> {
 
         let control = run.control_mut();
         control.has_own_clients = checks.has_role_for(Purpose::Client);
-        control.heals_on_demand = has_script;
+        control.heals_on_demand = has_script || plan.cluster.is_rehearsal;
         control.held_clients = checks.readiness.as_ref().map(|_| Vec::new());
 
         let world = run.world_mut();
@@ -158,6 +158,9 @@ impl<'a> Director<'a> {
         }
 
         self.poll_conditions(run)?;
+        if self.plan.cluster.is_rehearsal && are_all_ready(run) {
+            run.heal_now();
+        }
         self.begin_due_steps(run)?;
         self.return_outcomes(run);
         self.check_deadlines(run)?;
@@ -302,6 +305,12 @@ impl<'a> Director<'a> {
             }
         }
     }
+}
+
+fn are_all_ready(run: &NodeRun<'_>) -> bool {
+    let hosts = &run.world().hosts;
+    let is_ready = |node| Some(hosts.node(node)?.process()?.is_ready());
+    hosts.that_go_on().all(|node| is_ready(node) == Some(true))
 }
 
 /// Lets a host see what the run has for it.

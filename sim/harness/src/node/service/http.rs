@@ -22,9 +22,9 @@ use tower_service::Service as TowerService;
 
 use super::{
     interface::{Env, Service},
-    sockets::Sockets,
     stream::{Listener, Stream},
 };
+use crate::node::tcp::sockets::Sockets;
 
 /// The port of a URI that names none.
 const DEFAULT_PORT: u16 = 80;

@@ -9,6 +9,8 @@ use tokio::sync::SetOnce;
 use super::{
     executor::Executor,
     interface::{Boot, Effect, Env, PayloadOf, Refusal, Service, current_link},
+};
+use crate::node::tcp::{
     packet::{Id, Packet, Payload, Segment},
     sockets::Sockets,
 };

@@ -17,9 +17,11 @@ use tokio::sync::oneshot;
 
 use super::{
     executor::abort,
+    stream::{Listener, Stream},
+};
+use crate::node::tcp::{
     packet::{Id, Packet, Payload},
     sockets::Sockets,
-    stream::{Listener, Stream},
 };
 use crate::{
     check::{spec::Spec, violation::Violation},

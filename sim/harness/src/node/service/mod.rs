@@ -25,9 +25,7 @@
 //! A stream buffers 64 KiB in each direction, and then its writer waits.
 
 pub(crate) mod client;
-mod connection;
 pub(crate) mod control;
-mod datagrams;
 #[cfg_attr(not(tokio_unstable), path = "no_executor.rs")]
 mod executor;
 pub mod fs;
@@ -36,13 +34,10 @@ pub(crate) mod host;
 mod http;
 mod instance;
 mod interface;
-mod loopback;
 pub mod net;
 mod node;
-mod packet;
 #[cfg(feature = "model")]
 mod replay;
-mod sockets;
 mod stream;
 
 #[cfg(feature = "hyper")]
@@ -55,6 +50,6 @@ pub use self::{
     host::{Host, HostResult},
     interface::{Env, Refusal, Service},
     node::Async,
-    packet::Packet,
     stream::{Listener, Stream},
 };
+pub use super::tcp::packet::Packet;

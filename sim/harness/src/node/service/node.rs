@@ -1,19 +1,22 @@
 //! The adapter that presents a [`Service`] as a [`Node`].
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use super::{
     executor::check_build,
     instance::{Event, Instance, Step},
     interface::{Boot, Effect, Env, Service, current_link},
+};
+use crate::node::tcp::{
     loopback::Loopback,
     packet::{self, Packet, Payload, Portable},
 };
 use crate::node::{
     boxed_node::BoxedMessage,
-    context::{Context, NodeId},
+    context::NodeId,
     interface::{Input, Io, Kernel, Node},
     kernel::Signal,
+    tcp::timers::Timers,
     view::Nodes,
 };
 
@@ -22,26 +25,6 @@ pub struct Async<S: Service> {
     instance: Instance<S>,
     timers: Timers,
     loopback: Loopback,
-}
-
-/// The timers that are set. The tag of each is its deadline, in microseconds of uptime.
-#[derive(Default)]
-struct Timers(BTreeSet<u64>);
-
-impl Timers {
-    /// Makes sure that the node takes a step by `deadline`.
-    fn wake_by(&mut self, deadline: Duration, context: &mut Context) {
-        let tag = u64::try_from(deadline.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
-        // An earlier timer causes a step, which sets this one if it is still needed.
-        if self.0.first().is_none_or(|earliest| tag < *earliest) {
-            self.0.insert(tag);
-            context.set_timer(tag, Duration::from_micros(tag.saturating_sub(context.uptime_us)));
-        }
-    }
-
-    fn fired(&mut self, tag: u64) {
-        self.0.remove(&tag);
-    }
 }
 
 impl<S: Service> Async<S> {
@@ -142,6 +125,7 @@ impl<S: Service> Node for Async<S> {
         close_streams: Self::close_streams,
         set_clocks: |node, clocks| node.instance.set_clocks(clocks),
         final_usage: |node| node.instance.final_usage(),
+        is_ready: |_| true,
         leak: |node| node.instance.leak(),
     });
 

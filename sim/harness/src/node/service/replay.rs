@@ -17,8 +17,8 @@ use super::{
     executor::check_build,
     instance::{Event, Instance, Step},
     interface::{Boot, Effect, Service},
-    packet::{self, Packet, Payload},
 };
+use crate::node::tcp::packet::{self, Packet, Payload};
 use crate::{
     check::violation::Violation,
     explore::determinism::{CAUSES, DETERMINISM},
@@ -232,6 +232,7 @@ where
         signal: |_, _, _| {},
         close_streams: |_| Vec::new(),
         set_clocks: |_, _| {},
+        is_ready: |_| true,
         final_usage: |_| Usage::default(),
         leak: drop,
     });

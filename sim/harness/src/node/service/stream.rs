@@ -13,11 +13,11 @@ use tokio::{
     task::coop::poll_proceed,
 };
 
-use super::{
+use crate::node::context::NodeId;
+use crate::node::tcp::{
     connection::{Connection, Phase, StreamError},
     sockets::{Backlog, SocketTable, Sockets, StreamKey},
 };
-use crate::node::context::NodeId;
 
 /// A reliable, ordered byte stream between two nodes: the counterpart of `tokio::net::TcpStream`.
 ///

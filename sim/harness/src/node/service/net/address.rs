@@ -7,7 +7,7 @@ use std::{
 
 use crate::node::{
     context::NodeId,
-    service::sockets::{SocketTable, Sockets},
+    tcp::sockets::{SocketTable, Sockets},
 };
 
 /// The first three bytes of every node's address. The last is its number.

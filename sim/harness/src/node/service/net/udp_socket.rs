@@ -9,14 +9,16 @@ use std::{
 };
 
 use super::address::{ToSocketAddrs, address_of, address_to_bind, node_at, resolve_first};
+use crate::node::tcp::{
+    datagrams::UdpPort,
+    packet::{Bytes, Udp},
+    sockets::Sockets,
+};
 use crate::node::{
     context::NodeId,
     limits::{MAX_EFFECTS, too_many_effects},
     service::{
-        datagrams::UdpPort,
         executor::abort,
-        packet::{Bytes, Udp},
-        sockets::Sockets,
         stream::{add_waker, poll_cooperatively},
     },
 };

@@ -16,10 +16,10 @@ const TAG_BYTES: u8 = 16;
 
 /// A message between async nodes: a datagram, a call, an answer, or a segment of a stream.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Packet<Call, Answer>(pub(super) Payload<Call, Answer>);
+pub struct Packet<Call, Answer>(pub(crate) Payload<Call, Answer>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Payload<Call, Answer> {
+pub(crate) enum Payload<Call, Answer> {
     Datagram(Call),
     Call(Id, Call),
     Answer(Id, Answer),
@@ -29,14 +29,14 @@ pub(super) enum Payload<Call, Answer> {
 
 /// A datagram between two UDP sockets.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Udp {
-    pub(super) from_port: u16,
-    pub(super) to_port: u16,
-    pub(super) bytes: Bytes,
+pub(crate) struct Udp {
+    pub(crate) from_port: u16,
+    pub(crate) to_port: u16,
+    pub(crate) bytes: Bytes,
 }
 
 /// A payload in a form that does not depend on the type of a service.
-pub(super) enum Portable {
+pub(crate) enum Portable {
     Answer(Id, Box<dyn Any + Send>),
     Segment(Segment),
     Udp(Udp),
@@ -44,7 +44,7 @@ pub(super) enum Portable {
 
 impl<Call, Answer: Any + Clone + Send> Packet<Call, Answer> {
     /// Returns the payload as a [`Portable`], unless only a service with these calls can take it.
-    pub(super) fn export(&self) -> Option<Box<dyn Any>> {
+    pub(crate) fn export(&self) -> Option<Box<dyn Any>> {
         Some(Box::new(match &self.0 {
             Payload::Answer(id, answer) => Portable::Answer(*id, Box::new(answer.clone())),
             Payload::Segment(segment) => Portable::Segment(segment.clone()),
@@ -55,13 +55,13 @@ impl<Call, Answer: Any + Clone + Send> Packet<Call, Answer> {
 }
 
 impl<Call, Answer> Packet<Call, Answer> {
-    pub(super) fn summarize(&self) -> Option<SegmentSummary> {
+    pub(crate) fn summarize(&self) -> Option<SegmentSummary> {
         let Payload::Segment(segment) = &self.0 else { return None };
         Some(segment.summarize())
     }
 
     /// Returns the response of a machine on which no process runs.
-    pub(super) fn refuse(&self) -> Option<Self> {
+    pub(crate) fn refuse(&self) -> Option<Self> {
         let Payload::Segment(segment) = &self.0 else { return None };
         segment.refuse().map(|reset| Self(Payload::Segment(reset)))
     }
@@ -76,14 +76,14 @@ impl<Call: fmt::Debug, Answer: fmt::Debug> fmt::Debug for Packet<Call, Answer> {
 /// The id of a call or a stream, unique among those that one node begins. Without the incarnation, an answer from before a
 /// crash would complete a new call.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Id {
-    pub(super) incarnation: u32,
-    pub(super) number: u32,
+pub(crate) struct Id {
+    pub(crate) incarnation: u32,
+    pub(crate) number: u32,
 }
 
 impl Id {
     /// Advances to the next id, and returns it.
-    pub(super) fn advance(&mut self) -> Self {
+    pub(crate) fn advance(&mut self) -> Self {
         self.number += 1;
         *self
     }
@@ -100,13 +100,13 @@ impl fmt::Debug for Id {
 
 /// An end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Side {
+pub(crate) enum Side {
     Client,
     Server,
 }
 
 impl Side {
-    pub(super) fn opposite(self) -> Self {
+    pub(crate) fn opposite(self) -> Self {
         match self {
             Self::Client => Self::Server,
             Self::Server => Self::Client,
@@ -116,13 +116,13 @@ impl Side {
 
 /// A segment of a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Segment {
-    pub(super) stream: Id,
-    pub(super) to: Side,
-    pub(super) port: u16,
+pub(crate) struct Segment {
+    pub(crate) stream: Id,
+    pub(crate) to: Side,
+    pub(crate) port: u16,
     /// The incarnation of the server that accepted the stream.
-    pub(super) server: u32,
-    pub(super) body: Body,
+    pub(crate) server: u32,
+    pub(crate) body: Body,
 }
 
 impl Segment {
@@ -163,7 +163,7 @@ fn tag(bytes: &[u8]) -> &[u8] {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Body {
+pub(crate) enum Body {
     Connect,
     Accept,
     /// Bytes with their offset. No bytes are the end of the stream, which takes one offset.
@@ -176,13 +176,13 @@ pub(super) enum Body {
 
 /// The offsets up to which an end has received the stream, and read it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Ack {
-    pub(super) received: u64,
-    pub(super) read: u64,
+pub(crate) struct Ack {
+    pub(crate) received: u64,
+    pub(crate) read: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum ResetCause {
+pub(crate) enum ResetCause {
     Refused,
     Restarted,
     Closed,
@@ -190,7 +190,7 @@ pub(super) enum ResetCause {
 
 /// Bytes that print as escaped text.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct Bytes(pub(super) Vec<u8>);
+pub(crate) struct Bytes(pub(crate) Vec<u8>);
 
 impl fmt::Debug for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -199,7 +199,7 @@ impl fmt::Debug for Bytes {
 }
 
 /// Describes a payload for stories. Acknowledgements and probes are omitted.
-pub(super) fn describe<Call, Answer>(
+pub(crate) fn describe<Call, Answer>(
     payload: &Payload<Call, Answer>,
     describe_call: fn(&Call) -> Option<String>,
     describe_answer: fn(&Answer) -> Option<String>,

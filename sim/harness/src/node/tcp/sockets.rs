@@ -39,15 +39,15 @@ fn ephemeral_port(number: u32) -> u16 {
 
 /// The key of a stream's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct StreamKey {
-    pub(super) peer: NodeId,
+pub(crate) struct StreamKey {
+    pub(crate) peer: NodeId,
     id: Id,
     side: Side,
 }
 
 impl StreamKey {
     /// Returns the ports of this end and of the other.
-    pub(super) fn ports(&self, server_port: u16) -> (u16, u16) {
+    pub(crate) fn ports(&self, server_port: u16) -> (u16, u16) {
         // Each process begins elsewhere, as a kernel does.
         let client_port =
             ephemeral_port(self.id.number.wrapping_add(self.id.incarnation.wrapping_mul(1_009)));
@@ -61,34 +61,34 @@ impl StreamKey {
 
 /// The streams that a listener has yet to accept, and the task that waits for one.
 #[derive(Default)]
-pub(super) struct Backlog {
-    pub(super) streams: VecDeque<StreamKey>,
-    pub(super) waker: Option<Waker>,
+pub(crate) struct Backlog {
+    pub(crate) streams: VecDeque<StreamKey>,
+    pub(crate) waker: Option<Waker>,
     /// The tasks that wait on a listener which several can share.
-    pub(super) shared_wakers: Vec<Waker>,
+    pub(crate) shared_wakers: Vec<Waker>,
     /// Whether it is bound to the loopback address, which no other node reaches.
-    pub(super) is_local: bool,
+    pub(crate) is_local: bool,
 }
 
-pub(super) struct SocketTable {
-    pub(super) node: NodeId,
-    pub(super) site: Arc<Site>,
-    pub(super) udp: UdpTable,
+pub(crate) struct SocketTable {
+    pub(crate) node: NodeId,
+    pub(crate) site: Arc<Site>,
+    pub(crate) udp: UdpTable,
     /// The number of ports that the node has chosen for sockets that are bound to port 0.
     chosen_ports: u32,
-    pub(super) now: Duration,
+    pub(crate) now: Duration,
     last_id: Id,
-    pub(super) platform: Platform,
+    pub(crate) platform: Platform,
     has_crashed: bool,
     /// The node's files, at whose crash points the sockets stop too.
-    pub(super) volume: Option<Volume>,
+    pub(crate) volume: Option<Volume>,
     /// Whether a stream has ever been opened.
-    pub(super) has_streams: bool,
+    pub(crate) has_streams: bool,
     /// Whether writes are cut into pieces, and where.
-    pub(super) is_fragmenting: bool,
+    pub(crate) is_fragmenting: bool,
     fragments: Random,
     connections: BTreeMap<StreamKey, Connection>,
-    pub(super) listeners: BTreeMap<u16, Backlog>,
+    pub(crate) listeners: BTreeMap<u16, Backlog>,
     /// Streams that have been closed, and that a late duplicate must not open again.
     closed: BTreeSet<StreamKey>,
     /// Responses to segments that belong to no connection.
@@ -97,10 +97,10 @@ pub(super) struct SocketTable {
 
 /// A shared handle to a [`SocketTable`].
 #[derive(Clone)]
-pub(super) struct Sockets(Arc<Mutex<SocketTable>>);
+pub(crate) struct Sockets(Arc<Mutex<SocketTable>>);
 
 impl Sockets {
-    pub(super) fn new(
+    pub(crate) fn new(
         node: NodeId,
         site: Arc<Site>,
         incarnation: u32,
@@ -128,7 +128,7 @@ impl Sockets {
     }
 
     /// Returns the sockets of the node whose task is running.
-    pub(super) fn current() -> io::Result<Self> {
+    pub(crate) fn current() -> io::Result<Self> {
         let outside = || {
             io::Error::other(
                 "the sockets of `harness::net` work only in a task of a simulated node",
@@ -138,16 +138,16 @@ impl Sockets {
     }
 
     /// Makes these the current sockets, or none.
-    pub(super) fn set_current(sockets: Option<Self>) {
+    pub(crate) fn set_current(sockets: Option<Self>) {
         CURRENT.set(sockets);
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, SocketTable> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, SocketTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the table, and then wakes tasks. A waker may drop a stream, so the lock must be free by then.
-    pub(super) fn update(&self, change: impl FnOnce(&mut SocketTable, &mut Vec<Waker>)) {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut SocketTable, &mut Vec<Waker>)) {
         let mut wakers = Vec::new();
         change(&mut self.lock(), &mut wakers);
         wakers.into_iter().for_each(Waker::wake);
@@ -156,11 +156,11 @@ impl Sockets {
 
 impl SocketTable {
     /// Returns whether the step has passed a crash point. What the process then does to its sockets never happens.
-    pub(super) fn is_past_crash_point(&self) -> bool {
+    pub(crate) fn is_past_crash_point(&self) -> bool {
         self.volume.as_ref().is_some_and(Volume::has_struck)
     }
 
-    pub(super) fn check_alive(&self) -> io::Result<()> {
+    pub(crate) fn check_alive(&self) -> io::Result<()> {
         if self.has_crashed {
             let message = format!("n{} has crashed, which closed all its streams", self.node);
             return Err(io::Error::new(ErrorKind::ConnectionAborted, message));
@@ -168,20 +168,20 @@ impl SocketTable {
         Ok(())
     }
 
-    pub(super) fn connection(&mut self, key: StreamKey) -> io::Result<&mut Connection> {
+    pub(crate) fn connection(&mut self, key: StreamKey) -> io::Result<&mut Connection> {
         self.check_alive()?;
         Ok(self.connections.get_mut(&key).expect("a connection outlives its handle"))
     }
 
     /// Returns a port that is free, if there is one.
-    pub(super) fn choose_port(&mut self, is_free: fn(&Self, u16) -> bool) -> Option<u16> {
+    pub(crate) fn choose_port(&mut self, is_free: fn(&Self, u16) -> bool) -> Option<u16> {
         EPHEMERAL_PORTS.into_iter().find_map(|_| {
             self.chosen_ports = self.chosen_ports.wrapping_add(1);
             Some(ephemeral_port(self.chosen_ports)).filter(|port| is_free(self, *port))
         })
     }
 
-    pub(super) fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
+    pub(crate) fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
         let key = StreamKey { peer, id: self.last_id.advance(), side: Side::Client };
         let mut connection = Connection::new(port, 0, Phase::Connecting, self.platform, self.now);
         if self.is_past_crash_point() {
@@ -192,7 +192,7 @@ impl SocketTable {
         key
     }
 
-    pub(super) fn close(&mut self, key: StreamKey) {
+    pub(crate) fn close(&mut self, key: StreamKey) {
         if self.is_past_crash_point() {
             return;
         }
@@ -202,7 +202,7 @@ impl SocketTable {
     }
 
     /// Removes a listener, and resets the streams that it has not accepted.
-    pub(super) fn unbind(&mut self, port: u16) {
+    pub(crate) fn unbind(&mut self, port: u16) {
         for key in self.listeners.remove(&port).unwrap_or_default().streams {
             if let Some(connection) = self.connections.get_mut(&key) {
                 connection.abort();
@@ -211,12 +211,12 @@ impl SocketTable {
     }
 
     /// Returns how many of `length` bytes a write takes, if the window allows.
-    pub(super) fn write_length(&mut self, length: usize) -> usize {
+    pub(crate) fn write_length(&mut self, length: usize) -> usize {
         if self.is_fragmenting { piece(length, &mut self.fragments) } else { length }
     }
 
     /// Closes all sockets of a process that dies, and returns the segments that this sends to other nodes.
-    pub(super) fn close_all(&mut self) -> Vec<(NodeId, Segment)> {
+    pub(crate) fn close_all(&mut self) -> Vec<(NodeId, Segment)> {
         for connection in self.connections.values_mut() {
             connection.close_at_exit();
         }
@@ -232,25 +232,25 @@ impl SocketTable {
         segments
     }
 
-    pub(super) fn crash(&mut self) {
+    pub(crate) fn crash(&mut self) {
         self.has_crashed = true;
     }
 
     /// Moves the clock, and fails the streams whose peers are silent.
-    pub(super) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
+    pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
         self.now = now;
         for connection in self.connections.values_mut() {
             connection.advance(now, wakers);
         }
     }
 
-    pub(super) fn disconnect(&mut self, peer: NodeId, wakers: &mut Vec<Waker>) {
+    pub(crate) fn disconnect(&mut self, peer: NodeId, wakers: &mut Vec<Waker>) {
         for (_, connection) in self.connections.iter_mut().filter(|(key, _)| key.peer == peer) {
             connection.fail(StreamError::Disconnected, wakers);
         }
     }
 
-    pub(super) fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
+    pub(crate) fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
         let Segment { stream, to, port, server, body } = segment;
         let (key, incarnation) =
             (StreamKey { peer, id: stream, side: to }, self.last_id.incarnation);
@@ -284,7 +284,7 @@ impl SocketTable {
     }
 
     /// Sends what is due, and returns when to call this again.
-    pub(super) fn transmit(
+    pub(crate) fn transmit(
         &mut self,
         send: &mut dyn FnMut(NodeId, Segment),
     ) -> Result<Option<Duration>, Violation> {

@@ -9,7 +9,7 @@ use crate::{node::limits::count_traffic, util::random::Random};
 /// The latency, in microseconds.
 const LATENCY_US: RangeInclusive<u64> = 10..=100;
 
-pub(super) struct Loopback {
+pub(crate) struct Loopback {
     seed: u64,
     /// The generator, from its first use on.
     random: Option<Box<Random>>,
@@ -18,11 +18,11 @@ pub(super) struct Loopback {
 }
 
 impl Loopback {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self { seed, random: None, in_flight: VecDeque::new() }
     }
 
-    pub(super) fn send(&mut self, now: Duration, segment: Segment) {
+    pub(crate) fn send(&mut self, now: Duration, segment: Segment) {
         if let Body::Data(_, _, Bytes(bytes)) = &segment.body {
             count_traffic(bytes.len());
         }
@@ -34,11 +34,11 @@ impl Loopback {
     }
 
     /// Removes the next segment, if it has arrived.
-    pub(super) fn receive(&mut self, now: Duration) -> Option<Segment> {
+    pub(crate) fn receive(&mut self, now: Duration) -> Option<Segment> {
         self.in_flight.pop_front_if(|(arrival, _)| *arrival <= now).map(|(_, segment)| segment)
     }
 
-    pub(super) fn next_arrival(&self) -> Option<Duration> {
+    pub(crate) fn next_arrival(&self) -> Option<Duration> {
         self.in_flight.front().map(|(arrival, _)| *arrival)
     }
 }

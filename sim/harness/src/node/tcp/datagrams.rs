@@ -15,18 +15,18 @@ const BYTES_PER_EFFECT: u64 = 2_700;
 
 /// A bound UDP socket.
 #[derive(Default)]
-pub(super) struct UdpPort {
+pub(crate) struct UdpPort {
     /// Whether it is bound to the loopback address, which no other node reaches.
-    pub(super) is_local: bool,
+    pub(crate) is_local: bool,
     /// The only sender that it accepts, with its port, once it is connected.
-    pub(super) peer: Option<(NodeId, u16)>,
-    pub(super) received: VecDeque<(NodeId, Udp)>,
-    pub(super) readers: Vec<Waker>,
+    pub(crate) peer: Option<(NodeId, u16)>,
+    pub(crate) received: VecDeque<(NodeId, Udp)>,
+    pub(crate) readers: Vec<Waker>,
 }
 
 #[derive(Default)]
-pub(super) struct UdpTable {
-    pub(super) ports: BTreeMap<u16, UdpPort>,
+pub(crate) struct UdpTable {
+    pub(crate) ports: BTreeMap<u16, UdpPort>,
     /// The datagrams of this step, each with its receiver.
     sent: Vec<(NodeId, Udp)>,
     /// Their number, where a large one counts as several.
@@ -35,20 +35,20 @@ pub(super) struct UdpTable {
 
 impl UdpTable {
     /// Sends a datagram, and returns the weight of those of this step.
-    pub(super) fn send(&mut self, to: NodeId, datagram: Udp) -> u64 {
+    pub(crate) fn send(&mut self, to: NodeId, datagram: Udp) -> u64 {
         self.weight += 1 + datagram.bytes.0.len() as u64 / BYTES_PER_EFFECT;
         self.sent.push((to, datagram));
         self.weight
     }
 
     /// Ends a step, and returns its datagrams.
-    pub(super) fn take_sent(&mut self) -> Vec<(NodeId, Udp)> {
+    pub(crate) fn take_sent(&mut self) -> Vec<(NodeId, Udp)> {
         self.weight = 0;
         std::mem::take(&mut self.sent)
     }
 
     /// Handles a datagram that arrives at `node`.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         node: NodeId,
         from: NodeId,

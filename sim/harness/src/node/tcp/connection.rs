@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a stream has failed.
 #[derive(Clone, Copy)]
-pub(super) enum StreamError {
+pub(crate) enum StreamError {
     Reset(ResetCause),
     TimedOut,
     /// Something between the nodes has reset the stream, or their ordered link.
@@ -35,7 +35,7 @@ pub(super) enum StreamError {
 }
 
 impl StreamError {
-    pub(super) fn explain(self) -> (ErrorKind, &'static str) {
+    pub(crate) fn explain(self) -> (ErrorKind, &'static str) {
         match self {
             Self::Reset(ResetCause::Refused) => {
                 (ErrorKind::ConnectionRefused, "nothing listens on that port")
@@ -55,7 +55,7 @@ impl StreamError {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     /// The client waits to be accepted.
     #[default]
     Connecting,
@@ -79,21 +79,21 @@ enum WriteState {
 
 /// One end of a stream.
 #[derive(Default)]
-pub(super) struct Connection {
-    pub(super) port: u16,
+pub(crate) struct Connection {
+    pub(crate) port: u16,
     /// The incarnation of the server.
-    pub(super) server: u32,
-    pub(super) phase: Phase,
+    pub(crate) server: u32,
+    pub(crate) phase: Phase,
     platform: Platform,
-    pub(super) error: Option<StreamError>,
+    pub(crate) error: Option<StreamError>,
     /// Whether an operation has returned the error.
     is_error_reported: bool,
     /// Whether the service has dropped its handle. The connection remains until its bytes are acknowledged.
     is_orphan: bool,
     is_muted: bool,
     /// The tasks that wait to read or connect, and to write.
-    pub(super) reader: Option<Waker>,
-    pub(super) writer: Option<Waker>,
+    pub(crate) reader: Option<Waker>,
+    pub(crate) writer: Option<Waker>,
     write_state: WriteState,
     unsent: Vec<u8>,
     /// The offset after the last segment that was sent.
@@ -107,7 +107,7 @@ pub(super) struct Connection {
     progress: Ack,
     /// The read offset in the last acknowledgement.
     advertised: u64,
-    pub(super) has_ended: bool,
+    pub(crate) has_ended: bool,
     owes_ack: bool,
     heard_at: Duration,
     /// The time of the last transmission that asks for a response. `None` makes the next one due at once.
@@ -115,7 +115,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(
+    pub(crate) fn new(
         port: u16,
         server: u32,
         phase: Phase,
@@ -127,7 +127,7 @@ impl Connection {
     }
 
     /// Buffers as many bytes as the window allows, and returns their number.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> usize {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> usize {
         count_traffic(WRITE_COST_BYTES);
         let count = bytes.len().min(self.window() as usize);
         self.unsent.extend(&bytes[..count]);
@@ -135,38 +135,51 @@ impl Connection {
     }
 
     /// Returns the number of bytes that can be written.
-    fn window(&self) -> u64 {
+    pub(crate) fn window(&self) -> u64 {
         WINDOW_BYTES.saturating_sub(self.sent + self.unsent.len() as u64 - self.peer_read)
     }
 
     /// Returns the error for a read or a write that cannot go on. Linux reports it once, and only if the peer has not ended
     /// the stream. Otherwise a read finds the end, and a write a broken pipe.
-    pub(super) fn take_error(&mut self) -> Option<StreamError> {
+    pub(crate) fn take_error(&mut self) -> Option<StreamError> {
         let error = self.error?;
         let is_reported = std::mem::replace(&mut self.is_error_reported, true);
         (self.platform.revision == 0 || !is_reported && !self.has_ended).then_some(error)
     }
 
-    pub(super) fn is_writable(&self) -> bool {
+    pub(crate) fn has_unreported_error(&self) -> bool {
+        self.error.is_some() && !self.is_error_reported && !self.has_ended
+    }
+
+    pub(crate) fn unread(&self) -> &VecDeque<u8> {
+        &self.unread
+    }
+
+    /// Returns the offset up to which the stream has arrived.
+    pub(crate) fn received(&self) -> u64 {
+        self.progress.received
+    }
+
+    pub(crate) fn is_writable(&self) -> bool {
         self.write_state == WriteState::Open
     }
 
     /// Removes up to `limit` received bytes.
-    pub(super) fn read(&mut self, limit: usize) -> Vec<u8> {
+    pub(crate) fn read(&mut self, limit: usize) -> Vec<u8> {
         let count = limit.min(self.unread.len());
         self.progress.read += count as u64;
         self.owes_ack |= self.progress.read - self.advertised >= WINDOW_BYTES / 2;
         self.unread.drain(..count).collect()
     }
 
-    pub(super) fn shut_down(&mut self) {
+    pub(crate) fn shut_down(&mut self) {
         if self.is_writable() {
             self.write_state = WriteState::Closing;
         }
     }
 
     /// Handles the drop of the service's handle. Bytes that nobody will read reset the stream.
-    pub(super) fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         if self.unread.is_empty() && self.out_of_order.is_empty() {
             self.is_orphan = true;
             self.shut_down();
@@ -176,12 +189,12 @@ impl Connection {
     }
 
     /// Makes a stream that has yet to connect send nothing.
-    pub(super) fn mute(&mut self) {
+    pub(crate) fn mute(&mut self) {
         self.is_muted = true;
     }
 
     /// Closes the stream with a reset.
-    pub(super) fn abort(&mut self) {
+    pub(crate) fn abort(&mut self) {
         self.is_orphan = true;
         self.shut_down();
         if self.platform.revision > 0 {
@@ -190,7 +203,7 @@ impl Connection {
     }
 
     /// Closes the stream of a process that dies, and makes all that the peer lacks due at once.
-    pub(super) fn close_at_exit(&mut self) {
+    pub(crate) fn close_at_exit(&mut self) {
         self.close();
         if !self.unacknowledged.is_empty() {
             self.asked_at = None;
@@ -198,7 +211,7 @@ impl Connection {
     }
 
     /// Returns whether the connection can be removed.
-    pub(super) fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         let is_over = match self.write_state {
             WriteState::Closed => self.unacknowledged.is_empty(),
             WriteState::Aborted => true,
@@ -207,13 +220,13 @@ impl Connection {
         self.is_orphan && (is_over || self.error.is_some() || self.phase == Phase::Connecting)
     }
 
-    pub(super) fn fail(&mut self, error: StreamError, wakers: &mut Vec<Waker>) {
+    pub(crate) fn fail(&mut self, error: StreamError, wakers: &mut Vec<Waker>) {
         self.error.get_or_insert(error);
         wakers.extend([self.reader.take(), self.writer.take()].into_iter().flatten());
     }
 
     /// Handles a segment, and adds the tasks that can continue to `wakers`.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         server: u32,
         body: Body,
@@ -287,7 +300,7 @@ impl Connection {
     }
 
     /// Sends what is due, and returns when to call this again. With `fragments`, new bytes are cut at random.
-    pub(super) fn transmit(
+    pub(crate) fn transmit(
         &mut self,
         now: Duration,
         fragments: Option<&mut Random>,
@@ -325,7 +338,7 @@ impl Connection {
     }
 
     /// Moves the clock, and fails the stream if the peer has been silent for too long.
-    pub(super) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
+    pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
         if self.is_dormant() {
             self.heard_at = now;
         } else if self.error.is_none() && now >= self.heard_at + TIMEOUT {
@@ -357,6 +370,6 @@ impl Connection {
 }
 
 /// Returns the length of the first piece of `length` bytes. Most are not cut, so that messages keep their kinds and stay few.
-pub(super) fn piece(length: usize, random: &mut Random) -> usize {
+pub(crate) fn piece(length: usize, random: &mut Random) -> usize {
     if length > 1 && random.random_bool(0.3) { random.random_range(1..length) } else { length }
 }

@@ -1,0 +1,42 @@
+//! The bytes of one sector, and the ways in which it is torn.
+
+use crate::util::random::Random;
+
+/// The offset at which a sector is torn, and whether the part before it is the new one.
+#[derive(Clone, Copy)]
+pub(super) struct Tear {
+    at: usize,
+    begins_new: bool,
+}
+
+impl Tear {
+    /// Draws a visible tear, which has changed bytes on both sides.
+    pub(super) fn draw(old: &[u8], new: &[u8], random: &mut Random) -> Option<Self> {
+        let changed: Vec<usize> = (0..old.len()).filter(|at| old[*at] != new[*at]).collect();
+        let (first, last) = (*changed.first()?, *changed.last()?);
+        (first < last).then(|| Self {
+            at: random.random_range(first + 1..=last),
+            begins_new: random.random_bool(0.5),
+        })
+    }
+
+    pub(super) fn apply(self, old: &[u8], new: &[u8]) -> Vec<u8> {
+        let (head, tail) = if self.begins_new { (new, old) } else { (old, new) };
+        [&head[..self.at], &tail[self.at..]].concat()
+    }
+}
+
+/// Returns a full sector, zero-padded beyond the end of the file.
+pub(super) fn sector(content: &[u8], index: usize, size: usize) -> Vec<u8> {
+    let from = (index * size).min(content.len());
+    let mut bytes = content[from..(from + size).min(content.len())].to_vec();
+    bytes.resize(size, 0);
+    bytes
+}
+
+/// Copies a sector into a file, truncated at the end of the file.
+pub(super) fn put(into: &mut [u8], index: usize, sector: &[u8]) {
+    let from = (index * sector.len()).min(into.len());
+    let count = sector.len().min(into.len() - from);
+    into[from..from + count].copy_from_slice(&sector[..count]);
+}

@@ -1,0 +1,93 @@
+//! Shrinking for runs that are slow. Its budget is a number of runs, and it tries the cuts that gain the most for one run first.
+
+use super::{Budget, Shrinker, Shrunk, Simpler, candidates::TunedPlan, to_independent_operation};
+use crate::{
+    explore::sweep::caught,
+    input::scenario::{Action as _, Setup},
+    interface::system::PlanOf,
+    run::{Verdict, property::Judged},
+};
+
+/// The number of seeds that a candidate gets once no cut succeeds with one. A cut shifts the random choices of a run.
+const LATE_SEEDS: u64 = 3;
+
+/// Like [`shrink_plan`](super::shrink_plan), within about `max_runs` runs.
+pub(crate) fn shrink_frugally<S: Judged + Simpler>(
+    plan: &PlanOf<S>,
+    budget: Budget,
+    max_runs: usize,
+    run: impl Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    progress: impl Fn(&Shrunk<PlanOf<S>>) + Sync,
+) -> Option<Shrunk<PlanOf<S>>>
+where
+    PlanOf<S>: Sync + Send,
+{
+    let first = caught(|| run(plan, false));
+    let mut shrinker =
+        Shrinker::<S, _, _, _>::new(plan, first.violation.clone()?, budget, &run, &progress);
+    shrinker.max_runs = max_runs;
+    shrinker.max_seeds = 1;
+
+    // An operation that starts at a fixed time stays where it is when others are removed.
+    let mut independent = plan.clone();
+    independent.operations =
+        first.history.iter().enumerate().filter_map(to_independent_operation::<S>).collect();
+    if shrinker.try_candidates(vec![independent]).is_some() {
+        shrinker.keep_suspects();
+    }
+
+    for seeds in [1, LATE_SEEDS] {
+        shrinker.max_seeds = seeds;
+        shrinker.cut_until_stable();
+    }
+    shrinker.best.is_done = !shrinker.is_exhausted();
+
+    shrinker.max_seeds = 1;
+    shrinker.simplify_platform();
+    Some(shrinker.best)
+}
+
+impl<S: Judged + Simpler, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+where
+    TunedPlan<S, C>: Sync + Send,
+    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
+    P: Fn(&Shrunk<TunedPlan<S, C>>) + Sync,
+{
+    /// Keeps only the operations that the violation points to. Each has its index in the history as its client.
+    fn keep_suspects(&mut self) {
+        let Shrunk { scenario: plan, violation, .. } = &self.best;
+        let last = violation.operations.iter().max().copied().unwrap_or(usize::MAX);
+
+        let mut of_key = plan.clone();
+        of_key.operations.retain(|operation| {
+            let is_of_key = violation.key.as_ref().is_none_or(|key| operation.action.key() == key);
+            is_of_key && operation.client as usize <= last
+        });
+        let mut marked = of_key.clone();
+        marked
+            .operations
+            .retain(|operation| violation.operations.contains(&(operation.client as usize)));
+
+        self.try_candidates(vec![marked, of_key]);
+    }
+
+    fn cut_until_stable(&mut self) {
+        loop {
+            let before = self.best.scenario.clone();
+            self.cut_faults(usize::MAX);
+            self.cut_operations(usize::MAX);
+            if before == self.best.scenario || self.is_exhausted() {
+                return;
+            }
+        }
+    }
+
+    /// Tries a shorter run, and one on a network without randomness, whose story is easier to follow.
+    fn simplify_platform(&mut self) {
+        self.shorten();
+
+        let mut steady = self.best.scenario.clone();
+        steady.network.schedule = Some(Vec::new());
+        self.try_candidates(vec![steady]);
+    }
+}

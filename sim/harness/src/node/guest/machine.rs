@@ -1,0 +1,130 @@
+//! A guest's access to its machine during a step.
+
+use std::{any::Any, fmt::Display, ops::Range, sync::Arc, time::Duration};
+
+use super::network::Network;
+use crate::{
+    disk::volume::Volume,
+    node::{
+        context::{Context, GuestEffects, NodeId, RequestId},
+        link::{Command, ProcessLink},
+    },
+    record::history::Outcome,
+    util::text::one_line,
+};
+
+/// A guest's access to its machine during a step.
+pub struct Machine<'a> {
+    pub(super) context: &'a mut Context,
+    pub(super) network: &'a Network,
+}
+
+impl Machine<'_> {
+    fn effects(&mut self) -> &mut GuestEffects {
+        self.context.effects.guest.get_or_insert_default()
+    }
+
+    /// Returns the node's number.
+    pub fn id(&self) -> NodeId {
+        self.context.id
+    }
+
+    /// Returns the names of all hosts, from node 1 on.
+    pub fn names(&self) -> Vec<String> {
+        self.context.site.topology.names()
+    }
+
+    /// Returns each role's name and hosts.
+    pub fn roles(&self) -> Vec<(String, Range<NodeId>)> {
+        let topology = &self.context.site.topology;
+        let describe = |(index, role): (usize, &crate::node::topology::RoleSize)| {
+            (role.name.clone(), topology.hosts(index))
+        };
+        topology.0.iter().enumerate().map(describe).collect()
+    }
+
+    /// Returns the role's configuration of the type `T`.
+    pub fn config<T: Any + Send + Sync>(&self) -> Arc<T> {
+        self.context.site.config()
+    }
+
+    /// Returns a seed that differs for each process of a run.
+    pub fn seed(&self) -> u64 {
+        self.context.process_seed
+    }
+
+    /// Returns the monotonic clock, as the time since the process started.
+    pub fn uptime(&self) -> Duration {
+        Duration::from_micros(self.context.uptime_us)
+    }
+
+    /// Returns the wall clock, as the time since the Unix epoch.
+    pub fn now(&self) -> Duration {
+        Duration::from_micros(self.context.now_us)
+    }
+
+    /// Returns the node's files.
+    pub fn volume(&self) -> &Volume {
+        self.context.volume.as_ref().expect("no model runs a guest")
+    }
+
+    /// Returns the node's sockets.
+    pub fn network(&self) -> &Network {
+        self.network
+    }
+
+    /// Returns whether this is the run without faults that precedes a sweep, which lasts until all nodes are ready.
+    pub fn is_rehearsal(&self) -> bool {
+        self.context.is_rehearsal
+    }
+
+    /// Returns the number of graceful stops that this node has been asked for in the run.
+    pub fn stop_requests(&self) -> u32 {
+        self.context.conditions.stop_requests
+    }
+
+    /// Returns whether the node must start its newer program.
+    pub fn is_upgraded(&self) -> bool {
+        self.context.conditions.is_upgraded
+    }
+
+    /// Returns whether the run keeps its text, so that descriptions are worth formatting.
+    pub fn keeps_text(&self) -> bool {
+        self.context.keeps_notes
+    }
+
+    /// Adds a line to the story.
+    pub fn note(&mut self, text: impl Display) {
+        self.context.note(&text);
+    }
+
+    /// Adds the guest's own actions to the determinism check, by their hash. `lines` describe them in the event log.
+    pub fn record(&mut self, digest: u64, lines: Vec<String>) {
+        let effects = self.effects();
+        effects.digest = Some(digest);
+        effects.lines.extend(lines);
+    }
+
+    /// Adds a feature to the kind of this step, so that faults can be aimed at it if it is rare.
+    pub fn mark(&mut self, feature: u64) {
+        self.effects().marks.push(feature);
+    }
+
+    /// Lists something that the simulation has refused or does not control under `not checked`.
+    pub fn not_checked(&mut self, what: &str) {
+        let gap = format!("{}: {}", self.context.site.role_name(), one_line(what));
+        self.effects().gaps.push(gap);
+    }
+
+    /// Ends the process after this step. The kernel lives on, and the node restarts soon after.
+    pub fn exit(&mut self) {
+        self.effects().has_exited = true;
+    }
+
+    /// Ends a request whose outcome is unknown, so that its client need not wait for its timeout.
+    pub fn abandon(&mut self, request: RequestId) {
+        if let Some(link) = ProcessLink::current() {
+            link.command(Command::Complete(request, Outcome::Unknown("indeterminate")));
+        }
+    }
+}

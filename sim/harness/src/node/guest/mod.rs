@@ -1,0 +1,25 @@
+//! The interface on which the crate `programs` builds its kind of node. It may change in any release.
+//!
+//! A *guest* is code that the harness runs after each event of its machine, and that never waits. Its [`Machine`] offers the same
+//! files, TCP and UDP that a service has, through calls that return at once.
+
+mod machine;
+mod network;
+mod node;
+
+pub use self::{
+    machine::Machine,
+    network::{Datagram, Listener, Network, Stream, StreamState, UdpSocket},
+    node::{Guest, Hosted},
+};
+pub use super::{fs::path::ROOT, role::ProgramTraits};
+pub use crate::disk::{
+    inode::Inode,
+    tree::{InodeKind, InodeStatus},
+    volume::Volume,
+};
+
+/// The property of a mistake in the test, which is reported without shrinking.
+pub const CONFIGURATION: &str = super::failure::CONFIGURATION;
+/// The property of a node that exceeds a limit.
+pub const RUNAWAY: &str = crate::run::RUNAWAY;

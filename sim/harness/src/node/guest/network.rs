@@ -1,0 +1,268 @@
+//! The sockets of a guest: the harness's TCP and UDP, through calls that fail with `WouldBlock` instead of waiting.
+
+#![allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
+
+use std::io::{self, ErrorKind};
+
+use crate::node::{
+    context::NodeId,
+    tcp::{
+        connection::{Connection, Phase, StreamError},
+        datagrams::UdpPort,
+        packet::{Bytes, Udp},
+        sockets::{Backlog, Sockets, StreamKey},
+    },
+};
+
+/// The sockets of one process.
+#[derive(Clone)]
+pub struct Network(pub(super) Sockets);
+
+impl Network {
+    /// Returns whether a TCP port has a listener.
+    pub fn is_listening(&self, port: u16) -> bool {
+        self.0.lock().listeners.contains_key(&port)
+    }
+
+    /// Returns a port that no listener and no UDP socket has, if there is one.
+    pub fn free_port(&self) -> Option<u16> {
+        self.0.lock().choose_port(|table, port| {
+            !table.listeners.contains_key(&port) && !table.udp.ports.contains_key(&port)
+        })
+    }
+
+    /// Listens on a port that has no listener.
+    pub fn listen(&self, port: u16) -> Listener {
+        self.0.lock().listeners.insert(port, Backlog::default());
+        Listener { sockets: self.0.clone(), port }
+    }
+
+    /// Begins to open a stream.
+    pub fn connect(&self, peer: NodeId, port: u16) -> Stream {
+        Stream { sockets: self.0.clone(), key: self.0.lock().connect(peer, port), port }
+    }
+
+    /// Binds a UDP port that has no socket.
+    pub fn bind_udp(&self, port: u16) -> UdpSocket {
+        self.0.lock().udp.ports.insert(port, UdpPort::default());
+        UdpSocket { sockets: self.0.clone(), port }
+    }
+}
+
+/// A TCP port that accepts streams.
+pub struct Listener {
+    sockets: Sockets,
+    port: u16,
+}
+
+impl Listener {
+    fn backlog<T>(&self, action: impl FnOnce(&mut Backlog) -> T) -> T {
+        action(
+            self.sockets
+                .lock()
+                .listeners
+                .get_mut(&self.port)
+                .expect("a port outlives its listener"),
+        )
+    }
+
+    /// Sets whether only the node itself can connect.
+    pub fn set_local(&self, is_local: bool) {
+        self.backlog(|backlog| backlog.is_local = is_local);
+    }
+
+    /// Returns the number of streams that wait to be accepted, and the peer of the first.
+    pub fn pending(&self) -> (usize, Option<NodeId>) {
+        self.backlog(|backlog| (backlog.streams.len(), backlog.streams.front().map(|key| key.peer)))
+    }
+
+    /// Accepts a stream, if one waits.
+    pub fn accept(&self) -> Option<Stream> {
+        let key = self.backlog(|backlog| backlog.streams.pop_front())?;
+        Some(Stream { sockets: self.sockets.clone(), key, port: self.port })
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.sockets.lock().unbind(self.port);
+    }
+}
+
+/// The state of one end of a stream.
+#[derive(Clone, Copy, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a condition of `poll`")]
+pub struct StreamState {
+    /// Whether the peer has yet to accept it.
+    pub is_connecting: bool,
+    /// The number of bytes that have arrived.
+    pub received: u64,
+    /// The number of those that have not been read.
+    pub unread: usize,
+    /// Whether the peer has ended its direction.
+    pub has_ended: bool,
+    /// Whether this end has ended its own.
+    pub is_shut_down: bool,
+    /// Whether a write would take a byte.
+    pub has_window: bool,
+    /// Whether it has been reset, refused or timed out.
+    pub has_failed: bool,
+    /// Whether no call has returned that error yet.
+    pub has_error: bool,
+}
+
+/// One end of a TCP stream.
+pub struct Stream {
+    sockets: Sockets,
+    key: StreamKey,
+    /// The server's port.
+    port: u16,
+}
+
+fn io_error(error: StreamError) -> io::Error {
+    let (kind, cause) = error.explain();
+    io::Error::new(kind, cause)
+}
+
+impl Stream {
+    fn connection<T>(&self, action: impl FnOnce(&mut Connection) -> T) -> T {
+        action(self.sockets.lock().connection(self.key).expect("a guest's sockets do not crash"))
+    }
+
+    /// Returns the node at the other end.
+    pub fn peer(&self) -> NodeId {
+        self.key.peer
+    }
+
+    /// Returns the ports of this end and of the other.
+    pub fn ports(&self) -> (u16, u16) {
+        self.key.ports(self.port)
+    }
+
+    /// Returns its state.
+    pub fn state(&self) -> StreamState {
+        self.connection(|connection| StreamState {
+            is_connecting: connection.phase == Phase::Connecting,
+            received: connection.received(),
+            unread: connection.unread().len(),
+            has_ended: connection.has_ended,
+            is_shut_down: !connection.is_writable(),
+            has_window: connection.window() > 0,
+            has_failed: connection.error.is_some(),
+            has_error: connection.has_unreported_error(),
+        })
+    }
+
+    /// Returns the stream's error, once.
+    pub fn take_error(&self) -> Option<io::Error> {
+        self.connection(Connection::take_error).map(io_error)
+    }
+
+    /// Returns up to `limit` bytes, and removes them unless it only `peeks`. No bytes are the end of the stream.
+    pub fn read(&self, limit: usize, peeks: bool) -> io::Result<Vec<u8>> {
+        self.connection(|connection| {
+            let bytes = if peeks {
+                connection.unread().iter().take(limit).copied().collect()
+            } else {
+                connection.read(limit)
+            };
+            if !bytes.is_empty() || limit == 0 || connection.has_ended {
+                return Ok(bytes);
+            }
+            if connection.error.is_none() {
+                return Err(ErrorKind::WouldBlock.into());
+            }
+            connection.take_error().map_or(Ok(bytes), |error| Err(io_error(error)))
+        })
+    }
+
+    /// Writes as many bytes as the window allows, and returns their number.
+    pub fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.connection(|connection| {
+            if connection.error.is_some() || !connection.is_writable() {
+                return Err(connection.take_error().map_or(ErrorKind::BrokenPipe.into(), io_error));
+            }
+            if connection.phase == Phase::Connecting || connection.window() == 0 {
+                return Err(ErrorKind::WouldBlock.into());
+            }
+            Ok(connection.write(bytes))
+        })
+    }
+
+    /// Ends this direction.
+    pub fn shut_down(&self) {
+        self.connection(Connection::shut_down);
+    }
+
+    /// Makes the close of the stream a reset.
+    pub fn abort(self) {
+        self.connection(Connection::abort);
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.sockets.lock().close(self.key);
+    }
+}
+
+/// A datagram that has arrived.
+pub struct Datagram {
+    /// The sender.
+    pub from: NodeId,
+    /// The sender's port.
+    pub port: u16,
+    /// The payload.
+    pub bytes: Vec<u8>,
+}
+
+/// A UDP port.
+pub struct UdpSocket {
+    sockets: Sockets,
+    port: u16,
+}
+
+impl UdpSocket {
+    fn port<T>(&self, action: impl FnOnce(&mut UdpPort) -> T) -> T {
+        action(
+            self.sockets.lock().udp.ports.get_mut(&self.port).expect("a port outlives its socket"),
+        )
+    }
+
+    /// Sets whether only the node itself can send to it.
+    pub fn set_local(&self, is_local: bool) {
+        self.port(|port| port.is_local = is_local);
+    }
+
+    /// Sets the only sender that it accepts, with its port.
+    pub fn set_peer(&self, peer: Option<(NodeId, u16)>) {
+        self.port(|port| port.peer = peer);
+    }
+
+    /// Returns the number of datagrams that wait.
+    pub fn pending(&self) -> usize {
+        self.port(|port| port.received.len())
+    }
+
+    /// Sends a datagram.
+    pub fn send(&self, to: NodeId, to_port: u16, bytes: Vec<u8>) {
+        self.sockets
+            .lock()
+            .udp
+            .send(to, Udp { from_port: self.port, to_port, bytes: Bytes(bytes) });
+    }
+
+    /// Returns the oldest datagram, and removes it unless it only `peeks`.
+    pub fn receive(&self, peeks: bool) -> Option<Datagram> {
+        let (from, Udp { from_port, bytes, .. }) = self.port(|port| {
+            if peeks { port.received.front().cloned() } else { port.received.pop_front() }
+        })?;
+        Some(Datagram { from, port: from_port, bytes: bytes.0 })
+    }
+}
+
+impl Drop for UdpSocket {
+    fn drop(&mut self) {
+        self.sockets.lock().udp.ports.remove(&self.port);
+    }
+}

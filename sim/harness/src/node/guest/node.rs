@@ -1,0 +1,213 @@
+//! The adapter that presents a [`Guest`] as a [`Node`].
+
+use std::{panic::resume_unwind, time::Duration};
+
+use super::{machine::Machine, network::Network};
+use crate::{
+    check::{spec::Spec, violation::Violation},
+    node::{
+        context::{Context, NodeId, RequestId},
+        interface::{Input, Io, Kernel, Node},
+        kernel::{Signal, Usage},
+        tcp::{
+            loopback::Loopback,
+            packet::{self, Packet, Payload, Portable},
+            sockets::Sockets,
+            timers::Timers,
+        },
+    },
+};
+
+/// Code that runs on a simulated machine, and never waits.
+#[allow(clippy::missing_errors_doc, reason = "an error fails the run")]
+pub trait Guest: Sized + 'static {
+    /// The requests that it serves.
+    type Spec: Spec;
+
+    /// Starts the guest, initially and after each crash.
+    fn start(machine: &mut Machine<'_>) -> Result<Self, Violation>;
+
+    /// Takes a request. [`run`](Self::run) follows.
+    fn request(&mut self, id: RequestId, request: <Self::Spec as Spec>::Request);
+
+    /// Does all that it can, and returns the uptime by which it must run again.
+    fn run(&mut self, machine: &mut Machine<'_>) -> Result<Option<Duration>, Violation>;
+
+    /// Removes the next answer to a request. `None` in place of a response is a rejection.
+    fn take_reply(&mut self) -> Option<(RequestId, Option<<Self::Spec as Spec>::Response>)>;
+
+    /// Returns whether it has finished starting.
+    fn is_ready(&self) -> bool;
+
+    /// Does what the kernel does for a process that is killed.
+    fn kill(&mut self);
+}
+
+type Message = Packet<(), ()>;
+
+/// The [`Node`] that runs the guest `G`.
+pub struct Hosted<G> {
+    guest: G,
+    stack: Stack,
+}
+
+/// The network stack of a guest's machine.
+struct Stack {
+    network: Network,
+    loopback: Loopback,
+    timers: Timers,
+}
+
+impl Stack {
+    fn new(context: &Context) -> Self {
+        let Context { id, site, incarnation, platform, process_seed, .. } = context;
+        let sockets = Sockets::new(*id, site.clone(), *incarnation, *platform, *process_seed);
+        Self {
+            network: Network(sockets),
+            loopback: Loopback::new(*process_seed),
+            timers: Timers::default(),
+        }
+    }
+
+    /// Moves the clock, and delivers a message with the segments that are due on the loopback interface.
+    fn receive(&mut self, message: Option<(NodeId, Payload<(), ()>)>, context: &Context) {
+        let now = Duration::from_micros(context.uptime_us);
+        let table = &mut *self.network.0.lock();
+        // No task waits on a guest's sockets.
+        let wakers = &mut Vec::new();
+        table.is_fragmenting = context.conditions.fragmentation > 0;
+        table.advance(now, wakers);
+
+        while let Some(segment) = self.loopback.receive(now) {
+            table.receive(context.id, segment, wakers);
+        }
+        match message {
+            Some((from, Payload::Segment(segment))) => table.receive(from, segment, wakers),
+            Some((from, Payload::Udp(datagram))) => {
+                table.udp.receive(context.id, from, datagram, wakers)
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the packets that are due for other nodes, and sets a timer for the next of them or for `deadline`.
+    fn transmit(
+        &mut self,
+        deadline: Option<Duration>,
+        context: &mut Context,
+    ) -> Result<Vec<(NodeId, Message)>, Violation> {
+        let now = Duration::from_micros(context.uptime_us);
+        let table = &mut *self.network.0.lock();
+
+        let mut packets = Vec::new();
+        for (to, datagram) in table.udp.take_sent() {
+            packets.push((to, Packet(Payload::Udp(datagram))));
+        }
+        let due = table.transmit(&mut |to, segment| {
+            if to == context.id {
+                self.loopback.send(now, segment);
+            } else {
+                packets.push((to, Packet(Payload::Segment(segment))));
+            }
+        })?;
+
+        if let Some(next) =
+            [deadline, due, self.loopback.next_arrival()].into_iter().flatten().min()
+        {
+            self.timers.wake_by(next, context);
+        }
+        Ok(packets)
+    }
+}
+
+/// Fails the run from within a step.
+fn fail<T>(violation: Violation) -> T {
+    resume_unwind(Box::new(violation))
+}
+
+impl<G: Guest> Hosted<G> {
+    fn handle(&mut self, message: Option<(NodeId, Payload<(), ()>)>, io: &mut Io<Self>) {
+        self.stack.receive(message, &io.context);
+        let machine = &mut Machine { context: &mut io.context, network: &self.stack.network };
+        let deadline = self.guest.run(machine).unwrap_or_else(fail);
+
+        while let Some((id, response)) = self.guest.take_reply() {
+            match response {
+                Some(response) => io.reply(id, response),
+                None => io.reject(id),
+            }
+        }
+        for (to, packet) in self.stack.transmit(deadline, &mut io.context).unwrap_or_else(fail) {
+            io.send(to, packet);
+        }
+    }
+
+    fn signal(&mut self, signal: Signal, io: &mut Io<Self>) {
+        let message = match signal {
+            Signal::Wake => None,
+            Signal::Import(from, portable) => {
+                match *portable.downcast().expect("a kernel exports only this type") {
+                    Portable::Segment(segment) => Some((from, Payload::Segment(segment))),
+                    Portable::Udp(datagram) => Some((from, Payload::Udp(datagram))),
+                    Portable::Answer(..) => None,
+                }
+            }
+        };
+        self.handle(message, io);
+    }
+
+    fn close_streams(&mut self) -> Vec<(NodeId, Message)> {
+        self.guest.kill();
+        let segments = self.stack.network.0.lock().close_all().into_iter();
+        segments.map(|(to, segment)| (to, Packet(Payload::Segment(segment)))).collect()
+    }
+}
+
+impl<G: Guest> Node for Hosted<G> {
+    type Message = Message;
+    type Record = ();
+    type Spec = G::Spec;
+
+    const KERNEL: Option<Kernel<Self>> = Some(Kernel {
+        summarize: Packet::summarize,
+        refuse: Packet::refuse,
+        export: Packet::export,
+        signal: Self::signal,
+        close_streams: Self::close_streams,
+        set_clocks: |_, _| {},
+        final_usage: |node| Usage {
+            has_streams: node.stack.network.0.lock().has_streams,
+            ..Usage::default()
+        },
+        is_ready: |node| node.guest.is_ready(),
+        // Its destructor ends real processes, and is not the code under test.
+        leak: drop,
+    });
+
+    fn start(io: &mut Io<Self>, _: Vec<()>) -> Self {
+        let stack = Stack::new(&io.context);
+        let machine = &mut Machine { context: &mut io.context, network: &stack.network };
+        let mut node = Self { guest: G::start(machine).unwrap_or_else(fail), stack };
+        node.handle(None, io);
+        node
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        match input {
+            Input::Message(from, Packet(payload)) => return self.handle(Some((from, payload)), io),
+            Input::Request(id, request) => self.guest.request(id, request),
+            Input::Timer(tag) => self.stack.timers.fired(tag),
+            Input::Synced(_) => {}
+        }
+        self.handle(None, io);
+    }
+
+    fn disconnected(&mut self, peer: NodeId, io: &mut Io<Self>) {
+        self.stack.network.0.lock().disconnect(peer, &mut Vec::new());
+        self.handle(None, io);
+    }
+
+    fn describe(Packet(payload): &Message) -> Option<String> {
+        packet::describe(payload, |()| None, |()| None)
+    }
+}

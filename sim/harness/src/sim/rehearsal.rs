@@ -1,0 +1,100 @@
+//! The runs without faults: the rehearsal that precedes a sweep of programs, and the one of `doctor`.
+
+use super::{simulation::Simulation, summary::Summary};
+use crate::{
+    explore::sweep::Sweep,
+    node::{
+        failure::{CONFIGURATION, Failure, invalid},
+        role::Purpose,
+        runner::Runner,
+    },
+    record::tally::Topic,
+    util::panics::quiet_this_thread,
+};
+
+/// The multiple of milliseconds to which a measured warm-up is rounded up.
+const WARM_UP_STEP_MS: u64 = 100;
+
+impl Simulation {
+    /// Starts the programs of a test once without faults, so that a mistake in its options gets a quick error. Returns the
+    /// test with the warm-up that they need, unless it sets one.
+    pub(super) fn rehearsed(&self) -> Result<Self, Box<Failure>> {
+        let mut rehearsed = self.clone();
+        if !self.checks.has_programs() || self.checks.has_role_for(Purpose::Script) {
+            return Ok(rehearsed);
+        }
+
+        let ready_ms = self.guard(Self::rehearse)?;
+        if !self.has_warm_up {
+            // Other seeds take somewhat longer.
+            rehearsed.settings.warm_up_ms =
+                (ready_ms + ready_ms / 4).next_multiple_of(WARM_UP_STEP_MS);
+        }
+        Ok(rehearsed)
+    }
+
+    /// Returns the time by which all nodes are ready and one has served a request, in milliseconds.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn rehearse(&self, runner: &Runner) -> Result<u64, Box<Failure>> {
+        quiet_this_thread();
+        let verdict = runner.run(self.settings.rehearsal(&self.checks), None, true);
+
+        if let Some(violation) = &verdict.violation {
+            if violation.property == CONFIGURATION {
+                return Err(invalid(&violation.what));
+            }
+            let notes =
+                crate::story::last_notes(&verdict, &self.settings.rehearsal(&self.checks).cluster);
+            return Err(invalid(format!(
+                "the cluster fails without any fault: {violation}{notes}"
+            )));
+        }
+
+        let served_us = verdict
+            .history
+            .iter()
+            .find(|op| op.outcome.answer().is_some())
+            .and_then(|op| op.returned_us);
+        Ok(served_us.unwrap_or(verdict.simulated_us) / 1_000)
+    }
+
+    /// Runs one seed twice without faults, and fails unless the system serves and repeats.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn examine(&self, runner: &Runner) -> Result<Summary, Box<Failure>> {
+        let mut calm = self.clone();
+        calm.settings.is_fault_free = true;
+        calm.aimed_runs = Some(0);
+        calm.time_limit = None;
+
+        let sweep = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
+        let swept = calm.sweep(runner, &sweep, |_| {})?;
+        calm.check_seeds(runner, &swept, &[], &self.output.scratch()).map_err(|mut failure| {
+            // The seed has other runs in a sweep.
+            failure.seed = None;
+            failure.replay = failure.replay.filter(|_| failure.scenario.is_some());
+            failure
+        })?;
+        Ok(Summary {
+            regressions: 0,
+            not_checked: super::summary::reported_gaps(&swept.tally),
+            swept,
+        })
+    }
+}
+
+/// Describes the result of [`Simulation::examine`].
+pub(super) fn diagnosis(summary: &Summary) -> String {
+    let tally = &summary.swept.tally;
+    let succeeded = tally.count(Topic::Operation, "request ok");
+    let mut text = format!(
+        "serves:  {succeeded} of {} requests succeed without faults\nrepeats: two runs have the same {} events",
+        tally.total(Topic::Operation),
+        summary.swept.events
+    );
+
+    text += if summary.not_checked.is_empty() { "\nrefused: nothing" } else { "\nrefused:" };
+    for gap in &summary.not_checked {
+        text += &format!("\n  {gap}");
+    }
+    text
+}

@@ -1,0 +1,114 @@
+//! The shrinking of a failure, and its report.
+
+use std::path::Path;
+
+use indicatif::ProgressBar;
+
+use super::simulation::Simulation;
+use crate::{
+    check::violation::Violation,
+    explore::{
+        shrink::{Budget, Shrunk, frugal::shrink_frugally, shrink_plan},
+        sweep::DETERMINISM,
+    },
+    node::{
+        failure::{self, Failure},
+        role_plans::fit_to_roles,
+        runner::Runner,
+        scenario::Plan,
+    },
+    run::{RUNAWAY, STEP_LIMIT},
+    util::{panics::quiet_this_thread, text::count},
+};
+
+/// The file in which slow shrinking keeps its best scenario so far.
+const CHECKPOINT: &str = "shrinking.ron";
+
+impl Simulation {
+    /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn minimize(
+        &self,
+        runner: &Runner,
+        scenario: &Plan,
+        violation: &Violation,
+        directory: &Path,
+    ) -> Box<Failure> {
+        // Every run of a runaway takes as long as its limit allows.
+        let mut is_cut_short = false;
+        let shrunk = if [RUNAWAY, STEP_LIMIT].contains(&violation.property) {
+            Some(scenario.clone())
+        } else {
+            self.shrink(runner, scenario).map(|shrunk| {
+                is_cut_short = !shrunk.is_done && !self.shrink_for.is_zero();
+                shrunk.scenario
+            })
+        };
+        let replayed = shrunk.map(|mut plan| {
+            fit_to_roles(&mut plan);
+            plan.cluster.programs = self.checks.fingerprints();
+            runner.replay(&plan, &self.output.save(&plan, violation, directory)?, &self.output)
+        });
+
+        match replayed {
+            Some(Err(mut failure)) => {
+                if let Some(story) = failure.story.as_mut().filter(|_| is_cut_short) {
+                    story.push_str(if self.shrink_runs.is_some() {
+                        "Shrinking has used up its runs; the command `shrink` resumes it from this scenario.\n"
+                    } else {
+                        "Shrinking ran out of time; raise `shrink_for` for a shorter story.\n"
+                    });
+                }
+                failure
+            }
+            // The violation stands, even if a rerun passes.
+            Some(Ok(_)) | None => {
+                let what = format!(
+                    "{}\nA rerun passed, so the system is nondeterministic.",
+                    violation.what
+                );
+                Violation { what, also: vec![DETERMINISM], ..violation.clone() }.into()
+            }
+        }
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn shrink(&self, runner: &Runner, scenario: &Plan) -> Option<Shrunk<Plan>> {
+        let budget = Budget { time: self.shrink_for, jobs: Self::cores() };
+        let caller = std::thread::current().id();
+        let run = |scenario: &Plan, keep_text| {
+            if std::thread::current().id() != caller {
+                quiet_this_thread();
+            }
+            runner.run(scenario.clone(), None, keep_text)
+        };
+        let Some(max_runs) = self.shrink_runs else {
+            return shrink_plan(scenario, budget, run, |_| {});
+        };
+
+        let checkpoint = self.output.scratch().join("progress").join(CHECKPOINT);
+        let bar = ProgressBar::new(max_runs as u64).with_style(
+            indicatif::ProgressStyle::with_template(
+                "shrinking: run {pos} of at most {len}; {wide_msg}",
+            )
+            .expect("the template is valid"),
+        );
+        let counted_run = |scenario: &Plan, keep_text| {
+            bar.inc(1);
+            run(scenario, keep_text)
+        };
+        let save = |Shrunk { scenario: plan, .. }: &Shrunk<Plan>| {
+            let operations = count(plan.operations.len(), "operation");
+            let faults = count(plan.faults.len() + plan.planned_faults().len(), "fault");
+            bar.set_message(format!("{operations} and {faults} in {}", checkpoint.display()));
+            // The result is saved elsewhere, and reports its own error.
+            let _ = failure::write(&checkpoint, &plan.text());
+        };
+
+        let shrunk = shrink_frugally(scenario, budget, max_runs, counted_run, save);
+        bar.finish_and_clear();
+        let _ = std::fs::remove_file(&checkpoint);
+        let _ = checkpoint.parent().map(std::fs::remove_dir);
+        shrunk
+    }
+}

@@ -1,0 +1,71 @@
+//! The search for an executable on the host, and its check.
+
+use std::{
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+};
+
+use xxhash_rust::xxh3::Xxh3;
+
+/// The start of a 64-bit, little-endian ELF file, and the offset and the value of its field for x86-64.
+const ELF_MAGIC: &[u8] = b"\x7fELF\x02\x01";
+const MACHINE_OFFSET: usize = 18;
+const X86_64: [u8; 2] = [62, 0];
+/// Debian installs many servers here, and leaves it out of an ordinary user's `PATH`.
+const SYSTEM_DIRECTORY: &str = "/usr/sbin";
+
+/// A program's file on the host.
+pub(crate) struct Executable {
+    /// Its absolute path. Links are not resolved, because a program may act on its name.
+    pub(crate) path: String,
+    pub(crate) hash: u64,
+}
+
+fn locate(name: &Path) -> Result<PathBuf, String> {
+    if name.components().count() > 1 {
+        return std::path::absolute(name)
+            .map_err(|error| format!("the path {} is invalid: {error}", name.display()));
+    }
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let directories = std::env::split_paths(&path)
+        .filter(|directory| directory.is_absolute())
+        .chain([SYSTEM_DIRECTORY.into()]);
+    let found = directories.map(|directory| directory.join(name)).find(|path| path.is_file());
+    found.ok_or_else(|| {
+        format!("the program {name:?} is in no directory of PATH; install it, or give its path")
+    })
+}
+
+impl Executable {
+    pub(crate) fn find(name: &Path) -> Result<Self, String> {
+        let path = locate(name)?.into_os_string().into_string();
+        let path = path.map_err(|path| format!("the path {} is not UTF-8", path.display()))?;
+        let unreadable = |error| {
+            format!(
+                "failed to read the program {path}: {error}; build or install it, or correct its path"
+            )
+        };
+        if !std::fs::metadata(&path).map_err(unreadable)?.is_file() {
+            return Err(format!("the program {path} is not a regular file"));
+        }
+
+        let mut file = File::open(&path).map_err(unreadable)?;
+        let mut chunk = vec![0; 1 << 16];
+        let mut count = file.read(&mut chunk).map_err(unreadable)?;
+        let is_native =
+            chunk.starts_with(ELF_MAGIC) && chunk[MACHINE_OFFSET..].starts_with(&X86_64);
+        if !is_native && !chunk.starts_with(b"#!") {
+            return Err(format!(
+                "{path} is neither a Linux program for x86-64 nor a script that begins with `#!`"
+            ));
+        }
+
+        let mut hasher = Xxh3::new();
+        while count > 0 {
+            hasher.update(&chunk[..count]);
+            count = file.read(&mut chunk).map_err(unreadable)?;
+        }
+        Ok(Self { path, hash: hasher.digest() })
+    }
+}

@@ -1,0 +1,329 @@
+//! The calls that open and change files. Those of the node's own are the harness's disk model.
+
+use std::os::unix::fs::FileExt as _;
+
+use harness::guest::InodeKind;
+use libc::*;
+use nix::errno::Errno;
+
+use super::{
+    namespace::{Location, Mount, OwnPath, errno_of},
+    object::{Description, Directory, Object, OwnFile},
+    state::{OK, Outcome, Supervisor, Wait, value},
+    system_files::SystemFile,
+};
+
+/// How often a thread looks whether a stalled disk has recovered.
+const STALL_POLL_NS: u64 = 10_000_000;
+
+/// A path in the program's memory, with the descriptor of the directory to which it is relative.
+type PathArgument = (c_int, u64);
+
+impl Supervisor {
+    pub(super) fn open(&mut self, directory: c_int, path: u64, flags: c_int, mode: u32) -> Outcome {
+        if flags & O_TMPFILE == O_TMPFILE {
+            return Err(Errno::ENOTSUP);
+        }
+        let is_exclusive = flags & (O_CREAT | O_EXCL) == O_CREAT | O_EXCL;
+        let location = self.locate(directory, path, flags & O_NOFOLLOW == 0 && !is_exclusive)?;
+
+        let kind = match self.status_at(&location) {
+            Err(Errno::ENOENT) if flags & O_CREAT != 0 => {
+                let file = self.create_inode(location, InodeKind::File, mode)?;
+                return self.create(Object::File(file), flags);
+            }
+            status => status?.kind(),
+        };
+        let writes = flags & O_ACCMODE != O_RDONLY;
+        match kind {
+            _ if is_exclusive => Err(Errno::EEXIST),
+            S_IFLNK => Err(Errno::ELOOP),
+            S_IFDIR if writes => Err(Errno::EISDIR),
+            S_IFDIR => {
+                let own = if let Location::Own(own) = &location { Some(own.open()?) } else { None };
+                self.create(
+                    Object::Directory(Directory { location, own, entries: Vec::new() }),
+                    flags,
+                )
+            }
+            _ if flags & O_DIRECTORY != 0 => Err(Errno::ENOTDIR),
+            _ => self.open_existing(location, kind, flags),
+        }
+    }
+
+    fn open_existing(&mut self, location: Location, kind: mode_t, flags: c_int) -> Outcome {
+        let writes = flags & O_ACCMODE != O_RDONLY;
+        let system_file =
+            if let Location::System(path) = &location { self.system_file(path) } else { None };
+
+        let object = match (system_file, location) {
+            (Some(SystemFile::Descriptor(fd)), _) => {
+                return self.duplicate(fd, 0, flags & O_CLOEXEC != 0);
+            }
+            (Some(SystemFile::Device(device)), _) => Object::Device(device),
+            (Some(SystemFile::Text(text)), _) if !writes => Object::Text(text.into_bytes()),
+            (_, Location::Host(path)) if kind != S_IFREG => {
+                return self
+                    .refuse(format_args!("{path}, which is not a regular file"), Errno::ENXIO);
+            }
+            (_, Location::Host(path)) if !writes => {
+                Object::HostFile { file: std::fs::File::open(&path).map_err(errno_of)?, path }
+            }
+            _ if kind != S_IFREG => return Err(Errno::ENXIO),
+            (_, location) => {
+                let file = self.own(location)?.open()?;
+                if writes && flags & O_TRUNC != 0 {
+                    self.set_length(&file, 0)?;
+                }
+                Object::File(file)
+            }
+        };
+        self.create(object, flags)
+    }
+
+    pub(super) fn create_inode(
+        &mut self,
+        location: Location,
+        kind: InodeKind,
+        mode: u32,
+    ) -> Result<OwnFile, Errno> {
+        if self.status_at(&location).is_ok() {
+            return Err(Errno::EEXIST);
+        }
+        let own = self.own(location)?;
+        let inode = self.changed(own.volume.create(&own.path, kind))?;
+        inode.set_mode(mode & 0o7777 & !self.process().umask).map_err(errno_of)?;
+        own.open()
+    }
+
+    pub(super) fn create_memory_file(&mut self, flags: u32) -> Outcome {
+        let path = format!("/dev/shm/memfd:{}", self.next_number());
+        let location = self.namespace.place(&path);
+        let file = self.create_inode(location, InodeKind::File, 0o600)?;
+        file.inode.volume().remove_file(&path[1..]).map_err(errno_of)?;
+        self.create(
+            Object::File(file),
+            if flags & MFD_CLOEXEC == 0 { O_RDWR } else { O_RDWR | O_CLOEXEC },
+        )
+    }
+
+    pub(super) fn make_directory(&mut self, directory: c_int, path: u64, mode: u32) -> Outcome {
+        let location = self.locate(directory, path, false)?;
+        self.create_inode(location, InodeKind::Directory, mode).and(OK)
+    }
+
+    pub(super) fn symlink(&mut self, target: u64, directory: c_int, path: u64) -> Outcome {
+        let target = self.load_path(target)?;
+        let location = self.locate(directory, path, false)?;
+        self.create_inode(location, InodeKind::Symlink(target), 0o777).and(OK)
+    }
+
+    /// Resolves a path that exists, and that the program may change.
+    fn existing(&mut self, directory: c_int, path: u64, follows: bool) -> Result<OwnPath, Errno> {
+        let location = self.locate(directory, path, follows)?;
+        self.status_at(&location)?;
+        self.own(location)
+    }
+
+    pub(super) fn remove(&mut self, directory: c_int, path: u64, flags: c_int) -> Outcome {
+        let OwnPath { volume, path, .. } = self.existing(directory, path, false)?;
+        let removed = if flags & AT_REMOVEDIR == 0 {
+            volume.remove_file(&path)
+        } else {
+            volume.remove_directory(&path)
+        };
+        self.changed(removed).and(OK)
+    }
+
+    /// Resolves the old and the new name of a rename or a link.
+    fn two_paths(&mut self, [old, new]: [PathArgument; 2]) -> Result<[OwnPath; 2], Errno> {
+        let old = self.existing(old.0, old.1, false)?;
+        let new = self.locate(new.0, new.1, false).and_then(|location| self.own(location))?;
+        if old.mount == new.mount { Ok([old, new]) } else { Err(Errno::EXDEV) }
+    }
+
+    pub(super) fn rename(&mut self, paths: [PathArgument; 2], flags: u32) -> Outcome {
+        let [old, new] = self.two_paths(paths)?;
+        if flags & !RENAME_NOREPLACE != 0 {
+            return self.refuse("a rename that exchanges two files", Errno::EINVAL);
+        }
+        if flags == RENAME_NOREPLACE && new.volume.status(&new.path).is_ok() {
+            return Err(Errno::EEXIST);
+        }
+        self.changed(old.volume.rename(&old.path, &new.path)).and(OK)
+    }
+
+    pub(super) fn link(&mut self, paths: [PathArgument; 2]) -> Outcome {
+        let [old, new] = self.two_paths(paths)?;
+        self.changed(old.volume.link(&old.path, &new.path)).and(OK)
+    }
+
+    pub(super) fn change_mode(&mut self, directory: c_int, path: u64, mode: u32) -> Outcome {
+        let file = self.existing(directory, path, true)?.open()?;
+        file.inode.set_mode(mode & 0o7777).map_err(errno_of).and(OK)
+    }
+
+    pub(super) fn change_mode_of(&mut self, fd: c_int, mode: u32) -> Outcome {
+        let Some(file) = self.description(fd)?.own_file() else { return OK };
+        file.inode.set_mode(mode & 0o7777).map_err(errno_of).and(OK)
+    }
+
+    pub(super) fn read_file(
+        &mut self,
+        file: &OwnFile,
+        at: u64,
+        length: usize,
+    ) -> Result<Vec<u8>, Errno> {
+        let mut bytes = vec![0; length];
+        match self.mapped.get(&file.key) {
+            Some(mapped) if mapped.is_writable => mapped.memory.read_exact_at(&mut bytes, at),
+            _ => file.inode.read_at(at, &mut bytes).map(drop),
+        }
+        .map_err(errno_of)?;
+        Ok(bytes)
+    }
+
+    pub(super) fn write_file(
+        &mut self,
+        description: &Description,
+        offset: Option<u64>,
+        bytes: &[u8],
+    ) -> Result<(), Errno> {
+        let file = description.own_file().ok_or(Errno::EBADF)?;
+        let at = if description.has_flag(O_APPEND) {
+            file.inode.length().map_err(errno_of)?
+        } else {
+            offset.unwrap_or(description.offset.get())
+        };
+        if at > i64::MAX as u64 {
+            return Err(Errno::EINVAL);
+        }
+
+        let written = file.inode.write_at(at, bytes);
+        if let Some(mapped) = self.mapped.get(&file.key) {
+            // On a full disk only a part has been written.
+            let length = file.inode.length().map_err(errno_of)?;
+            let kept = &bytes[..bytes.len().min(length.saturating_sub(at) as usize)];
+            mapped.memory.write_all_at(kept, at).map_err(errno_of)?;
+        }
+        self.changed(written)?;
+
+        if offset.is_none() {
+            description.offset.set(at + bytes.len() as u64);
+        }
+        Ok(())
+    }
+
+    fn set_length(&mut self, file: &OwnFile, length: u64) -> Outcome {
+        if length > i64::MAX as u64 {
+            return Err(Errno::EINVAL);
+        }
+        self.changed(file.inode.set_len(length))?;
+        self.mapped
+            .get(&file.key)
+            .map_or(Ok(()), |mapped| mapped.memory.set_len(length))
+            .map_err(errno_of)
+            .and(OK)
+    }
+
+    fn writable_file(&mut self, fd: c_int) -> Result<OwnFile, Errno> {
+        let description = self.description(fd)?;
+        description.own_file().filter(|_| description.is_writable()).ok_or(Errno::EINVAL)
+    }
+
+    pub(super) fn truncate(&mut self, path: u64, length: u64) -> Outcome {
+        let file = self.existing(AT_FDCWD, path, true)?.open()?;
+        self.set_length(&file, length)
+    }
+
+    pub(super) fn resize(&mut self, fd: c_int, length: u64) -> Outcome {
+        let file = self.writable_file(fd)?;
+        self.set_length(&file, length)
+    }
+
+    pub(super) fn allocate(&mut self, fd: c_int, mode: c_int, at: u64, length: u64) -> Outcome {
+        let file = self.writable_file(fd)?;
+        match mode {
+            0 => self.set_length(
+                &file,
+                at.saturating_add(length).max(file.inode.length().map_err(errno_of)?),
+            ),
+            FALLOC_FL_KEEP_SIZE => OK,
+            _ => self.refuse("holes in files", Errno::ENOTSUP),
+        }
+    }
+
+    pub(super) fn fsync(&mut self, fd: c_int) -> Outcome {
+        let description = self.description(fd)?;
+        match description.own_file() {
+            Some(file) => self.sync_file(&file, 0),
+            None if matches!(
+                *description.object.borrow(),
+                Object::HostFile { .. } | Object::Directory(_)
+            ) =>
+            {
+                OK
+            }
+            None => Err(Errno::EINVAL),
+        }
+    }
+
+    /// Waits for the disk, makes a file durable, and returns `result`. Other threads run meanwhile.
+    pub(super) fn sync_file(&mut self, file: &OwnFile, result: usize) -> Outcome {
+        if file.key.mount == Mount::Temporary {
+            return value(result);
+        }
+
+        let volume = file.inode.volume();
+        let is_waiting = self.thread().progress.parked.is_some();
+        if !is_waiting || volume.is_stalled() {
+            let latency =
+                if is_waiting { STALL_POLL_NS } else { volume.fsync_latency().as_nanos() as u64 };
+            self.thread().progress.deadline = None;
+            return self.wait(Wait::Disk, Some(latency.max(1)), OK);
+        }
+
+        self.flush_mapping(file.key)?;
+        self.changed(file.inode.sync())?;
+        value(result)
+    }
+
+    pub(super) fn seek(&mut self, fd: c_int, distance: i64, whence: c_int) -> Outcome {
+        let description = self.description(fd)?;
+        let status = self.status_of(&description)?;
+        if ![S_IFREG, S_IFDIR, S_IFCHR].contains(&status.kind()) {
+            return Err(Errno::ESPIPE);
+        }
+
+        let offset = match whence {
+            SEEK_SET => u64::try_from(distance).ok(),
+            SEEK_CUR => description.offset.get().checked_add_signed(distance),
+            SEEK_END => status.length.checked_add_signed(distance),
+            SEEK_DATA | SEEK_HOLE if distance as u64 >= status.length => return Err(Errno::ENXIO),
+            SEEK_DATA => Some(distance as u64),
+            SEEK_HOLE => Some(status.length),
+            _ => None,
+        };
+        let offset = offset.filter(|offset| i64::try_from(*offset).is_ok()).ok_or(Errno::EINVAL)?;
+        description.offset.set(offset);
+        value(offset)
+    }
+
+    pub(super) fn change_directory(&mut self, path: u64) -> Outcome {
+        let location = self.locate(AT_FDCWD, path, true)?;
+        self.enter(&location)
+    }
+
+    pub(super) fn enter_directory(&mut self, fd: c_int) -> Outcome {
+        let path = self.path_of(fd)?.ok_or(Errno::ENOTDIR)?;
+        self.enter(&self.namespace.place(&path))
+    }
+
+    fn enter(&mut self, location: &Location) -> Outcome {
+        if self.status_at(location)?.kind() != S_IFDIR {
+            return Err(Errno::ENOTDIR);
+        }
+        self.process().directory = location.absolute();
+        OK
+    }
+}

@@ -1,0 +1,300 @@
+//! One traced thread: its stops, its registers, its memory, and the real calls that the supervisor makes in it.
+//!
+//! Each process has a region of ours. It holds the vDSO, scratch space, and a *stub* of two `syscall` instructions. The filter
+//! lets the first pass and traps the second, so a real call costs one stop, and leaves the thread in the same kind of stop as
+//! before.
+
+use std::{
+    io::{IoSlice, IoSliceMut},
+    panic::resume_unwind,
+};
+
+use harness::{guest::CONFIGURATION, violation::Violation};
+use libc::c_long;
+pub(super) use libc::user_regs_struct as Registers;
+use nix::{
+    errno::Errno,
+    sys::{
+        ptrace::{self, AddressType},
+        signal::Signal,
+        uio::{RemoteIoVec, process_vm_readv, process_vm_writev},
+        wait::{WaitPidFlag, WaitStatus, waitpid},
+    },
+    unistd::Pid,
+};
+
+use super::bytes::{u64_at, words};
+
+pub(super) const PAGE_BYTES: u64 = 4_096;
+/// The address of our region, which begins with the vDSO.
+pub(super) const REGION: u64 = 0x7000_0000;
+const REGION_BYTES: u64 = 3 * PAGE_BYTES;
+const STUB: u64 = REGION + PAGE_BYTES;
+/// The instruction pointer of the call that the filter lets pass.
+pub(super) const STUB_RETURN: u64 = STUB + SYSCALL.len() as u64;
+/// Space for the arguments of a real call. A path of any length fits.
+pub(super) const SCRATCH: u64 = STUB + 0x100;
+
+pub(super) const SYSCALL: [u8; 2] = [0x0f, 0x05];
+/// `syscall; mov rbx, rax; mov eax, SYS_getpid; syscall`.
+const STUB_CODE: [u8; 12] = [0x0f, 0x05, 0x48, 0x89, 0xc3, 0xb8, 39, 0, 0, 0, 0x0f, 0x05];
+/// The number of a call that the kernel skips.
+pub(super) const NO_CALL: u64 = u64::MAX;
+const MAX_PATH_BYTES: usize = 4_096;
+
+/// Why a thread has stopped.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Stop {
+    /// The filter has trapped a call, which has not begun.
+    Call,
+    /// A call begins or ends, under [`Tracee::advance`].
+    Boundary,
+    Spawned(Tracee),
+    Exec,
+    Signal(Signal),
+    /// The thread has ended.
+    Gone,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Tracee(pub(super) Pid);
+
+/// Ends the run, because the real kernel has failed us.
+pub(super) fn lost_control(cause: impl std::fmt::Display) -> ! {
+    let message = format!(
+        "the supervisor has lost control of a program: {cause}. The likely cause is a kill from outside, such as for lack of memory"
+    );
+    resume_unwind(Box::new(Violation::new(CONFIGURATION, message)))
+}
+
+fn required<T>(result: nix::Result<T>, request: &str) -> T {
+    result.unwrap_or_else(|error| lost_control(format_args!("{request} failed with {error}")))
+}
+
+pub(super) fn arguments(registers: &Registers) -> [u64; 6] {
+    [registers.rdi, registers.rsi, registers.rdx, registers.r10, registers.r8, registers.r9]
+}
+
+/// Returns the registers that make a call at the address `code`.
+fn calling(base: &Registers, code: u64, number: c_long, values: &[u64]) -> Registers {
+    let mut all = [0; 6];
+    all[..values.len()].copy_from_slice(values);
+    let [rdi, rsi, rdx, r10, r8, r9] = all;
+    Registers {
+        rip: code,
+        rax: number as u64,
+        orig_rax: NO_CALL,
+        rdi,
+        rsi,
+        rdx,
+        r10,
+        r8,
+        r9,
+        ..*base
+    }
+}
+
+fn result_of(raw: u64) -> Result<i64, Errno> {
+    match raw as i64 {
+        error @ -4_095..0 => Err(Errno::from_raw(-error as i32)),
+        value => Ok(value),
+    }
+}
+
+impl Tracee {
+    pub(super) fn wait(self) -> Stop {
+        let status = loop {
+            match waitpid(self.0, Some(WaitPidFlag::__WALL)) {
+                Err(Errno::EINTR) => {}
+                Err(Errno::ECHILD) => return Stop::Gone,
+                status => break required(status, "waitpid"),
+            }
+        };
+        match status {
+            WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_SECCOMP) => Stop::Call,
+            WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_EXEC) => Stop::Exec,
+            WaitStatus::PtraceEvent(..) => {
+                let child = required(ptrace::getevent(self.0), "PTRACE_GETEVENTMSG");
+                Stop::Spawned(Self(Pid::from_raw(child as i32)))
+            }
+            WaitStatus::PtraceSyscall(_) => Stop::Boundary,
+            WaitStatus::Stopped(_, signal) => Stop::Signal(signal),
+            _ => Stop::Gone,
+        }
+    }
+
+    /// Runs the thread to its next stop. It takes `signal`, if it has stopped for one.
+    pub(super) fn resume(self, signal: Option<Signal>) -> Stop {
+        required(ptrace::cont(self.0, signal), "PTRACE_CONT");
+        self.wait()
+    }
+
+    /// Runs the thread to its next stop that is not for a signal. The real kernel's signals mean nothing to the program.
+    pub(super) fn resume_past_signals(self) -> Stop {
+        loop {
+            let stop = self.resume(None);
+            if !matches!(stop, Stop::Signal(_)) {
+                return stop;
+            }
+        }
+    }
+
+    /// Runs the thread to the next start or end of a call.
+    pub(super) fn advance(self) {
+        loop {
+            required(ptrace::syscall(self.0, None), "PTRACE_SYSCALL");
+            match self.wait() {
+                Stop::Boundary => return,
+                Stop::Gone => lost_control("it has ended"),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn step(self) -> Stop {
+        required(ptrace::step(self.0, None), "PTRACE_SINGLESTEP");
+        self.wait()
+    }
+
+    /// Waits until a thread that has been killed is gone.
+    pub(super) fn reap(self) {
+        while self.wait() != Stop::Gone {}
+    }
+
+    pub(super) fn registers(self) -> Registers {
+        required(ptrace::getregs(self.0), "PTRACE_GETREGS")
+    }
+
+    pub(super) fn set_registers(self, registers: Registers) {
+        required(ptrace::setregs(self.0, registers), "PTRACE_SETREGS");
+    }
+
+    /// Returns the `si_code` of the signal for which the thread has stopped.
+    pub(super) fn signal_code(self) -> i32 {
+        required(ptrace::getsiginfo(self.0), "PTRACE_GETSIGINFO").si_code
+    }
+
+    /// Points the thread at the stub, for a real call. The caller must restore its registers afterwards.
+    pub(super) fn prepare_call(self, base: &Registers, number: c_long, values: &[u64]) {
+        self.set_registers(calling(base, STUB, number, values));
+    }
+
+    /// Returns the result of the call of the stub, which has reached its second instruction.
+    pub(super) fn stub_result(self, stop: Stop) -> Result<i64, Errno> {
+        if stop != Stop::Call {
+            lost_control(format_args!("a call has ended with {stop:?}"));
+        }
+        result_of(self.registers().rbx)
+    }
+
+    /// Makes a real call, which must not block. The caller must restore the thread's registers afterwards.
+    pub(super) fn call(
+        self,
+        base: &Registers,
+        number: c_long,
+        values: &[u64],
+    ) -> Result<i64, Errno> {
+        self.prepare_call(base, number, values);
+        self.stub_result(self.resume_past_signals())
+    }
+
+    /// Like [`call`](Self::call), without the stub. The thread must be stopped outside a call.
+    pub(super) fn call_in_place(
+        self,
+        base: &Registers,
+        number: c_long,
+        values: &[u64],
+    ) -> Result<i64, Errno> {
+        let address = base.rip as AddressType;
+        let original = required(ptrace::read(self.0, address), "PTRACE_PEEKDATA");
+        let patched = original & !0xffff | i64::from(u16::from_le_bytes(SYSCALL));
+        required(ptrace::write(self.0, address, patched), "PTRACE_POKEDATA");
+
+        self.set_registers(calling(base, base.rip, number, values));
+        self.advance();
+        self.advance();
+
+        required(ptrace::write(self.0, address, original), "PTRACE_POKEDATA");
+        result_of(self.registers().rax)
+    }
+
+    /// Maps our region into a process, with the stub.
+    pub(super) fn map_region(self, base: &Registers) -> Result<(), Errno> {
+        let access = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
+        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED_NOREPLACE;
+        self.call_in_place(
+            base,
+            libc::SYS_mmap,
+            &[REGION, REGION_BYTES, access as u64, flags as u64, u64::MAX, 0],
+        )?;
+        self.write(STUB, &STUB_CODE)
+    }
+
+    /// Sends the thread a signal with this `siginfo_t`, and runs it until it is about to take it. If the signal is blocked,
+    /// `wait_mask` applies until its handler returns, as in `sigsuspend`.
+    pub(super) fn raise(
+        self,
+        base: &Registers,
+        leader: Self,
+        signal: Signal,
+        info: &[u8],
+        wait_mask: u64,
+    ) {
+        required(self.write(SCRATCH, &[&words(&[wait_mask]), info].concat()), "a write to memory");
+        let target = [leader.0.as_raw() as u64, self.0.as_raw() as u64, signal as u64, SCRATCH + 8];
+        self.prepare_call(base, libc::SYS_rt_tgsigqueueinfo, &target);
+
+        loop {
+            match self.resume(None) {
+                Stop::Signal(taken) if taken == signal => return,
+                Stop::Signal(_) => {}
+                Stop::Call => self.prepare_call(base, libc::SYS_rt_sigsuspend, &[SCRATCH, 8]),
+                stop => lost_control(format_args!("a signal has ended with {stop:?}")),
+            }
+        }
+    }
+
+    pub(super) fn read(self, address: u64, length: usize) -> Result<Vec<u8>, Errno> {
+        let mut bytes = vec![0; length];
+        if length > 0 {
+            let remote = [RemoteIoVec { base: address as usize, len: length }];
+            if process_vm_readv(self.0, &mut [IoSliceMut::new(&mut bytes)], &remote)? < length {
+                return Err(Errno::EFAULT);
+            }
+        }
+        Ok(bytes)
+    }
+
+    pub(super) fn read_word(self, address: u64) -> Result<u64, Errno> {
+        Ok(u64_at(&self.read(address, 8)?, 0))
+    }
+
+    pub(super) fn read_string(self, address: u64) -> Result<Vec<u8>, Errno> {
+        let mut text = Vec::new();
+        while text.len() < MAX_PATH_BYTES {
+            // The next page may be unmapped.
+            let next = address.wrapping_add(text.len() as u64);
+            let chunk = self.read(next, (PAGE_BYTES - next % PAGE_BYTES).min(256) as usize)?;
+            text.extend(chunk.iter().take_while(|byte| **byte != 0));
+            if chunk.contains(&0) {
+                return Ok(text);
+            }
+        }
+        Err(Errno::ENAMETOOLONG)
+    }
+
+    pub(super) fn write(self, address: u64, bytes: &[u8]) -> Result<(), Errno> {
+        let remote = [RemoteIoVec { base: address as usize, len: bytes.len() }];
+        let count = process_vm_writev(self.0, &[IoSlice::new(bytes)], &remote)?;
+        if count == bytes.len() { Ok(()) } else { Err(Errno::EFAULT) }
+    }
+
+    /// Returns a set of signals from the thread's status, such as `SigBlk`. Signal n has bit n - 1.
+    pub(super) fn signal_set(self, name: &str) -> u64 {
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.0)).unwrap_or_default();
+        let field = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let set = field.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
+        set.unwrap_or_else(|| lost_control("its status is not in /proc"))
+    }
+}

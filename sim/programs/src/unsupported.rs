@@ -1,0 +1,44 @@
+//! The stand-in for the supervisor on a platform that has none.
+
+use std::time::Duration;
+
+use harness::{
+    guest::{CONFIGURATION, Network, Volume},
+    violation::Violation,
+};
+
+use crate::supervision::{Launch, Step};
+
+const REASON: &str =
+    "programs run only on Linux for x86-64, because the supervisor uses its ptrace and seccomp";
+
+/// Why this platform cannot run programs, if it cannot.
+pub(crate) const UNSUPPORTED: Option<&str> = Some(REASON);
+
+pub(crate) enum Supervisor {}
+
+impl Supervisor {
+    pub(crate) fn start(_: &Launch, _: Volume, _: Network) -> Result<Self, Violation> {
+        Err(Violation::new(CONFIGURATION, REASON))
+    }
+
+    pub(crate) fn run(&mut self, _: Duration, _: Duration, _: bool) -> Step {
+        match *self {}
+    }
+
+    pub(crate) fn terminate(&mut self) {}
+
+    pub(crate) fn flush_mappings(&mut self) {}
+
+    pub(crate) fn listening_ports(&self) -> Vec<u16> {
+        match *self {}
+    }
+
+    pub(crate) fn write_input(&mut self, _: &[u8]) -> usize {
+        match *self {}
+    }
+
+    pub(crate) fn read_output(&mut self) -> Vec<u8> {
+        match *self {}
+    }
+}
