@@ -189,6 +189,7 @@ impl Supervisor {
                 self.report("was refused SIGIO for its descriptors");
                 OK
             }
+            FICLONE => Err(Errno::ENOTSUP),
             // Nothing is a terminal.
             TCGETS | TCGETS2 | TIOCGWINSZ | TIOCGPGRP => Err(Errno::ENOTTY),
             SIOCGIFNAME..=SIOCGIFINDEX => self.describe_interface(request, argument),

@@ -1,12 +1,16 @@
 //! The list of network interfaces, as netlink and `ioctl` give it. A node has `lo` and `eth0`.
 
-use std::{collections::VecDeque, net::Ipv4Addr};
+use std::{
+    collections::VecDeque,
+    net::{Ipv4Addr, Ipv6Addr},
+};
 
+use harness::NodeId;
 use libc::*;
 use nix::errno::Errno;
 
 use super::{
-    address::Address,
+    address::{Address, ipv6_of},
     bytes::{c_string, i32_at, u16_at, u64_at},
     state::{Outcome, Supervisor},
 };
@@ -57,6 +61,13 @@ impl Interface {
         [header, addresses, attribute(IFA_LABEL, &c_string(self.name))].concat()
     }
 
+    fn ipv6_message(&self, own: NodeId) -> Vec<u8> {
+        let address = if self.address.is_loopback() { Ipv6Addr::LOCALHOST } else { ipv6_of(own) };
+        let prefix_bits = if address.is_loopback() { 128 } else { 64 };
+        let header = [[AF_INET6 as u8, prefix_bits, 0, 0], self.index.to_le_bytes()].concat();
+        [header, attribute(IFA_ADDRESS, &address.octets())].concat()
+    }
+
     /// Formats an `ifreq` with its name and a value.
     fn request(&self, value: &[u8]) -> Vec<u8> {
         let mut bytes = [format!("{:\0<16}", self.name).as_bytes(), value].concat();
@@ -102,7 +113,7 @@ impl Supervisor {
 
     /// Answers a request for a table. All but those of links and addresses are empty.
     pub(super) fn answer_netlink(&self, request: &[u8]) -> Result<VecDeque<Vec<u8>>, Errno> {
-        let request = request.get(..size_of::<nlmsghdr>()).ok_or(Errno::EINVAL)?;
+        let family = c_int::from(*request.get(size_of::<nlmsghdr>()).ok_or(Errno::EINVAL)?);
         let message = |kind: u16, body: Vec<u8>| {
             let length = (size_of::<nlmsghdr>() + body.len()) as u32;
             let header = [
@@ -119,8 +130,19 @@ impl Supervisor {
             RTM_GETLINK => {
                 messages.extend(self.interfaces().map(|it| message(RTM_NEWLINK, it.link_message())))
             }
-            RTM_GETADDR => messages
-                .extend(self.interfaces().map(|it| message(RTM_NEWADDR, it.address_message()))),
+            RTM_GETADDR => {
+                let ipv4 = self
+                    .interfaces()
+                    .map(|it| it.address_message())
+                    .into_iter()
+                    .filter(|_| family != AF_INET6);
+                let ipv6 = self
+                    .interfaces()
+                    .map(|it| it.ipv6_message(self.hosts.own))
+                    .into_iter()
+                    .filter(|_| family != AF_INET);
+                messages.extend(ipv4.chain(ipv6).map(|body| message(RTM_NEWADDR, body)));
+            }
             _ => {}
         }
         messages.push_back(message(NLMSG_DONE as u16, vec![0; 4]));

@@ -201,6 +201,11 @@ impl Supervisor {
             let parent = resolved.len();
             match name.as_str() {
                 "." => continue,
+                ".." if !resolved.is_empty()
+                    && self.status_at(&self.namespace.place(&resolved))?.kind() != S_IFDIR =>
+                {
+                    return Err(Errno::ENOTDIR);
+                }
                 ".." => {
                     resolved.truncate(resolved.rfind('/').unwrap_or(0));
                     continue;
@@ -219,7 +224,14 @@ impl Supervisor {
             resolved.truncate(if target.starts_with('/') { 0 } else { parent });
             remaining.extend(components(&target));
         }
-        Ok(self.namespace.place(if resolved.is_empty() { "/" } else { &resolved }))
+
+        let location = self.namespace.place(if resolved.is_empty() { "/" } else { &resolved });
+        if path.ends_with('/')
+            && self.status_at(&location).is_ok_and(|status| status.kind() != S_IFDIR)
+        {
+            return Err(Errno::ENOTDIR);
+        }
+        Ok(location)
     }
 
     /// Returns the target of a symbolic link, or `None` for anything else.

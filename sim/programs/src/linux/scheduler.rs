@@ -36,7 +36,7 @@ const MAX_BUSY_CALLS: u64 = 500_000;
 const MAX_TICKS: u32 = 100;
 /// The number of preemptions in a row that fail the run: of a thread that computes, and of one that waits in a cycle.
 const MAX_COMPUTING_SPINS: u32 = 2;
-const MAX_SPINS: u32 = 20;
+const MAX_SPINS: u32 = 15;
 
 impl Supervisor {
     /// Sets the clocks, and runs threads until all wait or the quantum is used up.

@@ -123,7 +123,10 @@ impl Supervisor {
     pub(super) fn status_at(&mut self, location: &Location) -> Result<Status, Errno> {
         let path = match location {
             Location::Own(own) => {
-                return Ok(Status::own(own.mount, &own.volume.status(&own.path).map_err(errno_of)?));
+                return Ok(Status::own(
+                    own.mount,
+                    &own.volume.status(&own.path).map_err(errno_of)?,
+                ));
             }
             Location::Host(path) => {
                 return Ok(Status::host(path, &std::fs::symlink_metadata(path).map_err(errno_of)?));
@@ -178,9 +181,7 @@ impl Supervisor {
 
         let location = self.resolve(directory, &path, flags & AT_SYMLINK_NOFOLLOW == 0)?;
         let status = self.status_at(&location)?;
-        if path.ends_with('/') && status.kind() != S_IFDIR {
-            return Err(Errno::ENOTDIR);
-        }
+
         self.store(address, &status.bytes())
     }
 

@@ -1,0 +1,80 @@
+//! Each case prints values from one source of nondeterminism. They differ between real runs, and repeat under the supervisor,
+//! whose hash covers all output.
+
+use super::probe::{Test, probe, require_support, run_for_real};
+
+macro_rules! sources {
+    ($($case:ident),+ $(,)?) => {$(
+        #[test]
+        fn $case() {
+            require_support!();
+            let first = run_for_real(stringify!($case));
+            assert!((0..50).any(|_| run_for_real(stringify!($case)) != first), "it always prints {first}");
+            Test::of(probe(stringify!($case))).repeats();
+        }
+    )+};
+}
+
+sources!(
+    clock_in_the_vdso,
+    clock_by_system_call,
+    timestamp_counter,
+    getrandom_call,
+    random_device,
+    auxiliary_vector,
+    addresses,
+    process_ids,
+    file_metadata,
+    ephemeral_ports,
+    resource_usage,
+    proc_files,
+    thread_order,
+    signal_arrival,
+);
+
+/// These are constant on one machine, so the case compares them with the simulated values.
+#[test]
+fn identity_of_the_machine() {
+    require_support!();
+    Test::of(probe("identity")).repeats();
+}
+
+#[test]
+fn spin_without_a_call_is_preempted_at_the_same_place() {
+    require_support!();
+    assert_eq!(Test::of(probe("spin_lock")).repeats(), [""; 0]);
+}
+
+#[test]
+fn uncontrolled_source_fails_and_names_the_first_call_that_differs() {
+    require_support!();
+    // The host's files are not simulated, and this one grows between the runs.
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("changing");
+    std::fs::write(&path, "").unwrap();
+    let test = Test::of(probe("host_file").env("TARGET", path.to_str().unwrap()));
+
+    let is_done = std::sync::atomic::AtomicBool::new(false);
+    let failure = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let file = std::fs::File::create(&path).unwrap();
+            for length in (0..).take_while(|_| !is_done.load(std::sync::atomic::Ordering::Relaxed))
+            {
+                file.set_len(length).unwrap();
+            }
+        });
+        let result = test.sim.run();
+        is_done.store(true, std::sync::atomic::Ordering::Relaxed);
+        result.err().expect("the runs differ")
+    });
+
+    assert_eq!(failure.violation.property, "determinism");
+    assert!(failure.violation.what.contains("changing\""), "{failure}");
+}
+
+#[test]
+fn seeds_find_a_race_between_calls() {
+    require_support!();
+    let failure = Test::of(probe("lost_update")).failure();
+    assert!(failure.to_string().contains("counter == 2"), "{failure}");
+}
