@@ -73,7 +73,10 @@ pub use self::{
     explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
     input::{fault, plan, scenario},
     interface::{journal, system},
-    node::{Failure, Input, Io, NoMessage, Node, NodeId, Nodes, RequestId, fs, link::buggify},
+    node::{
+        Failure, Input, Io, NoMessage, Node, NodeId, Nodes, RequestId, fs,
+        link::{buggify, exit},
+    },
     record::{history, tally},
     sim::{
         Sim,

@@ -13,7 +13,7 @@
 //! | --- | --- |
 //! | `clock_gettime`, `gettimeofday`, `time` | Read the node's clocks |
 //! | `getrandom`, `getentropy`, `syscall` for `getrandom` | Draw from the seed |
-//! | `open`, `openat`, `mkdir`, `rename`, `unlink`, `socket`, `pthread_create` | Are reported, and passed on |
+//! | Those that open, list or change files, open sockets, or start threads or processes | Are reported, and passed on |
 //!
 //! No hook reaches code that makes system calls by itself, as `rustix` does, that reads the processor's counter or random
 //! numbers, or that seeds a hasher from addresses, as `hashbrown`, `foldhash` and `ahash` do.

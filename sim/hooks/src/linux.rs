@@ -53,20 +53,35 @@ replace! {
     "mkdir" => mkdir,
     "rename" => rename,
     "unlink" => unlink,
+    "rmdir" => rmdir,
+    "chmod" => chmod,
+    "truncate" => truncate,
+    "symlink" => symlink,
+    "link" => hard_link,
+    "mkdirat" => mkdirat,
+    "unlinkat" => unlinkat,
+    "renameat" => renameat,
+    "linkat" => linkat,
+    "statx" => statx,
+    "opendir" => opendir,
+    "fork" => fork,
+    "posix_spawn" => posix_spawn,
+    "posix_spawnp" => posix_spawnp,
     "socket" => socket,
+    "socketpair" => socketpair,
     "pthread_create" => pthread_create,
 }
 
 /// Calls the C library's own function of a name, whose argument types are those of the given arguments.
 macro_rules! real {
-    ($name:literal, $($argument:ident: $type:ty),+ => $result:ty) => {{
+    ($name:literal, $($argument:ident: $type:ty),* => $result:ty) => {{
         static ADDRESS: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
         let address = resolve(&ADDRESS, $name);
         // SAFETY: The address is that of the C library's function, which has this signature. Its caller's arguments are
         // passed on unchanged.
         unsafe {
-            let function = std::mem::transmute::<*mut c_void, unsafe extern "C" fn($($type),+) -> $result>(address);
-            function($($argument),+)
+            let function = std::mem::transmute::<*mut c_void, unsafe extern "C" fn($($type),*) -> $result>(address);
+            function($($argument),*)
         }
     }};
 }
@@ -208,7 +223,9 @@ unsafe fn report_file(path: *const c_char, is_change: bool) {
         // SAFETY: The path is not null, so it ends with a zero byte.
         let path = (!path.is_null()).then(|| unsafe { CStr::from_ptr(path) })?.to_string_lossy();
         let is_system = ["/dev/", "/proc/", "/sys/"].iter().any(|prefix| path.starts_with(prefix));
-        if is_system && !path.starts_with("/dev/shm/") && !path.ends_with("random") {
+        if path.is_empty()
+            || is_system && !path.starts_with("/dev/shm/") && !path.ends_with("random")
+        {
             return None;
         }
         Some(if is_change {
@@ -241,22 +258,67 @@ unsafe extern "C" fn openat(
     unsafe { system_call(libc::SYS_openat, arguments) as c_int }
 }
 
-unsafe extern "C" fn mkdir(path: *const c_char, mode: mode_t) -> c_int {
-    // SAFETY: The caller passes a C string.
-    unsafe { report_file(path, true) };
-    real!(c"mkdir", path: *const c_char, mode: mode_t => c_int)
+/// Defines the hooks of functions that are one system call. Each reports the argument at an index as a changed or a read file.
+macro_rules! file_hooks {
+    ($($hook:ident: $number:ident, $index:literal, $is_change:literal;)+) => {$(
+        unsafe extern "C" fn $hook(first: c_long, second: c_long, third: c_long, fourth: c_long, fifth: c_long) -> c_int {
+            let arguments = [first, second, third, fourth, fifth, 0];
+            // SAFETY: The argument at this index is a C string, or null.
+            unsafe { report_file(arguments[$index] as *const c_char, $is_change) };
+            // SAFETY: The system call has the arguments of the function, and ignores further ones.
+            unsafe { system_call(libc::$number, arguments) as c_int }
+        }
+    )+};
 }
 
-unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
-    // SAFETY: The caller passes a C string.
-    unsafe { report_file(to, true) };
-    real!(c"rename", from: *const c_char, to: *const c_char => c_int)
+file_hooks! {
+    mkdir: SYS_mkdir, 0, true;
+    rename: SYS_rename, 1, true;
+    unlink: SYS_unlink, 0, true;
+    rmdir: SYS_rmdir, 0, true;
+    chmod: SYS_chmod, 0, true;
+    truncate: SYS_truncate, 0, true;
+    symlink: SYS_symlink, 1, true;
+    hard_link: SYS_link, 1, true;
+    mkdirat: SYS_mkdirat, 1, true;
+    unlinkat: SYS_unlinkat, 1, true;
+    renameat: SYS_renameat, 3, true;
+    linkat: SYS_linkat, 3, true;
+    statx: SYS_statx, 1, false;
 }
 
-unsafe extern "C" fn unlink(path: *const c_char) -> c_int {
+unsafe extern "C" fn opendir(path: *const c_char) -> *mut c_void {
     // SAFETY: The caller passes a C string.
-    unsafe { report_file(path, true) };
-    real!(c"unlink", path: *const c_char => c_int)
+    unsafe { report_file(path, false) };
+    real!(c"opendir", path: *const c_char => *mut c_void)
+}
+
+extern "C" fn fork() -> c_int {
+    ambient::report(|| Some(Escape::Process));
+    real!(c"fork", => c_int)
+}
+
+/// Defines the hook of `posix_spawn` or `posix_spawnp`, whose six arguments are addresses.
+macro_rules! spawn_hook {
+    ($hook:ident, $name:literal) => {
+        unsafe extern "C" fn $hook(id: usize, path: usize, actions: usize, attributes: usize, arguments: usize, environment: usize) -> c_int {
+            ambient::report(|| Some(Escape::Process));
+            real!($name, id: usize, path: usize, actions: usize, attributes: usize, arguments: usize, environment: usize => c_int)
+        }
+    };
+}
+
+spawn_hook!(posix_spawn, c"posix_spawn");
+spawn_hook!(posix_spawnp, c"posix_spawnp");
+
+unsafe extern "C" fn socketpair(
+    family: c_int,
+    kind: c_int,
+    protocol: c_int,
+    ends: *mut c_int,
+) -> c_int {
+    ambient::report(|| Some(Escape::Socket));
+    real!(c"socketpair", family: c_int, kind: c_int, protocol: c_int, ends: *mut c_int => c_int)
 }
 
 unsafe extern "C" fn socket(family: c_int, kind: c_int, protocol: c_int) -> c_int {

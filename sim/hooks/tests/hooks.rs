@@ -5,7 +5,7 @@
 use std::{
     collections::{BTreeSet, HashSet},
     path::PathBuf,
-    sync::Mutex,
+    sync::{Mutex, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
 
@@ -107,7 +107,7 @@ fn other_threads_stay_real() {
 
 #[test]
 fn escapes_fail_unless_allowed_and_are_then_listed() {
-    let escapes: [(&str, fn(&mut Io<Probe>) -> String); 3] = [
+    let escapes: [(&str, fn(&mut Io<Probe>) -> String); 7] = [
         ("changes the real file", |io| {
             format!("{:?}", std::fs::write(&*io.config::<PathBuf>(), "1"))
         }),
@@ -115,6 +115,18 @@ fn escapes_fail_unless_allowed_and_are_then_listed() {
             std::os::unix::net::UnixDatagram::unbound().is_ok().to_string()
         }),
         ("starts a real thread", |_| std::thread::spawn(String::new).join().unwrap()),
+        ("starts a real process", |_| {
+            std::process::Command::new("true").status().is_ok().to_string()
+        }),
+        ("opens a real socket", |_| std::os::unix::net::UnixStream::pair().is_ok().to_string()),
+        ("changes the real file", |io| {
+            format!("{:?}", std::fs::remove_dir(&*io.config::<PathBuf>()))
+        }),
+        ("changes the real file", |io| {
+            let directory = io.config::<PathBuf>().with_file_name("tree");
+            let _ = std::os::unix::fs::symlink("a", directory);
+            String::new()
+        }),
     ];
 
     for (expected, escape) in escapes {
@@ -139,4 +151,42 @@ fn failure_with_hooks_has_its_messages_in_the_story() {
 
     let failure = sim.hooks(hooks::install()).run().unwrap_err();
     assert!(failure.story.as_ref().unwrap().contains("  \"token "), "{failure}");
+}
+
+#[test]
+fn real_file_in_a_static_and_real_reads_are_listed() {
+    static LOG: OnceLock<std::fs::File> = OnceLock::new();
+    let (sim, directory) = simulation(|io| {
+        let path = io.config::<PathBuf>();
+        LOG.get_or_init(|| std::fs::File::create(&*path).unwrap());
+        format!("{} {}", path.with_file_name("absent").exists(), std::fs::read_dir("/usr").is_ok())
+    });
+
+    let summary = sim.config(directory.path().join("log")).hooks(hooks::install()).run().unwrap();
+    for expected in ["changes the real file", "absent", "reads the real file \"/usr\""] {
+        assert!(summary.not_checked.iter().any(|gap| gap.contains(expected)), "{summary}");
+    }
+}
+
+#[test]
+fn escape_is_reported_before_the_panic_that_it_causes() {
+    struct Opener;
+
+    impl Node for Opener {
+        type Message = ();
+        type Record = ();
+        type Spec = ();
+
+        fn start(io: &mut Io<Self>, _: Vec<()>) -> Self {
+            std::fs::create_dir(&*io.config::<PathBuf>()).unwrap();
+            Self
+        }
+
+        fn step(&mut self, _: Input<Self>, _: &mut Io<Self>) {}
+    }
+
+    let directory = tempfile::tempdir().unwrap();
+    let sim = Sim::<Opener>::new().config(directory.path().join("db")).directory(directory.path());
+    let failure = sim.hooks(hooks::install()).run().unwrap_err();
+    assert_eq!(failure.violation.property, "escape", "{failure}");
 }

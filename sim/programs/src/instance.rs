@@ -202,7 +202,7 @@ impl<S: Spec> Guest for Instance<S> {
             deadline = self.report(step, machine)?;
         }
         if self.restart_at.is_some_and(|at| at <= uptime) {
-            machine.exit();
+            harness::exit();
             return Ok(None);
         }
 

@@ -49,9 +49,15 @@ impl fmt::Display for Violation {
         if let Some(key) = &self.key {
             write!(f, " (key {key:?})")?;
         }
-        match self.also.is_empty() {
-            true => Ok(()),
-            false => write!(f, "; also violated: {}", self.also.join(", ")),
+        if self.also.is_empty() {
+            return Ok(());
         }
+        let is_sentence = self.key.is_none() && self.what.ends_with('.');
+        write!(
+            f,
+            "{} violated: {}",
+            if is_sentence { " Also" } else { "; also" },
+            self.also.join(", ")
+        )
     }
 }

@@ -123,7 +123,7 @@ impl Tree {
             return Err(ErrorKind::NotADirectory.into());
         }
         if path.rsplit('/').next().is_some_and(|name| name.len() > MAX_NAME_BYTES) {
-            let limit = format_args!("names of {MAX_NAME_BYTES} bytes");
+            let limit = format_args!("{MAX_NAME_BYTES} bytes in one name");
             return Err(beyond_limit(ErrorKind::InvalidFilename, limit));
         }
         Ok(())

@@ -15,8 +15,8 @@ const OUTLIVING_STATE: &str =
 const ATTEMPTS: usize = 5;
 pub(crate) const CAUSES: &str = "The usual causes are random numbers from outside the harness (thread_rng), the iteration order of \
      a HashMap or HashSet, the system time, threads, and state that outlives a run. \
-    `Sim::hooks` makes the first three follow the seed. No hook reaches a hasher that is seeded from addresses, as those of \
-    hashbrown, foldhash and ahash are.";
+    With `Sim::hooks` the first three follow the seed, but not a hasher or a generator that is seeded from addresses, such as \
+    the hashers of hashbrown, foldhash and ahash.";
 
 /// Returns whether a violation comes from a run that could not be repeated. Such a run has no story, and cannot be shrunk.
 pub fn is_nondeterministic(violation: &Violation) -> bool {

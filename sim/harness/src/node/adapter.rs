@@ -205,9 +205,10 @@ impl Host {
         let Effects { timers, notes, assertions, hints, conflicts, mut guest, .. } =
             std::mem::take(&mut self.node.context_mut().effects);
         if let Some(guest) = &mut guest {
-            let mut world = world.0.borrow_mut();
-            world.marks = std::mem::take(&mut guest.marks);
-            world.has_exited |= guest.has_exited;
+            world.0.borrow_mut().marks = std::mem::take(&mut guest.marks);
+        }
+        if self.link.has_exited.take() {
+            world.0.borrow_mut().has_exited = true;
         }
         let escapes = if self.has_hooks { ambient::end_step() } else { Vec::new() };
         *self.report.get_mut() =
@@ -319,7 +320,7 @@ impl System for Adapter {
         match catch_unwind(AssertUnwindSafe(|| host.node.start(recovered))) {
             Ok(result) => host.flush(result, &world),
             Err(panic) => {
-                ambient::end_step();
+                host.report.get_mut().escapes = ambient::end_step();
                 let message = format!("n{id} panicked at its start: {}", panic_text(&*panic));
                 host.report.get_mut().violation =
                     Some(Violation::new(crate::world::INVARIANT, message));

@@ -71,7 +71,6 @@ pub(crate) struct GuestEffects {
     pub(crate) marks: Vec<u64>,
     /// What it was refused, or has done beyond the simulation's control.
     pub(crate) gaps: Vec<String>,
-    pub(crate) has_exited: bool,
 }
 
 /// The payload that unwinds a step with too many effects.

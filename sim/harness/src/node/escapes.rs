@@ -16,7 +16,7 @@ const READS: &str = "real I/O: read";
 const WRITES: &str = "real I/O: wrote";
 
 const REMEDY: &str =
-    "use `harness::fs` and `harness::net`, or run it as a program with the crate `programs`";
+    "use `harness::fs` and `harness::net`, or run it as a program (docs/testing/programs.md)";
 
 fn describe(escape: &Escape) -> String {
     match escape {
@@ -24,6 +24,7 @@ fn describe(escape: &Escape) -> String {
         Escape::FileRead(path) => format!("reads the real file {path:?}"),
         Escape::Socket => "opens a real socket".into(),
         Escape::Thread => "starts a real thread".into(),
+        Escape::Process => "starts a real process".into(),
     }
 }
 

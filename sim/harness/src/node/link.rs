@@ -29,6 +29,22 @@ use crate::{disk::volume::Volume, input::plan::PlannedKind, record::history::Out
 /// The number of unread messages that a client or a script holds. Later ones are dropped.
 const MAX_UNREAD: usize = 10_000;
 
+/// Ends the process of the current node after this step, as a real one ends when its disk fails. The node restarts soon after.
+///
+/// Its files stay as after a kill, and the messages and replies of this step are still sent. A panic fails the run instead.
+/// Outside the step of a simulated node, and under `Model`, this does nothing.
+///
+/// ```
+/// if harness::fs::write("state", "1").is_err() {
+///     harness::exit();
+/// }
+/// ```
+pub fn exit() {
+    if let Some(process) = ProcessLink::current() {
+        process.has_exited.set(true);
+    }
+}
+
 /// Returns whether the code under test should take a rare but legal path here: return an error that can occur, wait longer, or
 /// use a tiny buffer. This is `BUGGIFY` of FoundationDB.
 ///
@@ -113,6 +129,8 @@ pub(crate) struct ProcessLink {
     pub(super) outbox: RefCell<Vec<(NodeId, BoxedMessage)>>,
     /// The fault points that have fired in this step.
     pub(super) fired: RefCell<Vec<&'static str>>,
+    /// Whether the process ends after this step.
+    pub(super) has_exited: Cell<bool>,
     waiters: RefCell<Vec<Waker>>,
 }
 
@@ -138,6 +156,7 @@ impl ProcessLink {
             inbox: RefCell::default(),
             outbox: RefCell::default(),
             fired: RefCell::default(),
+            has_exited: Cell::default(),
             waiters: RefCell::default(),
         })
     }

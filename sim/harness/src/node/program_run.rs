@@ -92,8 +92,13 @@ impl Settings {
         let servers: Vec<u32> = layout.hosts_for(Purpose::Server).collect();
         // Each role gets the same share, so that a lone primary among many helpers is hit as often as they are together.
         let roles: Vec<usize> = (0..layout.roles.len())
-            .filter(|role| layout.roles[*role].purpose == Purpose::Server)
+            .filter(|role| {
+                layout.roles[*role].purpose == Purpose::Server && !layout.roles[*role].is_client()
+            })
             .collect();
+        if roles.is_empty() {
+            return;
+        }
         let role = pick(&roles, random);
         let node = random.random_range(layout.topology.initial(role));
 

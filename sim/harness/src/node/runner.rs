@@ -2,13 +2,14 @@
 
 use std::{
     path::Path,
-    sync::{Arc, Once},
+    sync::{Arc, OnceLock},
 };
 
 use super::{
     adapter::Adapter,
     checks::Checks,
     director::Director,
+    escapes::NOT_CHECKED,
     failure::{Failure, Output},
     fault_points::firings,
     isolation::run_isolated,
@@ -45,8 +46,8 @@ pub(crate) struct Runner {
     /// The step before which every run stops, because it does not return.
     fatal_step: Option<FatalStep>,
     skips_destructors: bool,
-    /// The run with hooks that precedes all others.
-    warm_up: Once,
+    /// What the run with hooks that precedes all others has not checked.
+    warm_up: OnceLock<Vec<String>>,
 }
 
 impl Runner {
@@ -64,7 +65,7 @@ impl Runner {
                     watchdog: watchdog.clone(),
                     fatal_step: None,
                     skips_destructors,
-                    warm_up: Once::new(),
+                    warm_up: OnceLock::new(),
                 })
             })
         };
@@ -97,7 +98,7 @@ impl Runner {
                 watchdog: watchdog.clone(),
                 fatal_step: Some(step),
                 skips_destructors: true,
-                warm_up: Once::new(),
+                warm_up: OnceLock::new(),
             };
             let plan = runner.pinned(&input.0);
             runner.replay(&plan, &output.save(&plan, &violation, &output.scratch())?, &output)
@@ -116,16 +117,24 @@ impl Runner {
         }
 
         // Libraries initialize their statics in the first run of a process, with random numbers and hash maps that no later run
-        // takes. So that run is discarded.
-        self.warm_up.call_once(|| {
-            run_isolated(0, &|| {
+        // takes. So that run is discarded, except for its escapes: a file or a thread in a static is opened only there.
+        let escapes = self.warm_up.get_or_init(|| {
+            let verdict = run_isolated(0, &|| {
                 quiet_this_thread();
                 let mut plan = plan.clone();
                 plan.cluster.checks.files_to = None;
+                plan.cluster.checks.allows_real_io = true;
                 self.run_here(plan, seed, false)
             });
+            let names = verdict.tally.checks().map(|(name, _)| name.to_owned());
+            names.filter(|name| name.starts_with(NOT_CHECKED)).collect()
         });
-        run_isolated(plan.seed, &|| self.run_here(plan.clone(), seed, keep_text))
+
+        let mut verdict = run_isolated(plan.seed, &|| self.run_here(plan.clone(), seed, keep_text));
+        for escape in escapes {
+            verdict.tally.add_checks(escape.clone(), 1);
+        }
+        verdict
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]

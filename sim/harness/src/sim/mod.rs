@@ -148,6 +148,7 @@ impl<N: Node> Sim<N> {
     /// Turns on a fault of [files](crate::fs) that a correct system may fail: `"full disk"`, `"failed fsync"` or
     /// `"disk corruption"`. In a run they all hit one node. By default they are off.
     pub fn with_fault(mut self, name: &'static str) -> Self {
+        self.inner.settings.disabled_faults.retain(|other| !other.eq_ignore_ascii_case(name));
         self.inner.settings.enabled_faults.push(name);
         self
     }

@@ -269,7 +269,11 @@ impl Simulation {
                 gaps.push(format!("{} (`with_fault`)", off.join(", ")));
             }
             if tally.count(Topic::Fault, PlannedKind::FILE_CRASH_POINT) == 0 {
-                gaps.push("crashes between the file operations of one step, which need at least two `aimed_runs`".into());
+                let is_on = self.settings.allows(PlannedKind::FILE_CRASH_POINT);
+                let cause = if is_on { "need at least two `aimed_runs`" } else { "are turned off" };
+                gaps.push(format!(
+                    "crashes between the file operations of one step, which {cause}"
+                ));
             }
         }
         gaps

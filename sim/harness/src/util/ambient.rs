@@ -31,6 +31,7 @@ pub enum Escape {
     FileRead(String),
     Socket,
     Thread,
+    Process,
 }
 
 /// What a run's thread sees of the system.

@@ -31,7 +31,8 @@ fn paths_outside_the_directory_are_refused() {
     assert_fails(fs::read("a"), ErrorKind::Other, "only in a step of a simulated node");
 
     run_without_faults(|| {
-        for path in ["/etc/passwd", "../a", "a/../../b", "/data/../a", "/database"] {
+        fs::create_dir_all("b").unwrap();
+        for path in ["/etc/passwd", "../a", "b/../../b", "/data/../a", "/database"] {
             assert_fails(
                 fs::write(path, ""),
                 ErrorKind::PermissionDenied,
@@ -40,6 +41,11 @@ fn paths_outside_the_directory_are_refused() {
         }
         fs::write("/data/a", "same").unwrap();
         assert_eq!(fs::read("./b/../a").unwrap(), b"same");
+        assert_eq!(fs::read("/data/../data/a").unwrap(), b"same");
+
+        assert_eq!(fs::read("missing/../a").unwrap_err().kind(), ErrorKind::NotFound);
+        assert_eq!(fs::read("a/").unwrap_err().kind(), ErrorKind::NotADirectory);
+        assert_eq!(fs::write("new/", "").unwrap_err().kind(), ErrorKind::IsADirectory);
     });
 }
 
@@ -118,4 +124,33 @@ fn pass_says_that_a_node_wrote_a_real_file() {
     let summary = sim.seeds(20).run().unwrap();
     assert!(summary.not_checked[0].starts_with("THE NODES WRITE to real files"), "{summary}");
     assert!(summary.not_checked[0].contains("harness::fs"), "{summary}");
+}
+
+#[test]
+fn node_that_exits_on_a_disk_fault_restarts() {
+    struct Writer;
+
+    impl harness::Node for Writer {
+        type Message = harness::NoMessage;
+        type Record = ();
+        type Spec = ();
+
+        fn start(io: &mut harness::Io<Self>, _: Vec<()>) -> Self {
+            io.sometimes("restarts", fs::exists("a").unwrap());
+            io.set_timer(0, std::time::Duration::from_millis(50));
+            Self
+        }
+
+        fn step(&mut self, _: harness::Input<Self>, io: &mut harness::Io<Self>) {
+            if fs::File::create("a").and_then(|file| file.sync_all()).is_err() {
+                harness::exit();
+            }
+            io.set_timer(0, std::time::Duration::from_millis(50));
+        }
+    }
+
+    let directory = tempfile::tempdir().unwrap();
+    let sim = harness::Sim::<Writer>::new().without_crashes().seeds(40).directory(directory.path());
+    assert!(sim.run().is_err(), "nothing else restarts the node");
+    sim.with_fault("failed fsync").check();
 }

@@ -15,7 +15,7 @@ use std::{
 
 use super::{
     metadata::Metadata,
-    path::{current_volume, resolve},
+    path::{current_volume, has_trailing_slash, resolve},
 };
 use crate::disk::{inode::Inode, tree::InodeKind};
 
@@ -99,6 +99,9 @@ impl OpenOptions {
     fn open_path(&self, path: &Path) -> io::Result<File> {
         self.validate()?;
         let volume = current_volume()?;
+        if has_trailing_slash(path) && (self.create || self.create_new) {
+            return Err(ErrorKind::IsADirectory.into());
+        }
         let path = resolve(path)?;
 
         let inode = match volume.open(&path) {

@@ -6,7 +6,10 @@ use std::{
     path::{Component, Path},
 };
 
-use crate::{disk::volume::Volume, node::link::ProcessLink};
+use crate::{
+    disk::{tree::InodeKind, volume::Volume},
+    node::link::ProcessLink,
+};
 
 /// The absolute path of a node's directory.
 pub const ROOT: &str = "/data";
@@ -47,12 +50,15 @@ pub(super) fn resolve(path: &Path) -> io::Result<String> {
         return Err(ErrorKind::NotFound.into());
     }
 
-    let mut names = Vec::new();
-    for component in path.strip_prefix(ROOT).unwrap_or(path).components() {
+    let mut names = if path.is_absolute() { Vec::new() } else { vec![&ROOT[1..]] };
+    for component in path.components() {
         match component {
-            Component::CurDir => {}
-            Component::ParentDir => _ = names.pop().ok_or_else(outside)?,
-            Component::RootDir | Component::Prefix(_) => return Err(outside()),
+            Component::CurDir | Component::RootDir => {}
+            Component::ParentDir => {
+                require_directory(&within_root(&names).ok_or_else(outside)?)?;
+                names.pop();
+            }
+            Component::Prefix(_) => return Err(outside()),
             Component::Normal(name) => {
                 let name = name.to_str().filter(|name| !name.contains('\0'));
                 let message = || format!("{path:?} is not UTF-8, or has a zero byte");
@@ -60,5 +66,26 @@ pub(super) fn resolve(path: &Path) -> io::Result<String> {
             }
         }
     }
-    Ok(names.join("/"))
+
+    let resolved = within_root(&names).ok_or_else(outside)?;
+    if has_trailing_slash(path) {
+        require_directory(&resolved).or_else(|error| {
+            if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) }
+        })?;
+    }
+    Ok(resolved)
+}
+
+pub(super) fn has_trailing_slash(path: &Path) -> bool {
+    path.as_os_str().as_encoded_bytes().ends_with(b"/")
+}
+
+/// Joins the names of an absolute path that follow [`ROOT`], if it begins with that.
+fn within_root(names: &[&str]) -> Option<String> {
+    Some(names.strip_prefix(&[&ROOT[1..]])?.join("/"))
+}
+
+fn require_directory(path: &str) -> io::Result<()> {
+    let is_directory = current_volume()?.status(path)?.kind == InodeKind::Directory;
+    if is_directory { Ok(()) } else { Err(ErrorKind::NotADirectory.into()) }
 }

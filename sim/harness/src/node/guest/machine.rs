@@ -116,11 +116,6 @@ impl Machine<'_> {
         self.effects().gaps.push(gap);
     }
 
-    /// Ends the process after this step. The kernel lives on, and the node restarts soon after.
-    pub fn exit(&mut self) {
-        self.effects().has_exited = true;
-    }
-
     /// Ends a request whose outcome is unknown, so that its client need not wait for its timeout.
     pub fn abandon(&mut self, request: RequestId) {
         if let Some(link) = ProcessLink::current() {
