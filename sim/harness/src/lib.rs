@@ -99,6 +99,12 @@ pub mod guest {
     pub use crate::node::guest::*;
 }
 
+/// The report of a recorded history, for the crate `programs`. It may change in any release.
+#[doc(hidden)]
+pub mod recorded {
+    pub use crate::story::timeline::history::{Described, html};
+}
+
 /// The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 pub mod operator {
     pub use crate::run::operator::{Idle, Operated, Operator};

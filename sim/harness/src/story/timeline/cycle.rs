@@ -14,32 +14,32 @@ use crate::{
 };
 
 /// The maximum number of edges on a page.
-const MAX_EDGES: usize = 100;
+pub(super) const MAX_EDGES: usize = 100;
 
 #[derive(Serialize)]
 pub(super) struct Cycle {
     /// The edges, in the checker's order.
-    edges: Vec<Edge>,
+    pub edges: Vec<Edge>,
     /// The number of edges beyond [`MAX_EDGES`].
-    omitted: usize,
+    pub omitted: usize,
 }
 
 #[derive(Serialize)]
-struct Edge {
-    from: Vertex,
-    to: Vertex,
-    kind: String,
+pub(super) struct Edge {
+    pub from: Vertex,
+    pub to: Vertex,
+    pub kind: String,
 }
 
 /// An operation in the cycle. Its texts are empty if the history lacks it.
 #[derive(Serialize)]
-struct Vertex {
+pub(super) struct Vertex {
     /// The index in the history.
-    index: usize,
+    pub index: usize,
     /// The index of the event that invokes it, by which the page finds its item.
-    order: Option<usize>,
-    request: String,
-    response: String,
+    pub order: Option<usize>,
+    pub request: String,
+    pub response: String,
 }
 
 /// Returns the cycle of a run, if it has one.

@@ -5,6 +5,7 @@
 
 mod builder;
 mod cycle;
+pub(crate) mod history;
 mod item;
 
 use serde_json::{Value, json};
@@ -58,12 +59,16 @@ pub fn html<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Stri
     if !names.is_empty() {
         run["names"] = json!(names);
     }
+    page(&run)
+}
 
+/// Returns the page that draws `run`.
+fn page(run: &Value) -> String {
     // The run goes in last, so that its text is never searched for a placeholder.
     include_str!("page.html")
         .replacen("/* style */", include_str!("page.css"), 1)
         .replacen("/* script */", &script(), 1)
-        .replacen("/* run */", &embedded(&run), 1)
+        .replacen("/* run */", &embedded(run), 1)
 }
 
 /// Describes the violation for the top of the page, or returns `null`.

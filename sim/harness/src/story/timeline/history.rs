@@ -1,0 +1,150 @@
+//! The timeline of a history that was recorded elsewhere. It has operations, but no nodes, messages or faults.
+
+use serde_json::json;
+
+use super::{
+    cycle::{Cycle, Edge, MAX_EDGES, Vertex},
+    item::{self, Item, Kind, Point, Relevance, State, clipped},
+};
+use crate::{
+    record::history::{AUDITOR, Done, Outcome},
+    util::text::length,
+    workload::Anomaly,
+};
+
+/// A request as text.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Described {
+    /// The request.
+    pub text: String,
+    /// Its key, by which the page can filter.
+    pub key: Option<String>,
+}
+
+impl Described {
+    /// Describes a request.
+    pub fn new(text: String, key: Option<String>) -> Self {
+        Self { text, key }
+    }
+}
+
+type Operation = Done<Described, String>;
+
+/// Formats an anomaly that a check has found in `history` as an HTML page. The first line of `story` describes the history.
+pub fn html(history: &[Operation], anomaly: &Anomaly, story: &str) -> String {
+    let mut items = operations(history);
+    for &index in &anomaly.operations {
+        items[index].relevance = Relevance::Marked;
+    }
+
+    let mut keys = anomaly.operations.iter().map(|&index| &history[index].action.key);
+    let key = keys.next().filter(|&first| keys.all(|key| key == first));
+    let cycle = cycle(history, anomaly, &items);
+
+    items.push(violation(anomaly, &items));
+    items.sort_by_key(|item| item.start.order);
+    let omitted = item::truncate(&mut items, super::MAX_ITEMS);
+
+    super::page(&json!({
+        "violation": {
+            "property": anomaly.name,
+            "what": anomaly.explanation,
+            "key": key,
+            "legend": null,
+            "also": [],
+            "held": [],
+        },
+        "story": story,
+        "items": items,
+        "omitted": omitted,
+        "cycle": cycle,
+    }))
+}
+
+/// Returns an item for each operation, in the order of the history.
+fn operations(history: &[Operation]) -> Vec<Item> {
+    // Equal times are concurrent, so invocations come before completions.
+    let mut events = Vec::new();
+    for (index, op) in history.iter().enumerate() {
+        events.push((op.invoked, false, index));
+        events.extend(op.returned.map(|returned| (returned, true, index)));
+    }
+    events.sort_unstable();
+
+    let mut items: Vec<_> = history.iter().enumerate().map(operation).collect();
+    for (order, (_, is_completion, index)) in events.into_iter().enumerate() {
+        let item = &mut items[index];
+        match &mut item.end {
+            Some(end) if is_completion => end.order = order,
+            _ => item.start.order = order,
+        }
+    }
+    items
+}
+
+fn operation((index, op): (usize, &Operation)) -> Item {
+    let lane = if op.client == AUDITOR { "auditor".to_owned() } else { format!("c{}", op.client) };
+    let request = &op.action.text;
+    let (state, result) = match &op.outcome {
+        Outcome::Ok(result) => (State::Ok, result.clone()),
+        Outcome::Failed(reason) => (State::Failed, format!("failed: {reason}")),
+        Outcome::Unknown(reason) => (State::Unknown, format!("unknown: {reason}")),
+    };
+
+    let point = |at, text: String| Point { order: 0, at, text: clipped(&text) };
+    let end = op.returned_us.map(|at| {
+        let took = length(at.saturating_sub(op.invoked_us));
+        point(at, format!("op {index}  returns {result}, after {took}"))
+    });
+
+    Item {
+        kind: Kind::Operation,
+        label: clipped(&format!("op {index} {request}")),
+        start: point(op.invoked_us, format!("op {index}  {lane}: {request}")),
+        end,
+        lanes: vec![lane],
+        state,
+        relevance: Relevance::Normal,
+        key: op.action.key.as_deref().map(clipped),
+        detail: clipped(&result),
+        is_directive: false,
+    }
+}
+
+/// Returns the item of the anomaly, which follows the last of its operations.
+fn violation(anomaly: &Anomaly, items: &[Item]) -> Item {
+    let marked = items.iter().filter(|item| item.relevance == Relevance::Marked);
+    let points = marked.map(|item| item.end.as_ref().unwrap_or(&item.start));
+    let (order, at) = points.map(|point| (point.order, point.at)).max().unwrap_or_default();
+
+    Item {
+        kind: Kind::Violation,
+        lanes: Vec::new(),
+        label: anomaly.name.to_owned(),
+        start: Point { order, at, text: clipped(&format!("FAILED {anomaly}")) },
+        end: None,
+        state: State::Ok,
+        relevance: Relevance::Marked,
+        key: None,
+        detail: String::new(),
+        is_directive: false,
+    }
+}
+
+fn cycle(history: &[Operation], anomaly: &Anomaly, items: &[Item]) -> Option<Cycle> {
+    let vertex = |index: usize| Vertex {
+        index,
+        order: Some(items[index].start.order),
+        request: clipped(&history[index].action.text),
+        response: items[index].detail.clone(),
+    };
+
+    let edges = anomaly.cycle.iter().take(MAX_EDGES).map(|dependency| Edge {
+        from: vertex(dependency.from),
+        to: vertex(dependency.to),
+        kind: dependency.kind.to_owned(),
+    });
+    let omitted = anomaly.cycle.len().saturating_sub(MAX_EDGES);
+    (!anomaly.cycle.is_empty()).then(|| Cycle { edges: edges.collect(), omitted })
+}
