@@ -5,8 +5,12 @@
 //!
 //! It runs on Linux for x86-64, and is not a sandbox for hostile programs.
 
+#[doc(hidden)]
+pub mod cli;
+mod config;
 mod driver;
 mod executable;
+mod history;
 mod instance;
 pub mod operations;
 mod placeholders;
@@ -17,6 +21,7 @@ pub mod protocol;
 mod recipe;
 mod supervision;
 mod text;
+mod text_file;
 
 pub use self::program::{Program, ProgramNode, cluster};
 

@@ -8,8 +8,11 @@ const MIN_SIMILARITY: f64 = 0.7;
 
 /// Returns the start of `bytes` as one line without control characters.
 pub(crate) fn excerpt(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    let mut characters = text.trim().chars();
+    abridged(String::from_utf8_lossy(bytes).trim())
+}
+
+fn abridged(text: &str) -> String {
+    let mut characters = text.chars();
 
     let mut excerpt = String::new();
     for character in characters.by_ref().take(MAX_EXCERPT) {
@@ -32,7 +35,7 @@ pub(crate) fn unknown<'a>(
     name: &str,
     known: impl IntoIterator<Item = &'a str>,
 ) -> String {
-    let name = excerpt(name.as_bytes());
+    let name = abridged(name);
     let known = Vec::from_iter(known);
     let similarity = |candidate: &str| strsim::jaro_winkler(&name, candidate);
     let nearest = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
@@ -44,4 +47,15 @@ pub(crate) fn unknown<'a>(
         }
         Some(_) => format!("unknown {kind} `{name}`; use one of `{}`", known.join("`, `")),
     }
+}
+
+/// Prints a line to the standard output.
+pub(crate) fn print(text: &str) -> Result<(), String> {
+    harness::text::print(text).map_err(|error| format!("cannot write the output: {error}"))
+}
+
+/// Returns a path as one word of a command that the user can paste into a shell.
+pub(crate) fn shell_word(path: &std::path::Path) -> String {
+    let path = path.to_string_lossy();
+    shlex::try_quote(&path).map_or_else(|_| path.to_string(), String::from)
 }

@@ -2,6 +2,7 @@
 //!
 //! Templates, client programs and recorded histories share this one vocabulary, which `docs/reference/orrery-sim.md` lists.
 
+pub(crate) mod choice;
 mod interface;
 mod key_value;
 mod lock;
@@ -9,7 +10,7 @@ mod log;
 mod numbers;
 mod set;
 mod transactions;
-mod values;
+pub(crate) mod values;
 
 pub use harness::{
     specs::{Counter, Register},

@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use crate::text::excerpt;
 
-pub(super) fn mismatch(expected: &str, found: &Value) -> String {
+pub(crate) fn mismatch(expected: &str, found: &Value) -> String {
     format!("expected {expected}, but found {}", excerpt(found.to_string().as_bytes()))
 }
 
-pub(super) fn number(value: &Value) -> Result<u64, String> {
+pub(crate) fn number(value: &Value) -> Result<u64, String> {
     let number = match value {
         Value::String(text) => text.trim().parse().ok(),
         _ => value.as_u64(),
@@ -19,7 +19,7 @@ pub(super) fn number(value: &Value) -> Result<u64, String> {
 }
 
 /// Reads a number, or the absence of one: null or an empty string.
-pub(super) fn optional_number(value: &Value) -> Result<Option<u64>, String> {
+pub(crate) fn optional_number(value: &Value) -> Result<Option<u64>, String> {
     if value.is_null() || value == "" { Ok(None) } else { number(value).map(Some) }
 }
 
@@ -38,7 +38,7 @@ pub(super) fn boolean(value: &Value) -> Result<bool, String> {
 }
 
 /// Reads a list. Null is an empty one.
-pub(super) fn list(value: &Value) -> Result<&[Value], String> {
+pub(crate) fn list(value: &Value) -> Result<&[Value], String> {
     match value {
         Value::Null => Ok(&[]),
         Value::Array(items) => Ok(items),

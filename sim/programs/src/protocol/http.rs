@@ -199,7 +199,7 @@ impl Reading {
 }
 
 /// HTTP/1.1 for the workload `W`. [`HttpBuilder`] creates it.
-#[derive(Clone, Debug)]
+#[derive_where::derive_where(Clone, Debug)]
 pub struct Http<W> {
     routes: BTreeMap<String, Route>,
     headers: String,

@@ -14,7 +14,7 @@ use crate::{operations::NamedWorkload, text::excerpt};
 ///
 /// A request is its [`Call`](crate::operations::Call). The outcome is `{"ok": RESULT}`, `{"failed": "reason"}` if the request
 /// had no effect, or any other object, such as `{"unknown": "reason"}`, if it may have had one.
-#[derive(Clone, Debug)]
+#[derive_where::derive_where(Clone, Debug)]
 pub struct JsonLines<W>(PhantomData<fn() -> W>);
 
 impl<W> JsonLines<W> {

@@ -91,7 +91,7 @@ fn parse(words: &[String], signature: &Signature) -> Result<Vec<Template>, Strin
 }
 
 /// RESP2 for the workload `W`. [`RespBuilder`] creates it.
-#[derive(Clone, Debug)]
+#[derive_where::derive_where(Clone, Debug)]
 pub struct Resp<W> {
     handshake: Vec<Vec<String>>,
     commands: BTreeMap<String, Vec<Template>>,

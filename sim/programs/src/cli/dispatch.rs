@@ -1,0 +1,31 @@
+//! Runs a command, and turns its outcome into the exit code.
+
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, Parser as _};
+
+use super::{
+    arguments::{Cli, Command},
+    check, init, manual, simulate,
+};
+
+/// Runs `orrery-sim` with the arguments of the process.
+pub fn main() -> ExitCode {
+    let succeeded = |()| ExitCode::SUCCESS;
+    let outcome = match Cli::parse().command {
+        Command::Init { directory } => init::write(&directory).map(succeeded),
+        Command::Doctor(test) => simulate::doctor(&test),
+        Command::Run(run) => simulate::run(&run),
+        Command::Replay(replay) => simulate::replay(&replay),
+        Command::Shrink { test, source } => simulate::shrink(&test, &source),
+        Command::Merge { test, shards } => simulate::merge(&test, &shards),
+        Command::Check(arguments) => check::run(&arguments),
+        Command::Completions { shell } => manual::completions(Cli::command(), shell).map(succeeded),
+        Command::Man { directory } => manual::man_pages(Cli::command(), &directory).map(succeeded),
+    };
+
+    outcome.unwrap_or_else(|error| {
+        harness::text::tell(&format!("error: {error}"));
+        ExitCode::from(2)
+    })
+}

@@ -1,0 +1,10 @@
+//! The program `orrery-sim`.
+
+mod arguments;
+mod check;
+mod dispatch;
+mod init;
+mod manual;
+mod simulate;
+
+pub use self::dispatch::main;

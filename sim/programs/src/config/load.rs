@@ -1,0 +1,100 @@
+//! Reads the file, and builds its simulation.
+
+use std::{path::Path, time::Duration};
+
+use harness::{Roles, Sim};
+
+use super::{
+    client::add_cluster,
+    error::Mistake,
+    options,
+    program::Base,
+    schema::{File, Workload},
+};
+use crate::{
+    operations::{
+        ConditionalKeyValue, Counter, GrowOnlySet, KeyValue, Lock, Register,
+        choice::{Choice, WorkloadName},
+    },
+    text_file,
+};
+
+const MAX_MEBIBYTES: u64 = 1;
+
+/// The simulation that a file describes, and the limits of its sweep, which the command line may override.
+pub(crate) struct Loaded {
+    pub(crate) sim: Sim<Roles>,
+    pub(crate) time: Option<Duration>,
+    pub(crate) seeds: Option<u64>,
+}
+
+/// Loads a file. An error names the line of the mistake.
+pub(crate) fn load(path: &Path) -> Result<Loaded, String> {
+    let text = text_file::read(path, MAX_MEBIBYTES)?;
+    let absolute = std::path::absolute(path).map_err(|error| error.to_string())?;
+    let base = Base(absolute.parent().unwrap_or(&absolute).to_owned());
+    let describe = |mistake: Mistake| mistake.describe(path, &text);
+
+    let file: File = toml::from_str(&text).map_err(Mistake::from).map_err(describe)?;
+    let sim = options::apply(cluster(&file, &base).map_err(describe)?, &file);
+
+    // The path stays relative, because the commands that a failure prints contain it.
+    let default = || Path::new("regressions").join(path.file_stem().unwrap_or_default());
+    let directory = file.directory.unwrap_or_else(default);
+    let directory = path.parent().unwrap_or(path).join(directory);
+
+    let time = file.budget.time.map(|time| time.0);
+    Ok(Loaded { sim: sim.directory(directory), time, seeds: file.budget.seeds })
+}
+
+fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {
+    let keys = file.workload.get_ref();
+    let choice = choice(keys).map_err(|message| Mistake::at(&file.workload, message))?;
+    let is_conditional =
+        keys.conditional_writes.unwrap_or(has_request(file, "cas") || has_request(file, "create"));
+    let has_removes = keys.removes.unwrap_or(has_request(file, "remove"));
+
+    let sim = crate::program::cluster();
+    match choice.name {
+        WorkloadName::Register => add_cluster(sim, file, base, Register::default()),
+        WorkloadName::KeyValue if is_conditional => {
+            add_cluster(sim, file, base, ConditionalKeyValue::default())
+        }
+        WorkloadName::KeyValue => add_cluster(sim, file, base, KeyValue::default()),
+        WorkloadName::Counter => add_cluster(sim, file, base, Counter::default()),
+        WorkloadName::Lock => add_cluster(sim, file, base, Lock::default()),
+        WorkloadName::Set if has_removes => add_cluster(sim, file, base, choice.set()),
+        WorkloadName::Set => add_cluster(sim, file, base, GrowOnlySet::from(choice.set())),
+        WorkloadName::Log => add_cluster(sim, file, base, choice.log()),
+        WorkloadName::Transactions => {
+            let mut workload = choice.transactions();
+            if let Some(count) = keys.keys {
+                workload = workload.keys(count.get());
+            }
+            add_cluster(sim, file, base, workload)
+        }
+    }
+}
+
+fn choice(keys: &Workload) -> Result<Choice, &'static str> {
+    let Workload { name, isolation, stale_reads, duplicates, .. } = *keys;
+    if keys.keys.is_some() && name != WorkloadName::Transactions {
+        return Err("only the workload `transactions` has a number of keys");
+    }
+    if keys.conditional_writes.is_some() && name != WorkloadName::KeyValue {
+        return Err("only the workload `key-value` has conditional writes");
+    }
+    if keys.removes.is_some() && name != WorkloadName::Set {
+        return Err("only the workload `set` has removes");
+    }
+
+    let choice = Choice { name, isolation, stale_reads, duplicates };
+    choice.validate().map(|()| choice)
+}
+
+/// Returns whether the client has a template for an operation.
+fn has_request(file: &File, operation: &str) -> bool {
+    let client = file.client.get_ref();
+    client.resp.as_ref().is_some_and(|resp| resp.get_ref().requests.contains_key(operation))
+        || client.http.as_ref().is_some_and(|http| http.get_ref().requests.contains_key(operation))
+}

@@ -1,0 +1,10 @@
+//! The TOML file of a test. [`schema`] has its keys, and the other modules turn them into calls of the Rust API.
+
+mod client;
+mod error;
+mod load;
+mod options;
+mod program;
+mod schema;
+
+pub(crate) use self::load::{Loaded, load};

@@ -1,0 +1,53 @@
+//! The keys that are options of the simulation: the shape of a run, the faults and the budget.
+
+use harness::{Roles, Sim};
+
+use super::schema::{Budget, Faults, File};
+
+type Cluster = Sim<Roles>;
+
+pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
+    let workload = file.workload.get_ref();
+    sim = set(sim, workload.requests, Cluster::requests);
+    sim = set(sim, workload.duration, |sim, time| sim.duration(time.0));
+    sim = set(sim, workload.warm_up, |sim, time| sim.warm_up(time.0));
+    sim = set(sim, workload.liveness, |sim, time| sim.liveness(Some(time.0)));
+
+    let client = file.client.get_ref();
+    sim = set(sim, client.count, Cluster::clients);
+    sim = set(sim, client.timeout, |sim, time| sim.client_timeout(time.0));
+
+    apply_budget(apply_faults(sim, &file.faults), &file.budget)
+}
+
+fn apply_faults(mut sim: Cluster, faults: &Faults) -> Cluster {
+    // The harness takes static names, and a process loads one file.
+    for name in &faults.without {
+        sim = sim.without_fault(name.clone().leak());
+    }
+    for name in &faults.with {
+        sim = sim.with_fault(name.clone().leak());
+    }
+    if faults.crashes == Some(false) {
+        sim = sim.without_crashes();
+    }
+
+    sim = set(sim, faults.max_latency, |sim, time| sim.max_latency(time.0));
+    sim = set(sim, faults.clock_jumps, Cluster::clock_jumps);
+    sim = set(sim, faults.clock_drift, Cluster::clock_drift);
+    set(sim, faults.strict_disks, Cluster::strict_disks)
+}
+
+fn apply_budget(mut sim: Cluster, budget: &Budget) -> Cluster {
+    sim = set(sim, budget.aimed_runs, Cluster::aimed_runs);
+    sim = set(sim, budget.shrink_runs, Cluster::shrink_runs);
+    set(sim, budget.shrink_time, |sim, time| sim.shrink_for(time.0))
+}
+
+/// Sets an option if the file has its key.
+fn set<T>(sim: Cluster, value: Option<T>, option: impl FnOnce(Cluster, T) -> Cluster) -> Cluster {
+    match value {
+        Some(value) => option(sim, value),
+        None => sim,
+    }
+}

@@ -1,0 +1,198 @@
+//! The keys of the file. `docs/reference/orrery-sim.md` describes each.
+
+use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time};
+
+use serde::{Deserialize, Deserializer, de::Error as _};
+use toml::Spanned;
+
+use crate::operations::choice::{IsolationName, WorkloadName};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct File {
+    pub(super) directory: Option<PathBuf>,
+    pub(super) role: Vec<Spanned<Role>>,
+    pub(super) workload: Spanned<Workload>,
+    pub(super) client: Spanned<Client>,
+    #[serde(default)]
+    pub(super) faults: Faults,
+    #[serde(default)]
+    pub(super) budget: Budget,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Role {
+    pub(super) name: String,
+    pub(super) command: Spanned<Command>,
+    pub(super) count: Option<Count>,
+    #[serde(default)]
+    pub(super) environment: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) files: Vec<Spanned<PathBuf>>,
+    #[serde(default)]
+    pub(super) templates: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) ready: Ready,
+    pub(super) upgrade: Option<String>,
+    #[serde(default)]
+    pub(super) allows_exit: bool,
+    #[serde(default)]
+    pub(super) reliable: bool,
+    pub(super) tolerates: Option<u32>,
+    pub(super) wipes: Option<u32>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Ready {
+    pub(super) port: Option<u16>,
+    pub(super) log: Option<String>,
+    pub(super) within: Option<Duration>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Workload {
+    pub(super) name: WorkloadName,
+    pub(super) isolation: Option<IsolationName>,
+    pub(super) keys: Option<NonZeroU32>,
+    pub(super) stale_reads: Option<bool>,
+    pub(super) duplicates: Option<bool>,
+    pub(super) conditional_writes: Option<bool>,
+    pub(super) removes: Option<bool>,
+    pub(super) requests: Option<u32>,
+    pub(super) duration: Option<Duration>,
+    pub(super) warm_up: Option<Duration>,
+    pub(super) liveness: Option<Duration>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Client {
+    pub(super) count: Option<u32>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) resp: Option<Spanned<Resp>>,
+    pub(super) http: Option<Spanned<Http>>,
+    pub(super) program: Option<ClientProgram>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Resp {
+    pub(super) role: Option<Spanned<String>>,
+    pub(super) port: u16,
+    #[serde(default)]
+    pub(super) handshake: Vec<Command>,
+    #[serde(default)]
+    pub(super) not_applied: Vec<String>,
+    pub(super) requests: BTreeMap<String, Spanned<Command>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Http {
+    pub(super) role: Option<Spanned<String>>,
+    pub(super) port: u16,
+    #[serde(default)]
+    pub(super) headers: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) not_applied: Vec<String>,
+    #[serde(default)]
+    pub(super) not_applied_statuses: Vec<u16>,
+    pub(super) requests: BTreeMap<String, Spanned<HttpRequest>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct HttpRequest {
+    pub(super) method: String,
+    pub(super) path: String,
+    #[serde(default)]
+    pub(super) body: String,
+    pub(super) result: Option<String>,
+    #[serde(default)]
+    pub(super) base64: bool,
+    #[serde(default)]
+    pub(super) null_statuses: Vec<u16>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ClientProgram {
+    pub(super) command: Spanned<Command>,
+    #[serde(default)]
+    pub(super) environment: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) files: Vec<Spanned<PathBuf>>,
+    #[serde(default)]
+    pub(super) templates: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Faults {
+    #[serde(default)]
+    pub(super) without: Vec<String>,
+    #[serde(default)]
+    pub(super) with: Vec<String>,
+    pub(super) crashes: Option<bool>,
+    pub(super) max_latency: Option<Duration>,
+    pub(super) clock_jumps: Option<bool>,
+    pub(super) clock_drift: Option<u32>,
+    pub(super) strict_disks: Option<bool>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Budget {
+    pub(super) time: Option<Duration>,
+    pub(super) seeds: Option<u64>,
+    pub(super) aimed_runs: Option<u32>,
+    pub(super) shrink_runs: Option<usize>,
+    pub(super) shrink_time: Option<Duration>,
+}
+
+/// A duration with its unit, such as `"500ms"`.
+#[derive(Clone, Copy)]
+pub(super) struct Duration(pub(super) time::Duration);
+
+impl<'de> Deserialize<'de> for Duration {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer).ok();
+        let duration = text.and_then(|text| humantime::parse_duration(&text).ok());
+        let expected = r#"expected a duration with its unit, such as "500ms", "4s" or "2m""#;
+        duration.map(Self).ok_or_else(|| D::Error::custom(expected))
+    }
+}
+
+/// The words of a command, of which there is at least one.
+pub(super) struct Command(pub(super) Vec<String>);
+
+impl<'de> Deserialize<'de> for Command {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let words = Vec::<String>::deserialize(deserializer).ok();
+        let expected = r#"expected a command as an array of strings, such as ["name", "--port", "80"]; no shell splits it"#;
+        words.filter(|words| !words.is_empty()).map(Self).ok_or_else(|| D::Error::custom(expected))
+    }
+}
+
+/// A number of nodes, or the range from which each seed chooses one.
+pub(super) struct Count(pub(super) RangeInclusive<u32>);
+
+impl<'de> Deserialize<'de> for Count {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(untagged)]
+        enum Form {
+            Exact(u32),
+            Range([u32; 2]),
+        }
+
+        match Form::deserialize(deserializer) {
+            Ok(Form::Exact(count)) if count > 0 => Ok(Self(count..=count)),
+            Ok(Form::Range([min, max])) if 0 < min && min <= max => Ok(Self(min..=max)),
+            _ => Err(D::Error::custom("expected a positive number, or a range such as [3, 5]")),
+        }
+    }
+}

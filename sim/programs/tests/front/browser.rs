@@ -1,0 +1,86 @@
+//! The reports of a program's failure and of a history's violation, as a browser shows them.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::{
+    check::STALE_READ,
+    clusters::with_client,
+    command::{Directory, can_run, find, skip},
+};
+
+/// A broken counter, which logs markup and a terminal's escape sequence.
+const CLIENT: &str = r#"
+count=0
+while read -r _; do
+    printf '</script><img src=x> ]]> \033[2J & more\n' >&2
+    echo "{\"ok\": $count}"
+    count=7
+done
+"#;
+
+/// Returns the elements of a page after its script has run, without the script and the data.
+fn rendered(page: &Path) -> Option<String> {
+    let installed = || ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(find);
+    let Some(chromium) = env::var_os("CHROMIUM").map(PathBuf::from).or_else(installed) else {
+        skip("the browser test needs chromium on the PATH, or its path in CHROMIUM");
+        return None;
+    };
+
+    // Chromium's sandbox does not start as root, and the page is our own.
+    let mut command = Command::new(chromium);
+    command.args(["--headless", "--no-sandbox", "--window-size=1400,900", "--dump-dom"]);
+    command.arg(format!("--user-data-dir={}", page.with_extension("profile").display()));
+    let output = command.arg(page).output().unwrap();
+
+    let document = String::from_utf8(output.stdout).unwrap();
+    let (elements, _) = document.split_once("<script").expect("the page loads");
+    Some(elements.replace(r#" class="""#, ""))
+}
+
+#[track_caller]
+fn assert_shows(page: &str, texts: &[&str]) {
+    for text in texts {
+        assert!(page.contains(text), "the page lacks {text:?}:\n{page}");
+    }
+}
+
+#[test]
+#[ignore = "needs a browser; run by `cargo verify --all`"]
+fn chromium_shows_a_programs_failure_with_its_log_as_text() {
+    if !can_run(&["sh", "sleep"]) {
+        return;
+    }
+    let directory = with_client(CLIENT);
+    let output = directory.run("run in/test.toml --junit junit.xml").exits_with(1);
+
+    let junit = directory.read("junit.xml");
+    assert!(output.stdout.contains("<img src=x>"), "{}", output.stdout);
+    assert!(!output.stdout.contains('\u{1b}'), "{}", output.stdout);
+    assert!(junit.contains("&lt;img src=x&gt;"), "{junit}");
+    assert!(!junit.contains('\u{1b}'), "{junit}");
+
+    let report = output.stdout.lines().find_map(|line| line.strip_prefix("report")).unwrap();
+    let Some(page) = rendered(&directory.path(report.trim())) else { return };
+    let (_, rows) = page.split_once(r#"<div id="rows""#).unwrap();
+    assert_shows(&page, &["<title>FAILED linearizability</title>", "<b>client</b>", "<b>idle</b>"]);
+    assert_shows(
+        rows,
+        &["row marked operation", "<span>client: | &lt;/script&gt;&lt;img src=x&gt;"],
+    );
+}
+
+#[test]
+#[ignore = "needs a browser; run by `cargo verify --all`"]
+fn chromium_shows_the_violation_of_a_history() {
+    let directory = Directory::new();
+    directory.write("history", STALE_READ);
+    directory.run("check history --workload key-value").exits_with(1);
+
+    let Some(page) = rendered(&directory.path("history.html")) else { return };
+    assert_shows(&page, &["<title>FAILED linearizability</title>", "<b>c1</b>"]);
+    assert_eq!(page.matches("row marked operation").count(), 6);
+}

@@ -1,0 +1,11 @@
+//! The front end: protocols, the TOML file, recorded histories and the program `orrery-sim`.
+
+mod anomalies;
+mod browser;
+mod check;
+mod clusters;
+mod command;
+mod config;
+mod examples;
+mod history;
+mod protocols;
