@@ -49,16 +49,17 @@ pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| match std::env::var_os("ORRERY_BIN") {
         Some(path) => path.into(),
-        None => build(),
+        None => build("orrery"),
     })
 }
 
-fn build() -> PathBuf {
+/// Builds a program of the workspace, and returns its path.
+pub fn build(name: &str) -> PathBuf {
     let output = cargo()
         // Select the entire workspace and a small example too. Otherwise cargo would rebuild the binary's dependencies
         // with fewer features than the tests enable.
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
-        .args(["build", "--bin", "orrery", "--example", "client"])
+        .args(["build", "--bin", name, "--example", "client"])
         .arg("--message-format=json")
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
@@ -69,7 +70,7 @@ fn build() -> PathBuf {
     let executable = messages.lines().find_map(|line| {
         let message: serde_json::Value = serde_json::from_str(line).ok()?;
         let path = message["executable"].as_str().map(PathBuf::from)?;
-        (message["target"]["name"] == "orrery").then_some(path)
+        (message["target"]["name"] == name).then_some(path)
     });
     executable.expect("cargo names the executable")
 }

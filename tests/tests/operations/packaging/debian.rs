@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tests::{
     cluster::{connect, consecutive_ports, local},
     documents::root,
-    process::{Process, binary, eventually},
+    process::{self, Process, binary, eventually},
 };
 
 use super::tools::{deploy, find_or_install, is_ready, path_with, require, run};
@@ -80,7 +80,8 @@ fn unpacked_package_is_complete_and_its_binary_serves() {
     let dir = tempfile::tempdir().unwrap();
     let mut build = Command::new(deploy("debian/build.sh"));
     build.current_dir(root()).env("PATH", path_with(cargo_deb.parent().unwrap()));
-    build.arg("--binary").arg(binary()).arg("--output").arg(dir.path()).args(["--", "--fast"]);
+    build.arg("--binary").arg(binary()).arg("--sim-binary").arg(process::build("orrery-sim"));
+    build.arg("--output").arg(dir.path()).args(["--", "--fast"]);
     let package = run(&mut build);
     let files = dir.path().join("files");
     run(Command::new("dpkg-deb").arg("--raw-extract").arg(package.trim()).arg(&files));
@@ -93,9 +94,18 @@ fn unpacked_package_is_complete_and_its_binary_serves() {
         "usr/share/bash-completion/completions/orrery",
         "usr/share/zsh/vendor-completions/_orrery",
         "usr/share/fish/vendor_completions.d/orrery.fish",
+        "usr/share/man/man1/orrery-sim.1.gz",
+        "usr/share/man/man1/orrery-sim-run.1.gz",
+        "usr/share/bash-completion/completions/orrery-sim",
+        "usr/share/zsh/vendor-completions/_orrery-sim",
+        "usr/share/fish/vendor_completions.d/orrery-sim.fish",
+        "usr/share/doc/orrery/examples/redis-everysec.toml",
     ] {
         assert!(fs::metadata(files.join(file)).is_ok_and(|file| file.len() > 0), "{file}");
     }
+    let version = run(Command::new(files.join("usr/bin/orrery-sim")).arg("--version"));
+    assert!(version.starts_with("orrery-sim "), "{version}");
+
     let control = |name: &str| fs::read_to_string(files.join("DEBIAN").join(name)).unwrap();
     assert!(control("control").contains("Package: orrery\n"));
     assert_eq!(control("conffiles").trim(), "/etc/orrery/orrery.toml");
