@@ -790,6 +790,7 @@ const NOT_RUN: &[&str] = &[
     // They install a program, or need cargo-fuzz.
     "cargo fuzz list",
     "cargo fuzz run --sanitizer none resp",
+    "cargo install --locked --git URL programs",
     "cargo install --locked --path kv",
     "cargo install cargo-deb --locked",
     "cargo install cargo-fuzz --locked",

@@ -34,9 +34,11 @@ fn lint(linter: &str, list: &str, install: &str, check: &str) {
 #[test]
 #[ignore = "installs a linter; run by `cargo verify --all`"]
 fn python_scripts_pass_ruff() {
+    let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/examples");
+    let arguments = format!("--config ruff.toml sources/*/*.py '{examples}'");
     let check =
-        "python/bin/ruff check sources/*/*.py && python/bin/ruff format --diff sources/*/*.py";
-    lint("ruff", "requirements.txt", PIP_INSTALL, check);
+        format!("python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments}");
+    lint("ruff", "requirements.txt", PIP_INSTALL, &check);
 }
 
 #[test]
