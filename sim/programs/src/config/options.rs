@@ -33,6 +33,7 @@ fn apply_faults(mut sim: Cluster, faults: &Faults) -> Cluster {
     }
 
     sim = set(sim, faults.max_latency, |sim, time| sim.max_latency(time.0));
+    sim = set(sim, faults.keepalive, Cluster::keepalive);
     sim = set(sim, faults.clock_jumps, Cluster::clock_jumps);
     sim = set(sim, faults.clock_drift, Cluster::clock_drift);
     set(sim, faults.strict_disks, Cluster::strict_disks)

@@ -138,6 +138,7 @@ pub(super) struct Faults {
     pub(super) with: Vec<String>,
     pub(super) crashes: Option<bool>,
     pub(super) max_latency: Option<Duration>,
+    pub(super) keepalive: Option<bool>,
     pub(super) clock_jumps: Option<bool>,
     pub(super) clock_drift: Option<u32>,
     pub(super) strict_disks: Option<bool>,

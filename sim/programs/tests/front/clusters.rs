@@ -18,6 +18,7 @@ count = 1
 [client.program]
 command = ["sh", "client.sh", "$(exit 1); {name}"]
 files = ["client.sh"]
+environment = { ORIGINAL = "{here}/client.sh" }
 
 [faults]
 crashes = false
@@ -27,9 +28,10 @@ seeds = 2
 aimed_runs = 0
 "#;
 
-/// A counter that adds STEP. It works only if no shell has read its argument.
+/// A counter that adds STEP. It works only if no shell has read its argument, and if `{here}` is the file's directory.
 const COUNTER: &str = r#"
 [ "$1" = '$(exit 1); client' ] || exit 1
+[ -r "$ORIGINAL" ] || exit 1
 count=0
 while read -r request; do
     case $request in *increment*) count=$((count + STEP)) ;; esac
