@@ -177,6 +177,12 @@ impl Volume {
         Duration::from_micros(latency_us)
     }
 
+    /// Draws whether an fsync takes effect at its start, and so misses the writes that are made while it waits.
+    pub fn fsync_takes_effect_early(&self) -> bool {
+        let is_early = self.lock().draw_seed(&self.0.options).is_multiple_of(2);
+        is_early && !self.is_stalled()
+    }
+
     /// Returns whether no fsync completes at present.
     pub fn is_stalled(&self) -> bool {
         self.lock().faults.contains(&VolumeFault::Stalled)

@@ -18,6 +18,14 @@ pub(crate) const CAUSES: &str = "The usual causes are random numbers from outsid
     With `Sim::hooks` the first three follow the seed, but not a hasher or a generator that is seeded from addresses, such as \
     the hashers of hashbrown, foldhash and ahash.";
 
+const CAUSES_IN_PROGRAMS: &str = "The usual causes are a file of the host that changes, RDRAND, and a thread that computes or spins \
+    for long without a system call. `replay` compares the calls of its runs, and names the first that differs.";
+
+/// Replaces the usual causes in a violation with those of unmodified programs.
+pub(crate) fn explain_for_programs(violation: &mut Violation) {
+    violation.what = violation.what.replace(CAUSES, CAUSES_IN_PROGRAMS);
+}
+
 /// Returns whether a violation comes from a run that could not be repeated. Such a run has no story, and cannot be shrunk.
 pub fn is_nondeterministic(violation: &Violation) -> bool {
     violation.property == DETERMINISM || violation.also.contains(&DETERMINISM)

@@ -253,7 +253,7 @@ pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option
         cluster.checks.fingerprints().iter().filter(|it| !cluster.programs.contains(it))
     {
         let remark = format!(
-            "The program of {role} or its files differ from those that the scenario was saved with, so the run may too."
+            "The program of {role}, its command or its files differ from those that the scenario was saved with, so the run may too."
         );
         story += &text::wrapped(&remark, text::width(), 2);
     }

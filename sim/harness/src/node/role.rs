@@ -29,7 +29,7 @@ pub(crate) enum Purpose {
 /// What the harness knows of the program of a role.
 #[derive(Clone, Debug, Default)]
 pub struct ProgramTraits {
-    /// A hash of its executables and its files.
+    /// A hash of its executables, its command and its files.
     pub fingerprint: u64,
     /// Whether it has a newer executable.
     pub has_upgrade: bool,
@@ -104,7 +104,7 @@ impl RoleOptions {
     pub(crate) fn identity(&self) -> String {
         let Self { name, node_type, sizes, is_reliable, .. } = self;
         let counts = [self.spares, self.tolerated, self.wipes, self.permanent_failures];
-        format!("{name}: {} {sizes:?} {is_reliable} {counts:?} {:?}", node_type.name, self.program)
+        format!("{name}: {} {sizes:?} {is_reliable} {counts:?}", node_type.name)
     }
 
     fn validate(&self) -> Sense {

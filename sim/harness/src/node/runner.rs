@@ -24,10 +24,10 @@ use crate::{
     check::violation::Violation,
     events::{
         annotation::Annotation,
-        log::{Happened, Told},
+        log::{Happened, Told, detail_this_thread},
     },
     explore::{
-        determinism::recheck,
+        determinism::{explain_for_programs, recheck},
         sweep::{caught, is_nondeterministic},
     },
     input::scenario::Setup as _,
@@ -159,7 +159,9 @@ impl Runner {
         if let Some(violation) = &mut verdict.violation
             && [RUNAWAY, STEP_LIMIT].contains(&violation.property)
         {
-            progress.explain(violation);
+            if !origin.0.cluster.checks.has_programs() {
+                progress.explain(violation);
+            }
             omit_late_messages(&mut verdict.told);
         }
         if let Some((violation, last)) = verdict.violation.as_mut().zip(verdict.history.last())
@@ -198,13 +200,25 @@ impl Runner {
     /// Runs a plan for its story, and fails if a second run differs.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn run_repeatably(&self, plan: &Plan) -> Result<Verdict<Adapter>, Box<Failure>> {
+        // Runs of programs may differ only rarely, so the log of the first must be comparable.
+        let has_programs = plan.cluster.checks.has_programs();
+        if has_programs {
+            detail_this_thread();
+        }
+
         let verdict = self.run(plan.clone(), None, true);
+        let first_text = verdict.text.as_ref().filter(|_| has_programs).cloned();
         let rerun = |keep_text| {
             quiet_this_thread();
             self.run(plan.clone(), None, keep_text)
         };
-        match recheck(verdict.hash, verdict.violation.clone(), None, rerun) {
-            Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
+        match recheck(verdict.hash, verdict.violation.clone(), first_text, rerun) {
+            Some(mut violation) if is_nondeterministic(&violation) => {
+                if has_programs {
+                    explain_for_programs(&mut violation);
+                }
+                Err(violation.into())
+            }
             _ => Ok(verdict),
         }
     }

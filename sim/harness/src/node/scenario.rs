@@ -246,6 +246,10 @@ impl Setup for Cluster {
         !self.ordered_disks
     }
 
+    fn has_programs(&self) -> bool {
+        self.checks.has_programs()
+    }
+
     fn node_names(&self) -> Vec<String> {
         Topology(self.roles.clone()).names()
     }

@@ -1,7 +1,6 @@
 //! The command line of a simulation: `sweep`, `replay`, `shrink`, `merge` and `doctor`.
 
 use std::{
-    collections::BTreeMap,
     ffi::OsString,
     ops::RangeInclusive,
     path::{Path, PathBuf},
@@ -13,7 +12,9 @@ use clap::{ArgGroup, Args, Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
-use super::{junit, rehearsal::diagnosis, search::Regressions, simulation::Simulation};
+use super::{
+    junit, rehearsal::diagnosis, search::Regressions, simulation::Simulation, summary::Summary,
+};
 use crate::{
     explore::{
         report,
@@ -188,13 +189,25 @@ impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn prepare_and_execute(&self, cli: Cli) -> Result<Printed, Box<Failure>> {
         self.validate()?;
-        let prepared = if cli.reads_scenario() { self.clone() } else { self.rehearsed()? };
+        let prepared = match if cli.reads_scenario() { Ok(self.clone()) } else { self.rehearsed() }
+        {
+            // The calls of a program that does not start show why.
+            Err(_)
+                if matches!(
+                    cli.command,
+                    Some(Command::Replay(ReplayArgs { calls: Some(_), .. }))
+                ) =>
+            {
+                self.clone()
+            }
+            prepared => prepared?,
+        };
         prepared.guard(move |sim, runner| sim.execute(runner, &cli))
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn execute(&self, runner: &Runner, cli: &Cli) -> Result<Printed, Box<Failure>> {
-        let swept = match &cli.command {
+        let summary = match &cli.command {
             None => self.sweep_command(runner, &cli.sweep, cli.json)?,
             Some(Command::Sweep(args)) => self.sweep_command(runner, args, cli.json)?,
             Some(Command::Replay(args)) => return self.replay_command(runner, args),
@@ -225,18 +238,16 @@ impl Simulation {
                         files[0].display()
                     )));
                 }
-                self.check_seeds(runner, &merged.swept, &[], &self.output.scratch())?;
-                self.check_coverage(&merged.swept)?;
-                merged.swept
+                self.conclude(runner, merged.swept, &self.replay_regressions()?)?
             }
         };
-        let mut json = report::json(&swept, &[], "all properties held");
+        let mut json = report::json(&summary.swept, &[], "all properties held");
         let table = if cli.verbose {
-            report::table(&swept, &[], text::width()) + "\n"
+            report::table(&summary.swept, &[], text::width()) + "\n"
         } else {
             String::new()
         };
-        let summary = self.summary(0, swept);
+
         json["not_checked"] = json!(summary.not_checked);
         Ok(Printed { text: format!("{table}{summary}"), json, passed: true })
     }
@@ -257,9 +268,18 @@ impl Simulation {
             ("aimed runs", format!("{:?}", self.aimed_runs)),
             ("checks", self.checks.identity()),
         ];
+        let programs = self
+            .checks
+            .fingerprints()
+            .into_iter()
+            .map(|(role, hash)| (format!("program of {role}"), hash));
         Identity {
             build: shard::build_id(),
-            settings: BTreeMap::from(settings.map(|(name, value)| (name.to_string(), value))),
+            settings: settings
+                .map(|(name, value)| (name.to_string(), value))
+                .into_iter()
+                .chain(programs)
+                .collect(),
         }
     }
 
@@ -269,7 +289,7 @@ impl Simulation {
         runner: &Runner,
         args: &SweepArgs,
         is_quiet: bool,
-    ) -> Result<Swept, Box<Failure>> {
+    ) -> Result<Summary, Box<Failure>> {
         let (seeds, jobs) =
             (args.seeds.unwrap_or(self.seeds), args.jobs.map_or_else(Self::cores, usize::from));
         // A shard runs all of its seeds, so that the merged counts are complete.
@@ -289,18 +309,28 @@ impl Simulation {
         bar.finish_and_clear();
         if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {
             shard::write(out, shard, &all, &self.identity(), &swept).map_err(invalid)?;
-            // `merge` shrinks the failure, and judges the coverage.
+            // `merge` replays the regressions, shrinks the failure, and judges the coverage.
             return match swept.failed.first() {
                 Some(failed) => Err(Failure::new(
                     failed.violation.property,
                     format!("seed {}: {}", failed.seed, failed.violation.what),
                 )),
-                None => Ok(swept),
+                None => Ok(self.summary(0, swept)),
             };
         }
+        self.conclude(runner, swept, &regressions)
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn conclude(
+        &self,
+        runner: &Runner,
+        swept: Swept,
+        regressions: &Regressions,
+    ) -> Result<Summary, Box<Failure>> {
         self.check_seeds(runner, &swept, &regressions.failures, &self.output.scratch())?;
         self.check_coverage(&swept)?;
-        Ok(swept)
+        Ok(self.summary(regressions.count, swept))
     }
 
     fn progress_bar(&self, sweep: &Sweep) -> ProgressBar {
@@ -341,14 +371,17 @@ impl Simulation {
         }
 
         let verdict = runner.run_repeatably(&scenario)?;
-        if let Some(violation) =
-            verdict.violation.as_ref().filter(|it| it.property == CONFIGURATION)
-        {
-            return Err(invalid(&violation.what));
-        }
         let mut text = traced.map_or_else(String::new, |nodes| {
             calls_of(&nodes, verdict.text.as_deref().unwrap_or_default())
         });
+        if let Some(violation) =
+            verdict.violation.as_ref().filter(|it| it.property == CONFIGURATION)
+        {
+            if !text.is_empty() {
+                text::print(text.trim_end()).map_err(invalid)?;
+            }
+            return Err(invalid(&violation.what));
+        }
         text += failure::story_of(&scenario, &verdict, source.file.as_deref()).trim_end();
 
         html.iter().try_for_each(|path| {

@@ -56,7 +56,7 @@ const OTHER_FAULTS: [&str; 4] =
 /// The result of replaying the saved regressions.
 #[derive(Default)]
 pub(super) struct Regressions {
-    count: usize,
+    pub(super) count: usize,
     /// The failures, if the sweep keeps going after them.
     pub(super) failures: Vec<Failure>,
 }
@@ -387,7 +387,11 @@ impl Simulation {
     fn report_seed(&self, runner: &Runner, failed: &Failed, directory: &Path) -> Box<Failure> {
         let Failed { seed, violation } = failed;
         let mut failure = if is_nondeterministic(violation) || violation.property == CONFIGURATION {
-            violation.clone().into()
+            let mut violation = violation.clone();
+            if self.checks.has_programs() {
+                crate::explore::determinism::explain_for_programs(&mut violation);
+            }
+            violation.into()
         } else {
             // The test's generator of requests may be what has panicked.
             catch_quietly(|| self.plan_of(runner, *seed)).map_or_else(

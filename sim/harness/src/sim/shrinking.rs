@@ -54,7 +54,7 @@ impl Simulation {
             Some(Err(mut failure)) => {
                 if let Some(story) = failure.story.as_mut().filter(|_| is_cut_short) {
                     story.push_str(if self.shrink_runs.is_some() {
-                        "Shrinking has used up its runs; the command `shrink` resumes it from this scenario.\n"
+                        "Shrinking has used up its runs or its time; the command `shrink` resumes it from this scenario.\n"
                     } else {
                         "Shrinking ran out of time; raise `shrink_for` for a shorter story.\n"
                     });

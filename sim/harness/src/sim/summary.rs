@@ -266,7 +266,8 @@ impl Simulation {
             let mut off = optional_faults().to_vec();
             off.retain(|name| !self.settings.allows(name));
             if !off.is_empty() {
-                gaps.push(format!("{} (`with_fault`)", off.join(", ")));
+                let in_file = if self.checks.has_programs() { ", or `with` in a file" } else { "" };
+                gaps.push(format!("{} (`with_fault`{in_file})", off.join(", ")));
             }
             if tally.count(Topic::Fault, PlannedKind::FILE_CRASH_POINT) == 0 {
                 let is_on = self.settings.allows(PlannedKind::FILE_CRASH_POINT);
@@ -299,7 +300,11 @@ impl Simulation {
         let mut gaps = Vec::new();
         let mut steps: Vec<&str> = self.checks.admin_steps.iter().map(|(name, _)| *name).collect();
         let mut add_gap = |what: &str, option: &str, applies: fn(&RoleOptions) -> bool| {
-            let servers = self.checks.roles.iter().filter(|role| role.purpose == Purpose::Server);
+            let servers = self
+                .checks
+                .roles
+                .iter()
+                .filter(|role| role.purpose == Purpose::Server && !role.is_client());
             let names: Vec<_> =
                 servers.filter(|role| applies(role)).map(|role| role.name.as_str()).collect();
             if !names.is_empty() {
@@ -307,7 +312,12 @@ impl Simulation {
             }
         };
         add_gap("crashes", "reliable", |role| role.is_reliable);
-        add_gap("a second size", "Role::new", |role| {
+        let size_option = if self.checks.has_programs() {
+            "Role::new`, or a range in `count"
+        } else {
+            "Role::new"
+        };
+        add_gap("a second size", size_option, |role| {
             !role.is_reliable && role.sizes.start() == role.sizes.end()
         });
         add_gap("lost disks", "wipes", |role| !role.is_reliable && role.wipes == 0);

@@ -35,6 +35,8 @@ const MAX_NECESSARY: usize = 200;
 const MAX_NOTES: usize = 16;
 /// The maximum number of appends, fsyncs and compactions, and that of file operations.
 const MAX_JOURNAL_LINES: usize = 24;
+/// The maximum number of messages, and that of file operations, in a story of programs.
+const MAX_PROGRAM_LINES: usize = 6;
 
 struct LineBuilder<'a, S: Narrated> {
     scenario: &'a ScenarioOf<S>,
@@ -117,7 +119,9 @@ pub fn lines<S: Narrated>(
     lines.retain(|line| {
         line.label == NECESSARY || line.is_directive || cutoff_us.is_none_or(|us| line.at_us <= us)
     });
+    let has_programs = scenario.cluster.has_programs();
     let mut omitted_lines = keep_latest(&mut lines, |label| match label {
+        "" | FILE if has_programs => Some(MAX_PROGRAM_LINES),
         "" => Some(MAX_MESSAGES),
         NECESSARY => Some(MAX_NECESSARY),
         NOTE | STATUS => Some(MAX_NOTES),

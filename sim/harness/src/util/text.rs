@@ -121,9 +121,13 @@ fn fill_lines(
 /// Escapes control characters, so that a node's text can neither forge a line nor control the terminal.
 #[doc(hidden)]
 pub fn one_line(text: &str) -> String {
-    let escaped = |c: char| match c.is_control() {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
+    let changes_direction = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let escaped = |c: char| {
+        if c.is_control() || changes_direction(c) {
+            c.escape_default().to_string()
+        } else {
+            c.to_string()
+        }
     };
     text.chars().map(escaped).collect()
 }

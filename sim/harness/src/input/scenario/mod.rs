@@ -125,6 +125,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         true
     }
 
+    /// Returns whether any node is an unmodified program, whose log says more than its bytes.
+    #[doc(hidden)]
+    fn has_programs(&self) -> bool {
+        false
+    }
+
     /// Returns the names of the nodes in their order, for stories and reports. With an empty list they are n1, n2, …
     #[doc(hidden)]
     fn node_names(&self) -> Vec<String> {

@@ -49,7 +49,7 @@ impl Machine<'_> {
     }
 
     /// Returns a seed that differs for each process of a run.
-    pub fn seed(&self) -> u64 {
+    pub fn process_seed(&self) -> u64 {
         self.context.process_seed
     }
 

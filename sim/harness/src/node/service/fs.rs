@@ -173,14 +173,16 @@ impl File {
         self.0
     }
 
-    /// Waits for the disk, and then makes the file durable. See [`fs::File::sync_all`](crate::fs::File::sync_all).
+    /// Makes the file durable, and waits for the disk. Writes during that wait may be missed. See [`fs::File::sync_all`](crate::fs::File::sync_all).
     pub async fn sync_all(&self) -> io::Result<()> {
         let volume = self.0.inode.volume();
+        let early_result = volume.fsync_takes_effect_early().then(|| self.0.sync_all());
+
         sleep(volume.fsync_latency()).await;
         while volume.is_stalled() {
             sleep(STALL_POLL_INTERVAL).await;
         }
-        self.0.sync_all()
+        early_result.unwrap_or_else(|| self.0.sync_all())
     }
 
     /// The same as [`sync_all`](Self::sync_all).
