@@ -42,7 +42,9 @@ fn simulation(source: fn(&mut Io<Probe>) -> String) -> (Sim<Probe>, tempfile::Te
     (sim, directory)
 }
 
-const SOURCES: [(&str, fn(&mut Io<Probe>) -> String); 8] = [
+type Case = (&'static str, fn(&mut Io<Probe>) -> String);
+
+const SOURCES: [Case; 8] = [
     ("Instant", |_| format!("{:?}", Instant::now())),
     ("SystemTime", |_| format!("{:?}", SystemTime::now())),
     ("HashSet", |_| format!("{:?}", HashSet::<u32>::from_iter(0..20))),
@@ -107,7 +109,7 @@ fn other_threads_stay_real() {
 
 #[test]
 fn escapes_fail_unless_allowed_and_are_then_listed() {
-    let escapes: [(&str, fn(&mut Io<Probe>) -> String); 7] = [
+    let escapes: [Case; 7] = [
         ("changes the real file", |io| {
             format!("{:?}", std::fs::write(&*io.config::<PathBuf>(), "1"))
         }),

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use harness::{
     RequestId, Spec,
     guest::{CONFIGURATION, Guest, Machine},
+    text::one_line,
     violation::Violation,
 };
 
@@ -19,6 +20,8 @@ use crate::{
 
 /// The property that an unexpected exit violates.
 const EXIT: &str = "exit";
+/// The number of the latest refusals that an error names.
+const MAX_REFUSALS: usize = 4;
 /// The time between SIGTERM and a kill.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The time after an allowed exit before the program restarts, as a service manager's.
@@ -38,6 +41,9 @@ pub struct Instance<S: Spec> {
     supervisor: Option<Supervisor>,
     driver: Option<Driver<S>>,
     log: ProgramLog,
+    /// What it has been refused, which may explain an error.
+    refusals: Vec<String>,
+
     is_ready: bool,
     stop_requests: u32,
     /// The uptime at which the node restarts, after a SIGTERM or an allowed exit.
@@ -46,9 +52,16 @@ pub struct Instance<S: Spec> {
 
 impl<S: Spec> Instance<S> {
     fn violation(&self, property: &'static str, what: impl std::fmt::Display) -> Violation {
+        let refusals: String = self
+            .refusals
+            .iter()
+            .rev()
+            .take(MAX_REFUSALS)
+            .map(|it| format!("It {}. ", one_line(it)))
+            .collect();
         Violation::new(
             property,
-            format!("the program of {} {what}. {}", self.name, self.log.ending()),
+            format!("the program of {} {what}. {refusals}{}", self.name, self.log.ending()),
         )
     }
 
@@ -65,8 +78,9 @@ impl<S: Spec> Instance<S> {
         if let Some(digest) = step.digest {
             machine.record(digest, step.calls);
         }
-        for gap in &step.gaps {
-            machine.not_checked(gap);
+        for gap in step.gaps {
+            machine.not_checked(&gap);
+            self.refusals.extend(gap.starts_with("was refused").then_some(gap));
         }
         // What follows a crash point has not happened.
         if machine.volume().has_struck() {
@@ -129,7 +143,7 @@ impl<S: Spec> Instance<S> {
         };
 
         if machine.is_rehearsal() && machine.uptime() >= recipe.start_limit {
-            let remedy = "correct its command, or give it longer with `ready_within`";
+            let remedy = "correct its command, or give it longer with `ready.within` (`ready_within` in Rust)";
             return Err(self.violation(
                 CONFIGURATION,
                 format_args!(
@@ -162,8 +176,10 @@ impl<S: Spec> Guest for Instance<S> {
         if machine.volume().is_new() {
             setup.recipe.install(machine.volume(), view).map_err(mistake)?;
         }
-        let mut launch =
-            setup.recipe.launch(view, machine.seed(), machine.is_upgraded()).map_err(mistake)?;
+        let mut launch = setup
+            .recipe
+            .launch(view, machine.process_seed(), machine.is_upgraded())
+            .map_err(mistake)?;
         launch.has_pipes = matches!(setup.requests, Some((_, Route::Pipes)));
 
         Ok(Self {
@@ -176,6 +192,7 @@ impl<S: Spec> Guest for Instance<S> {
             setup,
             name,
             log: ProgramLog::default(),
+            refusals: Vec::new(),
             is_ready: false,
             stop_requests: machine.stop_requests(),
             restart_at: None,

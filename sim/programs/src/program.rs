@@ -29,7 +29,7 @@ pub type ProgramNode<S = ()> = Hosted<Instance<S>>;
 /// Creates a simulation with the defaults that suit programs, and no nodes. Add them with [`Sim::role`].
 ///
 /// It has 20 seeds with one aimed run each, 3 clients, 120 requests in 6 simulated seconds, a client timeout of one second, disks
-/// that behave as ext4 does, and 300 runs for shrinking.
+/// that behave as ext4 does, and 300 runs in at most 150 seconds for shrinking.
 pub fn cluster() -> Sim<Roles> {
     Sim::cluster()
         .seeds(20)
@@ -42,7 +42,7 @@ pub fn cluster() -> Sim<Roles> {
         .strict_disks(false)
         .step_timeout(Duration::from_secs(60))
         .shrink_runs(300)
-        .shrink_for(Duration::from_secs(240))
+        .shrink_for(Duration::from_secs(150))
 }
 
 /// An unmodified Linux program, with its arguments, its environment and its initial files.
@@ -189,7 +189,7 @@ impl Program {
         Role::new(name, sizes).program(traits).config(Setup { recipe: self.recipe, requests })
     }
 
-    /// Finds the executables, and returns a hash of them and of the files.
+    /// Finds the executables, and returns a hash of them, the command and the files.
     fn resolve(&mut self) -> Result<u64, String> {
         if let Some(reason) = UNSUPPORTED {
             return Err(reason.into());
@@ -201,6 +201,7 @@ impl Program {
         let hashes = (executable.hash, upgrade.as_ref().map(|it| it.hash));
         self.recipe.executable = executable.path;
         self.recipe.upgrade = upgrade.map(|it| it.path);
-        Ok(xxh3_64(format!("{hashes:?} {:?}", self.recipe.files).as_bytes()))
+        let Recipe { arguments, environment, files, .. } = &self.recipe;
+        Ok(xxh3_64(format!("{hashes:?} {arguments:?} {environment:?} {files:?}").as_bytes()))
     }
 }

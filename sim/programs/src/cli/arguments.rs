@@ -30,8 +30,10 @@ pub(super) enum Command {
     /// Replay the saved failures, run many seeds, and shrink the first that fails.
     Run(Run),
     /// Run one scenario or seed, and print its story.
+    #[command(override_usage = "orrery-sim replay [OPTIONS] <FILE> <SCENARIO|--seed <SEED>>")]
     Replay(Replay),
     /// Minimize a failing scenario or seed.
+    #[command(override_usage = "orrery-sim shrink [OPTIONS] <FILE> <SCENARIO|--seed <SEED>>")]
     Shrink {
         #[command(flatten)]
         test: Test,

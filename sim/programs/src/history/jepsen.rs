@@ -25,7 +25,12 @@ pub(super) fn operations(
     records: impl Iterator<Item = Result<Record, LineError>>,
     workload: WorkloadName,
 ) -> Result<Vec<Operation>, LineError> {
-    let mut pairing = Pairing { workload, operations: Vec::new(), in_flight: BTreeMap::new() };
+    let mut pairing = Pairing {
+        workload,
+        operations: Vec::new(),
+        in_flight: BTreeMap::new(),
+        functions: BTreeMap::new(),
+    };
     for (position, record) in (0..).zip(records) {
         let Record { line, fields } = record?;
         pairing.add(position, line, &fields.into()).map_err(LineError::at(line))?;
@@ -44,6 +49,8 @@ struct Pairing {
     operations: Vec<Operation>,
     /// The index of the operation that each process has invoked last, until it completes.
     in_flight: BTreeMap<u32, usize>,
+    /// The `f` of each of those operations.
+    functions: BTreeMap<u32, Value>,
 }
 
 impl Pairing {
@@ -62,6 +69,7 @@ impl Pairing {
             if self.in_flight.insert(process, self.operations.len()).is_some() {
                 return Err(format!("process {process} already has an operation in flight"));
             }
+            self.functions.insert(process, record["f"].clone());
             self.operations.push(Done {
                 client: if record["final?"] == true { AUDITOR } else { process },
                 node: 0,
@@ -78,6 +86,12 @@ impl Pairing {
         let index = self.in_flight.remove(&process);
         let index = index.ok_or_else(|| format!("process {process} has no operation in flight"))?;
         let operation = &mut self.operations[index];
+        if self.functions.remove(&process).as_ref() != Some(&record["f"]) {
+            return Err(format!(
+                "process {process} completes another function than it has invoked"
+            ));
+        }
+
         operation.returned = Some(position);
         operation.returned_us = Some(time);
         operation.outcome = match kind {

@@ -211,6 +211,7 @@ impl Supervisor {
             SYS_ftruncate => self.resize(fd, b),
             SYS_fallocate => self.allocate(fd, b as c_int, c, d),
             SYS_fsync | SYS_fdatasync => self.fsync(fd),
+            SYS_sync | SYS_syncfs => self.sync_volume(),
             SYS_lseek => self.seek(fd, b as i64, c as c_int),
             SYS_chdir => self.change_directory(a),
             SYS_fchdir => self.enter_directory(fd),

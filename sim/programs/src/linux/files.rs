@@ -268,24 +268,58 @@ impl Supervisor {
         }
     }
 
-    /// Waits for the disk, makes a file durable, and returns `result`. Other threads run meanwhile.
+    /// Waits for the disk, while other threads run, and returns `result`. `sync` takes effect at the start or at the end of the
+    /// wait, so a write during it may be missed.
+    fn wait_for_disk(
+        &mut self,
+        result: usize,
+        sync: impl FnOnce(&mut Self) -> Result<(), Errno>,
+    ) -> Outcome {
+        let volume = self.namespace.data.clone();
+        let is_waiting = self.thread().progress.parked.is_some();
+        let is_over = is_waiting && !volume.is_stalled();
+
+        let is_due = is_over || !is_waiting && volume.fsync_takes_effect_early();
+        if is_due && !std::mem::replace(&mut self.thread().progress.is_synced, true) {
+            sync(self)?;
+        }
+        if is_over {
+            return value(result);
+        }
+
+        let latency =
+            if is_waiting { STALL_POLL_NS } else { volume.fsync_latency().as_nanos() as u64 };
+        self.thread().progress.deadline = None;
+        self.wait(Wait::Disk, Some(latency.max(1)), OK)
+    }
+
+    fn make_durable(&mut self, file: &OwnFile) -> Result<(), Errno> {
+        self.flush_mapping(file.key)?;
+        self.changed(file.inode.sync())
+    }
+
     pub(super) fn sync_file(&mut self, file: &OwnFile, result: usize) -> Outcome {
         if file.key.mount == Mount::Temporary {
             return value(result);
         }
+        self.wait_for_disk(result, |supervisor| supervisor.make_durable(file))
+    }
 
-        let volume = file.inode.volume();
-        let is_waiting = self.thread().progress.parked.is_some();
-        if !is_waiting || volume.is_stalled() {
-            let latency =
-                if is_waiting { STALL_POLL_NS } else { volume.fsync_latency().as_nanos() as u64 };
-            self.thread().progress.deadline = None;
-            return self.wait(Wait::Disk, Some(latency.max(1)), OK);
-        }
-
-        self.flush_mapping(file.key)?;
-        self.changed(file.inode.sync())?;
-        value(result)
+    /// Makes every file of the node durable.
+    pub(super) fn sync_volume(&mut self) -> Outcome {
+        self.wait_for_disk(0, |supervisor| {
+            let volume = supervisor.namespace.data.clone();
+            let mut paths = vec![String::new()];
+            while let Some(path) = paths.pop() {
+                let prefix = if path.is_empty() { "" } else { "/" };
+                let entries = volume.list(&path).unwrap_or_default();
+                paths.extend(entries.into_iter().map(|(name, _)| format!("{path}{prefix}{name}")));
+                supervisor.make_durable(
+                    &OwnPath { mount: Mount::Data, volume: volume.clone(), path }.open()?,
+                )?;
+            }
+            Ok(())
+        })
     }
 
     pub(super) fn seek(&mut self, fd: c_int, distance: i64, whence: c_int) -> Outcome {

@@ -7,6 +7,7 @@ use super::{
     bytes::words,
     launch::{MAX_DATA_BYTES, STACK_BYTES},
     state::{CORES, Id, MAX_DESCRIPTORS, MAX_THREADS, OK, Outcome, Supervisor, USER_ID, value},
+    tracee::PAGE_BYTES,
 };
 
 /// The memory that the machine claims to have.
@@ -60,6 +61,9 @@ impl Supervisor {
             SYS_sched_getparam => self.store(b, &[0; 4]),
             SYS_getpriority => value(DEFAULT_PRIORITY),
             SYS_getcpu => self.store(a, &[0; 4]).and_then(|_| self.store(b, &[0; 4])),
+            SYS_mincore => {
+                self.store(c, &vec![1; b.min(MAX_DATA_BYTES).div_ceil(PAGE_BYTES) as usize])
+            }
             SYS_getrusage => self.store(b, &[0; size_of::<rusage>()]),
             SYS_sysinfo => self.store(
                 a,
@@ -109,6 +113,10 @@ impl Supervisor {
     fn prctl(&mut self, option: c_int, argument: u64) -> Outcome {
         match option {
             PR_GET_NAME => self.store(argument, b"program\0"),
+            PR_SET_PDEATHSIG if argument <= 64 => {
+                self.process().death_signal = argument as c_int;
+                OK
+            }
             PR_GET_DUMPABLE => value(1),
             PR_SET_NAME | PR_SET_VMA | PR_SET_THP_DISABLE | PR_GET_THP_DISABLE
             | PR_SET_DUMPABLE | PR_SET_TIMERSLACK | PR_CAPBSET_READ | PR_SET_NO_NEW_PRIVS

@@ -35,6 +35,9 @@ pub(super) const STACK_BYTES: u64 = 8 << 20;
 /// The maximum private, writable memory of a process.
 pub(super) const MAX_DATA_BYTES: u64 = 4 << 30;
 
+/// The real descriptor of the file that a process maps. It has no higher one, and the lower ones are not used.
+pub(super) const REAL_DESCRIPTOR: u64 = 3;
+
 /// The calls that never block, and whose results depend only on the thread's earlier calls.
 const UNTRAPPED: [c_long; 8] = [
     SYS_brk,
@@ -183,7 +186,7 @@ impl Supervisor {
         }
         self.real_call(SYS_rt_sigprocmask, &[SIG_SETMASK as u64, SCRATCH, 0, 8])?;
 
-        self.real_call(SYS_close_range, &[0, u32::MAX.into(), 0])?;
+        self.real_call(SYS_close_range, &[REAL_DESCRIPTOR, u32::MAX.into(), 0])?;
         self.real_call(SYS_prctl, &[PR_SET_TSC as u64, PR_TSC_SIGSEGV as u64])?;
         spin::start_ticks(tracee, &self.thread().registers)
     }
@@ -216,7 +219,8 @@ impl Supervisor {
         let text_bytes =
             lists.iter().copied().flatten().map(|text| text.len() as u64 + 1).sum::<u64>();
 
-        let (access, flags) = (PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS);
+        let access = PROT_READ | PROT_WRITE;
+        let flags = MAP_PRIVATE | MAP_ANONYMOUS;
         let mapping = [0, pointer_bytes + text_bytes, access as u64, flags as u64, u64::MAX, 0];
         let start = self.real_call(SYS_mmap, &mapping)? as u64;
 

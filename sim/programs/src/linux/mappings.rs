@@ -16,7 +16,7 @@ use nix::{
 
 use super::{
     bytes::c_string,
-    launch::MAX_DATA_BYTES,
+    launch::{MAX_DATA_BYTES, REAL_DESCRIPTOR},
     namespace::{FileKey, Mount, errno_of},
     object::{Description, Device, MappedFile, Object, OwnFile},
     state::{Backing, OK, Outcome, Reply, SharedRange, Supervisor, value},
@@ -45,7 +45,13 @@ impl Supervisor {
 
         let mut flags = flags & !((MAP_LOCKED | MAP_POPULATE) as u64);
         let backing = if let Some(description) = file {
-            self.open_for_mapping(&description, is_shared && access as c_int != PROT_READ)?
+            let backing =
+                self.open_for_mapping(&description, is_shared && access as c_int != PROT_READ)?;
+            // The dynamic loader makes most mappings, and needs no further stop for them.
+            if !is_shared && fd == REAL_DESCRIPTOR {
+                return Ok(Reply::Pass);
+            }
+            backing
         } else if length > MAX_DATA_BYTES || flags as c_int & MAP_HUGETLB != 0 {
             return Err(Errno::ENOMEM);
         } else {
@@ -53,7 +59,9 @@ impl Supervisor {
             Some(Backing::Anonymous(self.next_number()))
         };
 
-        let start = self.real_call(SYS_mmap, &[address, length, access, flags, 0, offset])? as u64;
+        let start = self
+            .real_call(SYS_mmap, &[address, length, access, flags, REAL_DESCRIPTOR, offset])?
+            as u64;
         let addresses = start..start + length;
         let shared = &mut self.process().shared;
         shared.retain(|range| {
@@ -67,7 +75,7 @@ impl Supervisor {
         Ok(Reply::Value(start as i64))
     }
 
-    /// Makes a file the process's real descriptor 0. Returns its identity if it is one of the node's own.
+    /// Makes a file the process's [`REAL_DESCRIPTOR`]. Returns its identity if it is one of the node's own.
     fn open_for_mapping(
         &mut self,
         description: &Description,
@@ -89,7 +97,7 @@ impl Supervisor {
         };
 
         if self.process().real_file.take().is_none_or(|open| open != path) {
-            let _ = self.real_call(SYS_close, &[0]);
+            let _ = self.real_call(SYS_close, &[REAL_DESCRIPTOR]);
             self.tracee().write(SCRATCH, &c_string(&path))?;
             self.real_call(SYS_open, &[SCRATCH, if writes { O_RDWR } else { O_RDONLY } as u64])?;
         }

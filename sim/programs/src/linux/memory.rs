@@ -72,7 +72,8 @@ impl Supervisor {
             return Ok(None);
         }
         let bytes = self.load_bytes(address, 16)?;
-        let (seconds, fraction) = (u64_at(&bytes, 0), u64_at(&bytes, 8));
+        let seconds = u64_at(&bytes, 0);
+        let fraction = u64_at(&bytes, 8);
         if seconds > i64::MAX as u64 || fraction > i64::MAX as u64 {
             return Err(Errno::EINVAL);
         }

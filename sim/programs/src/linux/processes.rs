@@ -24,6 +24,9 @@ const UNSUPPORTED_FLAGS: c_int = CLONE_NEWNS
     | CLONE_PIDFD
     | CLONE_UNTRACED;
 
+/// The number of calls as which a new process counts towards the limit on a program that never waits.
+const CALLS_PER_PROCESS: u64 = 500;
+
 fn exit_of(status: i32) -> Exit {
     if WIFEXITED(status) {
         return Exit::Code(WEXITSTATUS(status));
@@ -73,6 +76,7 @@ impl Supervisor {
         thread.exit_futex = if has(CLONE_CHILD_CLEARTID) { child_id } else { 0 };
         self.threads.insert(id, thread);
         if !has(CLONE_THREAD) {
+            self.busy_calls += CALLS_PER_PROCESS;
             self.add_child_process(id, child);
             spin::start_ticks(child, &registers)?;
         }
@@ -89,7 +93,7 @@ impl Supervisor {
     /// Returns a new real thread, with the registers that it has after the call.
     fn clone_real_thread(&mut self, arguments: [u64; 5]) -> Result<(Tracee, Registers), Errno> {
         let thread = self.thread();
-        let (tracee, call) = (thread.tracee, thread.registers);
+        let Thread { tracee, registers: call, .. } = *thread;
         thread.is_dirty = true;
 
         tracee.prepare_call(&call, SYS_clone, &arguments);
@@ -111,13 +115,14 @@ impl Supervisor {
             parent,
             pending: Vec::new(),
             alarm: None,
+            death_signal: 0,
             published: None,
             ..self.process().clone()
         };
         self.processes.insert(id, child);
     }
 
-    /// Lets the thread go on whose vfork has created a process.
+    /// Resumes the thread whose vfork has created a process.
     fn release_parent(&mut self, child: Id) {
         let parent = self
             .threads
@@ -203,8 +208,10 @@ impl Supervisor {
         self.notify();
 
         // Init adopts its children, and reaps those that have ended.
-        for child in self.processes.values_mut().filter(|child| child.parent == id) {
+        let mut orphans = Vec::new();
+        for (child_id, child) in self.processes.iter_mut().filter(|(_, child)| child.parent == id) {
             child.parent = 1;
+            orphans.extend((child.death_signal != 0).then_some((*child_id, child.death_signal)));
         }
         let is_ignored =
             |parent: &Process| parent.dispositions.get(&SIGCHLD) == Some(&Disposition::Ignored);
@@ -213,8 +220,14 @@ impl Supervisor {
         }
         self.processes.retain(|_, process| process.parent != 1 || process.status.is_none());
         self.signal_process(parent, child_signal(id, status));
+        for (orphan, number) in orphans {
+            self.signal_process(
+                orphan,
+                SignalInfo { number, code: SI_USER, sender: id, status: 0 },
+            );
+        }
 
-        // A server that detaches from its launcher goes on after the first process.
+        // A server that detaches from its launcher outlives the first process.
         if self.threads.is_empty() || id == FIRST_ID && status != 0 {
             self.step.exit = Some(exit_of(status));
         }

@@ -287,8 +287,11 @@ impl Supervisor {
     }
 
     fn begin_call(&mut self, registers: Registers) {
+        // The instruction copies the flags to r11, which would show whether the thread was being stepped.
+        const TRAP_AND_RESUME_FLAGS: u64 = 0x1_0100;
         let thread = self.thread();
-        thread.registers = registers;
+        thread.registers = Registers { r11: registers.r11 & !TRAP_AND_RESUME_FLAGS, ..registers };
+        thread.is_dirty |= registers.r11 & TRAP_AND_RESUME_FLAGS != 0;
         thread.state = State::Calling;
         thread.spins = 0;
         self.count_trap();
@@ -306,7 +309,7 @@ impl Supervisor {
         self.busy_calls += 1;
         if self.busy_calls > MAX_BUSY_CALLS {
             let _ = self.exceed::<()>(format!(
-                "spins: it has made {MAX_BUSY_CALLS} system calls without waiting once"
+                "spins: it has made {MAX_BUSY_CALLS} system calls without waiting once, or a thousand processes"
             ));
         }
     }
@@ -324,7 +327,8 @@ impl Supervisor {
         let thread = self.thread();
         thread.registers = Registers { orig_rax: NO_CALL, ..tracee.registers() };
         thread.spins += 1;
-        let (spins, at) = (thread.spins, thread.registers.rip);
+        let spins = thread.spins;
+        let at = thread.registers.rip;
         self.hash(&words(&[at]));
 
         let seconds = u64::from(MAX_TICKS) * TICK_US / 1_000_000;
@@ -346,7 +350,7 @@ impl Supervisor {
 
     /// Updates the clocks in the current process's vDSO, if they are stale.
     fn publish_time(&mut self) {
-        let (now, epoch) = (self.now, self.epoch);
+        let Self { now, epoch, .. } = *self;
         let is_fresh = |(at, published_epoch)| now < at + MAX_LAG_NS && epoch == published_epoch;
         if self.process().published.is_some_and(is_fresh) {
             return;

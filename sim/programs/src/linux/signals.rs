@@ -9,7 +9,9 @@ use nix::sys::signal::Signal;
 use super::{
     bytes::words,
     memory::{Unit, time_bytes},
-    state::{Delivery, Disposition, FIRST_ID, Id, SignalInfo, State, Supervisor, USER_ID, Wait},
+    state::{
+        Delivery, Disposition, FIRST_ID, Id, Progress, SignalInfo, State, Supervisor, USER_ID, Wait,
+    },
     tracee::{NO_CALL, Registers, SYSCALL, arguments},
 };
 
@@ -179,8 +181,7 @@ impl Supervisor {
     /// Lets a signal come before the current thread's call, or end its wait. Returns whether one did.
     pub(super) fn interrupt_call(&mut self) -> bool {
         let id = self.current;
-        let progress = &self.thread().progress;
-        let (parked, wait_mask) = (progress.parked, progress.wait_mask);
+        let Progress { parked, wait_mask, .. } = self.thread().progress;
         if parked == Some(Wait::Disk) {
             return false;
         }
@@ -208,7 +209,7 @@ impl Supervisor {
             let rip = call.rip - SYSCALL.len() as u64;
             thread.registers = Registers { rip, rax: call.orig_rax, orig_rax: NO_CALL, ..call };
             thread.is_dirty = true;
-            thread.progress = Default::default();
+            thread.progress = Progress::default();
             thread.state = State::Resuming;
         }
         true

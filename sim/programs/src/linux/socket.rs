@@ -181,6 +181,14 @@ impl Socket {
         }
     }
 
+    /// Lets a UDP socket receive from every peer again.
+    pub(super) fn disconnect(&mut self) {
+        self.peer = None;
+        if let Link::Udp(share) = &self.link {
+            share.port.inner.set_peer(None);
+        }
+    }
+
     pub(super) fn has_option(&self, level: c_int, name: c_int) -> bool {
         self.options.get(&(level, name)).is_some_and(|value| value.iter().any(|byte| *byte != 0))
     }

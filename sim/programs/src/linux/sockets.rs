@@ -188,7 +188,7 @@ impl Supervisor {
             }
             match supervisor.load_address(address, length) {
                 // This dissolves the association of a UDP socket.
-                Err(Errno::EAFNOSUPPORT) if socket.kind == SOCK_DGRAM => socket.peer = None,
+                Err(Errno::EAFNOSUPPORT) if socket.kind == SOCK_DGRAM => socket.disconnect(),
                 Ok(Address::Unix(name)) if socket.family == AF_UNIX => {
                     supervisor.connect_to_name(socket, name)?
                 }
@@ -219,7 +219,16 @@ impl Supervisor {
             .map_err(|_| if is_repeated { Errno::EALREADY } else { Errno::EINPROGRESS })
     }
 
-    fn connect_to_port(&mut self, socket: &mut Socket, target: SocketAddr) -> Result<(), Errno> {
+    fn connect_to_port(
+        &mut self,
+        socket: &mut Socket,
+        mut target: SocketAddr,
+    ) -> Result<(), Errno> {
+        if let IpAddr::V4(ip) = target.ip()
+            && socket.family == AF_INET6
+        {
+            target.set_ip(ip.to_ipv6_mapped().into());
+        }
         let node = self.route(target)?;
         let bound = socket.local.internet()?;
         if socket.kind == SOCK_STREAM {

@@ -99,6 +99,8 @@ pub(super) struct Progress {
     pub(super) deadline: Option<u64>,
     /// The bytes that a blocking transfer has moved.
     pub(super) transferred: usize,
+    /// Whether an fsync has taken effect, and only waits.
+    pub(super) is_synced: bool,
     /// The signals that are blocked during the wait, if they are not the thread's own.
     pub(super) wait_mask: Option<u64>,
 }
@@ -199,8 +201,10 @@ pub(super) struct Process {
     pub(super) dispositions: BTreeMap<i32, Disposition>,
     pub(super) pending: Vec<SignalInfo>,
     pub(super) alarm: Option<Interval>,
+    /// The signal that it gets when its parent ends, or zero.
+    pub(super) death_signal: i32,
     pub(super) shared: Vec<SharedRange>,
-    /// The real file that is open in it for `mmap`, as descriptor 0. It has no other.
+    /// The real file that is open in it for `mmap`.
     pub(super) real_file: Option<String>,
     /// The uptime and the epoch that its vDSO shows.
     pub(super) published: Option<(u64, u64)>,
@@ -304,6 +308,7 @@ impl Supervisor {
             dispositions: BTreeMap::new(),
             pending: Vec::new(),
             alarm: None,
+            death_signal: 0,
             shared: Vec::new(),
             real_file: None,
             published: None,

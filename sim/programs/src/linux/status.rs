@@ -266,11 +266,15 @@ impl Supervisor {
     pub(super) fn list(&mut self, fd: c_int, address: u64, capacity: usize) -> Outcome {
         let description = self.description(fd)?;
         let path = self.path_of(fd)?.ok_or(Errno::ENOTDIR)?;
+        // A listing of `/proc/self/fd` looks at this descriptor too, so it must not be borrowed yet.
+        let entries = (description.offset.get() == 0)
+            .then(|| self.entries_of(&self.namespace.place(&path)))
+            .transpose()?;
         let Object::Directory(directory) = &mut *description.object.borrow_mut() else {
             return Err(Errno::ENOTDIR);
         };
-        if description.offset.get() == 0 {
-            directory.entries = self.entries_of(&self.namespace.place(&path))?;
+        if let Some(entries) = entries {
+            directory.entries = entries;
         }
 
         let mut bytes = Vec::new();

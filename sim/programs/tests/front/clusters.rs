@@ -66,6 +66,14 @@ fn failure_is_saved_replays_and_passes_with_the_fix() {
 
     directory.write("in/client.sh", COUNTER.replace("STEP", "1"));
     directory.run(replay).exits_with(0);
+    directory.run("run in/test.toml --shard 1/1 --out 1.json").exits_with(0);
+    assert!(
+        directory
+            .run("merge in/test.toml 1.json")
+            .exits_with(0)
+            .stdout
+            .contains("and 1 regression")
+    );
     directory.run("doctor in/test.toml").exits_with(0);
 }
 
@@ -81,6 +89,11 @@ fn shards_merge_into_one_verdict() {
     let merged = directory.run("merge in/test.toml 1.json 2.json --json").exits_with(0).json();
     assert_eq!(merged["seeds"], 2);
     directory.run("merge in/test.toml 1.json").exits_with(2);
+
+    directory.edit("in/test.toml", "exec sleep 1000", "exec sleep 999");
+    directory
+        .run("merge in/test.toml 1.json 2.json")
+        .assert_error("differ in their program of idle");
 }
 
 #[test]

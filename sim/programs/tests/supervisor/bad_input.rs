@@ -45,6 +45,10 @@ fn program_that_exits_at_once() {
     assert_fails(program.clone(), "has exited with code 2");
     assert_fails(program.allows_exit(), "bad \\u{1b}[2Joption");
     assert_fails(probe("segfault"), "was ended by SIGSEGV");
+    assert_fails(
+        Program::new("sh").args(["-c", "exec 2> /dev/null; : > /usr/file"]),
+        "was refused a change to /usr/file",
+    );
 }
 
 #[test]
@@ -64,6 +68,7 @@ fn program_that_exceeds_a_limit() {
     require_support!();
     assert_fails(probe("fork_without_end"), "look for a fork without end");
     assert_fails(probe("fill_disk"), "fills its disk");
+    assert_fails(Program::new("sh").args(["-c", "while :; do (:); done"]), "a thousand processes");
     assert_fails(probe("fill_log"), "lower its log level");
     Test::of(probe("memory_and_descriptors")).repeats();
 }

@@ -12,6 +12,7 @@ fn file_that_is_replaced_without_an_fsync_is_found_torn() {
     let story = failure.story.unwrap();
     assert!(story.contains("| done"), "{story}");
     Test::of(probe("replace_with_fsync")).sim.check();
+    Test::of(probe("replace_with_syncfs")).sim.check();
 }
 
 #[test]
@@ -20,6 +21,13 @@ fn mapping_needs_msync_for_a_power_failure() {
     let failure = Test::of(probe("mapping_without_msync")).failure();
     assert!(failure.violation.what.contains("*mapped >= acknowledged"), "{failure}");
     Test::of(probe("mapping_with_msync")).sim.check();
+}
+
+#[test]
+fn fsync_may_miss_a_write_that_is_made_while_it_waits() {
+    require_support!();
+    let failure = Test::of(probe("write_during_fsync")).failure();
+    assert!(failure.violation.what.contains(">= acknowledged"), "{failure}");
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn uncontrolled_source_fails_and_names_the_first_call_that_differs() {
         });
         let result = test.sim.run();
         is_done.store(true, std::sync::atomic::Ordering::Relaxed);
-        result.err().expect("the runs differ")
+        result.expect_err("the runs differ")
     });
 
     assert_eq!(failure.violation.property, "determinism");

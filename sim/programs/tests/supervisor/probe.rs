@@ -81,6 +81,6 @@ impl Test {
     }
 
     pub fn failure(&self) -> Box<Failure> {
-        self.sim.run().err().expect("the simulation fails")
+        self.sim.run().expect_err("the simulation fails")
     }
 }

@@ -8,7 +8,7 @@ static void replace_repeatedly(int syncs) {
 
     for (;; usleep(100000)) {
         fd = creat("next", 0666);
-        CHECK(write(fd, "whole", 5) == 5 && (!syncs || fsync(fd) == 0) && close(fd) == 0);
+        CHECK(write(fd, "whole", 5) == 5 && (!syncs || (syncs == 1 ? fsync(fd) : syncfs(fd)) == 0) && close(fd) == 0);
         CHECK(rename("next", "state") == 0);
     }
 }
@@ -19,6 +19,10 @@ CASE(replace_without_fsync) {
 
 CASE(replace_with_fsync) {
     replace_repeatedly(1);
+}
+
+CASE(replace_with_syncfs) {
+    replace_repeatedly(2);
 }
 
 // Counts in a mapping, and records each count in the length of another file.
@@ -43,6 +47,25 @@ CASE(mapping_without_msync) {
 
 CASE(mapping_with_msync) {
     count_in_mapping(1);
+}
+
+static void *sync_in_background(void *fd) {
+    CHECK(fsync((long)fd) == 0);
+    return NULL;
+}
+
+// Takes a write for durable that it has made during an fsync.
+CASE(write_during_fsync) {
+    long fd = open("log", O_RDWR | O_CREAT | O_APPEND, 0666), record = open("record", O_RDWR | O_CREAT, 0666);
+    long acknowledged = lseek(record, 0, SEEK_END);
+    CHECK(lseek(fd, 0, SEEK_END) >= acknowledged);
+    puts("done");
+
+    for (pthread_t thread;; usleep(100000)) {
+        CHECK(pthread_create(&thread, NULL, sync_in_background, (void *)fd) == 0 && usleep(1) == 0);
+        CHECK(write(fd, "x", 1) == 1 && pthread_join(thread, NULL) == 0);
+        CHECK(ftruncate(record, lseek(fd, 0, SEEK_END)) == 0 && fsync(record) == 0);
+    }
 }
 
 CASE(abort_on_sigterm) {

@@ -43,6 +43,7 @@ CASE(directories) {
     int count = 0;
     for (struct dirent *entry; (entry = readdir(directory));) count += unlinkat(dirfd(directory), entry->d_name, 0) == 0;
     CHECK(count == 26 && fsync(dirfd(directory)) == 0 && chdir("..") == 0 && rmdir("d") == 0);
+    CHECK(readdir(opendir("/proc/self/fd")));
 }
 
 CASE(locks) {

@@ -49,6 +49,16 @@ CASE(processes) {
     if (child == 0) pause();
     CHECK(waitpid(child, NULL, WNOHANG) == 0 && kill(child, SIGTERM) == 0 && WTERMSIG(status_of(child)) == SIGTERM);
     FAILS(kill(child, 0), ESRCH);
+
+    // The pipe ends once the grandchild has followed its parent.
+    int ends[2], armed[2];
+    CHECK(pipe(ends) == 0 && pipe(armed) == 0);
+    if (fork() == 0) {
+        if (fork() != 0) _exit(!reads(armed[0], "x"));
+        CHECK(prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && write(armed[1], "x", 1) == 1);
+        pause();
+    }
+    CHECK(close(ends[1]) == 0 && reads(ends[0], ""));
 }
 
 static void count_signal(int number) {

@@ -106,6 +106,8 @@ CASE(host_names) {
     struct ifaddrs *interfaces;
     int has_loopback = 0;
     address_of("localhost", "1");
+    struct addrinfo passive = {.ai_flags = AI_PASSIVE}, *wildcards;
+    CHECK(getaddrinfo(NULL, "1", &passive, &wildcards) == 0);
     CHECK(getifaddrs(&interfaces) == 0);
     for (; interfaces; interfaces = interfaces->ifa_next) has_loopback |= strcmp(interfaces->ifa_name, "lo") == 0;
     CHECK(has_loopback);
