@@ -17,6 +17,7 @@ pub mod documents;
 pub mod fuzz;
 pub mod history;
 pub mod http;
+pub mod install;
 pub mod kills;
 pub mod load;
 pub mod mock_peer;
@@ -25,6 +26,7 @@ mod relay;
 pub mod rings;
 pub mod rolling;
 pub mod session;
+pub mod simulation;
 
 /// Reports that a test is skipped. Unlike the output of `println!`, this is not captured, so `cargo verify` shows it.
 pub fn skip(reason: &str) {

@@ -13,6 +13,7 @@ static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
     installed::copy_files("tests/real_clients/lint", &directory);
     // Drop the copies of scripts that have been removed. The first run has none.
     let _ = std::fs::remove_dir_all(directory.join("sources"));
+    installed::copy_files("tests/servers/clusters", &directory.join("sources/clusters"));
     for name in SOURCES {
         let copy = directory.join("sources").join(name);
         installed::copy_files(&format!("tests/real_clients/{name}"), &copy);
@@ -44,6 +45,6 @@ fn python_scripts_pass_ruff() {
 #[test]
 #[ignore = "installs a linter; run by `cargo verify --all`"]
 fn javascript_passes_eslint() {
-    let check = "node node_modules/eslint/bin/eslint.js --max-warnings=0 sources/*/*.js";
+    let check = "node node_modules/eslint/bin/eslint.js --max-warnings=0 sources/*/*js";
     lint("eslint", "package.json", NPM_INSTALL, check);
 }

@@ -221,6 +221,7 @@ fn ci_tier(sim: &str) -> Vec<Step> {
     vec![
         processes("clients", CLIENT_TESTS).env("WITHOUT_RUST_CLIENTS", "1"),
         processes("tools", &format!("--test * -- --ignored {TOOL_TESTS}")),
+        Step::tests("unmodified", Store, "--test servers -- --ignored unmodified_"),
         Step::clippy("clippy-core", Store, "-p kv --no-default-features"),
         // Naming an example gives the dependencies their test features, so clippy's build is reused.
         Step::new("doc", Store, "doc --quiet --no-deps --workspace --lib --bins --example client")
@@ -273,6 +274,8 @@ fn long_tier(sim: &str) -> Vec<Step> {
         ignored("deb", "operations", "packaging::debian::"),
         ignored("manifests", "operations", "packaging::lints::manifests_"),
         ignored("upgrade", "compatibility", "upgrade::"),
+        Step::tests("third-party", Last, "--test servers --test programs -- --ignored long_")
+            .part_of(&["unmodified"]),
         ignored("semver", "compatibility", "semver::"),
         Step::tests("async-libs", Last, &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),

@@ -10,7 +10,9 @@ use tests::{
     process::{self, Process, binary, eventually},
 };
 
-use super::tools::{deploy, find_or_install, is_ready, path_with, require, run};
+use tests::install::find_or_install;
+
+use super::tools::{deploy, is_ready, path_with, require, run};
 
 /// Runs the unit's command with this program and configuration, on other ports and data.
 fn assert_serves(program: &Path, config: &Path) {

@@ -2,13 +2,10 @@
 
 use std::{fs, os::unix::fs::symlink, process::Command};
 
+use tests::install::{conda, find_or_install};
 use walkdir::WalkDir;
 
-use super::tools::{deploy, find_or_install, run};
-
-fn conda(package: &str) -> String {
-    format!("micromamba create --yes --quiet --prefix \"$0\" --channel conda-forge {package}")
-}
+use super::tools::{deploy, run};
 
 #[test]
 #[ignore = "installs shellcheck; run by `cargo verify --all`"]
@@ -18,7 +15,9 @@ fn shellcheck_accepts_the_scripts() {
     let is_script = |path: &_| fs::read(path).is_ok_and(|text| text.starts_with(b"#!/bin/sh"));
     let scripts: Vec<_> = files.filter(is_script).collect();
     assert!(scripts.len() >= 4, "{scripts:?}");
-    run(Command::new(shellcheck).args(scripts).arg(deploy("../fuzz/benchmark.sh")));
+    let others =
+        ["../fuzz/benchmark.sh", "../tests/tests/servers/clusters/mini-redis.sh"].map(deploy);
+    run(Command::new(shellcheck).args(scripts).args(others));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! External programs: finding, installing and running them.
+//! External programs: finding and running them.
 
 use std::{
     env,
@@ -8,42 +8,17 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tests::skip;
-use tests::{documents::root, process::binary};
+use tests::{documents::root, install::find, process::binary, skip};
 
 /// Returns the path of a file under `deploy/`.
 pub fn deploy(path: &str) -> PathBuf {
     root().join("deploy").join(path)
 }
 
-fn find(program: &str) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?).map(|dir| dir.join(program)).find(|path| path.is_file())
-}
-
 /// Returns whether all these programs are on the PATH. If not, reports the test as skipped.
 pub fn require(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| find(program).is_none());
     missing.inspect(|program| skip(&format!("packaging: {program} is not installed"))).is_none()
-}
-
-/// Returns a program from the PATH, or else from the prefix under `target/` that the shell command `install` creates at
-/// `$0`. If that fails, reports the test as skipped.
-pub fn find_or_install(program: &str, install: &str) -> Option<PathBuf> {
-    // Cargo's tools share a prefix. The others each need their own.
-    let prefix = match program.starts_with("cargo-") {
-        true => root().join("target/tools"),
-        false => Path::new(env!("CARGO_TARGET_TMPDIR")).join(program),
-    };
-    let installed = prefix.join("bin").join(program);
-    find(program).or_else(|| installed.is_file().then(|| installed.clone())).or_else(|| {
-        let output = Command::new("sh").args(["-c", install]).arg(&prefix).output().unwrap();
-        if !output.status.success() {
-            let log = String::from_utf8_lossy(&output.stderr);
-            let cause = log.trim().lines().last().unwrap_or("no error message");
-            skip(&format!("packaging: cannot install {program}: {cause}"));
-        }
-        output.status.success().then_some(installed)
-    })
 }
 
 /// Returns the PATH with `dir` in front.

@@ -1,6 +1,7 @@
 //! chitchat, with its own choice of peers and its failure detector.
 
 use std::{
+    cell::RefCell,
     collections::BTreeMap,
     net::SocketAddr,
     sync::Arc,
@@ -20,6 +21,11 @@ use harness::{
     service::{Async, Env, Refusal, Service},
 };
 use tokio::sync::Mutex;
+
+thread_local! {
+    /// The messages that this run has sent. Their encoding is private, so a datagram has an index here, and their `Debug` output.
+    static SENT: RefCell<Vec<Option<ChitchatEnvelope>>> = const { RefCell::new(Vec::new()) };
+}
 
 struct SimulatedTransport;
 
@@ -43,15 +49,20 @@ impl Socket for SimulatedSocket {
     }
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> Result<SendOutcome> {
-        let mut bytes = Vec::new();
-        envelope.serialize(&mut bytes);
+        let mut bytes = SENT.with_borrow(Vec::len).to_le_bytes().to_vec();
+        bytes.extend(format!("{envelope:?}").bytes().take(1_000));
+        SENT.with_borrow_mut(|sent| sent.push(Some(envelope)));
         Ok(SendOutcome { num_bytes_sent: self.socket.send_to(&bytes, to).await? })
     }
 
     async fn recv(&mut self) -> Result<RecvOutcome> {
-        let (num_bytes_received, from_addr) = self.socket.recv_from(&mut self.buffer).await?;
-        let envelope = ChitchatEnvelope::deserialize(&mut &self.buffer[..num_bytes_received])?;
-        Ok(RecvOutcome { from_addr, envelope, num_bytes_received })
+        loop {
+            let (num_bytes_received, from_addr) = self.socket.recv_from(&mut self.buffer).await?;
+            let index = usize::from_le_bytes(self.buffer[..8].try_into()?);
+            if let Some(envelope) = SENT.with_borrow_mut(|sent| sent[index].take()) {
+                return Ok(RecvOutcome { from_addr, envelope, num_bytes_received });
+            }
+        }
     }
 }
 
@@ -87,7 +98,7 @@ impl Service for Member {
             marked_for_deletion_grace_period: Duration::from_secs(3_600),
             catchup_callback: None,
             extra_liveness_predicate: None,
-            protocol_version: ProtocolVersion::default(),
+            protocol_version: ProtocolVersion::V1,
         };
 
         let values = vec![("token".into(), rand::random::<u32>().to_string())];

@@ -1,6 +1,10 @@
 use std::os::unix::fs::FileExt as _;
 
-use harness::{Input, Io, NoMessage, Node, fs::File, specs::{Register, RegisterRequest}};
+use harness::{
+    Input, Io, NoMessage, Node,
+    fs::{self, File},
+    specs::{Register, RegisterRequest},
+};
 use redb::{Database, ReadableDatabase as _, StorageBackend, TableDefinition};
 
 const TABLE: TableDefinition<(), (u64, &[u8])> = TableDefinition::new("register");
@@ -9,11 +13,21 @@ const TABLE: TableDefinition<(), (u64, &[u8])> = TableDefinition::new("register"
 struct Backend(File);
 
 impl StorageBackend for Backend {
-    fn len(&self) -> Result<u64, BackendError> { Ok(self.0.metadata()?.len()) }
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> { Ok(self.0.read_exact_at(out, offset)?) }
-    fn set_len(&self, length: u64) -> Result<(), BackendError> { Ok(self.0.set_len(length)?) }
-    fn sync_data(&self) -> Result<(), BackendError> { Ok(self.0.sync_data()?) }
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> { Ok(self.0.write_all_at(data, offset)?) }
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.metadata()?.len())
+    }
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read_exact_at(out, offset)?)
+    }
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(length)?)
+    }
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync_data()?)
+    }
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_all_at(data, offset)?)
+    }
 }
 
 pub struct Redb(Database);
@@ -24,9 +38,12 @@ impl Node for Redb {
     type Spec = Register;
 
     fn start(_: &mut Io<Self>, _: Vec<()>) -> Self {
-        let file = File::options().read(true).write(true).create(true).open("redb").unwrap();
-        File::open(".").unwrap().sync_all().unwrap();
-        Self(Database::builder().create_with_backend(Backend(file)).unwrap())
+        // A database whose creation a power failure has interrupted does not open.
+        let name = if fs::exists("redb").unwrap() { "redb" } else { "new" };
+        let file = File::options().read(true).write(true).create(true).truncate(name == "new").open(name);
+        let database = Database::builder().create_with_backend(Backend(file.unwrap())).unwrap();
+        fs::rename(name, "redb").and_then(|()| File::open(".")?.sync_all()).unwrap();
+        Self(database)
     }
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
@@ -40,6 +57,7 @@ impl Node for Redb {
         }
 
         let table = self.0.begin_read().unwrap().open_table(TABLE).ok();
-        io.reply(id, table.map_or(0, |table| table.get(()).unwrap().unwrap().value().0));
+        let row = table.as_ref().and_then(|table| redb::ReadableTable::get(table, ()).unwrap());
+        io.reply(id, row.map_or(0, |row| row.value().0));
     }
 }

@@ -1,0 +1,137 @@
+//! A cluster's file for `orrery-sim`, with the programs that it needs.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::LazyLock,
+};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{
+    documents::root,
+    install::{conda, find_or_install},
+    process::{binary, build},
+};
+
+const EXAMPLES: &str = "sim/programs/examples";
+const CLUSTERS: &str = "tests/tests/servers/clusters";
+
+static SIMULATOR: LazyLock<PathBuf> = LazyLock::new(|| build("orrery-sim"));
+
+/// Returns a program, which is installed if it is missing. If that fails, reports the test as skipped.
+fn installed(program: &str) -> Option<PathBuf> {
+    let install = match program {
+        "orrery" => return Some(binary().canonicalize().unwrap()),
+        "mini-redis-server" => "cargo install --quiet --debug --root \"$0\" mini-redis@0.4.1".into(),
+        "redis-py" => "python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet redis==5.2.1 && ln -s python3 \"$0/bin/redis-py\"".into(),
+        "node" => conda("nodejs"),
+        package => conda(package),
+    };
+    find_or_install(program, &install)
+}
+
+/// A copy of the file of a cluster, and the directories of its programs.
+pub struct Simulation {
+    directory: TempDir,
+    path: Vec<PathBuf>,
+}
+
+impl Simulation {
+    /// Copies an example or one of this test's clusters. Returns `None` if a program is missing or cannot run here.
+    pub fn new(name: &str, programs: &[&str]) -> Option<Self> {
+        if !cfg!(all(target_os = "linux", target_arch = "x86_64")) {
+            crate::skip("unmodified programs run only on Linux for x86-64");
+            return None;
+        }
+        let programs =
+            programs.iter().map(|program| installed(program)).collect::<Option<Vec<_>>>()?;
+        let mut path = Vec::from_iter(
+            programs.iter().filter_map(|program| Some(program.parent()?.to_owned())),
+        );
+        // A version manager's `python3` is a script that would run in each start of a node.
+        path.push("/usr/bin".into());
+        path.extend(env::split_paths(&env::var_os("PATH")?));
+
+        let directory = TempDir::new().unwrap();
+        for file in [EXAMPLES, CLUSTERS]
+            .iter()
+            .flat_map(|sources| fs::read_dir(root().join(sources)).unwrap().flatten())
+        {
+            if file.path().is_file() {
+                fs::copy(file.path(), directory.path().join(file.file_name())).unwrap();
+            }
+        }
+        fs::rename(
+            directory.path().join(format!("{name}.toml")),
+            directory.path().join("test.toml"),
+        )
+        .unwrap();
+        Some(Self { directory, path })
+    }
+
+    /// Returns the example of our own binary, with four workers.
+    pub fn orrery() -> Option<Self> {
+        Some(Self::new("orrery", &["orrery"])?.with("--workers=2", "--workers=4"))
+    }
+
+    fn file(&self) -> PathBuf {
+        self.directory.path().join("test.toml")
+    }
+
+    /// Replaces a text of the file.
+    pub fn with(self, old: &str, new: &str) -> Self {
+        let text = fs::read_to_string(self.file()).unwrap();
+        assert!(text.contains(old), "{old} is not in {text}");
+        fs::write(self.file(), text.replace(old, new)).unwrap();
+        self
+    }
+
+    /// Starts the nodes as another executable, which each run then replaces with the one that the file names.
+    pub fn upgraded_from(self, release: &Path) -> Self {
+        self.with(
+            "command = [\n    \"orrery\",",
+            &format!("upgrade = \"orrery\"\ncommand = [\n    {release:?},"),
+        )
+    }
+
+    /// Replaces a text of the file with the directory of the first program.
+    pub fn with_directory_of_first_program(self, old: &str) -> Self {
+        let directory = self.path[0].display().to_string();
+        self.with(old, &directory)
+    }
+
+    /// Runs a command on the file, asserts its exit code, and returns its output.
+    fn output(&self, name: &str, arguments: &[&str], code: i32) -> String {
+        let mut command = Command::new(&*SIMULATOR);
+        command.arg(name).arg(self.file()).args(arguments);
+        let output = command.env("PATH", env::join_paths(&self.path).unwrap()).output().unwrap();
+
+        let [stdout, stderr] =
+            [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        assert_eq!(output.status.code(), Some(code), "{stdout}{stderr}");
+        stdout.into_owned()
+    }
+
+    /// Returns the story of a scenario that fails.
+    pub fn replay(&self, scenario: &str) -> String {
+        self.output("replay", &[scenario], 1)
+    }
+
+    /// Asserts that some seeds pass, and that at least half of their requests succeed.
+    pub fn assert_passes(&self, seeds: &str) {
+        let summary = self.output("run", &["--seeds", seeds], 0);
+        let words: Vec<_> = summary.split_whitespace().collect();
+        let count_before = |word| {
+            words.windows(2).find(|pair| pair[1] == word).unwrap()[0].parse::<u64>().unwrap()
+        };
+        assert!(2 * count_before("succeeded") >= count_before("requests,"), "{summary}");
+    }
+
+    /// Runs a sweep, asserts its exit code, and returns its verdict.
+    pub fn run(&self, arguments: &[&str], code: i32) -> Value {
+        serde_json::from_str(&self.output("run", &[&["--json"], arguments].concat(), code)).unwrap()
+    }
+}

@@ -1,0 +1,15 @@
+//! A cluster of each release's real binary, upgraded node by node in the simulation, under its faults.
+
+use tests::simulation::Simulation;
+
+use crate::release::RELEASES;
+
+#[test]
+#[ignore = "builds the releases; run by `cargo verify --long`"]
+fn each_release_stays_linearizable_during_an_upgrade_under_faults() {
+    for release in RELEASES {
+        let Some(binary) = release.binary("a simulated upgrade") else { continue };
+        let Some(simulation) = Simulation::orrery() else { return };
+        simulation.upgraded_from(&binary).assert_passes("10");
+    }
+}

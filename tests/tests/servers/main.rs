@@ -1,0 +1,6 @@
+//! Unmodified servers under the harness, through `orrery-sim`: our own binary, and third-party ones.
+//!
+//! `cargo verify --all` runs the tests whose names begin with `unmodified_`, and `--long` those with `long_`.
+
+mod failures;
+mod repetition;
