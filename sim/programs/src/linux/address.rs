@@ -11,7 +11,7 @@ use harness::NodeId;
 use libc::*;
 use nix::errno::Errno;
 
-use super::{bytes::u16_at, state::Supervisor};
+use super::bytes::u16_at;
 use crate::supervision::address_of;
 
 const UNIQUE_LOCAL_PREFIX: u16 = 0xfd00;
@@ -83,6 +83,29 @@ impl Address {
         }
     }
 
+    /// Parses a `sockaddr` of at least two bytes. Its padding is ignored.
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, Errno> {
+        let port = || u16_at(bytes, 2).swap_bytes();
+
+        match c_int::from(u16_at(bytes, 0)) {
+            AF_INET => {
+                let octets: &[u8; 4] =
+                    bytes.get(4..).and_then(<[u8]>::first_chunk).ok_or(Errno::EINVAL)?;
+                Ok(Self::Internet((*octets, port()).into()))
+            }
+            AF_INET6 => {
+                let octets: &[u8; 16] =
+                    bytes.get(8..).and_then(<[u8]>::first_chunk).ok_or(Errno::EINVAL)?;
+                Ok(Self::Internet((*octets, port()).into()))
+            }
+            AF_UNIX if bytes.get(2) == Some(&0) => Ok(Self::Unix(bytes[2..].to_vec())),
+            AF_UNIX => {
+                Ok(Self::Unix(bytes[2..].iter().copied().take_while(|byte| *byte != 0).collect()))
+            }
+            _ => Err(Errno::EAFNOSUPPORT),
+        }
+    }
+
     pub(super) fn internet(&self) -> Result<SocketAddr, Errno> {
         match self {
             Self::Internet(address) => Ok(*address),
@@ -113,36 +136,6 @@ impl Address {
                 [&family(AF_UNIX)[..], name, &[0]].concat()
             }
             Self::Unix(name) => [&family(AF_UNIX)[..], name].concat(),
-        }
-    }
-}
-
-impl Supervisor {
-    /// Reads a `sockaddr`. Its padding is often not initialized, and is ignored.
-    pub(super) fn load_address(&mut self, address: u64, length: u64) -> Result<Address, Errno> {
-        let length = length as u32 as usize;
-        if !(2..=size_of::<sockaddr_storage>()).contains(&length) {
-            return Err(Errno::EINVAL);
-        }
-        let bytes = self.load_bytes(address, length)?;
-        let port = || u16_at(&bytes, 2).swap_bytes();
-
-        match c_int::from(u16_at(&bytes, 0)) {
-            AF_INET => {
-                let octets: &[u8; 4] =
-                    bytes.get(4..).and_then(<[u8]>::first_chunk).ok_or(Errno::EINVAL)?;
-                Ok(Address::Internet((*octets, port()).into()))
-            }
-            AF_INET6 => {
-                let octets: &[u8; 16] =
-                    bytes.get(8..).and_then(<[u8]>::first_chunk).ok_or(Errno::EINVAL)?;
-                Ok(Address::Internet((*octets, port()).into()))
-            }
-            AF_UNIX if bytes.get(2) == Some(&0) => Ok(Address::Unix(bytes[2..].to_vec())),
-            AF_UNIX => Ok(Address::Unix(
-                bytes[2..].iter().copied().take_while(|byte| *byte != 0).collect(),
-            )),
-            _ => Err(Errno::EAFNOSUPPORT),
         }
     }
 }

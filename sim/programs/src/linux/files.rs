@@ -7,8 +7,8 @@ use libc::*;
 use nix::errno::Errno;
 
 use super::{
-    namespace::{Location, Mount, OwnPath, errno_of},
-    object::{Description, Directory, Object, OwnFile},
+    namespace::{Location, Mount, OwnFile, OwnPath, errno_of},
+    object::{Description, Directory, Object},
     state::{OK, Outcome, Supervisor, Wait, value},
     system_files::SystemFile,
 };

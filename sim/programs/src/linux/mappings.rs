@@ -17,8 +17,8 @@ use nix::{
 use super::{
     bytes::c_string,
     launch::{MAX_DATA_BYTES, REAL_DESCRIPTOR},
-    namespace::{FileKey, Mount, errno_of},
-    object::{Description, Device, MappedFile, Object, OwnFile},
+    namespace::{FileKey, Mount, OwnFile, errno_of},
+    object::{Description, Device, MappedFile, Object},
     state::{Backing, OK, Outcome, Reply, SharedRange, Supervisor, value},
     tracee::{PAGE_BYTES, SCRATCH},
 };

@@ -1,6 +1,6 @@
 //! The calls that send and receive on sockets.
 
-use std::rc::Rc;
+use std::{any::Any, rc::Rc};
 
 use libc::*;
 use nix::errno::Errno;
@@ -10,7 +10,6 @@ use super::{
     bytes::{i32_at, u64_at, words},
     memory::{Buffer, total_length},
     namespace::errno_of,
-    object::Description,
     pipe::Chunk,
     socket::{Link, Socket},
     state::{Outcome, Reply, Supervisor, value},
@@ -33,7 +32,7 @@ enum Receipt {
     /// The call waits, or has given up.
     Blocked(Reply),
     /// The call's result, the sender as a `sockaddr`, and the descriptors that have come along.
-    Received { length: usize, from: Vec<u8>, passed: Vec<Rc<Description>>, is_truncated: bool },
+    Received { length: usize, from: Vec<u8>, passed: Vec<Rc<dyn Any>>, is_truncated: bool },
 }
 
 impl Supervisor {
@@ -157,7 +156,7 @@ impl Supervisor {
     /// Gives descriptors to descriptions that have been passed, and returns the control message with their numbers.
     fn accept_descriptors(
         &mut self,
-        passed: Vec<Rc<Description>>,
+        passed: Vec<Rc<dyn Any>>,
         closes_on_exec: bool,
     ) -> Result<Vec<u8>, Errno> {
         if passed.is_empty() {
@@ -165,7 +164,7 @@ impl Supervisor {
         }
         let mut control = words(&[(size_of::<cmsghdr>() + 4 * passed.len()) as u64]);
         control.extend([SOL_SOCKET, SCM_RIGHTS].map(c_int::to_le_bytes).concat());
-        for description in passed {
+        for description in passed.into_iter().flat_map(Rc::downcast) {
             control.extend(self.attach(description, closes_on_exec, 0)?.to_le_bytes());
         }
         Ok(control)
@@ -226,7 +225,7 @@ impl Supervisor {
         buffers: &[Buffer],
         flags: c_int,
         name: Buffer,
-        mut passed: Vec<Rc<Description>>,
+        mut passed: Vec<Rc<dyn Any>>,
     ) -> Outcome {
         let description = self.description(fd)?;
         let has_name = self.with_socket(fd, |_, socket| {
@@ -265,7 +264,7 @@ impl Supervisor {
             u64_at(&header, CONTROL_LENGTH).min(MAX_CONTROL_BYTES) as usize,
         )?;
 
-        let mut passed = Vec::new();
+        let mut passed: Vec<Rc<dyn Any>> = Vec::new();
         let mut rest = &control[..];
         while rest.len() >= size_of::<cmsghdr>() {
             let length = u64_at(rest, 0) as usize;

@@ -10,8 +10,8 @@
 //! | `tracee`, `launch`, `image`, `vdso`, `spin`, `affinity` | ptrace, and what a program can learn or do without a call |
 //! | `state`, `scheduler`, `memory`, `calls` | The threads, their order, and the table of calls |
 //! | `processes`, `futex`, `signals`, `signal_calls`, `time`, `identity` | The calls on those |
-//! | `object`, `descriptors`, `transfer`, `poll`, `pipe` | Descriptors, and reads and writes on any of them |
-//! | `namespace`, `system_files`, `files`, `status`, `mappings`, `locks` | Files |
+//! | `object`, `descriptors`, `transfer`, `poll`, `readiness`, `pipe` | Descriptors, and reads and writes on any of them |
+//! | `namespace`, `paths`, `system_files`, `files`, `status`, `mappings`, `locks` | Files |
 //! | `address`, `socket`, `sockets`, `socket_options`, `messages`, `interfaces` | Sockets |
 
 #![allow(non_upper_case_globals, reason = "libc names the system calls `SYS_read` and so on")]
@@ -34,9 +34,11 @@ mod memory;
 mod messages;
 mod namespace;
 mod object;
+mod paths;
 mod pipe;
 mod poll;
 mod processes;
+mod readiness;
 mod scheduler;
 mod signal_calls;
 mod signals;

@@ -9,19 +9,28 @@
 
 use std::io::{self, ErrorKind};
 
-use harness::guest::{InodeKind, ROOT, Volume};
-use libc::*;
+use harness::guest::{Inode, ROOT, Volume};
+
 use nix::errno::Errno;
 
-use super::{
-    object::{Object, OwnFile},
-    state::Supervisor,
-    system_files::{SystemFile, is_system_path},
-};
 use crate::supervision::TEMPORARY_DIRECTORIES;
 
-/// The maximum number of symbolic links in a path, as on Linux.
-const MAX_LINKS: usize = 40;
+/// The directories and the files that the supervisor makes up.
+const DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
+const SETTINGS: [&str; 12] = [
+    "/etc/gai.conf",
+    "/etc/group",
+    "/etc/host.conf",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/mtab",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/etc/timezone",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mount {
@@ -34,6 +43,13 @@ pub(super) enum Mount {
 pub(super) struct FileKey {
     pub(super) mount: Mount,
     pub(super) number: u64,
+}
+
+/// A file or a directory on one of the node's volumes.
+#[derive(Clone)]
+pub(super) struct OwnFile {
+    pub(super) inode: Inode,
+    pub(super) key: FileKey,
 }
 
 /// A path within one of the node's volumes.
@@ -68,7 +84,7 @@ impl Location {
     }
 }
 
-fn absolute(mount: Mount, path: &str) -> String {
+pub(super) fn absolute(mount: Mount, path: &str) -> String {
     match mount {
         Mount::Data if path.is_empty() => ROOT.into(),
         Mount::Data => format!("{ROOT}/{path}"),
@@ -87,6 +103,11 @@ pub(super) struct Entry {
 pub(super) fn within<'a>(path: &'a str, directory: &str) -> Option<&'a str> {
     let rest = path.strip_prefix(directory)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
+}
+
+fn is_system_path(path: &str) -> bool {
+    SETTINGS.contains(&path)
+        || DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
@@ -148,129 +169,6 @@ impl Namespace {
             Location::System(path.into())
         } else {
             Location::Host(path.into())
-        }
-    }
-}
-
-impl Supervisor {
-    /// Returns the path of an open file or directory.
-    pub(super) fn path_of(&mut self, fd: c_int) -> Result<Option<String>, Errno> {
-        let description = self.description(fd)?;
-        if let Some(file) = description.own_file() {
-            return Ok(Some(absolute(file.key.mount, &file.inode.path().map_err(errno_of)?)));
-        }
-        Ok(match &*description.object.borrow() {
-            Object::Directory(directory) => Some(directory.location.absolute()),
-            Object::HostFile { path, .. } => Some(path.clone()),
-            _ => None,
-        })
-    }
-
-    /// Resolves a path in the program's memory, relative to a directory's descriptor.
-    pub(super) fn locate(
-        &mut self,
-        directory: c_int,
-        address: u64,
-        follows: bool,
-    ) -> Result<Location, Errno> {
-        let path = self.load_path(address)?;
-        self.resolve(directory, &path, follows)
-    }
-
-    /// Resolves a path. Its last component need not exist, and is followed only if `follows` says so.
-    pub(super) fn resolve(
-        &mut self,
-        directory: c_int,
-        path: &str,
-        follows: bool,
-    ) -> Result<Location, Errno> {
-        let start = match path.chars().next() {
-            None => return Err(Errno::ENOENT),
-            Some('/') => String::new(),
-            Some(_) if directory == AT_FDCWD => self.process().directory.clone(),
-            Some(_) => self.path_of(directory)?.ok_or(Errno::ENOTDIR)?,
-        };
-        let components = |path: &str| {
-            Vec::from_iter(path.rsplit('/').filter(|name| !name.is_empty()).map(str::to_owned))
-        };
-
-        let mut resolved = start.trim_end_matches('/').to_owned();
-        let mut remaining = components(path);
-        let mut links = 0;
-        while let Some(name) = remaining.pop() {
-            let parent = resolved.len();
-            match name.as_str() {
-                "." => continue,
-                ".." if !resolved.is_empty()
-                    && self.status_at(&self.namespace.place(&resolved))?.kind() != S_IFDIR =>
-                {
-                    return Err(Errno::ENOTDIR);
-                }
-                ".." => {
-                    resolved.truncate(resolved.rfind('/').unwrap_or(0));
-                    continue;
-                }
-                _ => resolved.extend(["/", &name]),
-            }
-            if remaining.is_empty() && !follows && !path.ends_with('/') {
-                break;
-            }
-
-            let Some(target) = self.link_target(&self.namespace.place(&resolved)) else { continue };
-            links += 1;
-            if links > MAX_LINKS {
-                return Err(Errno::ELOOP);
-            }
-            resolved.truncate(if target.starts_with('/') { 0 } else { parent });
-            remaining.extend(components(&target));
-        }
-
-        let location = self.namespace.place(if resolved.is_empty() { "/" } else { &resolved });
-        if path.ends_with('/')
-            && self.status_at(&location).is_ok_and(|status| status.kind() != S_IFDIR)
-        {
-            return Err(Errno::ENOTDIR);
-        }
-        Ok(location)
-    }
-
-    /// Returns the target of a symbolic link, or `None` for anything else.
-    pub(super) fn link_target(&mut self, location: &Location) -> Option<String> {
-        match location {
-            Location::Own(own) => match own.volume.status(&own.path).ok()?.kind {
-                InodeKind::Symlink(target) => Some(target),
-                _ => None,
-            },
-            Location::Host(path) => {
-                std::fs::read_link(path).ok()?.into_os_string().into_string().ok()
-            }
-            Location::System(path) => match self.system_file(path)? {
-                SystemFile::Link(target) => Some(target),
-                _ => None,
-            },
-        }
-    }
-
-    /// Requires a location that the program may change, and reports any other.
-    pub(super) fn own(&mut self, location: Location) -> Result<OwnPath, Errno> {
-        match location {
-            Location::Own(own) => Ok(own),
-            other => self.refuse(
-                format_args!("a change to {}, which is outside {ROOT}", other.absolute()),
-                Errno::EROFS,
-            ),
-        }
-    }
-
-    /// Converts the error of a change to a volume. One of the simulation's limits fails the run.
-    pub(super) fn changed<T>(&mut self, result: io::Result<T>) -> Result<T, Errno> {
-        match result {
-            Err(error)
-                if matches!(error.kind(), ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge) =>
-            {
-                self.exceed(format!("fills its disk: {error}. Configure smaller files"))
-            }
-            result => result.map_err(errno_of),
         }
     }
 }

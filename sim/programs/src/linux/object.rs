@@ -10,8 +10,9 @@ use harness::guest::Inode;
 use libc::*;
 
 use super::{
-    namespace::{Entry, FileKey, Location},
+    namespace::{Entry, FileKey, Location, OwnFile},
     pipe::Endpoint,
+    readiness::Readiness,
     socket::Socket,
 };
 
@@ -93,35 +94,11 @@ pub(super) enum Device {
     Log,
 }
 
-/// A file or a directory on one of the node's volumes.
-#[derive(Clone)]
-pub(super) struct OwnFile {
-    pub(super) inode: Inode,
-    pub(super) key: FileKey,
-}
-
 pub(super) struct Directory {
     pub(super) location: Location,
     pub(super) own: Option<OwnFile>,
     /// Its entries as they were when it was last read from its start.
     pub(super) entries: Vec<Entry>,
-}
-
-/// The events of a description, with a count that grows whenever an edge-triggered epoll must report them again.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Readiness {
-    pub(super) events: c_int,
-    pub(super) edges: u64,
-}
-
-impl Readiness {
-    pub(super) fn new(edges: u64) -> Self {
-        Self { events: 0, edges }
-    }
-
-    pub(super) fn with(self, events: c_int, holds: bool) -> Self {
-        if holds { Self { events: self.events | events, ..self } } else { self }
-    }
 }
 
 /// A description in the set of an epoll.

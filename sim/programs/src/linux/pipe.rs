@@ -1,21 +1,21 @@
 //! Pipes, and the connections of Unix sockets.
 
-use std::{cell::RefCell, collections::VecDeque, rc::Rc};
+use std::{any::Any, cell::RefCell, collections::VecDeque, rc::Rc};
 
 use libc::*;
 use nix::errno::Errno;
 
-use super::object::{Description, Readiness};
+use super::readiness::Readiness;
 
 /// The capacities of a pipe and of each direction of a Unix socket, as on Linux.
 const PIPE_BYTES: usize = 64 << 10;
 const SOCKET_BYTES: usize = 208 << 10;
 
-/// The bytes of one write, with the descriptors that it has passed.
+/// The bytes of one write, with the descriptions that it has passed. Their type is hidden, because they may hold endpoints.
 #[derive(Clone, Default)]
 pub(super) struct Chunk {
     pub(super) bytes: Vec<u8>,
-    pub(super) passed: Vec<Rc<Description>>,
+    pub(super) passed: Vec<Rc<dyn Any>>,
 }
 
 /// One direction.

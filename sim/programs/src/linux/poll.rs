@@ -8,7 +8,8 @@ use nix::errno::Errno;
 use super::{
     bytes::{i32_at, u16_at, u64_at},
     memory::{Unit, time_bytes},
-    object::{Description, Interest, Object, Readiness},
+    object::{Description, Interest, Object},
+    readiness::Readiness,
     state::{MAX_DESCRIPTORS, OK, Outcome, Reply, Supervisor, Wait, value},
 };
 

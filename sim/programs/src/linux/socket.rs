@@ -14,7 +14,7 @@ use harness::{
 use libc::*;
 use nix::errno::Errno;
 
-use super::{address::Address, bytes::u64_at, object::Readiness, pipe::Endpoint, state::SECOND_NS};
+use super::{address::Address, bytes::u64_at, pipe::Endpoint, readiness::Readiness};
 
 /// The connections that wait at a Unix socket.
 pub(super) type Backlog = RefCell<VecDeque<Endpoint>>;
@@ -200,7 +200,7 @@ impl Socket {
             .get(&(SOL_SOCKET, option))
             .filter(|value| value.len() == size_of::<timeval>())?;
         let timeout = u64_at(value, 0)
-            .saturating_mul(SECOND_NS)
+            .saturating_mul(1_000_000_000)
             .saturating_add(u64_at(value, 8).saturating_mul(1_000));
         Some(timeout.min(u64::MAX / 4)).filter(|timeout| *timeout > 0)
     }

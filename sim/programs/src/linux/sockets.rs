@@ -34,6 +34,14 @@ impl Supervisor {
         action(self, socket)
     }
 
+    pub(super) fn load_address(&mut self, address: u64, length: u64) -> Result<Address, Errno> {
+        let length = length as u32 as usize;
+        if !(2..=size_of::<sockaddr_storage>()).contains(&length) {
+            return Err(Errno::EINVAL);
+        }
+        Address::parse(&self.load_bytes(address, length)?)
+    }
+
     pub(super) fn socket(&mut self, family: c_int, kind: c_int, protocol: c_int) -> Outcome {
         let link = match (family, kind & !SOCKET_FLAGS, protocol) {
             (AF_INET | AF_INET6, SOCK_STREAM, 0 | IPPROTO_TCP)

@@ -12,21 +12,6 @@ use super::{
 };
 use crate::supervision::USER;
 
-const DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
-const SETTINGS: [&str; 12] = [
-    "/etc/gai.conf",
-    "/etc/group",
-    "/etc/host.conf",
-    "/etc/hostname",
-    "/etc/hosts",
-    "/etc/localtime",
-    "/etc/machine-id",
-    "/etc/mtab",
-    "/etc/nsswitch.conf",
-    "/etc/passwd",
-    "/etc/resolv.conf",
-    "/etc/timezone",
-];
 /// The resident memory that each process claims to have, in pages.
 const RESIDENT_PAGES: u64 = 4_096;
 
@@ -37,11 +22,6 @@ pub(super) enum SystemFile {
     Device(Device),
     /// A descriptor of the process that has no path.
     Descriptor(c_int),
-}
-
-pub(super) fn is_system_path(path: &str) -> bool {
-    SETTINGS.contains(&path)
-        || DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
 }
 
 fn directory(names: impl IntoIterator<Item: ToString>) -> SystemFile {

@@ -94,11 +94,7 @@ fn flawed_record_is_reported_with_its_line() {
     for (from, to, error) in [
         (":ok, :process 1", ":ok, :process 7", "history:6: process 7 has no operation in flight"),
         (":invoke, :process 0, :f :read", ":invoke, :process 2, :f :read", "history:8: process 2"),
-        (
-            ":invoke, :process 0, :f :read",
-            ":invoke, :process 0, :f :add, :value 9, :g :read",
-            "another function",
-        ),
+        (":ok, :process 0, :f :read", ":ok, :process 0, :f :add", "another function"),
         ("#{1 3}}", "#{1 3}", "history:9: invalid EDN"),
         (":value 3", ":value 2", "history:7: malformed history"),
     ] {

@@ -1,4 +1,4 @@
-"""A durable store on SQLite, with a thread for each connection. Port 8080 forwards each request over TLS to port 8443."""
+"""A store on SQLite, with a thread for each connection. Port 8080 forwards each request over TLS to port 8443."""
 
 import http.client
 import sqlite3
