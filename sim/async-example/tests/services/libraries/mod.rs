@@ -1,6 +1,7 @@
 //! Published crates, unmodified, on the simulated files, sockets, clocks and randomness.
 
 mod chitchat;
+mod cost;
 mod program;
 mod redb;
 mod tarpc;
