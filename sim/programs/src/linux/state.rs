@@ -38,6 +38,8 @@ pub(super) const SECOND_NS: u64 = 1_000_000_000;
 pub(super) const MAX_PROCESSES: usize = 64;
 pub(super) const MAX_THREADS: usize = 512;
 pub(super) const MAX_DESCRIPTORS: i32 = 16_384;
+/// The longest time that a start takes before the program's first instruction.
+const MAX_START_DELAY_NS: u64 = 900_000;
 /// The maximum number of distinct refusals that one start reports.
 const MAX_GAPS: usize = 64;
 
@@ -260,9 +262,10 @@ impl Supervisor {
         let mut choices = Random::new(launch.seed, "scheduler");
         Self {
             calls_per_priority: 2 << choices.random_range(0..7_u32),
+            // Programs seed their generators from the clock. Nodes that start at one instant would draw the same timeouts.
+            now: choices.random_range(0..MAX_START_DELAY_NS),
             choices,
             entropy: Random::new(launch.seed, "entropy"),
-            now: 0,
             epoch: 0,
             next_deadline: 0,
             busy_calls: 0,

@@ -40,6 +40,21 @@ fn identity_of_the_machine() {
 }
 
 #[test]
+fn nodes_that_start_at_one_instant_read_different_clocks() {
+    require_support!();
+    // Each node logs its clock, and an expected failure shows the logs.
+    let test = Test::new(|sim| {
+        let program = probe("clock_in_the_vdso");
+        sim.role(program.role("node", 2..=2)).role(probe("late_failure").role("last", 1..=1))
+    });
+    let what = test.failure().violation.what;
+
+    let lines = what.lines().filter_map(|line| line.split_once("| 17"));
+    let clocks: std::collections::BTreeSet<_> = lines.map(|(_, clock)| clock).collect();
+    assert_eq!(clocks.len(), 2, "{what}");
+}
+
+#[test]
 fn spin_without_a_call_is_preempted_at_the_same_place() {
     require_support!();
     assert_eq!(Test::of(probe("spin_lock")).repeats(), [""; 0]);

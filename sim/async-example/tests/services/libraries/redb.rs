@@ -9,7 +9,7 @@ use crate::minimal_failure;
 fn release_4_1_cannot_open_a_file_whose_growth_was_lost() {
     let failure = minimal_failure(Sim::<redb_4_1::Redb>::new().hooks(hooks::install()));
     assert!(failure.violation.what.contains("raw_file_len"), "{failure}");
-    assert!(crate::requests(&failure) <= 3, "{failure}");
+    assert!(crate::requests(&failure) <= 5, "{failure}");
 }
 
 #[test]

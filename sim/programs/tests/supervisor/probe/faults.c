@@ -72,6 +72,12 @@ CASE(abort_on_sigterm) {
     signal(SIGTERM, (void (*)(int))abort);
 }
 
+// Exceeds a limit, unlike an exit before it is ready, so that the error has the logs of all nodes.
+CASE(late_failure) {
+    sleep(1);
+    CHECK(ftruncate(creat("large", 0666), 1L << 40) == 0);
+}
+
 CASE(refusals) {
     FAILS(creat(getenv("TARGET"), 0666), EROFS);
     FAILS(syscall(SYS_io_uring_setup, 1, NULL), ENOSYS);
