@@ -9,6 +9,10 @@ mod tarpc;
 /// Defines a module with the adapter of redb, for one of its releases.
 macro_rules! with_redb {
     ($module:ident, $release:ident, $error:ty) => {
+        #[allow(
+            clippy::needless_question_mark,
+            reason = "the releases differ in their error types"
+        )]
         pub mod $module {
             use ::$release as redb;
 
