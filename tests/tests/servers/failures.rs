@@ -16,7 +16,8 @@ fn assert_finds(simulation: Option<Simulation>, property: &str) {
             .windows(2)
             .find_map(|pair| pair[0].parse::<u32>().ok().filter(|_| pair[1].starts_with(noun)))
     };
-    assert!(count_of("operation").unwrap() <= 5 && count_of("fault").unwrap_or(0) <= 3, "{story}");
+    assert!(count_of("operation").unwrap() <= 5, "{story}");
+    assert!(count_of("fault").unwrap_or(0) <= 3, "{story}");
 }
 
 fn assert_passes(simulation: Option<Simulation>, seeds: &str) {

@@ -16,7 +16,7 @@ struct Writes {
     bytes: usize,
 }
 
-/// What a node has done to its files since the world last looked.
+/// A node's file operations since the simulation last collected them.
 #[derive(Default)]
 pub(crate) struct Activity {
     pub(crate) hash: u64,

@@ -13,7 +13,8 @@ impl Tear {
     /// Draws a visible tear, which has changed bytes on both sides.
     pub(super) fn draw(old: &[u8], new: &[u8], random: &mut Random) -> Option<Self> {
         let changed: Vec<usize> = (0..old.len()).filter(|at| old[*at] != new[*at]).collect();
-        let (first, last) = (*changed.first()?, *changed.last()?);
+        let first = *changed.first()?;
+        let last = *changed.last()?;
         (first < last).then(|| Self {
             at: random.random_range(first + 1..=last),
             begins_new: random.random_bool(0.5),

@@ -110,7 +110,9 @@ impl State {
     pub(super) fn invalidate_handles(&mut self) {
         self.generation += 1;
         self.changes_left = None;
-        self.files.values_mut().for_each(|inode| inode.handles = Arc::default());
+        for inode in self.files.values_mut() {
+            inode.handles = Arc::default();
+        }
         self.free_unreferenced();
     }
 

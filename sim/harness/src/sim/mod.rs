@@ -156,7 +156,7 @@ impl<N: Node> Sim<N> {
     /// Makes std's clocks and randomness follow the seed, for libraries that use them: `Instant`, `SystemTime`, the order of a
     /// `HashMap`, `thread_rng` and `getrandom`. Pass `hooks::install()`, from the crate `hooks`.
     ///
-    /// Each node reads its own clocks, which stand still during a step. A node that changes a real file, opens a real socket or
+    /// Each node reads its own clocks, which do not advance during a step. A node that changes a real file, opens a real socket or
     /// starts a thread then fails the run. Other threads, and so other tests, see the real system. By default there are no hooks.
     pub fn hooks(mut self, _: Hooks) -> Self {
         self.inner.checks.has_hooks = true;
