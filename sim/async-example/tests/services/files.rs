@@ -21,12 +21,35 @@ use crate::{assert_same_logs_in_another_process, failure};
 #[derive(Clone)]
 struct Tally {
     env: Env<Self>,
-    file: Arc<Mutex<fs::File>>,
+        file: Arc<Mutex<fs::File>>,
+    /// A second handle, which is locked during the fsync of a group commit.
+    committer: Arc<Mutex<fs::File>>,
 }
 
 impl Tally {
-    async fn apply(&self, request: CounterRequest) -> u64 {
+        /// A group commit with the classic mistake: it relies on an fsync that began before its write.
+    async fn apply_in_group(&self, request: CounterRequest) -> u64 {
         let mut file = self.file.lock().await;
+        if request == CounterRequest::Increment {
+            file.write_all(b"+").await.unwrap();
+        }
+        let count = file.metadata().await.unwrap().len();
+        drop(file);
+
+        match self.committer.try_lock() {
+            Ok(committer) => committer.sync_data().await.unwrap(),
+            Err(_) => drop(self.committer.lock().await),
+        }
+        count
+    }
+
+    async fn apply(&self, request: CounterRequest) -> u64 {
+        if self.env.has_flag("joins a running fsync") {
+            return self.apply_in_group(request).await;
+        }
+
+        let mut file = self.file.lock().await;
+
         if request == CounterRequest::Increment && self.env.has_flag("blocking") {
             let mut file = file.try_clone().await.unwrap().into_std().await;
             let append = move || file.write_all(b"+").and_then(|()| file.sync_data());
@@ -62,7 +85,8 @@ impl Service for Tally {
         let file = fs::OpenOptions::new().create(true).append(true).open("tally").await.unwrap();
         file.sync_all().await.unwrap();
         fs::File::open(".").await.unwrap().sync_all().await.unwrap();
-        let tally = Self { env, file: Arc::new(Mutex::new(file)) };
+        let committer = Arc::new(Mutex::new(file.try_clone().await.unwrap()));
+        let tally = Self { env, file: Arc::new(Mutex::new(file)), committer };
 
         let listener = TcpListener::bind("0.0.0.0:1").await.unwrap();
         let shared = tally.clone();
@@ -119,6 +143,12 @@ fn bytes_after_a_crash_point_are_never_sent() {
 #[test]
 fn missing_fsync_is_found() {
     assert_eq!(failure(alone().flag("no fsync")).violation.property, "linearizability");
+}
+
+#[test]
+fn write_during_an_fsync_may_be_lost() {
+    let failure = failure(alone().seeds(200).flag("joins a running fsync"));
+    assert_eq!(failure.violation.property, "linearizability");
 }
 
 #[test]

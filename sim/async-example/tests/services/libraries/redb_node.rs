@@ -1,10 +1,7 @@
 use std::os::unix::fs::FileExt as _;
-
-use harness::{
-    Input, Io, NoMessage, Node,
-    fs::{self, File},
-    specs::{Register, RegisterRequest},
-};
+use harness::fs::{self, File};
+use harness::specs::{Register, RegisterRequest};
+use harness::{Input, Io, NoMessage, Node};
 use redb::{Database, ReadableDatabase as _, StorageBackend, TableDefinition};
 
 const TABLE: TableDefinition<(), (u64, &[u8])> = TableDefinition::new("register");
