@@ -9,8 +9,7 @@ use harness::{
 
 use crate::supervision::{Launch, Step};
 
-const REASON: &str =
-    "programs run only on Linux for x86-64, because the supervisor uses its ptrace and seccomp";
+const REASON: &str = "programs run only in a test that is built for x86_64-unknown-linux-gnu, because the supervisor uses its ptrace and seccomp";
 
 /// Why this platform cannot run programs, if it cannot.
 pub(crate) const UNSUPPORTED: Option<&str> = Some(REASON);

@@ -149,6 +149,8 @@ impl Supervisor {
             }
 
             SYS_mmap => self.map(arguments),
+            // Only `MADV_FREE` is trapped. Its pages would keep their contents until the real machine needs memory.
+            SYS_madvise => self.real_call(SYS_madvise, &[a, b, MADV_DONTNEED as u64]).and(OK),
             SYS_msync => self.sync_mapping(a, c as c_int),
             SYS_shmget => self.create_segment(b, c as c_int),
             SYS_shmat => self.attach_segment(a),

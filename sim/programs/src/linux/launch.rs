@@ -39,23 +39,24 @@ pub(super) const MAX_DATA_BYTES: u64 = 4 << 30;
 pub(super) const REAL_DESCRIPTOR: u64 = 3;
 
 /// The calls that never block, and whose results depend only on the thread's earlier calls.
-const UNTRAPPED: [c_long; 8] = [
+const UNTRAPPED: [c_long; 7] = [
     SYS_brk,
     SYS_munmap,
     SYS_mremap,
     SYS_mprotect,
-    SYS_madvise,
     SYS_sigaltstack,
     SYS_set_robust_list,
     SYS_arch_prctl,
 ];
 
-/// Assembles the seccomp filter. It passes the [untrapped](UNTRAPPED) calls, private anonymous mappings and the call of the stub.
+/// Assembles the seccomp filter. It passes the [untrapped](UNTRAPPED) calls, private anonymous mappings, all advice on memory
+/// but `MADV_FREE`, and the call of the stub.
 fn filter() -> Vec<u8> {
     /// The offsets of the fields of `seccomp_data`.
     const NUMBER: u32 = 0;
     const ARCHITECTURE: u32 = 4;
     const ADDRESS: u32 = 8;
+    const THIRD_ARGUMENT: u32 = 32;
     const FOURTH_ARGUMENT: u32 = 40;
     const X86_64: u32 = 0xc000_003e;
 
@@ -76,6 +77,9 @@ fn filter() -> Vec<u8> {
     for call in UNTRAPPED {
         code.extend([skip_unless(call as u32, 1), end(SECCOMP_RET_ALLOW)]);
     }
+
+    code.extend([skip_unless(SYS_madvise as u32, 4), load(THIRD_ARGUMENT)]);
+    code.extend([skip_if(MADV_FREE as u32, 1), end(SECCOMP_RET_ALLOW), end(SECCOMP_RET_TRACE)]);
 
     let kind = instruction(BPF_ALU | BPF_AND | BPF_K, 0, 0, (MAP_ANONYMOUS | MAP_SHARED) as u32);
     code.extend([skip_unless(SYS_mmap as u32, 4), load(FOURTH_ARGUMENT), kind]);

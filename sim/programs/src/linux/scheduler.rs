@@ -12,7 +12,7 @@ use nix::{errno::Errno, sys::signal::Signal};
 use super::{
     bytes::words,
     call_names::name_of,
-    spin::{self, TICK, TICK_US},
+    spin::{self, STEPPING_FLAGS, TICK, TICK_US},
     state::{Id, Outcome, Progress, Reply, State, Supervisor, Wait},
     tracee::{NO_CALL, Registers, Stop, arguments, lost_control},
     vdso,
@@ -287,11 +287,9 @@ impl Supervisor {
     }
 
     fn begin_call(&mut self, registers: Registers) {
-        // The instruction copies the flags to r11, which would show whether the thread was being stepped.
-        const TRAP_AND_RESUME_FLAGS: u64 = 0x1_0100;
         let thread = self.thread();
-        thread.registers = Registers { r11: registers.r11 & !TRAP_AND_RESUME_FLAGS, ..registers };
-        thread.is_dirty |= registers.r11 & TRAP_AND_RESUME_FLAGS != 0;
+        thread.registers = Registers { r11: registers.r11 & !STEPPING_FLAGS, ..registers };
+        thread.is_dirty |= registers.r11 & STEPPING_FLAGS != 0;
         thread.state = State::Calling;
         thread.spins = 0;
         self.count_trap();

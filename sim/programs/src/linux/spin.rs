@@ -1,14 +1,17 @@
 //! Threads that wait for each other without a system call, as Go's sweeper does.
 //!
 //! A timer on the program's CPU time interrupts such a thread, at an instruction that depends on real time. The supervisor then
-//! steps it. If its state repeats, it would loop forever, so neither the moment nor the number of rounds has left a trace.
-//! Stepping on to the least state of the cycle makes the preemption deterministic.
+//! steps it. If its registers and its memory repeat, it would loop forever, so neither the moment nor the number of rounds has
+//! left a trace. Stepping on to the least state of the cycle makes the preemption deterministic.
+
+use std::{fs::File, ops::Range, os::unix::fs::FileExt as _};
 
 use nix::{errno::Errno, sys::signal::Signal};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
-    bytes::words,
-    tracee::{Registers, SCRATCH, Stop, Tracee},
+    bytes::{u64_at, words},
+    tracee::{NO_CALL, PAGE_BYTES, Registers, SCRATCH, Stop, Tracee, lost_control},
 };
 
 /// The signal of the timer, which the program never sees, and its period in microseconds of CPU time.
@@ -16,6 +19,10 @@ pub(super) const TICK: Signal = Signal::SIGVTALRM;
 pub(super) const TICK_US: u64 = 20_000;
 /// The maximum number of instructions in a cycle.
 const MAX_CYCLE: usize = 1_000;
+/// The number of pages that are hashed at once.
+const CHUNK_PAGES: u64 = 256;
+/// The trap and resume flags. A system call copies the flags to r11, where these would show that the thread was stepped.
+pub(super) const STEPPING_FLAGS: u64 = 0x1_0100;
 
 /// Starts the timer of a new process.
 pub(super) fn start_ticks(tracee: Tracee, base: &Registers) -> Result<(), Errno> {
@@ -23,19 +30,27 @@ pub(super) fn start_ticks(tracee: Tracee, base: &Registers) -> Result<(), Errno>
     tracee.call(base, libc::SYS_setitimer, &[libc::ITIMER_VIRTUAL as u64, SCRATCH, 0]).map(drop)
 }
 
-/// Executes one instruction, unless the thread stops for another reason.
-fn step(tracee: Tracee) -> Result<(), Stop> {
+/// Executes one instruction and returns the registers after it, unless the thread stops for another reason.
+fn step(tracee: Tracee) -> Result<Registers, Stop> {
     loop {
         match tracee.step() {
-            Stop::Signal(Signal::SIGTRAP) => return Ok(()),
+            Stop::Signal(Signal::SIGTRAP) => break,
             Stop::Signal(TICK) => {}
             other => return Err(other),
         }
     }
+
+    let mut registers = tracee.registers();
+    let has_made_call = registers.orig_rax != NO_CALL;
+    if has_made_call {
+        registers.r11 &= !STEPPING_FLAGS;
+        tracee.set_registers(registers);
+    }
+    Ok(registers)
 }
 
 /// Returns the registers by which the states of a loop are compared. The outermost frame is the least.
-fn state_of(tracee: Tracee) -> [u64; 18] {
+fn state_of(registers: Registers) -> [u64; 18] {
     const ARITHMETIC_FLAGS: u64 = 0x8d5;
     let Registers {
         rsp,
@@ -57,7 +72,7 @@ fn state_of(tracee: Tracee) -> [u64; 18] {
         r15,
         eflags,
         ..
-    } = tracee.registers();
+    } = registers;
     [
         !rsp,
         rip,
@@ -80,24 +95,78 @@ fn state_of(tracee: Tracee) -> [u64; 18] {
     ]
 }
 
-/// Returns whether the thread's registers and the top of its stack repeat, and if so moves it to the least of its states.
-/// A loop that counts only in other memory is mistaken for a cycle, which the determinism check detects.
-pub(super) fn settle_in_cycle(tracee: Tracee) -> Result<bool, Stop> {
-    let stack = || tracee.read(tracee.registers().rsp - 128, 512);
-    let first_stack = stack();
-    let mut states = vec![state_of(tracee)];
+/// Returns the writable mappings of a thread's process.
+fn writable_ranges(tracee: Tracee) -> Vec<Range<u64>> {
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", tracee.0));
+    let maps = maps.unwrap_or_else(|error| lost_control(error));
 
-    while states.len() < MAX_CYCLE {
-        step(tracee)?;
-        let next = state_of(tracee);
-        if next == states[0] && stack() == first_stack {
-            let least = (0..states.len()).min_by_key(|index| states[*index]).unwrap_or(0);
-            for _ in 0..least {
-                step(tracee)?;
+    let parse = |line: &str| {
+        let (addresses, access) = line.split_once(' ')?;
+        let (start, end) = addresses.split_once('-')?;
+        let range = u64::from_str_radix(start, 16).ok()?..u64::from_str_radix(end, 16).ok()?;
+        access.starts_with("rw").then_some(range)
+    };
+    maps.lines().filter_map(parse).collect()
+}
+
+/// Hashes everything but the general registers in which a loop could count: the vector registers, and the writable memory.
+fn digest_of(tracee: Tracee) -> u64 {
+    /// The bits of an entry of `pagemap` that mark a page as resident or swapped out.
+    const IN_USE: u64 = 0b11 << 62;
+    let pagemap = File::open(format!("/proc/{}/pagemap", tracee.0)).ok();
+
+    let mut digest = xxh3_64_with_seed(&tracee.vector_registers(), 0);
+    for range in writable_ranges(tracee) {
+        for start in range.clone().step_by((CHUNK_PAGES * PAGE_BYTES) as usize) {
+            let pages = CHUNK_PAGES.min((range.end - start) / PAGE_BYTES) as usize;
+
+            // Runtimes reserve far more memory than they use. Without `pagemap` all of it is read.
+            let mut entries = vec![0xff; 8 * pages];
+            if let Some(pagemap) = &pagemap {
+                let _ = pagemap.read_exact_at(&mut entries, 8 * (start / PAGE_BYTES));
             }
-            return Ok(true);
+            for page in (0..pages).filter(|page| u64_at(&entries, 8 * page) & IN_USE != 0) {
+                let bytes = tracee.read(start + page as u64 * PAGE_BYTES, PAGE_BYTES as usize);
+                digest = xxh3_64_with_seed(&bytes.unwrap_or_default(), digest);
+            }
+        }
+    }
+    digest
+}
+
+/// Steps the thread until its general registers and the top of its stack repeat, and returns the states of that cycle.
+fn find_cycle(tracee: Tracee) -> Result<Option<Vec<[u64; 18]>>, Stop> {
+    let first = tracee.registers();
+    let stack = || tracee.read(first.rsp - 128, 512);
+    let first_stack = stack();
+
+    let mut states = vec![state_of(first)];
+    while states.len() < MAX_CYCLE {
+        let next = state_of(step(tracee)?);
+        if next == states[0] && stack() == first_stack {
+            return Ok(Some(states));
         }
         states.push(next);
     }
-    Ok(false)
+    Ok(None)
+}
+
+/// Returns whether the thread's state repeats, and if so moves it to the least of its states.
+pub(super) fn settle_in_cycle(tracee: Tracee) -> Result<bool, Stop> {
+    let Some(states) = find_cycle(tracee)? else { return Ok(false) };
+
+    // An interpreter's loop repeats its registers too, and counts on the heap. One more round shows that.
+    let digest = digest_of(tracee);
+    for _ in &states {
+        step(tracee)?;
+    }
+    if state_of(tracee.registers()) != states[0] || digest_of(tracee) != digest {
+        return Ok(false);
+    }
+
+    let least = (0..states.len()).min_by_key(|index| states[*index]).unwrap_or(0);
+    for _ in 0..least {
+        step(tracee)?;
+    }
+    Ok(true)
 }

@@ -15,7 +15,7 @@ pub(super) use libc::user_regs_struct as Registers;
 use nix::{
     errno::Errno,
     sys::{
-        ptrace::{self, AddressType},
+        ptrace::{self, AddressType, regset::NT_PRFPREG},
         signal::Signal,
         uio::{RemoteIoVec, process_vm_readv, process_vm_writev},
         wait::{WaitPidFlag, WaitStatus, waitpid},
@@ -163,6 +163,13 @@ impl Tracee {
 
     pub(super) fn registers(self) -> Registers {
         required(ptrace::getregs(self.0), "PTRACE_GETREGS")
+    }
+
+    /// Returns the contents of the x87 and SSE registers.
+    pub(super) fn vector_registers(self) -> Vec<u8> {
+        let state = required(ptrace::getregset::<NT_PRFPREG>(self.0), "PTRACE_GETREGSET");
+        let parts = state.st_space.iter().chain(&state.xmm_space);
+        parts.flat_map(|part| part.to_le_bytes()).collect()
     }
 
     pub(super) fn set_registers(self, registers: Registers) {

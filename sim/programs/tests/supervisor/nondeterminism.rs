@@ -1,7 +1,7 @@
 //! Each case prints values from one source of nondeterminism. They differ between real runs, and repeat under the supervisor,
 //! whose hash covers all output.
 
-use super::probe::{Test, probe, require_support, run_for_real};
+use super::probe::{Test, can_trap_cpuid, probe, require_support, run_for_real};
 
 macro_rules! sources {
     ($($case:ident),+ $(,)?) => {$(
@@ -40,6 +40,17 @@ fn identity_of_the_machine() {
 }
 
 #[test]
+fn rdrand_is_hidden_or_reported() {
+    require_support!();
+    if can_trap_cpuid() {
+        Test::of(probe("processor_features")).repeats();
+    } else {
+        let not_checked = Test::of(probe("identity")).sim.doctor().unwrap().not_checked;
+        assert!(not_checked.iter().any(|line| line.contains("RDRAND")), "{not_checked:?}");
+    }
+}
+
+#[test]
 fn nodes_that_start_at_one_instant_read_different_clocks() {
     require_support!();
     // Each node logs its clock, and an expected failure shows the logs.
@@ -58,6 +69,30 @@ fn nodes_that_start_at_one_instant_read_different_clocks() {
 fn spin_without_a_call_is_preempted_at_the_same_place() {
     require_support!();
     assert_eq!(Test::of(probe("spin_lock")).repeats(), [""; 0]);
+}
+
+#[test]
+fn loop_that_counts_in_memory_is_not_a_spin() {
+    require_support!();
+    assert_eq!(Test::of(probe("count_in_memory")).repeats(), [""; 0]);
+}
+
+#[test]
+fn loop_that_counts_in_a_vector_register_is_not_a_spin() {
+    require_support!();
+    assert_eq!(Test::of(probe("count_in_a_vector_register")).repeats(), [""; 0]);
+}
+
+#[test]
+fn stepping_is_invisible_to_a_thread() {
+    require_support!();
+    Test::of(probe("trap_flag")).repeats();
+}
+
+#[test]
+fn lazily_freed_page_is_emptied_at_once() {
+    require_support!();
+    Test::of(probe("lazily_freed_page")).repeats();
 }
 
 #[test]

@@ -82,15 +82,18 @@ CASE(signal_arrival) {
 }
 
 CASE(identity) {
-    char name[16];
-    unsigned features[4];
+        char name[16];
+
     CHECK(gethostname(name, sizeof name) == 0 && strcmp(name, "node") == 0);
     CHECK(getuid() == 1000 && sysconf(_SC_NPROCESSORS_ONLN) == 2 && sysconf(_SC_PHYS_PAGES) == 1 << 19);
     CHECK(sched_getcpu() == 0 && !getenv("CARGO"));
 
-    // A processor that cannot trap CPUID is reported instead.
+    }
+
+CASE(processor_features) {
+    unsigned features[4];
     __cpuid(1, features[0], features[1], features[2], features[3]);
-    CHECK(!(features[2] & bit_RDRND) || syscall(SYS_arch_prctl, 0x1011) == 1);
+    CHECK(!(features[2] & bit_RDRND));
 }
 
 static void *wait_for_turn(void *index) {
@@ -101,6 +104,40 @@ static void *wait_for_turn(void *index) {
 
 CASE(spin_lock) {
     run_threads(4, wait_for_turn);
+}
+
+// Each of these loops repeats its general registers and its stack. A preemption would take simulated time.
+CASE(count_in_memory) {
+    long start = now_us();
+    counter = 200000000;
+    asm volatile("1: decl %0; jnz 1b" : "+m"(counter) : : "cc");
+    CHECK(now_us() - start < 50);
+}
+
+CASE(count_in_a_vector_register) {
+    long start = now_us();
+    double count = 1e8;
+    asm volatile("1: subsd %1, %0; ucomisd %1, %0; ja 1b" : "+x"(count) : "x"(1.0) : "cc");
+    CHECK(now_us() - start < 50);
+}
+
+// A system call leaves the flags in r11. The supervisor does not trap this one, and steps the thread through some.
+CASE(trap_flag) {
+    for (long round = 0; round < 1000000; round++) {
+        register long flags asm("r11");
+        long call = SYS_brk;
+        for (int delay = 0; delay < 100; delay++) counter++;
+        asm volatile("syscall" : "+a"(call), "=r"(flags) : "D"(0L) : "rcx", "memory");
+        CHECK(!(flags & 0x100));
+    }
+}
+
+// The real kernel empties such a page only if it needs the memory.
+CASE(lazily_freed_page) {
+    volatile char *page = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    *page = 1;
+    CHECK(madvise((void *)page, 4096, MADV_FREE) == 0);
+    CHECK(*page == 0);
 }
 
 CASE(host_file) {
