@@ -105,14 +105,27 @@ impl Supervisor {
                 InodeKind::Symlink(target) => Some(target),
                 _ => None,
             },
-            Location::Host(path) => {
-                std::fs::read_link(path).ok()?.into_os_string().into_string().ok()
-            }
+            Location::Host(path) => self.host_link_target(path),
             Location::System(path) => match self.system_file(path)? {
                 SystemFile::Link(target) => Some(target),
                 _ => None,
             },
         }
+    }
+
+    /// Reads a link of the host through a cache, because the dynamic loader walks the same directories for each library.
+    fn host_link_target(&mut self, path: &str) -> Option<String> {
+        const MAX_CACHED_PATHS: usize = 4_096;
+        if let Some(target) = self.host_links.get(path) {
+            return target.clone();
+        }
+
+        let target = std::fs::read_link(path).ok();
+        let target = target.and_then(|target| target.into_os_string().into_string().ok());
+        if self.host_links.len() < MAX_CACHED_PATHS {
+            self.host_links.insert(path.to_owned(), target.clone());
+        }
+        target
     }
 
     /// Requires a location that the program may change, and reports any other.

@@ -253,15 +253,8 @@ impl Supervisor {
     /// Handles a real signal of the running thread. Returns `None` if that ends its turn, or else the signal that it takes.
     fn handle_real_signal(&mut self, signal: Signal) -> Option<Option<Signal>> {
         let tracee = self.tracee();
-        let code = tracee.signal_code();
-        let faults =
-            [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
-        if code <= 0 || !faults.contains(&signal) {
-            return Some(None);
-        }
-
         let mut registers = tracee.registers();
-        if code == SI_KERNEL
+        if signal == Signal::SIGSEGV
             && let Some(reads_clock) = self.emulate_instruction(&mut registers)
         {
             tracee.set_registers(registers);
@@ -274,6 +267,12 @@ impl Supervisor {
             thread.idle_calls += 1;
             self.count_trap();
             return None;
+        }
+
+        let faults =
+            [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
+        if !faults.contains(&signal) || tracee.signal_code() <= 0 {
+            return Some(None);
         }
 
         // The kernel has already removed the handler of a fault that is blocked.

@@ -235,6 +235,8 @@ pub(crate) struct Supervisor {
     pub(super) last_number: u64,
 
     pub(super) namespace: Namespace,
+    /// The paths of the host that have been resolved, with the target of each that is a link.
+    pub(super) host_links: BTreeMap<String, Option<String>>,
     pub(super) mapped: BTreeMap<FileKey, MappedFile>,
     /// The length of each System V segment.
     pub(super) segments: BTreeMap<u64, u64>,
@@ -275,6 +277,7 @@ impl Supervisor {
             last_id: FIRST_ID,
             last_number: 0,
             namespace: Namespace::new(volume, &launch.host_paths),
+            host_links: BTreeMap::new(),
             mapped: BTreeMap::new(),
             segments: BTreeMap::new(),
             locks: Vec::new(),
