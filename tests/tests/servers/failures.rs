@@ -5,6 +5,8 @@ use tests::simulation::Simulation;
 /// Asserts that a sweep violates a property, with a scenario of at most five operations and three faults.
 fn assert_finds(simulation: Option<Simulation>, property: &str) {
     let Some(simulation) = simulation else { return };
+    // Only the number of runs limits shrinking, so the result does not depend on the machine's speed.
+    let simulation = simulation.with("[workload]", "[budget]\nshrink_time = \"1h\"\n\n[workload]");
     let failure = simulation.run(&["--seeds", "500"], 1);
     assert_eq!(failure["violation"]["property"], property, "{failure}");
 
