@@ -19,6 +19,7 @@ pub mod shortest;
 #[doc(hidden)]
 pub mod summary;
 pub mod trace;
+mod watchdog;
 pub mod witness;
 pub mod world;
 

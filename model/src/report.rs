@@ -10,6 +10,7 @@ use stateright::{Checker, Expectation, HasDiscoveries, Model};
 use crate::{
     path::ModelPath,
     shortest::{Until, shortest},
+    watchdog::Watchdog,
     world::{ClusterModel, Setup},
 };
 
@@ -81,9 +82,11 @@ pub fn explore(
     let never = HasDiscoveries::AllOf(BTreeSet::from(["no property is called so"]));
     let until = if options.stop_at_first { HasDiscoveries::AnyFailures } else { never };
     let checker = model.checker().threads(options.threads).finish_when(until).spawn_bfs();
+    let mut watchdog = Watchdog::new(setup.name, setup.states);
     while !checker.is_done() {
         progress(Stage::Exploring, checker.unique_state_count(), checker.max_depth());
-        std::thread::sleep(PROGRESS_INTERVAL.min(started.elapsed() / 8));
+        let interval = PROGRESS_INTERVAL.min(started.elapsed() / 8);
+        watchdog.wait(interval, checker.state_count(), checker.unique_state_count());
     }
     let checker = checker.join();
     let unreached = checker.model().unreached_actions();

@@ -11,6 +11,8 @@
 mod aliases;
 
 pub mod adapter;
+#[doc(hidden)]
+pub mod checklist;
 pub mod commands;
 mod compat;
 pub mod coverage;
@@ -19,6 +21,7 @@ pub mod invariants;
 pub mod judge;
 pub mod operator;
 pub mod properties;
+mod reference;
 pub mod runner;
 pub mod scenario;
 #[cfg_attr(not(madsim), path = "servers/unavailable.rs")]
@@ -26,6 +29,8 @@ pub mod servers;
 mod story;
 pub mod system;
 pub mod text;
+#[doc(hidden)]
+pub mod watchdog;
 
 /// Runs and models make many small allocations. A fuzzer supplies its own allocator.
 #[cfg(not(fuzzing))]

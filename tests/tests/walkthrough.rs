@@ -509,6 +509,12 @@ const SIMULATIONS: &[Entry] = &[
         FEWER,
     ),
     entry(
+        "cargo sim --seeds 400 --edge-cases",
+        &["cargo sim --seeds 4 --edge-cases"],
+        Expect::Exits(0),
+        FEWER,
+    ),
+    entry(
         "cargo sim --seeds 2000 --level linearizable",
         &["cargo sim --seeds 4 --level linearizable"],
         Expect::Exits(0),

@@ -225,7 +225,7 @@ impl ClockGuard {
     /// a stale measurement could make this node's clock look correct.
     pub fn drop_stale_measurements(&mut self, peers: usize, uptime: Micros) {
         let is_old = |at: &Micros| uptime.0.saturating_sub(at.0) > Self::MAX_MEASUREMENT_AGE.0;
-        if !is_old(&self.oldest) {
+        if !fires!(MAX_MEASUREMENT_AGE, is_old(&self.oldest)) {
             return;
         }
         let old = self.measured.iter().filter(|(_, at)| is_old(at)).map(|(node, _)| node);

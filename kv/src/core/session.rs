@@ -39,6 +39,7 @@ impl SeenVersions {
         } else {
             self.overflow_epoch = Some(self.overflow_epoch.map_or(epoch, |at| at.min(epoch)));
         }
+        assert_bound!(MAX_TRACKED_KEYS, self.versions.len(), self.max_keys);
     }
 
     /// Builds a SESSION read. After an overflow, untracked keys are read at ALL: some replica then has the version that

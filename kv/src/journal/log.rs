@@ -330,7 +330,13 @@ impl<D: Disk> Log<D> {
                 size += size_of(entry);
                 batch.push(entry);
             }
+            assert_budget!(
+                MAX_BATCH_BYTES,
+                batch.iter().map(|entry| entry.len()),
+                knob!(MAX_BATCH_BYTES)
+            );
             let is_last = entries.peek().is_none();
+
             result = result.and_then(|()| self.write_one(&batch, size, is_last, &mut buffer));
             if is_last || result.is_err() {
                 break;

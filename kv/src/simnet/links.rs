@@ -81,6 +81,9 @@ struct Inner {
     overrides: BTreeMap<(Machine, Machine), Link>,
     /// A hash of all writes, with their times and endpoints.
     digest: DefaultHasher,
+    /// The number of writes, and the number beyond which a write panics.
+    writes: u64,
+    max_writes: Option<u64>,
 }
 
 impl Links {
@@ -116,7 +119,22 @@ impl Links {
     /// Adds a write to the digest.
     pub fn wrote(&self, from: Machine, to: Machine, bytes: &[u8]) {
         let now = TimeHandle::current().elapsed();
-        (now, from, to, bytes).hash(&mut self.inner().digest);
+        let mut inner = self.inner();
+        (now, from, to, bytes).hash(&mut inner.digest);
+        inner.writes += 1;
+        let Inner { writes, max_writes, .. } = *inner;
+        // Streams use the lock while they are dropped.
+        drop(inner);
+
+        assert!(
+            max_writes != Some(writes),
+            "the step limit is exceeded: streams had {writes} writes, the last from {from} to {to}"
+        );
+    }
+
+    /// Makes the write with this number panic.
+    pub fn limit_writes(&self, limit: u64) {
+        self.inner().max_writes = Some(limit);
     }
 
     /// Returns the hash of all writes so far.

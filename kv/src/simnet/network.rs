@@ -191,6 +191,11 @@ impl Network {
         self.links.digest()
     }
 
+    /// Makes the write with this number panic, which ends a run whose processes never stop sending.
+    pub fn limit_writes(&self, limit: u64) {
+        self.links.limit_writes(limit);
+    }
+
     fn pipe(&self, from: Machine, to: Machine) -> Arc<Pipe> {
         let pipe = Arc::new(Pipe::new(self.links.clone(), from, to));
         self.inner().pipes.push(Arc::downgrade(&pipe));

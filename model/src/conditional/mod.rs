@@ -18,6 +18,7 @@ use stateright::{Checker as _, Expectation, HasDiscoveries, Model as _};
 pub use self::world::ConditionalModel;
 use crate::{
     summary::{Counterexample, Summary},
+    watchdog::Watchdog,
     world::broken::INVARIANT,
 };
 
@@ -32,9 +33,11 @@ pub fn explore(model: &ConditionalModel, threads: usize, progress: &dyn Fn(usize
     let run = |threads| {
         let checker = model.clone().checker().threads(threads);
         let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs();
+        let mut watchdog = Watchdog::new(model.name, model.states);
         while !checker.is_done() {
             progress(checker.unique_state_count());
-            std::thread::sleep(crate::report::PROGRESS_INTERVAL.min(started.elapsed() / 8));
+            let interval = crate::report::PROGRESS_INTERVAL.min(started.elapsed() / 8);
+            watchdog.wait(interval, checker.state_count(), checker.unique_state_count());
         }
         checker.join()
     };

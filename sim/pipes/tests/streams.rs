@@ -55,6 +55,18 @@ fn short_reads_and_writes_preserve_bytes_and_order() {
 }
 
 #[test]
+#[should_panic = "the step limit is exceeded: streams had 100 writes"]
+fn endless_sender_exceeds_the_limit_on_writes() {
+    for_some_seeds(Link::default(), |network| async move {
+        network.limit_writes(100);
+        let (mut sender, _receiver) = connection().await;
+        for _ in 0..200 {
+            sender.write_all(b"again").await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn cut_link_delays_data_and_eventually_resets_the_stream() {
     for_some_seeds(Link::default(), |network| async move {
         let (mut one, mut other) = connection().await;

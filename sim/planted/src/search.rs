@@ -31,6 +31,7 @@ const NODE_STAGES: &[Stage] = &[
     ("", 0, 100),
     ("--dense", 0, 1_000),
     ("--focused", 0, 2_000),
+    ("--focused --edge-cases", 0, 1_000),
     ("--focused --zones", 0, 400),
     ("--zones", 0, 100),
     ("", 100, MAX_SEEDS - 100),
@@ -39,6 +40,7 @@ const NODE_STAGES: &[Stage] = &[
 const SERVER_STAGES: &[Stage] = &[
     ("--world full --focused", 0, 100),
     ("--world full", 0, 20),
+    ("--world full --focused --edge-cases", 0, 52),
     ("--world full --focused --zones", 0, 40),
     ("--world full --focused", 100, 900),
     ("--world full", 20, 980),
@@ -63,6 +65,10 @@ impl Search<'_> {
             Witness::Counterexample(file) => (self.explore(file)?, file),
             Witness::Tests(..) => return witness.confirm(programs, bug),
         };
+        if matches!(witness, Witness::Scenario(..)) && found.shrunk.is_none() {
+            return Ok(found);
+        }
+
         witness.confirm(programs, bug).with_context(|| format!("after {}", found.effort))?;
         let stored = Witness::of(bug, engine, witnesses);
         if let (Err(_), Some(path)) = (stored.confirm(programs, bug), stored.file()) {
@@ -95,7 +101,10 @@ impl Search<'_> {
             let first = &swept["failed"][0];
             if let Some(found) = violation(first) {
                 let replay = first["replay"].as_str().and_then(|it| it.split_once(" replay "));
-                let shrunk = Some(self.shrink(replay.context("missing replay command")?.1, file)?);
+                let flags = replay.context("missing replay command")?.1;
+                // The watchdog ends the process, so such a run cannot be shrunk.
+                let is_runaway = first["property"] == "runaway";
+                let shrunk = if is_runaway { None } else { Some(self.shrink(flags, file)?) };
                 let effort = count(seeds, "seed");
                 return Ok(Found { effort, seeds: Some(seeds), seconds, shrunk, ..found });
             }

@@ -57,6 +57,8 @@ pub(crate) enum Exchange {
     Inputs(Epoch, usize),
     /// A client's request for a key of this shard.
     Requested { ticket: u64, shard: usize, request: Request },
+    /// A client's conditional command.
+    Commanded { ticket: u64, key: Key },
     /// A client's request to scan a slot.
     ScanRequested { ticket: u64, slot: Slot },
     /// A reply: whether it is a success, the version that it acknowledges or returns, and where a scan continues.

@@ -63,6 +63,12 @@ pub fn simpler_clusters(cluster: &TunedCluster, max_node: u32) -> Vec<TunedClust
     with(&|c| c.tuning.upgrade = None);
     with(&|c| c.tuning.moved_address = None);
     with(&|c| c.tuning.full_memory = None);
+    with(&|c| c.tuning.lost_messages = None);
+    with(&|c| c.tuning.stray_files = false);
+    with(&|c| c.tuning.shared_slot = false);
+    for index in 0..cluster.tuning.graceful_stops.len() {
+        with(&|c| _ = c.tuning.graceful_stops.remove(index));
+    }
     for index in 0..cluster.tuning.reconfigurations.len() {
         with(&|c| _ = c.tuning.reconfigurations.remove(index));
     }

@@ -7,6 +7,7 @@
 pub mod capacity;
 mod conditional;
 pub mod dense;
+pub(crate) mod edge_cases;
 pub mod explore;
 mod fault_budget;
 mod fault_mix;
@@ -77,6 +78,16 @@ pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
     let is_free = !fixed.is_focused && fixed.level.is_none() && fixed.operations.is_none();
     conditional::add(&mut scenario, is_free);
     scenario
+}
+
+/// Returns how many times the work of a scenario may exceed that of an ordinary one, at least one.
+pub(crate) fn scale_of(scenario: &TunedScenario) -> u32 {
+    let nodes = u64::from(scenario.cluster.nodes) + scenario.changes.len() as u64 / 4;
+    let load = (scenario.operations.len() as u64 / 1_500).max(scenario.heal_at_ms / 100_000);
+
+    // Each node exchanges messages with every other.
+    let scale = (nodes * nodes / 64).max(1).saturating_mul(load + 1);
+    u32::try_from(scale).unwrap_or(u32::MAX)
 }
 
 /// Generates an unfocused scenario, which may mix all features.

@@ -56,6 +56,10 @@ pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
         full_memory: None,
         reconfigurations,
         capacity,
+        lost_messages: None,
+        graceful_stops: Vec::new(),
+        stray_files: false,
+        shared_slot: false,
     }
 }
 

@@ -10,6 +10,7 @@ use kv::core::{clock::HybridClock, env::Entry, time::Seconds, types::NodeId};
 
 use super::ring_history::Rings;
 use crate::{
+    checklist::{OperationKind, Rule},
     coverage::Reached,
     system::{Done, Store, inspect},
 };
@@ -43,7 +44,9 @@ impl Floors {
         rings: &Rings,
         op: &Done,
     ) -> Result<(), Violation> {
+        Rule::ClockBehindJournal.checked(OperationKind::of(&op.action));
         let node = NodeId(op.node);
+
         // A clock that jumped since the request may have been correct when the version was issued.
         let wall_us = |at| scene.hosts.wall_us(op.node, at);
         let lag = wall_us(op.invoked_us).and(wall_us(scene.at_us));

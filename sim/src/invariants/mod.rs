@@ -270,15 +270,15 @@ impl Watch<Store> for StoreWatch {
         op: &Done,
         answer: &Answer,
     ) -> Result<(), Violation> {
-        // The reply to a conditional command has the value before it, and the version after it.
-        if !op.action.is_conditional() {
-            if let Answer::Written(_) = answer {
-                self.floors.check_write(scene, &self.rings, op)?;
-            }
-            if self.deadlines.check(scene, op, answer)? {
-                scene.tally.sometimes(Sometimes::Over);
-            }
+        if op.action.is_write() {
+            self.floors.check_write(scene, &self.rings, op)?;
         }
+
+        // The reply to a conditional command has the value before it, and the version after it.
+        if !op.action.is_conditional() && self.deadlines.check(scene, op, answer)? {
+            scene.tally.sometimes(Sometimes::Over);
+        }
+
         let is_purged = is_purged(&self.collected, &self.pending_purges);
         self.quorum_durability.check(scene.hosts, &self.rings, &is_purged, (op, answer))
     }

@@ -1,5 +1,6 @@
 //! P16 no-delayed-writes as a step invariant: a write that was requested before a pause ended gets no new version after
-//! it. Such a version would be above every timestamp that the write's shard had seen before the pause.
+//! it. Such a version would be above every timestamp that the write's shard had seen before the pause. A conditional
+//! command that has waited in the socket is refused.
 
 use kv::core::{
     env::Request,
@@ -10,6 +11,7 @@ use kv::core::{
 
 use crate::{
     adapter::exchange::{Exchange, Subject},
+    checklist::{OperationKind, Rule},
     text::versions::format_version,
 };
 
@@ -27,6 +29,9 @@ struct Write {
 #[derive(Default)]
 pub(super) struct PausedWrites {
     writes: Vec<Write>,
+    /// The conditional commands that predate a pause, but that the node has read after it.
+    late_commands: Vec<(u64, Key)>,
+
     /// The last request before the latest pause ended, and each shard's highest timestamp by then.
     pause: Option<(u64, Vec<Timestamp>)>,
 }
@@ -35,12 +40,26 @@ impl PausedWrites {
     /// Follows an exchange of node `me`. Returns a description and the key if it violates the invariant.
     pub(super) fn check(&mut self, me: NodeId, exchange: &Exchange) -> Option<(String, Key)> {
         match exchange {
-            Exchange::Requested { ticket, shard, request: Request::Put { key, value, .. } } => {
+            Exchange::Requested {
+                ticket,
+                shard,
+                request: request @ Request::Put { key, value, .. },
+            } => {
                 // The request may have waited in the socket.
                 let pause = self.pause.as_ref().filter(|(last_ticket, _)| ticket <= last_ticket);
                 let limit = pause.map(|(_, clocks)| clocks[*shard]);
+                if limit.is_some() {
+                    Rule::NoDelayedWrite.checked(OperationKind::of_request(request));
+                }
                 let (key, value) = (key.clone(), value.clone());
                 self.writes.push(Write { ticket: *ticket, shard: *shard, key, value, limit });
+                None
+            }
+            Exchange::Commanded { ticket, key } => {
+                if self.pause.as_ref().is_some_and(|(last_ticket, _)| ticket <= last_ticket) {
+                    Rule::NoDelayedWrite.checked(OperationKind::Conditional);
+                    self.late_commands.push((*ticket, key.clone()));
+                }
                 None
             }
             Exchange::Resumed { last_ticket, clocks } => {
@@ -50,7 +69,15 @@ impl PausedWrites {
                 self.pause = last_ticket.map(|ticket| (ticket, clocks.clone()));
                 None
             }
-            Exchange::Replied { ticket, written, .. } => {
+            Exchange::Replied { ticket, written, is_ok, .. } => {
+                let late = self.late_commands.extract_if(.., |(late, _)| late == ticket).next();
+                if let Some((_, key)) = late.filter(|_| *is_ok) {
+                    let message = format!(
+                        "delayed write: op {ticket} was sent before a pause of {me} ended, but ran after it"
+                    );
+                    return Some((message, key));
+                }
+
                 self.writes.retain(|write| write.ticket != *ticket || write.limit.is_some());
                 self.delayed((*written)?, |write| write.ticket == *ticket)
             }

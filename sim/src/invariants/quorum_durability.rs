@@ -24,6 +24,7 @@ use kv::core::{
 
 use super::ring_history::Rings;
 use crate::{
+    checklist::{OperationKind, Rule},
     properties::durability::copies,
     scenario::Action,
     system::{
@@ -101,6 +102,7 @@ impl QuorumDurability {
             hosts.is_rotten(owner.0)
                 || has_version(hosts, *owner, &key, ring, (version, is_permanent))
         };
+        Rule::DurableReply.checked(OperationKind::of(&op.action));
         let since = self.rings_since.get(&coordinator).copied().unwrap_or_default();
         // A conditional command runs at its proposer, whose ring may be older.
         let is_on_one_ring = op.invoked_us > since && !op.action.is_conditional();

@@ -18,6 +18,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::ring_history::Rings;
 use crate::adapter::exchange::{Exchange, Round, Subject, Tombstones};
+use crate::checklist::{OperationKind, Rule};
 
 /// A round, at the epoch at which it was sent.
 type RoundAt = (Epoch, Round);
@@ -128,6 +129,7 @@ impl Rounds {
                 return (!is_confirmed).then(|| format!("confirmed {epoch} without a majority"));
             }
             Exchange::Adopted(_)
+            | Exchange::Commanded { .. }
             | Exchange::Resumed { .. }
             | Exchange::Acceptor { .. }
             | Exchange::Incoming(..)
@@ -282,6 +284,8 @@ impl Rounds {
         if !level.is_majority() {
             return None;
         }
+        Rule::QuorumRound
+            .checked(request.as_ref().map_or(OperationKind::Scan, OperationKind::of_request));
         let Ok(key) = request.as_ref().map(Request::key) else {
             return (!is_met(Work::Scan(slot))).then_some("scan");
         };

@@ -45,6 +45,10 @@ impl Verdicts {
         }
         let of_faults = faults.iter().map(|it| it.at_ms * 1_000..(it.at_ms + it.for_ms) * 1_000);
         let mut disturbances: Vec<_> = of_faults.map(|at| at.start..at.end.min(heal_us)).collect();
+        if let Some(lost) = cluster.tuning.lost_messages {
+            disturbances
+                .push(lost.at_ms * 1_000..((lost.at_ms + lost.for_ms) * 1_000).min(heal_us));
+        }
         let is_lossy = scenario.stale.is_some() || links().any(|link| link.loss > 0);
         disturbances.extend(is_lossy.then_some(0..heal_us));
         disturbances.extend((!scenario.cut_off.is_empty()).then_some(heal_us..u64::MAX));

@@ -8,6 +8,8 @@ use std::cell::RefCell;
 use harness::{property::Judged, run::Verdict, tally::Tally};
 use strum::VariantArray;
 
+use crate::checklist;
+
 /// A property of the store. Its position is its number, and `docs/guarantees.md` defines it. Unlike
 /// [`Property`](super::Property), this list has every property, and can grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, strum::VariantNames)]
@@ -72,11 +74,14 @@ thread_local! {
     static CHECKS: RefCell<[u64; Guarantee::VARIANTS.len()]> = const { RefCell::new([0; _]) };
 }
 
-/// Calls `run`, and adds the checks that it made on this thread to its verdict's tally.
+/// Calls `run`, and adds the checks that it made and the probes that it reached on this thread to its verdict's tally.
 pub(crate) fn counted<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
     // A run that panicked leaves its counts behind.
     CHECKS.take();
+    checklist::take_reached();
+
     let mut verdict = run();
+    verdict.tally.merge(&checklist::take_reached());
     for (number, count) in CHECKS.take().into_iter().enumerate().filter(|(_, count)| *count > 0) {
         verdict.tally.add_checks(format!("P{number}"), count);
     }

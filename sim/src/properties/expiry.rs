@@ -18,6 +18,7 @@ use kv::core::{
 use kv::node::Node;
 
 use crate::{
+    checklist::{OperationKind, Rule},
     properties::catalog::Guarantee,
     scenario::Action,
     system::{Answer, Done, Store, inspect},
@@ -72,6 +73,7 @@ impl Deadlines {
     ) -> Result<bool, Violation> {
         let key = op.action.key();
         if let (Action::PutFor(_, _, ms, _), Answer::Written(version)) = (&op.action, answer) {
+            Rule::Expiry.checked(OperationKind::ExpiringPut);
             return self.check_written(scene, op, *version, *ms).map(|()| false);
         }
         let Answer::Found(Some(record)) = answer else { return Ok(false) };
@@ -84,6 +86,7 @@ impl Deadlines {
         let drift = scene.setup.config.max_clock_drift;
         let latest = wall(scene.at_us).max(Some(true_time(scene.at_us).plus(drift)));
         Guarantee::Expiry.count_checks(1);
+        Rule::Expiry.checked(OperationKind::of(&op.action));
         let is_expired = record.value.is_none();
         let message = match is_expired {
             false if deadline.has_passed(begun) => "returned",

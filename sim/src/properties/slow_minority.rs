@@ -64,6 +64,10 @@ fn percentile<'a>(operations: impl Iterator<Item = &'a Done>) -> Option<(u64, us
 /// Returns a plan's only fault and the member that it slows, if every slot has a majority without that member.
 fn slow_member(plan: &Plan) -> Option<(PlannedFault, u32)> {
     let TunedScenario { cluster, faults, .. } = &**plan;
+    if cluster.tuning.lost_messages.is_some() {
+        return None;
+    }
+
     let fault = match (&faults[..], plan.planned_faults()) {
         ([only], []) if !plan.is_extended() => {
             PlannedFault::new(only.at_ms * 1_000, only.for_ms * 1_000, only.kind.clone())

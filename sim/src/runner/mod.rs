@@ -1,6 +1,9 @@
 //! Dispatch to the node simulation or the full-server simulation.
 
+mod guard;
 pub mod nodes;
+
+use std::thread;
 
 use harness::tally::Gate;
 use kv::core::quorum::Level;
@@ -8,6 +11,7 @@ use kv::core::quorum::Level;
 pub use crate::scenario::World;
 use crate::{
     coverage,
+    generate::edge_cases::{self, lost_messages},
     scenario::{Plan, Scenario, TunedScenario, tuned, untuned},
     servers,
     system::Verdict,
@@ -36,6 +40,21 @@ impl World {
         }
     }
 
+    /// Like [`World::fit_tuned`], and adds edge cases: unusual keys, long outages, the loss of one kind of message, graceful
+    /// stops and stray files.
+    #[doc(hidden)]
+    pub fn fit_with_edge_cases(self, scenario: TunedScenario) -> TunedScenario {
+        let mut scenario = self.fit_tuned(edge_cases::add(scenario, self));
+        match self {
+            Self::Node => {
+                let traffic = nodes::traffic_of(&scenario);
+                scenario.cluster.tuning.lost_messages = lost_messages::draw(&scenario, &traffic);
+            }
+            Self::Full => edge_cases::add_to_servers(&mut scenario),
+        }
+        scenario
+    }
+
     /// Runs a scenario, and reports a panic as an invariant violation. `keep_text` retains the event log and the events
     /// for a story.
     pub fn run(self, scenario: &Scenario, keep_text: bool) -> Verdict {
@@ -46,7 +65,7 @@ impl World {
     pub fn run_tuned(self, scenario: &TunedScenario, keep_text: bool) -> Verdict {
         match self {
             Self::Node => nodes::run_caught(scenario, keep_text),
-            Self::Full => servers::run_caught(scenario, keep_text),
+            Self::Full => run_servers(scenario, keep_text),
         }
     }
 
@@ -54,7 +73,7 @@ impl World {
     pub fn run_plan(self, plan: &Plan, keep_text: bool) -> Verdict {
         match self {
             Self::Node => nodes::run_plan(plan, keep_text),
-            Self::Full => servers::run_caught(plan, keep_text),
+            Self::Full => run_servers(plan, keep_text),
         }
     }
 
@@ -86,4 +105,10 @@ impl World {
             Self::Full => " --world full",
         }
     }
+}
+
+/// Runs a scenario with full servers. Each run gets its own thread, because std seeds its hash maps once per thread.
+fn run_servers(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+    let run = || guard::guarded(World::Full, scenario, || servers::run_here(scenario, keep_text));
+    thread::scope(|scope| scope.spawn(run).join().expect("panics are caught"))
 }

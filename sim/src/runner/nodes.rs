@@ -1,14 +1,18 @@
 //! The node simulation. Each run gets its own madsim runtime, which replaces the C library's clocks and randomness, so
 //! that nothing in a node can make a replay diverge.
 
-use harness::{run::Run, sweep::caught};
+use std::rc::Rc;
+
+use harness::{run::Run, sweep::caught, tally::Topic};
 use kv::core::message::Message;
 
+use super::guard::guarded;
 use crate::{
     properties::{catalog::counted, slow_minority, zone_survival},
-    scenario::{Plan, Scenario, TunedScenario, untuned},
+    scenario::{Plan, Scenario, TunedScenario, World, edge_cases::LostMessages, untuned},
     system::{
-        Store, Verdict,
+        Happened, NodeTuning, Store, Verdict,
+        message_filter::{Delivery, MessageFilter},
         trace::{TraceStep, trace_steps},
     },
 };
@@ -30,20 +34,67 @@ pub(super) fn run_plan(plan: &Plan, keep_text: bool) -> Verdict {
 
 /// Runs a plan with its tuning, after `prepare` has seen the run.
 fn run_with(plan: &Plan, keep_text: bool, prepare: impl FnOnce(&mut Run<'_, Store>)) -> Verdict {
+    let lost = plan.cluster.tuning.lost_messages.map(|lost| {
+        let for_ms = lost.for_ms.min(plan.heal_at_ms.saturating_sub(lost.at_ms));
+        LostMessages { for_ms, ..lost }
+    });
+    let filter = Rc::new(MessageFilter::losing(lost));
+    let mut verdict = run_filtered(plan, keep_text, &filter, prepare);
+
+    if let Some(lost) = lost.filter(|_| filter.has_lost.get()) {
+        verdict.tally.add(Topic::Event, lost.kind.loss_event());
+        if keep_text {
+            narrate_loss(&mut verdict, lost);
+        }
+    }
+    verdict
+}
+
+/// Adds the start and the end of a loss to a run's story.
+fn narrate_loss(verdict: &mut Verdict, lost: LostMessages) {
+    for (at_ms, text) in [
+        (lost.at_ms, format!("{lost} are lost as they arrive")),
+        (lost.at_ms + lost.for_ms, format!("{lost} are no longer lost")),
+    ] {
+        let at_us = at_ms * 1_000;
+        if at_us <= verdict.simulated_us {
+            let index = verdict.told.partition_point(|(at, _)| *at < at_us);
+            verdict.told.insert(index, (at_us, Happened::Said("fault", text)));
+        }
+    }
+}
+
+/// Runs a scenario, and returns the messages that have reached its nodes.
+pub(super) fn traffic_of(scenario: &TunedScenario) -> Vec<Delivery> {
+    // A run may depend on the runs before it on its thread.
+    let run = || {
+        let filter = Rc::new(MessageFilter::recording());
+        caught(|| run_filtered(&scenario.clone().into(), false, &filter, |_| ()));
+        filter.deliveries.as_ref().map(|deliveries| deliveries.take()).unwrap_or_default()
+    };
+    std::thread::scope(|scope| scope.spawn(run).join().expect("panics are caught"))
+}
+
+fn run_filtered(
+    plan: &Plan,
+    keep_text: bool,
+    filter: &Rc<MessageFilter>,
+    prepare: impl FnOnce(&mut Run<'_, Store>),
+) -> Verdict {
     let base = &plan.with_scenario(untuned(plan));
     let run = || {
         let mut run = Run::<Store>::of_plan(base, keep_text);
-        run.tune(plan.cluster.tuning.scheduling);
+        run.tune(NodeTuning { scheduling: plan.cluster.tuning.scheduling, filter: filter.clone() });
         run.operator_mut().tune(plan);
         prepare(&mut run);
-        let mut verdict = drive(base, run);
+        let mut verdict = drive(base, run, filter);
         if verdict.violation.is_none() {
             let checked = slow_minority::check(plan, &verdict.history);
             verdict.violation = checked.and_then(|()| zone_survival::check(plan, &verdict)).err();
         }
         verdict
     };
-    plan.cluster.tuning.with_knobs(|| counted(run))
+    guarded(World::Node, plan, || plan.cluster.tuning.with_knobs(|| counted(run)))
 }
 
 /// Runs a scenario without its tuning, so that each step has one input, and records each node's inputs and effects.
@@ -51,7 +102,7 @@ pub fn run_recorded(scenario: &TunedScenario) -> Vec<TraceStep> {
     let base = &untuned(scenario);
     let mut run = Run::<Store>::new(base, false);
     run.record_steps();
-    trace_steps(drive(base, run).trace)
+    trace_steps(drive(base, run, &MessageFilter::default()).trace)
 }
 
 /// Runs a scenario, and passes each message to `meter` with the time at which it was sent.
@@ -65,15 +116,16 @@ pub fn run_metered(
 }
 
 #[cfg(not(madsim))]
-fn drive(_: &Scenario, mut run: Run<'_, Store>) -> Verdict {
+fn drive(_: &Scenario, mut run: Run<'_, Store>, filter: &MessageFilter) -> Verdict {
     while let Some(at) = run.next_at() {
+        filter.now_ms.set(at / 1_000);
         run.advance(at);
     }
     run.close()
 }
 
 #[cfg(madsim)]
-fn drive(scenario: &Scenario, mut run: Run<'_, Store>) -> Verdict {
+fn drive(scenario: &Scenario, mut run: Run<'_, Store>, filter: &MessageFilter) -> Verdict {
     use std::time::Duration;
 
     use madsim::{runtime::Runtime, time::Instant};
@@ -89,6 +141,7 @@ fn drive(scenario: &Scenario, mut run: Run<'_, Store>) -> Verdict {
                 madsim::time::sleep_until(start + Duration::from_micros(at)).await;
                 seconds = at / 1_000_000 + 1;
             }
+            filter.now_ms.set(at / 1_000);
             run.advance(at);
         }
         run.close()

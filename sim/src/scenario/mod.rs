@@ -4,6 +4,7 @@ pub(crate) mod capacity;
 mod cluster;
 #[doc(hidden)]
 pub mod conditional;
+pub(crate) mod edge_cases;
 pub mod file;
 pub(crate) mod knobs;
 pub(crate) mod reconfiguration;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     capacity::CapacityDrill,
+    edge_cases::{GracefulStop, LostMessages},
     knobs,
     reconfiguration::{self, Reconfiguration, Sites},
 };
@@ -47,6 +48,18 @@ pub struct Tuning {
     /// A memory limit of full servers, and ring changes of the healed cluster once it is filled.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) capacity: Option<CapacityDrill>,
+    /// A kind of message that the node simulation loses for a while.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) lost_messages: Option<LostMessages>,
+    /// Full servers that stop gracefully during the load.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) graceful_stops: Vec<GracefulStop>,
+    /// Whether the data directories of full servers have files of other programs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) stray_files: bool,
+    /// Whether the keys of the model of the sessions all share a slot.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) shared_slot: bool,
 }
 
 /// A cluster that an earlier release forms, and whose nodes restart one by one with the current one.
@@ -195,7 +208,37 @@ impl Tuning {
             within(&format!("cluster.tuning.knobs.{name}"), *value, range)?;
         }
         reconfiguration::check(&self.reconfigurations)?;
+        self.check_edge_cases()?;
         self.check_server_faults()
+    }
+
+    fn check_edge_cases(&self) -> Sense {
+        if let Some(LostMessages { at_ms, for_ms, .. }) = self.lost_messages {
+            within(
+                "the end of cluster.tuning.lost_messages",
+                at_ms.saturating_add(for_ms),
+                0..=MAX_MS,
+            )?;
+        }
+
+        within(
+            "the number of cluster.tuning.graceful_stops",
+            self.graceful_stops.len(),
+            0..=1_000,
+        )?;
+        for GracefulStop { at_ms, for_ms, .. } in &self.graceful_stops {
+            within("the end of a graceful stop", at_ms.saturating_add(*for_ms), 0..=MAX_MS)?;
+        }
+        let is_excluded = self.server.storage == Storage::Memory
+            || self.upgrade.is_some()
+            || self.moved_address.is_some();
+        if is_excluded && !self.graceful_stops.is_empty() {
+            return no_sense(
+                "cluster.tuning.graceful_stops need a journal, and no upgrade or moved_address"
+                    .to_string(),
+            );
+        }
+        Ok(())
     }
 
     /// Returns the sites of the first rebalance, if there is one.

@@ -59,6 +59,7 @@ use self::{
     recorder::{ANSWERED, Recorder, wall_us},
 };
 use crate::{
+    generate::scale_of,
     scenario::{Action, ChangeKind, Operation, TunedScenario},
     system::{Done, Happened, Verdict},
 };
@@ -74,20 +75,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const READS_PER_BATCH: usize = 8;
 /// A client drops its connection after this many request timeouts without a reply.
 const TIMEOUT_FACTOR: u32 = 3;
+/// The step limit of an ordinary run, in writes to its streams.
+const MAX_WRITES: u64 = 2_000_000;
 
 /// Runs a scenario with full servers, and reports a panic as an invariant violation. `keep_text` retains the event log
 /// and the events for a story.
 ///
 /// Each run gets its own thread, because std seeds its hash maps once per thread.
 pub fn run_caught(scenario: &TunedScenario, keep_text: bool) -> Verdict {
-    thread::scope(|scope| {
-        let run = scope.spawn(|| {
-            let verdict =
-                caught(|| crate::properties::catalog::counted(|| run(scenario, keep_text)));
-            Verdict { cpu_beside: thread_cpu(), ..verdict }
-        });
-        run.join().expect("panics are caught")
-    })
+    thread::scope(|scope| scope.spawn(|| run_here(scenario, keep_text)).join())
+        .expect("panics are caught")
+}
+
+/// Like [`run_caught`], on this thread, which must be a new one.
+pub(crate) fn run_here(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+    let verdict = caught(|| crate::properties::catalog::counted(|| run(scenario, keep_text)));
+    Verdict { cpu_beside: thread_cpu(), ..verdict }
 }
 
 fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
@@ -99,6 +102,7 @@ fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
 async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verdict {
     let latency_us = scenario.network.usual.latency_us;
     let network = Network::install(Link { latency_us, ..Link::default() });
+    network.limit_writes(MAX_WRITES * u64::from(scale_of(scenario)));
     kv::knobs::set(scenario.cluster.tuning.knobs.clone());
     kv::server::set_journal(scenario.cluster.journal.map(|spec| spec.settings()));
     let recorder = Arc::new(Recorder::new(keep_text));
@@ -173,6 +177,7 @@ impl<'a> Run<'a> {
         self.until("serve after startup", || self.read_failure()).await?;
         self.begin_upgrade().await?;
         self.phase("load");
+        self.recorder.has_load_begun.store(true, Ordering::Relaxed);
         let (load, clients) = (Instant::now(), self.clients());
         let operator = spawn(self.operator.clone().run());
         let oracle = Oracle::of(self.scenario, &self.cluster, &self.recorder, self.max_skew_us());
@@ -180,7 +185,7 @@ impl<'a> Run<'a> {
         let contenders = oracle::contenders::contend(self.scenario, &self.cluster, &self.recorder);
         let (upgraded, ..) = tokio::join!(
             self.upgrade(),
-            self.move_address(),
+            self.restart_nodes(),
             self.exceed_memory(),
             self.operator.reconfigure(self.scenario, load),
             self.apply_events(load)

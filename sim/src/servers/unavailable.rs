@@ -24,7 +24,7 @@ pub(crate) fn fit(scenario: TunedScenario) -> TunedScenario {
     scenario
 }
 
-pub(crate) fn run_caught(_: &TunedScenario, _: bool) -> Verdict {
+pub(crate) fn run_here(_: &TunedScenario, _: bool) -> Verdict {
     Verdict { violation: Some(Violation::new(INVARIANT, NEEDS_MADSIM)), ..Verdict::default() }
 }
 

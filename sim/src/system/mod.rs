@@ -3,11 +3,13 @@
 
 pub mod history;
 pub mod journal_view;
+pub(crate) mod message_filter;
 mod ring_requests;
 mod scheduler;
+mod state_checks;
 pub mod trace;
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, rc::Rc, sync::Arc};
 
 use harness::{
     disk::Disk,
@@ -27,7 +29,6 @@ use kv::{
         record::{Record, Version},
         ring::{Change, Ring},
         session::SeenVersions,
-        shard::Shard,
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, Value},
     },
@@ -36,7 +37,11 @@ use kv::{
 };
 
 pub use self::scheduler::Asked;
-use self::scheduler::Scheduler;
+use self::{
+    message_filter::MessageFilter,
+    scheduler::Scheduler,
+    state_checks::{check_all, check_digests, check_shards},
+};
 use crate::{
     adapter::{journal, ports},
     compat::SchedulerTimer,
@@ -67,11 +72,19 @@ pub type Happened = harness::log::Happened<Store>;
 /// The ports of a simulated node.
 pub type SimPorts = ports::SimPorts<Store>;
 
+/// The tuning of a run's nodes. A run may also be tuned with a [`Scheduling`] alone.
+pub(crate) struct NodeTuning {
+    pub(crate) scheduling: Scheduling,
+    pub(crate) filter: Rc<MessageFilter>,
+}
+
 /// A running node.
 pub struct Running {
     /// The node.
     pub node: Node<SimPorts>,
     scheduler: Scheduler<Store>,
+    filter: Option<Rc<MessageFilter>>,
+
     /// The key of the node's last step, if it had one.
     pub touched: Option<Key>,
     /// The node's version of that key.
@@ -125,7 +138,13 @@ impl System for Store {
         entries: Vec<Entry>,
         io: Io<Self>,
     ) -> Running {
-        let scheduling = io.tuning().map_or_else(Scheduling::default, |it| *it);
+        let tuning = io.tuning::<NodeTuning>();
+        let filter = tuning.as_ref().map(|tuning| tuning.filter.clone());
+        let scheduling = match tuning {
+            Some(tuning) => tuning.scheduling,
+            None => io.tuning().map_or_else(Scheduling::default, |it| *it),
+        };
+
         let defer_us = scheduling.batch_us / 4;
         let (id, ports) = (NodeId(id), ports::SimPorts::new(io).deferring_batches(defer_us));
         // The journal's own incarnation entries come later and take precedence.
@@ -134,7 +153,7 @@ impl System for Store {
         let config = setup.config(id.0, recovered.next_incarnation().0);
         let node = Node::start(id, &config, ring, recovered, ports);
         let scheduler = Scheduler::new(setup, scheduling, &node);
-        Running { node, scheduler, touched: None, holds: None, measured: None }
+        Running { node, scheduler, filter, touched: None, holds: None, measured: None }
     }
 
     fn open_journal(
@@ -160,9 +179,15 @@ impl System for Store {
     }
 
     fn step(running: &mut Running, input: Input<Self>, io: &Io<Self>) {
-        let Running { node, scheduler, touched, holds, measured } = running;
+        let Running { node, scheduler, filter, touched, holds, measured } = running;
         let before = io.appended();
         (*touched, *measured) = (None, None);
+        if let (Input::Message(from, message), Some(filter)) = (&input, filter)
+            && filter.loses(*from, node.id().0, message)
+        {
+            return;
+        }
+
         scheduler.notice_pause(node);
         let Some(input) = scheduler.admit(node, input, io) else {
             scheduler.deliver_late_answer(node, io);
@@ -202,6 +227,7 @@ impl System for Store {
 
     fn check(running: &Running) {
         check_all(&running.node);
+        check_digests(&running.node);
     }
 
     fn is_news(message: &Self::Message) -> bool {
@@ -365,19 +391,6 @@ fn affected_shards(input: &Input<Store>, all: usize) -> Range<usize> {
         },
         Input::Ask(..) | Input::Durable(_) | Input::Change(_) => 0..all,
     }
-}
-
-/// Checks the requests of some shards, or all of the node's state if the step has written to the journal.
-fn check_shards(node: &Node<SimPorts>, shards: Range<usize>, has_written: bool) {
-    if has_written {
-        check_all(node)
-    } else {
-        shards.for_each(|shard| node.inspect(shard, Shard::check_requests))
-    }
-}
-
-fn check_all(node: &Node<SimPorts>) {
-    (0..node.shards()).for_each(|shard| node.inspect(shard, |s| s.check_invariants()));
 }
 
 /// Returns whether a read at SESSION is known not to be behind its session, by the same test as a server connection.

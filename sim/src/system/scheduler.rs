@@ -285,6 +285,7 @@ where
         if self.allows_conditional_writes && !node.has_conditional_writes() {
             node.enable_conditional_writes();
         }
+        node.ports().exchanges().push(Exchange::Commanded { ticket: id.0, key: key.clone() });
         node.command(&mut self.batch, id, op.command(key)?);
         None
     }

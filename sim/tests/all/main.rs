@@ -4,6 +4,7 @@ use std::{fs, path::Path};
 
 mod corner_cases;
 mod determinism;
+mod edge_cases;
 mod focus;
 mod from_bytes;
 mod journal_clusters;

@@ -3,4 +3,5 @@
 mod commands;
 mod layering;
 mod manual;
+mod probes;
 mod sizes;

@@ -12,31 +12,31 @@ const INTEGERS: [&str; 12] =
     ["u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64", "i128", "isize"];
 
 /// The code of each file, by its path under `kv/src`.
-type Sources = BTreeMap<String, String>;
+pub type Sources = BTreeMap<String, String>;
 
 /// A line of the list.
-struct Entry<'a> {
+pub struct Entry<'a> {
     /// A file, or a directory with a final slash.
-    path: &'a str,
-    names: &'a str,
-    kind: &'a str,
+    pub path: &'a str,
+    pub names: &'a str,
+    pub kind: &'a str,
     /// The reason, or the values of a knob.
-    detail: &'a str,
+    pub detail: &'a str,
 }
 
 impl<'a> Entry<'a> {
     /// Splits at single spaces, as the simulation does. Missing fields are empty.
-    fn parse(line: &'a str) -> Self {
+    pub fn parse(line: &'a str) -> Self {
         let mut fields = line.splitn(4, ' ');
         let [path, names, kind, detail] = [(); 4].map(|()| fields.next().unwrap_or_default());
         Self { path, names, kind, detail }
     }
 
-    fn is_directory(&self) -> bool {
+    pub fn is_directory(&self) -> bool {
         self.names == "*" && self.path.ends_with('/')
     }
 
-    fn covers(&self, path: &str, name: &str) -> bool {
+    pub fn covers(&self, path: &str, name: &str) -> bool {
         match self.is_directory() {
             true => path.starts_with(self.path),
             false => path == self.path && self.names.split(',').any(|listed| listed == name),
@@ -97,7 +97,7 @@ fn production_code(text: &str) -> String {
 }
 
 /// Iterates over the names of a file's integer constants.
-fn constants(code: &str) -> impl Iterator<Item = &str> {
+pub fn constants(code: &str) -> impl Iterator<Item = &str> {
     code.lines().filter_map(|line| {
         let (name, rest) = line.split_once("const ")?.1.split_once(": ")?;
         INTEGERS.contains(&rest.split_once(" =")?.0).then_some(name)
@@ -116,6 +116,13 @@ fn read_sources(directory: &Path, prefix: &str, sources: &mut Sources) {
             sources.insert(format!("{prefix}{name}"), production_code(&text));
         }
     }
+}
+
+/// Reads the production code of `kv`.
+pub fn kv_sources() -> Sources {
+    let mut sources = Sources::new();
+    read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../kv/src"), "", &mut sources);
+    sources
 }
 
 /// Describes every disagreement between the list and the sources.
@@ -145,9 +152,7 @@ fn problems(list: &str, sources: &Sources) -> Vec<String> {
 #[test]
 fn every_size_constant_is_shrunk_reached_or_explained() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut sources = Sources::new();
-    read_sources(&root.join("kv/src"), "", &mut sources);
-    let problems = problems(&fs::read_to_string(root.join(LIST)).unwrap(), &sources);
+    let problems = problems(&fs::read_to_string(root.join(LIST)).unwrap(), &kv_sources());
     assert!(problems.is_empty(), "update {LIST}, whose header has the format: {problems:#?}");
 }
 

@@ -55,6 +55,8 @@ pub fn run(root: &Path, target: &str, seconds: u32, verbose: bool) -> Result<boo
     let mut command = cargo_fuzz(root, "run", target);
     command.arg(&grown).args(Some(stored).filter(|stored| root.join(stored).exists()));
     command.args(["--", &format!("-max_total_time={seconds}"), "-print_funcs=0"]);
+    // The limit leaves `cluster` the time to shrink a failure. By default a hang is reported only after 20 minutes.
+    command.arg(if target == "cluster" { "-timeout=300" } else { "-timeout=30" });
     if matches!(target, "cluster" | "raft") {
         command.args(PLAN_OPTIONS);
     }

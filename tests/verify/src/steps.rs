@@ -258,8 +258,8 @@ fn long_tier(sim: &str) -> Vec<Step> {
         .part_of(&["simulation", "sweep-tests"]),
         Step::tests("model-large", Simulation, &format!("{sim} -p model --tests large_models"))
             .part_of(&["model"]),
-        // The mix has the seeds below 400.
-        Step::new("sweep", Simulation, "sim --from 400 --seeds 600"),
+        // The mix has the seeds below 240.
+        Step::new("sweep", Simulation, "sim --from 240 --seeds 760"),
         Step::new("hunt", Simulation, "sim hunt --runs 4000"),
         Step::new("servers", Simulation, "sim --world full --seeds 400"),
         Step::new("bugs", Simulation, "sim bugs --quick"),

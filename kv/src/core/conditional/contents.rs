@@ -124,12 +124,22 @@ impl Contents {
             + replies.map(|replies| ITEM_OVERHEAD_BYTES + size_of_replies(replies)).sum::<usize>()
     }
 
+    pub(super) fn assert_bounds(&self) {
+        for replies in self.applied.values().filter_map(|(_, replies)| replies.as_deref()) {
+            assert_bound!(
+                MAX_KEPT_REPLY_BYTES,
+                size_of_replies(replies),
+                knob!(MAX_KEPT_REPLY_BYTES)
+            );
+        }
+    }
+
     /// Drops the replies to batches that can no longer run, and the results that are so old that a purged tombstone may
     /// have deleted them.
     pub(super) fn expire(&mut self, at: &Circumstances) {
         let too_old = at.ago(BATCH_LIFETIME);
         self.floor = self.floor.max(too_old);
-        self.applied.retain(|_, (id, _)| *id > too_old);
+        self.applied.retain(|_, (id, _)| !fires!(BATCH_LIFETIME, *id <= too_old));
         self.pending.retain(|_, record| record.version.timestamp >= at.grace_ago(3));
     }
 

@@ -8,16 +8,16 @@ use super::{
     env::RegisterEnv,
     message::RegisterBody,
     operation::max_value_bytes,
-    state::{Backoff, QueuedCommand, Registers, Submission, client_of, elapsed, max_message_bytes},
+    state::{
+        Backoff, MAX_BATCH_COMMANDS, QueuedCommand, Registers, Submission, client_of, elapsed,
+        max_message_bytes,
+    },
 };
 use crate::core::{
     env::{Event, Failure, Reply},
     time::{Micros, Timestamp},
     types::{RequestId, Slot},
 };
-
-/// Maximum number of commands in a batch.
-const MAX_BATCH_COMMANDS: usize = 256;
 
 impl Registers {
     /// Starts a client's command, or queues it behind the slot's batch in flight.
@@ -38,6 +38,7 @@ impl Registers {
             return env.answer(id, Reply::Failed(Failure::Clock(error)));
         }
         self.in_flight += 1;
+        assert_bound!(max_in_flight, self.in_flight, self.config.max_in_flight);
         let slot = self.ring.slot_of(command.key.as_bytes());
         if self.client_turns.release_if_expired(slot, env.uptime()) {
             self.enqueue_held(slot, None, env);

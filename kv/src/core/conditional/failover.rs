@@ -50,7 +50,8 @@ impl Registers {
         env: &impl RegisterEnv,
     ) -> bool {
         let heard_at = self.failover.heard_at.get(&proposer).map_or(since, |at| since.max(*at));
-        elapsed(heard_at, env) >= FAILOVER_AFTER.max(Micros(self.config.request_timeout.0 / 4))
+        let timeout = FAILOVER_AFTER.max(Micros(self.config.request_timeout.0 / 4));
+        fires!(FAILOVER_AFTER, elapsed(heard_at, env) >= timeout)
     }
 
     /// Updates the slow members after a tick, and returns the probes that are due. `fsync` measures the disk. `is_current`

@@ -73,8 +73,12 @@ impl LatencyMonitor {
     ) -> LatencyMessage {
         self.peers.retain(|id, _| peers.contains(id));
         self.assess(fsync, now);
+        fires!(MIN_PROBE_INTERVAL);
         for id in peers {
             let peer = self.peers.entry(*id).or_default();
+            if peer.suspected_until != Micros(0) && peer.suspected_until <= now {
+                fires!(SUSPICION_LIFETIME);
+            }
             if peer.unanswered == 0 {
                 peer.unanswered_since = now;
             } else if peer.unanswered >= MAX_UNANSWERED_PROBES {
@@ -124,7 +128,8 @@ impl LatencyMonitor {
     ) -> Option<LatencyMessage> {
         match message {
             LatencyMessage::Probe { sent } => {
-                let is_slow = now < self.slow_until || fsync >= STALLED_FSYNC;
+                let is_slow =
+                    now < self.slow_until || fires!(STALLED_FSYNC, fsync >= STALLED_FSYNC);
                 Some(LatencyMessage::Report { sent, latency: self.latency(), is_slow })
             }
             LatencyMessage::Report { sent, latency, is_slow } => {

@@ -167,8 +167,12 @@ impl Registers {
     pub(super) fn retry_proposals(&mut self, env: &mut impl RegisterEnv) {
         let timeout = self.config.request_timeout;
         self.proposers.retain(|_, proposer| {
-            elapsed(proposer.since, env)
-                < if proposer.is_at_rest() { BALLOT_LIFETIME } else { timeout }
+            let age = elapsed(proposer.since, env);
+            if proposer.is_at_rest() {
+                !fires!(BALLOT_LIFETIME, age >= BALLOT_LIFETIME)
+            } else {
+                age < timeout
+            }
         });
         let voting =
             self.proposers.iter_mut().filter(|(_, proposer)| proposer.phase != Phase::Idle);

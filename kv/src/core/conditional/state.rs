@@ -276,7 +276,30 @@ impl Registers {
     }
 
     pub(super) fn send(&self, to: NodeId, body: RegisterBody, env: &mut impl RegisterEnv) {
+        probe!(assert_message_bounds(&body));
         env.send_register(to, RegisterMessage { epoch: self.ring.epoch(), body });
+    }
+}
+
+/// Maximum number of commands in a batch.
+pub(super) const MAX_BATCH_COMMANDS: usize = 256;
+/// Maximum number of registers that are examined for one page.
+pub(super) const MAX_PAGE_REGISTERS: usize = 256;
+
+fn assert_message_bounds(body: &RegisterBody) {
+    match body {
+        RegisterBody::Submit(_, batch) => {
+            let weights = batch.commands.iter().map(|command| command.weight(0));
+            assert_bound!(MAX_BATCH_COMMANDS, batch.commands.len(), knob!(MAX_BATCH_COMMANDS));
+            assert_budget!(MAX_MESSAGE_BYTES, weights, max_message_bytes());
+        }
+        RegisterBody::Pulled { registers, .. } => {
+            let sizes = registers.iter().map(|(_, (_, contents))| contents.bytes());
+            assert_bound!(MAX_PAGE_REGISTERS, registers.len(), knob!(MAX_PAGE_REGISTERS));
+            assert_budget!(MAX_MESSAGE_BYTES, sizes, max_message_bytes());
+        }
+        RegisterBody::Accept(_, (_, contents)) => contents.assert_bounds(),
+        _ => {}
     }
 }
 

@@ -8,15 +8,12 @@ use std::collections::BTreeMap;
 use super::{
     env::RegisterEnv,
     message::{Proposal, RegisterBody},
-    state::{Registers, max_message_bytes},
+    state::{MAX_PAGE_REGISTERS, Registers, max_message_bytes},
 };
 use crate::core::{
     env::Event,
     types::{NodeId, Slot},
 };
-
-/// Maximum number of registers that are examined for one page.
-const MAX_PAGE_REGISTERS: usize = 256;
 
 impl Registers {
     /// Starts the transfers that the current ring requires.

@@ -25,7 +25,10 @@ impl Detector {
         });
         let ticks = |id| self.failing_joiners.get(&id).map_or(0, |ticks| ticks + 1);
         self.failing_joiners = failing.map(|(id, _)| (id, ticks(id))).collect();
-        let dead = self.failing_joiners.iter().filter(|(_, ticks)| **ticks >= GRACE_TICKS + rank);
+        let dead = self
+            .failing_joiners
+            .iter()
+            .filter(|(_, ticks)| fires!(GRACE_TICKS, **ticks >= GRACE_TICKS + rank));
         let dead: BTreeSet<NodeId> = dead.map(|(id, _)| *id).collect();
         if dead != self.dead_joiners {
             self.dead_joiners.clone_from(&dead);

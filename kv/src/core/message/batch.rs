@@ -18,7 +18,7 @@ use crate::core::{
 pub(crate) const MAX_BATCH_ITEMS: usize = 64;
 
 /// A larger value travels alone, so that it delays no other request.
-const MAX_BATCHED_VALUE_BYTES: usize = 2 * 1024;
+pub(crate) const MAX_BATCHED_VALUE_BYTES: usize = 2 * 1024;
 
 /// Returns whether a value, or a tombstone, may travel in a batch or in its acknowledgement.
 #[inline]

@@ -75,6 +75,7 @@ impl Shard {
             Input::Paused => self.on_pause(env),
             Input::GivenUp(requests) => self.on_abandoned(&requests, env),
         }
+        self.limit_detached_puts(env);
     }
 
     /// Like [`Shard::handle`], but a request may join a batch. The caller must call [`Shard::send_batches`] soon.
@@ -101,6 +102,7 @@ impl Shard {
                     {
                         ack.items |= self.on_fetched(*from, ack.first, fetched, env);
                         self.on_batch_ack(*from, ack, env);
+                        self.limit_detached_puts(env);
                     }
                 }
                 // Batches are served together, above. The node routes the others elsewhere.
@@ -261,10 +263,12 @@ impl Shard {
             ShardTimer::Hedge => self.sweep_hedge(env),
             ShardTimer::Timeout => self.sweep_timeout(env),
             ShardTimer::Sync => {
+                fires!(sync_every);
                 self.anti_entropy_tick(env);
                 env.set_timer(ShardTimer::Sync, self.config.sync_every);
             }
             ShardTimer::Probe => {
+                fires!(probe_every);
                 if self.guard.check_for_jump(env) {
                     env.note(Counter::ClockJumped);
                 }
@@ -273,7 +277,10 @@ impl Shard {
                 }
                 env.set_timer(ShardTimer::Probe, self.next_probe_delay());
             }
-            ShardTimer::Pull => self.transfer_round(env),
+            ShardTimer::Pull => {
+                fires!(pull_every);
+                self.transfer_round(env);
+            }
             ShardTimer::Collect => self.gc_tick(env),
             ShardTimer::Hint => self.hint_tick(env),
             ShardTimer::Expire => self.expire_tick(env),

@@ -37,6 +37,12 @@ impl Topology {
             self.pending.retain(|wanted, _| !is_same_member(wanted));
         }
         self.pending.insert(change, self.ring.epoch());
+        // Each member may have one replacement beyond the limit.
+        assert_bound!(
+            MAX_PENDING_JOINS,
+            self.pending.keys().filter(|change| matches!(change, Change::Join(_))).count(),
+            knob!(MAX_PENDING_JOINS) + self.ring.members().len()
+        );
     }
 
     /// Returns whether a join may become pending. The first to replace a member always may: the change in progress may

@@ -134,6 +134,7 @@ impl Topology {
     fn timer(&mut self, timer: TopologyTimer, env: &mut impl TopologyEnv) {
         match timer {
             TopologyTimer::Fetch => {
+                fires!(fetch_every);
                 self.fetch_armed = false;
                 if let Some((_, from)) = self.newer_epoch {
                     // The peer did not respond, or lacks the ring. Lower the target, so that any peer with a newer
@@ -146,8 +147,12 @@ impl Topology {
                 self.confirm_armed = false;
                 self.request_confirmations(env);
             }
-            TopologyTimer::Propose => self.retry(env),
+            TopologyTimer::Propose => {
+                fires!(propose_every);
+                self.retry(env);
+            }
             TopologyTimer::Report => {
+                fires!(report_every);
                 self.report_armed = false;
                 self.report(env);
             }

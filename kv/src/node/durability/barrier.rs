@@ -95,6 +95,12 @@ impl DurabilityBarrier {
             false => waiting.bytes += added_bytes,
         }
         waiting.outboxes.push((upto, held));
+        assert_bound!(
+            MAX_HELD_BYTES,
+            waiting.outboxes.iter().map(|(_, outbox)| bytes(outbox)).sum(),
+            knob!(MAX_HELD_BYTES)
+        );
+
         None
     }
 
@@ -105,7 +111,7 @@ impl DurabilityBarrier {
         is_stalled: impl FnOnce() -> bool,
     ) -> Vec<(RequestId, Reply)> {
         let mut waiting = self.waiting.lock();
-        if !is_stalled() {
+        if !fires!(MIN_STALL_TIMEOUT, is_stalled()) {
             return Vec::new();
         }
         let replies = waiting.outboxes.iter_mut().flat_map(|(_, outbox)| outbox.replies.drain(..));

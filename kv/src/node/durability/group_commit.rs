@@ -112,6 +112,9 @@ impl Commit {
                 self.vital.store(position.0, Ordering::Release);
             }
         }
+        if shared.last_vital < position.0 {
+            assert_bound!(MAX_PENDING_BYTES, shared.pending.size(), knob!(MAX_PENDING_BYTES));
+        }
         if shared.is_due {
             return position;
         }

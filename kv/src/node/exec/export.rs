@@ -70,6 +70,11 @@ impl<P: Ports> Node<P> {
                 break;
             }
         }
+        assert_budget!(
+            PAGE_BYTES,
+            page.records.iter().map(|(key, record)| record.bytes(key)),
+            knob!(PAGE_BYTES)
+        );
         Ok(page)
     }
 

@@ -70,7 +70,7 @@ impl PauseDetector {
             if length > self.threshold {
                 on_pause(length);
             }
-            if length >= STALL_THRESHOLD {
+            if fires!(STALL_THRESHOLD, length >= STALL_THRESHOLD) {
                 self.resumed.store(times.1.0, Ordering::Release);
             }
             // Stored last, so that a thread that sees the new time also sees the effects of `on_pause`.

@@ -94,6 +94,7 @@ impl<T> Queue<T> {
     /// only.
     pub fn poll_take(&self, cx: &mut Context<'_>, into: &mut Vec<T>) -> Poll<bool> {
         let mut inner = self.inner.lock();
+        self.assert_bounds(&inner);
         into.extend(inner.items.drain(..));
         let mut weight = 0;
         while weight < knob!(HEAVY_WEIGHT_PER_POLL)
@@ -117,9 +118,17 @@ impl<T> Queue<T> {
     /// Drops all items.
     pub fn clear(&self) {
         let mut inner = self.inner.lock();
+        self.assert_bounds(&inner);
         inner.items.clear();
         inner.heavy.clear();
         inner.weight = 0;
+    }
+
+    /// Asserts the bounds before items are removed, under the names that they have for a peer's queue.
+    fn assert_bounds(&self, inner: &Inner<T>) {
+        let items = || inner.items.iter().chain(inner.heavy.iter().map(|(_, item)| item));
+        assert_bound!(PEER_QUEUE, items().count(), self.bound);
+        assert_budget!(QUEUE_BYTES, items().map(self.weigh), self.max_weight);
     }
 
     /// Signals the consumer to finish, once. Items can still be pushed and taken afterwards.

@@ -104,6 +104,7 @@ pub async fn monitor(server: Arc<Server>) {
         server.count_memory();
         server.measure_values();
         tokio::time::sleep(POLL_INTERVAL).await;
+        fires!(POLL_INTERVAL);
     }
 }
 

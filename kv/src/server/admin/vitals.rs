@@ -52,8 +52,11 @@ pub async fn publish(server: Arc<Server>) {
 
         let published = Instant::now();
         tokio::time::sleep(POLL_INTERVAL).await;
-        while published.elapsed() < REFRESH_INTERVAL && !is_outdated(&server, &vitals) {
+        while !fires!(REFRESH_INTERVAL, published.elapsed() >= REFRESH_INTERVAL)
+            && !is_outdated(&server, &vitals)
+        {
             tokio::time::sleep(POLL_INTERVAL).await;
+            fires!(POLL_INTERVAL);
         }
     }
 }

@@ -20,6 +20,7 @@ const STARTUP_GRACE: Duration = Duration::from_secs(3);
 pub async fn announce(server: Arc<Server>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        fires!(POLL_INTERVAL);
         let changes = needed_changes(&server);
         if changes.is_empty() {
             continue;
@@ -55,7 +56,9 @@ fn needed_changes(server: &Server) -> Vec<Change> {
     let mut advertised = server.links.clients(&ring);
     // A disconnected member may have advertised a newer address to others since.
     advertised.retain(|id, _| *id == me || connected.contains(id));
-    if advertised.len() < members.len() && server.started.elapsed() < STARTUP_GRACE {
+    if advertised.len() < members.len()
+        && !fires!(STARTUP_GRACE, server.started.elapsed() >= STARTUP_GRACE)
+    {
         return Vec::new();
     }
     let changes = advertised.into_iter().map(|(id, client)| Change::Client(id, client));

@@ -77,6 +77,7 @@ pub async fn monitor(server: Arc<Server>) {
         }
         was_held_back = held_back.is_some();
         tokio::time::sleep(POLL_INTERVAL).await;
+        fires!(POLL_INTERVAL);
     }
 }
 

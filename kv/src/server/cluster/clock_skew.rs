@@ -91,7 +91,12 @@ impl SkewMonitor {
                     self.0.remove(node);
                     lines.push(SkewEvent::Recovered(*node, *ahead_us));
                 }
-                Some(warned_at) if now.duration_since(*warned_at) >= REMINDER_INTERVAL => {
+                Some(warned_at)
+                    if fires!(
+                        REMINDER_INTERVAL,
+                        now.duration_since(*warned_at) >= REMINDER_INTERVAL
+                    ) =>
+                {
                     self.0.insert(*node, now);
                     lines.push(SkewEvent::Skewed(*node, *ahead_us));
                 }
@@ -107,6 +112,7 @@ pub async fn watch(server: Arc<Server>) {
     let (mut watch, mut was_behind) = (SkewMonitor::default(), false);
     loop {
         sleep(POLL_INTERVAL).await;
+        fires!(POLL_INTERVAL);
         let (ring, clocks) = (server.node.ring(), measured(&server.node));
         if clocks.max_skew.0 > 0 {
             for line in watch.check(Instant::now(), &ring, &clocks) {

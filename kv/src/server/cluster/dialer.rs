@@ -129,7 +129,7 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
                 last_error = error;
                 // Not at the first failure, nor when a link ends: a member that leaves while the network is bad waits
                 // for our reply, and we may be the only node that still owes it one.
-                let is_at_max_backoff = backoff == MAX_BACKOFF;
+                let is_at_max_backoff = fires!(MAX_BACKOFF, backoff == MAX_BACKOFF);
                 if is_at_max_backoff && server.node.ports().directory().forget(id, &peer) {
                     server.links.forget(id, &server.node.ring());
                     info!(peer = %id, %address, "non-member is unreachable; not reconnecting");
@@ -140,6 +140,7 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
         // Peers that lost each other at the same moment should not all reconnect at the same moment.
         let jitter = Duration::from_millis(u64::from(server.node.id().0 * 7 + id.0 * 3) % 20);
         sleep(backoff + jitter).await;
+        fires!(INITIAL_BACKOFF);
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
@@ -226,7 +227,8 @@ async fn exchange<Reply: Serialize + DeserializeOwned>(
 ) -> Result<Reply> {
     framing::send(stream, greeting).await?;
     let reply = timeout(HANDSHAKE_TIMEOUT, read_frame(stream, input, wire::MAX_GREETING));
-    let reply = reply.await.context("handshake timed out")??;
+    let reply = reply.await.inspect_err(|_| fires!(HANDSHAKE_TIMEOUT));
+    let reply = reply.context("handshake timed out")??;
     let reply = reply.ok_or_else(|| anyhow!("connection closed during the handshake"))?;
     Ok(wire::decode(&reply)?)
 }

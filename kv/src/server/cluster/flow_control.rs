@@ -173,6 +173,24 @@ impl SendWindow {
         if !messages.is_empty() {
             let (end, acknowledged_before) = (self.sent, self.acknowledged);
             self.flights.push_back(Flight { messages, end, sent_at: now(), acknowledged_before });
+            self.assert_bounds();
+        }
+    }
+
+    fn assert_bounds(&self) {
+        for (index, lane) in self.lanes.iter().enumerate() {
+            let sent = self.flights.iter().flat_map(|flight| &flight.messages);
+            let in_flight = sent.filter(|heavy| heavy.lane as usize == index);
+            assert_budget!(
+                MAX_WINDOW_BYTES,
+                in_flight.map(|heavy| heavy.bytes),
+                knob!(MAX_WINDOW_BYTES)
+            );
+            assert_budget!(
+                QUEUE_BYTES,
+                lane.waiting.iter().map(|heavy| heavy.bytes),
+                self.max_waiting_bytes
+            );
         }
     }
 

@@ -155,9 +155,9 @@ async fn await_decision(server: &Server, request: &JoinRequest<'_>) -> Welcome {
             return Welcome::Refused(refusal);
         }
         // Propose again on each new ring: other changes displace a proposal, and joins run one at a time.
-        if proposed
-            .is_none_or(|(at, epoch)| at.elapsed() >= RETRY_INTERVAL || epoch != ring.epoch())
-        {
+        if proposed.is_none_or(|(at, epoch)| {
+            fires!(RETRY_INTERVAL, at.elapsed() >= RETRY_INTERVAL) || epoch != ring.epoch()
+        }) {
             proposed = Some((Instant::now(), ring.epoch()));
             let placement = match zones::admit(server, &ring, &request.joiner, request.profile) {
                 Ok(placement) => placement,
@@ -171,7 +171,9 @@ async fn await_decision(server: &Server, request: &JoinRequest<'_>) -> Welcome {
             }
         }
         sleep(POLL_INTERVAL).await;
+        fires!(POLL_INTERVAL);
     }
+    fires!(DECISION_TIMEOUT);
     Welcome::Wait
 }
 
@@ -234,6 +236,7 @@ pub async fn withdraw(server: &Server) {
             info!(node = %me, "join withdrawn");
         }
         Some(MemberState::Joining) => {
+            fires!(WITHDRAW_TIMEOUT);
             warn!(node = %me, "join not withdrawn in time; the members drop this node once a majority is up");
         }
         Some(_) => {

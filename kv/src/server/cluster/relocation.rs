@@ -28,7 +28,10 @@ pub async fn run(server: Arc<Server>) {
                 greeting.remove(&address);
                 continue;
             }
-            () = &mut tick => tick.set(tokio::time::sleep(POLL_INTERVAL)),
+            () = &mut tick => {
+                fires!(POLL_INTERVAL);
+                tick.set(tokio::time::sleep(POLL_INTERVAL));
+            }
         }
         let (ring, me) = (server.node.ring(), server.node.id());
         let linked = linked_members(&server, &ring);

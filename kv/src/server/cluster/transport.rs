@@ -345,6 +345,7 @@ impl Receipts {
             Some(timer) => timer.await,
             None => pending().await,
         }
+        fires!(ACK_DELAY);
         self.timer = None;
     }
 

@@ -72,6 +72,7 @@ pub async fn assign_initial(server: Arc<Server>) {
     let mut waited = 0;
     while server.awaits_placement.load(Acquire) {
         tokio::time::sleep(POLL_INTERVAL).await;
+        fires!(POLL_INTERVAL);
         let ring = server.node.ring();
         if ring.is_rebalancing() {
             continue;

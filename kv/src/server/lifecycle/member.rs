@@ -119,7 +119,7 @@ impl Removal {
         if progress != self.progress {
             (self.progress, self.since) = (progress, now);
         }
-        now.duration_since(self.since) >= HANDOVER_STALL_TIMEOUT
+        fires!(HANDOVER_STALL_TIMEOUT, now.duration_since(self.since) >= HANDOVER_STALL_TIMEOUT)
     }
 }
 
@@ -183,7 +183,7 @@ pub async fn run<R: FnMut(SocketAddr, NodeId)>(
             }
             events = events.changed() => ensure!(events.is_ok(), "the server was dropped"),
             changed = membership.changed() => ensure!(changed.is_ok(), "the node was dropped"),
-            () = sleep(POLL_INTERVAL), if waits => {}
+            () = sleep(POLL_INTERVAL), if waits => fires!(POLL_INTERVAL),
         }
     };
     member_run.drain().await;
@@ -209,7 +209,9 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
         removal.released = is_released.then(|| removal.released.unwrap_or(now));
         let released = removal.released;
         // A restarted node may serve briefly before it learns what was decided while it was down.
-        let is_catching_up = self.serves_since.is_none_or(|since| now - since < CATCH_UP_TIME);
+        let is_catching_up = self
+            .serves_since
+            .is_none_or(|since| !fires!(CATCH_UP_TIME, now - since >= CATCH_UP_TIME));
         let last = match membership.ring.is_join_cancelled(self.server.links.instance()) {
             true => MemberState::Joining,
             false => membership.last,
@@ -231,6 +233,7 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
             MemberState::Leaving
                 if released.is_some_and(|since| now - since >= LINGER_AFTER_LEAVE) =>
             {
+                fires!(LINGER_AFTER_LEAVE);
                 info!(node = %me, handover = outcome(), "left the cluster");
                 Some(MemberExit::Ended(Ended::Left))
             }

@@ -63,6 +63,7 @@ fn warn_if_stuck(stalled_for: Option<Micros>) {
     if let Some(stalled_for) =
         stalled_for.filter(|stalled_for| stalled_for.duration() >= HUNG_DISK_THRESHOLD)
     {
+        fires!(HUNG_DISK_THRESHOLD);
         warn!(
             cause = "disk hung",
             seconds = stalled_for.duration().as_secs(),

@@ -63,7 +63,10 @@ pub async fn connect(address: &str) -> Result<TcpStream> {
         match timeout(share.max(MIN_CONNECT_TIMEOUT), TcpStream::connect(at.to_string())).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => last_error = error.into(),
-            Err(_) => last_error = anyhow!("connection timed out"),
+            Err(_) => {
+                fires!(HANDSHAKE_TIMEOUT);
+                last_error = anyhow!("connection timed out");
+            }
         }
     }
     Err(last_error)

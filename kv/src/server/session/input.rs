@@ -169,6 +169,12 @@ impl Session {
             if self.is_full() || self.is_exclusive() {
                 break Stop::NeedsReplies;
             }
+            // The next command counts too.
+            assert_bound!(
+                MAX_IN_FLIGHT,
+                self.pipeline.awaited().max(self.pipeline.len()) + 1,
+                knob!(MAX_IN_FLIGHT)
+            );
             if self.is_closing {
                 self.throttle.cancel();
                 break Stop::NeedsInput;

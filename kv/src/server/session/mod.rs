@@ -373,7 +373,9 @@ impl Session {
             self.send_parked();
             let stop = self.run_commands(&mut used, &mut at_once);
             let before = (self.pipeline.in_flight(), self.pipeline.len());
+
             requests += before.0;
+
             self.run();
             self.throttle.release(self.pipeline.first_number);
             self.timer.begin(self.pipeline.first_number, &self.input);

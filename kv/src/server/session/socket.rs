@@ -70,6 +70,7 @@ pub async fn idle_timeout(limit: Option<Duration>) {
         Some(limit) => tokio::time::sleep(limit).await,
         None => std::future::pending().await,
     }
+    fires!(OPERATOR_IDLE);
 }
 
 /// Waits, while a write is blocked, until there is memory for more input or the connection must close. A connection
@@ -102,7 +103,8 @@ pub async fn linger(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Resul
         let (mut buffer, mut total) = (vec![0; DISCARD_CHUNK], 0);
         while total < MAX_DISCARDED {
             match timeout(QUIET, io.read(&mut buffer)).await {
-                Err(_) | Ok(Ok(0) | Err(_)) => return,
+                Err(_) => return fires!(QUIET),
+                Ok(Ok(0) | Err(_)) => return,
                 Ok(Ok(size)) => total += size,
             }
         }

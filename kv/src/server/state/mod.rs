@@ -464,7 +464,9 @@ impl Server {
         let ring = self.node.ring();
         let is_first = ring.epoch() == FIRST_RING && ring.members().len() == 1;
         let has_peers = || !self.node.ports().directory().peers().is_empty();
-        is_first && (self.started.elapsed() < RECONNECT_WINDOW || has_peers())
+        is_first
+            && (!fires!(RECONNECT_WINDOW, self.started.elapsed() >= RECONNECT_WINDOW)
+                || has_peers())
     }
 }
 

@@ -177,8 +177,12 @@ impl WriterThread {
     /// Writes until the journal is closed, the disk fails, or the directory is lost.
     async fn run(&mut self) -> Result<(), Error> {
         loop {
-            if self.checked_at.elapsed() >= CHECK_INTERVAL && self.directory_loss().is_some() {
+            let is_check_due = fires!(CHECK_INTERVAL, self.checked_at.elapsed() >= CHECK_INTERVAL);
+            if is_check_due && self.directory_loss().is_some() {
                 return Ok(());
+            }
+            if self.durability == Durability::None {
+                assert_bound!(MAX_UNSYNCED_BYTES, self.unsynced, knob!(MAX_UNSYNCED_BYTES));
             }
             let mut has_maintenance = self.maintain()?;
             // When space is low, free each compacted segment before reading the next.
@@ -204,6 +208,7 @@ impl WriterThread {
                     self.expected_position = position.0;
                     if self.durability != Durability::Always && !has_maintenance {
                         platform::sleep_thread(WRITE_DELAY).await;
+                        fires!(WRITE_DELAY);
                     }
                 }
                 Taken::Nothing => {
@@ -314,7 +319,7 @@ impl WriterThread {
     fn is_fsync_due(&self) -> bool {
         self.unsynced_since.is_some_and(|since| match self.durability {
             Durability::Always => true,
-            Durability::Interval => since.elapsed() >= FSYNC_INTERVAL,
+            Durability::Interval => fires!(FSYNC_INTERVAL, since.elapsed() >= FSYNC_INTERVAL),
             // In data that was never fsynced, corruption cannot be distinguished from a torn write.
             Durability::None => self.unsynced >= knob!(MAX_UNSYNCED_BYTES),
         })
@@ -337,7 +342,8 @@ impl WriterThread {
         let Some(node) = self.node.upgrade() else { return self.log.prepare() };
         self.compaction_debt = self.compaction_debt.saturating_sub(knob!(COMPACTION_STEP_BYTES));
         let mut entries = Vec::new();
-        let is_busy = self.busy_at.is_some_and(|at| at.elapsed() < IDLE_DELAY);
+        let is_busy =
+            self.busy_at.is_some_and(|at| !fires!(IDLE_DELAY, at.elapsed() >= IDLE_DELAY));
         if is_busy {
             self.last_busy_batch = self.log.last();
         } else if self.log.starts_after(self.last_busy_batch) {

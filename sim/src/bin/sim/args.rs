@@ -61,6 +61,10 @@ struct FixedArgs {
     /// filled, and then grown, shrunk and replaced.
     #[arg(long)]
     zones: bool,
+    /// Add edge cases: unusual keys, outages that outlast the timeouts, and the loss of one kind of message. Full servers get
+    /// graceful stops and stray files instead of that loss.
+    #[arg(long)]
+    edge_cases: bool,
 }
 
 impl FixedArgs {
@@ -76,7 +80,15 @@ impl FixedArgs {
         }
     }
 
-    fn plan(&self, scenario: TunedScenario) -> Plan {
+    /// Returns the plan of a seed, fitted to a simulation.
+    fn plan(&self, seed: u64, world: World) -> Plan {
+        let scenario = self.scenario(seed, world);
+        let scenario = if self.edge_cases {
+            world.fit_with_edge_cases(scenario)
+        } else {
+            world.fit_tuned(scenario)
+        };
+
         if self.aimed { harness::aimed::plan(scenario) } else { scenario.into() }
     }
 
@@ -111,14 +123,14 @@ impl Settings {
 
     /// Returns whether the generator chooses all sizes.
     pub fn leaves_sizes(&self) -> bool {
-        self.fixed().leaves_sizes() && !self.fixed.zones
+        self.fixed().leaves_sizes() && !self.fixed.zones && !self.fixed.edge_cases
     }
 
     /// Returns whether the sweep has full servers with zones, and leaves their sizes and levels to the generator.
     pub fn has_capacity_drills(&self) -> bool {
         let fixed = self.fixed();
         let is_free = fixed.is_focused || fixed.leaves_sizes() && fixed.level.is_none();
-        self.world() == World::Full && self.fixed.zones && is_free
+        self.world() == World::Full && self.fixed.zones && is_free && !self.fixed.edge_cases
     }
 
     /// Returns the coverage assertions that show that each option had its effect, even in a few seeds.
@@ -167,12 +179,13 @@ impl Settings {
 
     /// Returns the scenario of a seed.
     pub fn scenario(&self, seed: u64) -> Plan {
-        self.fixed.plan(self.world().fit_tuned(self.fixed.scenario(seed, self.world())))
+        self.fixed.plan(seed, self.world())
     }
 
     /// Iterates over the name and value of each option that differs from its default.
     fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let FixedArgs { nodes, replication, ops, level, focused, dense, aimed, zones } = self.fixed;
+        let FixedArgs { nodes, replication, ops, level, focused, dense, aimed, zones, edge_cases } =
+            self.fixed;
         let world = Some(self.world()).filter(|world| *world != World::default());
         let options = [
             ("nodes", nodes.map(|nodes| nodes.to_string())),
@@ -183,6 +196,7 @@ impl Settings {
             ("dense", dense.then(|| SWITCH_ON.to_string())),
             ("aimed", aimed.then(|| SWITCH_ON.to_string())),
             ("zones", zones.then(|| SWITCH_ON.to_string())),
+            ("edge-cases", edge_cases.then(|| SWITCH_ON.to_string())),
             ("world", world.and_then(|world| Some(world.to_possible_value()?.get_name().into()))),
         ];
         options.into_iter().filter_map(|(name, value)| Some((name, value?)))
@@ -231,7 +245,7 @@ pub struct WhichArgs {
     #[arg(long, allow_negative_numbers = true)]
     seed: Option<u64>,
     /// A scenario file.
-    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed", "zones"])]
+    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed", "zones", "edge_cases"])]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     world: WorldArgs,
@@ -243,9 +257,7 @@ impl WhichArgs {
     /// Returns the scenario and its runtime environment.
     pub fn scenario(&self) -> Result<(World, Plan)> {
         let scenario = match (self.seed, &self.file) {
-            (Some(seed), _) => {
-                self.fixed.plan(self.fixed.scenario(seed, self.world.world.unwrap_or_default()))
-            }
+            (Some(seed), _) => self.fixed.plan(seed, self.world.world.unwrap_or_default()),
             (None, Some(path)) => file::read_plan(path)?,
             (None, None) => anyhow::bail!("give a seed or a scenario file"),
         };

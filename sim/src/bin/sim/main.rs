@@ -23,8 +23,8 @@ use self::{
 
 /// Simulates Orrery clusters under faults, one for each seed, and checks the store's guarantees.
 ///
-/// Without options that select seeds or scenarios, it runs a mix: plain, dense, focused, aimed and full-server seeds, and a few
-/// large clusters.
+/// Without options that select seeds or scenarios, it runs a mix: plain, dense, focused, aimed and full-server seeds, edge
+/// cases, and a few large clusters.
 #[derive(Parser)]
 #[command(name = "cargo sim", version, args_conflicts_with_subcommands = true)]
 struct Cli {

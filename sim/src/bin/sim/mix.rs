@@ -4,31 +4,34 @@ use anyhow::Result;
 use clap::Parser as _;
 use harness::{
     sweep::{Sweep, Swept},
-    tally::{Gate, Topic},
+    tally::{Gate, Tally, Topic},
 };
 use kv::core::quorum::Level;
 use sim::{
     coverage::{Sometimes, ZoneEvent},
-    scenario::Storage,
+    scenario::{Storage, World},
 };
 use strum::{VariantArray as _, VariantNames as _};
 
 use crate::args::Settings;
 
-/// The flags and the number of seeds of each part. Together they take about a minute and a half on two cores.
-const PARTS: [(&str, u64); 12] = [
-    ("", 400),
-    ("--dense", 500),
-    ("--focused", 2_000),
+/// The flags and the number of seeds of each part. Together they take about two minutes on two cores.
+const PARTS: [(&str, u64); 15] = [
+    ("", 240),
+    ("--dense", 200),
+    ("--focused", 1_000),
+    ("--dense --edge-cases", 150),
+    ("--focused --edge-cases", 700),
     ("--aimed", 40),
     ("--dense --aimed", 100),
     ("--focused --aimed", 500),
     ("--zones", 40),
     ("--focused --zones", 200),
     ("--world full --focused --zones", 16),
-    ("--world full --focused", 100),
-    ("--world full", 12),
-    ("--nodes 40 --replication 9", 4),
+    ("--world full --focused", 30),
+    ("--world full --focused --edge-cases", 52),
+    ("--world full", 8),
+    ("--nodes 40 --replication 9", 3),
 ];
 
 /// The seeds of one kind of scenario, and their result.
@@ -79,6 +82,15 @@ pub fn total(parts: &[Part]) -> Swept {
         total.wall += swept.wall;
     }
     total
+}
+
+/// Adds up the counters of the parts that run in one simulation.
+pub fn tally_of(parts: &[Part], world: World) -> Tally {
+    let mut tally = Tally::default();
+    for part in parts.iter().filter(|part| part.settings.world() == world) {
+        tally.merge(&part.swept.tally);
+    }
+    tally
 }
 
 /// Returns the number of coverage assertions that the parts must each meet on their own, and the names of those that one did not.

@@ -13,6 +13,7 @@ use harness::{
     text,
 };
 use sim::{
+    checklist,
     commands::{failed_seeds, shrink, summary::summary},
     coverage::CapacityEvent,
     properties::catalog,
@@ -50,7 +51,7 @@ pub enum Scope {
 
 /// The result of a sweep, with what is needed to judge it.
 pub struct Report<'a> {
-    /// At least one part. The first must meet the coverage assertions of its world.
+    /// At least one part. Those in the world of the first must together meet its coverage assertions.
     pub parts: &'a [Part],
     pub scope: Scope,
 }
@@ -68,9 +69,13 @@ impl Report<'_> {
         } else {
             world.gates(first.settings.fixed().level)
         };
-        let (mut missing, checks) =
-            (first.swept.tally.missing(&required), catalog::checks(&swept.tally));
+        let mut missing = mix::tally_of(self.parts, world).missing(&required);
+        let checks = catalog::checks(&swept.tally);
+
         let is_mix = self.parts.len() > 1;
+        let listed = if is_mix { checklist::gates() } else { Vec::new() };
+        missing.extend(swept.tally.missing(&listed));
+
         let (pairs, missing_pairs) =
             if is_mix { mix::missing_pairs(swept) } else { (0, Vec::new()) };
         missing.extend(missing_pairs);
@@ -95,7 +100,12 @@ impl Report<'_> {
         if format.verbose {
             text::print(&report::table(swept, &missing, text::width()))?;
         }
-        text::print(&summary(swept, &checks, missing.len(), required.len() + pairs + own))?;
+        text::print(&summary(
+            swept,
+            &checks,
+            missing.len(),
+            required.len() + listed.len() + pairs + own,
+        ))?;
         self.print_failures()?;
         text::print(&format!("verdict: {verdict}"))?;
         Ok(passed)
@@ -113,7 +123,8 @@ impl Report<'_> {
             );
         }
         let Part { settings, sweep, .. } = &self.parts[0];
-        let requires_coverage = sweep.seeds >= MIN_SEEDS_FOR_COVERAGE
+        let is_mix = self.parts.len() > 1;
+        let requires_coverage = (is_mix || sweep.seeds >= MIN_SEEDS_FOR_COVERAGE)
             && (settings.leaves_sizes() || settings.has_capacity_drills())
             && !sweep.stop_at_first;
         match requires_coverage && !missing.is_empty() {

@@ -15,7 +15,12 @@ use harness::{
     text,
 };
 use indicatif::{ProgressBar, ProgressStyle};
-use sim::properties::catalog;
+use serde_json::json;
+use sim::{
+    commands::failed_seeds,
+    properties::catalog,
+    watchdog::{self, RUNAWAY},
+};
 
 use crate::{
     args::{Settings, jobs_or_cores},
@@ -35,7 +40,7 @@ pub struct SweepArgs {
     seeds: Option<u64>,
     /// Run the mix with this many times its seeds. Combines with --from and --fresh.
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u64).range(1..=100_000))]
-    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused", "aimed", "zones"])]
+    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused", "aimed", "zones", "edge_cases"])]
     mix: Option<u64>,
     /// The first seed [default: 0].
     #[arg(long)]
@@ -162,6 +167,7 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
     bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
     // A seed may take seconds, so the bar refreshes on a timer.
     bar.enable_steady_tick(TICK);
+    report_runaways(flags.clone(), args.format.json);
     // A sweep reruns seeds to check their determinism.
     let reported = Mutex::new(BTreeSet::new());
     let run_seed = |seed: u64, keep_text| {
@@ -184,4 +190,19 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
         let dir = config.logs.as_deref().unwrap_or(Path::new("."));
         format!("failed to write the logs to {}", dir.display())
     })
+}
+
+/// Makes the watchdog print the verdict of a sweep with these flags, which ends at the seed that exceeds a limit.
+fn report_runaways(flags: String, is_json: bool) {
+    watchdog::report_with(move |seed, what| {
+        let replay = failed_seeds::replay(seed, &flags);
+        let verdict = format!("seed {seed} failed, and the sweep cannot continue");
+        let report = if is_json {
+            let failed = json!({ "seed": seed, "property": RUNAWAY, "also": [], "what": what, "replay": replay });
+            format!("{:#}", json!({ "seeds": 1, "failed": [failed], "verdict": verdict }))
+        } else {
+            format!("FAILED {RUNAWAY}: {what}\n  {replay}\nverdict: {verdict}")
+        };
+        let _ = text::print(&report);
+    });
 }

@@ -7,6 +7,7 @@ mod outages;
 mod process;
 pub(super) mod refusals;
 mod rollout;
+mod stray_files;
 
 use std::{
     collections::BTreeMap,
@@ -30,6 +31,7 @@ use super::{
     recorder::Recorder,
 };
 use crate::{
+    checklist::Lifecycle,
     scenario::{self, Storage, TunedScenario},
     system::Happened,
 };
@@ -204,6 +206,17 @@ impl Cluster {
         }
         if process_run.member.load(Ordering::Relaxed) > 0 {
             self.recorder.sometimes(Sometimes::Restarted);
+            self.recorder.lifecycle(Lifecycle::Restart);
+        } else {
+            self.recorder.lifecycle(match process_run.settings.start {
+                Start::Join { .. } => Lifecycle::Join,
+                Start::Form { .. } => Lifecycle::EmptyDisk,
+            });
+        }
+        if let Some(data) =
+            process_run.settings.data.as_ref().filter(|_| self.setup.tuning.stray_files)
+        {
+            stray_files::add(data).expect("the files of a node can be written");
         }
         self.check_silent_exit(node, was_silent);
         self.recorder.log(format!("n{node} starts"));

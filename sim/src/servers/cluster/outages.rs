@@ -14,6 +14,7 @@ use madsim::{
 
 use super::{Cluster, Outages};
 use crate::{
+    checklist::Lifecycle,
     servers::{bit_rot::rot, coverage::Sometimes},
     system::Happened,
 };
@@ -37,6 +38,7 @@ impl Cluster {
         let Some((runs, data)) = killed else { return };
         self.recorder.log(format!("n{node} is killed"));
         if self.network.runs(&runs) {
+            self.recorder.lifecycle(Lifecycle::PowerFailure);
             self.recorder.record(Happened::Stopped(node, self.recorder.close_journal(node)));
         }
         self.network.kill(&runs);
@@ -73,24 +75,39 @@ impl Cluster {
         }
     }
 
-    /// Cuts the power of all nodes, after a graceful shutdown or without one, and starts them again.
-    pub async fn restart_all(&self, is_graceful: bool) {
-        self.recorder.narrate("fault", "all nodes restart".into());
-        let is_running = |node: &u32| {
+    /// Sends SIGTERM, cuts the power once the process has exited, and keeps the node down until [`Cluster::release`]. Faults
+    /// may delay the exit by `allowance`.
+    pub async fn stop_gracefully(&self, node: u32, allowance: Duration) {
+        self.outages(node, |outages| outages.down += 1);
+        self.terminate(node);
+        self.await_exits(&[node], SHUTDOWN_TIMEOUT + allowance).await;
+        self.kill(node);
+    }
+
+    async fn await_exits(&self, nodes: &[u32], timeout: Duration) {
+        let is_running = |node: &&u32| {
             let handle = self.with(|processes| processes.get(node)?.handle.clone());
             handle.is_some_and(|handle| self.network.runs(&handle))
         };
-        if is_graceful {
-            self.nodes().into_iter().for_each(|node| self.terminate(node));
-            let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
-            while let Some(node) = self.nodes().into_iter().find(is_running) {
-                if Instant::now() > deadline {
-                    let message = format!("n{node} does not exit after SIGTERM");
-                    self.recorder.violated(Violation::new(LIVENESS, message));
-                    break;
-                }
-                sleep(POLL_INTERVAL).await;
+
+        let deadline = Instant::now() + timeout;
+        while let Some(node) = nodes.iter().find(is_running) {
+            if Instant::now() > deadline {
+                let message = format!("n{node} does not exit after SIGTERM");
+                return self.recorder.violated(Violation::new(LIVENESS, message));
             }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Cuts the power of all nodes, after a graceful shutdown or without one, and starts them again.
+    pub async fn restart_all(&self, is_graceful: bool) {
+        self.recorder.narrate("fault", "all nodes restart".into());
+        if is_graceful {
+            for node in self.nodes() {
+                self.terminate(node);
+            }
+            self.await_exits(&self.nodes(), SHUTDOWN_TIMEOUT).await;
         }
         self.nodes().into_iter().for_each(|node| self.kill(node));
         self.nodes().into_iter().for_each(|node| self.start(node));

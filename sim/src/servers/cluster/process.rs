@@ -20,6 +20,7 @@ use pipes::{end_process, watch};
 
 use super::refusals;
 use crate::{
+    checklist::Lifecycle,
     scenario,
     servers::{bit_rot::has_records, coverage::Sometimes, recorder::Recorder},
 };
@@ -113,6 +114,9 @@ impl ProcessRun {
         let ready = |_, id: NodeId| {
             recorder.log(format!("n{node} serves as {id}"));
             let before = self.member.swap(id.0, Ordering::Relaxed);
+            if before != 0 && before != id.0 {
+                recorder.lifecycle(Lifecycle::NewIdentity);
+            }
             if self.ring_stays && before != 0 && before != id.0 {
                 let message =
                     format!("identity changed: n{node} restarted with its data but as {id}");
@@ -136,6 +140,14 @@ impl ProcessRun {
         recorder.log(format!("n{node} exited: {description}"));
         recorder.narrate("node", format!("n{node} exits: {description}"));
         self.has_reported_exit.store(true, Ordering::Relaxed);
+        if let Ok(ended) = &ended {
+            recorder.lifecycle(match ended {
+                Ended::Drained => Lifecycle::Drained,
+                Ended::Left => Lifecycle::Left,
+                Ended::Cancelled => Lifecycle::JoinCancelled,
+            });
+        }
+
         let is_to_leave = self.is_to_leave.load(Ordering::Relaxed);
         let fatal = ended.as_ref().err().and_then(|error| error.downcast_ref().copied());
         match ended {

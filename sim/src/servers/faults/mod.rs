@@ -6,6 +6,7 @@
 
 pub(super) mod draw;
 mod full_memory;
+mod graceful_stops;
 mod moved_address;
 mod upgrade;
 

@@ -1,10 +1,7 @@
 //! The comparison of each reply with the sequential map, which it then updates.
 
 use kv::{
-    core::{
-        record::scan_position,
-        ring::{RING_SIZE, slot_of},
-    },
+    core::ring::RING_SIZE,
     resp::{command::scan::Cursor, ttl::Unit},
 };
 
@@ -14,6 +11,7 @@ use super::{
     model::{State, Stored, Window},
     step::{Expect, Query, Step, Ttl},
 };
+use crate::reference::{scan_position, slot_of};
 use crate::{
     properties::catalog::Guarantee,
     scenario::Storage,

@@ -2,11 +2,7 @@
 
 use harness::swarm::pick;
 use kv::{
-    core::{
-        quorum::Level,
-        ring::{RING_SIZE, slot_of},
-        time::Timestamp,
-    },
+    core::{quorum::Level, ring::RING_SIZE, time::Timestamp},
     resp::{
         table::{
             COMMANDS,
@@ -24,6 +20,7 @@ use super::{
     model::Stored,
     step::{Expect, Query, Step, Ttl},
 };
+use crate::reference::slot_of;
 use crate::{
     scenario::Storage,
     servers::{client::reply_parser::Reply, recorder::wall_us},

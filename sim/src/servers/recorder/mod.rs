@@ -29,6 +29,7 @@ pub use self::journals::JournalEvent;
 use self::{journals::Journal, pipelines::Pipeline};
 use super::{coverage::Sometimes, oracle::coverage::SessionEvent};
 use crate::{
+    checklist::Lifecycle,
     coverage::CapacityEvent,
     scenario::Action,
     system::{Done, Happened, Store},
@@ -68,6 +69,7 @@ pub struct Recorder {
     moment: AtomicU64,
     /// The next id for a connection, or for a session within one.
     next_session_id: AtomicU64,
+    pub has_load_begun: AtomicBool,
     /// Set when clients must stop starting operations.
     pub is_load_over: AtomicBool,
     inner: Mutex<Recording>,
@@ -128,6 +130,7 @@ impl Recorder {
             started: Instant::now(),
             moment: AtomicU64::new(0),
             next_session_id: AtomicU64::new(0),
+            has_load_begun: AtomicBool::new(false),
             is_load_over: AtomicBool::new(false),
             inner: Mutex::new(inner),
         }
@@ -182,6 +185,14 @@ impl Recorder {
     /// Adds a line to the story, under a label such as `fault` or `node`.
     pub fn narrate(&self, label: &'static str, text: String) {
         self.record(Happened::Said(label, text));
+    }
+
+    /// Counts a stop or a start of a node, if the clients are running.
+    pub(crate) fn lifecycle(&self, event: Lifecycle) {
+        if self.has_load_begun.load(Ordering::Relaxed) && !self.is_load_over.load(Ordering::Relaxed)
+        {
+            self.count(Topic::Event, <&str>::from(event));
+        }
     }
 
     /// Adds an event of a node's journal to the story.

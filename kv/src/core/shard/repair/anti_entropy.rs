@@ -63,7 +63,7 @@ impl Shard {
         }
         let AntiEntropyState { passes, missing: lacked, .. } = &mut self.anti_entropy;
         passes.retain(|peer, pass| {
-            let is_alive = pass.silent_ticks < ABANDON_AFTER_TICKS;
+            let is_alive = !fires!(ABANDON_AFTER_TICKS, pass.silent_ticks >= ABANDON_AFTER_TICKS);
             if !is_alive {
                 lacked.remove(peer);
             }
@@ -77,7 +77,7 @@ impl Shard {
     /// Resends a pass's overdue requests, and resumes it if it was waiting for the tick.
     fn resume_pass(&mut self, peer: NodeId, env: &mut impl Env) {
         let Some(pass) = self.anti_entropy.passes.get_mut(&peer) else { return };
-        if pass.silent_ticks >= RESEND_AFTER_TICKS {
+        if fires!(RESEND_AFTER_TICKS, pass.silent_ticks >= RESEND_AFTER_TICKS) {
             pass.requested.clear();
             if !pass.has_all_diffs {
                 let number = pass.number;

@@ -22,15 +22,13 @@ use crate::core::{
     shard::state::{
         Pending, Shard,
         batches::Batches,
+        bounds::MAX_TRAILING_BYTES,
         hints::Hints,
         requests::{Put, PutPhase},
     },
     time::Timestamp,
     types::{Key, NodeId, OpId},
 };
-
-/// The maximum total size of the answered puts that still await acknowledgements.
-const MAX_TRAILING_BYTES: usize = 32 << 20;
 
 /// Records to send, grouped by replica.
 type HintBatches = BTreeMap<NodeId, Vec<(Key, Record)>>;
@@ -54,6 +52,22 @@ impl Shard {
         }
         self.hints.trailing.insert(op, put);
         self.timeout.register(op, self.config.request_timeout, env);
+    }
+
+    /// Applies the same limits after answered puts may have been detached from their batches.
+    #[inline]
+    pub(crate) fn limit_detached_puts(&mut self, env: &mut impl Env) {
+        let limit = self.config.max_in_flight.max(1);
+        let is_exceeded = |Hints { trailing, trailing_bytes, .. }: &Hints| {
+            trailing.len() > 1
+                && (trailing.len() > limit || *trailing_bytes > knob!(MAX_TRAILING_BYTES))
+        };
+        while is_exceeded(&self.hints)
+            && let Some((_, oldest)) = self.hints.trailing.pop_first()
+        {
+            self.hints.trailing_bytes -= oldest.bytes();
+            self.hint(&oldest, env);
+        }
     }
 
     /// Applies the limits of [`Shard::track_trailing`] to the answered writes of batches.
@@ -120,6 +134,9 @@ impl Shard {
             env.note(Counter::HintKept);
             env.persist(Entry::Hint(owner, key.clone(), hint.clone()));
             self.hints.insert(owner, key.clone(), hint.clone());
+            if before.is_none() {
+                self.hints.assert_bounds(self.config.max_hints);
+            }
         }
     }
 

@@ -42,7 +42,8 @@ impl Shard {
     pub(crate) fn expire_tick(&mut self, env: &mut impl Env) {
         self.is_expiry_timer_armed = false;
         let has_backlog = self.is_clock_trusted(env) && !self.sweep_expired(env);
-        self.arm_expiry(if has_backlog { NEXT_STEP } else { NEXT_ROUND }, env);
+        fires!(NEXT_ROUND);
+        self.arm_expiry(if fires!(NEXT_STEP, has_backlog) { NEXT_STEP } else { NEXT_ROUND }, env);
     }
 
     /// Runs a step of the sweep ahead of its timer, to free memory, but no more often than the timer would.

@@ -24,6 +24,7 @@ use crate::core::{
     record::Version,
     shard::state::{
         Shard,
+        bounds::{MAX_EFFORT, MAX_ROUND_BYTES},
         tombstone_gc::{GcCandidates, Round},
     },
     time::{Micros, Timestamp},
@@ -39,10 +40,7 @@ pub(crate) const ABANDON_AFTER_TICKS: u32 = 8;
 const PASSES_PER_GRACE: u64 = 16;
 /// There is a backlog while a round purges at least one in this many of the records that it reads.
 const BACKLOG_RATIO: usize = 16;
-/// The size of a round is doubled at most this many times.
-pub(crate) const MAX_EFFORT: u32 = 4;
-/// Bytes of keys in one round, and so in one message or journal entry, give or take a key.
-pub(crate) const MAX_ROUND_BYTES: usize = 128 * 1024;
+
 /// The delay between rounds that need no other owner, while there is a backlog.
 pub(crate) const BACKLOG_DELAY: Micros = Micros(1_000);
 
@@ -60,15 +58,16 @@ impl Shard {
         }
         let is_abandoned =
             self.gc.round.as_ref().is_some_and(|round| self.should_abandon_round(round));
-        let after = if is_abandoned {
+        let after = if fires!(ABANDON_AFTER_TICKS, is_abandoned) {
             // A replica is down, so these slots can wait for the next pass. The remaining slots may have other
             // replicas.
             (self.gc.round, self.gc.effort) = (None, 0);
             if self.gc.next.is_some() { self.config.pull_every } else { self.gc_pass_interval() }
         } else if self.gc.round.is_some() || self.begin_gc_round(env) {
-            match self.has_gc_backlog() {
-                true => self.config.pull_every.min(BACKLOG_DELAY),
-                false => self.config.pull_every,
+            if fires!(BACKLOG_DELAY, self.has_gc_backlog()) {
+                self.config.pull_every.min(BACKLOG_DELAY)
+            } else {
+                self.config.pull_every
             }
         } else {
             self.gc_pass_interval()

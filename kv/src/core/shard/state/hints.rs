@@ -103,6 +103,17 @@ impl Hints {
         assert_eq!(self.bytes, held, "the hint byte count is wrong");
         assert!(self.is_armed || self.is_empty(), "hints are waiting without a timer");
     }
+
+    /// Asserts the bounds after a hint was added. A restart with fewer shards may recover more.
+    pub(crate) fn assert_bounds(&self, max_hints: usize) {
+        let hints = || self.waiting.values().flatten();
+        assert_bound!(max_hints, hints().count(), max_hints);
+        assert_budget!(
+            BYTES_PER_HINT,
+            hints().map(|(key, hint)| bytes(key, hint)),
+            max_hints.saturating_mul(knob!(BYTES_PER_HINT))
+        );
+    }
 }
 
 /// Returns the bytes that a hint holds outside the store.

@@ -2,6 +2,7 @@
 
 pub(super) mod anti_entropy;
 pub(super) mod batches;
+pub(super) mod bounds;
 mod detach;
 pub(super) mod handovers;
 mod hedging;
@@ -249,7 +250,9 @@ impl Shard {
     }
 
     pub(super) fn send(&self, to: NodeId, body: impl Into<Body>, env: &mut impl Env) {
-        env.send(to, Message { epoch: self.ring.epoch(), body: body.into() });
+        let message = Message { epoch: self.ring.epoch(), body: body.into() };
+        probe!(self.assert_message_bounds(&message));
+        env.send(to, message);
     }
 
     /// Sends a multi-slot request to all shards of a peer.
@@ -410,6 +413,7 @@ impl Shard {
     /// Checks the invariants of in-flight requests and hints, and panics on a violation.
     pub fn check_requests(&self) {
         assert!(self.in_flight() <= self.config.max_in_flight, "too many requests in flight");
+        self.assert_state_bounds();
         if let Some((last, _)) = self.pending.last_key_value() {
             assert!(*last < self.next_op, "a pending operation id was never issued");
             assert!(self.timeout.before.is_some(), "a pending request has no timeout timer");

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::core::shard::{
-    replica::tombstone_gc::{ABANDON_AFTER_TICKS, BACKLOG_DELAY, MAX_EFFORT, MAX_ROUND_BYTES},
+    replica::tombstone_gc::{ABANDON_AFTER_TICKS, BACKLOG_DELAY},
+    state::bounds::{MAX_EFFORT, MAX_ROUND_BYTES},
     state::requests::{ReadResponse, newest},
 };
 

@@ -162,7 +162,10 @@ impl Session {
     /// Closes the connection if it has not authenticated in time.
     pub(super) fn check_auth_deadline(&mut self) {
         // No error is sent: an idle client would take it for the reply to its next command.
-        self.is_closing |= self.auth.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        self.is_closing |= self
+            .auth
+            .deadline
+            .is_some_and(|deadline| fires!(AUTH_TIMEOUT, deadline <= Instant::now()));
     }
 
     fn close_with_error(&mut self, error: &str) {

@@ -70,6 +70,7 @@ impl PendingJoins {
             let first = first.map(|(instance, _)| *instance);
             first.and_then(|first| inner.cancelled.remove(&first));
         }
+        assert_bound!(MAX_CANCELLED, inner.cancelled.len(), knob!(MAX_CANCELLED));
         waiting
     }
 

@@ -75,6 +75,7 @@ impl DenialLog {
         let count = 1 + earlier.map_or(0, |entry| entry.count);
         entries.truncate(knob!(MAX_DENIALS) - 1);
         entries.push_front(Entry { count, reason, origin, object, user, at, client });
+        assert_bound!(MAX_DENIALS, entries.len(), knob!(MAX_DENIALS));
     }
 
     /// Returns at most `count` entries, newest first.

@@ -158,7 +158,10 @@ impl Oracle {
         };
         let seed = self.session_random.random_range(0..u64::MAX);
         let mut random = Random::new(seed, "differential");
-        let slot = random.random_range(0..u32::from(RING_SIZE)) as u16;
+        let own_slot = random.random_range(0..u32::from(RING_SIZE)) as u16;
+        let is_shared = self.setup.tuning.shared_slot && lag_plan.is_none();
+        let slot = if is_shared { self.crowded_slot } else { own_slot };
+
         self.used_slots.insert(slot);
         let key = in_slot(slot, &format!("~d{:x}", seed >> 40));
         let generator = Generator::new(&mut random, &key, settings, now_ms(), self.skew_ms);

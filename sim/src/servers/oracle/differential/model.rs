@@ -23,6 +23,12 @@ const MAX_STATES: usize = 64;
 /// No run lasts this long, so a value with a longer TTL does not expire.
 pub const LONG_TTL_MS: i64 = 10_000_000;
 
+/// The limits in `docs/conditional-writes.md` that a generated command can exceed, in bytes.
+const MAX_SCRIPT_BYTES: usize = 256 << 10;
+const MAX_BLOCK_BYTES: usize = 1_200 << 10;
+/// The most that a command counts towards a block beyond its arguments, apart from a copy of the value.
+const MAX_COMMAND_OVERHEAD_BYTES: usize = 5 << 10;
+
 /// The reason why the model cannot go on.
 #[derive(Debug)]
 pub enum Stop {
@@ -56,6 +62,8 @@ struct Block {
     commands: Vec<Vec<String>>,
     names_key: bool,
     is_aborted: bool,
+    /// An upper bound on what its commands count towards the limit.
+    max_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -250,6 +258,10 @@ impl Model {
     fn key_command(&mut self, words: &[&str], reply: &Reply) -> Result<(), Stop> {
         let is_read_only = words[0].ends_with("_RO");
         let access = match *words {
+            ["EVAL" | "EVAL_RO", source, ..] if source.len() > MAX_SCRIPT_BYTES => {
+                return self.expect(Pattern::error("ERR"), reply);
+            }
+
             ["EVAL" | "EVAL_RO", source, "1", _, argument] => {
                 Access::Script(Script { source, argument, is_read_only })
             }
@@ -305,16 +317,21 @@ impl Model {
     fn queue(&mut self, words: &[&str], reply: &Reply) -> Result<Pattern, Stop> {
         let (failure, names_key) =
             (self.empty_cell().run(words).err(), words.contains(&&*self.key));
+        // An edit also counts a share of the value, by an estimate of its size.
+        let overhead = MAX_COMMAND_OVERHEAD_BYTES + self.settings.max_value / 16;
         let Connection { watch, block, .. } = self.connection();
         let block = block.as_mut().expect("the connection is in a block");
         block.names_key |= names_key && failure != Some(Failure::Invalid);
+        block.max_bytes += overhead + words.iter().map(|word| word.len()).sum::<usize>();
+
         let is_rejected = if block.is_aborted || *watch == Watch::Failed {
             // EXEC must fail in either case.
             code(reply).is_some()
         } else if words.contains(&OTHER_KEY) && !block.names_key && *watch == Watch::Off {
             return Err(Stop::Undecidable);
         } else {
-            words.contains(&OTHER_KEY) || failure == Some(Failure::Rejected)
+            let is_too_large = block.max_bytes > MAX_BLOCK_BYTES && code(reply).is_some();
+            words.contains(&OTHER_KEY) || failure == Some(Failure::Rejected) || is_too_large
         };
         block.is_aborted |= is_rejected;
         block.commands.push(words.iter().map(ToString::to_string).collect());

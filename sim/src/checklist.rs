@@ -1,0 +1,210 @@
+//! The checklist of the mix: lists that follow from the store's code, of which the mix must reach every entry.
+//!
+//! | List | Source |
+//! | --- | --- |
+//! | Bounds, and timeouts | `scenario/bounds.txt` and `scenario/timeouts.txt`, which a test compares with the code |
+//! | Kinds of message, each the only one that is lost | `MessageKind` |
+//! | Ways to stop and start a node under load | `Lifecycle` |
+//! | Monitors, each on every kind of operation to which its rule applies | `Rule` |
+
+use std::cell::Cell;
+
+use harness::tally::{Gate, Tally, Topic};
+use kv::core::env::Request;
+use strum::{IntoStaticStr, VariantArray};
+
+use crate::scenario::{Action, World, conditional::Op, edge_cases::MessageKind};
+
+/// The ways in which a full server stops and starts.
+#[derive(Clone, Copy, Debug, VariantArray, IntoStaticStr)]
+pub(crate) enum Lifecycle {
+    #[strum(serialize = "under load: a power failure")]
+    PowerFailure,
+    #[strum(serialize = "under load: an exit after SIGTERM")]
+    Drained,
+    #[strum(serialize = "under load: an exit after a leave")]
+    Left,
+    #[strum(serialize = "under load: an exit after a cancelled join")]
+    JoinCancelled,
+    #[strum(serialize = "under load: a restart")]
+    Restart,
+    #[strum(serialize = "under load: a join")]
+    Join,
+    #[strum(serialize = "under load: a start with an empty disk")]
+    EmptyDisk,
+    #[strum(serialize = "under load: a return as a new member")]
+    NewIdentity,
+}
+
+/// The rules that monitors check on a client's operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(crate) enum Rule {
+    /// A reply has a quorum of responses to its own round.
+    QuorumRound,
+    /// A version that a quorum operation returns is durable on a majority.
+    DurableReply,
+    /// A node whose clock is behind its journal acknowledges no write.
+    ClockBehindJournal,
+    /// A write from before a pause does not take effect after it.
+    NoDelayedWrite,
+    /// A write gets its expiry time, and a read respects it.
+    Expiry,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(crate) enum OperationKind {
+    Put,
+    ExpiringPut,
+    Delete,
+    Get,
+    Scan,
+    Conditional,
+}
+
+impl OperationKind {
+    pub(crate) fn of(action: &Action) -> Self {
+        match action {
+            Action::Put(..) if Op::of(action).is_some_and(|op| !matches!(op, Op::Set(_))) => {
+                Self::Conditional
+            }
+            Action::Put(..) => Self::Put,
+            Action::PutFor(..) => Self::ExpiringPut,
+            Action::Delete(..) => Self::Delete,
+            Action::Get(..) => Self::Get,
+            Action::List(_) => Self::Scan,
+        }
+    }
+
+    pub(crate) fn of_request(request: &Request) -> Self {
+        match request {
+            Request::Get { .. } => Self::Get,
+            Request::Put { value: None, .. } => Self::Delete,
+            Request::Put { value: Some(value), .. } if value.deadline().is_some() => {
+                Self::ExpiringPut
+            }
+            Request::Put { .. } | Request::Restore { .. } => Self::Put,
+        }
+    }
+}
+
+thread_local! {
+    /// A bit for each rule and kind of operation that this thread's run has checked.
+    static CHECKED: Cell<u64> = const { Cell::new(0) };
+}
+
+impl Rule {
+    /// Returns whether the rule's monitor must check a kind of operation. A new rule or kind does not compile until it is here.
+    fn applies_to(self, kind: OperationKind) -> bool {
+        use OperationKind::{Conditional, Delete, ExpiringPut, Get, Put, Scan};
+        match (self, kind) {
+            (Self::QuorumRound, Put | ExpiringPut | Delete | Get | Scan)
+            | (Self::DurableReply, Put | ExpiringPut | Delete | Get | Conditional)
+            | (
+                Self::ClockBehindJournal | Self::NoDelayedWrite,
+                Put | ExpiringPut | Delete | Conditional,
+            )
+            | (Self::Expiry, ExpiringPut | Get) => true,
+            // The monitors of the registers check their rounds, and the model of the sessions their expiry times.
+            (Self::QuorumRound | Self::Expiry, Conditional)
+            // A scan returns no version. P18 checks which keys it returns.
+            | (Self::DurableReply | Self::Expiry, Scan)
+            | (Self::ClockBehindJournal | Self::NoDelayedWrite, Get | Scan)
+            | (Self::Expiry, Put | Delete) => false,
+        }
+    }
+
+    /// Records that the rule's monitor has checked an operation.
+    pub(crate) fn checked(self, kind: OperationKind) {
+        CHECKED.set(CHECKED.get() | self.bit(kind));
+    }
+
+    fn bit(self, kind: OperationKind) -> u64 {
+        1 << (self as usize * OperationKind::VARIANTS.len() + kind as usize)
+    }
+
+    fn event(self, kind: OperationKind) -> String {
+        format!("monitor {self:?} on {kind:?}")
+    }
+
+    /// Iterates over the rules, each with every kind of operation to which it applies.
+    fn pairs() -> impl Iterator<Item = (Self, OperationKind)> {
+        let kinds = |rule: Self| OperationKind::VARIANTS.iter().map(move |kind| (rule, *kind));
+        Self::VARIANTS.iter().copied().flat_map(kinds).filter(|(rule, kind)| rule.applies_to(*kind))
+    }
+}
+
+/// Returns the event of a run in which a fault outlasts every timeout.
+pub(crate) fn longest_outage_event(world: World) -> &'static str {
+    match world {
+        World::Node => "a fault outlasted the timeouts of a node",
+        World::Full => "a fault outlasted the timeouts of a full server",
+    }
+}
+
+/// Takes the probes that this thread's nodes have reached, and the rules that its monitors have checked.
+pub(crate) fn take_reached() -> Tally {
+    let mut tally = Tally::default();
+    for probe in kv::knobs::take_reached() {
+        tally.add(Topic::Note, probe);
+    }
+
+    let checked = CHECKED.take();
+    for (rule, kind) in Rule::pairs().filter(|(rule, kind)| checked & rule.bit(*kind) != 0) {
+        tally.add(Topic::Note, rule.event(kind));
+    }
+    tally
+}
+
+/// Returns the coverage assertions of all lists.
+pub fn gates() -> Vec<Gate> {
+    let mut notes = bounds();
+    notes.extend(timeouts());
+    notes.extend(Rule::pairs().map(|(rule, kind)| rule.event(kind)));
+
+    // A replica rejects a write below its GC horizon in one run of two hundred, too seldom to require its loss.
+    let kinds = MessageKind::VARIANTS.iter().filter(|kind| **kind != MessageKind::TooLate);
+    let mut events = Vec::from_iter(kinds.map(|kind| kind.loss_event()));
+
+    events.extend(Lifecycle::VARIANTS.iter().map(|event| <&str>::from(event).to_owned()));
+    events.extend([World::Node, World::Full].map(|world| longest_outage_event(world).to_owned()));
+
+    let notes = notes.into_iter().map(|name| Gate::new(Topic::Note, name));
+    notes.chain(events.into_iter().map(|name| Gate::new(Topic::Event, name))).collect()
+}
+
+/// Returns the lines of a list as their words, without the comments.
+fn lines_of(list: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
+    list.lines().filter(|line| !line.starts_with('#')).map(|line| line.split(' ').collect())
+}
+
+fn bounds() -> Vec<String> {
+    let mut probes = Vec::new();
+    for line in lines_of(include_str!("scenario/bounds.txt")) {
+        if let [_, names, "reached"] = line[..] {
+            probes.extend(names.split(',').map(|name| format!("bound {name}")));
+        }
+    }
+    probes
+}
+
+fn timeouts() -> Vec<String> {
+    let mut probes = Vec::new();
+    for line in lines_of(include_str!("scenario/timeouts.txt")) {
+        let (names, files) = match &line[..] {
+            [_, names, "counted", counter] => {
+                debug_assert!(!names.contains(','));
+                probes.push((*counter).to_owned());
+                continue;
+            }
+            [file, names, "fires"] => (names, std::slice::from_ref(file)),
+            [_, names, "fires", "in", files @ ..] => (names, files),
+            _ => continue,
+        };
+
+        for file in files {
+            let module = file.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
+            probes.extend(names.split(',').map(|name| format!("timeout {name} in kv::{module}")));
+        }
+    }
+    probes
+}

@@ -1,0 +1,75 @@
+//! Unusual keys, and keys that all share a slot.
+
+use std::collections::BTreeMap;
+
+use harness::random::Random;
+
+use crate::{compat::conditional_key, scenario::TunedScenario};
+
+/// Malformed hash tags, keys that are prefixes of each other, control characters, and the syntax of patterns.
+const UNUSUAL_KEYS: [&str; 22] = [
+    "{",
+    "}",
+    "{}",
+    "}{",
+    "{}{a}",
+    "{}a}",
+    "{{a}}",
+    "}{a}",
+    "{a}{",
+    "a{b}{c}",
+    "{a",
+    "{a}",
+    "{é}",
+    "\0",
+    "\0\0",
+    "\r\n",
+    " ",
+    "*",
+    "[a",
+    "\\",
+    "\u{7f}",
+    "\u{10ffff}",
+];
+
+/// Gives the keys unusual names, as far as those last.
+pub(super) fn make_unusual(scenario: &mut TunedScenario, random: &mut Random) {
+    let mut unused = UNUSUAL_KEYS.map(String::from).to_vec();
+    // The limit counts characters, so these have the most bytes.
+    let max_length = scenario.cluster.config.limits.key;
+    unused.extend(["é", "\u{10ffff}"].map(|letter| letter.repeat(max_length)));
+
+    rename(scenario, |_, is_conditional| {
+        let index = (!unused.is_empty()).then(|| random.random_range(0..unused.len()))?;
+        let name = unused.swap_remove(index);
+        if is_conditional {
+            Some(conditional_key(name)).filter(|key| key.chars().count() <= max_length)
+        } else {
+            Some(name)
+        }
+    });
+}
+
+/// Moves all keys to one slot, so that plain writes and the conditional commands on several keys meet in one register.
+pub(super) fn share_one_slot(scenario: &mut TunedScenario) {
+    rename(scenario, |number, is_conditional| {
+        let name = format!("{{shared}}{number}");
+        Some(if is_conditional { conditional_key(name) } else { name })
+    });
+}
+
+/// Renames each key for which `new_name` has a name, which must be unique. It gets the key's number, and whether the key is one
+/// of conditional commands.
+fn rename(scenario: &mut TunedScenario, mut new_name: impl FnMut(usize, bool) -> Option<String>) {
+    let mut names = BTreeMap::new();
+    for operation in &mut scenario.operations {
+        let is_conditional = operation.action.is_conditional();
+        let key = operation.action.key_mut();
+        let number = names.len();
+
+        let name = names.entry(key.clone()).or_insert_with(|| new_name(number, is_conditional));
+        if let Some(name) = name {
+            key.clone_from(name);
+        }
+    }
+}

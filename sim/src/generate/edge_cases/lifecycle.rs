@@ -1,0 +1,172 @@
+//! Scripted scenarios of full servers, for the ways to stop and start a node, and the timeouts, that drawn ones seldom reach.
+//! The seed's remainder chooses the script, so every range of seeds has all of them.
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+};
+use kv::{
+    core::{quorum::Level, time::Micros},
+    node::config::NodeConfig,
+};
+use strum::VariantArray;
+
+use super::long_outage::{HUNG_DISK_US, LONGEST_MS, insert_gap};
+use crate::{
+    generate::focus::{Clients, Draft},
+    scenario::{ChangeAsked, ChangeKind, Drill, Storage, TunedScenario, edge_cases::GracefulStop},
+};
+
+const NODES: u32 = 4;
+const JOINER: u32 = NODES + 1;
+/// The time of the incident, in milliseconds of the load.
+const INCIDENT_MS: u64 = 300;
+/// Full servers triple the latency of a slow disk.
+const SLOWEST_FSYNC_MS: u64 = 3 * HUNG_DISK_US / 1_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, VariantArray)]
+enum Script {
+    Leave,
+    CancelledJoin,
+    /// A live member is evicted, and joins again.
+    Eviction,
+    LostDisk,
+    CorruptJournal,
+    JoinWithoutMajority,
+    /// A joiner gets SIGTERM while it cannot withdraw its join.
+    StoppedJoiner,
+    HungDisk,
+    WrongClock,
+    /// A member restarts while another is paused, so their handshake times out.
+    RestartBesidePause,
+    /// An evicted member learns of its eviction, but cannot reach the replicas of its slots.
+    StalledHandover,
+    /// All members stop gracefully, with writes that no fsync has covered.
+    RelaxedDurability,
+    /// A cluster of one restarts, and waits for peers that it may have had.
+    SingleNode,
+}
+
+impl Script {
+    /// Returns the script of a seed. Every other seed has one.
+    fn of(seed: u64) -> Option<Self> {
+        let index = (seed / 2 % Self::VARIANTS.len() as u64) as usize;
+        seed.is_multiple_of(2).then_some(Self::VARIANTS[index])
+    }
+
+    fn changes(self) -> Vec<ChangeAsked> {
+        let at = |delay_ms, kind| ChangeAsked { at_ms: INCIDENT_MS + delay_ms, kind };
+        let join = ChangeAsked { at_ms: 0, kind: ChangeKind::Join };
+        match self {
+            Self::Leave => vec![at(0, ChangeKind::Leave(NODES))],
+            Self::CancelledJoin => vec![join, at(0, ChangeKind::Cancel)],
+            Self::Eviction | Self::StalledHandover => vec![at(0, ChangeKind::Accuse(NODES))],
+            Self::LostDisk => vec![at(0, ChangeKind::Replace(NODES))],
+            Self::JoinWithoutMajority => vec![at(0, ChangeKind::Join)],
+            Self::StoppedJoiner => vec![join],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the faults. Each lasts across the gap.
+    fn faults(self) -> Vec<FaultKind> {
+        match self {
+            Self::JoinWithoutMajority => vec![FaultKind::Crash(vec![3, 4])],
+            Self::StoppedJoiner => vec![FaultKind::Partition(vec![JOINER])],
+            Self::HungDisk => vec![FaultKind::SlowDisk(1, HUNG_DISK_US)],
+            Self::WrongClock => vec![FaultKind::ClockJump(1, 3_000_000)],
+            Self::RestartBesidePause => vec![FaultKind::Pause(1)],
+            Self::StalledHandover => vec![FaultKind::OneWay(vec![NODES], vec![2, 3])],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the drill, for the timeouts that only a drill reaches.
+    fn drill(self) -> Option<Drill> {
+        match self {
+            Self::HungDisk => Some(Drill::AccessControl(1)),
+            Self::WrongClock => Some(Drill::ClientLimits(1)),
+            _ => None,
+        }
+    }
+
+    fn gap_ms(self) -> u64 {
+        match self {
+            Self::WrongClock => LONGEST_MS,
+            Self::StalledHandover => 45_000,
+            Self::JoinWithoutMajority | Self::HungDisk | Self::Leave | Self::Eviction => 12_000,
+            _ => 6_000,
+        }
+    }
+}
+
+/// Generates the scripted scenario of a seed, if it has one.
+pub(super) fn scenario(seed: u64) -> Option<TunedScenario> {
+    let script = Script::of(seed)?;
+    let random = &mut Random::new(seed, "lifecycle");
+    let mut draft = Draft::quiet(seed, random);
+    draft.cluster.nodes = if script == Script::SingleNode { 1 } else { NODES };
+
+    draft.cluster.drill = script.drill();
+    draft.changes = script.changes();
+
+    // Small pages would make a ring change outlast the load.
+    let defaults = NodeConfig::default();
+    draft.cluster.config.bounds = defaults.bounds;
+    draft.cluster.config.page = defaults.page;
+    if matches!(script, Script::CancelledJoin | Script::StoppedJoiner) {
+        // The join must still be in progress at the incident.
+        draft.cluster.config.pull_every = Micros::from_millis(400);
+    }
+
+    let levels = vec![Level::Quorum, Level::One];
+    draft.add(&Clients { count: 4, operations: 60, keys: 8, levels, kinds: (3, 1, 2) }, random);
+    let mut scenario = draft.finish(random);
+
+    // A drawn fault could keep the incident from happening.
+    let across_gap = |kind| Fault { at_ms: INCIDENT_MS, for_ms: 100, kind };
+    scenario.faults = script.faults().into_iter().map(across_gap).collect();
+    if script == Script::CorruptJournal {
+        scenario.faults.push(Fault { at_ms: INCIDENT_MS, for_ms: 10, kind: FaultKind::Rot(NODES) });
+    }
+
+    insert_gap(&mut scenario, INCIDENT_MS + 50, script.gap_ms());
+    if script == Script::HungDisk {
+        scenario.heal_at_ms += SLOWEST_FSYNC_MS;
+    }
+
+    Some(scenario)
+}
+
+/// Completes a scripted scenario once it is fitted to full servers. Returns false for any other scenario.
+pub(super) fn tune(scenario: &mut TunedScenario) -> bool {
+    let Some(script) = Script::of(scenario.seed) else { return false };
+    let tuning = &mut scenario.cluster.tuning;
+    tuning.upgrade = None;
+    tuning.moved_address = None;
+    tuning.full_memory = None;
+    tuning.oracle = true;
+
+    tuning.server.storage =
+        if script == Script::RelaxedDurability { Storage::Unsynced } else { Storage::Always };
+    for (knob, value) in [("MAX_DENIALS", 1), ("MAX_UNSYNCED_BYTES", 2_000), ("PAGE_BYTES", 200)] {
+        tuning.knobs.insert(knob.into(), value);
+    }
+
+    let stopped = match script {
+        Script::StoppedJoiner => vec![JOINER],
+        Script::RestartBesidePause => vec![2],
+        Script::SingleNode => vec![1],
+        Script::RelaxedDurability => Vec::from_iter(1..=NODES),
+        _ => Vec::new(),
+    };
+    let stop = |node| GracefulStop { node, at_ms: INCIDENT_MS + 20, for_ms: 100 };
+    tuning.graceful_stops = stopped.into_iter().map(stop).collect();
+
+    // Fitting removes the faults that stop a process from a scenario that has drawn another storage.
+    if script == Script::JoinWithoutMajority || script == Script::CorruptJournal {
+        scenario.faults = self::scenario(scenario.seed).map(|it| it.faults).unwrap_or_default();
+    }
+    scenario.cluster.drill = script.drill();
+    true
+}

@@ -1,0 +1,86 @@
+//! Long outages. A gap is inserted into a scenario, so the faults that are active at that moment outlast the store's timeouts.
+//! The clients send only a few requests during it, so a quiet minute is cheap.
+
+use std::collections::BTreeMap;
+
+use harness::{
+    fault::{Fault, FaultKind},
+    random::Random,
+    swarm::pick,
+};
+
+use crate::scenario::TunedScenario;
+
+/// The longest gap. `tests/tests/project/probes.rs` checks that it exceeds the timeouts.
+pub(super) const LONGEST_MS: u64 = 70_000;
+/// The latency of a hung disk.
+pub(super) const HUNG_DISK_US: u64 = 6_000_000;
+/// The number of requests that each client spreads over the gap.
+const REQUESTS_IN_GAP: u64 = 3;
+
+/// Inserts a gap during a fault or right after a ring change, and adds a fault if none is active then.
+pub(super) fn add(mut scenario: TunedScenario, gap_ms: u64, random: &mut Random) -> TunedScenario {
+    let faults = scenario.faults.iter().map(|fault| fault.at_ms + fault.for_ms / 2);
+    let changes = scenario.changes.iter().map(|change| change.at_ms + 20);
+    let mut moments = Vec::from_iter(faults.chain(changes).filter(|at| *at < scenario.heal_at_ms));
+    moments.push(random.random_range(0..scenario.heal_at_ms.max(1)));
+    let at_ms = pick(&moments, random);
+
+    let is_active = |fault: &Fault| (fault.at_ms..fault.at_ms + fault.for_ms).contains(&at_ms);
+    if !scenario.faults.iter().any(is_active) {
+        let nodes = scenario.cluster.nodes;
+        let node = random.random_range(1..=nodes);
+        let kinds = [
+            FaultKind::Crash(vec![node]),
+            FaultKind::Partition(vec![node]),
+            FaultKind::OneWay(vec![node], vec![node % nodes + 1]),
+            FaultKind::Pause(node),
+            FaultKind::SlowDisk(node, HUNG_DISK_US),
+        ];
+        let kind = pick(&kinds, random);
+        if matches!(kind, FaultKind::SlowDisk(..)) {
+            // Its last fsync must end before the cluster counts as healed.
+            scenario.heal_at_ms += HUNG_DISK_US / 1_000;
+        }
+        scenario.faults.push(Fault { at_ms, for_ms: 1, kind });
+    }
+
+    insert_gap(&mut scenario, at_ms, gap_ms);
+    scenario
+}
+
+/// The progress of a client through its operations.
+#[derive(Default)]
+struct Client {
+    elapsed_us: u64,
+    /// The number of its requests that have been moved into the gap.
+    delayed: u64,
+}
+
+/// Delays everything after `at_ms` by `gap_ms`.
+pub(super) fn insert_gap(scenario: &mut TunedScenario, at_ms: u64, gap_ms: u64) {
+    let shifted = |time: u64| if time > at_ms { time + gap_ms } else { time };
+    for fault in &mut scenario.faults {
+        let end_ms = shifted(fault.at_ms + fault.for_ms);
+        fault.at_ms = shifted(fault.at_ms);
+        fault.for_ms = end_ms - fault.at_ms;
+    }
+    for change in &mut scenario.changes {
+        change.at_ms = shifted(change.at_ms);
+    }
+    for reconfiguration in &mut scenario.cluster.tuning.reconfigurations {
+        reconfiguration.at_ms = shifted(reconfiguration.at_ms);
+    }
+    scenario.heal_at_ms += gap_ms;
+
+    // An operation has only its delay after the client's previous one, so the sum of the delays stands for its time.
+    let mut clients: BTreeMap<u32, Client> = BTreeMap::new();
+    for operation in &mut scenario.operations {
+        let Client { elapsed_us, delayed } = clients.entry(operation.client).or_default();
+        *elapsed_us += operation.after_us;
+        if *elapsed_us > at_ms * 1_000 && *delayed < REQUESTS_IN_GAP {
+            *delayed += 1;
+            operation.after_us += gap_ms * 1_000 / REQUESTS_IN_GAP;
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The choice of the one kind of message that a scenario loses.
+
+use std::collections::BTreeMap;
+
+use harness::{random::Random, swarm::pick};
+use strum::VariantArray as _;
+
+use crate::{
+    scenario::{
+        TunedScenario,
+        edge_cases::{LostMessages, MessageKind},
+    },
+    system::message_filter::Delivery,
+};
+
+/// Draws a loss that begins with one of `traffic`, which are the messages of the scenario's run without it.
+pub(crate) fn draw(scenario: &TunedScenario, traffic: &[Delivery]) -> Option<LostMessages> {
+    let random = &mut Random::new(scenario.seed, "lost messages");
+    let mut by_kind: BTreeMap<MessageKind, Vec<Delivery>> = BTreeMap::new();
+    for delivery in traffic.iter().filter(|delivery| delivery.at_ms < scenario.heal_at_ms) {
+        by_kind.entry(delivery.kind).or_default().push(*delivery);
+    }
+
+    // Each kind is chosen in about as many seeds as any other, although the rare ones occur in few.
+    let present = MessageKind::VARIANTS.iter().filter(|kind| by_kind.contains_key(kind));
+    let weighted =
+        Vec::from_iter(present.flat_map(|kind| std::iter::repeat_n(kind, weight(*kind))));
+    if weighted.is_empty() {
+        return None;
+    }
+    let Delivery { at_ms, from, to, kind } = pick(&by_kind[pick(&weighted, random)], random);
+
+    let (from, to) =
+        pick(&[(Some(from), Some(to)), (Some(from), None), (None, Some(to)), (None, None)], random);
+    let for_ms = pick(&[500, u64::MAX, u64::MAX], random).min(scenario.heal_at_ms - at_ms);
+    Some(LostMessages { kind, from, to, at_ms, for_ms })
+}
+
+/// Returns a weight that is about inverse to the share of the mix's runs that have a kind.
+fn weight(kind: MessageKind) -> usize {
+    use MessageKind::*;
+    match kind {
+        TooLate => 2_000,
+        Wanted | RegisterPull | RegisterPulled | Collect => 40,
+        Offer | RegisterRefused | Tombstones | Held | List | Listed => 20,
+        InProgress | Latency | Delta | Synced | Pull | Pulled | IsNewest | Newest => 10,
+        Submit | Answer | RegisterPrepare | RegisterPromise | RegisterAccept | RegisterAccepted => {
+            16
+        }
+        RingRefused | Gossip | Ring | RingRequest | Fenced => 6,
+        RingPrepare | RingPromise | RingAccept | RingAccepted => 4,
+        Groups | Differ | Versions | Newer | Hints | Taken => 3,
+        Write | Written | Read | Found | Batch | BatchAck | Compare | Digest => 2,
+        Probe | ProbeReply => 1,
+    }
+}

@@ -1,0 +1,79 @@
+//! Edge cases: the inputs and circumstances that ordinary draws never produce. Each seed adds some of them to its scenario.
+
+mod keys;
+mod lifecycle;
+mod long_outage;
+pub(crate) mod lost_messages;
+
+use harness::{random::Random, swarm::pick};
+
+use super::fault_budget::is_fair;
+use crate::scenario::{Storage, TunedScenario, World, edge_cases::GracefulStop};
+
+/// Adds the edge cases that both simulations have, before a scenario is fitted to `world`.
+pub(crate) fn add(mut scenario: TunedScenario, world: World) -> TunedScenario {
+    let random = &mut Random::new(scenario.seed, "edge cases");
+    if world == World::Full
+        && let Some(scripted) = lifecycle::scenario(scenario.seed)
+    {
+        return scripted;
+    }
+
+    match random.random_range(0..10) {
+        0..4 => keys::make_unusual(&mut scenario, random),
+        4 => keys::share_one_slot(&mut scenario),
+        _ => {}
+    }
+
+    // An idle second costs a full server far more than a node.
+    let gaps_ms: &[u64] = match world {
+        World::Node => &[0, 0, 0, 0, 0, 0, 6_000, 6_000, 12_000, 35_000, long_outage::LONGEST_MS],
+        World::Full => &[0, 0, 0, 6_000, 12_000],
+    };
+    let gap_ms = pick(gaps_ms, random);
+    if gap_ms == 0 {
+        return scenario;
+    }
+    let prolonged = long_outage::add(scenario.clone(), gap_ms, random);
+    if is_fair(&prolonged) { prolonged } else { scenario }
+}
+
+/// Adds the edge cases of full servers to a scenario that is fitted to them.
+pub(crate) fn add_to_servers(scenario: &mut TunedScenario) {
+    let random = &mut Random::new(scenario.seed, "edge cases of servers");
+    let nodes = scenario.cluster.nodes;
+    let load_ms = scenario.heal_at_ms;
+    let tuning = &mut scenario.cluster.tuning;
+    tuning.shared_slot = tuning.sessions && random.random_bool(0.5);
+    tuning.stray_files = random.random_bool(0.5);
+
+    if lifecycle::tune(scenario) {
+        return;
+    }
+
+    // The other restarts count on being the only ones.
+    let tuning = &mut scenario.cluster.tuning;
+
+    let restarts = tuning.upgrade.is_some() || tuning.moved_address.is_some();
+    if restarts || tuning.server.storage == Storage::Memory {
+        return;
+    }
+    let at_ms = random.random_range(0..load_ms.max(1));
+    let stopped = if random.random_bool(0.3) {
+        1..=nodes
+    } else {
+        let node = random.random_range(1..=nodes);
+        node..=node
+    };
+    for node in stopped {
+        tuning.graceful_stops.push(GracefulStop { node, at_ms, for_ms: pick(&[1, 200], random) });
+    }
+}
+
+/// Returns whether a fault of a scenario outlasts every timeout that `timeouts.txt` requires to fire.
+pub(crate) fn has_longest_outage(scenario: &TunedScenario) -> bool {
+    let mut faults = scenario.faults.iter();
+    faults.any(|fault| {
+        fault.for_ms.min(scenario.heal_at_ms.saturating_sub(fault.at_ms)) >= long_outage::LONGEST_MS
+    })
+}

@@ -1,0 +1,190 @@
+//! The faults of edge cases: a link that loses one kind of message, and a graceful stop.
+
+use std::fmt;
+
+use kv::core::{
+    compat::Payload,
+    conditional::{RegisterBody, RegisterMessage},
+    message::{
+        KeyAnswer, KeyRequest, Message, Paxos, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody,
+    },
+};
+use serde::{Deserialize, Serialize};
+use strum::VariantArray;
+
+/// A time during which all messages of one kind are lost, and no others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LostMessages {
+    pub kind: MessageKind,
+    /// The sender and the receiver. `None` stands for every node.
+    pub from: Option<u32>,
+    pub to: Option<u32>,
+    pub at_ms: u64,
+    pub for_ms: u64,
+}
+
+impl fmt::Display for LostMessages {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |node: Option<u32>| node.map_or("any node".into(), |node| format!("n{node}"));
+        write!(f, "{:?} messages from {} to {}", self.kind, name(self.from), name(self.to))
+    }
+}
+
+/// A full server that gets SIGTERM `at_ms` into the load. Once it has exited it loses power, and starts `for_ms` later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct GracefulStop {
+    pub node: u32,
+    pub at_ms: u64,
+    pub for_ms: u64,
+}
+
+/// The kinds of message between the nodes of the node simulation. A new message does not compile, or fails every run with
+/// edge cases, until it is listed.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, VariantArray,
+)]
+pub(crate) enum MessageKind {
+    Write,
+    Read,
+    Written,
+    Found,
+    TooLate,
+    Fenced,
+    Batch,
+    BatchAck,
+    List,
+    Listed,
+    Hints,
+    Taken,
+    Compare,
+    Digest,
+    Groups,
+    Differ,
+    Versions,
+    Newer,
+    Delta,
+    Tombstones,
+    Held,
+    Collect,
+    Pull,
+    Pulled,
+    Offer,
+    Wanted,
+    Probe,
+    ProbeReply,
+    Gossip,
+    Latency,
+    Ring,
+    RingRequest,
+    Synced,
+    IsNewest,
+    Newest,
+    RingPrepare,
+    RingPromise,
+    RingAccept,
+    RingAccepted,
+    RingRefused,
+    Submit,
+    InProgress,
+    Answer,
+    RegisterPrepare,
+    RegisterPromise,
+    RegisterAccept,
+    RegisterAccepted,
+    RegisterRefused,
+    RegisterPull,
+    RegisterPulled,
+}
+
+impl MessageKind {
+    /// Returns the kind of a message, unless only full servers send it.
+    pub(crate) fn of(message: &Message) -> Option<Self> {
+        Some(match message.body.payload() {
+            Payload::KeyRequest(KeyRequest::Write { .. }) => Self::Write,
+            Payload::KeyRequest(KeyRequest::Read { .. }) => Self::Read,
+            Payload::Batch(_) => Self::Batch,
+            Payload::BatchAck(_) => Self::BatchAck,
+            Payload::Swim(_) => Self::Gossip,
+            Payload::Latency(_) => Self::Latency,
+            Payload::Shard(body) => Self::of_shard(body),
+            Payload::Topology(body) => Self::of_topology(body),
+            Payload::Register(_) => Self::of_register(&RegisterMessage::decode(message)?.body),
+            Payload::Script(_) => return None,
+            other => panic!("`MessageKind` does not list {other:?}"),
+        })
+    }
+
+    /// Returns the event that a run counts when it loses such a message.
+    pub(crate) fn loss_event(self) -> String {
+        format!("only {self:?} messages were lost")
+    }
+
+    fn of_shard(body: &ShardBody) -> Self {
+        match body {
+            ShardBody::KeyAnswer(answer) => match answer {
+                KeyAnswer::Written { .. } => Self::Written,
+                KeyAnswer::Found { .. } => Self::Found,
+                KeyAnswer::TooLate { .. } => Self::TooLate,
+                KeyAnswer::Fenced { .. } => Self::Fenced,
+            },
+            ShardBody::SlotsRequest { request, .. } => match request {
+                SlotsRequest::Compare { .. } => Self::Compare,
+                SlotsRequest::Groups { .. } => Self::Groups,
+                SlotsRequest::Versions { .. } => Self::Versions,
+                SlotsRequest::Pull { .. } => Self::Pull,
+                SlotsRequest::Offer { .. } => Self::Offer,
+                SlotsRequest::Tombstones { .. } => Self::Tombstones,
+                SlotsRequest::Collect { .. } => Self::Collect,
+                SlotsRequest::Hints { .. } => Self::Hints,
+                SlotsRequest::List { .. } => Self::List,
+            },
+            ShardBody::SlotsAnswer { answer, .. } => match answer {
+                SlotsAnswer::Digest { .. } => Self::Digest,
+                SlotsAnswer::Differ { .. } => Self::Differ,
+                SlotsAnswer::Newer { .. } => Self::Newer,
+                SlotsAnswer::Pulled { .. } => Self::Pulled,
+                SlotsAnswer::Wanted { .. } => Self::Wanted,
+                SlotsAnswer::Held { .. } => Self::Held,
+                SlotsAnswer::Taken { .. } => Self::Taken,
+                SlotsAnswer::Listed { .. } => Self::Listed,
+            },
+            ShardBody::Delta { .. } => Self::Delta,
+            ShardBody::Probe { .. } => Self::Probe,
+            ShardBody::ProbeReply { .. } => Self::ProbeReply,
+        }
+    }
+
+    fn of_topology(body: &TopologyBody) -> Self {
+        match body {
+            TopologyBody::Ring(_) => Self::Ring,
+            TopologyBody::RingRequest => Self::RingRequest,
+            TopologyBody::Synced => Self::Synced,
+            TopologyBody::IsNewest { .. } => Self::IsNewest,
+            TopologyBody::Newest { .. } => Self::Newest,
+            TopologyBody::Paxos(paxos) => match paxos {
+                Paxos::Prepare { .. } => Self::RingPrepare,
+                Paxos::Promise { .. } => Self::RingPromise,
+                Paxos::Accept { .. } => Self::RingAccept,
+                Paxos::Accepted { .. } => Self::RingAccepted,
+                Paxos::Refused { .. } => Self::RingRefused,
+            },
+        }
+    }
+
+    fn of_register(body: &RegisterBody) -> Self {
+        match body {
+            RegisterBody::Submit(..) => Self::Submit,
+            RegisterBody::InProgress => Self::InProgress,
+            RegisterBody::Answer(..) => Self::Answer,
+            RegisterBody::Prepare(..) => Self::RegisterPrepare,
+            RegisterBody::Promise(..) => Self::RegisterPromise,
+            RegisterBody::Accept(..) => Self::RegisterAccept,
+            RegisterBody::Accepted(..) => Self::RegisterAccepted,
+            RegisterBody::Refused(..) => Self::RegisterRefused,
+            RegisterBody::Pull(_) => Self::RegisterPull,
+            RegisterBody::Pulled { .. } => Self::RegisterPulled,
+        }
+    }
+}

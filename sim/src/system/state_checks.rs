@@ -1,0 +1,38 @@
+//! The checks of a node's own state, which panic: its shards' invariants and bounds, and their digests.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use kv::{
+    core::shard::Shard,
+    node::{Node, Ports},
+};
+
+use crate::reference;
+
+/// Checks the requests of some shards, or all of the node's state if the step has written to the journal.
+pub(super) fn check_shards(node: &Node<impl Ports>, shards: Range<usize>, has_written: bool) {
+    if has_written {
+        check_all(node)
+    } else {
+        shards.for_each(|shard| node.inspect(shard, Shard::check_requests))
+    }
+}
+
+pub(super) fn check_all(node: &Node<impl Ports>) {
+    (0..node.shards()).for_each(|shard| node.inspect(shard, |s| s.check_invariants()));
+}
+
+/// Checks each slot's digest against a second implementation.
+pub(super) fn check_digests(node: &Node<impl Ports>) {
+    let size = node.ring().size();
+    for shard in 0..node.shards() {
+        let mut expected = BTreeMap::new();
+        for (key, record) in node.inspect(shard, |shard| shard.records()) {
+            let part = reference::digest([(key.as_bytes(), record.version)]);
+            *expected.entry(reference::slot_of(key.as_bytes(), size)).or_default() ^= part;
+        }
+
+        let digests = node.inspect(shard, |shard| shard.digests());
+        assert_eq!(digests, Vec::from_iter(expected), "wrong digests at {}", node.id());
+    }
+}

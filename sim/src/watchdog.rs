@@ -1,0 +1,233 @@
+//! The watchdog, which ends the process with a verdict when a run hangs, loops or leaks.
+//!
+//! A thread cannot be stopped, so it neither shrinks the run nor continues a sweep. It counts its own polls instead of reading
+//! a clock, so a process that a debugger has stopped does not time out. CPU time and memory are read from `/proc`. Without that,
+//! elapsed time stands for CPU time, and memory is not limited.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    os::unix::fs::FileExt as _,
+    sync::{Mutex, MutexGuard, Once, PoisonError},
+    time::Duration,
+};
+
+use harness::text;
+
+/// The property that a run violates if it exceeds a limit.
+pub const RUNAWAY: &str = "runaway";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The unit of the times in `/proc`.
+const CLOCK_TICK: Duration = Duration::from_millis(10);
+const MIB: u64 = 1 << 20;
+
+/// The limits of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) cpu: Duration,
+    /// The time for which its thread may use no CPU at all.
+    pub(crate) blocked: Duration,
+    /// The growth of the process's resident memory, in bytes.
+    pub(crate) memory: u64,
+}
+
+impl Limits {
+    /// Returns the limits of a run that is `scale` times as large as an ordinary one.
+    pub(crate) fn of_scale(scale: u32) -> Self {
+        Self {
+            cpu: Duration::from_secs(40).saturating_mul(scale),
+            blocked: Duration::from_secs(30),
+            memory: 1_024 * MIB * u64::from(scale.min(8)),
+        }
+    }
+}
+
+/// The function that reports a seed, and the limit that it has exceeded.
+type Reporter = Box<dyn Fn(u64, &str) + Send>;
+
+struct Run {
+    seed: u64,
+    limits: Limits,
+    /// The thread's `stat` in `/proc`.
+    stat: Option<File>,
+    /// The CPU time of the thread and the memory of the process at the first poll.
+    baseline: Option<Usage>,
+    /// The CPU time at the last poll, and for how long it has had this value.
+    cpu: Duration,
+    unchanged: Duration,
+}
+
+#[derive(Clone, Copy)]
+struct Usage {
+    cpu: Duration,
+    memory: u64,
+}
+
+struct Registry {
+    runs: BTreeMap<u64, Run>,
+    next_id: u64,
+    reporter: Option<Reporter>,
+}
+
+fn registry() -> MutexGuard<'static, Registry> {
+    static REGISTRY: Mutex<Registry> =
+        Mutex::new(Registry { runs: BTreeMap::new(), next_id: 0, reporter: None });
+    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Replaces the report that precedes the exit, which by default is one line on the standard error.
+pub fn report_with(reporter: impl Fn(u64, &str) + Send + 'static) {
+    registry().reporter = Some(Box::new(reporter));
+}
+
+/// Calls `run` on this thread, which must be outside a simulation runtime. If it exceeds a limit, the process exits with 1.
+pub(crate) fn guard<T>(seed: u64, limits: Limits, run: impl FnOnce() -> T) -> T {
+    struct Registration(u64);
+    impl Drop for Registration {
+        fn drop(&mut self) {
+            registry().runs.remove(&self.0);
+        }
+    }
+
+    static START: Once = Once::new();
+    START.call_once(|| drop(std::thread::spawn(poll_forever)));
+
+    let stat = File::open("/proc/thread-self/stat").ok();
+    let mut registry = registry();
+    let id = registry.next_id;
+    registry.next_id += 1;
+    let cpu = Duration::ZERO;
+    registry.runs.insert(id, Run { seed, limits, stat, baseline: None, cpu, unchanged: cpu });
+    drop(registry);
+
+    let _registration = Registration(id);
+    run()
+}
+
+fn poll_forever() {
+    loop {
+        std::thread::sleep(POLL_INTERVAL);
+        let Registry { runs, reporter, .. } = &mut *registry();
+
+        // The runs share the process's memory, so together they may use the sum of their limits. The oldest is blamed.
+        let memory = resident_bytes().unwrap_or(0);
+        let max_growth = runs.values().map(|run| run.limits.memory).sum();
+        for run in runs.values_mut() {
+            let Some(what) = run.poll(memory, max_growth) else { continue };
+            match reporter {
+                Some(report) => report(run.seed, &what),
+                None => text::tell(&format!("seed {} FAILED {RUNAWAY}: {what}", run.seed)),
+            }
+            std::process::exit(1);
+        }
+    }
+}
+
+impl Run {
+    /// Describes the limit that the run has exceeded, if any.
+    fn poll(&mut self, memory: u64, max_growth: u64) -> Option<String> {
+        let cpu = self.stat.as_ref().and_then(cpu_time).unwrap_or(self.cpu + POLL_INTERVAL);
+        let baseline = *self.baseline.get_or_insert(Usage { cpu, memory });
+        self.unchanged =
+            if cpu == self.cpu { self.unchanged + POLL_INTERVAL } else { Duration::ZERO };
+        self.cpu = cpu;
+
+        let growth = memory.saturating_sub(baseline.memory);
+        if growth > max_growth {
+            Some(format!(
+                "the process has grown by {} MiB during the run; look for a leak",
+                growth / MIB
+            ))
+        } else if cpu - baseline.cpu >= self.limits.cpu {
+            Some(format!(
+                "the run has taken {:?} of CPU time; look for an endless loop",
+                self.limits.cpu
+            ))
+        } else if self.unchanged >= self.limits.blocked {
+            Some(format!(
+                "the run has been blocked for {:?}; look for a deadlock",
+                self.limits.blocked
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+fn cpu_time(stat: &File) -> Option<Duration> {
+    let mut buffer = [0; 1_024];
+    let length = stat.read_at(&mut buffer, 0).ok()?;
+    let text = String::from_utf8_lossy(&buffer[..length]);
+
+    // The user and the system time are the 12th and 13th fields after the thread's name.
+    let mut fields = text.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut ticks = || fields.next()?.parse::<u32>().ok();
+    Some(CLOCK_TICK * (ticks()? + ticks()?))
+}
+
+/// Returns the resident memory of this process, where the platform shows it.
+pub fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1_024)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{hint::black_box, process::Command};
+
+    use super::*;
+
+    const CHILD: &str = "WATCHDOG_CHILD";
+
+    /// Runs `body` under the watchdog in a copy of the calling test, and returns the copy's standard error.
+    fn failure_of(limits: Limits, body: fn()) -> String {
+        if std::env::var_os(CHILD).is_some() {
+            guard(7, limits, body);
+        }
+
+        let test = std::thread::current().name().unwrap().to_owned();
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let output =
+            child.args(["--exact", "--nocapture", &test]).env(CHILD, "1").output().unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        String::from_utf8(output.stderr).unwrap().replace('\n', " ")
+    }
+
+    #[test]
+    fn endless_loop_fails_with_its_seed() {
+        let limits = Limits { cpu: Duration::from_millis(300), ..Limits::of_scale(1) };
+        let failure = failure_of(limits, || while black_box(true) {});
+        assert!(failure.contains("seed 7 FAILED runaway: the run has taken 300ms"), "{failure}");
+    }
+
+    #[test]
+    fn deadlock_fails() {
+        if resident_bytes().is_none() {
+            return;
+        }
+        let limits = Limits { blocked: Duration::from_millis(300), ..Limits::of_scale(1) };
+        let failure = failure_of(limits, || {
+            loop {
+                std::thread::park();
+            }
+        });
+        assert!(failure.contains("has been blocked"), "{failure}");
+    }
+
+    #[test]
+    fn leak_fails() {
+        if resident_bytes().is_none() {
+            return;
+        }
+        let limits = Limits { memory: 16 * MIB, ..Limits::of_scale(1) };
+        let failure = failure_of(limits, || {
+            loop {
+                black_box(vec![1_u8; MIB as usize].leak());
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        });
+        assert!(failure.contains("has grown by"), "{failure}");
+    }
+}
