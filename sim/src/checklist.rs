@@ -145,31 +145,31 @@ pub(crate) fn longest_outage_event(world: World) -> &'static str {
 pub(crate) fn take_reached() -> Tally {
     let mut tally = Tally::default();
     for probe in kv::knobs::take_reached() {
-        tally.add(Topic::Note, probe);
+        tally.add(Topic::Event, probe);
     }
 
     let checked = CHECKED.take();
     for (rule, kind) in Rule::pairs().filter(|(rule, kind)| checked & rule.bit(*kind) != 0) {
-        tally.add(Topic::Note, rule.event(kind));
+        tally.add(Topic::Event, rule.event(kind));
     }
     tally
 }
 
 /// Returns the coverage assertions of all lists.
 pub fn gates() -> Vec<Gate> {
-    let mut notes = bounds();
-    notes.extend(timeouts());
-    notes.extend(Rule::pairs().map(|(rule, kind)| rule.event(kind)));
+    let mut events = bounds();
+    events.extend(timeouts());
+    events.extend(Rule::pairs().map(|(rule, kind)| rule.event(kind)));
 
     // A replica rejects a write below its GC horizon in one run of two hundred, too seldom to require its loss.
     let kinds = MessageKind::VARIANTS.iter().filter(|kind| **kind != MessageKind::TooLate);
-    let mut events = Vec::from_iter(kinds.map(|kind| kind.loss_event()));
+    events.extend(kinds.map(|kind| kind.loss_event()));
 
     events.extend(Lifecycle::VARIANTS.iter().map(|event| <&str>::from(event).to_owned()));
     events.extend([World::Node, World::Full].map(|world| longest_outage_event(world).to_owned()));
 
-    let notes = notes.into_iter().map(|name| Gate::new(Topic::Note, name));
-    notes.chain(events.into_iter().map(|name| Gate::new(Topic::Event, name))).collect()
+    let counters = timeout_counters().map(|name| Gate::new(Topic::Note, name));
+    counters.chain(events.into_iter().map(|name| Gate::new(Topic::Event, name))).collect()
 }
 
 /// Returns the lines of a list as their words, without the comments.
@@ -187,15 +187,18 @@ fn bounds() -> Vec<String> {
     probes
 }
 
+/// Iterates over the store's own counters that stand for a timeout.
+fn timeout_counters() -> impl Iterator<Item = &'static str> {
+    lines_of(include_str!("scenario/timeouts.txt")).filter_map(|line| match line[..] {
+        [_, _, "counted", counter] => Some(counter),
+        _ => None,
+    })
+}
+
 fn timeouts() -> Vec<String> {
     let mut probes = Vec::new();
     for line in lines_of(include_str!("scenario/timeouts.txt")) {
         let (names, files) = match &line[..] {
-            [_, names, "counted", counter] => {
-                debug_assert!(!names.contains(','));
-                probes.push((*counter).to_owned());
-                continue;
-            }
             [file, names, "fires"] => (names, std::slice::from_ref(file)),
             [_, names, "fires", "in", files @ ..] => (names, files),
             _ => continue,

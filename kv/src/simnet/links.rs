@@ -119,11 +119,16 @@ impl Links {
     /// Adds a write to the digest.
     pub fn wrote(&self, from: Machine, to: Machine, bytes: &[u8]) {
         let now = TimeHandle::current().elapsed();
+        (now, from, to, bytes).hash(&mut self.inner().digest);
+    }
+
+    /// Counts an attempt to write, and panics at the limit. The caller must hold no lock, because streams take theirs while
+    /// they are dropped.
+    pub fn count_write(&self, from: Machine, to: Machine) {
         let mut inner = self.inner();
-        (now, from, to, bytes).hash(&mut inner.digest);
         inner.writes += 1;
         let Inner { writes, max_writes, .. } = *inner;
-        // Streams use the lock while they are dropped.
+
         drop(inner);
 
         assert!(

@@ -53,6 +53,8 @@ impl Pipe {
 
     /// Writes a prefix of `bytes`, limited by the window and by the link's short writes.
     pub fn poll_write(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.links.count_write(self.from, self.to);
+
         let link = self.links.of(self.from, self.to);
         let mut state = self.state();
         if let Some(kind) = state.broken {

@@ -21,13 +21,13 @@ use crate::{assert_same_logs_in_another_process, failure};
 #[derive(Clone)]
 struct Tally {
     env: Env<Self>,
-        file: Arc<Mutex<fs::File>>,
+    file: Arc<Mutex<fs::File>>,
     /// A second handle, which is locked during the fsync of a group commit.
     committer: Arc<Mutex<fs::File>>,
 }
 
 impl Tally {
-        /// A group commit with the classic mistake: it relies on an fsync that began before its write.
+    /// A group commit with the classic mistake: it relies on an fsync that began before its write.
     async fn apply_in_group(&self, request: CounterRequest) -> u64 {
         let mut file = self.file.lock().await;
         if request == CounterRequest::Increment {
