@@ -13,7 +13,10 @@ use harness::tally::{Gate, Tally, Topic};
 use kv::core::env::Request;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::scenario::{Action, World, conditional::Op, edge_cases::MessageKind};
+use crate::{
+    properties::healthy_latency,
+    scenario::{Action, World, conditional::Op, edge_cases::MessageKind},
+};
 
 /// The ways in which a full server stops and starts.
 #[derive(Clone, Copy, Debug, VariantArray, IntoStaticStr)]
@@ -22,6 +25,8 @@ pub(crate) enum Lifecycle {
     PowerFailure,
     #[strum(serialize = "under load: an exit after SIGTERM")]
     Drained,
+    #[strum(serialize = "a request in flight at SIGTERM")]
+    DrainedRequest,
     #[strum(serialize = "under load: an exit after a leave")]
     Left,
     #[strum(serialize = "under load: an exit after a cancelled join")]
@@ -167,6 +172,8 @@ pub fn gates() -> Vec<Gate> {
 
     events.extend(Lifecycle::VARIANTS.iter().map(|event| <&str>::from(event).to_owned()));
     events.extend([World::Node, World::Full].map(|world| longest_outage_event(world).to_owned()));
+
+    events.push(healthy_latency::CHECKED.into());
 
     let counters = timeout_counters().map(|name| Gate::new(Topic::Note, name));
     counters.chain(events.into_iter().map(|name| Gate::new(Topic::Event, name))).collect()

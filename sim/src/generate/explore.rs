@@ -66,6 +66,7 @@ pub fn simpler_clusters(cluster: &TunedCluster, max_node: u32) -> Vec<TunedClust
     with(&|c| c.tuning.lost_messages = None);
     with(&|c| c.tuning.stray_files = false);
     with(&|c| c.tuning.shared_slot = false);
+    with(&|c| c.tuning.nonces = false);
     for index in 0..cluster.tuning.graceful_stops.len() {
         with(&|c| _ = c.tuning.graceful_stops.remove(index));
     }

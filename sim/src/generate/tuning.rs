@@ -60,6 +60,7 @@ pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
         graceful_stops: Vec::new(),
         stray_files: false,
         shared_slot: false,
+        nonces: false,
     }
 }
 

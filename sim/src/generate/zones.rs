@@ -10,7 +10,7 @@ use kv::{
     node::config::NodeConfig,
 };
 
-use super::{Fixed, focus::Draft};
+use super::{Fixed, fault_budget::is_fair, focus::Draft};
 use crate::{
     compat::conditional_key,
     scenario::{
@@ -75,6 +75,26 @@ pub fn add(mut scenario: TunedScenario) -> TunedScenario {
         scenario.converge_within_ms += CONVERGENCE_MS;
     }
     scenario
+}
+
+/// Gives the members of a scenario weights but no zones, unless it has reconfigurations or would exceed the fault budget.
+pub(super) fn add_weights(scenario: TunedScenario) -> TunedScenario {
+    if !scenario.cluster.tuning.reconfigurations.is_empty() {
+        return scenario;
+    }
+
+    let random = &mut Random::new(scenario.seed, "weights");
+    let mut site = || {
+        let weight = pick(&[1, 2, 5], random).try_into().expect("the weight is in range");
+        (Sites::NO_ZONE, weight)
+    };
+    let sites = Sites((0..scenario.cluster.nodes).map(|_| site()).collect());
+
+    let mut weighted = scenario.clone();
+    let rebalance = Reconfiguration { at_ms: 0, kind: ReconfigurationKind::Rebalance(sites) };
+    weighted.cluster.tuning.reconfigurations.push(rebalance);
+    weighted.converge_within_ms += CONVERGENCE_MS;
+    if is_fair(&weighted) { weighted } else { scenario }
 }
 
 /// Draws sites in which the first nodes cover all zones, in any order.

@@ -14,6 +14,9 @@ use kv::core::{
 
 use crate::properties::catalog::Guarantee;
 
+/// The rounding error of an entitlement, in slots.
+const TOLERANCE: f64 = 0.01;
+
 /// The claimed owners of a slot before and after a change. The old ones are in ring order; the new ones are a set.
 type Owners = (Vec<NodeId>, Vec<NodeId>);
 
@@ -57,11 +60,42 @@ pub(super) fn new_side(ring: &Ring) -> Side<'_> {
 ///
 /// A slot's owners are not its successors.
 pub fn check(ring: &Ring) -> Result<(), Violation> {
+    check_summaries(ring)?;
     check_all(ring, |slot| {
         let owners = ring.owners(slot);
         let old = owners.members(owners.old()).collect();
         (old, owners.members(owners.new_set()).collect())
     })
+}
+
+/// Checks what a ring reports about its members as a whole.
+fn check_summaries(ring: &Ring) -> Result<(), Violation> {
+    let wrong = |what| {
+        let message = format!("wrong summary: ring {} misreports {what}: {ring:?}", ring.epoch());
+        Err(Violation::new(INVARIANT, message))
+    };
+    let old = old_side(ring);
+    let new = new_side(ring);
+
+    let departing = old.iter().filter(|(id, _)| !new.contains_key(id));
+    let has_zones = departing.chain(&new).any(|(_, seat)| seat.placement.zone.is_some());
+    if ring.has_zones() != has_zones {
+        return wrong("whether it has zones");
+    }
+
+    // Within a zone, entitlements follow the weights, up to one full copy.
+    let entitlements = ring.entitlements();
+    let mut per_weight = BTreeMap::new();
+    for (id, Seat { placement, .. }) in &new {
+        let weight: f64 = placement.weight.to_string().parse().expect("a weight is a number");
+        if entitlements[id] < f64::from(ring.size()) - TOLERANCE {
+            let own = entitlements[id] / weight;
+            if (*per_weight.entry(&placement.zone).or_insert(own) - own).abs() > TOLERANCE {
+                return wrong("the entitlements of its members");
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Checks the first and last slots, and the slots on both sides of a sample of each member's tokens.

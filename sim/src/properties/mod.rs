@@ -7,6 +7,7 @@ pub mod convergence;
 pub mod durability;
 pub mod evidence;
 pub mod expiry;
+pub(crate) mod healthy_latency;
 pub mod indeterminate_writes;
 pub mod no_delayed_writes;
 pub mod no_resurrection;

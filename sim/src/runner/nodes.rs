@@ -3,12 +3,12 @@
 
 use std::rc::Rc;
 
-use harness::{run::Run, sweep::caught, tally::Topic};
+use harness::{run::Run, sweep::caught, tally::Topic, violation::Violation};
 use kv::core::message::Message;
 
 use super::guard::guarded;
 use crate::{
-    properties::{catalog::counted, slow_minority, zone_survival},
+    properties::{catalog::counted, healthy_latency, slow_minority, zone_survival},
     scenario::{Plan, Scenario, TunedScenario, World, edge_cases::LostMessages, untuned},
     system::{
         Happened, NodeTuning, Store, Verdict,
@@ -84,17 +84,31 @@ fn run_filtered(
     let base = &plan.with_scenario(untuned(plan));
     let run = || {
         let mut run = Run::<Store>::of_plan(base, keep_text);
-        run.tune(NodeTuning { scheduling: plan.cluster.tuning.scheduling, filter: filter.clone() });
+        let tuning = &plan.cluster.tuning;
+        run.tune(NodeTuning {
+            scheduling: tuning.scheduling,
+            nonces: tuning.nonces,
+            filter: filter.clone(),
+        });
         run.operator_mut().tune(plan);
         prepare(&mut run);
         let mut verdict = drive(base, run, filter);
         if verdict.violation.is_none() {
-            let checked = slow_minority::check(plan, &verdict.history);
-            verdict.violation = checked.and_then(|()| zone_survival::check(plan, &verdict)).err();
+            verdict.violation = check_availability(plan, &mut verdict).err();
         }
         verdict
     };
     guarded(World::Node, plan, || plan.cluster.tuning.with_knobs(|| counted(run)))
+}
+
+/// Checks the promises of availability and latency, each of which applies only to some plans.
+fn check_availability(plan: &Plan, verdict: &mut Verdict) -> Result<(), Violation> {
+    slow_minority::check(plan, &verdict.history)?;
+    zone_survival::check(plan, verdict)?;
+    if healthy_latency::check(plan, &verdict.history)? {
+        verdict.tally.add(Topic::Event, healthy_latency::CHECKED);
+    }
+    Ok(())
 }
 
 /// Runs a scenario without its tuning, so that each step has one input, and records each node's inputs and effects.

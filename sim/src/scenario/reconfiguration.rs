@@ -32,13 +32,17 @@ pub(crate) enum ReconfigurationKind {
 pub(crate) struct Sites(pub Vec<(u8, Weight)>);
 
 impl Sites {
+    /// The zone number of a member without a zone.
+    pub const NO_ZONE: u8 = u8::MAX;
+
     fn site(&self, node: u32) -> (u8, Weight) {
         self.0[(node as usize).saturating_sub(1) % self.0.len()]
     }
 
     pub fn placement(&self, node: u32) -> Placement {
         let (zone, weight) = self.site(node);
-        Placement::new(format!("z{zone}").parse().ok(), weight)
+        let zone = format!("z{zone}").parse().ok().filter(|_| zone != Self::NO_ZONE);
+        Placement::new(zone, weight)
     }
 
     /// Returns those of the first `nodes` that share a zone with `node`.

@@ -60,6 +60,9 @@ pub struct Tuning {
     /// Whether the keys of the model of the sessions all share a slot.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) shared_slot: bool,
+    /// Whether each start of a node offsets its ids by a nonce, as that of a full server always does.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) nonces: bool,
 }
 
 /// A cluster that an earlier release forms, and whose nodes restart one by one with the current one.

@@ -225,6 +225,7 @@ impl<'a> Run<'a> {
         self.check_full_nodes().await?;
         self.change_filled_cluster().await?;
         self.drill().await?;
+        self.check_drain().await?;
         Ok(Converged { took_us, audit })
     }
 

@@ -15,6 +15,7 @@ use harness::{
     disk::Disk,
     history::TIMEOUT,
     journal::{Opened, Unopened},
+    random::Random,
     run::Verdict as VerdictOf,
     system::{DoneOf, Input, Io, System},
     tally::Tally,
@@ -40,7 +41,7 @@ pub use self::scheduler::Asked;
 use self::{
     message_filter::MessageFilter,
     scheduler::Scheduler,
-    state_checks::{check_all, check_digests, check_shards},
+    state_checks::{check_all, check_counts, check_digests, check_shards},
 };
 use crate::{
     adapter::{journal, ports},
@@ -75,6 +76,7 @@ pub type SimPorts = ports::SimPorts<Store>;
 /// The tuning of a run's nodes. A run may also be tuned with a [`Scheduling`] alone.
 pub(crate) struct NodeTuning {
     pub(crate) scheduling: Scheduling,
+    pub(crate) nonces: bool,
     pub(crate) filter: Rc<MessageFilter>,
 }
 
@@ -140,6 +142,7 @@ impl System for Store {
     ) -> Running {
         let tuning = io.tuning::<NodeTuning>();
         let filter = tuning.as_ref().map(|tuning| tuning.filter.clone());
+        let has_nonce = tuning.as_ref().is_some_and(|tuning| tuning.nonces);
         let scheduling = match tuning {
             Some(tuning) => tuning.scheduling,
             None => io.tuning().map_or_else(Scheduling::default, |it| *it),
@@ -151,7 +154,10 @@ impl System for Store {
         let before = Entry::Opened(Incarnation(setup.opened));
         let recovered = Recovered::replay([before].into_iter().chain(entries));
         let config = setup.config(id.0, recovered.next_incarnation().0);
-        let node = Node::start(id, &config, ring, recovered, ports);
+        let process = u64::from(id.0) << 32 | u64::from(recovered.next_incarnation().0);
+        let nonce = Random::new(config.seed ^ process, "nonce").random_range(0..=u64::MAX);
+        let nonce = if has_nonce { nonce } else { 0 };
+        let node = Node::start(id, &config, ring, recovered.with_nonce(nonce), ports);
         let scheduler = Scheduler::new(setup, scheduling, &node);
         Running { node, scheduler, filter, touched: None, holds: None, measured: None }
     }
@@ -228,6 +234,7 @@ impl System for Store {
     fn check(running: &Running) {
         check_all(&running.node);
         check_digests(&running.node);
+        check_counts(&running.node);
     }
 
     fn is_news(message: &Self::Message) -> bool {

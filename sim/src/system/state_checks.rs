@@ -1,4 +1,4 @@
-//! The checks of a node's own state, which panic: its shards' invariants and bounds, and their digests.
+//! The checks of a node's own state, which panic: its shards' invariants and bounds, their digests, and its counts.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -34,5 +34,27 @@ pub(super) fn check_digests(node: &Node<impl Ports>) {
 
         let digests = node.inspect(shard, |shard| shard.digests());
         assert_eq!(digests, Vec::from_iter(expected), "wrong digests at {}", node.id());
+    }
+}
+
+/// Checks the counts that a node reports, in DBSIZE and INFO, against its records.
+pub(super) fn check_counts(node: &Node<impl Ports>) {
+    let id = node.id();
+    let records = (0..node.shards()).flat_map(|shard| node.inspect(shard, |it| it.records()));
+
+    let mut total = 0;
+    let mut live = 0;
+    let mut expiring = BTreeMap::new();
+    for (key, record) in records {
+        total += 1;
+        live += usize::from(record.value.is_some());
+        let has_ttl = record.value.is_some_and(|value| value.deadline().is_some());
+        *expiring.entry(node.locate(&key).0).or_default() += usize::from(has_ttl);
+    }
+
+    assert_eq!(node.counts(), (total, live), "wrong counts of records at {id}");
+    assert_eq!(node.expiry().0, expiring.values().sum::<usize>(), "wrong count of TTLs at {id}");
+    for (slot, count) in expiring {
+        assert_eq!(node.expiring_in(slot), count, "wrong count of TTLs in {slot:?} at {id}");
     }
 }

@@ -8,6 +8,7 @@ use harness::{
 };
 use kv::core::quorum::Level;
 use sim::{
+    checklist,
     coverage::{Sometimes, ZoneEvent},
     scenario::{Storage, World},
 };
@@ -34,6 +35,28 @@ const PARTS: [(&str, u64); 15] = [
     ("--nodes 40 --replication 9", 3),
 ];
 
+/// The maximum number of rounds of further seeds, while a coverage assertion is unmet.
+const MAX_EXTRA_ROUNDS: u64 = 8;
+
+/// The state of some coverage assertions.
+#[derive(Default)]
+pub struct Coverage {
+    pub required: usize,
+    /// The names of those that are unmet.
+    pub missing: Vec<String>,
+}
+
+impl Coverage {
+    pub fn of(tally: &Tally, gates: &[Gate]) -> Self {
+        Self { required: gates.len(), missing: tally.missing(gates) }
+    }
+
+    fn extend(&mut self, other: Self) {
+        self.required += other.required;
+        self.missing.extend(other.missing);
+    }
+}
+
 /// The seeds of one kind of scenario, and their result.
 pub struct Part {
     pub settings: Settings,
@@ -59,33 +82,83 @@ pub fn run(
             break;
         }
     }
+
+    // A search for the first failure is not judged on coverage.
+    if !base.stop_at_first {
+        complete_coverage(&mut parts, run_seeds)?;
+    }
     Ok(parts)
 }
 
-/// Returns the number of seeds of the largest part.
+/// Runs further seeds of the parts, in turn, until every coverage assertion is met or a seed fails.
+///
+/// There are so many assertions that most ranges of seeds miss a rare one by chance. One that stays unmet points to a
+/// generator or a path that no longer works.
+fn complete_coverage(
+    parts: &mut [Part],
+    run_seeds: impl Fn(&Settings, &Sweep) -> Result<Swept>,
+) -> Result<()> {
+    for _ in 0..MAX_EXTRA_ROUNDS {
+        for (index, (_, seeds)) in PARTS.into_iter().enumerate() {
+            if parts.iter().any(|part| !part.swept.failed.is_empty()) {
+                return Ok(());
+            }
+            let may_help = !shared_coverage(parts).missing.is_empty()
+                || !own_coverage(&parts[index]).missing.is_empty();
+            if !may_help {
+                continue;
+            }
+
+            let Part { settings, sweep, swept } = &mut parts[index];
+            let extra = Sweep {
+                from: sweep.from + sweep.seeds,
+                seeds: extra_seeds(seeds),
+                ..sweep.clone()
+            };
+            add(swept, &run_seeds(settings, &extra)?);
+            sweep.seeds += extra.seeds;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the number of seeds that one round adds to a part.
+fn extra_seeds(seeds: u64) -> u64 {
+    seeds.div_ceil(4)
+}
+
+/// Returns the maximum number of seeds of a part.
 pub fn max_seeds(scale: u64) -> u64 {
-    PARTS.iter().map(|(_, seeds)| seeds * scale).max().unwrap_or(0)
+    PARTS
+        .iter()
+        .map(|(_, seeds)| seeds * scale + MAX_EXTRA_ROUNDS * extra_seeds(*seeds))
+        .max()
+        .unwrap_or(0)
 }
 
 /// Adds up the results. The slowest seed is that of the first part.
 pub fn total(parts: &[Part]) -> Swept {
     let mut total = parts[0].swept.clone();
     for Part { swept, .. } in &parts[1..] {
-        total.seeds += swept.seeds;
-        total.failed.extend(swept.failed.iter().cloned());
-        total.tally.merge(&swept.tally);
-        total.novelty.merge(&swept.novelty);
-        total.events += swept.events;
-        total.hash = total.hash.rotate_left(1) ^ swept.hash;
-        total.simulated_us += swept.simulated_us;
-        total.cpu += swept.cpu;
-        total.wall += swept.wall;
+        add(&mut total, swept);
     }
     total
 }
 
+fn add(total: &mut Swept, swept: &Swept) {
+    total.seeds += swept.seeds;
+    total.failed.extend(swept.failed.iter().cloned());
+    total.tally.merge(&swept.tally);
+    total.novelty.merge(&swept.novelty);
+    total.events += swept.events;
+    total.hash = total.hash.rotate_left(1) ^ swept.hash;
+    total.simulated_us += swept.simulated_us;
+    total.cpu += swept.cpu;
+    total.wall += swept.wall;
+}
+
 /// Adds up the counters of the parts that run in one simulation.
-pub fn tally_of(parts: &[Part], world: World) -> Tally {
+fn tally_of(parts: &[Part], world: World) -> Tally {
     let mut tally = Tally::default();
     for part in parts.iter().filter(|part| part.settings.world() == world) {
         tally.merge(&part.swept.tally);
@@ -93,23 +166,36 @@ pub fn tally_of(parts: &[Part], world: World) -> Tally {
     tally
 }
 
-/// Returns the number of coverage assertions that the parts must each meet on their own, and the names of those that one did not.
-/// The totals would hide a part that does nothing of what its flags ask for.
-pub fn missing_in_parts(parts: &[Part]) -> (usize, Vec<String>) {
-    let mut required = 0;
-    let mut missing = Vec::new();
-
-    for Part { settings, swept, .. } in parts {
-        let gates = settings.own_gates();
-        required += gates.len();
-        let names = swept.tally.missing(&gates).into_iter();
-        missing.extend(names.map(|name| format!("{name} with{}", settings.flags())));
+/// Returns the state of all coverage assertions of the mix.
+pub fn coverage(parts: &[Part]) -> Coverage {
+    let mut coverage = shared_coverage(parts);
+    for part in parts {
+        coverage.extend(own_coverage(part));
     }
-    (required, missing)
+    coverage
 }
 
-/// Returns the number of pairs of features that the mix must combine in one run, and the names of those that it did not.
-pub fn missing_pairs(total: &Swept) -> (usize, Vec<String>) {
+/// Returns the state of the assertions that the parts must meet together.
+fn shared_coverage(parts: &[Part]) -> Coverage {
+    let total = total(parts);
+    let mut coverage = Coverage::of(&tally_of(parts, World::Node), &World::Node.gates(None));
+    coverage.extend(Coverage::of(&total.tally, &checklist::gates()));
+    coverage.extend(pairwise_coverage(&total));
+    coverage
+}
+
+/// Returns the state of the assertions that a part must meet on its own. The totals would hide a part that does nothing of what
+/// its flags ask for.
+fn own_coverage(Part { settings, swept, .. }: &Part) -> Coverage {
+    let mut coverage = Coverage::of(&swept.tally, &settings.own_gates());
+    for name in &mut coverage.missing {
+        *name = format!("{name} with{}", settings.flags());
+    }
+    coverage
+}
+
+/// Returns the state of the pairs of features that the mix must combine in one run.
+fn pairwise_coverage(total: &Swept) -> Coverage {
     let gates = |topic, names: &[&'static str]| {
         Vec::from_iter(names.iter().map(|name| Gate::new(topic, *name)))
     };
@@ -140,5 +226,6 @@ pub fn missing_pairs(total: &Swept) -> (usize, Vec<String>) {
         (&splits, &vec![succeeded("conditional".into())]),
     ];
     let missing = groups.iter().flat_map(|(left, right)| total.novelty.missing_pairs(left, right));
-    (groups.iter().map(|(left, right)| left.len() * right.len()).sum(), missing.collect())
+    let required = groups.iter().map(|(left, right)| left.len() * right.len()).sum();
+    Coverage { required, missing: missing.collect() }
 }

@@ -13,7 +13,6 @@ use harness::{
     text,
 };
 use sim::{
-    checklist,
     commands::{failed_seeds, shrink, summary::summary},
     coverage::CapacityEvent,
     properties::catalog,
@@ -22,7 +21,7 @@ use strum::VariantArray as _;
 
 use crate::{
     args::SHRINK_TIMEOUT,
-    mix::{self, Part},
+    mix::{self, Coverage, Part},
 };
 
 /// The smallest sweep that must meet every coverage assertion.
@@ -61,27 +60,9 @@ impl Report<'_> {
     pub fn print(&self, format: &Format) -> Result<bool> {
         let (first, swept) = (&self.parts[0], &mix::total(self.parts));
         let world = first.settings.world();
-        let required = if first.settings.has_capacity_drills() {
-            CapacityEvent::VARIANTS
-                .iter()
-                .map(|event| Gate::new(Topic::Event, <&str>::from(event)))
-                .collect()
-        } else {
-            world.gates(first.settings.fixed().level)
-        };
-        let mut missing = mix::tally_of(self.parts, world).missing(&required);
+        let Coverage { required, missing } = self.coverage();
         let checks = catalog::checks(&swept.tally);
 
-        let is_mix = self.parts.len() > 1;
-        let listed = if is_mix { checklist::gates() } else { Vec::new() };
-        missing.extend(swept.tally.missing(&listed));
-
-        let (pairs, missing_pairs) =
-            if is_mix { mix::missing_pairs(swept) } else { (0, Vec::new()) };
-        missing.extend(missing_pairs);
-        let (own, missing_own) =
-            if is_mix { mix::missing_in_parts(self.parts) } else { (0, Vec::new()) };
-        missing.extend(missing_own);
         let (passed, verdict) = self.verdict(swept, &missing);
         if format.json {
             let mut json = report::json(swept, &missing, &verdict);
@@ -100,15 +81,21 @@ impl Report<'_> {
         if format.verbose {
             text::print(&report::table(swept, &missing, text::width()))?;
         }
-        text::print(&summary(
-            swept,
-            &checks,
-            missing.len(),
-            required.len() + listed.len() + pairs + own,
-        ))?;
+        text::print(&summary(swept, &checks, missing.len(), required))?;
         self.print_failures()?;
         text::print(&format!("verdict: {verdict}"))?;
         Ok(passed)
+    }
+
+    fn coverage(&self) -> Coverage {
+        let [Part { settings, swept, .. }] = self.parts else { return mix::coverage(self.parts) };
+        let gates = if settings.has_capacity_drills() {
+            let gate = |event| Gate::new(Topic::Event, <&str>::from(event));
+            CapacityEvent::VARIANTS.iter().map(gate).collect()
+        } else {
+            settings.world().gates(settings.fixed().level)
+        };
+        Coverage::of(&swept.tally, &gates)
     }
 
     /// Returns whether the sweep passed, and the verdict. `missing` lists the coverage assertions that were not met.

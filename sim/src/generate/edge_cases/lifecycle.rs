@@ -81,11 +81,12 @@ impl Script {
         }
     }
 
-    /// Returns the drill, for the timeouts that only a drill reaches.
+    /// Returns the drill, for the timeouts and limits that only a drill reaches.
     fn drill(self) -> Option<Drill> {
         match self {
             Self::HungDisk => Some(Drill::AccessControl(1)),
             Self::WrongClock => Some(Drill::ClientLimits(1)),
+            Self::SingleNode => Some(Drill::FullMemory(1)),
             _ => None,
         }
     }
@@ -163,9 +164,19 @@ pub(super) fn tune(scenario: &mut TunedScenario) -> bool {
     let stop = |node| GracefulStop { node, at_ms: INCIDENT_MS + 20, for_ms: 100 };
     tuning.graceful_stops = stopped.into_iter().map(stop).collect();
 
-    // Fitting removes the faults that stop a process from a scenario that has drawn another storage.
-    if script == Script::JoinWithoutMajority || script == Script::CorruptJournal {
-        scenario.faults = self::scenario(scenario.seed).map(|it| it.faults).unwrap_or_default();
+    // Fitting may enable evictions, which rule out a drill and the check of a drain.
+    if script.drill().is_some()
+        || matches!(script, Script::RestartBesidePause | Script::RelaxedDurability)
+    {
+        scenario.cluster.config.evict_after = Micros(0);
+    }
+
+    // Fitting removes the faults that stop a process if it has drawn another storage, and may move a join to the start.
+    if matches!(script, Script::JoinWithoutMajority | Script::CorruptJournal)
+        && let Some(original) = self::scenario(scenario.seed)
+    {
+        scenario.faults = original.faults;
+        scenario.changes = original.changes;
     }
     scenario.cluster.drill = script.drill();
     true

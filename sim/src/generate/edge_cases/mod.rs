@@ -1,5 +1,6 @@
 //! Edge cases: the inputs and circumstances that ordinary draws never produce. Each seed adds some of them to its scenario.
 
+mod healthy;
 mod keys;
 mod lifecycle;
 mod long_outage;
@@ -7,7 +8,7 @@ pub(crate) mod lost_messages;
 
 use harness::{random::Random, swarm::pick};
 
-use super::fault_budget::is_fair;
+use super::{fault_budget::is_fair, zones};
 use crate::scenario::{Storage, TunedScenario, World, edge_cases::GracefulStop};
 
 /// Adds the edge cases that both simulations have, before a scenario is fitted to `world`.
@@ -17,6 +18,14 @@ pub(crate) fn add(mut scenario: TunedScenario, world: World) -> TunedScenario {
         && let Some(scripted) = lifecycle::scenario(scenario.seed)
     {
         return scripted;
+    }
+    if world == World::Node && Random::new(scenario.seed, "is healthy").random_bool(0.04) {
+        return healthy::scenario(scenario.seed);
+    }
+
+    scenario.cluster.tuning.nonces = world == World::Node;
+    if world == World::Node && Random::new(scenario.seed, "has weights").random_bool(0.06) {
+        scenario = zones::add_weights(scenario);
     }
 
     match random.random_range(0..10) {

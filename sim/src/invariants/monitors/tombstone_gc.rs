@@ -1,6 +1,7 @@
-//! A replica's rule in tombstone GC: it confirms only the tombstones that it has stored, superseded or purged.
+//! The rules of a GC round: its id never recurs, and a replica confirms only the tombstones that it has stored, superseded or
+//! purged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::core::{
     message::{Body, Message, ShardBody, SlotsAnswer, SlotsRequest},
@@ -13,22 +14,35 @@ use super::context::{Checked, Context, require};
 /// The driver of a GC round, the round's id, and one of its slots.
 type Query = (NodeId, u64, Slot);
 
-/// The tombstones of each query.
+/// The queries of all drivers.
 #[derive(Default)]
-pub(super) struct GcQueries(BTreeMap<Query, Vec<(Key, Version)>>);
+pub(super) struct GcQueries {
+    tombstones: BTreeMap<Query, Vec<(Key, Version)>>,
+    /// The driver, its shard, the round's id and the replica of each query. A query is never sent again.
+    sent: BTreeSet<(NodeId, u16, u64, NodeId)>,
+}
 
 impl GcQueries {
     pub(super) fn sent(&mut self, cx: Context<'_>, to: NodeId, message: &Message) -> Checked {
         let Body::Shard(body) = &message.body else { return Ok(()) };
         match body {
             ShardBody::SlotsRequest {
-                request: SlotsRequest::Tombstones { round, slots }, ..
+                shard,
+                request: SlotsRequest::Tombstones { round, slots },
             } => {
-                self.0.extend(slots.iter().map(|(slot, it)| ((cx.me, *round, *slot), it.clone())));
+                require!(
+                    self.sent.insert((cx.me, *shard, *round, to)),
+                    "wrong round",
+                    "reuses the id {round} of a GC round"
+                );
+                self.tombstones
+                    .extend(slots.iter().map(|(slot, it)| ((cx.me, *round, *slot), it.clone())));
             }
             ShardBody::SlotsAnswer { answer: SlotsAnswer::Held { round, slots }, .. } => {
                 for (slot, lacking) in slots {
-                    for (key, version) in self.0.get(&(to, *round, *slot)).into_iter().flatten() {
+                    for (key, version) in
+                        self.tombstones.get(&(to, *round, *slot)).into_iter().flatten()
+                    {
                         require!(
                             lacking.contains(key) || cx.own.covers(*slot, key, *version),
                             "false answer",

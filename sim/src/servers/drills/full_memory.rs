@@ -1,10 +1,13 @@
 //! A member restarts with a small memory limit, and another node coordinates writes until it is full.
 //!
-//! Invariant: writes get OOM before the dataset is far above the limit, a rejected write leaves no value, and reads and
-//! deletes still work and make room.
+//! Invariant: writes get OOM before the dataset is far above the limit, also a single large one. A rejected write leaves no value,
+//! and reads and deletes still work and make room.
+
+use std::time::Duration;
 
 use harness::violation::Violation;
 use kv::server::Options;
+use madsim::time::sleep;
 
 use super::{expect, process::DrillProcess, violated};
 use crate::servers::{Run, client::reply_parser::Reply};
@@ -15,6 +18,8 @@ const HEADROOM: u64 = 8 * 1024;
 const OVERSHOOT: u64 = 16 * 1024;
 /// Enough to fill a member that owns a tenth of the slots several times.
 const MAX_WRITES: u32 = 2_000;
+/// The time within which a member reports its memory to a connected peer.
+const STATUS_DELAY: Duration = Duration::from_secs(1);
 
 fn key(number: u32) -> String {
     format!("filler {number}")
@@ -30,6 +35,8 @@ impl Run<'_> {
         self.await_full_mesh().await?;
 
         let (via, value) = (node % self.scenario.cluster.nodes + 1, "v".repeat(200));
+        self.expect_bulk_refused(via, &value).await?;
+
         let mut rejected = None;
         for number in 0..MAX_WRITES {
             if self.text(via, &["SET", &key(number), &value]).await.starts_with("OOM ") {
@@ -60,6 +67,22 @@ impl Run<'_> {
         }
         let is_ok = |reply: &Reply| matches!(reply, Reply::Simple(_));
         self.expect_reply(via, &["SET", &key(rejected), "v"], is_ok).await
+    }
+
+    /// Checks that one MSET cannot take the member far above its limit.
+    async fn expect_bulk_refused(&self, via: u32, value: &str) -> Result<(), Violation> {
+        // The coordinator learns of the limit from the member's first status.
+        sleep(STATUS_DELAY).await;
+        let keys = Vec::from_iter((0..MAX_WRITES).map(|number| format!("bulk {number}")));
+        let mut words = vec!["MSET"];
+        words.extend(keys.iter().flat_map(|key| [key.as_str(), value]));
+
+        match self.command(via, &words).await {
+            Some(Reply::Simple(_)) => Err(violated(format!(
+                "memory limit not enforced: n{via} accepted an MSET of {MAX_WRITES} keys"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Repeats a command until it gets the expected reply.

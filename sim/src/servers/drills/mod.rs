@@ -10,6 +10,7 @@ mod capacity;
 mod client_limits;
 mod clock_skew;
 mod cloned_disk;
+mod drain;
 mod forced_eviction;
 mod full_memory;
 mod hot_key;

@@ -104,6 +104,7 @@ impl Oracle {
         if !self.has_any(&LOSSY_KNOBS) {
             self.audit_script_caches().await?;
         }
+        self.audit_script_arity().await?;
         self.audit_weak_reads().await?;
         self.audit_appenders().await
     }

@@ -15,6 +15,7 @@ pub(super) mod coverage;
 mod differential;
 mod errors;
 mod model;
+mod script_arity;
 mod script_cache;
 mod session;
 mod step;

@@ -70,7 +70,11 @@ impl Oracle {
         self.exchange_with(caller, &[call(Expect::Error("NOSCRIPT")), exists(false)]).await
     }
 
-    async fn exchange_with(&mut self, node: u32, steps: &[Step]) -> Result<(), Violation> {
+    pub(super) async fn exchange_with(
+        &mut self,
+        node: u32,
+        steps: &[Step],
+    ) -> Result<(), Violation> {
         self.session = Session::new(self.session.number + 1, node, (Level::Quorum, Level::Quorum));
         self.session.open().await;
         self.exchange(steps, usize::MAX).await.map(drop)
