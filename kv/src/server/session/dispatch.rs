@@ -103,6 +103,12 @@ impl Session {
         let read = |key: &Key| self.must_wait_for_key(key, Access::Read);
         let write = |key: &Key| self.must_wait_for_key(key, Access::Write);
         match command {
+            // A watch raises the level of a weak read, and a later command could end it while the read is parked.
+            Command::Get(key) | Command::Look(key, _) | Command::Left(key, _)
+                if self.watch.is_some() && !self.read_level.is_majority() =>
+            {
+                read(key)
+            }
             // Their requests are parked instead.
             Command::Get(_) | Command::Look(..) | Command::Left(..) | Command::Set(..) => false,
             Command::RecordsRestore(key, _) => write(key),

@@ -97,7 +97,7 @@ impl Session {
         input: &[u8],
         at: usize,
     ) -> Option<(usize, bool)> {
-        if self.blocked.is_some() || self.multi.is_some() {
+        if self.blocked.is_some() || self.multi.is_some() || self.watch.is_some() {
             return None;
         }
         let (limits, user) = (&self.handle.as_ref()?.limits, self.auth.user()?);
