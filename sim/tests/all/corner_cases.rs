@@ -149,6 +149,17 @@ fn has_slow_member(scenario: &TunedScenario) -> bool {
     matches!(scenario.faults[..], [Fault { at_ms: 3_000, for_ms: 17_000, .. }])
 }
 
+/// In these scenarios the slow member is the key's first replica, and two coordinators, which are not replicas, are idle between
+/// their commands.
+#[test]
+fn idle_coordinator_remembers_a_slow_member() {
+    for seed in [99_000_020, 102_000_151] {
+        let verdict = run(&generate::dense::scenario(seed), false);
+        assert_eq!(verdict.violation, None, "seed {seed}");
+        assert!(Guarantee::SlowMinority.checks(&verdict.tally) > 0, "seed {seed}");
+    }
+}
+
 #[test]
 fn slow_member_does_not_slow_the_others_under_any_gray_failure() {
     let scenarios = (0..1_000).map(generate::dense::scenario).filter(has_slow_member);

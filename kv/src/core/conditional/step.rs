@@ -84,13 +84,15 @@ impl Registers {
         }
     }
 
-    /// Arms the timer while there is anything to retry or to empty.
+    /// Arms the timer while there is anything to retry or to empty, or a slow member to probe.
     fn arm_tick(&mut self, env: &mut impl RegisterEnv) {
         let is_idle = self.submissions.is_empty()
             && self.held.is_empty()
             && self.proposers.is_empty()
             && self.pulls.is_none()
-            && self.occupied.is_empty();
+            && self.occupied.is_empty()
+            // Otherwise a coordinator would forget a slow member between two commands, and submit the next one to it.
+            && self.slow.is_subset(&self.silent);
         if !is_idle && !std::mem::replace(&mut self.is_tick_armed, true) {
             env.set_tick(self.config.tick_every);
         }

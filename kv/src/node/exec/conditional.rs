@@ -94,7 +94,7 @@ impl<P: Ports> Node<P> {
         self.step_registers(times, outputs, run, self.era());
     }
 
-    /// Returns the members that seem slow, which may include this one. They are measured only while conditional commands run.
+    /// Returns the members that seem slow, which may include this one. Only a conditional command starts the measurements.
     #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn slow_members(&self) -> Arc<BTreeSet<NodeId>> {
         self.registers.lock().machine.slow.clone()
