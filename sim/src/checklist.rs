@@ -13,10 +13,10 @@ use harness::tally::{Gate, Tally, Topic};
 use kv::core::env::Request;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::{
-    properties::healthy_latency,
-    scenario::{Action, World, conditional::Op, edge_cases::MessageKind},
-};
+use crate::scenario::{Action, World, conditional::Op, edge_cases::MessageKind};
+
+/// The event of a run whose latencies were checked, because its cluster was healthy.
+pub(crate) const HEALTHY_LATENCY_EVENT: &str = "no request of a healthy cluster waited for a timer";
 
 /// The ways in which a full server stops and starts.
 #[derive(Clone, Copy, Debug, VariantArray, IntoStaticStr)]
@@ -173,7 +173,7 @@ pub fn gates() -> Vec<Gate> {
     events.extend(Lifecycle::VARIANTS.iter().map(|event| <&str>::from(event).to_owned()));
     events.extend([World::Node, World::Full].map(|world| longest_outage_event(world).to_owned()));
 
-    events.push(healthy_latency::CHECKED.into());
+    events.push(HEALTHY_LATENCY_EVENT.into());
 
     let counters = timeout_counters().map(|name| Gate::new(Topic::Note, name));
     counters.chain(events.into_iter().map(|name| Gate::new(Topic::Event, name))).collect()

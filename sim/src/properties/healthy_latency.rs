@@ -18,8 +18,6 @@ pub(crate) const TIMER: Micros = Micros::from_millis(5_000);
 pub(crate) const MAX_HOP_US: u64 = 10_000;
 /// Well above the eight hops of a write that reads first and is reissued, and below the first hedge.
 const MAX_LATENCY_US: u64 = 32 * MAX_HOP_US;
-/// The event of a run to which the check applies.
-pub(crate) const CHECKED: &str = "no request of a healthy cluster waited for a timer";
 
 /// Returns whether the check applies to a scenario.
 pub(crate) fn applies_to(scenario: &TunedScenario) -> bool {

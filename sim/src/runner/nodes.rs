@@ -8,6 +8,7 @@ use kv::core::message::Message;
 
 use super::guard::guarded;
 use crate::{
+    checklist::HEALTHY_LATENCY_EVENT,
     properties::{catalog::counted, healthy_latency, slow_minority, zone_survival},
     scenario::{Plan, Scenario, TunedScenario, World, edge_cases::LostMessages, untuned},
     system::{
@@ -106,7 +107,7 @@ fn check_availability(plan: &Plan, verdict: &mut Verdict) -> Result<(), Violatio
     slow_minority::check(plan, &verdict.history)?;
     zone_survival::check(plan, verdict)?;
     if healthy_latency::check(plan, &verdict.history)? {
-        verdict.tally.add(Topic::Event, healthy_latency::CHECKED);
+        verdict.tally.add(Topic::Event, HEALTHY_LATENCY_EVENT);
     }
     Ok(())
 }
