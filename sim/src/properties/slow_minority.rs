@@ -12,7 +12,7 @@ use harness::{
 
 use super::catalog::Guarantee;
 use crate::{
-    scenario::{Plan, TunedScenario, conditional::Op},
+    scenario::{Plan, TunedScenario, conditional::Op, healthy::is_quiet},
     system::Done,
 };
 
@@ -95,13 +95,4 @@ fn slow_member(plan: &Plan) -> Option<(PlannedFault, u32)> {
     };
     let is_quiet = is_quiet(plan) && cluster.tuning == Default::default();
     (is_quiet && cluster.nodes >= 3 && cluster.replication >= 3).then_some((fault, slow))
-}
-
-/// Returns whether a scenario has a fixed membership, and a sound network, sound disks and exact clocks.
-pub(super) fn is_quiet(TunedScenario { cluster, network, changes, .. }: &TunedScenario) -> bool {
-    changes.is_empty()
-        && network.links.is_empty()
-        && (network.usual.loss, network.usual.reorder) == (0, 0)
-        && cluster.journal.is_none()
-        && cluster.clocks.is_empty()
 }

@@ -11,10 +11,10 @@ use harness::{
 };
 use kv::core::quorum::Level;
 
-use super::{catalog::Guarantee, slow_minority::is_quiet};
+use super::catalog::Guarantee;
 use crate::{
     coverage::Sometimes,
-    scenario::{Plan, Tuning},
+    scenario::{Plan, Tuning, healthy::is_quiet},
     system::Verdict,
 };
 

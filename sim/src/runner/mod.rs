@@ -12,8 +12,7 @@ pub use crate::scenario::World;
 use crate::{
     coverage,
     generate::edge_cases::{self, lost_messages},
-    properties::healthy_latency,
-    scenario::{Plan, Scenario, TunedScenario, tuned, untuned},
+    scenario::{Plan, Scenario, TunedScenario, healthy::is_healthy, tuned, untuned},
     servers,
     system::Verdict,
 };
@@ -47,7 +46,7 @@ impl World {
     pub fn fit_with_edge_cases(self, scenario: TunedScenario) -> TunedScenario {
         let mut scenario = self.fit_tuned(edge_cases::add(scenario, self));
         match self {
-            Self::Node if healthy_latency::applies_to(&scenario) => {}
+            Self::Node if is_healthy(&scenario) => {}
             Self::Node => {
                 let traffic = nodes::traffic_of(&scenario);
                 scenario.cluster.tuning.lost_messages = lost_messages::draw(&scenario, &traffic);

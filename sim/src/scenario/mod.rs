@@ -6,6 +6,7 @@ mod cluster;
 pub mod conditional;
 pub(crate) mod edge_cases;
 pub mod file;
+pub(crate) mod healthy;
 pub(crate) mod knobs;
 pub(crate) mod reconfiguration;
 mod tuning;

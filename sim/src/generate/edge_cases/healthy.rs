@@ -5,8 +5,7 @@ use kv::core::quorum::Level;
 
 use crate::{
     generate::focus::{Clients, Draft},
-    properties::healthy_latency,
-    scenario::{Action, TunedScenario, Tuning},
+    scenario::{Action, TunedScenario, Tuning, healthy},
 };
 
 /// By this time the nodes have measured each other's clocks.
@@ -43,7 +42,7 @@ pub(super) fn scenario(seed: u64) -> TunedScenario {
     scenario.faults.clear();
 
     let cluster = &mut scenario.cluster;
-    cluster.config = healthy_latency::config(seed, pick(&[1, 1, 2], random));
+    cluster.config = healthy::config(seed, pick(&[1, 1, 2], random));
     cluster.tuning = Tuning::default();
     cluster.tuning.scheduling.batch_us = pick(&[0, 2_000, 4_000], random);
     cluster.tuning.scheduling.fast_path = random.random_bool(0.5);
@@ -57,7 +56,7 @@ mod tests {
     #[test]
     fn latency_check_applies_to_every_healthy_scenario() {
         for seed in 0..50 {
-            assert!(healthy_latency::applies_to(&scenario(seed)), "seed {seed}");
+            assert!(healthy::is_healthy(&scenario(seed)), "seed {seed}");
         }
     }
 }

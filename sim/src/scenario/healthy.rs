@@ -1,0 +1,53 @@
+//! Scenarios in which nothing goes wrong, and whose timers are far longer than any chain of round trips.
+
+use kv::{core::time::Micros, node::config::NodeConfig};
+
+use super::{TunedScenario, Tuning};
+
+/// The `hedge_after` and the `request_timeout` of such a scenario. No hedge is sent sooner than a tenth of it.
+const TIMER: Micros = Micros::from_millis(5_000);
+/// The maximum sum of a link's latency, an fsync and the scheduler's delays.
+pub(crate) const MAX_HOP_US: u64 = 10_000;
+
+/// Returns whether a scenario is one of these.
+pub(crate) fn is_healthy(scenario: &TunedScenario) -> bool {
+    let TunedScenario { cluster, network, .. } = scenario;
+    let scheduling = cluster.tuning.scheduling;
+    let hop_us = network.usual.latency_us.1
+        + cluster.sync_us.1
+        + scheduling.batch_us
+        + scheduling.preempt_us;
+    let has_faults = !scenario.faults.is_empty()
+        || !scenario.script.is_empty()
+        || !scenario.cut_off.is_empty()
+        || scenario.stale.is_some();
+    let is_tuned =
+        cluster.tuning != Tuning { scheduling, nonces: cluster.tuning.nonces, ..Tuning::default() };
+
+    is_quiet(scenario)
+        && !has_faults
+        && !is_tuned
+        && hop_us <= MAX_HOP_US
+        && cluster.config == config(cluster.config.seed, cluster.config.shards)
+}
+
+/// Returns the configuration of the nodes of such a scenario.
+pub(crate) fn config(seed: u64, shards: u16) -> NodeConfig {
+    NodeConfig {
+        seed,
+        shards,
+        hedge_after: TIMER,
+        request_timeout: TIMER,
+        pause_after: TIMER,
+        ..NodeConfig::default()
+    }
+}
+
+/// Returns whether a scenario has a fixed membership, and a sound network, sound disks and exact clocks.
+pub(crate) fn is_quiet(TunedScenario { cluster, network, changes, .. }: &TunedScenario) -> bool {
+    changes.is_empty()
+        && network.links.is_empty()
+        && (network.usual.loss, network.usual.reorder) == (0, 0)
+        && cluster.journal.is_none()
+        && cluster.clocks.is_empty()
+}
