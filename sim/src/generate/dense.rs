@@ -170,9 +170,20 @@ impl Draft {
         let keys = pick(&[1, 3, 8], random);
         self.cluster.tuning.scheduling.batch_us = pick(&[0, 2_000, 5_000, 15_000], random);
         let clients = Clients { count: 16, operations: 64, keys, levels, kinds: (4, 1, 4) };
-        let (start_us, mut started) =
-            (random.random_range(START_MS..self.load_ms) * 1_000, Vec::new());
-        for operation in self.add(&clients, random) {
+        let start_us = random.random_range(START_MS..self.load_ms) * 1_000;
+        self.add_burst(&clients, node, start_us, random);
+    }
+
+    /// Adds clients that start together and never pause. Most of their requests go to `node`, and some reads are scans.
+    pub(super) fn add_burst(
+        &mut self,
+        clients: &Clients,
+        node: u32,
+        start_us: u64,
+        random: &mut Random,
+    ) {
+        let mut started = Vec::new();
+        for operation in self.add(clients, random) {
             operation.after_us = if started.contains(&operation.client) { 0 } else { start_us };
             started.push(operation.client);
             operation.node = pick(&[node, node, node, operation.node], random);

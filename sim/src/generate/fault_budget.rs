@@ -47,7 +47,7 @@ pub fn unfair(scenario: &TunedScenario) -> Option<&'static str> {
             "cluster.config.request_timeout is too short for the network and disk latencies",
         ),
         (
-            (!changes.is_empty() || cluster.tuning.first_sites().is_some())
+            (!changes.is_empty() || cluster.tuning.first_placement(1).is_some())
                 && transfer_us(cluster, network) > scenario.converge_within_ms * 1_000 / 2,
             "cluster.config.bounds.slots_pulled is too low for a ring change to complete in time",
         ),

@@ -84,15 +84,11 @@ pub(super) fn add_weights(scenario: TunedScenario) -> TunedScenario {
     }
 
     let random = &mut Random::new(scenario.seed, "weights");
-    let mut site = || {
-        let weight = pick(&[1, 2, 5], random).try_into().expect("the weight is in range");
-        (Sites::NO_ZONE, weight)
-    };
-    let sites = Sites((0..scenario.cluster.nodes).map(|_| site()).collect());
+    let weight = |_| pick(&[1, 2, 5], random).try_into().expect("the weight is in range");
+    let kind = ReconfigurationKind::Weights((0..scenario.cluster.nodes).map(weight).collect());
 
     let mut weighted = scenario.clone();
-    let rebalance = Reconfiguration { at_ms: 0, kind: ReconfigurationKind::Rebalance(sites) };
-    weighted.cluster.tuning.reconfigurations.push(rebalance);
+    weighted.cluster.tuning.reconfigurations.push(Reconfiguration { at_ms: 0, kind });
     weighted.converge_within_ms += CONVERGENCE_MS;
     if is_fair(&weighted) { weighted } else { scenario }
 }

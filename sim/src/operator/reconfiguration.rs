@@ -8,7 +8,7 @@ use kv::core::ring::{Change, Ring};
 use crate::{
     compat::RingRequest,
     coverage::ZoneEvent,
-    scenario::reconfiguration::{Reconfiguration, Sites},
+    scenario::reconfiguration::{Reconfiguration, ReconfigurationKind},
     system::Store,
 };
 
@@ -17,19 +17,17 @@ use crate::{
 pub(super) struct Reconfigurations {
     /// Those that have not taken effect, each with the time of its next request.
     pub(super) queue: VecDeque<Reconfiguration>,
-    /// The sites of the last rebalance that was requested.
-    pub(super) sites: Option<Sites>,
+    /// The last rebalance that was requested.
+    pub(super) rebalance: Option<ReconfigurationKind>,
 }
 
 impl Reconfigurations {
     /// Gives a joiner its placement, once the operator uses zones.
     pub(super) fn with_placement(&self, change: Change) -> Change {
-        match (change, &self.sites) {
-            (Change::Join(joiner), Some(sites)) => {
-                let placement = sites.placement(joiner.instance as u32);
-                RingRequest::Join(joiner, placement).to_change()
-            }
-            (change, _) => change,
+        let Change::Join(joiner) = change else { return change };
+        match self.rebalance.as_ref().and_then(|it| it.placement(joiner.instance as u32)) {
+            Some(placement) => RingRequest::Join(joiner, placement).to_change(),
+            None => Change::Join(joiner),
         }
     }
 }

@@ -20,14 +20,14 @@ impl StoreOperator {
     /// Requests the next reconfiguration if it is due, until a ring reflects it.
     pub(super) fn reconfigure(&mut self, world: &mut World<Store>) {
         let (ring, now_ms) = (&self.newest, world.at() / 1_000);
-        let Reconfigurations { queue, sites } = &mut self.reconfigurations;
+        let Reconfigurations { queue, rebalance } = &mut self.reconfigurations;
         let Some(next) = queue.front_mut().filter(|next| next.at_ms <= now_ms) else { return };
         let is_reflected = match &next.kind {
-            ReconfigurationKind::Rebalance(wanted) => {
-                *sites = Some(wanted.clone());
+            ReconfigurationKind::Rebalance(_) | ReconfigurationKind::Weights(_) => {
+                *rebalance = Some(next.kind.clone());
                 ring.states().keys().all(|id| {
                     let target = ring.target_of(id).map_or(ring.placement_of(id), |(it, _)| it);
-                    *target == wanted.placement(id.0)
+                    Some(target) == next.kind.placement(id.0).as_ref()
                 })
             }
             ReconfigurationKind::RaiseLimits(limits) => {

@@ -24,6 +24,8 @@ pub(crate) enum ReconfigurationKind {
     Rebalance(Sites),
     /// The limits rise to at least these.
     RaiseLimits(Limits),
+    /// The members get these weights and no zones, and so do later joiners. The list repeats for further nodes.
+    Weights(Vec<Weight>),
 }
 
 /// The zone number and the weight of n1, n2 and so on. The list repeats for further nodes.
@@ -32,17 +34,13 @@ pub(crate) enum ReconfigurationKind {
 pub(crate) struct Sites(pub Vec<(u8, Weight)>);
 
 impl Sites {
-    /// The zone number of a member without a zone.
-    pub const NO_ZONE: u8 = u8::MAX;
-
     fn site(&self, node: u32) -> (u8, Weight) {
-        self.0[(node as usize).saturating_sub(1) % self.0.len()]
+        entry_of(&self.0, node)
     }
 
     pub fn placement(&self, node: u32) -> Placement {
         let (zone, weight) = self.site(node);
-        let zone = format!("z{zone}").parse().ok().filter(|_| zone != Self::NO_ZONE);
-        Placement::new(zone, weight)
+        Placement::new(format!("z{zone}").parse().ok(), weight)
     }
 
     /// Returns those of the first `nodes` that share a zone with `node`.
@@ -56,12 +54,32 @@ impl Sites {
     }
 }
 
+/// Returns a node's entry in a list that repeats for further nodes.
+fn entry_of<T: Copy>(list: &[T], node: u32) -> T {
+    list[(node as usize).saturating_sub(1) % list.len()]
+}
+
+impl ReconfigurationKind {
+    /// Returns the placement that a node gets, or `None` if the change moves no node.
+    pub fn placement(&self, node: u32) -> Option<Placement> {
+        match self {
+            Self::Rebalance(sites) => Some(sites.placement(node)),
+            Self::Weights(weights) => Some(Placement::new(None, entry_of(weights, node))),
+            Self::RaiseLimits(_) => None,
+        }
+    }
+}
+
 impl Reconfiguration {
     pub fn sites(&self) -> Option<&Sites> {
         match &self.kind {
             ReconfigurationKind::Rebalance(sites) => Some(sites),
-            ReconfigurationKind::RaiseLimits(_) => None,
+            ReconfigurationKind::Weights(_) | ReconfigurationKind::RaiseLimits(_) => None,
         }
+    }
+
+    pub fn raises_limits(&self) -> bool {
+        matches!(self.kind, ReconfigurationKind::RaiseLimits(_))
     }
 }
 
@@ -73,6 +91,9 @@ pub(super) fn check(all: &[Reconfiguration]) -> Sense {
         match kind {
             ReconfigurationKind::Rebalance(Sites(sites)) => {
                 within(&format!("the number of sites in {NAME}"), sites.len(), 1..=MAX_LENGTH)?;
+            }
+            ReconfigurationKind::Weights(weights) => {
+                within(&format!("the number of weights in {NAME}"), weights.len(), 1..=MAX_LENGTH)?;
             }
             ReconfigurationKind::RaiseLimits(Limits { key, value }) => {
                 within(&format!("a key limit in {NAME}"), *key, 0..=Limits::MAX.key)?;

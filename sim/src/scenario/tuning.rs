@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use harness::scenario::sense::{MAX_MS, Sense, no_sense, within};
 use kv::core::quorum::Level;
+use kv::core::ring::Placement;
 use serde::{Deserialize, Serialize};
 
 use super::{
     capacity::CapacityDrill,
     edge_cases::{GracefulStop, LostMessages},
     knobs,
-    reconfiguration::{self, Reconfiguration, Sites},
+    reconfiguration::{self, Reconfiguration},
 };
 
 /// Size limits, scheduling and server settings. The default is production's, with one input per step.
@@ -244,9 +245,9 @@ impl Tuning {
         Ok(())
     }
 
-    /// Returns the sites of the first rebalance, if there is one.
-    pub(crate) fn first_sites(&self) -> Option<&Sites> {
-        self.reconfigurations.iter().find_map(Reconfiguration::sites)
+    /// Returns a node's placement in the first rebalance, if there is one.
+    pub(crate) fn first_placement(&self, node: u32) -> Option<Placement> {
+        self.reconfigurations.iter().find_map(|it| it.kind.placement(node))
     }
 
     fn check_server_faults(&self) -> Sense {
@@ -295,7 +296,7 @@ impl Tuning {
 
     /// Returns whether servers refuse commands that the oracle expects to work, or the reverse.
     pub(crate) fn refuses_commands(&self) -> bool {
-        let raises_limits = self.reconfigurations.iter().any(|it| it.sites().is_none());
+        let raises_limits = self.reconfigurations.iter().any(Reconfiguration::raises_limits);
         raises_limits
             || self.full_memory.is_some()
             || self.upgrade.is_some_and(Upgrade::starts_disabled)

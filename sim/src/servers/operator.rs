@@ -157,11 +157,12 @@ impl Operator {
         {
             sleep_until(end.min(load + Duration::from_millis(*at_ms))).await;
             let command = match kind {
-                ReconfigurationKind::Rebalance(sites) => {
-                    let weight = |node| format!(" WEIGHT {node} {}", sites.placement(node).weight);
+                ReconfigurationKind::Rebalance(_) | ReconfigurationKind::Weights(_) => {
+                    let weight =
+                        |node| Some(format!(" WEIGHT {node} {}", kind.placement(node)?.weight));
                     format!(
                         "RING REBALANCE{}",
-                        String::from_iter((1..=scenario.cluster.nodes).map(weight))
+                        String::from_iter((1..=scenario.cluster.nodes).filter_map(weight))
                     )
                 }
                 ReconfigurationKind::RaiseLimits(Limits { key, value }) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kv::{
-    core::types::Limits,
+    core::types::{Limits, NodeId},
     node::{Node, Ports},
 };
 
@@ -14,15 +14,17 @@ pub(super) fn propose(node: &Node<impl Ports>, request: RingRequest) {
     let ring = node.ring();
     let next = match request {
         RingRequest::Join(joiner, placement) => return node.propose_join(joiner, placement),
-        RingRequest::Reconfigure(ReconfigurationKind::Rebalance(sites)) => {
-            ring.rebalanced(&ring.states().keys().map(|id| (id, sites.placement(id.0))).collect())
-        }
+
         RingRequest::Reconfigure(ReconfigurationKind::RaiseLimits(Limits { key, value })) => {
             let current = ring.limits();
             ring.with_raised_limits(Limits {
                 key: key.max(current.key),
                 value: value.max(current.value),
             })
+        }
+        RingRequest::Reconfigure(rebalance) => {
+            let placed = |id: NodeId| Some((id, rebalance.placement(id.0)?));
+            ring.rebalanced(&ring.states().keys().filter_map(placed).collect())
         }
     };
     if let Ok(Some(next)) = next {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::core::{
     env::Event,
-    time::Timestamp,
+    time::{Micros, Timestamp},
     types::{NodeId, Slot},
 };
 
@@ -101,5 +101,25 @@ impl Registers {
                 env,
             );
         }
+    }
+
+    /// Asserts that a tick has left an idle register only after it has used up one of its budgets.
+    pub(super) fn assert_no_idle_register_starves(&self, env: &impl RegisterEnv) {
+        let is_idle = |since: &Micros| elapsed(*since, env) >= BATCH_LIFETIME;
+        if !self.occupied.values().any(is_idle) {
+            return;
+        }
+
+        let mut served = 0;
+        let mut bytes = 0;
+        for (slot, _) in self.occupied.iter().filter(|(_, since)| **since == env.uptime()) {
+            let contents = self.registers.get(slot).and_then(Register::contents);
+            served += 1;
+            bytes += contents.map_or(0, |contents| contents.pending_bytes());
+        }
+        assert!(
+            served >= knob!(MAX_EMPTIED_PER_TICK) || bytes >= max_message_bytes(),
+            "an idle register starves: the tick has served only {served} others"
+        );
     }
 }

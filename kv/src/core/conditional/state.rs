@@ -299,7 +299,13 @@ fn assert_message_bounds(body: &RegisterBody) {
             assert_budget!(MAX_MESSAGE_BYTES, sizes, max_message_bytes());
         }
         RegisterBody::Accept(_, (_, contents)) => contents.assert_bounds(),
-        _ => {}
+        RegisterBody::Answer(..)
+        | RegisterBody::Prepare(..)
+        | RegisterBody::Promise(..)
+        | RegisterBody::Accepted(..)
+        | RegisterBody::Refused(..)
+        | RegisterBody::Pull(_)
+        | RegisterBody::InProgress => {}
     }
 }
 

@@ -29,6 +29,7 @@ impl Registers {
                 self.report_progress(env);
                 self.request_pages(env);
                 self.empty_idle_registers(env);
+                probe!(self.assert_no_idle_register_starves(env));
             }
             RegisterInput::Ring(ring) if ring.epoch() > self.ring.epoch() => {
                 self.ring = ring;

@@ -49,6 +49,11 @@ pub async fn on_script_thread<T: Send + 'static>(
     result.await.ok()
 }
 
+/// Returns the time on a script thread.
+pub fn script_clock() -> Instant {
+    Instant::now()
+}
+
 /// Checks the syntax of a script.
 ///
 /// # Errors

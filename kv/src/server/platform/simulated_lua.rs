@@ -4,7 +4,10 @@
 //! A command that fails raises its error, unless `PCALL` precedes it. `ERROR_REPLY code` stands for `redis.error_reply`,
 //! and `SLEEP ms` for a computation.
 
-use std::{cell::Cell, time::Duration};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
 
 use crate::resp::codec::{
     args::OwnedArgs,
@@ -26,6 +29,11 @@ pub async fn on_script_thread<T: Send + 'static>(
         madsim::time::sleep(elapsed).await;
     }
     Some(result)
+}
+
+/// Returns the time on a script thread, which is ahead of the simulation by what its scripts have taken.
+pub fn script_clock() -> Instant {
+    Instant::now() + ELAPSED.get()
 }
 
 /// Accepts any source.

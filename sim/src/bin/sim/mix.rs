@@ -39,7 +39,6 @@ const PARTS: [(&str, u64); 15] = [
 const MAX_EXTRA_ROUNDS: u64 = 8;
 
 /// The state of some coverage assertions.
-#[derive(Default)]
 pub struct Coverage {
     pub required: usize,
     /// The names of those that are unmet.
@@ -92,8 +91,8 @@ pub fn run(
 
 /// Runs further seeds of the parts, in turn, until every coverage assertion is met or a seed fails.
 ///
-/// There are so many assertions that most ranges of seeds miss a rare one by chance. One that stays unmet points to a
-/// generator or a path that no longer works.
+/// There are so many assertions that most ranges of seeds miss a rare one by chance. An assertion that is still unmet
+/// after the last round makes the verdict "not covered".
 fn complete_coverage(
     parts: &mut [Part],
     run_seeds: impl Fn(&Settings, &Sweep) -> Result<Swept>,

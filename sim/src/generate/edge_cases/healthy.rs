@@ -5,7 +5,7 @@ use kv::core::quorum::Level;
 
 use crate::{
     generate::focus::{Clients, Draft},
-    scenario::{Action, TunedScenario, Tuning, healthy},
+    scenario::{TunedScenario, Tuning, healthy},
 };
 
 /// By this time the nodes have measured each other's clocks.
@@ -24,17 +24,7 @@ pub(super) fn scenario(seed: u64) -> TunedScenario {
     let levels = vec![Level::Quorum, pick(&Level::EVERY, random)];
     let keys = pick(&[1, 3, 8], random);
     let clients = Clients { count: 16, operations: 96, keys, levels, kinds: (4, 1, 4) };
-    let mut started = Vec::new();
-    for operation in draft.add(&clients, random) {
-        operation.after_us = if started.contains(&operation.client) { 0 } else { START_US };
-        started.push(operation.client);
-
-        // Requests share a batch only if they have the same coordinator.
-        operation.node = pick(&[busy, busy, operation.node], random);
-        if !operation.action.is_write() && random.random_bool(0.1) {
-            operation.action = Action::List(operation.action.key().into());
-        }
-    }
+    draft.add_burst(&clients, busy, START_US, random);
 
     let operations = draft.operations.clone();
     let mut scenario = draft.finish(random);

@@ -14,12 +14,20 @@ use super::context::{Checked, Context, require};
 /// The driver of a GC round, the round's id, and one of its slots.
 type Query = (NodeId, u64, Slot);
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SentQuery {
+    driver: NodeId,
+    shard: u16,
+    round: u64,
+    replica: NodeId,
+}
+
 /// The queries of all drivers.
 #[derive(Default)]
 pub(super) struct GcQueries {
     tombstones: BTreeMap<Query, Vec<(Key, Version)>>,
-    /// The driver, its shard, the round's id and the replica of each query. A query is never sent again.
-    sent: BTreeSet<(NodeId, u16, u64, NodeId)>,
+    /// A query is never sent again.
+    sent: BTreeSet<SentQuery>,
 }
 
 impl GcQueries {
@@ -30,8 +38,9 @@ impl GcQueries {
                 shard,
                 request: SlotsRequest::Tombstones { round, slots },
             } => {
+                let query = SentQuery { driver: cx.me, shard: *shard, round: *round, replica: to };
                 require!(
-                    self.sent.insert((cx.me, *shard, *round, to)),
+                    self.sent.insert(query),
                     "wrong round",
                     "reuses the id {round} of a GC round"
                 );

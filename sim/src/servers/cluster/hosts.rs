@@ -28,8 +28,7 @@ impl Cluster {
         let drill_limit = self.setup.tuning.capacity.as_ref().map(|drill| drill.max_bytes);
         options.max_memory =
             self.setup.tuning.full_memory.map(|fault| fault.max_bytes).or(drill_limit);
-        if let Some(placement) = self.setup.tuning.first_sites().map(|sites| sites.placement(node))
-        {
+        if let Some(placement) = self.setup.tuning.first_placement(node) {
             (options.zone, options.weight) = (placement.zone, Some(placement.weight));
         }
         options

@@ -3,22 +3,17 @@
 //! Invariant: no request outlives its client's connection or deadline. One that did could still be reissued above the
 //! client's later writes.
 
-use std::time::Duration;
-
 use harness::violation::Violation;
 use madsim::time::sleep;
 use pipes::{OUTSIDE, TcpStream};
 use tokio::io::AsyncWriteExt as _;
 
-use super::violated;
+use super::{MARGIN, violated};
 use crate::servers::{
     Run,
     client::reply_parser::command,
     cluster::{client_address, machine},
 };
-
-/// The time that a node gets to act on input that has arrived.
-const MARGIN: Duration = Duration::from_millis(5);
 
 impl Run<'_> {
     pub(super) async fn abandon_requests(&self, node: u32) -> Result<(), Violation> {
@@ -49,7 +44,7 @@ impl Run<'_> {
         let refused = |error| violated(format!("n{node} does not take commands: {error}"));
         let mut stream = TcpStream::connect(client_address(node)).await.map_err(refused)?;
         stream.write_all(&commands).await.map_err(refused)?;
-        sleep(Duration::from_micros(self.scenario.network.usual.latency_us.1) + MARGIN).await;
+        sleep(self.delivery_time()).await;
         if is_reset {
             self.network.break_streams(OUTSIDE, machine(node));
         }

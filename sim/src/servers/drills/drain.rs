@@ -2,7 +2,7 @@
 //!
 //! Invariant: the request gets its reply before the connection closes.
 
-use std::{io, time::Duration};
+use std::io;
 
 use harness::{tally::Topic, violation::Violation};
 use madsim::time::{sleep, timeout};
@@ -17,9 +17,6 @@ use crate::{
         eligibility::ring_stays,
     },
 };
-
-/// The time that a node gets to act on input that has arrived.
-const MARGIN: Duration = Duration::from_millis(5);
 
 impl Run<'_> {
     /// Ends a run that has graceful stops, unless it has another ending. It leaves the member stopped.
@@ -66,8 +63,8 @@ impl Run<'_> {
 
         self.faults.isolate(&[node], true);
         send(&mut stream, &["GET", "drained read"]).await?;
-        let arrival = Duration::from_micros(self.scenario.network.usual.latency_us.1) + MARGIN;
-        let is_waiting = timeout(arrival, stream.read_u8()).await.is_err();
+
+        let is_waiting = timeout(self.delivery_time(), stream.read_u8()).await.is_err();
         Ok(is_waiting.then_some(stream))
     }
 }

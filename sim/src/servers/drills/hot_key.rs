@@ -1,6 +1,8 @@
-//! One client runs optimistic transactions on a key that three others keep incrementing.
+//! One client runs optimistic transactions on a key that three others keep incrementing. Before that, slow scripts queue
+//! for the key.
 //!
-//! Invariant: each transaction commits within a few attempts, and no increment times out behind it.
+//! Invariant: each transaction commits within a few attempts, and no increment times out behind it. Every script gets its
+//! turn.
 
 use std::time::Duration;
 
@@ -15,6 +17,8 @@ const TRANSACTIONS: usize = 3;
 /// Two conflicts earn a turn. The rest allows for attempts whose duration varies.
 const MAX_ATTEMPTS: usize = 8;
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Two runs of this script outlast the request timeout, so the third of a group has to wait for the next group.
+const SLOW_SCRIPT: &str = "SLEEP 4100\nINCR KEY";
 
 impl Run<'_> {
     pub(super) async fn contend(&self, node: u32) -> Result<(), Violation> {
@@ -31,12 +35,27 @@ impl Run<'_> {
         for id in 1..=nodes {
             self.write(id, &["SET", KEY, "0"]).await?;
         }
+
+        // The first runs alone, and the others form a group meanwhile.
+        let script = || self.run_slow_script(node);
+        tokio::try_join!(biased; script(), script(), script(), script())?;
+
         tokio::select! {
             biased;
             result = self.run_transactions(node) => result,
             failure = self.keep_incrementing(node) => Err(failure),
             failure = self.keep_incrementing(node % nodes + 1) => Err(failure),
             failure = self.keep_incrementing((node + 1) % nodes + 1) => Err(failure),
+        }
+    }
+
+    async fn run_slow_script(&self, node: u32) -> Result<(), Violation> {
+        let connection = self.connect(node, CLIENT_TIMEOUT).await;
+        let mut connection =
+            connection.ok_or_else(|| violated(format!("n{node} takes no connection")))?;
+        match connection.request(&["EVAL", SLOW_SCRIPT, "1", KEY]).await {
+            Some(Reply::Integer(_)) => Ok(()),
+            other => Err(violated(format!("starvation: n{node} answers a script with {other:?}"))),
         }
     }
 

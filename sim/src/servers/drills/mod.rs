@@ -34,6 +34,8 @@ use crate::scenario::Drill;
 
 /// How long the cluster may take to react to a drill.
 const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time that a node gets to act on input that has arrived.
+const MARGIN: Duration = Duration::from_millis(5);
 
 pub(super) fn violated(message: String) -> Violation {
     Violation::new(INVARIANT, message)
@@ -78,6 +80,11 @@ impl Run<'_> {
             Drill::ForcedEviction(node) => self.force_eviction(node).await,
             Drill::ClockSkew(node) => self.skew_clock(node).await,
         }
+    }
+
+    /// Returns the time within which a node has acted on what a client sends now.
+    fn delivery_time(&self) -> Duration {
+        Duration::from_micros(self.scenario.network.usual.latency_us.1) + MARGIN
     }
 
     /// Sends one command to a node on a new connection. It is not part of the history.

@@ -7,12 +7,7 @@
 //! A script runs only on a record that was read while its client still waited. So its commit cannot overwrite what the
 //! client writes after a timeout.
 
-use std::{
-    future::poll_fn,
-    pin::pin,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
 use tokio::{sync::SemaphorePermit, time::sleep};
 
@@ -37,7 +32,7 @@ use crate::{
         table::{CommandDef, Search, unsupported},
     },
     server::{
-        platform::{on_script_thread, run_script},
+        platform::{on_script_thread, run_script, script_clock},
         session::{node_handle::NodeHandle, write_guard},
         state::{
             Server,
@@ -277,9 +272,9 @@ async fn run_all(
     let (owner, own_key, all, mut draft) =
         (server.clone(), key.clone(), shared.clone(), first.clone());
     let work = move || {
-        let until = Instant::now() + owner.settings.node.request_timeout.duration();
+        let until = script_clock() + owner.settings.node.request_timeout.duration();
         let due =
-            all.iter().enumerate().take_while(|(index, _)| *index == 0 || Instant::now() < until);
+            all.iter().enumerate().take_while(|(index, _)| *index == 0 || script_clock() < until);
         let outcomes: Vec<_> =
             due.map(|(_, call)| run(&owner, call, Some(&own_key), &mut draft)).collect();
         (outcomes, draft)
