@@ -194,6 +194,8 @@ fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ("read-longer-than-need-be", overlong(&read, 0)),
         ("read", read),
         ("write-latest", write),
+        // A prepare, and an accept with one pending record and one applied batch.
+        ("bundle", b"\x02\x06\x02\x01\x04\x05\x02\x03\x13\x04\x01\x04\x05\x02\x03\x06\x01\x01k\x07\x02\0\x01\x02\x03\x08\0\x09".into()),
         ("ring", frame_payload(|out| wire::encode(&ring(), out))),
         ("all-messages", self::message_payload(&messages())),
     ]

@@ -104,8 +104,12 @@ pub(crate) enum Exchange {
     Resumed { last_ticket: Option<u64>, clocks: Vec<Timestamp> },
 }
 
-/// Returns a copy of a message, unless it is background traffic on which no monitor has a rule.
-pub(crate) fn monitored(message: &Message) -> Option<Box<Message>> {
+/// Returns a copy of a message, or those of a bundle. Background traffic, on which no monitor has a rule, has none.
+pub(crate) fn monitored(message: &Message) -> impl Iterator<Item = Box<Message>> {
+    let bundled = match message.body.payload() {
+        Payload::RegisterBundle(_) => Some(message.unbatched().expect("a node's bundle is valid")),
+        _ => None,
+    };
     let is_background = matches!(
         message.body.payload(),
         Payload::Swim(_)
@@ -126,7 +130,8 @@ pub(crate) fn monitored(message: &Message) -> Option<Box<Message>> {
                     }
             )
     );
-    (!is_background).then(|| Box::new(message.clone()))
+    let single = (!is_background && bundled.is_none()).then(|| message.clone());
+    bundled.into_iter().flatten().chain(single).map(Box::new)
 }
 
 impl Exchange {

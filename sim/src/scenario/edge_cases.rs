@@ -96,6 +96,7 @@ pub(crate) enum MessageKind {
     RegisterRefused,
     RegisterPull,
     RegisterPulled,
+    RegisterBundle,
 }
 
 impl MessageKind {
@@ -108,6 +109,7 @@ impl MessageKind {
             Payload::BatchAck(_) => Self::BatchAck,
             Payload::Swim(_) => Self::Gossip,
             Payload::Latency(_) => Self::Latency,
+            Payload::RegisterBundle(_) => Self::RegisterBundle,
             Payload::Shard(body) => Self::of_shard(body),
             Payload::Topology(body) => Self::of_topology(body),
             Payload::Register(_) => Self::of_register(&RegisterMessage::decode(message)?.body),

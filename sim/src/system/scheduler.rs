@@ -223,7 +223,9 @@ where
             .extend(monitored(&message).map(|copy| Exchange::Incoming(NodeId(from), copy)));
         let is_echo = matches!(
             message.body.payload(),
-            Payload::Shard(ShardBody::SlotsAnswer { .. }) | Payload::Register(_)
+            Payload::Shard(ShardBody::SlotsAnswer { .. })
+                | Payload::Register(_)
+                | Payload::RegisterBundle(_)
         );
         if self.spec.late_answers && (is_answer || is_echo) && self.random.random_bool(0.5) {
             self.answers.push_front((from, message.clone()));

@@ -9,11 +9,14 @@ use std::collections::BTreeMap;
 
 use kv::{
     core::{
+        compat::Payload,
+        conditional::RegisterMessage,
+        message::{self, Message},
         record::{Record, Version},
         ring::{Ring, slot_of},
         store::Store,
         time::Timestamp,
-        types::{Key, Limits, NodeId, Value},
+        types::{Epoch, Key, Limits, NodeId, Value},
     },
     resp::{
         acl::Users,
@@ -92,6 +95,7 @@ pub fn wire(data: &[u8]) {
         wire::encode(&handshake, &mut bytes);
         assert_eq!(contents(&bytes), data);
     }
+    check_bundle(data);
     if let Ok(messages) = wire::messages(data) {
         let mut bytes = Vec::new();
         wire::encode_messages(&messages, &mut bytes);
@@ -109,6 +113,20 @@ pub fn wire(data: &[u8]) {
         assert_eq!(contents(&bytes), data);
         let last = ring.size() - 1;
         assert!(!ring.owners(kv::core::types::Slot(last)).all().is_empty());
+    }
+}
+
+/// Takes the input as the content of a bundle. An older peer gets all of its messages or none, each as a register message.
+fn check_bundle(content: &[u8]) {
+    let body = message::Body::Gossip([&[0, 6], content].concat());
+    assert!(matches!(body.payload(), Payload::RegisterBundle(_)));
+
+    let parts = Message { epoch: Epoch(1), body }.for_protocol(21);
+    assert!(parts.is_empty() || parts.len() == usize::from(content[0]), "{parts:?}");
+    for part in parts {
+        assert!(matches!(part.body.payload(), Payload::Register(_)));
+        // It may be malformed, but must not panic or reserve what it does not hold.
+        RegisterMessage::decode(&part);
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::bundle::EncodedBundle;
 use crate::core::{
     canonical,
     message::{
@@ -24,7 +25,8 @@ use crate::core::{
 /// | 19 | batches, conditional writes and the exchange of scripts; the grace period of tombstones with each status |
 /// | 20 | fetches: batched reads from a coordinator that is not a replica |
 /// | 21 | latency probes; split batches of conditional commands; acknowledged bytes; the largest record with each status; rings with sections; each process's zone, weight and memory limits |
-pub(crate) const NEWEST_PROTOCOL: u16 = 21;
+/// | 22 | bundles of register messages |
+pub(crate) const NEWEST_PROTOCOL: u16 = 22;
 /// The version that added flow control, latency probes and split batches.
 pub(crate) const WITH_FLOW_CONTROL: u16 = 21;
 /// The bytes to reserve for a short tagged message.
@@ -52,6 +54,8 @@ pub enum Payload<'a> {
     BatchAck(EncodedBatchAck<'a>),
     /// Between register machines: a probe of a member's latency, or its answer.
     Latency(Encoded<'a>),
+    /// Between register machines: several of their messages.
+    RegisterBundle(EncodedBundle<'a>),
 }
 
 /// The byte that identifies each tagged message.
@@ -64,11 +68,12 @@ pub(crate) enum MessageTag {
     Batch = 3,
     BatchAck = 4,
     Latency = 5,
+    RegisterBundle = 6,
 }
 
 /// The content of a tagged message, which is decoded on demand.
 #[derive(Clone, Copy, Debug)]
-pub struct Encoded<'a>(&'a [u8]);
+pub struct Encoded<'a>(pub(super) &'a [u8]);
 
 impl Encoded<'_> {
     /// Decodes the content, unless it is malformed.
@@ -89,6 +94,9 @@ impl Body {
                 // The detector also rejects, and counts, a message with an unknown tag.
                 None => Payload::Swim(bytes),
                 Some((MessageTag::Register, content)) => Payload::Register(Encoded(content)),
+                Some((MessageTag::RegisterBundle, content)) => {
+                    Payload::RegisterBundle(EncodedBundle(content))
+                }
                 Some((MessageTag::Script, content)) => Payload::Script(Encoded(content)),
                 Some((MessageTag::Latency, content)) => Payload::Latency(Encoded(content)),
                 Some((MessageTag::Batch, content)) => Payload::Batch(EncodedBatch(content)),
@@ -110,11 +118,12 @@ impl Body {
             // Protocol 19 has batches, but no fetches in them.
             Payload::Batch(_) => 20,
             Payload::Latency(_) => WITH_FLOW_CONTROL,
+            Payload::RegisterBundle(_) => 22,
         }
     }
 
     #[inline]
-    fn tag(&self) -> Option<(MessageTag, &[u8])> {
+    pub(super) fn tag(&self) -> Option<(MessageTag, &[u8])> {
         let Self::Gossip(bytes) = self else { return None };
         let [0, tag, content @ ..] = &bytes[..] else { return None };
         Some((MessageTag::from_repr(*tag)?, content))
@@ -216,11 +225,15 @@ impl fmt::Display for Body {
 }
 
 impl Message {
-    /// Returns the requests that a batch stands for, or the answers that its acknowledgement stands for. An agreement
-    /// has no record here: it stands for the coordinator's own. Returns `None` for any other message.
+    /// Returns the requests that a batch stands for, the answers that its acknowledgement stands for, or the messages of a
+    /// bundle. An agreement has no record here: it stands for the coordinator's own. Returns `None` for any other message.
     #[doc(hidden)]
     pub fn unbatched(&self) -> Option<Vec<Message>> {
         let message = |body| Message { epoch: self.epoch, body };
+        if let Payload::RegisterBundle(bundle) = self.body.payload() {
+            let single = |it: Encoded<'_>| Body::tagged_with(MessageTag::Register, &(), [it.0]);
+            return Some(bundle.messages()?.into_iter().map(single).map(message).collect());
+        }
         if let Payload::Batch(batch) = self.body.payload() {
             return Some(batch.requests()?.map(|request| message(request.into())).collect());
         }
@@ -234,7 +247,10 @@ impl Message {
     pub fn for_protocol(self, version: u16) -> Vec<Message> {
         match self.body.payload() {
             _ if self.body.min_protocol() <= version => vec![self],
-            Payload::Batch(_) => self.unbatched().unwrap_or_default(),
+            Payload::Batch(_) | Payload::RegisterBundle(_) => {
+                let parts = self.unbatched().unwrap_or_default().into_iter();
+                parts.filter(|part| part.body.min_protocol() <= version).collect()
+            }
             _ => Vec::new(),
         }
     }

@@ -3,13 +3,15 @@
 //! Newer kinds of messages and journal entries travel inside older variants. Only this module knows how. Other code matches
 //! on [`Payload`] and [`JournalItem`], in which each variant has one meaning.
 
+mod bundle;
 mod journal;
 mod message;
 
 pub(crate) use self::message::{NEWEST_PROTOCOL, WITH_FLOW_CONTROL};
-pub(crate) use self::{journal::ItemTag, message::MessageTag};
 pub use self::{
+    bundle::EncodedBundle,
     journal::{EncodedItem, JournalItem},
     message::{Encoded, Payload},
 };
+pub(crate) use self::{bundle::MAX_BUNDLE_MESSAGES, journal::ItemTag, message::MessageTag};
 pub use super::message::batch::{EncodedBatch, EncodedBatchAck};

@@ -1,13 +1,14 @@
 //! The contents of a register, and the computation of the next contents from batches of commands.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use super::{command::Command, operation::max_value_bytes};
+use super::{
+    command::Command,
+    operation::max_value_bytes,
+    small_map::{self, SmallMap},
+};
 use crate::core::{
     env::Reply,
     record::{MAX_STEP, Record, Version},
@@ -51,9 +52,11 @@ type AppliedBatch = (Timestamp, Option<Arc<[Reply]>>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Contents {
     /// The results that are not known to be on a majority.
-    pub(super) pending: BTreeMap<Key, Record>,
+    #[serde(with = "small_map")]
+    pub(super) pending: SmallMap<Key, Record>,
     /// Each coordinator's last batch.
-    pub(super) applied: BTreeMap<Process, AppliedBatch>,
+    #[serde(with = "small_map")]
+    pub(super) applied: SmallMap<Process, AppliedBatch>,
     /// Batches with ids up to this one are refused.
     pub(super) floor: Timestamp,
 }
@@ -148,7 +151,7 @@ impl Contents {
     pub(super) fn run(
         &mut self,
         batch: &Batch,
-        (read, read_at): (&BTreeMap<Key, Record>, Timestamp),
+        (read, read_at): (&SmallMap<Key, Record>, Timestamp),
         at: &Circumstances,
     ) -> Option<Arc<[Reply]>> {
         match self.applied.get(&batch.coordinator) {
@@ -157,7 +160,7 @@ impl Contents {
             _ if batch.id <= self.floor || batch.commands.is_empty() => return None,
             Some(_) | None => {}
         }
-        let newest = |pending: &BTreeMap<Key, Record>, key: &Key| {
+        let newest = |pending: &SmallMap<Key, Record>, key: &Key| {
             let known = pending.get(key).into_iter().chain(read.get(key));
             known.cloned().reduce(Record::merge).map(|record| record.at(at.now))
         };
@@ -279,7 +282,10 @@ mod tests {
         let coordinator = Process { node: NodeId(1), incarnation: Incarnation(1) };
         let commands = commands.into_iter().map(command).collect();
         let value = Some(Value::trusted(&"1".repeat(length)));
-        let read = [(key, Record { version: Version::first_step(Timestamp(1)), value })].into();
+        let read = SmallMap::from_iter([(
+            key,
+            Record { version: Version::first_step(Timestamp(1)), value },
+        )]);
         let at = Circumstances { limits: Limits::MAX, ..circumstances() };
         let batch = Batch { coordinator, id: Timestamp(1), commands };
         Contents::default().run(&batch, (&read, Timestamp(1)), &at).unwrap().len()
@@ -310,7 +316,7 @@ mod tests {
         let mut contents = Contents { floor: Timestamp(7), ..Contents::default() };
         for (id, runs) in [(7, false), (8, true)] {
             let batch = Batch { coordinator, id: Timestamp(id), commands: vec![command.clone()] };
-            let replies = contents.run(&batch, (&BTreeMap::new(), Timestamp(0)), &circumstances());
+            let replies = contents.run(&batch, (&SmallMap::new(), Timestamp(0)), &circumstances());
             assert_eq!((replies.is_some(), contents.is_empty()), (runs, !runs));
         }
     }

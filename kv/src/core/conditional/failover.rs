@@ -107,7 +107,7 @@ impl Registers {
         self.failover.skipped_at.retain(is_recent);
         if elapsed(self.failover.reported_at, env).0 >= FAILOVER_AFTER.0 / 4 {
             self.failover.reported_at = env.uptime();
-            let batches = self.proposers.values().flat_map(|proposer| proposer.batches());
+            let batches = self.proposers.busy.values().flat_map(|proposer| proposer.batches());
             for node in BTreeSet::from_iter(batches.map(|(coordinator, _)| coordinator.node)) {
                 self.send(node, RegisterBody::InProgress, env);
             }

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::contents::{Batch, Contents, Process};
 use crate::core::{
-    compat::{ItemTag, JournalItem, MessageTag, Payload},
+    compat::{Encoded, EncodedBundle, ItemTag, JournalItem, Payload},
     env::{Entry, Reply},
-    message::{Body, Message},
+    message::Message,
     time::Timestamp,
     types::{Epoch, Slot},
 };
@@ -72,15 +72,16 @@ pub struct RegisterMessage {
 }
 
 impl RegisterMessage {
-    /// Returns the peer message that carries this one.
-    pub(crate) fn encode(&self) -> Message {
-        Message { epoch: self.epoch, body: Body::tagged(MessageTag::Register, &self.body) }
-    }
-
     /// Returns the message that a peer message carries, if it is one of these.
     pub fn decode(message: &Message) -> Option<Self> {
         let Payload::Register(content) = message.body.payload() else { return None };
         Some(Self { epoch: message.epoch, body: content.decode()? })
+    }
+
+    /// Returns the messages of a bundle. A bundle of which any part is malformed has none.
+    pub(crate) fn decode_bundle(epoch: Epoch, bundle: EncodedBundle<'_>) -> Option<Vec<Self>> {
+        let decode = |content: Encoded<'_>| Some(Self { epoch, body: content.decode()? });
+        bundle.messages()?.into_iter().map(decode).collect()
     }
 
     /// Returns whether the message reports the state of an acceptor, which must be durable first.
@@ -134,7 +135,9 @@ pub enum RegisterBody {
 mod tests {
     use super::*;
     use crate::core::{
+        compat::MessageTag,
         conditional::{Command, Condition, Mode, Operation, Snapshot, Ttl, TtlCondition},
+        message::Body,
         record::{Record, Version},
         types::{Incarnation, Key, NodeId, Value},
     };
@@ -179,8 +182,8 @@ mod tests {
     fn register_messages_keep_their_bytes() {
         let replies: Arc<[Reply]> = [Reply::Found(None), Reply::Written(record().version)].into();
         let contents = Arc::new(Contents {
-            pending: [(Key::trusted("k"), record())].into(),
-            applied: [(PROCESS, (Timestamp(8), Some(replies.clone())))].into(),
+            pending: [(Key::trusted("k"), record())].into_iter().collect(),
+            applied: [(PROCESS, (Timestamp(8), Some(replies.clone())))].into_iter().collect(),
             floor: Timestamp(9),
         });
         let (slot, empty) = (Slot(1), || (ROUND, Arc::default()));
@@ -217,10 +220,14 @@ mod tests {
             (RegisterBody::InProgress, "09"),
         ] {
             let message = RegisterMessage { epoch: Epoch(4), body };
-            let Body::Gossip(bytes) = message.encode().body else { panic!("{message:?}") };
+            let encoded = Message {
+                epoch: Epoch(4),
+                body: Body::tagged(MessageTag::Register, &message.body),
+            };
+            let Body::Gossip(bytes) = &encoded.body else { panic!("{message:?}") };
             let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
             assert_eq!(hex, format!("0001{}", released.replace(' ', "")));
-            assert_eq!(RegisterMessage::decode(&message.encode()), Some(message));
+            assert_eq!(RegisterMessage::decode(&encoded), Some(message));
         }
     }
 }

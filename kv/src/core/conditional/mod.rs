@@ -22,6 +22,9 @@ mod latency;
 mod message;
 mod operation;
 mod proposer;
+
+mod slot_map;
+mod small_map;
 mod state;
 mod step;
 mod transfer;

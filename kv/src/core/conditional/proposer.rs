@@ -4,16 +4,13 @@
 //! completes one round per round trip, for all batches that wait. After any setback the proposer forgets everything, and
 //! the coordinators submit again.
 
-use std::{
-    collections::{BTreeMap, VecDeque, btree_map::Entry},
-    mem,
-    sync::Arc,
-};
+use std::{collections::VecDeque, mem, sync::Arc};
 
 use super::{
     contents::{Batch, Circumstances, Contents, Process},
     env::RegisterEnv,
     message::{Ballot, Proposal, RegisterBody, Round},
+    small_map::SmallMap,
     state::{
         Answer, Backoff, ChosenRound, Phase, Proposer, Purpose, REQUEST_PREFIX, Registers,
         ShardRequest, WaitingBatch, Write, elapsed, max_message_bytes,
@@ -39,9 +36,9 @@ impl Registers {
             if proposer.is_at_rest() {
                 proposer.since = env.uptime();
             }
-            let unread = batch.commands.iter().map(|command| command.key.clone()).collect();
+            let unread = batch.commands.iter().map(|command| (command.key.clone(), ())).collect();
             let waiting =
-                WaitingBatch { batch, arrived_at: env.now(), read: BTreeMap::new(), unread };
+                WaitingBatch { batch, arrived_at: env.now(), read: SmallMap::new(), unread };
             if !matches!(proposer.phase, Phase::Preparing(..)) {
                 self.read_keys(slot, proposer.round.ballot, &waiting, env);
             }
@@ -63,8 +60,8 @@ impl Registers {
             since: env.uptime(),
             resend: Backoff::new(&self.config, 0, env),
             contents: Arc::default(),
-            waiting: BTreeMap::new(),
-            writes: BTreeMap::new(),
+            waiting: SmallMap::new(),
+            writes: SmallMap::new(),
             chosen: VecDeque::new(),
         };
         self.request_votes(slot, &proposer, env);
@@ -166,19 +163,21 @@ impl Registers {
     /// Forgets the proposers that are stuck or unused, and repeats the requests of the others.
     pub(super) fn retry_proposals(&mut self, env: &mut impl RegisterEnv) {
         let timeout = self.config.request_timeout;
-        self.proposers.retain(|_, proposer| {
-            let age = elapsed(proposer.since, env);
-            if proposer.is_at_rest() {
-                !fires!(BALLOT_LIFETIME, age >= BALLOT_LIFETIME)
-            } else {
-                age < timeout
-            }
+        self.proposers.resting.retain(|_, resting| {
+            !fires!(BALLOT_LIFETIME, elapsed(resting.since, env) >= BALLOT_LIFETIME)
         });
-        let voting =
-            self.proposers.iter_mut().filter(|(_, proposer)| proposer.phase != Phase::Idle);
-        let due =
-            voting.filter_map(|(slot, proposer)| proposer.resend.is_due(env).then_some(*slot));
-        for slot in Vec::from_iter(due) {
+
+        let mut due = Vec::new();
+        self.proposers.busy.retain(|slot, proposer| {
+            let age = elapsed(proposer.since, env);
+            if age < timeout && proposer.phase != Phase::Idle && proposer.resend.is_due(env) {
+                due.push(*slot);
+            }
+            age < timeout
+        });
+
+        due.sort_unstable();
+        for slot in due {
             self.request_votes(slot, &self.proposers[&slot], env);
         }
     }
@@ -194,8 +193,8 @@ impl Registers {
     }
 
     fn take_proposer(&mut self, slot: Slot, ballot: Ballot) -> Option<Box<Proposer>> {
-        let Entry::Occupied(entry) = self.proposers.entry(slot) else { return None };
-        (entry.get().round.ballot == ballot).then(|| entry.remove())
+        self.proposers.get(&slot).filter(|proposer| proposer.round.ballot == ballot)?;
+        self.proposers.remove(&slot)
     }
 
     /// Answers the rounds whose results are written, starts the next round if one is due, and puts the proposer back.
@@ -236,7 +235,7 @@ impl Registers {
         env: &mut impl RegisterEnv,
     ) {
         let purpose = Purpose::Read(waiting.batch.coordinator, waiting.batch.id);
-        for key in &waiting.unread {
+        for key in waiting.unread.keys() {
             let read = Request::Get { key: key.clone(), level: Level::Quorum, at_least: None };
             self.request((slot, ballot), purpose, read, env);
         }
@@ -250,7 +249,7 @@ impl Registers {
         answers: Vec<Answer>,
         env: &mut impl RegisterEnv,
     ) {
-        let mut unwritten = BTreeMap::new();
+        let mut unwritten = SmallMap::new();
         for (key, record) in &proposer.contents.pending {
             let version = record.version;
             if proposer.writes.get(key).is_none_or(|write| write.version != version) {
@@ -321,13 +320,16 @@ impl Proposer {
     ) -> Vec<Answer> {
         let mut contents = Contents::clone(&self.contents);
         contents.expire(at);
-        let is_written = |key: &Key, record: &mut Record| {
+        let is_written = |key: &Key, record: &Record| {
             self.writes.get(key) == Some(&Write { version: record.version, is_done: true })
         };
-        for (key, record) in contents.pending.extract_if(.., is_written) {
+        for (key, record) in contents.pending.iter().filter(|(key, it)| is_written(key, it)) {
             // A read that began before the write ended may have missed it.
-            self.waiting.values_mut().for_each(|waiting| waiting.learn(&key, record.clone()));
+            for (_, waiting) in &mut self.waiting {
+                waiting.learn(key, record.clone());
+            }
         }
+        contents.pending.retain(|key, record| !is_written(key, record));
         self.writes.retain(|key, _| contents.pending.contains_key(key));
         // The holder of a reservation, and then the oldest, so that no coordinator starves.
         let is_holder = |it: &Batch| turns.holder(slot, &it.commands) == Some(it.coordinator);

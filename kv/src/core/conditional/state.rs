@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Index,
     sync::Arc,
 };
 
@@ -11,6 +12,8 @@ use super::{
     env::{RegisterConfig, RegisterEnv},
     latency::LatencyMonitor,
     message::{Ballot, Proposal, Register, RegisterBody, RegisterMessage, Round},
+    slot_map::SlotMap,
+    small_map::SmallMap,
     turns::Turns,
 };
 use crate::core::{
@@ -43,7 +46,7 @@ pub struct Registers {
     pub(crate) slow: Arc<BTreeSet<NodeId>>,
     pub(super) is_tick_armed: bool,
     /// The coordinator's commands, by slot.
-    pub(super) submissions: BTreeMap<Slot, Submission>,
+    pub(super) submissions: SlotMap<Submission>,
     /// The turns of this node's clients, and the commands that wait for each reservation to end.
     pub(super) client_turns: Turns<ClientId>,
     pub(super) held: BTreeMap<Slot, Vec<QueuedCommand>>,
@@ -51,10 +54,10 @@ pub struct Registers {
     pub(super) failover: Failover,
     pub(super) last_batch_id: Timestamp,
     /// The acceptor's registers, each made at first use.
-    pub(super) registers: BTreeMap<Slot, Register>,
+    pub(super) registers: SlotMap<Register>,
     /// The registers with contents, each with the uptime of its last change.
-    pub(super) occupied: BTreeMap<Slot, Micros>,
-    pub(super) proposers: BTreeMap<Slot, Box<Proposer>>,
+    pub(super) occupied: SlotMap<Micros>,
+    pub(super) proposers: Proposers,
     pub(super) coordinator_turns: Turns<Process>,
     /// The highest ballot number that this node has used or been refused for.
     pub(super) last_ballot: u64,
@@ -124,6 +127,65 @@ impl Backoff {
     }
 }
 
+/// The proposer of each slot that has one. Most only keep a ballot for the next command, and a tick need not visit those.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Proposers {
+    /// Those with a batch in progress.
+    pub(super) busy: SlotMap<Box<Proposer>>,
+    pub(super) resting: SlotMap<RestingProposer>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct RestingProposer {
+    /// A copy of the uptime of its last progress.
+    pub(super) since: Micros,
+    proposer: Box<Proposer>,
+}
+
+impl Proposers {
+    pub(super) fn new() -> Self {
+        Self { busy: SlotMap::new(), resting: SlotMap::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.busy.is_empty() && self.resting.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn get(&self, slot: &Slot) -> Option<&Proposer> {
+        let resting = || self.resting.get(slot).map(|resting| &resting.proposer);
+        self.busy.get(slot).or_else(resting).map(|proposer| &**proposer)
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, slot: &Slot) -> Option<Box<Proposer>> {
+        self.busy.remove(slot).or_else(|| Some(self.resting.remove(slot)?.proposer))
+    }
+
+    /// Adds the proposer of a slot that has none.
+    #[inline]
+    pub(super) fn insert(&mut self, slot: Slot, proposer: Box<Proposer>) {
+        debug_assert!(self.get(&slot).is_none(), "{slot:?} has two proposers");
+        if proposer.is_at_rest() {
+            self.resting.insert(slot, RestingProposer { since: proposer.since, proposer });
+        } else {
+            self.busy.insert(slot, proposer);
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::new();
+    }
+}
+
+impl Index<&Slot> for Proposers {
+    type Output = Proposer;
+
+    fn index(&self, slot: &Slot) -> &Proposer {
+        self.get(slot).expect("the slot has a proposer")
+    }
+}
+
 /// The proposer of a slot, from its prepare until it loses its ballot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Proposer {
@@ -137,9 +199,9 @@ pub(super) struct Proposer {
     /// The contents of `round`.
     pub(super) contents: Arc<Contents>,
     /// The batches that no round includes yet.
-    pub(super) waiting: BTreeMap<Process, WaitingBatch>,
+    pub(super) waiting: SmallMap<Process, WaitingBatch>,
     /// The write of each pending record that a round has chosen.
-    pub(super) writes: BTreeMap<Key, Write>,
+    pub(super) writes: SmallMap<Key, Write>,
     /// The replies of chosen rounds that wait for writes, oldest first.
     pub(super) chosen: VecDeque<ChosenRound>,
 }
@@ -163,9 +225,9 @@ pub(super) struct WaitingBatch {
     /// The time at which the batch arrived. Its reads begin no earlier.
     pub(super) arrived_at: Timestamp,
     /// The newest known record of each key.
-    pub(super) read: BTreeMap<Key, Record>,
+    pub(super) read: SmallMap<Key, Record>,
     /// The keys whose reads have not ended.
-    pub(super) unread: BTreeSet<Key>,
+    pub(super) unread: SmallMap<Key, ()>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -178,7 +240,7 @@ pub(super) struct Write {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ChosenRound {
     /// The round's pending records that no majority is known to have.
-    pub(super) unwritten: BTreeMap<Key, Version>,
+    pub(super) unwritten: SmallMap<Key, Version>,
     pub(super) answers: Vec<Answer>,
 }
 
@@ -219,13 +281,13 @@ impl Registers {
             slow: Arc::default(),
             held: BTreeMap::new(),
             is_tick_armed: false,
-            submissions: BTreeMap::new(),
+            submissions: SlotMap::new(),
             in_flight: 0,
             failover: Failover::default(),
             last_batch_id: Timestamp(0),
             occupied: occupied.map(|(slot, _)| (*slot, Micros(0))).collect(),
-            registers,
-            proposers: BTreeMap::new(),
+            registers: registers.into_iter().collect(),
+            proposers: Proposers::new(),
             last_ballot: 0,
             requests: BTreeMap::new(),
             last_request: 0,

@@ -43,7 +43,7 @@ impl Registers {
 
     pub(super) fn on_pull(&self, puller: NodeId, from: Slot, env: &mut impl RegisterEnv) {
         let (mut registers, mut bytes, mut next) = (Vec::new(), 0, None);
-        for (examined, (slot, register)) in self.registers.range(from..).enumerate() {
+        for (examined, (slot, register)) in self.registers.starting_at(from).enumerate() {
             if examined >= knob!(MAX_PAGE_REGISTERS) || bytes >= max_message_bytes() {
                 next = Some(*slot);
                 break;

@@ -112,6 +112,7 @@ impl Shard {
                 | Payload::Topology(_)
                 | Payload::Swim(_)
                 | Payload::Register(_)
+                | Payload::RegisterBundle(_)
                 | Payload::Latency(_)
                 | Payload::Script(_) => {}
             }

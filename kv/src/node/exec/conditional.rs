@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{
+    bundler::Bundler,
     env::{ShardTag, StepEnv},
     step::StepOutputs,
 };
@@ -44,6 +45,9 @@ struct RegisterStep<'a, 'b, P: Ports> {
     /// The outputs that depend on no register. Under load some register is always waiting for an fsync, so holding them
     /// would add one to every phase. `None` until this incarnation is durable.
     early: Option<&'a mut Outbox>,
+    /// The number of held messages from before this step. They may leave before its journal entries are durable.
+    earlier_messages: usize,
+    bundler: Bundler,
     inputs: VecDeque<RegisterInput>,
     clock: Option<Result<(), ClockError>>,
 }
@@ -116,8 +120,15 @@ impl<P: Ports> Node<P> {
         let mut outbox = Outbox::default();
         let early = Some(&mut outbox).filter(|_| self.ports.durable() >= self.barrier.opened);
         self.step(RegisterTag, times, &self.registers, outputs, |registers, held| {
-            let mut env =
-                RegisterStep { node: self, held, early, inputs: VecDeque::new(), clock: None };
+            let mut env = RegisterStep {
+                node: self,
+                earlier_messages: held.outbox.messages.len(),
+                held,
+                early,
+                bundler: Bundler::default(),
+                inputs: VecDeque::new(),
+                clock: None,
+            };
             begin(registers, &mut env);
             while let Some(input) = env.inputs.pop_front() {
                 match input {
@@ -278,13 +289,15 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
     }
 
     fn send_register(&mut self, to: NodeId, message: RegisterMessage) {
-        match (to == self.node.id, message.waits_for_journal()) {
-            (true, true) => {
-                self.held.outbox.internal().registers.push(RegisterInput::Message(to, message))
-            }
-            (true, false) => self.inputs.push_back(RegisterInput::Message(to, message)),
-            (false, true) => self.held.outbox.messages.push((to, message.encode())),
-            (false, false) => self.early().messages.push((to, message.encode())),
+        let waits = message.waits_for_journal();
+        if to == self.node.id && waits {
+            self.held.outbox.internal().registers.push(RegisterInput::Message(to, message));
+        } else if to == self.node.id {
+            self.inputs.push_back(RegisterInput::Message(to, message));
+        } else if let Some(early) = self.early.as_deref_mut().filter(|_| !waits) {
+            self.bundler.send(to, &message, &mut early.messages, 0);
+        } else {
+            self.bundler.send(to, &message, &mut self.held.outbox.messages, self.earlier_messages);
         }
     }
 

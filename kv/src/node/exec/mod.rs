@@ -4,7 +4,8 @@ pub(super) mod after_pause;
 #[cfg(loom)]
 mod audit;
 mod batching;
-pub(super) mod compaction;
+pub(super) mod bundler;
+mod compaction;
 pub(super) mod conditional;
 pub(super) mod dispatch;
 pub(super) mod env;

@@ -55,6 +55,13 @@ impl<P: Ports> Node<P> {
                 let decoded = RegisterMessage::decode(&message);
                 batch.registers.extend(decoded.map(|it| RegisterInput::Message(from, it)));
             }
+            Payload::RegisterBundle(bundle) => {
+                let decoded =
+                    RegisterMessage::decode_bundle(message.epoch, bundle).unwrap_or_default();
+                batch
+                    .registers
+                    .extend(decoded.into_iter().map(|it| RegisterInput::Message(from, it)));
+            }
             Payload::Latency(content) => {
                 batch.latency.extend(content.decode().map(|message| (from, message)));
             }

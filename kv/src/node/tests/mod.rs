@@ -1,5 +1,6 @@
 //! Unit tests of a node, driven by hand with a journal whose durable position the test controls.
 
+mod bundles;
 mod fast_path;
 mod nonce;
 
@@ -31,17 +32,37 @@ struct FakePorts {
     entries: RefCell<Vec<Entry>>,
     durable: Cell<u64>,
     uptime: Cell<u64>,
+    /// The wall clock, in microseconds after its start at 1.
+    now: Cell<u64>,
     messages: RefCell<Vec<(NodeId, Message)>>,
     replies: RefCell<Vec<(RequestId, Reply)>>,
     /// The number of calls to `send`.
     sent: Cell<usize>,
 }
 
+thread_local! {
+    /// The number of times that this thread has locked a state machine.
+    static LOCKS: Cell<usize> = const { Cell::new(0) };
+}
+
+struct CountedLock<T>(sync::locks::Mutex<T>);
+
+impl<T> sync::locks::Lock<T> for CountedLock<T> {
+    fn new(value: T) -> Self {
+        Self(sync::locks::Mutex::new(value))
+    }
+
+    fn lock(&self) -> impl std::ops::DerefMut<Target = T> {
+        LOCKS.set(LOCKS.get() + 1);
+        self.0.lock()
+    }
+}
+
 impl Ports for &FakePorts {
-    type Lock<T> = super::sync::locks::Mutex<T>;
+    type Lock<T> = CountedLock<T>;
 
     fn now(&self) -> Timestamp {
-        Timestamp::from_micros(1)
+        Timestamp::from_micros(1 + self.now.get())
     }
 
     fn uptime(&self) -> Micros {

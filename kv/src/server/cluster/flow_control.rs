@@ -223,7 +223,7 @@ fn classify(message: &Message) -> (MessageId, Lane) {
             }
             Lane::Batches
         }
-        Payload::BatchAck(_) => Lane::Batches,
+        Payload::BatchAck(_) | Payload::RegisterBundle(_) => Lane::Batches,
         Payload::Register(_) if message.body.bytes() <= MAX_REGISTER_BATCH_BYTES => Lane::Batches,
         _ => Lane::Bulk,
     };

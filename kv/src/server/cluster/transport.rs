@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     core::{
-        compat::{Payload, WITH_FLOW_CONTROL},
+        compat::{MAX_BUNDLE_MESSAGES, Payload, WITH_FLOW_CONTROL},
         message::{
             KeyAnswer, KeyRequest, Message, ShardBody, TopologyBody, batch::MAX_BATCH_ITEMS,
         },
@@ -377,6 +377,9 @@ impl Inbox {
             match message.body.payload() {
                 // Each item may request a value.
                 Payload::Batch(_) => self.messages += MAX_BATCH_ITEMS.min(bytes / MIN_ITEM_BYTES),
+                Payload::RegisterBundle(_) => {
+                    self.messages += MAX_BUNDLE_MESSAGES.min(bytes / MIN_ITEM_BYTES)
+                }
                 Payload::KeyRequest(KeyRequest::Write { .. })
                 | Payload::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { .. })) => {
                     server.largest_value.observe(bytes);

@@ -41,7 +41,7 @@ fn weight(kind: MessageKind) -> usize {
     use MessageKind::*;
     match kind {
         TooLate => 2_000,
-        Wanted | RegisterPull | RegisterPulled | Collect => 40,
+        Wanted | RegisterBundle | RegisterPull | RegisterPulled | Collect => 40,
         Offer | RegisterRefused | Tombstones | Held | List | Listed => 20,
         InProgress | Latency | Delta | Synced | Pull | Pulled | IsNewest | Newest => 10,
         Submit | Answer | RegisterPrepare | RegisterPromise | RegisterAccept | RegisterAccepted => {

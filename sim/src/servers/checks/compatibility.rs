@@ -257,6 +257,7 @@ fn min_protocol(body: &Body) -> u8 {
         Payload::Register(_) | Payload::Script(_) | Payload::BatchAck(_) => 19,
         Payload::Batch(_) if read_batch_19(body).is_some() => 19,
         Payload::Batch(_) => 20,
+        Payload::RegisterBundle(_) => 22,
         _ => 21,
     }
 }

@@ -3,7 +3,10 @@
 
 mod swap;
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Instant,
+};
 
 use clap::{Args, ValueEnum};
 
@@ -13,9 +16,9 @@ use super::{
     valkey::{VALKEY, has_valkey},
 };
 use crate::support::{
-    Result, Server, binary,
+    Client, Result, Server, binary,
     load::{self, Batch},
-    print_line, require, require_or_skip,
+    median, print_line, require, require_or_skip,
 };
 
 #[derive(Args)]
@@ -25,8 +28,8 @@ pub struct Options {
     parts: Vec<Part>,
     #[command(flatten)]
     pairs: pairs::Options,
-    /// Another build of orrery, for `plain` and `memory`
-    #[arg(long, value_name = "FILE", required_if_eq_any = [("parts", "plain"), ("parts", "memory")])]
+    /// Another build of orrery, for `counters`, `plain` and `memory`
+    #[arg(long, value_name = "FILE", required_if_eq_any = [("parts", "counters"), ("parts", "plain"), ("parts", "memory")])]
     baseline: Option<PathBuf>,
     /// Clients of `swap`, each with one request in flight
     #[arg(long, default_value_t = 48, value_parser = clap::value_parser!(u16).range(1..=900))]
@@ -41,6 +44,8 @@ enum Part {
     Swap,
     /// DEL against UNLINK, and against a Valkey primary with two replicas, on keys that exist
     Delete,
+    /// INCR on three nodes against the baseline
+    Counters,
     /// SET and GET against the baseline
     Plain,
     /// Memory per record against the baseline
@@ -60,8 +65,10 @@ pub fn run(options: &Options) -> Result<()> {
             }
             (Part::Swap, _) => {}
             (Part::Delete, _) => delete(pairs, &program, data)?,
+            (Part::Counters, Some(baseline)) => counters(pairs, [&program, baseline])?,
             (Part::Plain, Some(baseline)) => plain(pairs, [&program, baseline])?,
             (Part::Memory, Some(baseline)) => memory(pairs, [&program, baseline])?,
+            (Part::Counters, None) => print_line("SKIPPED: counters needs --baseline")?,
             (Part::Plain, None) => print_line("SKIPPED: plain needs --baseline")?,
             (Part::Memory, None) => print_line("SKIPPED: memory needs --baseline")?,
         }
@@ -119,6 +126,38 @@ fn compare_deletes(
             }
         })
     })
+}
+
+fn counters(pairs: &pairs::Options, programs: [&Path; 2]) -> Result<()> {
+    require("redis-benchmark", "redis-tools")?;
+    let [ours, baseline] = programs.map(|it| Server::orrery(it, 3, None, ONE_WORKER));
+    let servers = [ours?, baseline?];
+    pairs.print_heading("this build / the baseline in memory, one worker per node")?;
+    for (keys, operations) in [(Some(pairs.keys()), 100_000), (None, 200_000)] {
+        let workload = test("incr", PIPELINE, keys);
+        let operations = pairs.operations(operations);
+        let once = |side: usize| measure(&servers[side], &[], workload, operations, true);
+        pairs.compare("3 nodes", &workload.label(), once)?;
+    }
+
+    let rounds = pairs.rounds(|side| lone_latency_us(&servers[side], pairs.operations(4_000)))?;
+    let (ours, baseline, ratio) = medians(&rounds, |latency| *latency);
+    print_line(&format!(
+        "median latency of a lone INCR: this build {ours:.0} us, the baseline {baseline:.0} us, ratio {ratio:.2}"
+    ))
+}
+
+/// Returns the median latency of increments that one client sends one at a time, each on another key.
+fn lone_latency_us(server: &Server, operations: u32) -> Result<f64> {
+    let mut client = Client::connect(server.port())?;
+    let mut latencies = Vec::new();
+    for number in 0..operations {
+        let key = format!("lone:{number}");
+        let sent = Instant::now();
+        client.call(&["INCR", &key])?;
+        latencies.push(sent.elapsed().as_secs_f64() * 1e6);
+    }
+    Ok(median(latencies))
 }
 
 fn plain(pairs: &pairs::Options, programs: [&Path; 2]) -> Result<()> {

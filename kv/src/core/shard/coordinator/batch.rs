@@ -54,6 +54,7 @@ impl Shard {
             horizon,
             missing,
             needs_record: false,
+            is_restore: false,
         };
         match request {
             Request::Put { key, value, level }
@@ -70,6 +71,19 @@ impl Shard {
                     env.reply(id, Reply::Written(record.version));
                 }
                 self.push_item(item(key, Some(record), Timestamp(0)), (true, level));
+            }
+            // Anything but the common case is left to the general path, before this one has stored the record.
+            Request::Restore { key, record, level }
+                if is_owner
+                    && missing > 0
+                    && fits_in_batch(record.value.as_ref())
+                    && self.check_clock_for(&record, env).is_ok() =>
+            {
+                if !self.store_if_newest(slot, &RecordRef::of(key.as_bytes(), &record), env) {
+                    return Some(Request::Restore { key, record, level });
+                }
+                let restore = Item { is_restore: true, ..item(key, Some(record), Timestamp(0)) };
+                self.push_item(restore, (true, level));
             }
             Request::Get { key, level, at_least: None } if !is_owner => {
                 let fetch = Item { needs_record: true, ..item(key, None, Timestamp(0)) };

@@ -81,10 +81,7 @@ impl Shard {
         level: Level,
         env: &mut impl Env,
     ) {
-        let clock_check = self.guard.check_write(self.peer_count(), &self.clock, env);
-        let clock_check =
-            clock_check.and_then(|()| self.guard.check_record(record.version.timestamp, env));
-        if let Err(clock_check) = clock_check {
+        if let Err(clock_check) = self.check_clock_for(&record, env) {
             env.note(Counter::ClockRefused);
             env.reply(request, Reply::Failed(Failure::Clock(clock_check)));
             return;
@@ -99,6 +96,16 @@ impl Shard {
         let put = Put { request, key, slot, level, phase, hedges: 0 };
         let op = self.issue_op();
         self.begin_writing(op, put, env);
+    }
+
+    /// Checks that the clock is trusted, and that a record to restore is not too far ahead of it.
+    pub(super) fn check_clock_for(
+        &self,
+        record: &Record,
+        env: &impl Env,
+    ) -> Result<(), ClockError> {
+        self.guard.check_write(self.peer_count(), &self.clock, env)?;
+        self.guard.check_record(record.version.timestamp, env)
     }
 
     /// Restarts a put on the current ring. The put keeps its version, if any, but responses from older epochs are

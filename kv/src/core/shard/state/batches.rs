@@ -24,6 +24,8 @@ pub(crate) struct Item {
     pub(crate) missing: u8,
     /// Whether this is a read without any response yet.
     pub(crate) needs_record: bool,
+    /// Whether this is a write whose record came with its version, and so is never reissued.
+    pub(crate) is_restore: bool,
 }
 
 /// A replica's part of a batch. The sets have one bit for each item.

@@ -10,6 +10,7 @@ use crate::core::{
     env::{Event, Trace},
     message::batch::indices,
     quorum::Tally,
+    ring::NodeSet,
     time::Timestamp,
     types::OpId,
 };
@@ -54,7 +55,8 @@ impl Shard {
 
     /// Returns the put or get that an item stands for, with the responses so far.
     pub(in crate::core::shard) fn request_of(&self, batch: &Batch, index: usize) -> Pending {
-        let Item { request, key, slot, record, horizon, .. } = batch.items[index].clone();
+        let Item { request, key, slot, record, horizon, is_restore, .. } =
+            batch.items[index].clone();
         let (level, hedges) = (batch.level, batch.hedges);
         let peers = batch
             .shares
@@ -65,7 +67,9 @@ impl Shard {
         let responders: Vec<_> =
             [self.config.node].into_iter().chain(peers).filter(|node| tally.count(*node)).collect();
         if let Some(record) = record.clone().filter(|_| batch.is_write) {
-            let phase = PutPhase::Writing { record, acknowledged: tally, attempt: Attempt::First };
+            let attempt =
+                if is_restore { Attempt::Restored(NodeSet::default()) } else { Attempt::First };
+            let phase = PutPhase::Writing { record, acknowledged: tally, attempt };
             return Pending::Put(Put { request, key, slot, level, phase, hedges });
         }
         let answers = responders

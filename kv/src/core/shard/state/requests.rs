@@ -96,7 +96,8 @@ impl Put {
     pub(crate) fn acknowledge(&mut self, from: NodeId, again: bool, newer: bool) -> bool {
         let may_reissue = self.may_reissue();
         let PutPhase::Writing { acknowledged, attempt, .. } = &mut self.phase else { return false };
-        if again != attempt.is_last() {
+        // A restore has one version, so the acknowledgement of its item in a batch counts too.
+        if again != attempt.is_last() && !matches!(attempt, Attempt::Restored(_)) {
             return false;
         }
         acknowledged.count(from);

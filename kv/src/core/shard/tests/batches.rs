@@ -1,4 +1,4 @@
-//! Batched reads through a coordinator that is no replica.
+//! Batched reads through a coordinator that is not a replica, and batched restores.
 
 use super::*;
 use crate::core::{message::batch::MAX_BATCH_ITEMS, time::Deadline, types::Limits};
@@ -163,4 +163,25 @@ fn full_batches_are_sent_together_with_the_open_one() {
     assert_eq!(world.read_batch(outsider, 0, Level::One).len(), 3);
     world.deliver_all();
     assert_eq!(world.replies().len(), 2 * MAX_BATCH_ITEMS + 1);
+}
+
+#[test]
+fn batched_restore_keeps_its_version_whatever_a_replica_holds() {
+    let restored = text(5, "restored");
+    for held in [None, Some(restored.clone()), Some(text(9, "newer"))] {
+        let mut world = World::new(3, 3);
+        if let Some(held) = &held {
+            world.merge_k(2, held);
+        }
+        world.run(1, |shard, env| {
+            let key = Key::trusted("k");
+            let restore = Request::Restore { key, record: restored.clone(), level: Level::All };
+            shard.handle_in_batch(Input::Request(RequestId(1), slot_of_k(), restore), env);
+            shard.send_batches(env);
+        });
+
+        assert_eq!(world.deliver(|_, to, name| to == 2 && name == "batch"), 1);
+        world.deliver_all();
+        assert_eq!(world.replies(), [Reply::Written(restored.version)], "{held:?}");
+    }
 }
