@@ -2,6 +2,7 @@
 
 mod bundles;
 mod fast_path;
+mod memory;
 mod nonce;
 
 use std::{

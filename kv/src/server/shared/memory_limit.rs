@@ -68,22 +68,9 @@ pub fn reclaim_and_count(node: &Node<impl Ports>, max: u64) -> u64 {
     if max == 0 || used <= max {
         return used;
     }
-    let hint_bytes = total(node, Shard::hint_bytes);
     node.reclaim_memory(|| dataset_bytes(node).saturating_sub(max) as usize);
-    probe!(assert_hints_shed_last(node, hint_bytes, max));
-
     // Hints that have arrived meanwhile go at the next count. They must not make the node reject a write.
     dataset_bytes(node).min(bytes_without_hints(node).max(max))
-}
-
-/// Asserts that a node which had `hint_bytes` of hints has dropped some only if expiry did not make enough room.
-fn assert_hints_shed_last(node: &Node<impl Ports>, hint_bytes: u64, max: u64) {
-    let shed = hint_bytes.saturating_sub(total(node, Shard::hint_bytes));
-    let with_hints = dataset_bytes(node) + shed;
-    assert!(
-        shed == 0 || with_hints > max,
-        "{shed} bytes of hints are dropped needlessly: with them, {with_hints} of {max} bytes are in use"
-    );
 }
 
 /// A limit, and the input that may arrive before the dataset has to be counted again.
