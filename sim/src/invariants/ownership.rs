@@ -71,7 +71,7 @@ pub fn check(ring: &Ring) -> Result<(), Violation> {
 /// Checks what a ring reports about its members as a whole.
 fn check_summaries(ring: &Ring) -> Result<(), Violation> {
     let wrong = |what| {
-        let message = format!("wrong summary: ring {} misreports {what}: {ring:?}", ring.epoch());
+        let message = format!("wrong summary: ring {} misreports {what}", ring.epoch());
         Err(Violation::new(INVARIANT, message))
     };
     let old = old_side(ring);

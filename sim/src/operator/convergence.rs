@@ -25,6 +25,9 @@ impl StoreOperator {
         self.audits_increments = fits_conditional_command(scenario);
         self.verdicts = Verdicts::of(scenario);
         self.reconfigurations.queue = scenario.cluster.tuning.reconfigurations.clone().into();
+        for reconfiguration in &mut self.reconfigurations.queue {
+            reconfiguration.at_ms = reconfiguration.at_ms.min(scenario.heal_at_ms);
+        }
     }
 
     /// Returns why the cluster has not converged, or `None` if it has.

@@ -12,7 +12,7 @@ use kv::core::{
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
-/// A time during which all messages of one kind are lost, and no others.
+/// A time during which all messages of one kind are lost, and no others. A bundle is a kind of its own, whatever it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LostMessages {

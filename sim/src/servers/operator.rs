@@ -152,9 +152,13 @@ impl Operator {
     /// are, because a node with another `--zone` would not restart.
     pub async fn reconfigure(&self, scenario: &TunedScenario, load: Instant) {
         let end = load + Duration::from_millis(scenario.heal_at_ms);
-        for Reconfiguration { at_ms, kind } in
-            scenario.cluster.tuning.reconfigurations.iter().skip(1)
-        {
+        let mut later = Vec::from_iter(&scenario.cluster.tuning.reconfigurations);
+        // The nodes have started with the first rebalance as their options.
+        if let Some(first) = later.iter().position(|it| !it.raises_limits()) {
+            later.remove(first);
+        }
+
+        for Reconfiguration { at_ms, kind } in later {
             sleep_until(end.min(load + Duration::from_millis(*at_ms))).await;
             let command = match kind {
                 ReconfigurationKind::Rebalance(_) | ReconfigurationKind::Weights(_) => {

@@ -1,18 +1,51 @@
 //! Descriptions of operator and client actions, for stories.
 
 use harness::text::{nodes, quoted};
-use kv::core::ring::{Change, MemberState, Ring};
+use kv::core::{
+    ring::{Change, MemberState, Ring},
+    types::Limits,
+};
 
-use crate::scenario::Action;
+use crate::{
+    compat::RingRequest,
+    scenario::{
+        Action,
+        reconfiguration::{ReconfigurationKind, Sites},
+    },
+};
 
 /// Describes a requested membership change.
 pub fn change(change: &Change) -> String {
+    if let Some(request) = RingRequest::of(change) {
+        return ring_request(&request);
+    }
+
     match change {
         Change::Join(joiner) => format!("join {}", joiner.address),
         Change::Leave(node) => format!("leave {node}"),
         Change::Evict(node) => format!("evict {node}"),
         Change::Cancel(epoch) => format!("cancel the change of ring {}", epoch.0),
         Change::Client(node, client) => format!("set the client address of {node} to {client}"),
+    }
+}
+
+fn ring_request(request: &RingRequest) -> String {
+    let kind = match request {
+        RingRequest::Join(joiner, _) => return format!("join {}", joiner.address),
+        RingRequest::Reconfigure(kind) => kind,
+    };
+    match kind {
+        ReconfigurationKind::Rebalance(Sites(sites)) => {
+            let sites = sites.iter().map(|(zone, weight)| format!("z{zone} with weight {weight}"));
+            format!("rebalance to {}", Vec::from_iter(sites).join(", "))
+        }
+        ReconfigurationKind::Weights(weights) => {
+            let weights = Vec::from_iter(weights.iter().map(ToString::to_string));
+            format!("rebalance to the weights {}", weights.join(", "))
+        }
+        ReconfigurationKind::RaiseLimits(Limits { key, value }) => {
+            format!("raise the limits to {key} for keys and {value} for values")
+        }
     }
 }
 
@@ -52,5 +85,17 @@ pub fn action(action: &Action, with_key: bool) -> String {
         Action::Delete(..) => format!("delete{key} at {level}"),
         Action::Get(..) => format!("get{key} at {level}"),
         Action::List(_) => format!("scan{key}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reconfiguration_is_described_in_words() {
+        let weights = [1, 5].map(|weight| weight.try_into().unwrap());
+        let request = RingRequest::Reconfigure(ReconfigurationKind::Weights(weights.into()));
+        assert_eq!(change(&request.to_change()), "rebalance to the weights 1, 5");
     }
 }

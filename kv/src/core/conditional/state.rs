@@ -353,12 +353,12 @@ fn assert_message_bounds(body: &RegisterBody) {
         RegisterBody::Submit(_, batch) => {
             let weights = batch.commands.iter().map(|command| command.weight(0));
             assert_bound!(MAX_BATCH_COMMANDS, batch.commands.len(), knob!(MAX_BATCH_COMMANDS));
-            assert_budget!(MAX_MESSAGE_BYTES, weights, max_message_bytes());
+            assert_budget!(MAX_MESSAGE_BYTES, weights, knob!(MAX_MESSAGE_BYTES));
         }
         RegisterBody::Pulled { registers, .. } => {
             let sizes = registers.iter().map(|(_, (_, contents))| contents.bytes());
             assert_bound!(MAX_PAGE_REGISTERS, registers.len(), knob!(MAX_PAGE_REGISTERS));
-            assert_budget!(MAX_MESSAGE_BYTES, sizes, max_message_bytes());
+            assert_budget!(MAX_MESSAGE_BYTES, sizes, knob!(MAX_MESSAGE_BYTES));
         }
         RegisterBody::Accept(_, (_, contents)) => contents.assert_bounds(),
         RegisterBody::Answer(..)

@@ -183,6 +183,19 @@ mod tests {
     }
 
     #[test]
+    fn join_request_decodes_in_every_version() {
+        for version in PROTOCOL..=NEWEST {
+            let join =
+                Join { cluster: None, address: "a:1".into(), client: "b:1".into(), instance: 7 };
+            let mut frame = Vec::new();
+            encode_join(version, join, (RingSettings::default(), &Profile::default()), &mut frame);
+
+            let request = decode_greeting(&frame[4..]).unwrap();
+            assert_eq!(request.profile.is_some(), version >= 21, "protocol {version}");
+        }
+    }
+
+    #[test]
     fn protocol_18_keeps_its_bytes() {
         let (address, client) = ("a:1".into(), "b:1".into());
         let join = Join { cluster: None, address, client, instance: 7 };

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use harness::{story, tally::Topic, text};
+use serde_json::json;
 use sim::{
     generate,
     scenario::{file, untuned},
     system::Store,
+    watchdog::{self, RUNAWAY},
 };
 
 use crate::args::{WhichArgs, check_distinct};
@@ -39,6 +41,13 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
     if let Some(path) = save {
         file::write(path, &world.pinned(&scenario).text())?;
     }
+    if *json {
+        watchdog::report_with(|seed, what| {
+            let violation = json!({ "property": RUNAWAY, "also": [], "what": what });
+            let _ = text::print(&format!("{:#}", json!({ "seed": seed, "violation": violation })));
+        });
+    }
+
     let verdict = world.run_plan(&scenario, true);
     if let (Some(path), Some(text)) = (log, &verdict.text) {
         file::write(path, text)?;

@@ -245,6 +245,15 @@ fn rebalance_keeps_the_old_replicas_until_it_completes_or_is_cancelled() {
 }
 
 #[test]
+fn new_placement_during_a_rebalance_is_the_target() {
+    let joint =
+        rebalancing(&zoned(&[0, 1, 2], 3), &[placement(0, 1), placement(1, 1), placement(3, 2)])
+            .unwrap();
+    assert_eq!(*joint.placement_of(NodeId(3)), placement(2, 1));
+    assert_eq!(*joint.new_placement_of(NodeId(3)), placement(3, 2));
+}
+
+#[test]
 fn rebalance_and_join_refuse_a_member_without_a_zone() {
     let some = plain(3, 3, 64).rebalanced(&[(NodeId(2), placement(0, 1))].into());
     assert_eq!(some, Err(ReconfigurationError::WithoutZone(vec![NodeId(1), NodeId(3)])));

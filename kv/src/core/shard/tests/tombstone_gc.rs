@@ -184,6 +184,7 @@ fn gc_round_is_abandoned_when_replicas_stay_silent() {
     while world.shards[&NodeId(first)].gc.round.is_some() {
         world.step(first, Input::Timer(ShardTimer::Collect));
         turns += 1;
+        assert!(turns < 1_000, "the round is never abandoned");
     }
     let config = world.shards[&NodeId(first)].config.clone();
     let long = u32::try_from(2 * config.request_timeout.0 / config.pull_every.0).unwrap();
