@@ -170,6 +170,17 @@ fn messages() -> Vec<Message> {
     bodies.into_iter().map(|body| Message { epoch: Epoch(1), body }).collect()
 }
 
+/// Returns a message with a bundle: a prepare, and an accept with one pending record and one applied batch.
+fn bundle() -> Vec<u8> {
+    let prepare = b"\x06\x02\x01\x04\x05\x02\x03";
+    let accept = b"\x13\x04\x01\x04\x05\x02\x03\x06\x01\x01k\x07\x02\0\x01\x02\x03\x08\0\x09";
+    let bytes = [&b"\x01\x03\x1e\0\x06\x02"[..], prepare, accept].concat();
+
+    let parts = wire::messages(&bytes).unwrap()[0].unbatched().unwrap();
+    assert_eq!(parts.iter().filter_map(kv::core::conditional::RegisterMessage::decode).count(), 2);
+    bytes
+}
+
 /// Returns the seed corpus of the wire target, by file name: valid encodings and near misses.
 fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let address = "h1:7000".to_string();
@@ -194,8 +205,7 @@ fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ("read-longer-than-need-be", overlong(&read, 0)),
         ("read", read),
         ("write-latest", write),
-        // A prepare, and an accept with one pending record and one applied batch.
-        ("bundle", b"\x02\x06\x02\x01\x04\x05\x02\x03\x13\x04\x01\x04\x05\x02\x03\x06\x01\x01k\x07\x02\0\x01\x02\x03\x08\0\x09".into()),
+        ("bundle", bundle()),
         ("ring", frame_payload(|out| wire::encode(&ring(), out))),
         ("all-messages", self::message_payload(&messages())),
     ]

@@ -11,12 +11,12 @@ use kv::{
     core::{
         compat::Payload,
         conditional::RegisterMessage,
-        message::{self, Message},
+        message::Message,
         record::{Record, Version},
         ring::{Ring, slot_of},
         store::Store,
         time::Timestamp,
-        types::{Epoch, Key, Limits, NodeId, Value},
+        types::{Key, Limits, NodeId, Value},
     },
     resp::{
         acl::Users,
@@ -95,8 +95,11 @@ pub fn wire(data: &[u8]) {
         wire::encode(&handshake, &mut bytes);
         assert_eq!(contents(&bytes), data);
     }
-    check_bundle(data);
     if let Ok(messages) = wire::messages(data) {
+        for message in &messages {
+            check_bundle(message);
+        }
+
         let mut bytes = Vec::new();
         wire::encode_messages(&messages, &mut bytes);
         // Skip long inputs, which are split into several frames, each with its own checksum.
@@ -116,13 +119,11 @@ pub fn wire(data: &[u8]) {
     }
 }
 
-/// Takes the input as the content of a bundle. An older peer gets all of its messages or none, each as a register message.
-fn check_bundle(content: &[u8]) {
-    let body = message::Body::Gossip([&[0, 6], content].concat());
-    assert!(matches!(body.payload(), Payload::RegisterBundle(_)));
-
-    let parts = Message { epoch: Epoch(1), body }.for_protocol(21);
-    assert!(parts.is_empty() || parts.len() == usize::from(content[0]), "{parts:?}");
+/// Checks that an older peer gets the parts of a bundle as register messages.
+fn check_bundle(message: &Message) {
+    let Payload::RegisterBundle(_) = message.body.payload() else { return };
+    let parts = message.clone().for_protocol(21);
+    assert_eq!(parts, message.unbatched().unwrap_or_default());
     for part in parts {
         assert!(matches!(part.body.payload(), Payload::Register(_)));
         // It may be malformed, but must not panic or reserve what it does not hold.

@@ -3,7 +3,7 @@
 //! A bundle is only an envelope. The receiver handles its messages one by one, so each slot keeps its own ballots and rounds,
 //! and none waits for another. After the tag come the number of messages, in one byte, and then each with its length.
 
-use super::message::{Encoded, MessageTag};
+use super::message::{Encoded, EncodedBundle, MessageTag};
 use crate::core::{canonical, message::Body};
 
 /// Maximum number of messages in a bundle.
@@ -16,10 +16,6 @@ const TYPICAL_BUNDLE_BYTES: usize = 1024;
 const COUNT_OFFSET: usize = 2;
 /// An upper bound on the bytes that the number of messages and two lengths take.
 const FRAMING_BYTES: usize = 7;
-
-/// The content of a bundle.
-#[derive(Clone, Copy, Debug)]
-pub struct EncodedBundle<'a>(pub(super) &'a [u8]);
 
 impl<'a> EncodedBundle<'a> {
     /// Returns the encoded messages, unless the bundle is malformed or exceeds a limit.

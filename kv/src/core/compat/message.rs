@@ -5,7 +5,6 @@ use std::fmt;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::bundle::EncodedBundle;
 use crate::core::{
     canonical,
     message::{
@@ -74,6 +73,10 @@ pub(crate) enum MessageTag {
 /// The content of a tagged message, which is decoded on demand.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoded<'a>(pub(super) &'a [u8]);
+
+/// The content of a bundle.
+#[derive(Clone, Copy, Debug)]
+pub struct EncodedBundle<'a>(pub(super) &'a [u8]);
 
 impl Encoded<'_> {
     /// Decodes the content, unless it is malformed.

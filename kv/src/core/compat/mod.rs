@@ -8,10 +8,9 @@ mod journal;
 mod message;
 
 pub(crate) use self::message::{NEWEST_PROTOCOL, WITH_FLOW_CONTROL};
-pub use self::{
-    bundle::EncodedBundle,
-    journal::{EncodedItem, JournalItem},
-    message::{Encoded, Payload},
-};
 pub(crate) use self::{bundle::MAX_BUNDLE_MESSAGES, journal::ItemTag, message::MessageTag};
+pub use self::{
+    journal::{EncodedItem, JournalItem},
+    message::{Encoded, EncodedBundle, Payload},
+};
 pub use super::message::batch::{EncodedBatch, EncodedBatchAck};

@@ -184,6 +184,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(crate::core::tests::default_cases())]
+
         #[test]
         fn slot_map_behaves_like_a_btree_map(steps in vec((0..8_u8, 0..200_u16, any::<u8>()), 0..300)) {
             let mut map = SlotMap::new();
