@@ -102,7 +102,7 @@ fn increment() -> ConditionalModel {
         ..batched(
             "batch-increment",
             "a conditional command reads in a batch, beside plain requests",
-            3_345,
+            3_470,
         )
     }
 }

@@ -7,8 +7,10 @@ mod bundle;
 mod journal;
 mod message;
 
+#[allow(unused_imports, reason = "only the server uses it")]
+pub(crate) use self::bundle::MAX_BUNDLE_MESSAGES;
 pub(crate) use self::message::{NEWEST_PROTOCOL, WITH_FLOW_CONTROL};
-pub(crate) use self::{bundle::MAX_BUNDLE_MESSAGES, journal::ItemTag, message::MessageTag};
+pub(crate) use self::{journal::ItemTag, message::MessageTag};
 pub use self::{
     journal::{EncodedItem, JournalItem},
     message::{Encoded, EncodedBundle, Payload},
