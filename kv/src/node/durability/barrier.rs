@@ -41,7 +41,8 @@ struct Waiting {
 }
 
 /// Limit on the bytes of values in held messages, because peers keep retrying their reads while the disk is slow.
-/// Messages beyond it are dropped, which the protocols tolerate.
+/// Messages beyond it are dropped, which the protocols tolerate. One outbox may exceed it, or a large message could
+/// never leave.
 const MAX_HELD_BYTES: usize = 32 << 20;
 
 fn bytes(outbox: &Outbox) -> usize {
@@ -90,14 +91,15 @@ impl DurabilityBarrier {
             self.since.store(ports.uptime().0 + 1, Relaxed);
         }
         let added_bytes = bytes(&held);
-        match waiting.bytes + added_bytes > knob!(MAX_HELD_BYTES) {
-            true => held.messages.retain(|(_, message)| message.body.bytes() == 0),
-            false => waiting.bytes += added_bytes,
+        if waiting.bytes > 0 && waiting.bytes + added_bytes > knob!(MAX_HELD_BYTES) {
+            held.messages.retain(|(_, message)| message.body.bytes() == 0);
+        } else {
+            waiting.bytes += added_bytes;
         }
         waiting.outboxes.push((upto, held));
-        assert_bound!(
+        assert_budget!(
             MAX_HELD_BYTES,
-            waiting.outboxes.iter().map(|(_, outbox)| bytes(outbox)).sum(),
+            waiting.outboxes.iter().map(|(_, outbox)| bytes(outbox)),
             knob!(MAX_HELD_BYTES)
         );
 
