@@ -9,7 +9,7 @@ use crate::core::{
 
 const PIPELINE: u64 = 16;
 
-/// What a cluster spends on one pipeline.
+/// The cost of one pipeline, summed over the nodes.
 #[derive(Debug, PartialEq, Eq)]
 struct Cost {
     messages: usize,

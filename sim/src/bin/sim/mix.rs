@@ -91,7 +91,7 @@ pub fn run(
 
 /// Runs further seeds of the parts, in turn, until every coverage assertion is met or a seed fails.
 ///
-/// There are so many assertions that most ranges of seeds miss a rare one by chance. An assertion that is still unmet
+/// There are so many assertions that a range of seeds often misses a rare one by chance. An assertion that is still unmet
 /// after the last round makes the verdict "not covered".
 fn complete_coverage(
     parts: &mut [Part],
