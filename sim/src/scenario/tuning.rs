@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use harness::scenario::sense::{MAX_MS, Sense, no_sense, within};
-use kv::core::quorum::Level;
-use kv::core::ring::Placement;
+use kv::core::{quorum::Level, ring::Placement};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -252,7 +251,7 @@ impl Tuning {
 
     fn check_server_faults(&self) -> Sense {
         if let Some(Upgrade { from_protocol, step_ms, .. }) = self.upgrade {
-            within("cluster.tuning.upgrade.from_protocol", from_protocol, 16..=20)?;
+            within("cluster.tuning.upgrade.from_protocol", from_protocol, 16..=21)?;
             within("cluster.tuning.upgrade.step_ms", step_ms, 1..=60_000)?;
         }
         if let Some(MovedAddress { at_ms, for_ms, .. }) = self.moved_address {

@@ -14,7 +14,6 @@ pub(super) fn propose(node: &Node<impl Ports>, request: RingRequest) {
     let ring = node.ring();
     let next = match request {
         RingRequest::Join(joiner, placement) => return node.propose_join(joiner, placement),
-
         RingRequest::Reconfigure(ReconfigurationKind::RaiseLimits(Limits { key, value })) => {
             let current = ring.limits();
             ring.with_raised_limits(Limits {

@@ -119,16 +119,32 @@ pub fn wire(data: &[u8]) {
     }
 }
 
-/// Checks that an older peer gets the parts of a bundle as register messages.
+/// Checks that an older peer gets the parts of a bundle as register messages, against a decoding by postcard alone.
 fn check_bundle(message: &Message) {
     let Payload::RegisterBundle(_) = message.body.payload() else { return };
     let parts = message.clone().for_protocol(21);
-    assert_eq!(parts, message.unbatched().unwrap_or_default());
-    for part in parts {
-        assert!(matches!(part.body.payload(), Payload::Register(_)));
+    let bytes = &tagged_bytes(message);
+    let expected = match postcard::take_from_bytes::<Vec<&[u8]>>(&bytes[2..]) {
+        // The number of messages takes one byte.
+        Ok((contents, [])) if bytes[2] <= 64 && bytes.len() - 2 <= 16 * 1024 => contents,
+        Ok(_) | Err(_) => Vec::new(),
+    };
+    assert_eq!(parts.len(), expected.len());
+
+    for (part, content) in parts.into_iter().zip(expected) {
+        assert_eq!(tagged_bytes(&part), [&[0, 1], content].concat());
+        assert_eq!(part.epoch, message.epoch);
         // It may be malformed, but must not panic or reserve what it does not hold.
         RegisterMessage::decode(&part);
     }
+}
+
+/// Returns the bytes of a tagged message: a zero, the tag and the content.
+fn tagged_bytes(message: &Message) -> Vec<u8> {
+    let encoded = postcard::to_stdvec(&message.body).expect("a message has an encoding");
+    let (_variant, bytes): (u8, Vec<u8>) =
+        postcard::from_bytes(&encoded).expect("the message has a tag");
+    bytes
 }
 
 /// Concatenates the payloads of frames.

@@ -188,10 +188,12 @@ fn records_command_rejects_future_versions_and_invalid_arguments() {
     let mut records_command = |words: &[&str]| -> String {
         let mut command = redis::cmd("RECORDS");
         command.arg(words);
-        match command.query::<redis::Value>(&mut connection) {
-            Ok(value) => format!("{value:?}"),
-            Err(error) => error.to_string(),
-        }
+        // A new node changes its ring just after it has begun to serve.
+        eventually("a stable ring", || match command.query::<redis::Value>(&mut connection) {
+            Ok(value) => Some(format!("{value:?}")),
+            Err(error) if error.code() == Some("TRYAGAIN") => None,
+            Err(error) => Some(error.to_string()),
+        })
     };
     let ahead = u64::MAX.to_string();
     let error = records_command(&["RESTORE", "k", &ahead, "n1", "v"]);
@@ -203,7 +205,8 @@ fn records_command_rejects_future_versions_and_invalid_arguments() {
     );
     assert!(records_command(&["LIST", "9", "8", "9"]).contains("is not a number from 9 to 16383"));
     assert!(records_command(&["LIST", "0", "1", "0"]).contains("is not a number from 1 to 256"));
-    assert!(records_command(&["LIST", "0", "16383", "256"]).ends_with("int(1)])"));
+    let empty = records_command(&["LIST", "0", "16383", "256"]);
+    assert!(empty.ends_with("int(1)])"), "{empty}");
     assert_eq!(records_command(&["RESTORE", "k", "5", "n9", "v"]), "ok");
     assert_eq!(records_command(&["RESTORE", "k", "4", "n9"]), "ok");
     let all = records_command(&["LIST", "0", "16383", "256"]);

@@ -28,6 +28,8 @@ use crate::core::{
 pub(crate) const NEWEST_PROTOCOL: u16 = 22;
 /// The version that added flow control, latency probes and split batches.
 pub(crate) const WITH_FLOW_CONTROL: u16 = 21;
+/// The version that added bundles of register messages.
+const WITH_BUNDLES: u16 = 22;
 /// The bytes to reserve for a short tagged message.
 const TYPICAL_MESSAGE_BYTES: usize = 32;
 
@@ -121,7 +123,7 @@ impl Body {
             // Protocol 19 has batches, but no fetches in them.
             Payload::Batch(_) => 20,
             Payload::Latency(_) => WITH_FLOW_CONTROL,
-            Payload::RegisterBundle(_) => 22,
+            Payload::RegisterBundle(_) => WITH_BUNDLES,
         }
     }
 

@@ -3,13 +3,14 @@
 use std::{cmp::Reverse, collections::VecDeque, mem, slice, sync::Arc};
 
 use super::{
+    backoff::Backoff,
     command::{Command, Mode},
     contents::Batch,
     env::RegisterEnv,
     message::RegisterBody,
     operation::max_value_bytes,
     state::{
-        Backoff, MAX_BATCH_COMMANDS, QueuedCommand, Registers, Submission, client_of, elapsed,
+        MAX_BATCH_COMMANDS, QueuedCommand, Registers, Submission, client_of, elapsed,
         max_message_bytes,
     },
 };

@@ -72,7 +72,7 @@ pub struct RegisterMessage {
 }
 
 impl RegisterMessage {
-    /// Returns the message that a peer message carries, if it is one of these.
+    /// Returns the message that a peer message carries, if it is one of these. A bundle of several is not.
     pub fn decode(message: &Message) -> Option<Self> {
         let Payload::Register(content) = message.body.payload() else { return None };
         Some(Self { epoch: message.epoch, body: content.decode()? })

@@ -11,6 +11,7 @@
 //! and Shared Registers" (2020), for versions with a step.
 
 mod acceptor;
+mod backoff;
 mod command;
 mod contents;
 mod coordinator;
@@ -22,7 +23,7 @@ mod latency;
 mod message;
 mod operation;
 mod proposer;
-
+mod proposers;
 mod slot_map;
 mod small_map;
 mod state;

@@ -7,14 +7,13 @@
 use std::{collections::VecDeque, mem, sync::Arc};
 
 use super::{
+    backoff::Backoff,
     contents::{Batch, Circumstances, Contents, Process},
     env::RegisterEnv,
     message::{Ballot, Proposal, RegisterBody, Round},
+    proposers::{Answer, ChosenRound, Phase, Proposer, WaitingBatch, Write},
     small_map::SmallMap,
-    state::{
-        Answer, Backoff, ChosenRound, Phase, Proposer, Purpose, REQUEST_PREFIX, Registers,
-        ShardRequest, WaitingBatch, Write, elapsed, max_message_bytes,
-    },
+    state::{Purpose, REQUEST_PREFIX, Registers, ShardRequest, elapsed, max_message_bytes},
     turns::Turns,
 };
 use crate::core::{

@@ -20,6 +20,7 @@ where
     V: Deserialize<'de>,
 {
     let entries = Vec::<(K, V)>::deserialize(deserializer)?;
+    // Our own encodings are sorted, and their vector becomes the map without a copy.
     if entries.is_sorted_by(|(left, _), (right, _)| left < right) {
         Ok(SmallMap::from_sorted_store_unchecked(entries))
     } else {

@@ -2,24 +2,22 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    ops::Index,
     sync::Arc,
 };
 
 use super::{
+    backoff::Backoff,
     command::Command,
     contents::{Batch, Circumstances, Contents, Process},
     env::{RegisterConfig, RegisterEnv},
     latency::LatencyMonitor,
-    message::{Ballot, Proposal, Register, RegisterBody, RegisterMessage, Round},
+    message::{Ballot, Register, RegisterBody, RegisterMessage},
+    proposers::Proposers,
     slot_map::SlotMap,
-    small_map::SmallMap,
     turns::Turns,
 };
 use crate::core::{
-    env::Reply,
-    quorum::Tally,
-    record::{Record, Version},
+    record::Version,
     ring::Ring,
     time::{Micros, Timestamp},
     types::{Epoch, Key, NodeId, RequestId, Slot},
@@ -27,8 +25,6 @@ use crate::core::{
 
 /// Approximate limit on the bytes of keys and values in a batch, in a register, and in a page of registers.
 const MAX_MESSAGE_BYTES: usize = 512 * 1024;
-/// The assumed throughput of a shared link.
-const BYTES_PER_MICRO: u64 = 10;
 /// The approximate size of a register without contents in the journal, in bytes.
 const EMPTY_REGISTER_BYTES: usize = 48;
 /// The high half of the ids of this machine's requests. Clients must use other ids.
@@ -100,148 +96,6 @@ pub(super) struct Failover {
     pub(super) skipped_at: BTreeMap<NodeId, Micros>,
     /// This node's last progress report.
     pub(super) reported_at: Micros,
-}
-
-/// Exponential backoff for an unanswered message. Without it, resends would overload a node that is merely slow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Backoff {
-    due: Micros,
-    delay: Micros,
-}
-
-impl Backoff {
-    /// Starts the backoff of a message of this size that is sent now.
-    pub(super) fn new(config: &RegisterConfig, bytes: usize, env: &impl RegisterEnv) -> Self {
-        let delay = Micros(config.tick_every.0 + bytes as u64 / BYTES_PER_MICRO);
-        Self { due: Micros(env.uptime().0 + delay.0), delay }
-    }
-
-    /// Returns whether to send the message again now.
-    pub(super) fn is_due(&mut self, env: &impl RegisterEnv) -> bool {
-        let is_due = env.uptime() >= self.due;
-        if is_due {
-            self.delay.0 = self.delay.0.saturating_mul(2);
-            self.due = Micros(env.uptime().0.saturating_add(self.delay.0));
-        }
-        is_due
-    }
-}
-
-/// The proposer of each slot that has one. Most only keep a ballot for the next command, and a tick need not visit those.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Proposers {
-    /// Those with a batch in progress.
-    pub(super) busy: SlotMap<Box<Proposer>>,
-    pub(super) resting: SlotMap<RestingProposer>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct RestingProposer {
-    /// A copy of the uptime of its last progress.
-    pub(super) since: Micros,
-    proposer: Box<Proposer>,
-}
-
-impl Proposers {
-    pub(super) fn new() -> Self {
-        Self { busy: SlotMap::new(), resting: SlotMap::new() }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.busy.is_empty() && self.resting.is_empty()
-    }
-
-    #[inline]
-    pub(super) fn get(&self, slot: &Slot) -> Option<&Proposer> {
-        let resting = || self.resting.get(slot).map(|resting| &resting.proposer);
-        self.busy.get(slot).or_else(resting).map(|proposer| &**proposer)
-    }
-
-    #[inline]
-    pub(super) fn remove(&mut self, slot: &Slot) -> Option<Box<Proposer>> {
-        self.busy.remove(slot).or_else(|| Some(self.resting.remove(slot)?.proposer))
-    }
-
-    /// Adds the proposer of a slot that has none.
-    #[inline]
-    pub(super) fn insert(&mut self, slot: Slot, proposer: Box<Proposer>) {
-        debug_assert!(self.get(&slot).is_none(), "{slot:?} has two proposers");
-        if proposer.is_at_rest() {
-            self.resting.insert(slot, RestingProposer { since: proposer.since, proposer });
-        } else {
-            self.busy.insert(slot, proposer);
-        }
-    }
-
-    pub(super) fn clear(&mut self) {
-        *self = Self::new();
-    }
-}
-
-impl Index<&Slot> for Proposers {
-    type Output = Proposer;
-
-    fn index(&self, slot: &Slot) -> &Proposer {
-        self.get(slot).expect("the slot has a proposer")
-    }
-}
-
-/// The proposer of a slot, from its prepare until it loses its ballot.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Proposer {
-    /// The round in progress, or else the last one.
-    pub(super) round: Round,
-    pub(super) phase: Phase,
-    /// The uptime of the last progress.
-    pub(super) since: Micros,
-    /// The resending of the current phase's request.
-    pub(super) resend: Backoff,
-    /// The contents of `round`.
-    pub(super) contents: Arc<Contents>,
-    /// The batches that no round includes yet.
-    pub(super) waiting: SmallMap<Process, WaitingBatch>,
-    /// The write of each pending record that a round has chosen.
-    pub(super) writes: SmallMap<Key, Write>,
-    /// The replies of chosen rounds that wait for writes, oldest first.
-    pub(super) chosen: VecDeque<ChosenRound>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Phase {
-    /// Collecting promises, and the highest proposal among them.
-    Preparing(Tally, Option<Proposal>),
-    /// The ballot is held, and no round is in progress.
-    Idle,
-    /// Collecting votes for a round with these replies.
-    Accepting(Tally, Vec<Answer>),
-}
-
-/// The coordinator, the id and the replies of a batch.
-pub(super) type Answer = (Process, Timestamp, Arc<[Reply]>);
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct WaitingBatch {
-    pub(super) batch: Arc<Batch>,
-    /// The time at which the batch arrived. Its reads begin no earlier.
-    pub(super) arrived_at: Timestamp,
-    /// The newest known record of each key.
-    pub(super) read: SmallMap<Key, Record>,
-    /// The keys whose reads have not ended.
-    pub(super) unread: SmallMap<Key, ()>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Write {
-    pub(super) version: Version,
-    /// Whether a majority has stored it.
-    pub(super) is_done: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct ChosenRound {
-    /// The round's pending records that no majority is known to have.
-    pub(super) unwritten: SmallMap<Key, Version>,
-    pub(super) answers: Vec<Answer>,
 }
 
 /// A proposer's request to a shard.

@@ -33,6 +33,8 @@ pub enum Event {
     SlowMemberSuspected,
     /// A read took its record from a replica in the coordinator's zone, and sent the other replicas only its version.
     ZoneLocalRead,
+    /// A restored record, such as the result of a conditional write, joined a batch of writes.
+    BatchItemRestored,
 }
 
 impl Event {

@@ -160,6 +160,8 @@ impl Compatibility {
     }
 }
 
+/// The protocol of the current release, which reads every message.
+const NEWEST_PROTOCOL: u8 = 22;
 /// The first byte of a greeting's purpose, for a link.
 const LINK: u8 = 0;
 /// The first bytes of the replies to a greeting.
@@ -193,13 +195,16 @@ impl PeerConnection {
             }
             return;
         };
-        if version >= 21 {
-            if let Err(what) = self.resends.on_dialer_frame(frame) {
-                let what = format!("the connection from {} {what}", self.name);
-                self.monitor.recorder.violated(Violation::new("P21", what));
-            }
+        if version >= 21
+            && let Err(what) = self.resends.on_dialer_frame(frame)
+        {
+            let what = format!("the connection from {} {what}", self.name);
+            self.monitor.recorder.violated(Violation::new("P21", what));
+        }
+        if version >= NEWEST_PROTOCOL {
             return;
         }
+
         self.monitor.recorder.once(Sometimes::OldLink);
         if version < 19 && self.stage == Stage::Enabled {
             self.violated(version, "messages after RING UPGRADE");

@@ -10,7 +10,10 @@ use harness::violation::Violation;
 use kv::{core::time::Micros, server::Options};
 
 use super::{process::DrillProcess, violated};
-use crate::servers::{Run, client::reply_parser::Reply};
+use crate::servers::{
+    Run,
+    client::{Connection, reply_parser::Reply},
+};
 
 const KEY: &str = "hot key";
 const TRANSACTIONS: usize = 3;
@@ -49,10 +52,13 @@ impl Run<'_> {
         }
     }
 
-    async fn run_slow_script(&self, node: u32) -> Result<(), Violation> {
+    async fn require_connection(&self, node: u32) -> Result<Connection, Violation> {
         let connection = self.connect(node, CLIENT_TIMEOUT).await;
-        let mut connection =
-            connection.ok_or_else(|| violated(format!("n{node} takes no connection")))?;
+        connection.ok_or_else(|| violated(format!("n{node} takes no connection")))
+    }
+
+    async fn run_slow_script(&self, node: u32) -> Result<(), Violation> {
+        let mut connection = self.require_connection(node).await?;
         match connection.request(&["EVAL", SLOW_SCRIPT, "1", KEY]).await {
             Some(Reply::Integer(_)) => Ok(()),
             other => Err(violated(format!("starvation: n{node} answers a script with {other:?}"))),
@@ -60,8 +66,9 @@ impl Run<'_> {
     }
 
     async fn keep_incrementing(&self, node: u32) -> Violation {
-        let Some(mut connection) = self.connect(node, CLIENT_TIMEOUT).await else {
-            return violated(format!("n{node} takes no connection"));
+        let mut connection = match self.require_connection(node).await {
+            Ok(connection) => connection,
+            Err(violation) => return violation,
         };
         loop {
             match connection.request(&["INCR", KEY]).await {
@@ -74,9 +81,7 @@ impl Run<'_> {
     }
 
     async fn run_transactions(&self, node: u32) -> Result<(), Violation> {
-        let connection = self.connect(node, CLIENT_TIMEOUT).await;
-        let mut connection =
-            connection.ok_or_else(|| violated(format!("n{node} takes no connection")))?;
+        let mut connection = self.require_connection(node).await?;
         'transactions: for _ in 0..TRANSACTIONS {
             for _ in 0..MAX_ATTEMPTS {
                 for words in [&["WATCH", KEY][..], &["MULTI"], &["INCR", KEY]] {

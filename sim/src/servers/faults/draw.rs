@@ -49,7 +49,7 @@ fn upgrade(scenario: &TunedScenario) -> Option<Upgrade> {
     let random = &mut Random::new(scenario.seed, "upgrade");
     let steps = u64::from(scenario.cluster.nodes) + 2;
     let starts_disabled = random.random_bool(if has_join(scenario) { 0.9 } else { 0.3 });
-    let protocols: &[u16] = if starts_disabled { &[16, 16, 16, 17, 18, 18] } else { &[19, 20] };
+    let protocols: &[u16] = if starts_disabled { &[16, 16, 16, 17, 18, 18] } else { &[19, 20, 21] };
     (starts_disabled || random.random_bool(0.3)).then(|| Upgrade {
         from_protocol: pick(protocols, random),
         step_ms: (scenario.heal_at_ms / steps / pick(&[2, 4], random)).clamp(1, 2_000),

@@ -84,6 +84,7 @@ impl Shard {
                 }
                 let restore = Item { is_restore: true, ..item(key, Some(record), Timestamp(0)) };
                 self.push_item(restore, (true, level));
+                env.count_event(Event::BatchItemRestored, 1);
             }
             Request::Get { key, level, at_least: None } if !is_owner => {
                 let fetch = Item { needs_record: true, ..item(key, None, Timestamp(0)) };
