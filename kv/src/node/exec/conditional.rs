@@ -77,7 +77,11 @@ impl<P: Ports> Node<P> {
             self.run_direct(inputs, era, times, outputs);
         }
         if !inputs.is_empty() {
-            self.step_registers(times, outputs, |_, env| env.inputs.extend(inputs.drain(..)), era);
+            let begin = |registers: &mut Registers, env: &mut RegisterStep<'_, '_, P>| {
+                registers.prefetch(inputs);
+                env.inputs.extend(inputs.drain(..));
+            };
+            self.step_registers(times, outputs, begin, era);
         }
     }
 
@@ -191,7 +195,8 @@ impl<P: Ports> Node<P> {
         outbox: &mut Outbox,
         mut on_reply: impl FnMut(Reply) -> bool,
     ) {
-        let (times, mut outputs) = (self.times(), StepOutputs::new(outbox));
+        let times = self.times();
+        let mut outputs = StepOutputs::new(outbox);
         let guard = self.registers.lock();
         let registers = &guard.machine;
         let direct = commands.iter().take_while(|(slot, _)| registers.is_direct(*slot)).count();
@@ -205,7 +210,8 @@ impl<P: Ports> Node<P> {
                 self.shards[*index].lock().machine.prefetch_keys(keys);
             }
         }
-        let (mut goes_on, mut commands) = (true, commands.iter());
+        let mut goes_on = true;
+        let mut commands = commands.iter();
         for run in shards.chunk_by(|left, right| left == right) {
             let name = ShardTag(u16::try_from(run[0]).expect("at most 2^16 shards"));
             self.step(name, times, &self.shards[run[0]], &mut outputs, |shard, env| {
@@ -227,11 +233,14 @@ impl<P: Ports> Node<P> {
         inputs: Vec<RegisterInput>,
         requests: Vec<(RequestId, Request)>,
     ) {
-        let (mut batch, mut outbox, mut next) =
-            (self.batch(), Outbox::default(), (inputs, requests));
+        let mut batch = self.batch();
+        let mut outbox = Outbox::default();
+        let mut next = (inputs, requests);
         while !next.0.is_empty() || !next.1.is_empty() {
             batch.registers = next.0;
-            next.1.into_iter().for_each(|(id, request)| self.request(&mut batch, id, request));
+            for (id, request) in next.1 {
+                self.request(&mut batch, id, request);
+            }
             self.run(&mut batch, &mut outbox);
             let events = outbox.internal.as_mut();
             next = events
@@ -250,7 +259,9 @@ impl<P: Ports> RegisterStep<'_, '_, P> {
 
     /// Sends the latency probes that are due, and passes any change of the slow members to the shards.
     fn probe_latency(&mut self, registers: &mut Registers) {
-        let (node, now, before) = (self.node, self.held.uptime, registers.slow.clone());
+        let node = self.node;
+        let now = self.held.uptime;
+        let before = registers.slow.clone();
         let is_current =
             |peer| node.ports.peer_protocol(peer).is_none_or(|it| it >= WITH_FLOW_CONTROL);
         let probes = registers.probe_latency(|| node.barrier.fsync_latency(now), is_current, self);
