@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn unusable_password_file_is_rejected_without_quoting_it() {
-        let (long, huge) = ([b'x'; MAX_SECRET_BYTES + 1], vec![b'\n'; 2 * MAX_FILE_BYTES as usize]);
+        let long = [b'x'; MAX_SECRET_BYTES + 1];
+        let huge = vec![b'\n'; 2 * MAX_FILE_BYTES as usize];
         let cases: [(&[u8], &str); 5] = [
             (b"\r\n", "is empty"),
             (b"hunter2\nhunter3", "expected one line"),
@@ -107,7 +108,8 @@ mod tests {
         ];
         for (bytes, cause) in cases {
             let error = read(bytes).unwrap_err();
-            assert!(error.contains(cause) && !error.contains("hunter"), "{error}");
+            assert!(error.contains(cause), "{error}");
+            assert!(!error.contains("hunter"), "{error}");
         }
     }
 }

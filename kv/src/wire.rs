@@ -308,9 +308,10 @@ impl Purpose {
 /// Verifies a frame's checksum and decodes its messages.
 pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, WireError> {
     let (content, checksum) = frame.split_last_chunk::<4>().ok_or(WireError::Damaged)?;
-    match crc32c::crc32c(content) == u32::from_le_bytes(*checksum) {
-        true => messages(content),
-        false => Err(WireError::Damaged),
+    if crc32c::crc32c(content) == u32::from_le_bytes(*checksum) {
+        messages(content)
+    } else {
+        Err(WireError::Damaged)
     }
 }
 
@@ -353,7 +354,9 @@ mod tests {
         let sent: Vec<Message> = (0..20_000).map(message).collect();
         let mut bytes = Vec::new();
         encode_messages(&sent, &mut bytes);
-        let (mut rest, mut found, mut frames) = (&bytes[..], Vec::new(), 0);
+        let mut rest = &bytes[..];
+        let mut found = Vec::new();
+        let mut frames = 0;
         while let Some((content, used)) = frame(rest).unwrap() {
             found.extend(decode_messages(content).unwrap());
             rest = &rest[used..];
@@ -366,7 +369,8 @@ mod tests {
     #[test]
     fn handshake_rejects_wrong_magic_version_or_address() {
         let address = "h1:1".to_string();
-        let (from, to) = (NodeId(1), NodeId(2));
+        let from = NodeId(1);
+        let to = NodeId(2);
         let hello = Hello {
             cluster: ClusterId(1),
             from,
@@ -412,7 +416,8 @@ mod tests {
         let greeting = |frame: &[u8]| decode_greeting(frame).is_ok();
         let welcome = |frame: &[u8]| decode::<Welcome>(frame).is_ok();
         let messages = |frame: &[u8]| messages(frame).is_ok();
-        let (address, ring) = ("h1:1".to_string(), ring());
+        let address = "h1:1".to_string();
+        let ring = ring();
         let hello = Purpose::Link(Hello {
             cluster: ring.cluster(),
             from: NodeId(1),
@@ -479,7 +484,8 @@ mod tests {
         let [one, two, three] = [b"\x01\x04h1:1", b"\x02\x04h2:1", b"\x03\x04h3:1"];
         let [one, two, three] = [at(one), at(two), at(three)].map(|at| at.expect("a member"));
         assert_eq!(two - one, three - two);
-        let (first, second) = (&bytes[one..two], &bytes[two..three]);
+        let first = &bytes[one..two];
+        let second = &bytes[two..three];
         let swapped = [&bytes[..one], second, first, &bytes[three..]].concat();
         let lenient: Message =
             postcard::from_bytes(&swapped).expect("postcard accepts any key order");

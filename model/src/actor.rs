@@ -203,7 +203,9 @@ type Rings = Vec<Arc<Ring>>;
 
 impl<'a> Step<'a> {
     fn new(node: &Node, out: &'a mut Out<Node>) -> Self {
-        let (entries, rings, synced) = (Vec::new(), Vec::new(), Vec::new());
+        let entries = Vec::new();
+        let rings = Vec::new();
+        let synced = Vec::new();
         Self { out, now: node.now, entries, rings, synced }
     }
 }
@@ -299,7 +301,9 @@ impl Node {
             } else if !entries.is_empty() && state.safe.is_none() {
                 state.safe = Some(state.kept.clone());
             }
-            entries.into_iter().for_each(|entry| state.kept.take(entry));
+            for entry in entries {
+                state.kept.take(entry);
+            }
         }
         for ring in rings {
             self.run(state, out, &mut |state, step| {
@@ -341,9 +345,9 @@ impl Actor for Node {
         let Step { mut entries, mut synced, .. } = step;
         self.run(&mut state, out, &mut |state, step| {
             step.entries.append(&mut entries);
-            synced.drain(..).for_each(|epoch| {
+            for epoch in synced.drain(..) {
                 state.topology.handle(TopologyInput::Synced(0, epoch), step);
-            });
+            }
         });
         state
     }

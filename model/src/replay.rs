@@ -1,6 +1,6 @@
 //! Conversion of a model path into a scenario, whose script makes the simulator take the same steps in the same order.
 
-use harness::{
+use harness::low_level::{
     scenario::{
         script::{ScriptStep, Wire},
         version::FileVersion,

@@ -77,7 +77,8 @@ pub fn explore(
     progress: &dyn Fn(Stage, usize, usize),
 ) -> Explored {
     let started = Instant::now();
-    let (setup, properties) = (model.setup.clone(), model.properties());
+    let setup = model.setup.clone();
+    let properties = model.properties();
     // By default the search stops once every property has a discovery. This condition is never met.
     let never = HasDiscoveries::AllOf(BTreeSet::from(["no property is called so"]));
     let until = if options.stop_at_first { HasDiscoveries::AnyFailures } else { never };
@@ -95,8 +96,8 @@ pub fn explore(
         let names = of_kind.map(|property| property.name);
         names.filter(|name| checker.discovery(name).is_some() == is_found).collect()
     };
-    let (violated, possible) =
-        (names_where(Expectation::Always, true), names_where(Expectation::Sometimes, true));
+    let violated = names_where(Expectation::Always, true);
+    let possible = names_where(Expectation::Sometimes, true);
     let is_cut_short = options.stop_at_first && !violated.is_empty();
     let (wanted, until) = match (is_cut_short, options.shortest_examples) {
         // The threads find violations in arbitrary order, so search for the shallowest one of any property.
@@ -105,9 +106,10 @@ pub fn explore(
         (false, false) => (violated, Until::All),
     };
     let shorter = |states, depth| progress(Stage::Shortening, states, depth);
-    let mut paths = match wanted.is_empty() {
-        true => Vec::new(),
-        false => shortest(checker.model(), &wanted, until, options.threads, &shorter),
+    let mut paths = if wanted.is_empty() {
+        Vec::new()
+    } else {
+        shortest(checker.model(), &wanted, until, options.threads, &shorter)
     };
     // Use stateright's paths for examples that need not be shortest.
     for name in &possible {

@@ -65,7 +65,8 @@ pub fn shortest(
         (fingerprint(&world), origin, world)
     });
     let mut level = search.add(first);
-    let (mut found, mut depth) = (Vec::new(), 1);
+    let mut found = Vec::new();
+    let mut depth = 1;
     while !level.is_empty() {
         for (index, world) in &level {
             let before = open.len();
@@ -128,7 +129,8 @@ impl Search<'_> {
     }
 
     fn successors(&self, chunk: &[IndexedState]) -> Vec<Successor> {
-        let (mut all, mut actions) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut actions = Vec::new();
         for (index, world) in chunk {
             self.model.actions(world, &mut actions);
             for (action_index, action) in actions.drain(..).enumerate() {
@@ -164,7 +166,8 @@ impl Search<'_> {
             at = *from;
         }
         let mut last = self.model.init_states().swap_remove(at);
-        let (mut actions, mut choice): (Vec<Action>, Vec<Action>) = (Vec::new(), Vec::new());
+        let mut actions: Vec<Action> = Vec::new();
+        let mut choice: Vec<Action> = Vec::new();
         for action_index in action_indices.into_iter().rev() {
             self.model.actions(&last, &mut choice);
             let action = choice.swap_remove(action_index);

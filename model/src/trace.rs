@@ -217,7 +217,8 @@ impl Follower {
     fn step(&mut self, recorded: &TraceStep) -> Result<(), MismatchReason> {
         self.check_input(recorded)?;
         let node = self.nodes.entry(recorded.node).or_default();
-        let (now, uptime) = (recorded.now, recorded.uptime);
+        let now = recorded.now;
+        let uptime = recorded.uptime;
         let mut step = Step { now, uptime, effects: Effects::default() };
         let event = match recorded.given.clone() {
             Given::Crash => {
@@ -262,35 +263,41 @@ impl Follower {
     fn check_input(&mut self, recorded: &TraceStep) -> Result<(), MismatchReason> {
         match &recorded.given {
             Given::Start | Given::Crash => Ok(()),
-            Given::Request(id, _) | Given::List(id, _) => match self.submitted.insert(*id) {
-                true => Ok(()),
-                false => Err(MismatchReason::AskedTwice(*id)),
-            },
+            Given::Request(id, _) | Given::List(id, _) => {
+                if self.submitted.insert(*id) {
+                    Ok(())
+                } else {
+                    Err(MismatchReason::AskedTwice(*id))
+                }
+            }
             Given::Message(from, message) => {
                 let is_match = |(sender, to, sent): &(NodeId, NodeId, Message)| {
                     sender == from && *to == recorded.node && sent == message
                 };
-                match self.sent.iter().rev().any(is_match) {
-                    true => Ok(()),
-                    false => Err(MismatchReason::NeverSent {
+                if self.sent.iter().rev().any(is_match) {
+                    Ok(())
+                } else {
+                    Err(MismatchReason::NeverSent {
                         from: *from,
                         to: recorded.node,
                         message: Box::new(message.clone()),
-                    }),
+                    })
                 }
             }
             Given::Timer(alarm) => {
                 let node = self.nodes.entry(recorded.node).or_default();
-                match node.armed.remove(alarm) {
-                    true => Ok(()),
-                    false => Err(MismatchReason::NotArmed { node: recorded.node, alarm: *alarm }),
+                if node.armed.remove(alarm) {
+                    Ok(())
+                } else {
+                    Err(MismatchReason::NotArmed { node: recorded.node, alarm: *alarm })
                 }
             }
             Given::Durable(upto) => {
                 let node = self.nodes.entry(recorded.node).or_default();
-                match (node.durable..=node.journal.len() as u64).contains(upto) {
-                    true => Ok(()),
-                    false => Err(MismatchReason::NotDurable { node: recorded.node, upto: *upto }),
+                if (node.durable..=node.journal.len() as u64).contains(upto) {
+                    Ok(())
+                } else {
+                    Err(MismatchReason::NotDurable { node: recorded.node, upto: *upto })
                 }
             }
         }
@@ -318,8 +325,8 @@ impl Node {
             }
         }
         self.armed.extend(effects.timers.iter().map(|(alarm, _)| *alarm));
-        let (mut messages, replies) =
-            (std::mem::take(&mut effects.messages), std::mem::take(&mut effects.replies));
+        let mut messages = std::mem::take(&mut effects.messages);
+        let replies = std::mem::take(&mut effects.replies);
         if self.last_entry > self.durable && self.last_metadata <= self.durable {
             let may_leave_early =
                 |(_, message): &mut (NodeId, Message)| message.body.is_independent_of_records();

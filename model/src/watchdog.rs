@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::text;
+use harness::low_level::text;
 use sim::watchdog::{RUNAWAY, resident_bytes};
 
 /// The time within which some thread must reach another state.

@@ -94,7 +94,9 @@ impl Witness {
     {
         let mut holding = model.properties();
         holding.retain(|property| property.expectation == Expectation::Always);
-        let (mut states, mut followed, mut violated) = (model.init_states(), 0, Vec::new());
+        let mut states = model.init_states();
+        let mut followed = 0;
+        let mut violated = Vec::new();
         loop {
             let failed = holding
                 .extract_if(.., |it| states.iter().any(|state| !(it.condition)(model, state)));
@@ -118,7 +120,9 @@ fn successors<M>(model: &M, states: &[M::State], step: &str) -> Vec<M::State>
 where
     M: Model<State: Hash, Action: Display>,
 {
-    let (mut all, mut seen, mut actions) = (Vec::new(), FxHashSet::default(), Vec::new());
+    let mut all = Vec::new();
+    let mut seen = FxHashSet::default();
+    let mut actions = Vec::new();
     for state in states {
         model.actions(state, &mut actions);
         let matching = actions.drain(..).filter(|action| action.to_string() == step);
@@ -149,7 +153,8 @@ impl FromStr for Witness {
             Some((key, value)) if key == name && !value.is_empty() => Ok(value.trim().to_string()),
             _ => Err(WitnessError::MissingHeader(name)),
         };
-        let (model, property) = (header("model")?, header("property")?);
+        let model = header("model")?;
+        let property = header("property")?;
         let steps = lines.map(|(line, number)| {
             let words: Vec<&str> = line.split_whitespace().collect();
             if VERBS.contains(&words[0]) {

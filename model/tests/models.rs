@@ -6,7 +6,7 @@ use std::{
     collections::BTreeSet, fmt::Display, hash::Hash, ops::RangeBounds, path::Path, process::Command,
 };
 
-use harness::scenario::script::ScriptStep;
+use harness::low_level::scenario::script::ScriptStep;
 use kv::core::{
     env::{Reply, ShardTimer},
     message::{Body, KeyAnswer, ShardBody},
@@ -146,7 +146,9 @@ fn check_models(sizes: &impl RangeBounds<usize>) -> usize {
     for model in model::conditional::all().into_iter().filter(|it| sizes.contains(&it.states)) {
         let summary = model::conditional::explore(&model, threads, &|_| {});
         let stories: Vec<_> = summary.violated.iter().map(|path| &path.story).collect();
-        let (name, states, impossible) = (summary.name, summary.states, &summary.impossible);
+        let name = summary.name;
+        let states = summary.states;
+        let impossible = &summary.impossible;
         assert!(
             summary.holds(),
             "{name}: {states} states, never seen {impossible:?}, {stories:#?}"
@@ -248,7 +250,8 @@ fn conditional_panic_is_a_violation_and_its_witness_replays() {
         model::conditional::all().into_iter().find(|it| it.name == "cas-restart").unwrap();
     let faulty = correct.clone().with_timer(NodeId(9), ShardTimer::Hint);
     let summary = model::conditional::explore(&faulty, 2, &|_| {});
-    assert!(!summary.is_complete && summary.states < summary.pinned);
+    assert!(!summary.is_complete);
+    assert!(summary.states < summary.pinned);
     let path = &summary.violated[0];
     let witness = Witness::new(summary.name, path.property, &path.story[..path.steps]);
     assert_eq!(replayed(&witness, &faulty), (path.steps, vec![model::world::broken::INVARIANT]));
@@ -291,7 +294,8 @@ fn witness_follows_every_matching_action() {
 /// Replays arbitrary paths of a model as witnesses, and returns their steps.
 fn replay_walks(name: &str, model: &impl Model<State: Hash, Action: Display>) -> Vec<String> {
     let walk = |seed: u64| {
-        let (mut state, mut steps) = (model.init_states().remove(0), Vec::new());
+        let mut state = model.init_states().remove(0);
+        let mut steps = Vec::new();
         for depth in 0..40 {
             let mut actions = Vec::new();
             model.actions(&state, &mut actions);
@@ -313,7 +317,8 @@ fn witness_expresses_paths_of_every_model() {
     let conditional =
         model::conditional::all().into_iter().flat_map(|it| replay_walks(it.name, &it));
     let steps: BTreeSet<String> = cluster.chain(conditional).collect();
-    assert!(steps.len() > 100 && steps.iter().all(|step| step.len() <= 76), "{steps:#?}");
+    assert!(steps.len() > 100, "{steps:#?}");
+    assert!(steps.iter().all(|step| step.len() <= 76), "{steps:#?}");
 }
 
 #[test]
@@ -347,6 +352,7 @@ fn replay_command_reports_steps_and_rejects_bad_files() {
         (&"\n".repeat(2 << 20), "too large"),
     ] {
         let (code, _, stderr) = run(contents);
-        assert!(code == Some(2) && stderr.contains(error), "{code:?}: {stderr}");
+        assert_eq!(code, Some(2), "{code:?}: {stderr}");
+        assert!(stderr.contains(error), "{code:?}: {stderr}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use harness::operator::Operator as _;
+use harness::low_level::operator::Operator as _;
 use kv::core::{ring::Ring, time::Micros};
 use model::trace::{follow, tamper_with_clock, tamper_with_message};
 use sim::{
@@ -25,10 +25,12 @@ fn scenario(seed: u64) -> TunedScenario {
     // Models have no failure detector, since no guarantee depends on it.
     scenario.cluster.config.detect_every = Micros(0);
     // Models have no disk: entries that are not durable are lost.
-    (scenario.cluster.journal, scenario.cluster.opened) = (None, 0);
+    scenario.cluster.journal = None;
+    scenario.cluster.opened = 0;
     // Models have no pauses, and no run lasts an hour.
     scenario.cluster.config.pause_after = Micros::from_millis(3_600_000);
-    (scenario.changes, scenario.stale) = (Vec::new(), None);
+    scenario.changes = Vec::new();
+    scenario.stale = None;
     scenario
 }
 
@@ -45,7 +47,10 @@ fn recorded(seed: u64) -> (TunedScenario, Vec<TraceStep>) {
 
 #[test]
 fn each_step_of_a_simulated_run_is_one_of_the_model() {
-    let (mut steps, mut messages, mut crashes, mut timers) = (0, 0, 0, 0);
+    let mut steps = 0;
+    let mut messages = 0;
+    let mut crashes = 0;
+    let mut timers = 0;
     for seed in 0..SEEDS {
         let (scenario, trace) = recorded(seed);
         assert_eq!(ring(&scenario).size(), scenario.cluster.slots);
@@ -61,7 +66,9 @@ fn each_step_of_a_simulated_run_is_one_of_the_model() {
     println!(
         "{SEEDS} seeds: {steps} steps, {messages} messages, {timers} timers, {crashes} crashes"
     );
-    assert!(messages > 0 && timers > 0 && crashes > 0, "the runs were empty");
+    assert!(messages > 0, "the runs were empty");
+    assert!(timers > 0, "the runs were empty");
+    assert!(crashes > 0, "the runs were empty");
 }
 
 #[test]

@@ -9,7 +9,7 @@
 
 use std::cell::Cell;
 
-use harness::tally::{Gate, Tally, Topic};
+use harness::low_level::tally::{CoverageAssertion, Tally, Topic};
 use kv::core::env::Request;
 use strum::{IntoStaticStr, VariantArray};
 
@@ -161,7 +161,7 @@ pub(crate) fn take_reached() -> Tally {
 }
 
 /// Returns the coverage assertions of all lists.
-pub fn gates() -> Vec<Gate> {
+pub fn gates() -> Vec<CoverageAssertion> {
     let mut events = bounds();
     events.extend(timeouts());
     events.extend(Rule::pairs().map(|(rule, kind)| rule.event(kind)));
@@ -175,8 +175,10 @@ pub fn gates() -> Vec<Gate> {
 
     events.push(HEALTHY_LATENCY_EVENT.into());
 
-    let counters = timeout_counters().map(|name| Gate::new(Topic::Note, name));
-    counters.chain(events.into_iter().map(|name| Gate::new(Topic::Event, name))).collect()
+    let counters = timeout_counters().map(|name| CoverageAssertion::new(Topic::Note, name));
+    counters
+        .chain(events.into_iter().map(|name| CoverageAssertion::new(Topic::Event, name)))
+        .collect()
 }
 
 /// Returns the lines of a list as their words, without the comments.

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use harness::tally::{Gate, Topic};
+use harness::low_level::tally::{CoverageAssertion, Topic};
 use kv::core::{
     env::{Counter, Event},
     quorum::Level,
@@ -388,40 +388,40 @@ pub fn never() -> Vec<(&'static str, &'static str)> {
 }
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
-pub fn gates(only: Option<Level>) -> Vec<Gate> {
+pub fn gates(only: Option<Level>) -> Vec<CoverageAssertion> {
     let is_used = |level: &Level| only.is_none_or(|only| only == *level);
     let is_required = |when: When| match when {
         At(levels) => levels.iter().any(is_used),
         Never(_) => false,
     };
-    let mut gates = Gate::all();
-    gates.extend(harness::journal::gates());
+    let mut gates = CoverageAssertion::all();
+    gates.extend(harness::low_level::journal::gates());
     for level in Level::EVERY.iter().filter(|level| is_used(level)) {
         let name = |kind: &str, outcome_name: &str| format!("{kind} {level} {outcome_name}");
         for kind in ["put", "delete", "get"] {
-            gates.push(Gate::new(Topic::Operation, name(kind, "ok")));
+            gates.push(CoverageAssertion::new(Topic::Operation, name(kind, "ok")));
         }
         // A coordinator treats a tombstone like any other value, so either timeout suffices.
         let writes = ["put", "delete"].map(|kind| Cow::Owned(name(kind, "timeout")));
-        gates.push(Gate { topic: Topic::Operation, any_of: writes.into() });
-        gates.push(Gate::new(Topic::Operation, name("get", "timeout")));
+        gates.push(CoverageAssertion { topic: Topic::Operation, any_of: writes.into() });
+        gates.push(CoverageAssertion::new(Topic::Operation, name("get", "timeout")));
     }
     if is_used(&Level::Quorum) {
-        gates.push(Gate::new(Topic::Operation, "list quorum ok"));
+        gates.push(CoverageAssertion::new(Topic::Operation, "list quorum ok"));
     }
     for outcome in ["busy", "clock", "paused", "node down", "node crashed", "no answer"] {
-        gates.push(Gate::new(Topic::Operation, outcome));
+        gates.push(CoverageAssertion::new(Topic::Operation, outcome));
     }
     let notes = Counter::VARIANTS.iter().filter(|note| is_required(when_noted(**note)));
-    gates.extend(notes.map(|note| Gate::new(Topic::Note, note.name())));
+    gates.extend(notes.map(|note| CoverageAssertion::new(Topic::Note, note.name())));
     let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
-    gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
+    gates.extend(events.map(|event| CoverageAssertion::new(Topic::Event, <&str>::from(event))));
     // A sweep at one level has no conditional commands.
     let is_common = |event: &&Event| MIX_ONLY.iter().all(|(rare, _)| rare != *event);
     let counted = Event::VARIANTS.iter().filter(|_| only.is_none()).filter(is_common);
-    gates.extend(counted.map(|event| Gate::new(Topic::Note, event.name())));
+    gates.extend(counted.map(|event| CoverageAssertion::new(Topic::Note, event.name())));
     let reached = Reached::VARIANTS.iter();
-    gates.extend(reached.map(|event| Gate::new(event.topic(), <&str>::from(event))));
+    gates.extend(reached.map(|event| CoverageAssertion::new(event.topic(), <&str>::from(event))));
     gates
 }
 
@@ -433,7 +433,7 @@ mod tests {
 
     #[test]
     fn every_event_is_either_asserted_or_exempt() {
-        let gated: BTreeSet<String> = gates(None).iter().map(Gate::name).collect();
+        let gated: BTreeSet<String> = gates(None).iter().map(CoverageAssertion::name).collect();
         let never: BTreeSet<&str> = never().into_iter().map(|(name, _)| name).collect();
         let notes = Counter::VARIANTS.iter().map(|note| note.name());
         let notes = notes.chain(Event::VARIANTS.iter().map(|event| event.name()));

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use harness::{
-    property::{Judged, Property as Properties, judge},
-    tally::Tally,
-    violation::Violation,
-    world::World,
+    Violation,
+    low_level::{
+        property::{HasProperties, Property as Properties, judge},
+        tally::Tally,
+        world::World,
+    },
 };
 use kv::core::{
     record::Record,
@@ -62,7 +64,8 @@ impl Properties<(&Evidence, &[Done])> for Guarantee {
             Self::OneAllOverlap => one_all_overlap::check(history, evidence.ring_changes),
             Self::UniqueVersions => unique_versions::check(history, tally),
             Self::Durability => {
-                let (crashed, lost) = (&evidence.all_crashed, &evidence.disks_lost);
+                let crashed = &evidence.all_crashed;
+                let lost = &evidence.disks_lost;
                 durability::check(
                     history,
                     crashed,
@@ -101,7 +104,7 @@ pub struct Held {
     pub record: Option<Record>,
 }
 
-impl Judged for Store {
+impl HasProperties for Store {
     type Evidence = Evidence;
     type Property = Property;
     type Held = Held;

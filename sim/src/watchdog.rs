@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use harness::text;
+use harness::low_level::text;
 
 /// The property that a run violates if it exceeds a limit.
 pub const RUNAWAY: &str = "runaway";

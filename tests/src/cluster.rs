@@ -278,7 +278,8 @@ pub fn ask(mut stream: &TcpStream, commands: &str) -> Vec<String> {
 
 /// Reads until the node closes the connection. Panics if the connection stays open.
 pub fn read_all(mut stream: &TcpStream) -> Vec<u8> {
-    let (mut bytes, mut chunk) = (Vec::new(), [0; 64 * 1024]);
+    let mut bytes = Vec::new();
+    let mut chunk = [0; 64 * 1024];
     loop {
         match stream.read(&mut chunk) {
             Ok(0) => return bytes,

@@ -49,6 +49,8 @@ pub fn last_written(data: &Path) -> PathBuf {
 pub fn damage(data: &Path) {
     let (segment, middle) = middle(data);
     let mut bytes = fs::read(&segment).unwrap();
-    bytes[middle..middle + 10].iter_mut().for_each(|byte| *byte ^= 0xff);
+    for byte in bytes[middle..middle + 10].iter_mut() {
+        *byte ^= 0xff;
+    }
     fs::write(&segment, bytes).unwrap();
 }

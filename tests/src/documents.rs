@@ -54,9 +54,8 @@ pub fn prose(text: &str) -> String {
 pub fn commands_of(text: &str) -> Vec<String> {
     let (blocks, _) = split(text);
     let spans = code_spans(text).into_iter().map(|span| normalize(&span));
-    let spans = spans.map(|span| match span.starts_with(EXAMPLE) {
-        true => format!("cargo run --release -p kv {span}"),
-        false => span,
+    let spans = spans.map(|span| {
+        if span.starts_with(EXAMPLE) { format!("cargo run --release -p kv {span}") } else { span }
     });
     blocks.iter().map(|line| normalize(line)).chain(spans).filter(|text| is_command(text)).collect()
 }
@@ -76,7 +75,9 @@ fn normalize(text: &str) -> String {
 
 /// Splits a page into code lines, with backslash continuations joined, and prose.
 fn split(text: &str) -> (Vec<String>, String) {
-    let (mut blocks, mut prose, mut is_fenced) = (Vec::new(), String::new(), false);
+    let mut blocks = Vec::new();
+    let mut prose = String::new();
+    let mut is_fenced = false;
     let mut is_continuation = false;
     for line in text.lines() {
         if line.trim_start().starts_with("```") {

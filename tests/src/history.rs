@@ -67,8 +67,12 @@ mod tests {
 
     fn history(ok: Option<u64>, unknown: &[u64]) -> History {
         let mut history = History::default();
-        ok.into_iter().for_each(|value| history.written(value));
-        unknown.iter().for_each(|value| history.perhaps_written(*value));
+        if let Some(value) = ok {
+            history.written(value);
+        }
+        for value in unknown.iter() {
+            history.perhaps_written(*value);
+        }
         history
     }
 

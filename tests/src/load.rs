@@ -187,7 +187,8 @@ impl<'a> Client<'a> {
         self.writer = self.connection(0, current);
         let Some((node, connection)) = &mut self.writer else { return };
         let key_index = value as usize % KEYS;
-        let (key, history) = (key(self.number, key_index), &mut self.histories[key_index]);
+        let key = key(self.number, key_index);
+        let history = &mut self.histories[key_index];
         match connection.set::<_, _, ()>(key, value) {
             Ok(()) => {
                 history.written(value);
@@ -215,11 +216,10 @@ impl<'a> Client<'a> {
                 let verdict = match self.level {
                     // The value may be stale, but must have been written to this key.
                     Level::One => {
-                        match found
-                            .is_none_or(|f| f <= value && f % KEYS as u64 == key_index as u64)
-                        {
-                            true => Ok(()),
-                            false => Err(Violation::Early(found)),
+                        if found.is_none_or(|f| f <= value && f % KEYS as u64 == key_index as u64) {
+                            Ok(())
+                        } else {
+                            Err(Violation::Early(found))
                         }
                     }
                     Level::Quorum | Level::Linearizable => self.histories[key_index].read(found),

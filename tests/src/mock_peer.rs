@@ -16,7 +16,8 @@ pub const LINKED: u8 = 4;
 
 /// Returns the frame that opens a connection.
 pub fn greeting(purpose: Purpose) -> Vec<u8> {
-    let (mut greeting, mut frame) = (Greeting::new(purpose), Vec::new());
+    let mut greeting = Greeting::new(purpose);
+    let mut frame = Vec::new();
     greeting.protocol = VERSION;
     match greeting.purpose {
         Purpose::Join(_) => wire::encode(&(greeting, NO_SETTINGS), &mut frame),

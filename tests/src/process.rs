@@ -102,7 +102,8 @@ fn default_variable(command: &mut Command, name: &str, value: &str) {
 /// status shows one that it could not log.
 pub fn assert_no_panic(name: &str, status: Option<ExitStatus>, log: &str) {
     let has_aborted = status.and_then(|status| status.signal()) == Some(Signal::ABORT.as_raw());
-    assert!(!has_aborted && !log.contains("panicked at "), "{name} panicked or aborted:\n{log}");
+    assert!(!has_aborted, "{name} panicked or aborted:\n{log}");
+    assert!(!log.contains("panicked at "), "{name} panicked or aborted:\n{log}");
 }
 
 /// Runs `orrery` to completion. Returns its exit code, standard output and standard error.
@@ -239,7 +240,8 @@ impl Process {
     /// Returns the log so far. Uses positional reads, because the file offset is shared with the process, which would
     /// overwrite its own log if the offset moved.
     pub fn log(&self) -> String {
-        let (mut text, mut chunk) = (Vec::new(), [0; 64 * 1024]);
+        let mut text = Vec::new();
+        let mut chunk = [0; 64 * 1024];
         loop {
             let read = self.log.read_at(&mut chunk, text.len() as u64).expect("a log can be read");
             if read == 0 {

@@ -23,7 +23,8 @@ impl Relay {
             for inbound in listener.incoming() {
                 let Some(accepted) = accepted.upgrade() else { return };
                 if let (Ok(inbound), Ok(outbound)) = (inbound, TcpStream::connect(target)) {
-                    let (inbound, outbound) = (Arc::new(inbound), Arc::new(outbound));
+                    let inbound = Arc::new(inbound);
+                    let outbound = Arc::new(outbound);
                     accepted.lock().unwrap().push(Arc::downgrade(&inbound));
                     forward(inbound.clone(), outbound.clone());
                     forward(outbound, inbound);

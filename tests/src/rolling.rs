@@ -117,7 +117,8 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// Writes until stopped. Returns the last acknowledged value of each key.
     fn run(&self) -> BTreeMap<String, u64> {
-        let (mut current, mut next) = (None, self.number);
+        let mut current = None;
+        let mut next = self.number;
         let mut last = BTreeMap::new();
         for number in 0.. {
             if self.progress.stop.load(Ordering::Relaxed) {

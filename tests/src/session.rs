@@ -27,7 +27,8 @@ impl Session {
     pub fn send(&mut self, lines: &str) -> io::Result<()> {
         let mut bytes = Vec::new();
         for line in lines.lines() {
-            let (mut text, mut words) = (Vec::new(), Vec::new());
+            let mut text = Vec::new();
+            let mut words = Vec::new();
             let is_balanced = inline::split(line.as_bytes(), &mut text, &mut words).is_ok();
             assert!(is_balanced, "unbalanced quotes in {line}");
             let words: Vec<&[u8]> = words.into_iter().map(|range| &text[range]).collect();

@@ -117,7 +117,8 @@ fn messages() -> Vec<Message> {
     let slots = vec![(Slot(257), u64::MAX, 300)];
     let ask = |request| ShardBody::SlotsRequest { shard: 0, request }.into();
     let answer = |answer| ShardBody::SlotsAnswer { shard: 0, answer }.into();
-    let (keys, horizon) = (vec![(key(), version, true)], version.timestamp);
+    let keys = vec![(key(), version, true)];
+    let horizon = version.timestamp;
     let listed = Listed { keys, next: Some(u32::MAX), horizon };
     let bodies: [Body; 29] = [
         KeyRequest::Write {
@@ -184,11 +185,14 @@ fn bundle() -> Vec<u8> {
 /// Returns the seed corpus of the wire target, by file name: valid encodings and near misses.
 fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let address = "h1:7000".to_string();
-    let (cluster, from, to) = (ring().cluster(), NodeId(1), NodeId(2));
+    let cluster = ring().cluster();
+    let from = NodeId(1);
+    let to = NodeId(2);
     let hello = Hello { cluster, from, to, instance: 3, address, client: "c:1".into() };
     let hello = frame_payload(|out| wire::encode(&Greeting::new(Purpose::Link(hello)), out));
     let message_payload = |body| message_payload(&[Message { epoch: Epoch(1), body }]);
-    let (op, key) = (OpId { shard: 2, sequence: 1 }, Key::trusted("a"));
+    let op = OpId { shard: 2, sequence: 1 };
+    let key = Key::trusted("a");
     let read = message_payload(KeyRequest::Read { op, key: key.clone() }.into());
     let latest = Version { timestamp: Timestamp(u64::MAX), node: NodeId(1) };
     let record = Record { version: latest, value: Some(Value::trusted("v")) };
@@ -227,7 +231,9 @@ fn wire_seed_corpus_matches_the_current_protocol() {
 #[test]
 fn wire_decoder_survives_any_truncation_or_byte_mutation() {
     let address = "node1:17001".to_string();
-    let (cluster, from, to) = (ring().cluster(), NodeId(1), NodeId(2));
+    let cluster = ring().cluster();
+    let from = NodeId(1);
+    let to = NodeId(2);
     let hello =
         Hello { cluster, from, to, instance: 3, address: address.clone(), client: "c:1".into() };
     let hello = Greeting::new(Purpose::Link(hello));

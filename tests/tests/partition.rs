@@ -12,9 +12,10 @@ const NODES: usize = 3;
 /// Runs `ip`, and returns any error as text.
 fn ip(args: &[&str]) -> Result<(), String> {
     let output = Command::new("ip").args(args).output().map_err(|error| format!("ip: {error}"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(format!("ip {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr))),
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("ip {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr)))
     }
 }
 
@@ -54,7 +55,8 @@ impl Net {
         ip(&["-n", &hub, "link", "add", "switch", "type", "bridge"])?;
         ip(&["-n", &hub, "link", "set", "switch", "up"])?;
         for node in 0..NODES {
-            let (namespace, port) = (net.namespace_of(node), format!("port{node}"));
+            let namespace = net.namespace_of(node);
+            let port = format!("port{node}");
             ip(&["netns", "add", &namespace])?;
             let pair = ["type", "veth", "peer", "name", "net0", "netns", &namespace];
             ip(&[&["-n", &hub, "link", "add", &port][..], &pair].concat())?;
@@ -85,7 +87,8 @@ impl Net {
 
     /// Sets a node's link up or down.
     fn set_link(&self, node: usize, on: bool) {
-        let (port, state) = (format!("port{node}"), if on { "up" } else { "down" });
+        let port = format!("port{node}");
+        let state = if on { "up" } else { "down" };
         ip(&["-n", &self.hub(), "link", "set", &port, state]).expect("the link state can be set");
     }
 
@@ -96,10 +99,7 @@ impl Net {
     fn get(&self, node: usize, level: &str) -> Result<String, String> {
         let output = self.run(node, &["get", "a", "--level", level]);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_string();
-        match output.status.success() {
-            true => Ok(text(&output.stdout)),
-            false => Err(text(&output.stderr)),
-        }
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
     /// Returns whether a node considers its link to `peer_field` to be up.
@@ -111,9 +111,10 @@ impl Net {
 
     fn put(&self, node: usize, value: &str) -> Result<(), String> {
         let output = self.run(node, &["put", "a", value]);
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
         }
     }
 }

@@ -1060,7 +1060,8 @@ impl Scene {
                 let deadline = Instant::now() + TEST_TIMEOUT;
                 let (output, out, stderr) = loop {
                     let output = command(words).output().unwrap();
-                    let (out, stderr) = (text(&output.stdout), text(&output.stderr));
+                    let out = text(&output.stdout);
+                    let stderr = text(&output.stderr);
                     // The failure detector takes a moment to notice a killed node, so retry, as the error advises.
                     if !stderr.contains("seems alive") || Instant::now() > deadline {
                         break (output, out, stderr);
@@ -1101,11 +1102,14 @@ fn missing_program(documented: &str) -> Option<&'static str> {
     let needs_redis = NEED_REDIS.iter().any(|trial| documented.ends_with(trial));
     let is_transfer =
         ["orrery import", "orrery export"].iter().any(|it| documented.starts_with(it));
-    let needed: &[&str] = match needs_redis {
-        true => &["redis-server", "redis-benchmark"],
-        false if is_transfer => &["redis-server", "redis-cli"],
-        false if documented.starts_with("redis-cli") => &["redis-cli"],
-        false => &[],
+    let needed: &[&str] = if needs_redis {
+        &["redis-server", "redis-benchmark"]
+    } else if is_transfer {
+        &["redis-server", "redis-cli"]
+    } else if documented.starts_with("redis-cli") {
+        &["redis-cli"]
+    } else {
+        &[]
     };
     let is_missing = |program: &&&str| Command::new(program).arg("--version").output().is_err();
     needed.iter().find(is_missing).copied()

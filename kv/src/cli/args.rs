@@ -150,8 +150,5 @@ pub enum AddressError {
 
 /// Parses the client address of a node.
 pub fn client_address(text: &str) -> Result<String, AddressError> {
-    match is_address(text) {
-        true => Ok(text.to_string()),
-        false => Err(AddressError::InvalidClient),
-    }
+    if is_address(text) { Ok(text.to_string()) } else { Err(AddressError::InvalidClient) }
 }

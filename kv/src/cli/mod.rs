@@ -282,9 +282,12 @@ fn run(command: Command, layers: &Layers) -> Result<bool> {
 /// Makes clap accept a choice in any letter case. It also parses a negative number as a value, so that the error names
 /// the valid range instead of an unknown option.
 fn lenient(command: clap::Command) -> clap::Command {
-    let allow = |arg: clap::Arg| match arg.get_action().takes_values() {
-        true => arg.allow_negative_numbers(true).ignore_case(true),
-        false => arg,
+    let allow = |arg: clap::Arg| {
+        if arg.get_action().takes_values() {
+            arg.allow_negative_numbers(true).ignore_case(true)
+        } else {
+            arg
+        }
     };
     command.mut_args(allow).mut_subcommands(lenient)
 }

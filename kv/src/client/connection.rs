@@ -78,7 +78,8 @@ const SILENCE_THRESHOLD: Duration = Duration::from_millis(200);
 impl PendingWrite {
     /// Records that the write got its result, so dropping the guard leaves the connection open.
     pub fn answered(&mut self) {
-        (self.since, self.is_answered) = (Instant::now(), true);
+        self.since = Instant::now();
+        self.is_answered = true;
     }
 }
 
@@ -107,8 +108,9 @@ impl Link {
         let activity = Arc::new(Activity { opened: Instant::now(), at_ms: Statistic::new(0) });
         let reset = Arc::new(Notify::new());
         let abandoned = Arc::new(Notify::new());
-        let (task_reset, task_activity, task_abandoned) =
-            (reset.clone(), activity.clone(), abandoned.clone());
+        let task_reset = reset.clone();
+        let task_activity = activity.clone();
+        let task_abandoned = abandoned.clone();
         tokio::spawn(async move {
             match handshake.connect(&address).await {
                 Ok(stream) => {
@@ -224,7 +226,9 @@ impl Driver {
         abandoned: &Notify,
     ) -> io::Result<()> {
         let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
-        let (mut has_handles, mut is_abandoned, mut is_flushed) = (true, false, true);
+        let mut has_handles = true;
+        let mut is_abandoned = false;
+        let mut is_flushed = true;
         while has_handles || !self.waiting.is_empty() {
             tokio::select! {
                 biased;
@@ -300,9 +304,10 @@ fn close_if_abandoned(
     queue: &mpsc::Receiver<QueuedCommand>,
 ) -> io::Result<()> {
     let is_abandoned = waiting.iter().all(|(_, sender)| sender.is_closed());
-    match is_abandoned && !waiting.is_empty() && queue.is_empty() {
-        true => Err(io::Error::other("all pending commands were abandoned")),
-        false => Ok(()),
+    if is_abandoned && !waiting.is_empty() && queue.is_empty() {
+        Err(io::Error::other("all pending commands were abandoned"))
+    } else {
+        Ok(())
     }
 }
 
@@ -351,7 +356,8 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let link = Link::open(address, Handshake::default());
         let (mut node, _) = listener.accept().await.unwrap();
-        let (write, mut got) = (link.begin_write(), [0; 3]);
+        let write = link.begin_write();
+        let mut got = [0; 3];
         tokio::select! {
             answer = link.request(b"one".to_vec()) => panic!("{answer:?}"),
             got = node.read_exact(&mut got) => drop(got.unwrap()),

@@ -235,7 +235,8 @@ impl Client {
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<(), ClientError> {
-        let (key, value) = (key.as_ref(), value.as_ref());
+        let key = key.as_ref();
+        let value = value.as_ref();
         self.request_key(key, &[b"SET", key, value], RequestKind::Write).await.map(|_| ())
     }
 
@@ -250,7 +251,9 @@ impl Client {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<(), ClientError> {
-        let (key, value, ttl) = (key.as_ref(), value.as_ref(), ttl.as_millis().to_string());
+        let key = key.as_ref();
+        let value = value.as_ref();
+        let ttl = ttl.as_millis().to_string();
         let args = [b"SET", key, value, b"PX", ttl.as_bytes()];
         self.request_key(key, &args, RequestKind::Write).await.map(|_| ())
     }
@@ -282,7 +285,8 @@ impl Client {
         expected: Option<&[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<bool, ClientError> {
-        let (key, value) = (key.as_ref(), value.as_ref());
+        let key = key.as_ref();
+        let value = value.as_ref();
         let args: &[&[u8]] = match expected {
             Some(expected) => &[b"SET", key, value, b"IFEQ", expected],
             None => &[b"SET", key, value, b"NX"],
@@ -296,7 +300,8 @@ impl Client {
     ///
     /// As for [`Client::compare_and_set`]. A value that is not an integer, or an overflow, is [`ClientError::Refused`].
     pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, ClientError> {
-        let (key, by) = (key.as_ref(), by.to_string());
+        let key = key.as_ref();
+        let by = by.to_string();
         match self.request_key(key, &[b"INCRBY", key, by.as_bytes()], RequestKind::Write).await? {
             RespValue::Number(sum) => Ok(sum),
             other => Err(ClientError::unexpected_reply(&other)),
@@ -327,7 +332,8 @@ impl Client {
         let mut bytes = Vec::new();
         reply::command(&mut bytes, args);
         let deadline = self.0.config.deadline;
-        let (start, mut backoff) = (Instant::now(), BACKOFF.0);
+        let start = Instant::now();
+        let mut backoff = BACKOFF.0;
         for attempt in 0.. {
             let remaining = deadline.saturating_sub(start.elapsed());
             let limit = match kind {

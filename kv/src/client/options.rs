@@ -185,8 +185,8 @@ mod tests {
             ("redis://a%40b:p%2Fw@db:1", "db:1", false, Some("a@b"), Some("p/w")),
         ];
         for (text, address, is_tls, user, password) in cases {
-            let (user, password) =
-                (user.map(String::from), password.map(|it| Password::new(it).unwrap()));
+            let user = user.map(String::from);
+            let password = password.map(|it| Password::new(it).unwrap());
             let expected = Endpoint { address: address.into(), is_tls, user, password };
             assert_eq!(Endpoint::parse(text).unwrap(), expected, "{text}");
         }

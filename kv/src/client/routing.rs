@@ -64,7 +64,8 @@ fn range(range: &RespValue) -> Option<(u16, String)> {
     let RespValue::All(range) = range else { return None };
     let [_, RespValue::Number(last), RespValue::All(node), ..] = &range[..] else { return None };
     let [RespValue::Bytes(host), RespValue::Number(port), ..] = &node[..] else { return None };
-    let (host, port) = (std::str::from_utf8(host).ok()?, u16::try_from(*port).ok()?);
+    let host = std::str::from_utf8(host).ok()?;
+    let port = u16::try_from(*port).ok()?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_string() };
     Some((u16::try_from(*last).ok()?, format!("{host}:{port}")))
 }

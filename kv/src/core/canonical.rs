@@ -22,9 +22,10 @@ pub fn take<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8])>
 /// keys.
 pub fn take_shortest<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8])> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes)?;
-    match postcard::serialize_with_flavor(&value, Size::default())? == bytes.len() - rest.len() {
-        true => Ok((value, rest)),
-        false => Err(Error::DeserializeBadEncoding),
+    if postcard::serialize_with_flavor(&value, Size::default())? == bytes.len() - rest.len() {
+        Ok((value, rest))
+    } else {
+        Err(Error::DeserializeBadEncoding)
     }
 }
 
@@ -64,9 +65,12 @@ impl Flavor for Appender<'_> {
 
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {
-        match bytes.len() <= MAX_BYTEWISE_LEN {
-            true => bytes.iter().for_each(|byte| self.0.push(*byte)),
-            false => self.0.extend_from_slice(bytes),
+        if bytes.len() <= MAX_BYTEWISE_LEN {
+            for byte in bytes.iter() {
+                self.0.push(*byte);
+            }
+        } else {
+            self.0.extend_from_slice(bytes);
         }
         Ok(())
     }

@@ -269,9 +269,10 @@ impl ClockGuard {
             return Ok(());
         }
         let ahead_us = self.ahead_us();
-        match ahead_us.unsigned_abs() <= max_offset.0 {
-            true => Ok(()),
-            false => Err(ClockError::Off { ahead_us, most: max_offset }),
+        if ahead_us.unsigned_abs() <= max_offset.0 {
+            Ok(())
+        } else {
+            Err(ClockError::Off { ahead_us, most: max_offset })
         }
     }
 
@@ -279,9 +280,10 @@ impl ClockGuard {
     /// clock by more than the allowed offset.
     pub fn check_record(&self, issued: Timestamp, env: &impl Env) -> Result<(), ClockError> {
         let ahead = Micros(issued.micros().saturating_sub(env.now().micros()));
-        match self.is_on() && ahead > self.max_offset() {
-            true => Err(ClockError::RecordAhead(ahead)),
-            false => Ok(()),
+        if self.is_on() && ahead > self.max_offset() {
+            Err(ClockError::RecordAhead(ahead))
+        } else {
+            Ok(())
         }
     }
 
@@ -413,7 +415,8 @@ mod tests {
         let second = clock.issue(&mut env);
         env.wall = 10;
         let third = clock.issue(&mut env);
-        assert!(first < second && second < third);
+        assert!(first < second);
+        assert!(second < third);
         clock.observe(Timestamp::from_micros(5_000), &mut env);
         assert!(clock.issue(&mut env) > Timestamp::from_micros(5_000));
     }
@@ -534,7 +537,8 @@ mod tests {
         let accepts = |journal, clocks: &[i64]| Restarted::new(journal).accepts(clocks);
         assert!(!accepts(HOUR - 60_000_000, &[HOUR]), "this clock fell back");
         assert!(accepts(-60_000_000, &[-HOUR]), "the peer's clock fell back");
-        assert!(!accepts(2 * HOUR, &[HOUR]) && !accepts(HOUR, &[-HOUR]), "both fell back");
+        assert!(!accepts(2 * HOUR, &[HOUR]), "both fell back");
+        assert!(!accepts(HOUR, &[-HOUR]), "both fell back");
         assert!(!accepts(HOUR, &[-HOUR, HOUR]), "the median fell back");
         assert!(accepts(0, &[-HOUR, -2 * HOUR]), "both peers fell back, to different times");
         assert!(!accepts(-HOUR, &[-HOUR]), "this clock is ahead");
@@ -556,23 +560,29 @@ mod tests {
 
     #[test]
     fn regressed_clock_stays_distrusted_after_it_passes_the_journal() {
-        let (mut behind, mut correct) = (Restarted::new(10_000_000), Restarted::new(0));
+        let mut behind = Restarted::new(10_000_000);
+        let mut correct = Restarted::new(0);
         for _ in 0..2 {
-            assert!(!behind.accepts(&[10_000_000]) && correct.accepts(&[-10_000_000]));
+            assert!(!behind.accepts(&[10_000_000]));
+            assert!(correct.accepts(&[-10_000_000]));
             behind.env.advance(60_000_000);
             correct.env.advance(60_000_000);
         }
         behind.env.wall += 10_000_000;
-        assert!(behind.accepts(&[0]) && correct.accepts(&[0]));
+        assert!(behind.accepts(&[0]));
+        assert!(correct.accepts(&[0]));
         assert!(!correct.accepts(&[-1_000_000]), "the verdict on the peer is lifted");
     }
 
     #[test]
     fn clock_that_falls_back_at_runtime_loses_the_tie() {
-        let (mut behind, mut correct) = (Restarted::new(-2 * HOUR), Restarted::new(-2 * HOUR));
-        assert!(behind.accepts(&[0]) && correct.accepts(&[0]));
+        let mut behind = Restarted::new(-2 * HOUR);
+        let mut correct = Restarted::new(-2 * HOUR);
+        assert!(behind.accepts(&[0]));
+        assert!(correct.accepts(&[0]));
         behind.env.wall -= HOUR.unsigned_abs();
-        assert!(!behind.accepts(&[HOUR]) && correct.accepts(&[-HOUR]));
+        assert!(!behind.accepts(&[HOUR]));
+        assert!(correct.accepts(&[-HOUR]));
     }
 
     #[test]

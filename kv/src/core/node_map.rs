@@ -111,9 +111,10 @@ impl<T> FromIterator<(NodeId, T)> for NodeMap<T> {
 impl<T> Extend<(NodeId, T)> for NodeMap<T> {
     fn extend<I: IntoIterator<Item = (NodeId, T)>>(&mut self, entries: I) {
         for (node, value) in entries {
-            match self.0.last().is_none_or(|(last, _)| *last < node) {
-                true => self.0.push((node, value)),
-                false => self.insert(node, value),
+            if self.0.last().is_none_or(|(last, _)| *last < node) {
+                self.0.push((node, value))
+            } else {
+                self.insert(node, value)
             }
         }
     }

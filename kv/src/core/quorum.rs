@@ -142,10 +142,7 @@ impl Tally {
     /// Returns whether a read has met its level. Like [`Tally::meets`], but at ONE and SESSION only old replicas count,
     /// since the new ones are still pulling.
     pub fn meets_for_read(&self, level: Level) -> bool {
-        match level.is_majority() {
-            false => self.meets_in_old(level),
-            true => self.meets(level),
-        }
+        if level.is_majority() { self.meets(level) } else { self.meets_in_old(level) }
     }
 
     /// Returns whether the level is met in the old replica set.
@@ -245,7 +242,9 @@ mod tests {
     #[test]
     fn complete_tally_selects_no_replicas() {
         let mut tally = Tally::new(joint());
-        (1..=4).for_each(|node| assert!(tally.count(NodeId(node))));
+        for node in 1..=4 {
+            assert!(tally.count(NodeId(node)));
+        }
         assert_eq!(tally.select_replicas(Level::All, 1, &BTreeSet::new()), Vec::<NodeId>::new());
     }
 

@@ -104,12 +104,14 @@ mod tests {
 
     #[test]
     fn untracked_keys_are_covered_only_at_overflow_epoch() {
-        let (a, b) = (Key::trusted("a"), Key::trusted("b"));
+        let a = Key::trusted("a");
+        let b = Key::trusted("b");
         let mut seen = SeenVersions::new(1);
         assert!(seen.covers(&b, Epoch(7)), "no overflow yet");
         seen.saw(&a, version(1), Epoch(1));
         seen.saw(&b, version(2), Epoch(3));
-        assert!(seen.covers(&b, Epoch(3)) && !seen.covers(&b, Epoch(4)));
+        assert!(seen.covers(&b, Epoch(3)));
+        assert!(!seen.covers(&b, Epoch(4)));
         assert!(seen.covers(&a, Epoch(4)), "the key is tracked");
         seen.saw(&b, version(3), Epoch(2));
         assert!(!seen.covers(&b, Epoch(3)), "a key went untracked on an older ring");

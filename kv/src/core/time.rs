@@ -158,7 +158,8 @@ pub struct Seconds(pub u64);
 impl fmt::Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Truncate to milliseconds, and print at least one decimal.
-        let (seconds, ms) = (self.0 / 1_000_000, self.0 / 1_000 % 1_000);
+        let seconds = self.0 / 1_000_000;
+        let ms = self.0 / 1_000 % 1_000;
         match ms % 100 {
             0 => write!(f, "{seconds}.{} s", ms / 100),
             _ => write!(f, "{seconds}.{ms:03} s"),

@@ -198,18 +198,21 @@ fn check(
         return Ok(());
     }
     let (length, unit) = length_and_unit(bytes);
-    match length <= limit {
-        true => check_bytes(what, bytes, max_bytes),
-        false => Err(LimitError { what, length, unit, limit, is_configured: limit < max_bytes }),
+    if length <= limit {
+        check_bytes(what, bytes, max_bytes)
+    } else {
+        Err(LimitError { what, length, unit, limit, is_configured: limit < max_bytes })
     }
 }
 
 /// Checks the hard limit in bytes, which no configuration can raise.
 fn check_bytes(what: &'static str, bytes: &[u8], limit: usize) -> Result<(), LimitError> {
-    let (length, unit) = (bytes.len(), "bytes");
-    match length <= limit {
-        true => Ok(()),
-        false => Err(LimitError { what, length, unit, limit, is_configured: false }),
+    let length = bytes.len();
+    let unit = "bytes";
+    if length <= limit {
+        Ok(())
+    } else {
+        Err(LimitError { what, length, unit, limit, is_configured: false })
     }
 }
 

@@ -117,7 +117,8 @@ impl<D: Disk> Log<D> {
         while number <= *last && bytes < knob!(COMPACTION_STEP_BYTES) {
             let head = compact_batch(segment, (number, page), &mut are_held, &mut take)?;
             bytes += head.length;
-            (number, page) = (number + 1, page + pages(head.length));
+            number += 1;
+            page += pages(head.length);
         }
         let is_last = number > *last;
         self.compaction_cursor = Some((number, if is_last { 1 } else { page }));

@@ -37,10 +37,12 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Missing { batches, near } => {
-                let (first, last) = (batches.start(), batches.end());
-                match first == last {
-                    true => write!(f, "batch {first} is missing")?,
-                    false => write!(f, "batches {first} to {last} are missing")?,
+                let first = batches.start();
+                let last = batches.end();
+                if first == last {
+                    write!(f, "batch {first} is missing")?;
+                } else {
+                    write!(f, "batches {first} to {last} are missing")?;
                 }
                 match near {
                     Some(segment) => write!(f, ", near {}", name_of(*segment)),

@@ -59,9 +59,10 @@ impl Directory {
     /// The path does not exist, is not a directory, or is not readable.
     pub fn open(path: &Path) -> io::Result<Self> {
         let handle = File::open(path)?;
-        match handle.metadata()?.is_dir() {
-            true => Ok(Self { path: path.to_path_buf(), handle, is_read_only: false }),
-            false => Err(io::ErrorKind::NotADirectory.into()),
+        if handle.metadata()?.is_dir() {
+            Ok(Self { path: path.to_path_buf(), handle, is_read_only: false })
+        } else {
+            Err(io::ErrorKind::NotADirectory.into())
         }
     }
 

@@ -234,13 +234,14 @@ pub fn read_segment_head(page: &[u8]) -> ParsedHead {
     };
     let mut fields = Fields(head);
     let magic: [u8; 16] = fields.bytes();
-    let (version, page_bytes) = (fields.u32(), fields.u32());
+    let version = fields.u32();
+    let page_bytes = fields.u32();
     let head = SegmentHead { version, folder: fields.u64(), segment: fields.u32() };
     let is_intact = crc32c(&page[..HEAD]).to_le_bytes() == checksum;
-    match magic == SEGMENT_MAGIC && is_intact && (page_bytes as usize == PAGE || version > VERSION)
-    {
-        true => ParsedHead::Segment(head),
-        false => ParsedHead::Nonsense,
+    if magic == SEGMENT_MAGIC && is_intact && (page_bytes as usize == PAGE || version > VERSION) {
+        ParsedHead::Segment(head)
+    } else {
+        ParsedHead::Nonsense
     }
 }
 
@@ -298,7 +299,8 @@ pub(super) fn read_records(
     bytes: &[u8],
     are_held: &mut impl FnMut(&[(&[u8], Version)]) -> Vec<bool>,
 ) -> Result<Vec<Entry>, DamagedEntry> {
-    let (mut records, mut others) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut others = Vec::new();
     let mut encoded_records = Vec::new();
     for entry in read_encoded(head, bytes) {
         let entry = entry?;
@@ -368,7 +370,8 @@ fn read_encoded<'a>(
         });
         let Some((sum, (entry, tail))) = next else {
             // The start of the next entry is unknown.
-            (left, rest) = (0, Some(&[][..]));
+            left = 0;
+            rest = Some(&[][..]);
             return Some(Err(damaged));
         };
         rest = Some(tail);

@@ -231,9 +231,10 @@ impl<D: Disk> Log<D> {
     /// Advances the mark to the last durable batch.
     fn set_mark(&mut self) -> Result<(), Error> {
         self.unmarked = 0;
-        match self.synced > self.mark.upto() {
-            true => self.mark.set(&self.disk, self.synced).at(Place::Mark),
-            false => Ok(()),
+        if self.synced > self.mark.upto() {
+            self.mark.set(&self.disk, self.synced).at(Place::Mark)
+        } else {
+            Ok(())
         }
     }
 
@@ -323,7 +324,8 @@ impl<D: Disk> Log<D> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut result: Result<(), Error> = Ok(());
         loop {
-            let (mut batch, mut size) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut size = 0;
             while let Some(entry) = entries.next_if(|entry| {
                 batch.is_empty() || size + size_of(entry) <= knob!(MAX_BATCH_BYTES)
             }) {
@@ -380,7 +382,9 @@ impl<D: Disk> Log<D> {
         if !self.unsynced.contains(&number) {
             self.unsynced.push(number);
         }
-        (self.page, self.next, self.floor) = (self.page + needed, self.next + 1, floor);
+        self.page += needed;
+        self.next += 1;
+        self.floor = floor;
         self.unmarked += needed * PAGE as u64;
         Ok(())
     }

@@ -55,7 +55,8 @@ fn find<D: Disk>(disk: &D) -> io::Result<Option<Found<D::File>>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let (mut latest, mut unreadable): (Option<(Marked, u64)>, _) = (None, 0);
+    let mut latest: Option<(Marked, u64)> = None;
+    let mut unreadable = 0;
     for page in 0..2 {
         let mut bytes = [0; FIELDS + 4];
         let count = match file.read_at(page * PAGE as u64, &mut bytes) {
@@ -123,10 +124,12 @@ impl<F: DiskFile> Mark<F> {
             self.preallocate(disk)?;
         }
         let Some(file) = &self.file else { return Ok(()) };
-        let (value, page) = (Marked { upto, ..self.value }, 1 - self.page);
+        let value = Marked { upto, ..self.value };
+        let page = 1 - self.page;
         file.write_at(page * PAGE as u64, &encoded(value))?;
         file.sync()?;
-        (self.value, self.page) = (value, page);
+        self.value = value;
+        self.page = page;
         Ok(())
     }
 }

@@ -90,7 +90,8 @@ pub fn scan<D: Disk>(disk: &D) -> Result<Scan<D::File>, Error> {
         if ours != says {
             return Err(Error::ForeignMark { says, ours });
         }
-        (scan.synced, scan.has_mark) = (upto, true);
+        scan.synced = upto;
+        scan.has_mark = true;
     }
     scan.select_batches(found)?;
     Ok(scan)
@@ -158,9 +159,10 @@ impl<F: DiskFile> Scan<F> {
     /// Checks that a segment or batch header matches this directory and this file.
     fn check_identity(&mut self, number: u32, folder: u64, segment: u32) -> Result<(), Error> {
         let ours = *self.folder.get_or_insert(folder);
-        match ours == folder && segment == number {
-            true => Ok(()),
-            false => Err(Error::Foreign { segment: number, says: (folder, segment), ours }),
+        if ours == folder && segment == number {
+            Ok(())
+        } else {
+            Err(Error::Foreign { segment: number, says: (folder, segment), ours })
         }
     }
 
@@ -190,13 +192,15 @@ impl<F: DiskFile> Scan<F> {
         let last = self.last(&latest)?;
         self.floor = latest.range(..=last).map(|(_, head)| head.floor).max().unwrap_or(1).max(1);
         self.cut = latest.range(last + 1..).map(|(_, head)| format::pages(head.length)).sum();
-        let (mut opening, mut next) = (0, self.floor);
+        let mut opening = 0;
+        let mut next = self.floor;
         for (number, head) in latest.into_iter().filter(|(number, _)| *number <= last) {
             if number < self.floor || head.opening < opening {
                 continue;
             }
             self.missing(next, number, Some(head.segment));
-            (opening, next) = (head.opening, number + 1);
+            opening = head.opening;
+            next = number + 1;
             self.batches.push(head);
         }
         let near = self.batches.last().map(|head| head.segment);
@@ -222,7 +226,8 @@ impl<F: DiskFile> Scan<F> {
             if !is_intact {
                 break;
             }
-            (last, opening) = (head.number, head.opening);
+            last = head.number;
+            opening = head.opening;
         }
         Ok(last)
     }
@@ -281,7 +286,8 @@ fn read_or_zeros(file: &impl DiskFile, at: u64, bytes: &mut [u8]) -> std::io::Re
         done => return done,
     }
     // Retry page by page. No sector is larger than a page.
-    let (mut done, length) = (0, bytes.len());
+    let mut done = 0;
+    let length = bytes.len();
     while done < length {
         let offset = at + done as u64;
         let end = length.min(done + PAGE - (offset % PAGE as u64) as usize);

@@ -76,10 +76,8 @@ impl<D: Disk> Log<D> {
             return Ok(());
         }
         let is_long = needed > pages(knob!(MAX_BATCH_BYTES) as u64) && !self.is_low_on_space();
-        let default_length = match is_long {
-            true => knob!(LARGE_SEGMENT_BYTES),
-            false => self.settings.segment_bytes,
-        };
+        let default_length =
+            if is_long { knob!(LARGE_SEGMENT_BYTES) } else { self.settings.segment_bytes };
         let shortest = ((needed + 1) * PAGE as u64).max(self.settings.segment_bytes);
         let min_length = shortest.max(default_length);
         // The size at which the journal would have FEW_SEGMENTS segments, rounded down to a power of two.
@@ -185,9 +183,10 @@ impl<D: Disk> Log<D> {
     pub(super) fn remove_free(&mut self) -> Result<(), Error> {
         let decayed = self.peak_started - self.peak_started.div_ceil(8);
         self.peak_started = std::mem::take(&mut self.started).max(decayed);
-        let max_free = match self.is_low_on_space() {
-            true => knob!(MAX_FREE_SEGMENTS),
-            false => knob!(MAX_FREE_SEGMENTS).max(self.peak_started),
+        let max_free = if self.is_low_on_space() {
+            knob!(MAX_FREE_SEGMENTS)
+        } else {
+            knob!(MAX_FREE_SEGMENTS).max(self.peak_started)
         };
         while self.free.len() > max_free {
             // Keep the large ones, which fit any batch.

@@ -16,9 +16,12 @@ struct Escaper<W>(W);
 
 impl<W: Write> Write for Escaper<W> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        text.chars().try_for_each(|letter| match needs_escape(letter) {
-            true => write!(self.0, "{}", letter.escape_default()),
-            false => self.0.write_char(letter),
+        text.chars().try_for_each(|letter| {
+            if needs_escape(letter) {
+                write!(self.0, "{}", letter.escape_default())
+            } else {
+                self.0.write_char(letter)
+            }
         })
     }
 }

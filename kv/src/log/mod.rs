@@ -133,10 +133,11 @@ impl<'a> MakeWriter<'a> for LogWriter {
 impl io::Write for LogWriter {
     /// Queues one line. `tracing_subscriber` writes each event with a single call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        match line.len() > writer::MAX_LINE_BYTES && format::is_json() {
+        if line.len() > writer::MAX_LINE_BYTES && format::is_json() {
             // The writer would cut the object short.
-            true => self.0.line(format::wrap("WARN", &String::from_utf8_lossy(line)).as_bytes()),
-            false => self.0.line(line),
+            self.0.line(format::wrap("WARN", &String::from_utf8_lossy(line)).as_bytes())
+        } else {
+            self.0.line(line)
         }
         Ok(line.len())
     }

@@ -113,7 +113,8 @@ impl RateLimiter {
                 true
             }
             Some(state) => {
-                (state.suppressed, state.last_message) = (state.suppressed + 1, message);
+                state.suppressed += 1;
+                state.last_message = message;
                 false
             }
         }
@@ -129,8 +130,8 @@ impl RateLimiter {
             if state.suppressed == 0 {
                 return false;
             }
-            let (suppressed, last_message) =
-                (std::mem::take(&mut state.suppressed), std::mem::take(&mut state.last_message));
+            let suppressed = std::mem::take(&mut state.suppressed);
+            let last_message = std::mem::take(&mut state.last_message);
             summaries
                 .push((state.level, format!("… and {suppressed} more like this: {last_message}")));
             state.logged_at = now;
@@ -177,7 +178,8 @@ mod tests {
 
     #[test]
     fn cause_is_logged_once_a_second_with_a_count() {
-        let (limiter, start) = (RateLimiter::default(), Instant::now());
+        let limiter = RateLimiter::default();
+        let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         assert!(passes(&limiter, "bad 1", Some("bad"), at(0)));
         for (number, ms) in (2..).zip([1, 2, 998, 999]) {
@@ -198,7 +200,8 @@ mod tests {
 
     #[test]
     fn output_and_memory_are_bounded_with_many_causes() {
-        let (limiter, now) = (RateLimiter::default(), Instant::now());
+        let limiter = RateLimiter::default();
+        let now = Instant::now();
         let count =
             (0..10_000).filter(|n| passes(&limiter, &format!("bad {n}"), None, now)).count();
         assert_eq!(count, MAX_CAUSES + 1);

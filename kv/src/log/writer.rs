@@ -65,7 +65,8 @@ impl NonBlockingWriter {
         tick: impl FnMut() + Send + 'static,
     ) -> std::io::Result<Self> {
         let (queue, lines) = sync_channel(MAX_QUEUED_LINES);
-        let (queued_bytes, dropped) = (Arc::new(AtomicUsize::new(0)), DroppedLines::default());
+        let queued_bytes = Arc::new(AtomicUsize::new(0));
+        let dropped = DroppedLines::default();
         let writer = Writer { output, is_mid_line: false, dropped: dropped.clone(), reported: 0 };
         let counted = queued_bytes.clone();
         let run = move || writer.run(&lines, &counted, tick);
@@ -240,7 +241,9 @@ mod tests {
         lines.line(b"one\n");
         assert!(lines.flush(TIMEOUT));
         *output.free_space() = Some(2);
-        (0..3).for_each(|_| lines.line(b"not written in full"));
+        for _ in 0..3 {
+            lines.line(b"not written in full");
+        }
         assert!(lines.flush(TIMEOUT));
         assert_eq!(lines.dropped().count(), 3);
         *output.free_space() = None;
@@ -255,9 +258,14 @@ mod tests {
         let output = Output::default();
         let lines = NonBlockingWriter::spawn("test", output.clone(), || {}).unwrap();
         let held = output.free_space();
-        let (long, many) = ([b'x'; MAX_LINE_BYTES + 1], 2 * MAX_QUEUED_BYTES / MAX_LINE_BYTES);
-        (0..many).for_each(|_| lines.line(&long));
-        (0..2 * MAX_QUEUED_LINES).for_each(|_| lines.line(b""));
+        let long = [b'x'; MAX_LINE_BYTES + 1];
+        let many = 2 * MAX_QUEUED_BYTES / MAX_LINE_BYTES;
+        for _ in 0..many {
+            lines.line(&long);
+        }
+        for _ in 0..2 * MAX_QUEUED_LINES {
+            lines.line(b"");
+        }
         assert!(!lines.flush(Duration::ZERO));
         assert!(lines.queued_bytes.load(Ordering::Relaxed) <= MAX_QUEUED_BYTES);
         let dropped = lines.dropped().count();

@@ -180,7 +180,8 @@ impl<P: Ports> Node<P> {
 
     /// Returns the index of the shard that owns a slot.
     pub(super) fn shard_of(&self, slot: Slot) -> usize {
-        let (slot, shards) = (usize::from(slot.0), self.shards.len());
+        let slot = usize::from(slot.0);
+        let shards = self.shards.len();
         if shards.is_power_of_two() { slot & (shards - 1) } else { slot % shards }
     }
 

@@ -37,7 +37,9 @@ impl Pattern {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(PatternTooLong(pattern.len()));
         }
-        let (mut elements, mut stars, mut enters) = (0, vec![0], vec![[0; 256]]);
+        let mut elements = 0;
+        let mut stars = vec![0];
+        let mut enters = vec![[0; 256]];
         while let Some(first) = pattern.first() {
             if *first == b'*' {
                 stars[elements / 64] |= 1 << (elements % 64);
@@ -45,7 +47,8 @@ impl Pattern {
                 continue;
             }
             elements += 1;
-            let (word, bit) = (elements / 64, 1 << (elements % 64));
+            let word = elements / 64;
+            let bit = 1 << (elements % 64);
             stars.resize(word + 1, 0);
             enters.resize(word + 1, [0; 256]);
             let bytes = if b"?[\\".contains(first) { 0..=u8::MAX } else { *first..=*first };
@@ -64,15 +67,18 @@ impl Pattern {
         }
         let mut states = [0; MAX_WORDS];
         states[0] = 1;
-        let (last, accepting) = (self.elements / 64, 1 << (self.elements % 64));
+        let last = self.elements / 64;
+        let accepting = 1 << (self.elements % 64);
         for byte in text {
             if states[last] & self.stars[last] & accepting != 0 {
                 return true;
             }
-            let (mut carry, mut active) = (0, 0);
+            let mut carry = 0;
+            let mut active = 0;
             for ((word, stars), enters) in states.iter_mut().zip(&self.stars).zip(&self.enters) {
                 let next = ((*word << 1 | carry) & enters[usize::from(*byte)]) | (*word & stars);
-                (carry, *word) = (*word >> 63, next);
+                carry = *word >> 63;
+                *word = next;
                 active |= next;
             }
             if active == 0 {
@@ -86,7 +92,8 @@ impl Pattern {
 /// Returns whether `text` matches a pattern, by backtracking. The cost is up to the product of their lengths, so use
 /// [`Pattern`] for keys.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut text_at) = (0, 0);
+    let mut at = 0;
+    let mut text_at = 0;
     // The pattern offset after the last star, and the text offset up to which that star has matched. On a mismatch the
     // star takes one more byte; earlier stars never need to be revisited.
     let mut star: Option<(usize, usize)> = None;
@@ -105,7 +112,8 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
             Some((true, length)) => (at, text_at) = (at + length, text_at + 1),
             Some((false, _)) | None => {
                 let Some((after, covered)) = star else { return false };
-                (at, text_at) = (after, covered + 1);
+                at = after;
+                text_at = covered + 1;
                 star = Some((after, text_at));
             }
         }
@@ -129,7 +137,8 @@ fn match_element(pattern: &[u8], byte: u8) -> (bool, usize) {
 /// Returns whether `byte` matches a class, and the class's length including `]`. `pattern` starts after the `[`.
 fn class(pattern: &[u8], byte: u8) -> (bool, usize) {
     let is_negated = pattern.first() == Some(&b'^');
-    let (mut at, mut is_in) = (usize::from(is_negated), false);
+    let mut at = usize::from(is_negated);
+    let mut is_in = false;
     loop {
         let (range, length) = match &pattern[at..] {
             // An unclosed class ends with the pattern.
@@ -184,7 +193,9 @@ mod tests {
     fn pattern_limit_is_exact_and_a_long_class_is_one_element() {
         let class = |length: usize| format!("*[{}]", "Z".repeat(length - 3));
         let longest = Pattern::new(class(MAX_PATTERN_BYTES).as_bytes()).unwrap();
-        assert!(longest.elements == 1 && longest.matches(b"aZ") && !longest.matches(b"Za"));
+        assert_eq!(longest.elements, 1);
+        assert!(longest.matches(b"aZ"));
+        assert!(!longest.matches(b"Za"));
         let too_long = Pattern::new(class(MAX_PATTERN_BYTES + 1).as_bytes());
         assert_eq!(too_long, Err(PatternTooLong(MAX_PATTERN_BYTES + 1)));
         let literal = [b'a'; MAX_PATTERN_BYTES];

@@ -26,7 +26,8 @@ impl TcpListener {
     /// Fails if the address is invalid or in use.
     pub async fn bind(address: impl AsRef<str>) -> io::Result<Self> {
         let address: SocketAddr = address.as_ref().parse().map_err(io::Error::other)?;
-        let (network, backlog) = (Network::current(), Arc::default());
+        let network = Network::current();
+        let backlog = Arc::default();
         network.listen(address, &backlog)?;
         Ok(Self { network, address, backlog })
     }

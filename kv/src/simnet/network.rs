@@ -98,7 +98,9 @@ impl Network {
         let closed = inner.listeners.extract_if(.., |address, _| address.ip() == machine);
         let closed: Vec<Arc<Backlog>> = closed.map(|(_, backlog)| backlog).collect();
         drop(inner);
-        closed.iter().for_each(|backlog| backlog.close());
+        for backlog in closed.iter() {
+            backlog.close();
+        }
     }
 
     /// Returns whether a process is still running.
@@ -143,7 +145,9 @@ impl Network {
     /// Resets all links and wall clocks to their defaults. Segments in flight lose their extra delay.
     pub fn heal(&self) {
         self.links.heal();
-        self.pipes().iter().for_each(|pipe| pipe.expedite());
+        for pipe in self.pipes().iter() {
+            pipe.expedite();
+        }
         let mut inner = self.inner();
         inner.clocks.clear();
         inner.changes += 1;
@@ -183,7 +187,9 @@ impl Network {
     fn wake_all(&self) {
         let waiting = std::mem::take(&mut self.inner().waiting);
         waiting.into_iter().for_each(Waker::wake);
-        self.pipes().iter().for_each(|pipe| pipe.wake_reader());
+        for pipe in self.pipes().iter() {
+            pipe.wake_reader();
+        }
     }
 
     /// Returns a hash of all writes, with their times and endpoints. Identical runs have equal digests.
@@ -221,21 +227,24 @@ impl Network {
 
     pub(crate) async fn connect(self: Arc<Self>, address: SocketAddr) -> io::Result<TcpStream> {
         let there = self.inner().redirects.get(&address).copied().unwrap_or(address.ip());
-        let (here, address) = (self.here(), SocketAddr::new(there, address.port()));
+        let here = self.here();
+        let address = SocketAddr::new(there, address.port());
         for (from, to) in [(here, there), (there, here)] {
             sleep(self.links.of(from, to).latency()).await;
-            poll_fn(|cx| match self.links.of(from, to).is_cut {
-                true => {
+            poll_fn(|cx| {
+                if self.links.of(from, to).is_cut {
                     self.inner().waiting.push(cx.waker().clone());
                     Poll::Pending
+                } else {
+                    Poll::Ready(())
                 }
-                false => Poll::Ready(()),
             })
             .await;
         }
         let backlog = self.inner().listeners.get(&address).cloned();
         let backlog = backlog.ok_or(ErrorKind::ConnectionRefused)?;
-        let (there_to_here, here_to_there) = (self.pipe(there, here), self.pipe(here, there));
+        let there_to_here = self.pipe(there, here);
+        let here_to_there = self.pipe(here, there);
         let port = 40_000 + thread_rng().gen_range(0..20_000);
         let (our_tap, their_tap) = taps_for(address).unzip();
         let theirs = TcpStream::new(here_to_there.clone(), there_to_here.clone());

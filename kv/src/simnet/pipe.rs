@@ -159,7 +159,9 @@ impl Pipe {
         let (_, max_us) = self.links.of(self.from, self.to).latency_us;
         let latest = Instant::now() + Duration::from_micros(max_us);
         let mut state = self.state();
-        state.segments.iter_mut().for_each(|(at, ..)| *at = latest.min(*at));
+        for (at, ..) in state.segments.iter_mut() {
+            *at = latest.min(*at);
+        }
         state.last = state.last.min(Some(latest));
     }
 

@@ -115,7 +115,8 @@ fn check_chain(chain: &[CertificateDer<'_>], oldest: X509Version) -> Result<i64>
             parsed.version().0 >= oldest.0,
             "{it} has no extensions; it needs a subjectAltName"
         );
-        let (validity, now) = (parsed.validity(), ASN1Time::now());
+        let validity = parsed.validity();
+        let now = ASN1Time::now();
         ensure!(now <= validity.not_after, "{it} expired on {}", validity.not_after);
         ensure!(now >= validity.not_before, "{it} is not valid before {}", validity.not_before);
         expires_at = expires_at.min(validity.not_after.timestamp());

@@ -96,7 +96,8 @@ impl ServerCertVerifier for RedisVerifier {
         let has_name = ParsedCertificate::try_from(certificate)
             .is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok());
         if !has_name && !self.accepts_any_name {
-            let (expected, presented) = (name.to_owned(), Vec::new());
+            let expected = name.to_owned();
+            let presented = Vec::new();
             return Err(CertificateError::NotValidForNameContext { expected, presented }.into());
         }
         Ok(ServerCertVerified::assertion())

@@ -15,7 +15,8 @@ fn loom_a_reply_leaves_with_the_journal_or_after_it_but_leaves() {
     let setup = Setup::new(1, 1);
     explore("barrier, a write and its journal", move || {
         let node = setup.slow_node();
-        let (writer, request) = (node.clone(), put(&setup.key(0), Level::One));
+        let writer = node.clone();
+        let request = put(&setup.key(0), Level::One);
         let writer = thread::spawn(move || writer.submit_request(1, request));
         node.make_all_durable();
         // The journal's last advance races with every stage of the write, and no later one can release the reply.
@@ -29,8 +30,10 @@ fn loom_a_reply_leaves_with_the_journal_or_after_it_but_leaves() {
 fn loom_a_read_never_shows_a_write_that_a_crash_takes_back() {
     let setup = Setup::new(1, 1);
     explore_large("barrier, a read behind a write", move || {
-        let (node, key) = (setup.slow_node(), setup.key(0));
-        let (writer, request) = (node.clone(), put(&key, Level::One));
+        let node = setup.slow_node();
+        let key = setup.key(0);
+        let writer = node.clone();
+        let request = put(&key, Level::One);
         let writer = thread::spawn(move || writer.submit_request(1, request));
         let syncer = node.clone();
         let syncer = thread::spawn(move || syncer.advance_durable(EVERYTHING));
@@ -45,8 +48,10 @@ fn loom_a_read_never_shows_a_write_that_a_crash_takes_back() {
 fn loom_fast_path_never_exposes_non_durable_writes() {
     let setup = Setup::new(1, 1);
     explore("barrier, a local read behind a local write", move || {
-        let (node, key) = (setup.slow_node(), setup.key(0));
-        let (writer, written) = (node.clone(), key.clone());
+        let node = setup.slow_node();
+        let key = setup.key(0);
+        let writer = node.clone();
+        let written = key.clone();
         let writer = thread::spawn(move || {
             writer.submit_local(1, &written, Some(b"v"));
             writer.advance_durable(EVERYTHING);
@@ -61,7 +66,8 @@ fn loom_fast_path_never_exposes_non_durable_writes() {
 fn loom_concurrent_releases_send_each_output_exactly_once() {
     let setup = Setup::new(1, 1);
     explore_large("barrier, two releasing threads", move || {
-        let (node, key) = (setup.slow_node(), setup.key(0));
+        let node = setup.slow_node();
+        let key = setup.key(0);
         node.submit_request(1, put(&key, Level::One));
         let syncer = node.clone();
         // One thread advances past the first write's entries, the other past everything.
@@ -81,7 +87,8 @@ fn loom_a_write_goes_to_its_owners_before_its_record_is_durable() {
     let setup = Setup::new(2, 1);
     explore("barrier, two writes and their owners", move || {
         let node = setup.slow_node();
-        let (writer, request) = (node.clone(), put(&setup.key(0), Level::One));
+        let writer = node.clone();
+        let request = put(&setup.key(0), Level::One);
         let writer = thread::spawn(move || writer.submit_request(1, request));
         node.make_all_durable();
         writer.join().unwrap();
@@ -97,7 +104,8 @@ fn loom_a_write_goes_to_its_owners_before_its_record_is_durable() {
 
 #[test]
 fn loom_replica_acknowledges_only_durable_writes() {
-    let (from, to) = (Setup::new(2, 1), Setup::new(2, 1));
+    let from = Setup::new(2, 1);
+    let to = Setup::new(2, 1);
     explore_large("barrier, a delivery and its journal", move || {
         let node = to.slow_node();
         // Capture the write that a peer's coordinator sends.
@@ -120,7 +128,8 @@ fn loom_replica_acknowledges_only_durable_writes() {
 fn explore_ring_install(name: &str, setup: Setup, body: Body) {
     explore_large(name, move || {
         let node = setup.slow_node();
-        let (installer, ring) = (node.clone(), setup.next_ring());
+        let installer = node.clone();
+        let ring = setup.next_ring();
         let installer = thread::spawn(move || installer.install(ring));
         let syncer = node.clone();
         let syncer = thread::spawn(move || syncer.advance_durable(EVERYTHING));

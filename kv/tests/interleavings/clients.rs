@@ -111,7 +111,9 @@ fn loom_client_eviction_decides_on_one_snapshot() {
         let mut shares: Vec<_> = budget.shares.iter().filter_map(Cell::take).collect();
         let mut growing = shares.remove(0);
         let others = loom::thread::spawn(move || {
-            shares.iter_mut().for_each(|share| share.set_usage(0));
+            for share in shares.iter_mut() {
+                share.set_usage(0);
+            }
             shares
         });
         growing.set_usage(2 * PAGE);

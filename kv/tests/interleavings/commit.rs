@@ -29,7 +29,9 @@ type Disk = AtomicU64;
 
 /// Runs the writer until the buffer is closed or fsync number `fails_at` fails. Returns the number of fsyncs.
 fn write(commit: &Commit, disk: &Disk, fails_at: Option<u64>) -> u64 {
-    let (mut pending, mut written, mut syncs) = (Pending::default(), 0, 0);
+    let mut pending = Pending::default();
+    let mut written = 0;
+    let mut syncs = 0;
     loop {
         match commit.take(&mut pending, Wait::ForEver) {
             Taken::Upto(upto) => {
@@ -59,7 +61,8 @@ fn append(commit: &Commit, disk: &Disk, number: u64) -> Position {
 #[test]
 fn loom_commit_reports_durable_after_fsync_and_wakes_writer() {
     explore("commit, two machines and the writer", || {
-        let (commit, disk) = (Arc::new(Commit::default()), Arc::new(Disk::default()));
+        let commit = Arc::new(Commit::default());
+        let disk = Arc::new(Disk::default());
         let shared = (commit.clone(), disk.clone());
         let writer = thread::spawn(move || write(&shared.0, &shared.1, None));
         let shared = commit.clone();
@@ -79,7 +82,8 @@ fn loom_commit_reports_durable_after_fsync_and_wakes_writer() {
 #[test]
 fn loom_failed_fsync_releases_nothing() {
     explore("commit, failed fsync", || {
-        let (commit, disk) = (Arc::new(Commit::default()), Arc::new(Disk::default()));
+        let commit = Arc::new(Commit::default());
+        let disk = Arc::new(Disk::default());
         let shared = (commit.clone(), disk.clone());
         let writer = thread::spawn(move || write(&shared.0, &shared.1, Some(1)));
         let shared = (commit.clone(), disk.clone());

@@ -85,7 +85,8 @@ fn write(cluster: &Cluster, level: Level) -> u64 {
 
 /// Delivers a delete with this timestamp from the peer.
 fn receive_delete(node: &TestNode, key: Key, timestamp: Timestamp) -> Version {
-    let (op, version) = (OpId::first_of(0, Incarnation(9)), Version { timestamp, node: PEER });
+    let op = OpId::first_of(0, Incarnation(9));
+    let version = Version { timestamp, node: PEER };
     let record = Record { version, value: None };
     node.receive(1, KeyRequest::Write { op, again: false, key, record, sure_upto: Timestamp(0) });
     version
@@ -147,7 +148,9 @@ fn peer_write(cluster: &Cluster) -> Option<Action> {
 fn peer_increment(cluster: &Cluster, round_trips: usize) -> Option<Action> {
     let peer = cluster.peer.as_ref().filter(|peer| peer.has_conditional_writes())?;
     peer.submit(|batch| peer.command(batch, RequestId(2), counter()));
-    (0..round_trips).for_each(|_| round_trip(cluster));
+    for _ in 0..round_trips {
+        round_trip(cluster);
+    }
     peer_messages(cluster)
 }
 
@@ -204,7 +207,8 @@ fn increment(_: &Cluster) -> Option<Action> {
         if !node.has_conditional_writes() {
             return;
         }
-        let (id, mut outbox) = (RequestId(cluster.next_id()), Outbox::default());
+        let id = RequestId(cluster.next_id());
+        let mut outbox = Outbox::default();
         cluster.increments.borrow_mut().insert(id.0);
         if cluster.settings.durability == Durability::InMemory {
             let commands = vec![(node.locate(&counter().key).0, counter()); 2];
@@ -251,7 +255,9 @@ fn health_check(_: &Cluster) -> Option<Action> {
             "a ring is published, then installed, then announced: {epochs:?}"
         );
         assert!(!node.has_conditional_writes() || node.register_epoch() >= first_conditional);
-        assert!(!node.is_released() && !node.is_removal_confirmed() && node.health().len() <= 1);
+        assert!(!node.is_released());
+        assert!(!node.is_removal_confirmed());
+        assert!(node.health().len() <= 1);
         let health = node.check_coordinator();
         assert!(health.is_ok() || is_disrupted.get(), "{health:?}");
     })
@@ -269,7 +275,9 @@ fn stalled_disk(cluster: &Cluster) -> Option<Action> {
     }
     cluster.is_disrupted.set(true);
     write(cluster, Level::One);
-    (0..6).for_each(|_| cluster.tick());
+    for _ in 0..6 {
+        cluster.tick();
+    }
     action(|cluster| cluster.node.time_out_if_stalled())
 }
 
@@ -341,7 +349,8 @@ fn loom_backlog_strands_no_batch() {
                 ..REPLICATED
             }));
             let backlog = |cluster: &Cluster| {
-                let (node, key) = (&cluster.node, cluster.setup.key(1));
+                let node = &cluster.node;
+                let key = cluster.setup.key(1);
                 node.submit(|batch| {
                     for _ in 0..200 {
                         node.request(batch, RequestId(cluster.next_id()), get(&key, Level::Quorum));
@@ -363,7 +372,9 @@ fn loom_membership_change_completes() {
             let cluster = Rc::new(Cluster::start(REPLICATED));
             cluster.is_disrupted.set(true);
             cluster.node.change(Change::Evict(PEER));
-            (0..round_trips).for_each(|_| round_trip(&cluster));
+            for _ in 0..round_trips {
+                round_trip(&cluster);
+            }
             race(&cluster, peer_messages(&cluster).unwrap(), fsync(&cluster).unwrap());
             for _ in (0..8).take_while(|_| cluster.node.ring().has(PEER)) {
                 cluster.tick();

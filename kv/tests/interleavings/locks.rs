@@ -17,12 +17,15 @@ fn loom_two_shards_serve_concurrent_writes_and_a_shared_message() {
     explore("locks, two shards", move || {
         let node = setup.node();
         let writers = [0, 1].map(|shard| {
-            let (node, request) = (node.clone(), put(&setup.key(shard), Level::One));
+            let node = node.clone();
+            let request = put(&setup.key(shard), Level::One);
             thread::spawn(move || node.submit_request(u64::from(shard), request))
         });
         let request = SlotsRequest::Compare { shards: 1, pass: 1 };
         node.receive(1, ShardBody::SlotsRequest { shard: 0, request });
-        writers.into_iter().for_each(|writer| writer.join().unwrap());
+        for writer in writers {
+            writer.join().unwrap();
+        }
         assert_eq!(node.answered(), [0, 1]);
         let held = [0, 1].map(|shard| node.inspect(shard, |shard| shard.counts().0));
         let is_write = |body: &Body| matches!(body, Body::KeyRequest(KeyRequest::Write { .. }));
@@ -40,14 +43,19 @@ fn loom_two_shards_serve_concurrent_writes_and_a_shared_message() {
 fn loom_concurrent_writes_and_read_of_one_key_are_ordered() {
     let setup = Setup::new(1, 1);
     explore("locks, one key", move || {
-        let (node, key) = (setup.node(), setup.key(0));
+        let node = setup.node();
+        let key = setup.key(0);
         let writers = [0, 1].map(|id| {
-            let (node, request) = (node.clone(), put(&key, Level::One));
+            let node = node.clone();
+            let request = put(&key, Level::One);
             thread::spawn(move || node.submit_request(id, request))
         });
         node.submit_request(2, get(&key, Level::One));
-        writers.into_iter().for_each(|writer| writer.join().unwrap());
-        let (mut written, mut found) = (Vec::new(), None);
+        for writer in writers {
+            writer.join().unwrap();
+        }
+        let mut written = Vec::new();
+        let mut found = None;
         node.log(|log| {
             for (_, reply) in &log.replies {
                 match reply {
@@ -58,7 +66,8 @@ fn loom_concurrent_writes_and_read_of_one_key_are_ordered() {
                 }
             }
         });
-        assert!(written.len() == 2 && written[0] != written[1], "{written:?}");
+        assert_eq!(written.len(), 2, "{written:?}");
+        assert_ne!(written[0], written[1], "{written:?}");
         assert!(found.is_none_or(|version| written.contains(&version)));
         assert_eq!(
             node.inspect_key(&key, |s| s.version(key.as_bytes())),
@@ -72,9 +81,11 @@ fn loom_the_shards_and_the_topology_never_wait_for_each_other() {
     let setup = Setup::new(2, 1);
     explore("locks, a shard and the topology", move || {
         let node = setup.node();
-        let (client, request) = (node.clone(), put(&setup.key(0), Level::One));
+        let client = node.clone();
+        let request = put(&setup.key(0), Level::One);
         let client = thread::spawn(move || client.submit_request(1, request));
-        let (installer, ring) = (node.clone(), setup.next_ring());
+        let installer = node.clone();
+        let ring = setup.next_ring();
         let installer = thread::spawn(move || installer.install(ring));
         // Concurrently, a peer requests the ring, and this thread reads the epochs of the shard and the node.
         node.receive(1, TopologyBody::RingRequest);

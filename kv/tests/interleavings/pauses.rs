@@ -29,7 +29,9 @@ fn loom_a_request_of_before_a_pause_never_beats_what_came_after_it() {
     explore("pause, a stale request and a later write", move || {
         let node = setup.node();
         let key = setup.key(0);
-        let (client, request, era) = (node.clone(), put(&key, Level::One), node.era());
+        let client = node.clone();
+        let request = put(&key, Level::One);
+        let era = node.era();
         let client = thread::spawn(move || {
             let mut batch = client.batch();
             batch.set_era(era);

@@ -28,7 +28,8 @@ fn rings() -> (Ring, Ring) {
 }
 
 fn hello(ring: &Ring, from: NodeId, instance: u8) -> Hello {
-    let (address, client) = (format!("h{}:1", from.0), format!("client{instance}:1"));
+    let address = format!("h{}:1", from.0);
+    let client = format!("client{instance}:1");
     Hello { cluster: ring.cluster(), from, to: ME, instance: instance.into(), address, client }
 }
 
@@ -99,7 +100,9 @@ fn loom_links_admit_one_instance_and_save_it_before_use() {
                     assert_eq!(saved, 1, "a link is used once its instance is saved");
                 })
             });
-            threads.into_iter().for_each(|thread| thread.join().unwrap());
+            for thread in threads {
+                thread.join().unwrap();
+            }
         });
     }
 }
@@ -125,7 +128,8 @@ fn loom_outdated_ring_drops_no_address_of_a_new_member() {
     explore("addresses, an outdated ring", || {
         let (links, all) = links();
         let older = Ring::form(&["h1:1", "h2:1"].map(String::from), 1, 4).unwrap();
-        let (links, newer) = (std::rc::Rc::new(links), crate::next(&all));
+        let links = std::rc::Rc::new(links);
+        let newer = crate::next(&all);
         let shared = links.clone();
         let slow =
             loom::thread::spawn(move || shared.learn_client(&older, &hello(&older, PEER, 1), None));

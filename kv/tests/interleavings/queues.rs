@@ -30,7 +30,11 @@ fn loom_a_taker_gets_all_that_is_pushed_in_its_order() {
     explore("queue, one producer", || {
         let queue = Arc::new(Queue::new(8));
         let pusher = queue.clone();
-        let pusher = thread::spawn(move || (1..4).for_each(|item| pusher.push_all([item])));
+        let pusher = thread::spawn(move || {
+            for item in 1..4 {
+                pusher.push_all([item]);
+            }
+        });
         let mut taken = Vec::new();
         while taken.len() < 3 {
             assert!(take(&queue, &mut taken));
@@ -52,7 +56,9 @@ fn loom_queue_delivers_items_of_two_producers_once() {
         while taken.len() < 4 {
             assert!(take(&queue, &mut taken));
         }
-        pushers.into_iter().for_each(|pusher| pusher.join().unwrap());
+        for pusher in pushers {
+            pusher.join().unwrap();
+        }
         assert!([[1, 2, 11, 12], [11, 12, 1, 2]].contains(&taken.try_into().unwrap()));
     });
 }
@@ -67,7 +73,9 @@ fn loom_a_full_queue_counts_what_it_drops_and_still_wakes() {
         });
         let mut taken = Vec::new();
         assert!(take(&queue, &mut taken));
-        pushers.into_iter().for_each(|pusher| pusher.join().unwrap());
+        for pusher in pushers {
+            pusher.join().unwrap();
+        }
         queue.push_all([21]);
         assert!(take(&queue, &mut taken));
         assert_eq!(taken.len() as u64 + queue.dropped(), 5);
@@ -79,7 +87,11 @@ fn loom_queue_delivers_items_pushed_after_clear() {
     explore("queue, cleared", || {
         let queue = Arc::new(Queue::new(8));
         let pusher = queue.clone();
-        let pusher = thread::spawn(move || [1, 2].into_iter().for_each(|i| pusher.push_all([i])));
+        let pusher = thread::spawn(move || {
+            for i in [1, 2] {
+                pusher.push_all([i]);
+            }
+        });
         // A link does this when it connects, because the queued messages are stale.
         queue.clear();
         queue.push_all([3]);
@@ -100,10 +112,12 @@ fn loom_queue_delivers_items_pushed_after_clear() {
 fn loom_queue_reports_close_once_and_stays_usable() {
     explore("queue, closed", || {
         let queue = Arc::new(Queue::new(8));
-        let (pusher, closer) = (queue.clone(), queue.clone());
+        let pusher = queue.clone();
+        let closer = queue.clone();
         let pusher = thread::spawn(move || pusher.push_all([1, 2]));
         let closer = thread::spawn(move || closer.close());
-        let (mut taken, mut close_reports) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut close_reports = 0;
         while taken.len() < 2 || close_reports == 0 {
             close_reports += usize::from(!take(&queue, &mut taken));
         }
@@ -128,7 +142,8 @@ fn loom_concurrent_replies_reach_their_sessions_once() {
         let sessions = Arc::new(Sessions::default());
         let (first, of_first) = sessions.open(8);
         let (second, of_second) = sessions.open(8);
-        let (one, other) = (sessions.clone(), sessions.clone());
+        let one = sessions.clone();
+        let other = sessions.clone();
         let answers = vec![answer(first, 1), answer(second, 1)];
         let one = thread::spawn(move || one.answer(answers));
         let other = thread::spawn(move || other.answer(vec![answer(first, 11)]));
@@ -141,7 +156,9 @@ fn loom_concurrent_replies_reach_their_sessions_once() {
         }
         assert!(take(&of_second, &mut taken[1]));
         let mut sequences = taken.map(|items| items.iter().map(|(at, _)| *at).collect::<Vec<_>>());
-        sequences.iter_mut().for_each(|sequence| sequence.sort_unstable());
+        for sequence in sequences.iter_mut() {
+            sequence.sort_unstable();
+        }
         assert_eq!(sequences, [vec![1, 11], vec![1]]);
     });
 }
@@ -151,7 +168,8 @@ fn loom_late_reply_to_closed_session_reaches_no_other() {
     explore("sessions, closed and opened", || {
         let sessions = Arc::new(Sessions::default());
         let (first, _) = sessions.open(8);
-        let (answerer, closer) = (sessions.clone(), sessions.clone());
+        let answerer = sessions.clone();
+        let closer = sessions.clone();
         let answerer = thread::spawn(move || {
             answerer.answer(vec![answer(first, 1), answer(first + 1, 2)]);
         });
@@ -190,7 +208,8 @@ fn loom_directory_yields_each_new_peer() {
         let addresses = ["h1:1", "h2:1"].map(String::from);
         let ring = Ring::form(&addresses, 1, 4).unwrap();
         let directory = Arc::new(Directory::new(NodeId(1), 8));
-        let (adopter, contact) = (directory.clone(), directory.clone());
+        let adopter = directory.clone();
+        let contact = directory.clone();
         let adopter = thread::spawn(move || adopter.adopt(&ring));
         let contact = thread::spawn(move || assert!(contact.add_contact(NodeId(3), "h3:1")));
         let mut given = Vec::new();

@@ -33,10 +33,13 @@ fn is_write(body: &Body) -> bool {
 fn loom_old_epoch_ack_never_counts_on_new_ring() {
     let setup = Setup::new(2, 1);
     explore("ring, a request and an old answer", move || {
-        let (node, op) = (setup.node(), setup.first_op(0));
-        let (client, request) = (node.clone(), put(&setup.key(0), Level::All));
+        let node = setup.node();
+        let op = setup.first_op(0);
+        let client = node.clone();
+        let request = put(&setup.key(0), Level::All);
         let client = thread::spawn(move || client.submit_request(1, request));
-        let (installer, ring) = (node.clone(), setup.next_ring());
+        let installer = node.clone();
+        let ring = setup.next_ring();
         let installer = thread::spawn(move || installer.install(ring));
         node.receive(1, KeyAnswer::Written { op, again: false, newer: None });
         client.join().unwrap();
@@ -75,14 +78,17 @@ fn loom_epochs_never_go_backwards() {
         let before = node.inspect(1, Shard::epoch);
         let after = node.inspect(1, Shard::epoch);
         assert!(before <= after, "{before:?}, {after:?}");
-        installers.into_iter().for_each(|installer| installer.join().unwrap());
+        for installer in installers {
+            installer.join().unwrap();
+        }
         assert_eq!((node.ring().epoch(), node.oldest_epoch()), (Epoch(3), Epoch(3)));
     });
 }
 
 #[test]
 fn loom_next_epoch_message_is_handled_only_at_that_epoch() {
-    let (from, to) = (Setup::new(2, 1), Setup::new(2, 1));
+    let from = Setup::new(2, 1);
+    let to = Setup::new(2, 1);
     explore("ring, a message ahead of it", move || {
         let node = to.node();
         let peer = from.node();
@@ -91,7 +97,8 @@ fn loom_next_epoch_message_is_handled_only_at_that_epoch() {
         let write = peer.log(|log| log.messages[0].1.body.clone());
         let deliverer = node.clone();
         let deliverer = thread::spawn(move || deliverer.receive(2, write));
-        let (installer, ring) = (node.clone(), to.next_ring());
+        let installer = node.clone();
+        let ring = to.next_ring();
         let installer = thread::spawn(move || installer.install(ring));
         node.submit_request(2, put(&to.key(0), Level::All));
         deliverer.join().unwrap();
@@ -120,7 +127,9 @@ fn loom_limit_bounds_enclose_the_limits_of_every_shard() {
         let in_shard = node.inspect(0, Shard::epoch) > Epoch(1);
         let upper = is_raised(node.newest_limits());
         assert!([lower, in_shard, upper].is_sorted(), "{lower} {in_shard} {upper}");
-        installers.into_iter().for_each(|installer| installer.join().unwrap());
+        for installer in installers {
+            installer.join().unwrap();
+        }
         assert_eq!([node.limits(), node.newest_limits()], [Limits::MAX; 2]);
     });
 }

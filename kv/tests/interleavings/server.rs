@@ -169,7 +169,8 @@ fn loom_membership_keeps_the_newest_ring() {
             let sender = Arc::new(MembershipSender::new(ME, setup.ring.clone(), false));
             let mut rings = [setup.next_ring(), next(&setup.next_ring())];
             rings.rotate_left(is_newer_first.into());
-            let ([first, second], shared) = (rings, sender.clone());
+            let [first, second] = rings;
+            let shared = sender.clone();
             let other = loom::thread::spawn(move || shared.adopt(&second));
             sender.adopt(&first);
             other.join().unwrap();

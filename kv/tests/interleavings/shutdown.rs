@@ -33,7 +33,8 @@ fn loom_request_racing_with_shutdown_gets_its_reply() {
 fn loom_ack_racing_with_shutdown_reaches_its_session() {
     let setup = Setup::new(2, 1).serving();
     explore_large("shutdown, a delivery", move || {
-        let (node, op) = (setup.node(), setup.first_op(0));
+        let node = setup.node();
+        let op = setup.first_op(0);
         let session = Session::open(&node);
         session.submit_request(&node, 1, put(&setup.key(0), Level::All));
         let drainer = drain(&node);
@@ -61,7 +62,8 @@ fn loom_ring_change_during_shutdown_completes_waiting_request() {
         let session = Session::open(&node);
         session.submit_request(&node, 1, put(&setup.key(0), Level::All));
         let drainer = drain(&node);
-        let (installer, ring) = (node.clone(), alone.clone());
+        let installer = node.clone();
+        let ring = alone.clone();
         let installer = thread::spawn(move || installer.install(ring));
         assert_eq!(session.serve(&node, 1), [1]);
         drainer.join().unwrap();

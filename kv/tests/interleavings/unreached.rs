@@ -34,9 +34,10 @@ fn find_sites(root: &Path, path: &Path, sites: &mut Vec<Site>) {
         return;
     }
     if path.is_dir() {
-        return fs::read_dir(path)
-            .unwrap()
-            .for_each(|it| find_sites(root, &it.unwrap().path(), sites));
+        for entry in fs::read_dir(path).unwrap() {
+            find_sites(root, &entry.unwrap().path(), sites);
+        }
+        return;
     }
     if path.extension().is_none_or(|extension| extension != "rs") {
         return;
@@ -59,12 +60,15 @@ fn loom_tests_reach_every_lock_site() {
             "SKIPPED: the reach of the tests is checked only by `cargo loom` without a filter"
         );
     }
-    let (root, mut sites) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let mut sites = Vec::new();
     find_sites(&root, &root, &mut sites);
     sites.sort();
-    let (reached, total) = (lock_sites::reached(), sites.len());
+    let reached = lock_sites::reached();
+    let total = sites.len();
     sites.retain(|(file, line, _)| !reached.iter().any(|it| it.0 == *line && it.1.ends_with(file)));
-    let (mut used, mut missed) = (BTreeSet::new(), String::new());
+    let mut used = BTreeSet::new();
+    let mut missed = String::new();
     for (file, number, line) in &sites {
         match EXEMPT.iter().find(|(path, text, _)| file.starts_with(path) && line.contains(text)) {
             Some(exemption) => _ = used.insert(exemption),

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::{Parser, Subcommand};
 use comfy_table::{ContentArrangement, Table, presets::UTF8_BORDERS_ONLY};
-use harness::text;
+use harness::low_level::text;
 use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 use model::{
     conditional::{self, ConditionalModel},
@@ -139,7 +139,8 @@ fn replay_witness(file: &Path, json: bool) -> Result<bool> {
         AnyModel::Cluster(model) => witness.replay(&*model)?,
         AnyModel::Conditional(model) => witness.replay(&*model)?,
     };
-    let (name, steps) = (&witness.model, witness.steps.len());
+    let name = &witness.model;
+    let steps = witness.steps.len();
     if let Some(step) = witness.steps.get(followed) {
         text::tell(&format!("stopped at step {}, which is not enabled: {step}", followed + 1));
     }
@@ -385,7 +386,7 @@ fn as_table(all: &[Summary]) -> String {
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
     table.set_content_arrangement(ContentArrangement::Dynamic);
-    table.set_width(u16::try_from(harness::text::width()).unwrap_or(u16::MAX));
+    table.set_width(u16::try_from(harness::low_level::text::width()).unwrap_or(u16::MAX));
     table.set_header(["model", "states", "depth", "s", "states/s", "reached", "verdict"]);
     for explored in all {
         let rate = explored.states as f64 / explored.seconds.max(1e-9);

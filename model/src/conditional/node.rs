@@ -148,7 +148,8 @@ impl Node {
     /// Starts a node from its journal.
     pub fn start(mut host: Host, mut records: Recovered) -> (Self, Effects) {
         let config = NodeConfig { gc_grace: GC_GRACE, ..actor::config() };
-        let (id, incarnation) = (host.id, records.next_incarnation());
+        let id = host.id;
+        let incarnation = records.next_incarnation();
         let mut shard = records.shard(config.shard(id, 0), host.ring.clone());
         let mut registers = records.registers(config.registers(id, incarnation), host.ring.clone());
         let silent: BTreeSet<_> =
@@ -166,7 +167,8 @@ impl Node {
     /// Returns the node after an event, and its outputs.
     pub fn after(&self, event: &Event) -> (Self, Effects) {
         let Self { mut shard, mut registers, mut host } = self.clone();
-        let (slot, mut local) = (host.ring.slot_of(KEY), VecDeque::new());
+        let slot = host.ring.slot_of(KEY);
+        let mut local = VecDeque::new();
         match event.clone() {
             Event::Clients(ops) => {
                 local.extend(ops.iter().map(|(at, op)| request(RequestId(*at as u64), slot, *op)));
@@ -201,7 +203,8 @@ impl Node {
             if !matches!(step.local.front(), Some(Local::Shard(_))) {
                 shard.send_batches(&mut step);
             }
-            (step.host.horizon, step.host.record) = (shard.horizon(slot), shard.record(KEY));
+            step.host.horizon = shard.horizon(slot);
+            step.host.record = shard.record(KEY);
         }
         let effects = step.effects;
         (Self { shard, registers, host }, effects)
@@ -213,7 +216,8 @@ pub fn number_in(value: &Value) -> i64 {
 }
 
 fn request(id: RequestId, slot: Slot, op: Op) -> Local {
-    let (key, level) = (Key::trusted(KEY), Level::Quorum);
+    let key = Key::trusted(KEY);
+    let level = Level::Quorum;
     let plain = |request| Local::Shard(Input::Request(id, slot, request));
     match op {
         Op::Get => plain(Request::Get { key, level, at_least: None }),

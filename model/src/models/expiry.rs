@@ -100,7 +100,8 @@ pub fn late() -> ClusterModel {
 pub(crate) fn repair() -> ClusterModel {
     let ring = ring_of(2, RING_SIZE);
     let first = ring.owners(ring.slot_of(KEY)).all()[0].0;
-    let (other, level) = (3 - first, Level::Quorum);
+    let other = 3 - first;
+    let level = Level::Quorum;
     with_early_anti_entropy(Setup {
         name: "expiry-repair",
         about: "anti-entropy runs while a value expires and its tombstone is purged",

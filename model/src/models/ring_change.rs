@@ -119,7 +119,8 @@ fn plans(writer: u32, readers: [u32; 2]) -> Vec<Vec<PlannedRequest>> {
 
 /// ABC -> ABD: D joins and pulls, and C is evicted although it is alive.
 fn abd(name: &'static str, about: &'static str, plans: Vec<Vec<PlannedRequest>>) -> Setup {
-    let (clocks, rings) = (vec![1, 1, 1, 1], rings(&[&[join("node4:1"), evict(3)], DONE]));
+    let clocks = vec![1, 1, 1, 1];
+    let rings = rings(&[&[join("node4:1"), evict(3)], DONE]);
     Setup { name, about, clocks, plans, rings, ..Setup::default() }
 }
 
@@ -217,7 +218,8 @@ pub fn left() -> ClusterModel {
             written(world).all(|(version, _)| newest >= Some(version))
         })
         .sometimes("who left has dropped the record", |cluster, world| {
-            let (leaver, last) = (&world.nodes[1].shard, last(cluster));
+            let leaver = &world.nodes[1].shard;
+            let last = last(cluster);
             let had_it = written(world).any(|(_, epoch)| epoch != last);
             had_it && leaver.epoch() == last && leaver.version(KEY).is_none()
         })
@@ -356,7 +358,8 @@ fn rebalance() -> Vec<Arc<Ring>> {
     let joint = first.rebalanced(&first.states().keys().map(placement).collect());
     let joint = joint.ok().flatten().expect("the ring gains zones");
     let last = joint.after(&BTreeSet::new(), true).expect("the final ring");
-    assert!(first.may_be_followed_by(&joint) && joint.may_be_followed_by(&last));
+    assert!(first.may_be_followed_by(&joint));
+    assert!(joint.may_be_followed_by(&last));
     [first, joint, last].map(Arc::new).into()
 }
 
@@ -368,7 +371,8 @@ pub(crate) fn zones() -> ClusterModel {
     let only = |of: &Owners, not: &Owners| {
         of.all().iter().find(|id| not.position(**id).is_none()).expect("a replica is replaced").0
     };
-    let (loses, gains) = (only(&old, &new), only(&new, &old));
+    let loses = only(&old, &new);
+    let gains = only(&new, &old);
     base(Setup {
         name: "ring-zones",
         about: "the members get zones, so one takes a slot from another",

@@ -80,7 +80,8 @@ impl ClusterModel {
     /// Returns whether a request can leave a record that is not durable on a node that may crash. That takes a replica
     /// that coordinates a write and waits for its peers, because any acknowledgement follows an fsync.
     fn may_be_lost_with_power(&self, PlannedRequest { node, request }: &PlannedRequest) -> bool {
-        let (ring, frail) = (&self.rings[0], &self.setup.frail);
+        let ring = &self.rings[0];
+        let frail = &self.setup.frail;
         matches!(request, Request::Put { level, .. } if level.is_majority())
             && ring.owners(ring.slot_of(KEY)).position(*node).is_some()
             && (frail.is_empty() || frail.contains(node))

@@ -160,9 +160,10 @@ pub mod broken {
 impl ClusterModel {
     /// Creates a model with only the properties that are checked at every step.
     pub fn new(setup: Setup) -> Self {
-        let rings = match setup.rings.is_empty() {
-            true => vec![Arc::new(ring_of(setup.clocks.len(), RING_SIZE))],
-            false => setup.rings.clone(),
+        let rings = if setup.rings.is_empty() {
+            vec![Arc::new(ring_of(setup.clocks.len(), RING_SIZE))]
+        } else {
+            setup.rings.clone()
         };
         let always = |name, holds| Property::always(name, holds);
         // Every property that a step can violate must be listed, or its violation would silently end a path.
@@ -187,7 +188,8 @@ impl ClusterModel {
             .array_windows()
             .map(|two| if ends(two) { two[0].reporters() } else { BTreeSet::new() });
         let reporters = reporters.collect();
-        let (reactions, reached) = (ReactionCache::new(), Reached::default());
+        let reactions = ReactionCache::new();
+        let reached = Reached::default();
         Self { setup, rings, held, properties, prunes: true, reporters, reactions, reached }
     }
 

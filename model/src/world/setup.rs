@@ -33,13 +33,15 @@ impl PlannedRequest {
 
 /// Plans a put through a node.
 pub fn put(node: u32, value: &str, level: Level) -> PlannedRequest {
-    let (key, value) = (Key::trusted(KEY), Some(Value::trusted(value)));
+    let key = Key::trusted(KEY);
+    let value = Some(Value::trusted(value));
     PlannedRequest { node: NodeId(node), request: Request::Put { key, value, level } }
 }
 
 /// Plans a put of a value that expires at `ms` milliseconds on the nodes' clocks.
 pub fn put_until(node: u32, value: &str, ms: u64, level: Level) -> PlannedRequest {
-    let (key, value) = (Key::trusted(KEY), Value::trusted(value).until(ms.try_into().ok()));
+    let key = Key::trusted(KEY);
+    let value = Value::trusted(value).until(ms.try_into().ok());
     PlannedRequest { node: NodeId(node), request: Request::Put { key, value: Some(value), level } }
 }
 
@@ -51,7 +53,8 @@ pub fn delete(node: u32, level: Level) -> PlannedRequest {
 
 /// Plans a get through a node.
 pub fn get(node: u32, level: Level) -> PlannedRequest {
-    let (key, at_least) = (Key::trusted(KEY), None);
+    let key = Key::trusted(KEY);
+    let at_least = None;
     PlannedRequest { node: NodeId(node), request: Request::Get { key, level, at_least } }
 }
 

@@ -220,7 +220,8 @@ impl ClusterModel {
                     (client, number),
                     &HistoryEvent::Returned(answer),
                 );
-                (*tester, *is_linearizable) = (extended, *is_linearizable && is_consistent);
+                *tester = extended;
+                *is_linearizable = *is_linearizable && is_consistent;
             }
         }
         // A step installs at most one ring, and its replies come after that.

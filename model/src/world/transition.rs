@@ -68,8 +68,10 @@ impl ClusterModel {
 
     /// Runs the node's state machines on a stimulus.
     fn react(&self, node_index: usize, before: &NodeState, stimulus: &Stimulus<'_>) -> Reaction {
-        let (node, id) = (self.node(node_index), Id::from(node_index));
-        let (mut out, mut state) = (Out::new(), Cow::Borrowed(&before.state));
+        let node = self.node(node_index);
+        let id = Id::from(node_index);
+        let mut out = Out::new();
+        let mut state = Cow::Borrowed(&before.state);
         let change = |input| (Id::from(CLIENTS), ActorMessage::Change(input));
         let loses_power = matches!(stimulus, Stimulus::LosesPower);
         let result = quietly(|| {
@@ -109,7 +111,8 @@ impl ClusterModel {
         if result.is_ok() {
             let after = NodeState::new(state.into_owned());
             let horizon = after.shard.horizon(after.topology.ring().slot_of(KEY));
-            let (had, has) = (before.version(), after.version());
+            let had = before.version();
+            let has = after.version();
             let is_collected = had.is_some_and(|had| had.timestamp <= horizon);
             // A power failure may lose unsynced records, which were never acknowledged.
             reaction.has_regressed = has < had && !(has.is_none() && is_collected) && !loses_power;
@@ -123,7 +126,8 @@ impl ClusterModel {
 
     /// Returns the externally visible effects of a step, and whether it sent nothing and armed no timer.
     pub(super) fn effects(&self, node_index: usize, out: Out<Node>) -> (Vec<Effect>, bool) {
-        let (mut effects, mut is_silent) = (Vec::new(), true);
+        let mut effects = Vec::new();
+        let mut is_silent = true;
         for command in out {
             match command {
                 Command::Send(to, ActorMessage::Peer(message)) => {
@@ -133,7 +137,8 @@ impl ClusterModel {
                     is_silent = false;
                     let exists = usize::from(to) < self.setup.clocks.len();
                     if exists && !self.setup.dead.contains(&node_of(to)) {
-                        let (from, to) = (node_of(Id::from(node_index)), node_of(to));
+                        let from = node_of(Id::from(node_index));
+                        let to = node_of(to);
                         effects.push(Effect::Sends(Hashed::new(Envelope { from, to, message })));
                     }
                 }

@@ -11,9 +11,8 @@ use std::{
 
 use clap::Parser;
 use harness::{
+    Random, Spec,
     linearizability::{DEFAULT_BUDGET, Entry, Verdict, check},
-    random::Random,
-    spec::Spec,
     specs::{Kv, KvRequest, KvResponse},
 };
 
@@ -38,7 +37,8 @@ struct Operation {
 
 /// Generates a linearizable history, in the order of its effects.
 fn generate(operations: u64) -> Vec<Operation> {
-    let (mut random, mut state) = (Random::new(1, "history"), Kv::default());
+    let mut random = Random::new(1, "history");
+    let mut state = Kv::default();
     let mut history = Vec::new();
     for time in LATENCY..LATENCY + operations {
         let key = format!("key{:02}", random.random_range(0..KEYS));
@@ -51,8 +51,8 @@ fn generate(operations: u64) -> Vec<Operation> {
             };
         let is_known = random.random_bool(0.98);
         let response = (is_known || random.random_bool(0.5)).then(|| state.apply(&request));
-        let (invoked, completed) =
-            (time - random.random_range(0..LATENCY), time + random.random_range(0..LATENCY));
+        let invoked = time - random.random_range(0..LATENCY);
+        let completed = time + random.random_range(0..LATENCY);
         let completion = response.filter(|_| is_known).map(|response| (completed, response));
         history.push(Operation { request, invoked, completion });
     }

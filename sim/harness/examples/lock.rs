@@ -4,18 +4,19 @@
 use std::{collections::BTreeMap, env::args, io, process::ExitCode};
 
 use harness::{
-    history::{Done, Outcome},
-    operator::{Idle, Operated},
-    property::{Judged, Property},
-    scenario::{self, Plain, Scenario},
-    search::search,
-    story::narrator::{self, Narrated},
-    swarm,
-    system::{DoneOf, Input, Io, ScenarioOf, System},
-    tally::Tally,
-    violation::Violation,
-    watch::Watched,
-    world::World,
+    Outcome, RecordedOperation, Violation,
+    low_level::{
+        invariant::HasInvariants,
+        operator::{HasOperator, Idle},
+        property::{HasProperties, Property},
+        scenario::{self, Plain, Scenario},
+        search::search,
+        story::narrator::{self, Narrated},
+        swarm,
+        system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
+        tally::Tally,
+        world::World,
+    },
 };
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
@@ -85,9 +86,10 @@ impl<const MENDED: bool> Node<MENDED> {
         io: &Io<Lock<MENDED>>,
     ) {
         self.holder = holder;
-        match MENDED {
-            true => self.held_back.push((io.append(holder), to, response)),
-            false => io.send(to, response),
+        if MENDED {
+            self.held_back.push((io.append(holder), to, response))
+        } else {
+            io.send(to, response)
         }
     }
 }
@@ -128,15 +130,18 @@ impl<const MENDED: bool> System for Lock<MENDED> {
             }
             Input::Message(from, Message::Release(ticket, acquired)) => {
                 let response = Message::Say(ticket, Reply::Released);
-                match node.holder == Some(acquired) {
-                    true => node.set_holder(None, from, response, io),
-                    false => io.send(from, response),
+                if node.holder == Some(acquired) {
+                    node.set_holder(None, from, response, io)
+                } else {
+                    io.send(from, response)
                 }
             }
             Input::Message(_, Message::Say(ticket, reply)) => io.answer(ticket, reply),
             Input::Durable(upto) => {
                 let durable = node.held_back.extract_if(.., |(after, _, _)| *after <= upto);
-                durable.for_each(|(_, to, response)| io.send(to, response));
+                for (_, to, response) in durable {
+                    io.send(to, response);
+                }
             }
             Input::Timer(()) | Input::Change(()) => {}
         }
@@ -166,7 +171,7 @@ impl<const MENDED: bool> System for Lock<MENDED> {
 
     fn outcome(
         _: Option<&Option<u64>>,
-        _: &DoneOf<Self>,
+        _: &RecordedOperationOf<Self>,
         reply: Reply,
         _: Option<&Node<MENDED>>,
     ) -> Outcome<Reply> {
@@ -176,18 +181,18 @@ impl<const MENDED: bool> System for Lock<MENDED> {
         }
     }
 
-    fn ended(client: &mut Option<u64>, ticket: u64, op: &DoneOf<Self>) {
+    fn ended(client: &mut Option<u64>, ticket: u64, op: &RecordedOperationOf<Self>) {
         if op.outcome.answer() == Some(&Reply::Granted) {
             *client = Some(ticket);
         }
     }
 }
 
-impl<const MENDED: bool> Watched for Lock<MENDED> {
+impl<const MENDED: bool> HasInvariants for Lock<MENDED> {
     type Watch = ();
 }
 
-impl<const MENDED: bool> Operated for Lock<MENDED> {
+impl<const MENDED: bool> HasOperator for Lock<MENDED> {
     type Operator = Idle;
 }
 
@@ -198,8 +203,8 @@ pub(crate) enum Promise {
     OneHolder,
 }
 
-impl<const MENDED: bool> Judged for Lock<MENDED> {
-    type Evidence = Vec<DoneOf<Self>>;
+impl<const MENDED: bool> HasProperties for Lock<MENDED> {
+    type Evidence = Vec<RecordedOperationOf<Self>>;
     type Property = Promise;
     type Held = ();
 
@@ -207,14 +212,18 @@ impl<const MENDED: bool> Judged for Lock<MENDED> {
         _: &ScenarioOf<Self>,
         _: &World<Self>,
         _: &Idle,
-        history: &[DoneOf<Self>],
+        history: &[RecordedOperationOf<Self>],
     ) -> Self::Evidence {
         history.to_vec()
     }
 }
 
-impl Property<Vec<Done<Action, Reply>>> for Promise {
-    fn judge(self, history: &Vec<Done<Action, Reply>>, _: &mut Tally) -> Result<(), Violation> {
+impl Property<Vec<RecordedOperation<Action, Reply>>> for Promise {
+    fn judge(
+        self,
+        history: &Vec<RecordedOperation<Action, Reply>>,
+        _: &mut Tally,
+    ) -> Result<(), Violation> {
         // A client holds the lock from the return of its acquire to the invocation of its next release.
         let mut events: BTreeMap<u64, (u32, usize, bool)> = BTreeMap::new();
         for (index, op) in history.iter().enumerate() {

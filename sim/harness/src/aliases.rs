@@ -1,19 +1,104 @@
-//! Released paths that differ from the layout of the source. Programs that use them keep compiling.
+//! Released paths and names that differ from the documented ones. Programs that use them keep compiling.
 //!
-//! A module that has any expands `released_names!` with its own path.
+//! The aliases are hidden from the documentation. A module that has any expands `released_names!` with its own path.
 
 // Without `deprecated`, cargo-semver-checks reports a hidden path as removed.
+macro_rules! hidden {
+    ($($item:item)*) => {
+        $(#[doc(hidden)] #[deprecated(note = "renamed; see src/aliases.rs")] #[allow(deprecated)] $item)*
+    };
+}
+
+#[rustfmt::skip]
 macro_rules! released_names {
-    (node) => {
+    (crate) => { hidden! {
+        #[cfg(feature = "fuzz")]
+        pub use crate::low_level::fuzz;
+        pub use crate::low_level::{
+            aimed, annotation, breed, disk, fault, history, hunt, invariant as watch, journal, log, monitor, novelty,
+            operator, order, panics, plan, property, random, register, report, run, scenario, search, shard, shrink,
+            spec, story, swarm, sweep, system, tally, text, trace, violation, world,
+        };
+        // Its `Io` is that of the low level, and not the one that a `Node` takes.
+        pub mod prelude {
+            pub use crate::low_level::{register::{self, Action, Protocol, Register}, search::search, system::Io};
+        }
+    } };
+    (node) => { hidden! {
         #[cfg(feature = "model")]
         pub use crate::model::{Exploration, Model};
         pub use crate::sim::{Sim, summary::Summary};
-    };
-    (scenario) => {
-        #[doc(hidden)]
-        #[deprecated(note = "renamed to `location`")]
-        pub mod place {
-            pub use crate::input::scenario::location::*;
-        }
-    };
+    } };
+    (disk) => { hidden! {
+        pub use self::Extent as Place;
+    } };
+    (history) => { hidden! {
+        pub use self::RecordedOperation as Done;
+    } };
+    (hunt) => { hidden! {
+        pub use self::Corpus as Kept;
+        pub use self::HuntResult as Hunted;
+    } };
+    (invariant) => { hidden! {
+        pub use self::HasInvariants as Watched;
+        pub use self::Invariant as Watch;
+        pub use self::StepContext as Scene;
+    } };
+    (journal) => { hidden! {
+        pub use self::OpenError as Unopened;
+    } };
+    (log) => { hidden! {
+        pub use self::StoryEvent as Happened;
+        pub use self::StoryEvents as Told;
+    } };
+    (operator) => { hidden! {
+        pub use self::HasOperator as Operated;
+    } };
+    (order) => { hidden! {
+        pub use self::CompletedVersion as Seen;
+        pub use self::StartedOperation as Begun;
+    } };
+    (property) => { hidden! {
+        pub use self::HasProperties as Judged;
+        pub use self::check_properties as judge;
+    } };
+    (random) => { hidden! {
+        pub use self::SampleRange as Drawn;
+    } };
+    (scenario) => { hidden! {
+        pub use self::AdminOperation as Wish;
+        pub use self::ScheduledAdminOperation as Wanted;
+        pub use self::validation as sense;
+        pub mod place { pub use crate::input::scenario::location::*; }
+    } };
+    (scenario::script) => { hidden! {
+        pub use self::ScriptError as Unfit;
+    } };
+    (scenario::validation) => { hidden! {
+        pub use self::Validation as Sense;
+        pub use self::ValidationError as NoSense;
+        pub use self::invalid as no_sense;
+        pub use self::invalid_field as no_sense_of;
+    } };
+    (shard) => { hidden! {
+        pub use self::MergeResult as Merged;
+    } };
+    (shrink) => { hidden! {
+        pub use self::ShrinkResult as Shrunk;
+    } };
+    (sweep) => { hidden! {
+        pub use self::SweepResult as Swept;
+    } };
+    (system) => { hidden! {
+        pub use self::RecordedOperationOf as DoneOf;
+    } };
+    (tally) => { hidden! {
+        pub use self::CoverageAssertion as Gate;
+    } };
+    (trace) => { hidden! {
+        pub use self::StepCause as Given;
+    } };
+    (world::network) => { hidden! {
+        pub use self::MessageCounter as Counted;
+    } };
 }

@@ -1,89 +1,125 @@
 //! Deterministic simulation testing and model checking for distributed systems.
 //!
-//! Implement [`Node`] for your protocol: a state machine that takes one [`Input`] at a time, and acts only through its
-//! [`Io`]. [`Sim`] then runs clusters of it under seeded faults, and checks linearizability against a sequential [`Spec`],
-//! liveness, determinism and your invariants. It shrinks a failure, saves it as a regression, and draws it as an HTML
-//! page. With the cargo feature `model`, `Model` explores every state of a small cluster of the same node. With `fuzz`,
-//! `Sim::fuzz` lets a coverage-guided fuzzer choose the runs. With `async`, the module `service` tests async code on tokio.
+//! The harness runs a whole cluster on one thread, under crashes, partitions and an unreliable network that a seed chooses.
+//! It checks what the clients saw, shrinks a failure to a few steps, saves it as a regression, and draws it on a page.
 //!
-//! A whole system has several [`Role`]s, its own clients and administrative steps, and a [`workload`] with a check of its own.
-//! [`Sim::cluster`] starts such a test. A node keeps its data in the files of [`fs`], and [`Sim::hooks`] makes std's clocks and
-//! randomness follow the seed, so that libraries run as they are.
+//! # A first test
 //!
-//! # Example
+//! Implement [`Node`], a state machine that takes one [`Input`] at a time and acts only through its [`Io`]. Name the
+//! sequential [`Spec`] that it implements, such as one of the stock [`specs`]. Then run it under [`Sim`]:
 //!
-//! A majority-replicated register with a bug, which `cargo run -p harness --example register` finds. In a test, call
-//! [`Sim::check`] instead of [`Sim::main`].
+//! ```
+//! use harness::{
+//!     Input, Io, NoMessage, Node, Sim,
+//!     specs::{Counter, CounterRequest},
+//! };
 //!
-//! ```no_run
-#![doc = include_str!("../examples/register.rs")]
+//! /// A counter on one server, which logs each increment.
+//! struct Server {
+//!     count: u64,
+//! }
+//!
+//! impl Node for Server {
+//!     type Message = NoMessage;
+//!     type Record = ();
+//!     type Spec = Counter;
+//!
+//!     fn start(_: &mut Io<Self>, recovered: Vec<()>) -> Self {
+//!         Self { count: recovered.len() as u64 }
+//!     }
+//!
+//!     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+//!         let Input::Request(id, request) = input else { return };
+//!         if request == CounterRequest::Increment {
+//!             self.count += 1;
+//!             io.append(());
+//!         }
+//!
+//!         // With `reply` instead, a crash could lose an acknowledged increment, and the test would fail.
+//!         io.reply_after_sync(id, self.count);
+//!     }
+//! }
+//!
+//! Sim::<Server>::new().nodes(1..=1).seeds(20).check();
 //! ```
 //!
-//! # The lower level
+//! [`Sim::check`] panics on a failure, and [`Sim::run`] returns the [`Failure`] or a [`Summary`]. [`Sim::main`] makes a
+//! command-line program of the test, as `examples/register.rs` does for a replicated register with a bug.
 //!
-//! [`Sim`] is an adapter over the following traits. Implement them yourself for monitors that see every message and
-//! journal entry, or a real write-ahead log on a [`disk`] with torn writes and bit rot. `examples/lock.rs`
-//! does, and runs with [`search`](search::search).
+//! # Three kinds of node
 //!
-//! - [`system::System`]: the nodes, messages, timers, journal entries and client requests.
-//! - [`watch::Watch`]: invariants, checked after every step.
-//! - [`operator::Operator`]: performs administrative operations, starts more nodes, and decides when the cluster has
-//!   converged.
-//! - [`property::Property`]: checkers of a finished run, which take plain values.
-//! - [`story::narrator::Narrator`]: formats the system's values in a *story*, the readable trace of a run.
-//! - [`journal::OwnJournal`]: optional; the system's real write-ahead log.
+//! | Your code is | Use | Needs |
+//! | --- | --- | --- |
+//! | A state machine, or a library without I/O of its own | [`Node`] | nothing |
+//! | Async code on tokio | the module `service`, with the sockets of `net` | the feature `async`, and `--cfg tokio_unstable` |
+//! | A Linux program in any language | the crate `programs`, or its command `orrery-sim` | Linux on x86-64 |
 //!
-//! # Phases
+//! # Next steps
 //!
-//! One event queue drives an entire cluster on a single thread, so a [`scenario`] determines a [`run`] byte for byte. A run
-//! first applies a load under [`fault`]s. Then all faults heal: messages are delivered again, although links keep their
-//! base latency. The cluster must converge within the scenario's time limit, and then serve the final requests.
+//! | To | Use |
+//! | --- | --- |
+//! | Check an invariant of the cluster after each step | [`Sim::always`], which sees the [`Nodes`] |
+//! | Explore every order of events in a small cluster | `Model`, with the feature `model` |
+//! | Keep data in files that a crash can tear | [`fs`] |
+//! | Make std's clocks and randomness follow the seed | [`Sim::hooks`], with the [`Hooks`] of the crate `hooks` |
+//! | Test several kinds of server together | [`Sim::cluster`], with a [`Role`] for each |
+//! | Inject faults inside your own code | [`buggify`] and [`exit`] |
+//! | Check transactions, logs or sets | [`workload`] |
+//! | Check a history that was recorded elsewhere | [`linearizability`] |
+//! | Let a coverage-guided fuzzer choose the runs | `Sim::fuzz`, with the feature `fuzz` |
+//! | Monitor every message and journal entry, or build another engine | [`low_level`] |
+//!
+//! # Cargo features
+//!
+//! | Feature | Adds |
+//! | --- | --- |
+//! | `async` | The modules `service` and `net` |
+//! | `hyper` | A connector and an acceptor for hyper and tonic. Implies `async` |
+//! | `model` | `Model`, on stateright |
+//! | `fuzz` | `Sim::fuzz` and `Sim::run_input` |
+//! | `lazy-engine` | Nothing. It shortens the first build of a project that uses only [`low_level`] |
 
 #[macro_use]
 mod aliases;
 
 mod check;
-pub mod disk;
 mod events;
 mod explore;
 mod input;
 mod interface;
+pub mod low_level;
 #[cfg(feature = "model")]
 mod model;
 pub mod node;
 mod record;
-pub mod register;
-pub mod run;
 mod sim;
 pub mod specs;
-pub mod story;
 mod util;
 pub mod workload;
-pub mod world;
 
-#[cfg(feature = "fuzz")]
-pub use self::explore::fuzz;
 #[cfg(feature = "model")]
-pub use self::model::Model;
+pub use self::model::{Exploration, Model};
 #[cfg(feature = "async")]
+#[doc(inline)]
 pub use self::node::service::{self, net};
+#[doc(inline)]
 pub use self::{
-    check::{linearizability, monitor, order, spec, spec::Spec, violation},
-    events::{annotation, log, trace},
-    explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
-    input::{fault, plan, scenario},
-    interface::{journal, system},
+    check::{linearizability, spec::Spec, violation::Violation},
+    input::fault::FaultName,
     node::{
         Failure, Input, Io, NoMessage, Node, NodeId, Nodes, RequestId, fs,
         link::{buggify, exit},
     },
-    record::{history, tally},
+    record::history::{Outcome, RecordedOperation},
     sim::{
         Sim,
         role::{Role, Roles},
+        summary::Summary,
     },
-    util::{ambient::Hooks, panics, random, text},
+    util::{ambient::Hooks, random::Random},
 };
+
+released_names!(crate);
 
 /// The interface to the crate `hooks`. It may change in any release.
 #[doc(hidden)]
@@ -103,28 +139,4 @@ pub mod guest {
 #[doc(hidden)]
 pub mod recorded {
     pub use crate::story::timeline::history::{Described, html};
-}
-
-/// The simulated operator: sends administrative requests, starts more processes, and detects convergence.
-pub mod operator {
-    pub use crate::run::operator::{Idle, Operated, Operator};
-}
-
-/// Properties: checkers of a finished run.
-pub mod property {
-    pub use crate::run::property::{Judged, Property, judge};
-}
-
-/// Step invariants: checks that run after every step, and fail the run immediately.
-pub mod watch {
-    pub use crate::world::watch::{Scene, Watch, Watched};
-}
-
-/// The imports needed to test a register.
-pub mod prelude {
-    pub use crate::{
-        explore::search::search,
-        interface::system::Io,
-        register::{self, Action, Protocol, Register},
-    };
 }

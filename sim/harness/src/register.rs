@@ -10,22 +10,22 @@ use strum::{IntoStaticStr, VariantArray};
 
 use crate::{
     check::{
-        order::{Begun, overtaken},
+        order::{StartedOperation, overtaken},
         violation::Violation,
     },
     explore::{shrink::Simpler, swarm},
     input::scenario::{self, Plain, Scenario},
-    interface::system::{DoneOf, Input, Io, ScenarioOf, System},
+    interface::system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
     record::{
-        history::{Done, Outcome},
+        history::{Outcome, RecordedOperation},
         tally::Tally,
     },
     run::{
-        operator::{Idle, Operated},
-        property::{Judged, Property},
+        operator::{HasOperator, Idle},
+        property::{HasProperties, Property},
     },
     story::narrator::{self, Narrated},
-    world::{World, watch::Watched},
+    world::{World, invariant::HasInvariants},
 };
 
 /// A node of a replicated register.
@@ -115,7 +115,7 @@ impl<P: Protocol> System for Register<P> {
 
     fn outcome(
         _: Option<&()>,
-        _: &DoneOf<Self>,
+        _: &RecordedOperationOf<Self>,
         reply: P::Value,
         _: Option<&P>,
     ) -> Outcome<P::Value> {
@@ -123,11 +123,11 @@ impl<P: Protocol> System for Register<P> {
     }
 }
 
-impl<P: Protocol> Watched for Register<P> {
+impl<P: Protocol> HasInvariants for Register<P> {
     type Watch = ();
 }
 
-impl<P: Protocol> Operated for Register<P> {
+impl<P: Protocol> HasOperator for Register<P> {
     type Operator = Idle;
 }
 
@@ -139,8 +139,8 @@ pub enum Promise {
     NeverBack,
 }
 
-impl<P: Protocol> Judged for Register<P> {
-    type Evidence = Vec<DoneOf<Self>>;
+impl<P: Protocol> HasProperties for Register<P> {
+    type Evidence = Vec<RecordedOperationOf<Self>>;
     type Property = Promise;
     type Held = ();
 
@@ -148,26 +148,32 @@ impl<P: Protocol> Judged for Register<P> {
         _: &ScenarioOf<Self>,
         _: &World<Self>,
         _: &Idle,
-        history: &[DoneOf<Self>],
+        history: &[RecordedOperationOf<Self>],
     ) -> Self::Evidence {
         history.to_vec()
     }
 }
 
-impl<V: Clone + Debug + Ord> Property<Vec<Done<Action, V>>> for Promise {
-    fn judge(self, history: &Vec<Done<Action, V>>, _: &mut Tally) -> Result<(), Violation> {
-        let ok = |op: &Done<Action, V>| Some((op.returned?, op.outcome.answer()?.clone()));
+impl<V: Clone + Debug + Ord> Property<Vec<RecordedOperation<Action, V>>> for Promise {
+    fn judge(
+        self,
+        history: &Vec<RecordedOperation<Action, V>>,
+        _: &mut Tally,
+    ) -> Result<(), Violation> {
+        let ok =
+            |op: &RecordedOperation<Action, V>| Some((op.returned?, op.outcome.answer()?.clone()));
         let ended = history.iter().enumerate();
         let seen = ended.filter_map(|(place, op)| ok(op).map(|(at, value)| (at, value, place)));
         let begun = history.iter().enumerate().filter_map(|(place, op)| {
             let is_write = op.action == Action::Put;
             let version = op.outcome.answer()?.clone();
-            Some(Begun { at: op.invoked, version: Some(version), place, is_write })
+            Some(StartedOperation { at: op.invoked, version: Some(version), place, is_write })
         });
         let Some((begun, (_, newer, before))) = overtaken(seen.collect(), begun.collect()) else {
             return Ok(());
         };
-        let (place, found) = (begun.place, begun.version);
+        let place = begun.place;
+        let found = begun.version;
         let message = format!(
             "op {before} completed with {newer:?}; op {place} started later and returned {}",
             found.map_or("nothing".into(), |found| format!("{found:?}"))
@@ -178,7 +184,8 @@ impl<V: Clone + Debug + Ord> Property<Vec<Done<Action, V>>> for Promise {
 
 impl<P: Protocol> Simpler for Register<P> {
     fn simpler_clusters(setup: &Plain, named: u32) -> Vec<Plain> {
-        let (nodes, clocks) = (setup.nodes - 1, Vec::new());
+        let nodes = setup.nodes - 1;
+        let clocks = Vec::new();
         let fewer = (nodes >= named.max(1)).then(|| Plain { nodes, clocks, ..setup.clone() });
         let instant_sync = Plain { sync_us: (0, 0), ..setup.clone() };
         fewer.into_iter().chain([instant_sync]).collect()

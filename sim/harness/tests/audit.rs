@@ -1,18 +1,19 @@
 //! The audit after healing, when a node stops being a member between convergence and its turn.
 
 use harness::{
-    history::Outcome,
-    operator::{Operated, Operator},
-    property::{Judged, Property},
-    register::Action,
-    run::Run,
-    scenario::Plain,
-    swarm,
-    system::{DoneOf, Input, Io, ScenarioOf, System},
-    tally::Tally,
-    violation::Violation,
-    watch::Watched,
-    world::World,
+    Outcome, Violation,
+    low_level::{
+        invariant::HasInvariants,
+        operator::{HasOperator, Operator},
+        property::{HasProperties, Property},
+        register::Action,
+        run::Run,
+        scenario::Plain,
+        swarm,
+        system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
+        tally::Tally,
+        world::World,
+    },
 };
 use strum::VariantArray;
 
@@ -54,16 +55,21 @@ impl System for Pair {
 
     fn ask(_: Option<&mut ()>, _: u64, _: &Action, _: &u32, _: &mut Tally) {}
 
-    fn outcome(_: Option<&()>, _: &DoneOf<Self>, (): (), _: Option<&u32>) -> Outcome<()> {
+    fn outcome(
+        _: Option<&()>,
+        _: &RecordedOperationOf<Self>,
+        (): (),
+        _: Option<&u32>,
+    ) -> Outcome<()> {
         Outcome::Ok(())
     }
 }
 
-impl Watched for Pair {
+impl HasInvariants for Pair {
     type Watch = ();
 }
 
-impl Operated for Pair {
+impl HasOperator for Pair {
     type Operator = Self;
 }
 
@@ -74,7 +80,7 @@ impl Operator<Self> for Pair {
 
     fn birth(&self) {}
 
-    fn audit(&self, _: &World<Self>, _: &[DoneOf<Self>]) -> Vec<(u32, Action)> {
+    fn audit(&self, _: &World<Self>, _: &[RecordedOperationOf<Self>]) -> Vec<(u32, Action)> {
         vec![(1, Action::Get), (2, Action::Get)]
     }
 
@@ -92,12 +98,12 @@ impl Property<()> for NoProperties {
     }
 }
 
-impl Judged for Pair {
+impl HasProperties for Pair {
     type Evidence = ();
     type Property = NoProperties;
     type Held = ();
 
-    fn evidence(_: &ScenarioOf<Self>, _: &World<Self>, _: &Self, _: &[DoneOf<Self>]) {}
+    fn evidence(_: &ScenarioOf<Self>, _: &World<Self>, _: &Self, _: &[RecordedOperationOf<Self>]) {}
 }
 
 #[test]

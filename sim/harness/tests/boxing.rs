@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, rc::Rc, time::Duration};
 
-use harness::{Input, Io, Node, Sim, Spec, random::Random};
+use harness::{Input, Io, Node, Random, Sim, Spec};
 use serde::{Deserialize, Serialize};
 use tempfile::tempdir;
 

@@ -3,9 +3,8 @@
 #![allow(clippy::print_stdout, reason = "the test runner captures it")]
 
 use harness::{
+    Random, Spec,
     linearizability::{DEFAULT_BUDGET, Entry, Verdict, check},
-    random::Random,
-    spec::Spec,
     specs::{
         Counter, CounterRequest, Kv, KvRequest, KvResponse, Lock, LockRequest, LockResponse,
         Register,
@@ -109,15 +108,17 @@ fn oracle<S: Spec>(history: &[Operation<S>]) -> bool {
 /// Returns the history in which only the operations of `window` have known outcomes.
 fn forgetting_others<S: Spec>(history: &[Operation<S>], window: &[usize]) -> Vec<Operation<S>> {
     let mut history = history.to_vec();
-    (0..history.len())
-        .filter(|index| !window.contains(index))
-        .for_each(|index| history[index].2 = None);
+    for index in (0..history.len()).filter(|index| !window.contains(index)) {
+        history[index].2 = None;
+    }
     history
 }
 
 /// Compares the verdicts on a quarter of the 10,000 histories, and has the oracle confirm each window.
 fn agrees_with_stateright<S: Spec>() {
-    let (mut legal, mut illegal, mut with_unknown) = (0, 0, 0);
+    let mut legal = 0;
+    let mut illegal = 0;
+    let mut with_unknown = 0;
     for seed in 0..2_500 {
         let history = generate::<S>(&mut Random::new(seed, "history"), 3 + seed % 4, 0.25, 0.6);
         with_unknown += u32::from(history.iter().any(|operation| operation.2.is_none()));
@@ -139,7 +140,9 @@ fn agrees_with_stateright<S: Spec>() {
         "{}: {legal} legal, {illegal} illegal, {with_unknown} with unknown outcomes",
         std::any::type_name::<S>()
     );
-    assert!(legal >= 500 && illegal >= 500 && with_unknown >= 1_000);
+    assert!(legal >= 500);
+    assert!(illegal >= 500);
+    assert!(with_unknown >= 1_000);
 }
 
 #[test]
@@ -166,8 +169,8 @@ fn lock_verdicts_agree_with_stateright() {
 fn decides_long_histories<S: Spec>() {
     let mut windows = Vec::new();
     for seed in 0..120 {
-        let (unknown, bugs) =
-            ([0.05, 0.25, 0.5][seed as usize % 3], [0.0, 0.03][seed as usize % 2]);
+        let unknown = [0.05, 0.25, 0.5][seed as usize % 3];
+        let bugs = [0.0, 0.03][seed as usize % 2];
         let history = generate::<S>(&mut Random::new(seed, "history"), 100, unknown, bugs);
         match verdict::<S>(&history) {
             Verdict::Linearizable => {}
@@ -177,7 +180,8 @@ fn decides_long_histories<S: Spec>() {
     }
     windows.sort_unstable();
     println!("{}: windows of {windows:?}", std::any::type_name::<S>());
-    assert!(windows.len() >= 15 && windows[windows.len() / 2] <= 10);
+    assert!(windows.len() >= 15);
+    assert!(windows[windows.len() / 2] <= 10);
 }
 
 #[test]
@@ -319,8 +323,10 @@ fn long_history_of_one_key_does_not_overflow_the_stack() {
 
 #[test]
 fn generated_compare_and_set_both_succeeds_and_fails_often() {
-    let (mut random, mut state) = (Random::new(1, "requests"), Kv::default());
-    let (mut written, mut total) = (0, 0);
+    let mut random = Random::new(1, "requests");
+    let mut state = Kv::default();
+    let mut written = 0;
+    let mut total = 0;
     for unique in 1..=2_000 {
         let request = Kv::generate(&mut random, unique);
         let response = state.apply(&request);
@@ -329,7 +335,8 @@ fn generated_compare_and_set_both_succeeds_and_fails_often() {
             written += u32::from(response == KvResponse::Written);
         }
     }
-    assert!(written * 5 > total && written * 2 < total, "{written} of {total}");
+    assert!(written * 5 > total, "{written} of {total}");
+    assert!(written * 2 < total, "{written} of {total}");
 }
 
 /// Checks that read-only requests change nothing, and that the final reads tell different states apart.
@@ -337,9 +344,11 @@ fn reads_observe_without_changing<S: Spec>() {
     let observe = |state: &S| {
         S::final_reads().iter().map(|read| state.clone().apply(read)).collect::<Vec<_>>()
     };
-    let (mut random, mut state) = (Random::new(1, "requests"), S::default());
+    let mut random = Random::new(1, "requests");
+    let mut state = S::default();
     for unique in 1..=200 {
-        let (request, before) = (S::generate(&mut random, unique), state.clone());
+        let request = S::generate(&mut random, unique);
+        let before = state.clone();
         state.apply(&request);
         assert!(!S::is_read_only(&request) || state == before, "{request:?}");
         assert_eq!(observe(&state) == observe(&before), state == before, "{request:?}");

@@ -5,7 +5,7 @@
 mod example;
 
 use example::{Lock, scenario};
-use harness::{run::run, scenario::Scenario, story::story};
+use harness::low_level::{run::run, scenario::Scenario, story::story};
 
 #[test]
 fn lock_bug_is_found_reported_and_fixed_by_a_journal() {
@@ -15,7 +15,8 @@ fn lock_bug_is_found_reported_and_fixed_by_a_journal() {
     let verdict = run::<Lock<false>>(&scenario, true);
     assert_eq!(verdict.violation.as_ref().unwrap().property, "OneHolder");
     let trace = story::<Lock<false>>(&scenario, &verdict, 100);
-    assert!(trace.contains(" crash") && trace.contains("n1 stops"), "{trace}");
+    assert!(trace.contains(" crash"), "{trace}");
+    assert!(trace.contains("n1 stops"), "{trace}");
     assert!(trace.contains("FAILED OneHolder: op "), "{trace}");
     let parsed = Scenario::parse(&scenario.text()).unwrap();
     assert_eq!(run::<Lock<false>>(&parsed, true).text, verdict.text);

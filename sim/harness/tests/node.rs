@@ -15,11 +15,11 @@ use std::{
 use example::Abd;
 use harness::{
     Failure, Input, Io, Model, Node, Sim, Spec,
+    low_level::sweep::is_nondeterministic,
     specs::{
         Register,
         RegisterRequest::{Read, Write},
     },
-    sweep::is_nondeterministic,
 };
 use tempfile::{TempDir, tempdir};
 
@@ -45,7 +45,9 @@ impl Node for Single {
     fn start(io: &mut Io<Self>, recovered: Vec<u64>) -> Self {
         assert!(!io.has_flag(PANICS_IN_RECOVERY) || recovered.is_empty(), "cannot recover");
         let mut register = Register::default();
-        recovered.into_iter().for_each(|value| _ = register.apply(&Write(value)));
+        for value in recovered {
+            register.apply(&Write(value));
+        }
         Self(register)
     }
 
@@ -62,7 +64,9 @@ impl Node for Single {
             UNKNOWN_REQUEST => io.reply(id + 1_000, 0),
             UNKNOWN_NODE => io.send(7, 0),
             HASH_ORDER | HASH_ORDER_AND_WRONG => {
-                (0..20).collect::<HashSet<u64>>().into_iter().for_each(|n| io.send(2, n))
+                for n in (0..20).collect::<HashSet<u64>>() {
+                    io.send(2, n);
+                }
             }
             _ => {}
         }
@@ -75,9 +79,10 @@ impl Node for Single {
             io.append(value);
         }
         let response = self.0.apply(&request) + u64::from(io.has_flag(HASH_ORDER_AND_WRONG));
-        match io.has_flag(REPLIES_BEFORE_SYNC) {
-            true => io.reply(id, response),
-            false => io.reply_after_sync(id, response),
+        if io.has_flag(REPLIES_BEFORE_SYNC) {
+            io.reply(id, response)
+        } else {
+            io.reply_after_sync(id, response)
         }
     }
 }
@@ -191,7 +196,8 @@ fn nondeterminism_is_reported_with_the_first_differing_event() {
     // The violation that was found is kept.
     let failing = failure::<Single>(|sim| sim.flag(HASH_ORDER_AND_WRONG));
     assert_fails(&failing, "linearizability", "second run:");
-    assert!(is_nondeterministic(&failing.violation) && failing.scenario.is_none());
+    assert!(is_nondeterministic(&failing.violation));
+    assert!(failing.scenario.is_none());
 }
 
 #[test]

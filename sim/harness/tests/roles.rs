@@ -3,10 +3,9 @@
 use std::{fs, time::Duration};
 
 use harness::{
-    Failure, Input, Io, Model, Node, Role, Sim, Spec as _, buggify,
-    history::{AUDITOR, Done},
+    Failure, Input, Io, Model, Node, Random, RecordedOperation, Role, Sim, Spec as _, buggify,
+    low_level::history::AUDITOR,
     node::Summary,
-    random::Random,
     specs::{Counter, CounterRequest},
     workload::{Anomaly, Requests, Workload},
 };
@@ -256,7 +255,7 @@ impl Workload for Tickets {
         vec![0]
     }
 
-    fn check_history(&self, history: &[Done<u64, u64>]) -> Result<(), Anomaly> {
+    fn check_history(&self, history: &[RecordedOperation<u64, u64>]) -> Result<(), Anomaly> {
         let ticket = |index: usize| {
             history[index].outcome.answer().filter(|_| history[index].client != AUDITOR)
         };
@@ -305,7 +304,7 @@ impl Workload for Broken {
         unique
     }
 
-    fn check_history(&self, history: &[Done<u64, u64>]) -> Result<(), Anomaly> {
+    fn check_history(&self, history: &[RecordedOperation<u64, u64>]) -> Result<(), Anomaly> {
         if matches!(self, Self::CheckBlocks) {
             loop {
                 std::thread::park();

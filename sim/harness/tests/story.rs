@@ -3,16 +3,18 @@
 use std::path::Path;
 
 use harness::{
-    annotation::Annotation,
-    fault::FaultKind,
-    log::Happened,
-    plan::{PlannedFault, PlannedKind},
-    register::{self, Action, Protocol, Register},
-    run::{LIVENESS, Verdict, run},
-    story::{story, story_of_file},
-    system::{Io, ScenarioOf},
-    violation::Violation,
-    world::network::{Fate, Sent},
+    Violation,
+    low_level::{
+        annotation::Annotation,
+        fault::FaultKind,
+        log::StoryEvent,
+        plan::{PlannedFault, PlannedKind},
+        register::{self, Action, Protocol, Register},
+        run::{LIVENESS, Verdict, run},
+        story::{story, story_of_file},
+        system::{Io, ScenarioOf},
+        world::network::{Fate, Sent},
+    },
 };
 
 use crate::timeline::{roles, store};
@@ -34,7 +36,9 @@ impl Protocol for Broadcast {
     }
 
     fn ask(&mut self, ticket: u64, _: Action, io: &Io<System>) {
-        (1..=self.nodes).for_each(|node| io.send(node, ticket));
+        for node in 1..=self.nodes {
+            io.send(node, ticket);
+        }
     }
 
     fn message(&mut self, from: u32, ticket: u64, io: &Io<System>) {
@@ -49,7 +53,9 @@ impl Protocol for Broadcast {
 fn scenario(fates: &[Fate]) -> ScenarioOf<System> {
     let mut scenario = register::scenario(1, 3);
     scenario.faults.clear();
-    scenario.operations.iter_mut().for_each(|operation| operation.node = 1);
+    for operation in scenario.operations.iter_mut() {
+        operation.node = 1;
+    }
     let sent = (0..).zip(fates).map(|(after, fate)| Sent { from: 1, to: 2, after, fate: *fate });
     scenario.network.schedule = Some(sent.collect());
     scenario
@@ -88,7 +94,8 @@ fn scheduled_messages_are_shown_however_many_follow() {
 #[test]
 fn annotations_change_no_hash_and_need_a_schedule() {
     let scenario = register::scenario(1, 3);
-    let (kept, hashed) = (run::<System>(&scenario, true), run::<System>(&scenario, false));
+    let kept = run::<System>(&scenario, true);
+    let hashed = run::<System>(&scenario, false);
     assert_eq!((kept.hash, hashed.told.len()), (hashed.hash, 0));
     let all: Vec<_> = kept.told.iter().filter_map(|(_, event)| Annotation::of(event)).collect();
     assert!(all.iter().any(|it| matches!(it, Annotation::Append { position: 1, .. })));
@@ -110,7 +117,7 @@ fn journal_lines_follow_the_key_through_fsync_and_compaction() {
         Annotation::Compacted { node: 2, text: "\"the register\" = 2".into() },
     ];
     verdict.told = events.map(|event| (1, event.into_event())).into();
-    verdict.told.push((1, Happened::Stopped(2, 1)));
+    verdict.told.push((1, StoryEvent::Stopped(2, 1)));
     let story = story(&scenario, &verdict, 200);
     let shown: Vec<&str> = lines_with(&story, "journal").iter().map(|line| &line[22..]).collect();
     let expected = [
@@ -194,7 +201,7 @@ fn planned_fault_shows_only_a_known_duration() {
         let events = vec![
             planned(PlannedKind::StalledFsync(2)).into_event(),
             planned(PlannedKind::Basic(FaultKind::FullDisk(1))).into_event(),
-            Happened::FaultBegan(FaultKind::FullDisk(1)),
+            StoryEvent::FaultBegan(FaultKind::FullDisk(1)),
         ];
         let verdict = roles::failed(Violation::new("lost", "by this test"), events);
 
@@ -209,9 +216,9 @@ fn planned_fault_shows_only_a_known_duration() {
 fn directives_survive_folding_and_omission() {
     let mut events = Vec::new();
     for round in 0..70 {
-        events.push(Happened::Said("admin", "adds n3".into()));
-        events.push(Happened::Said("script", "waits".into()));
-        events.push(Happened::Said("log", format!("line{round}")));
+        events.push(StoryEvent::Said("admin", "adds n3".into()));
+        events.push(StoryEvent::Said("script", "waits".into()));
+        events.push(StoryEvent::Said("log", format!("line{round}")));
     }
     let verdict = roles::failed(Violation::new(LIVENESS, "by this test"), events);
 
@@ -227,7 +234,7 @@ fn directives_are_shown_after_the_last_marked_operation() {
     let violation = Violation::new("lost", "by this test").shown_by("a", &[0]);
     let mut verdict = roles::failed(violation, Vec::new());
     roles::add_operation(&mut verdict, 0, 1, store::Action::Get("a".into()));
-    verdict.told.push((9_000, Happened::Said("script", "restarts n2".into())));
+    verdict.told.push((9_000, StoryEvent::Said("script", "restarts n2".into())));
 
     let story = story(&roles::scenario(), &verdict, 200);
     assert!(story.contains("script  restarts broker1"), "{story}");

@@ -90,7 +90,7 @@ fn each_node_reads_its_own_clocks() {
 
     let summary =
         sim.hooks(hooks::install()).clock_jumps(true).clock_drift(50_000).seeds(30).run().unwrap();
-    assert!(summary.swept.tally.count(harness::tally::Topic::Fault, "clock jump") > 0);
+    assert!(summary.swept.tally.count(harness::low_level::tally::Topic::Fault, "clock jump") > 0);
 }
 
 #[test]

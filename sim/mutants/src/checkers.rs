@@ -157,7 +157,8 @@ fn tests_and_models(tree: &Path) -> Result<[Recipe; 6]> {
     let words = |args: &[&str]| args.iter().map(ToString::to_string).collect::<Vec<_>>();
     let explore = words(&["--threads", "1", "--stop-at-first", "--json"]);
     let tests = words(&["--test-threads=1", "--exact"]);
-    let (of_unit, of_trace) = (listed(&unit, "")?, listed(&trace, "each_step")?);
+    let of_unit = listed(&unit, "")?;
+    let of_trace = listed(&trace, "each_step")?;
     let of_costs = listed(&costs, "")?;
     Ok([
         ("unit", false, "", unit, tests.clone(), of_unit),
@@ -219,7 +220,9 @@ impl Engine {
             self.parts.iter().filter(|part| part.reaches.contains(&mutant.number)).peekable();
         let (mut budget, growth) = BATCH_BUDGET;
         while left.peek().is_some() && all.failed.is_none() {
-            let (mut names, mut took, mut logs) = (Vec::new(), Duration::ZERO, None);
+            let mut names = Vec::new();
+            let mut took = Duration::ZERO;
+            let mut logs = None;
             while let Some(part) =
                 left.next_if(|part| names.is_empty() || took + part.took <= budget)
             {
@@ -275,11 +278,13 @@ impl Engine {
             let has_failed = Arc::clone(&has_failed);
             move || read_all(out, &has_failed)
         });
-        let (mut took, mut last_progress) = (Duration::ZERO, Instant::now());
+        let mut took = Duration::ZERO;
+        let mut last_progress = Instant::now();
         let exit_status = loop {
             let so_far = cpu_time(child.id()).unwrap_or(took);
             if so_far > took {
-                (took, last_progress) = (so_far, Instant::now());
+                took = so_far;
+                last_progress = Instant::now();
             }
             let is_over = took > limit || last_progress.elapsed() > IDLE_TIMEOUT;
             match child.try_wait().context("cannot wait for the process")? {
@@ -307,7 +312,8 @@ impl Engine {
 
 /// Reads a program's output to the end, and sets `has_failed` as soon as a test fails.
 fn read_all(out: impl Read, has_failed: &AtomicBool) -> String {
-    let (mut out, mut output) = (BufReader::new(out), Vec::new());
+    let mut out = BufReader::new(out);
+    let mut output = Vec::new();
     let mut line = 0;
     while out.read_until(b'\n', &mut output).is_ok_and(|read| read > 0) {
         if failed_test(&String::from_utf8_lossy(&output[line..])).is_some() {

@@ -25,7 +25,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Parser;
-use harness::text;
+use harness::low_level::text;
 use indicatif::{ProgressBar, ProgressStyle};
 use planted::tree::{digest, root};
 
@@ -112,9 +112,10 @@ fn run(cli: &Cli) -> Result<bool> {
     let matrix = Matrix { results, candidates, drawn: drawn.min(candidates), reasons };
     let page = root.join("docs/reports/mutants.md");
     fs::write(&page, matrix.page()).with_context(|| page.display().to_string())?;
-    match cli.json {
-        true => text::print(&format!("{:#}", matrix.json()))?,
-        false => text::print(&matrix.page())?,
+    if cli.json {
+        text::print(&format!("{:#}", matrix.json()))?;
+    } else {
+        text::print(&matrix.page())?;
     }
     Ok(matrix.score() >= MIN_SCORE_PERCENT)
 }
@@ -127,7 +128,8 @@ fn test_mutants(
     (deadline, jobs): (Option<Instant>, usize),
     bar: &ProgressBar,
 ) -> Result<Vec<MutantResult>> {
-    let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let results = Mutex::new(Vec::new());
     let work = || -> Result<()> {
         let is_over = || deadline.is_some_and(|deadline| Instant::now() >= deadline);
         while let Some(known) = known.get(next.fetch_add(1, Relaxed)).filter(|_| !is_over()) {

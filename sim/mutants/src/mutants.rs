@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use harness::random::Random;
+use harness::Random;
 use planted::tree::{MADSIM, cargo, lay};
 use serde_json::Value;
 
@@ -74,14 +74,16 @@ fn number(text: &str) -> u64 {
 ///
 /// A file cannot be read.
 pub fn draw(root: &Path, words: &[String], count: usize, seed: u64) -> Result<Sample> {
-    let (mut all, mut texts) = (Vec::new(), BTreeMap::new());
+    let mut all = Vec::new();
+    let mut texts = BTreeMap::new();
     let is_selected =
         |file: &String| words.is_empty() || words.iter().any(|word| file.contains(word));
     for file in files(root, CORE)? {
         let text = fs::read_to_string(root.join(&file)).with_context(|| file.clone())?;
         let sites = sites::find(&text).with_context(|| file.clone())?;
         let without_tests = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
-        let (lines, number) = (text.lines().collect::<Vec<_>>(), number(without_tests));
+        let lines = text.lines().collect::<Vec<_>>();
+        let number = number(without_tests);
         all.extend(sites.into_iter().filter(|_| is_selected(&file)).map(|site| Mutant {
             number: 0,
             file: file.clone(),
@@ -95,7 +97,9 @@ pub fn draw(root: &Path, words: &[String], count: usize, seed: u64) -> Result<Sa
     all = shuffled(all, seed);
     all.truncate(count);
     all.sort_by(|a, b| (&a.file, a.site.lines.start()).cmp(&(&b.file, b.site.lines.start())));
-    (1..).zip(&mut all).for_each(|(number, mutant)| mutant.number = number);
+    for (number, mutant) in (1..).zip(&mut all) {
+        mutant.number = number;
+    }
     Ok(Sample { mutants: all, candidates, texts })
 }
 
@@ -118,10 +122,7 @@ fn files(root: &Path, dir: &str) -> Result<Vec<String>> {
         if ["tests", "tests.rs", "properties.rs"].contains(&name.as_str()) {
             continue;
         }
-        match root.join(&path).is_dir() {
-            true => found.extend(files(root, &path)?),
-            false => found.push(path),
-        }
+        if root.join(&path).is_dir() { found.extend(files(root, &path)?) } else { found.push(path) }
     }
     Ok(found)
 }
@@ -165,7 +166,8 @@ pub fn plant(
 
 /// Returns whether a compile error is within `reach` lines of a mutant.
 fn is_near(error_lines: &BTreeMap<String, BTreeSet<usize>>, mutant: &Mutant, reach: usize) -> bool {
-    let (first, last) = (mutant.site.lines.start(), mutant.site.lines.end());
+    let first = mutant.site.lines.start();
+    let last = mutant.site.lines.end();
     let near = first.saturating_sub(reach)..=last + reach;
     error_lines.get(&mutant.file).is_some_and(|lines| lines.range(near).next().is_some())
 }

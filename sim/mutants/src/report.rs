@@ -109,11 +109,13 @@ impl Matrix {
     pub fn page(&self) -> String {
         let mut page = String::from(
             "# Mutants\n\n\
-             Which engines detect [small generated changes](../testing/effectiveness.md#mutants) to the core.\n\
+             Which engines detect [small generated changes](../verification/effectiveness.md#mutants) to the core.\n\
              `cargo run --release -p mutants` generates this page, and reuses earlier detections in unchanged files. Tests were added for\n\
              the survivors of seed 0, so a sample with another `--seed` will score lower.\n\n",
         );
-        let (results, drawn, candidates) = (self.results.len(), self.drawn, self.candidates);
+        let results = self.results.len();
+        let drawn = self.drawn;
+        let candidates = self.candidates;
         let hours = self.took().as_secs_f64() / 3_600.0;
         let (same, adjusted_score) = self.score_without_identical();
         let _ = writeln!(
@@ -147,7 +149,8 @@ impl Matrix {
         page += "\n## Survivors\n\n| place | change | runs | why |\n| --- | --- | --- | --- |\n";
         for result in self.results.iter().filter(|result| !result.is_caught()) {
             let Mutant { file, site, .. } = &result.mutant;
-            let (line, was) = (site.lines.start(), site.was.replace('|', "\\|"));
+            let line = site.lines.start();
+            let was = site.was.replace('|', "\\|");
             let explanation = self.reason(result).map_or("not explained yet", String::as_str);
             let runs = if result.is_same() { "identical" } else { "not identical" };
             let _ = writeln!(

@@ -64,7 +64,8 @@ pub fn changed(text: &str, sites: &[(u32, &Site)]) -> String {
         let inner = if opens { i64::from(*number) } else { -i64::from(*number) };
         (edit.range.start, opens, rank, inner)
     });
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     for (edit, number) in edits {
         out += &text[done..edit.range.start];
         out += &edit.text.replace('#', &number.to_string());
@@ -259,7 +260,9 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_expr_binary(&mut self, expr: &'ast ExprBinary) {
-        let (refs, values, first) = (("&", "&"), ("", ""), ("&mut ", ""));
+        let refs = ("&", "&");
+        let values = ("", "");
+        let first = ("&mut ", "");
         match expr.op {
             BinOp::Lt(_) => self.swap_operator(expr, "lt", refs, "<="),
             BinOp::Le(_) => self.swap_operator(expr, "le", refs, "<"),

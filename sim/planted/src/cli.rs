@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use harness::text;
+use harness::low_level::text;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::{
@@ -190,7 +190,8 @@ impl Options {
         let missed: Vec<&str> =
             results.iter().filter(|result| !result.is_found()).map(|result| &*result.id).collect();
         if self.quick && !missed.is_empty() {
-            let (command, missed) = (self.command(), missed.join(","));
+            let command = self.command();
+            let missed = missed.join(",");
             text::tell(&format!("to search for new witnesses: {command} --only {missed}"));
         }
         if self.json {
@@ -281,7 +282,8 @@ mod tests {
     #[test]
     fn every_bug_has_its_headers() {
         for bug in all() {
-            assert!(!bug.title.is_empty() && !bug.source.is_empty(), "{}", bug.id);
+            assert!(!bug.title.is_empty(), "{}", bug.id);
+            assert!(!bug.source.is_empty(), "{}", bug.id);
             assert_eq!(bug.may_fail.is_empty(), bug.engines().is_empty(), "{}", bug.id);
             assert_eq!(
                 bug.models.is_empty(),
@@ -294,7 +296,8 @@ mod tests {
 
     #[test]
     fn witness_files_match_the_bugs() {
-        let (dir, mut needed) = (root().unwrap().join(PATCHES).join(WITNESSES), BTreeSet::new());
+        let dir = root().unwrap().join(PATCHES).join(WITNESSES);
+        let mut needed = BTreeSet::new();
         for bug in all() {
             for engine in bug.engines() {
                 let file = Witness::of(&bug, *engine, &dir).file().map(PathBuf::from);

@@ -85,7 +85,8 @@ impl Combined {
 
 /// Returns the index and new body of each changed function, or `None` if the change cannot be selected at run time.
 fn changed_bodies(before: &str, after: &str) -> Result<Option<Vec<(usize, String)>>> {
-    let (old, new) = (functions(before)?, functions(after)?);
+    let old = functions(before)?;
+    let new = functions(after)?;
     if old.len() != new.len() || outside_bodies(before, &old) != outside_bodies(after, &new) {
         return Ok(None);
     }
@@ -116,7 +117,8 @@ fn combined(text: &str, bodies: &Bodies) -> Result<String> {
          ::std::env::var(\"{VARIABLE}\").ok().and_then(|on| on.parse().ok()).unwrap_or(0)); *ON }}"
     );
     let functions = functions(text)?;
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     for (index, others) in bodies {
         let Function { body, returns } = &functions[*index];
         let arm = |body: &str| match returns {

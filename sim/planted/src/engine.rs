@@ -102,7 +102,10 @@ impl Engine {
 impl Found {
     /// Returns a failure of these properties or tests, without figures.
     pub fn new(failed: String) -> Self {
-        let (model, seeds, shrunk, replay) = (None, None, None, Replay::None);
+        let model = None;
+        let seeds = None;
+        let shrunk = None;
+        let replay = Replay::None;
         Self { failed, model, effort: String::new(), seeds, seconds: 0.0, shrunk, replay }
     }
 
@@ -150,9 +153,12 @@ mod tests {
     #[test]
     fn only_expected_failures_count_as_found() {
         let failed = "P3, P4".to_string();
-        let (model, effort) = (Some("quorum".to_string()), String::new());
+        let model = Some("quorum".to_string());
+        let effort = String::new();
         let replay = Replay::As("P4".into());
-        let (seeds, seconds, shrunk) = (None, 0.0, None);
+        let seeds = None;
+        let seconds = 0.0;
+        let shrunk = None;
         let found = Found { failed, model, effort, seeds, seconds, shrunk, replay };
         assert_eq!(found.describe(), "P3, P4 in quorum");
         let may_fail = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();

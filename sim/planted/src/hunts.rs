@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::text;
+use harness::low_level::text;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -82,7 +82,8 @@ impl BugCost {
     fn line(&self) -> String {
         let [plain, focused, hunt] =
             [&self.plain, &self.focused, &self.hunt].map(Searches::describe);
-        let (id, ratio) = (&self.id, self.ratio());
+        let id = &self.id;
+        let ratio = self.ratio();
         format!(
             "{id}: plain seeds {plain}, focused seeds {focused}, hunts {hunt}: {ratio:.2} times faster"
         )
@@ -114,7 +115,8 @@ pub fn compare(
         for time in 0..u64::from(times) {
             report_stage(&format!("{} of {times}", time + 1));
             let from = ((time + 1) * SEED_STRIDE).to_string();
-            let (seeds, runs) = (MAX_SEEDS.to_string(), MAX_FOCUSED_RUNS.to_string());
+            let seeds = MAX_SEEDS.to_string();
+            let runs = MAX_FOCUSED_RUNS.to_string();
             let plain = ["--stop-at-first", "--seeds", &seeds, "--from", &from];
             let focused = ["--focused", "--stop-at-first", "--seeds", &runs, "--from", &from];
             let hunt = ["hunt", "--runs", &runs, "--seed", &from];
@@ -154,8 +156,9 @@ mod tests {
     #[test]
     fn speedup_compares_medians_and_is_zero_if_hunts_miss() {
         let searches = |seconds: &[f64], found| Searches { seconds: seconds.to_vec(), found };
-        let (plain, focused, hunt) =
-            (searches(&[9.0, 1.0, 6.0], 2), searches(&[4.0], 1), searches(&[2.0, 3.0], 2));
+        let plain = searches(&[9.0, 1.0, 6.0], 2);
+        let focused = searches(&[4.0], 1);
+        let hunt = searches(&[2.0, 3.0], 2);
         let mut cost = BugCost { id: "a".into(), plain, focused, hunt };
         let line = "a: plain seeds 6.00 s (1 missed), focused seeds 4.00 s, hunts 2.00 s: 3.00 times faster";
         assert_eq!(cost.line(), line);

@@ -29,7 +29,9 @@ pub use self::cli::Options;
 /// As for [`Options::run`].
 pub fn command(only: &[String], hunts: Option<u32>, _no_cache: bool, json: bool) -> Result<bool> {
     let mut options = Options::default();
-    (options.only, options.hunts, options.json) = (only.into(), hunts, json);
+    options.only = only.into();
+    options.hunts = hunts;
+    options.json = json;
     options.run()
 }
 
@@ -40,6 +42,7 @@ pub fn command(only: &[String], hunts: Option<u32>, _no_cache: bool, json: bool)
 /// As for [`Options::run`].
 pub fn check(only: &[String]) -> Result<bool> {
     let mut options = Options::default();
-    (options.only, options.check) = (only.into(), true);
+    options.only = only.into();
+    options.check = true;
     options.run()
 }

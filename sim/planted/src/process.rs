@@ -34,7 +34,8 @@ impl Output {
 
 /// Runs a program to its end, or kills it after `timeout`.
 pub fn run(command: &mut Command, timeout: Duration) -> Result<Output> {
-    let (stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
+    let stdout = tempfile::tempfile()?;
+    let stderr = tempfile::tempfile()?;
     // Backtraces of the expected failures would take most of the time.
     command.env("RUST_BACKTRACE", "0").stdin(Stdio::null());
     command.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use harness::text;
+use harness::low_level::text;
 use serde_json::Value;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! Reports on planted bugs: the terminal table, the Markdown page and JSON.
 
 use comfy_table::{ContentArrangement, Table, presets::UTF8_BORDERS_ONLY};
-use harness::text::count;
+use harness::low_level::text::count;
 use serde_json::{Value, json};
 
 use super::engine::{Engine, Found, MAX_SEEDS, Replay, Shrunk};
@@ -81,7 +81,8 @@ fn median_of(results: &[BugResult], number: impl Fn(&Found) -> Option<u64>) -> O
     let mut all: Vec<u64> = found.filter_map(number).collect();
     all.sort_unstable();
     // For an even count, use the midpoint of the two middle values.
-    let (low, high) = (all.get(all.len().checked_sub(1)? / 2)?, all.get(all.len() / 2)?);
+    let low = all.get(all.len().checked_sub(1)? / 2)?;
+    let high = all.get(all.len() / 2)?;
     Some(low.midpoint(*high))
 }
 
@@ -134,9 +135,10 @@ pub fn line(result: &BugResult) -> String {
 /// Describes a failure, and flags it if the bug is not expected to cause it.
 fn what(result: &BugResult, found: &Found) -> String {
     let what = found.describe();
-    match result.is_expected(found) {
-        true => what,
-        false => format!("NOT FOUND: {what} is not among {}", result.may_fail.join(", ")),
+    if result.is_expected(found) {
+        what
+    } else {
+        format!("NOT FOUND: {what} is not among {}", result.may_fail.join(", "))
     }
 }
 
@@ -157,8 +159,9 @@ pub fn table(results: &[BugResult], width: usize) -> String {
     table.set_header(cells(header.map(str::to_string).into()));
     for result in results {
         let mut row = |engine: &str, what: String, effort: String, seconds: String| {
-            let (id, title, source) =
-                (result.id.clone(), result.title.clone(), result.source.clone());
+            let id = result.id.clone();
+            let title = result.title.clone();
+            let source = result.source.clone();
             table.add_row(cells(vec![id, title, source, engine.into(), what, effort, seconds]));
         };
         match &result.outcome {
@@ -222,7 +225,8 @@ fn engine_line(results: &[BugResult], engine: Engine) -> Option<String> {
         let shrunk = |number: fn(&Shrunk) -> u64| {
             median_of(results, |found| found.shrunk.as_ref().map(number)).unwrap_or(0)
         };
-        let (operations, faults) = (shrunk(|s| s.operations), shrunk(|s| s.faults));
+        let operations = shrunk(|s| s.operations);
+        let faults = shrunk(|s| s.faults);
         line += &format!("; median shrunk size {}", sizes(operations, faults));
     }
     Some(line + "\n")
@@ -232,7 +236,7 @@ fn engine_line(results: &[BugResult], engine: Engine) -> Option<String> {
 pub fn page(results: &[BugResult]) -> String {
     let mut page = String::from(
         "# Planted bugs\n\n\
-         How many of its [planted bugs](../testing/effectiveness.md#planted-bugs) each engine finds. `cargo sim bugs` generates\n\
+         How many of its [planted bugs](../verification/effectiveness.md#planted-bugs) each engine finds. `cargo sim bugs` generates\n\
          this page, and with `--verbose` prints a row for each bug.\n\n",
     );
     for line in Engine::ALL.into_iter().filter_map(|engine| engine_line(results, engine)) {
@@ -292,19 +296,25 @@ mod tests {
     use super::*;
 
     fn result(failed: &str, seeds: u64) -> BugResult {
-        let (failed, effort) = (failed.to_string(), count(seeds, "seed"));
-        let (model, seeds, replay) = (None, Some(seeds), Replay::None);
+        let failed = failed.to_string();
+        let effort = count(seeds, "seed");
+        let model = None;
+        let seeds = Some(seeds);
+        let replay = Replay::None;
         let shrunk = Some(Shrunk { operations: 2, faults: 1, seconds: 0.0 });
         let found = Found { failed, model, effort, seeds, seconds: 0.0, shrunk, replay };
         let outcome = Outcome::Searched(vec![(Engine::Simulation, Some(found))]);
-        let (id, title, source) = ("one".into(), "a mistake".into(), "our own".into());
+        let id = "one".into();
+        let title = "a mistake".into();
+        let source = "our own".into();
         BugResult { id, title, source, outcome, may_fail: vec!["P3".into()], no_replay: None }
     }
 
     #[test]
     fn unexpected_failure_is_reported_as_not_found() {
         let results = [result("P3", 4), result("P0", 1)];
-        assert!(results[0].is_found() && !results[1].is_found());
+        assert!(results[0].is_found());
+        assert!(!results[1].is_found());
         assert_eq!(line(&results[0]), "one: simulation: P3 after 4 seeds");
         assert!(line(&results[1]).contains("NOT FOUND: P0 is not among P3"));
         assert_eq!(median(&results), Some(4));
@@ -328,7 +338,8 @@ mod tests {
         let results = [result("P3", 1), result("P3", 21), result("P3", 22)];
         assert!(verdict(&results, false).0);
         let (holds, reason) = verdict(&results, true);
-        assert!(!holds && reason.contains("a median of 21 seeds"), "{reason}");
+        assert!(!holds, "{reason}");
+        assert!(reason.contains("a median of 21 seeds"), "{reason}");
         assert!(verdict(&[result("P3", 1), result("P3", 20), result("P3", 22)], true).0);
         assert_eq!(
             median(&[result("P3", 1), result("P3", 9), result("P3", 20), result("P3", 22)]),

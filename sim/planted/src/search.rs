@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use harness::text::count;
+use harness::low_level::text::count;
 use serde_json::Value;
 
 use crate::{
@@ -91,7 +91,8 @@ impl Search<'_> {
         } else {
             stages.iter().copied().map(flags).collect()
         };
-        let (mut seeds, mut seconds) = (0, 0.0);
+        let mut seeds = 0;
+        let mut seconds = 0.0;
         for flags in sweeps {
             let mut sweep = self.programs.command(Program::Sim, Some(self.bug));
             sweep.arg("--stop-at-first").args(flags.split_whitespace());

@@ -66,7 +66,8 @@ pub fn lay(root: &Path, tree: &Path, changed: &[(String, String)]) -> Result<()>
 
 /// Removes from the tree what the workspace no longer has.
 fn remove_gone(root: &Path, tree: &Path, name: &Path, changed: &[(String, String)]) -> Result<()> {
-    let (from, to) = (root.join(name), tree.join(name));
+    let from = root.join(name);
+    let to = tree.join(name);
     if to.is_dir() && from.is_dir() {
         for entry in fs::read_dir(&to).with_context(|| to.display().to_string())? {
             remove_gone(root, tree, &name.join(entry?.file_name()), changed)?;

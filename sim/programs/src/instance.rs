@@ -3,10 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use harness::{
-    RequestId, Spec,
+    RequestId, Spec, Violation,
     guest::{CONFIGURATION, Guest, Machine},
-    text::one_line,
-    violation::Violation,
+    low_level::text::one_line,
 };
 
 use crate::{

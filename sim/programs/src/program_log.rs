@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use harness::text::one_line;
+use harness::low_level::text::one_line;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The maximum length of a line. A longer one is split.

@@ -2,7 +2,7 @@
 
 use std::{fmt, net::Ipv4Addr, ops::Range, time::Duration};
 
-use harness::{NodeId, violation::Violation};
+use harness::{NodeId, Violation};
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";

@@ -51,7 +51,8 @@ pub(crate) fn unknown<'a>(
 
 /// Prints a line to the standard output.
 pub(crate) fn print(text: &str) -> Result<(), String> {
-    harness::text::print(text).map_err(|error| format!("cannot write the output: {error}"))
+    harness::low_level::text::print(text)
+        .map_err(|error| format!("cannot write the output: {error}"))
 }
 
 /// Returns a path as one word of a command that the user can paste into a shell.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use harness::{
+    Violation,
     guest::{CONFIGURATION, Network, Volume},
-    violation::Violation,
 };
 
 use crate::supervision::{Launch, Step};

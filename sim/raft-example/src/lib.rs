@@ -69,7 +69,9 @@ impl<const BUG: u8> Node for RaftKv<BUG> {
     fn start(io: &mut Io<Self>, recovered: Vec<Record>) -> Self {
         let voters: Vec<u64> = io.nodes().map(u64::from).collect();
         let storage = MemStorage::new_with_conf_state((voters, []));
-        recovered.iter().for_each(|record| record.write_to(&storage));
+        for record in recovered.iter() {
+            record.write_to(&storage);
+        }
         let config = Config {
             heartbeat_tick: HEARTBEAT_TICKS,
             election_tick: ELECTION_TICKS,

@@ -130,7 +130,8 @@ impl<'a> Options<'a> {
     /// Parses the expiry times, and the `others`.
     pub fn parse(words: &[&'a str], others: &[&'a str]) -> Result<Self, Failure> {
         const TIMES: [&str; 4] = ["ex", "px", "exat", "pxat"];
-        let (mut options, mut words) = (Self::default(), words.iter().copied());
+        let mut options = Self::default();
+        let mut words = words.iter().copied();
         while let Some(word) = words.next() {
             let known = TIMES.iter().chain(others).find(|name| name.eq_ignore_ascii_case(word));
             let name = *known.ok_or_else(Failure::syntax)?;

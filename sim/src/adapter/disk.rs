@@ -24,11 +24,11 @@ pub(super) fn with_weak_sectors<T>(are_weak: bool, read: impl FnOnce() -> T) -> 
 
 /// A simulated disk.
 #[derive(Clone, Debug, Default)]
-pub struct SimDisk(pub harness::disk::Disk);
+pub struct SimDisk(pub harness::low_level::disk::Disk);
 
 /// A file on a simulated disk.
 #[derive(Clone, Debug)]
-pub struct SimFile(pub harness::disk::File);
+pub struct SimFile(pub harness::low_level::disk::File);
 
 impl Disk for SimDisk {
     type File = SimFile;
@@ -87,7 +87,9 @@ mod tests {
     #[test]
     fn simulated_disk_satisfies_the_disk_contract() {
         for sector_bytes in [8, 512, 4_096] {
-            kv::journal::contract::check(&SimDisk(harness::disk::Disk::with_sectors(sector_bytes)));
+            kv::journal::contract::check(&SimDisk(harness::low_level::disk::Disk::with_sectors(
+                sector_bytes,
+            )));
         }
     }
 }

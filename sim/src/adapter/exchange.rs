@@ -198,7 +198,9 @@ impl Exchange {
 
     /// Describes an incoming message, if it is a response.
     pub(crate) fn of_received(from: NodeId, Message { epoch, body }: &Message) -> Option<Self> {
-        let (mut slots, mut next, mut held) = (Vec::new(), None, None);
+        let mut slots = Vec::new();
+        let mut next = None;
+        let mut held = None;
         let round = match body {
             Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, record, .. })) => {
                 held = record.as_ref().map(|record| record.version);

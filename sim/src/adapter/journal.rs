@@ -1,10 +1,10 @@
 //! The journal of `kv`, unchanged, on the harness's simulated disks. It is driven the way the server's writer thread
 //! drives it.
 
-use harness::{
+use harness::low_level::{
     disk::Disk,
-    journal::{Disks, Failed, Opened, OwnJournal, Sometimes, Unopened},
-    scenario::sense::{Sense, no_sense, within},
+    journal::{Disks, Failed, OpenError, Opened, OwnJournal, Sometimes},
+    scenario::validation::{Validation, invalid, within},
     tally::Tally,
 };
 use kv::{
@@ -70,14 +70,15 @@ impl JournalSpec {
     /// # Errors
     ///
     /// A setting is out of range.
-    pub fn check(&self) -> Sense {
+    pub fn check(&self) -> Validation {
         // One page for the header and two for batches. With only one, compaction uses as much space as it frees.
         within("cluster.journal.segment_pages", self.segment_pages, 3..=1_024)?;
         within("cluster.journal.sector_bytes", self.sector_bytes, 8..=4_096)?;
         within("cluster.journal.sync_fails_one_in", self.disks().sync_fails_one_in, 1..=1_000_000)?;
-        match self.sector_bytes.is_power_of_two() {
-            true => Ok(()),
-            false => no_sense("cluster.journal.sector_bytes must be a power of two"),
+        if self.sector_bytes.is_power_of_two() {
+            Ok(())
+        } else {
+            invalid("cluster.journal.sector_bytes must be a power of two")
         }
     }
 }
@@ -101,7 +102,7 @@ pub fn open(
     node: u32,
     disk: Disk,
     tally: &mut Tally,
-) -> Result<Opened<Entry>, Unopened<Entry>> {
+) -> Result<Opened<Entry>, OpenError<Entry>> {
     let settings = spec.settings();
     let mut entries = Vec::new();
     // Recovery must give the same result when it has to retry its reads, as that of every third node does.
@@ -111,7 +112,7 @@ pub fn open(
     let log = match opened {
         Ok(log) => log,
         Err(error @ (Error::Disk { .. } | Error::Full { .. } | Error::Failed)) => {
-            return Err(Unopened::Failed(to_failure(error)));
+            return Err(OpenError::Failed(to_failure(error)));
         }
         Err(
             error @ (Error::Damaged(_)
@@ -121,12 +122,13 @@ pub fn open(
             | Error::ForeignMark { .. }
             | Error::NotOurs { .. }
             | Error::Changed),
-        ) => return Err(Unopened::Damaged(error.to_string(), entries)),
+        ) => return Err(OpenError::Damaged(error.to_string(), entries)),
     };
     if log.counts().cut_pages > 0 {
         tally.sometimes(Sometimes::TailCut);
     }
-    let (mark, counted) = (log.last(), log.counts());
+    let mark = log.last();
+    let counted = log.counts();
     let journal = StoreJournal { log, pending: Pending::default(), is_cleaned: false, counted };
     Ok(Opened { journal: Box::new(journal), entries, mark })
 }
@@ -150,7 +152,9 @@ impl StoreJournal {
     }
 
     fn write_entries(&mut self, entries: &[Entry]) -> Result<u64, Error> {
-        entries.iter().for_each(|entry| self.pending.push(entry));
+        for entry in entries.iter() {
+            self.pending.push(entry);
+        }
         if std::mem::take(&mut self.is_cleaned) {
             self.log.finish_compaction(&mut self.pending);
         }

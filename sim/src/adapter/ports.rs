@@ -2,7 +2,7 @@
 
 use std::cell::{RefCell, RefMut};
 
-use harness::system::{Io, System};
+use harness::low_level::system::{Io, System};
 use kv::{
     core::{
         env::{Counter, Entry, Event, Reply},
@@ -116,7 +116,9 @@ where
     }
 
     fn count_event(&self, event: Event, count: usize) {
-        (0..count).for_each(|_| self.io.note(event.name()));
+        for _ in 0..count {
+            self.io.note(event.name());
+        }
     }
 
     fn confirmed(&self, era: Era, epoch: Epoch) {
@@ -140,6 +142,8 @@ where
         });
         self.exchanges().extend(replied);
         self.io.send_all(outbox.messages.drain(..).map(|(to, message)| (to.0, self.pack(message))));
-        outbox.replies.drain(..).for_each(|(request, reply)| self.io.answer(request.0, reply));
+        for (request, reply) in outbox.replies.drain(..) {
+            self.io.answer(request.0, reply);
+        }
     }
 }

@@ -7,7 +7,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Result, ensure};
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
-use harness::{
+use harness::low_level::{
     sweep::thread_cpu,
     tally::{Tally, Topic},
     text,

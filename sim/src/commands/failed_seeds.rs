@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use harness::sweep::Failed;
+use harness::low_level::sweep::Failed;
 
 /// Returns the directory of a package of this workspace. Prefers the path that Cargo sets at run time, because the
 /// workspace may have been copied or moved since the build.
@@ -75,7 +75,7 @@ pub fn keep(list: &Path, all: &[Failed], flags: &str, now: SystemTime) -> Result
 mod tests {
     use std::time::Duration;
 
-    use harness::violation::Violation;
+    use harness::Violation;
 
     use super::*;
 

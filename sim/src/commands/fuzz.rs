@@ -2,7 +2,7 @@
 
 use std::{env, panic, time::Duration};
 
-use harness::{panics::quiet_panics, shrink::Budget, sweep::is_nondeterministic, text};
+use harness::low_level::{panics::quiet_panics, shrink::Budget, sweep::is_nondeterministic, text};
 
 use super::shrink;
 use crate::{
@@ -36,7 +36,8 @@ pub fn plan(input: &[u8]) -> Plan {
 pub fn cluster(input: &[u8]) {
     let plan = plan(input);
     let world = plan.cluster.world;
-    let Some(violation) = harness::fuzz::check(input, |keep_text| world.run_plan(&plan, keep_text))
+    let Some(violation) =
+        harness::low_level::fuzz::check(input, |keep_text| world.run_plan(&plan, keep_text))
     else {
         return;
     };

@@ -1,7 +1,10 @@
 //! `cargo sim hunt`: focused scenarios until one fails.
 
 use anyhow::{Context as _, Result};
-use harness::{hunt::Hunt, shrink::Budget, text, violation::Violation};
+use harness::{
+    Violation,
+    low_level::{hunt::Hunt, shrink::Budget, text},
+};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 

@@ -7,8 +7,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use harness::{
-    shrink::{Budget, Shrunk},
+use harness::low_level::{
+    shrink::{Budget, ShrinkResult},
     story,
     text::{self, count},
 };
@@ -68,7 +68,8 @@ pub fn plan_command(
         |shrunk| {
             // Save the best result so far, in case the process is interrupted.
             let _ = file::replace(&save, &file(shrunk, &commit));
-            let (runs, size) = (count(shrunk.runs, "run"), size(&shrunk.scenario));
+            let runs = count(shrunk.runs, "run");
+            let size = size(&shrunk.scenario);
             bar.set_message(format!("{runs}, {size}; the smallest is in {}", save.display()));
         },
     );
@@ -82,7 +83,8 @@ pub fn plan_command(
     };
     file::replace(&save, &file(&shrunk, &commit))?;
     let verdict = world.run_plan(&shrunk.scenario, true);
-    let (base, report) = (untuned(&shrunk.scenario), report_path(&save));
+    let base = untuned(&shrunk.scenario);
+    let report = report_path(&save);
     if let Some(path) = &report {
         file::replace(path, &story::timeline::html::<Store>(&base, &verdict))?;
     }
@@ -120,19 +122,22 @@ pub fn save_report(world: World, scenario: &TunedScenario, path: &Path) -> Resul
 /// Returns the path of the report beside a saved scenario, or `None` if the scenario went to a device or a link.
 fn report_path(scenario: &Path) -> Option<PathBuf> {
     let is_file = scenario.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
-    is_file.then(|| match scenario.extension().is_some_and(|extension| extension == "ron") {
-        true => scenario.with_extension("html"),
-        false => scenario.with_added_extension("html"),
+    is_file.then(|| {
+        if scenario.extension().is_some_and(|extension| extension == "ron") {
+            scenario.with_extension("html")
+        } else {
+            scenario.with_added_extension("html")
+        }
     })
 }
 
 /// Returns the file contents for a shrunk scenario, with its violation and commit as comments.
-fn file(shrunk: &Shrunk<Plan>, commit: &str) -> String {
+fn file(shrunk: &ShrinkResult<Plan>, commit: &str) -> String {
     let violation = shrunk.violation.to_string().replace(['\n', '\r'], " ");
     format!("// {violation}\n{commit}{}\n", shrunk.scenario.text())
 }
 
-fn summary(world: World, scenario: &Plan, shrunk: &Shrunk<Plan>, save: &Path) -> String {
+fn summary(world: World, scenario: &Plan, shrunk: &ShrinkResult<Plan>, save: &Path) -> String {
     format!(
         "shrunk from {}\n  to {}, in {}: {}\n  cargo sim replay{} {}",
         size(scenario),

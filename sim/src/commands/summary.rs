@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use harness::{sweep::Swept, tally::Topic};
+use harness::low_level::{sweep::SweepResult, tally::Topic};
 use indicatif::HumanCount;
 use strum::VariantArray as _;
 
@@ -11,7 +11,7 @@ use crate::properties::catalog::{Guarantee, NAMES};
 /// Formats the summary. `checks` counts the checks of each property, and `missing` of the `required` coverage assertions
 /// were not met.
 pub fn summary(
-    swept: &Swept,
+    swept: &SweepResult,
     checks: &[u64; NAMES.len()],
     missing: usize,
     required: usize,

@@ -5,7 +5,7 @@ use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 use anyhow::{Result, anyhow};
 use comfy_table::{CellAlignment, Table, presets::UTF8_BORDERS_ONLY};
-use harness::{
+use harness::low_level::{
     scenario::version::FileVersion,
     sweep::thread_cpu,
     text,
@@ -178,7 +178,8 @@ pub fn command(as_json: bool) -> Result<bool> {
         header.extend([format!("{name}: messages"), "bytes".to_string()]);
     }
     table.set_header(header);
-    let (mut rows, mut max_session_bytes) = (Vec::new(), 0f64);
+    let mut rows = Vec::new();
+    let mut max_session_bytes = 0f64;
     for nodes in SIZES {
         let Measured { rates, comparison, cpu } = measure(nodes)?;
         max_session_bytes = max_session_bytes.max(comparison);
@@ -202,7 +203,9 @@ pub fn command(as_json: bool) -> Result<bool> {
         text::print(&format!("{:#}", serde_json::Value::Array(rows)))?;
         return Ok(true);
     }
-    table.column_iter_mut().for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    for column in table.column_iter_mut() {
+        column.set_cell_alignment(CellAlignment::Right);
+    }
     text::print(&format!(
         "Traffic per node and second in an idle cluster with {RECORDS} records, R = {REPLICATION}"
     ))?;

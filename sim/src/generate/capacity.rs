@@ -1,6 +1,6 @@
 //! Scenarios for full servers whose members use much of their memory while an operator changes the cluster.
 
-use harness::{random::Random, swarm::pick};
+use harness::{Random, low_level::swarm::pick};
 use kv::{
     core::{quorum::Level, ring::Weight, time::Micros, types::Limits},
     node::config::NodeConfig,

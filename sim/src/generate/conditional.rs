@@ -1,6 +1,6 @@
 //! The workloads of conditional commands: counters, locks, and keys with plain writes beside them.
 
-use harness::{random::Random, swarm::pick};
+use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
 
 use crate::{
@@ -57,10 +57,13 @@ pub(super) fn add(scenario: &mut TunedScenario, is_free: bool) {
     let keys: Vec<_> = (0..pick(&[1, 2, 4], random))
         .map(|key| (conditional_key(format!("{tag}{key}")), pick(&kinds, random)))
         .collect();
-    let (clients, mut unique, mut last_set) = (pick(&[2, 3, 6], random), 0, 0);
+    let clients = pick(&[2, 3, 6], random);
+    let mut unique = 0;
+    let mut last_set = 0;
     let count = 24 * keys.len() as u64 / clients + 1;
     // Some clients wait until a fault is likely, and then send everything at once.
-    let (is_burst, load_us) = (random.random_bool(0.3), scenario.heal_at_ms * 1_000);
+    let is_burst = random.random_bool(0.3);
+    let load_us = scenario.heal_at_ms * 1_000;
     let start_us = random.random_range(0..load_us / 2);
     for client in (first..).take(clients as usize) {
         for turn in 0..count {

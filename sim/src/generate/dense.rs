@@ -2,9 +2,11 @@
 //! restart in the middle of it. Each seed enables a random subset of the features, so that they meet in many combinations.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
-    swarm::{features, pick, subset},
+    Random,
+    low_level::{
+        fault::{Fault, FaultKind},
+        swarm::{features, pick, subset},
+    },
 };
 use kv::core::{quorum::Level, time::Micros};
 use strum::VariantArray;
@@ -56,8 +58,8 @@ pub fn scenario(seed: u64) -> TunedScenario {
     }
     let random = &mut Random::new(seed, "dense scenario");
     let draw = || {
-        let (enabled, mut draft) =
-            (features(Feature::VARIANTS, random), Draft::quiet(seed, random));
+        let enabled = features(Feature::VARIANTS, random);
+        let mut draft = Draft::quiet(seed, random);
         let sizes = [
             (1, 1),
             (2, 1),
@@ -76,8 +78,11 @@ pub fn scenario(seed: u64) -> TunedScenario {
         draft.cluster.config.hedge_after = Micros::from_millis(20);
         draft.cluster.config.gc_grace =
             Micros::from_millis(pick(&[0, 60_000, 60_000, 60_000], random));
-        enabled.iter().for_each(|feature| draft.enable(*feature, random));
-        let (nodes, load_ms) = (draft.nodes(), draft.load_ms);
+        for feature in enabled.iter() {
+            draft.enable(*feature, random);
+        }
+        let nodes = draft.nodes();
+        let load_ms = draft.load_ms;
         let mut scenario = draft.finish(random);
         // A proposer is passed over only if its silence fits in the timeout.
         let config = &mut scenario.cluster.config;
@@ -97,7 +102,9 @@ impl Draft {
             Feature::RingChanges => {
                 (self.changes, self.stale) = ring_changes(&self.cluster, self.load_ms, random);
                 self.stale.take_if(|_| random.random_bool(0.8));
-                self.changes.iter_mut().for_each(|change| change.at_ms += START_MS);
+                for change in self.changes.iter_mut() {
+                    change.at_ms += START_MS;
+                }
                 self.cluster.config.bounds.slots_pulled = pick(&[4, 32], random);
             }
             Feature::DuelingProposers => self.duel(random),
@@ -226,7 +233,9 @@ fn add_contenders(
     let turns = 60 / u64::from(clients);
     let gap_ms =
         if enabled.contains(&Feature::Aging) { age(scenario, nodes, load_ms, random) } else { 0 };
-    let (busy, mut unique, mut last_set) = (random.random_range(1..=scenario.cluster.nodes), 0, 0);
+    let busy = random.random_range(1..=scenario.cluster.nodes);
+    let mut unique = 0;
+    let mut last_set = 0;
     let pause_us = pick(&[1, 4], random) * load_ms * 1_000 / turns;
     for (client, turn) in
         (first + 1..=first + clients).flat_map(|client| (0..turns).map(move |turn| (client, turn)))
@@ -256,7 +265,8 @@ fn add_contenders(
 fn age(scenario: &mut TunedScenario, nodes: u32, load_ms: u64, random: &mut Random) -> u64 {
     let for_ms = pick(&[0, 0, 5_000, 5_000, 11_000, 35_000, 70_000], random);
     let config = &mut scenario.cluster.config;
-    (config.detect_every, config.hedge_after) = (Micros(0), Micros::from_millis(100));
+    config.detect_every = Micros(0);
+    config.hedge_after = Micros::from_millis(100);
     // A ring change would retry throughout.
     if for_ms > 0 && scenario.changes.is_empty() {
         let node = random.random_range(1..=nodes);

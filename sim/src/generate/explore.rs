@@ -1,8 +1,8 @@
 //! Shrinking and hunting over tuned scenarios.
 
-use harness::{
-    hunt::{Hunt, Hunted},
-    shrink::{Budget, Shrunk, Simpler, shrink_tuned},
+use harness::low_level::{
+    hunt::{Hunt, HuntResult},
+    shrink::{Budget, ShrinkResult, Simpler, shrink_tuned},
 };
 
 use super::fault_budget::is_fair;
@@ -11,20 +11,17 @@ use crate::{
     system::{Store, Verdict},
 };
 
-/// Does what [`harness::shrink::shrink`] does, and also simplifies the tuning and the drill.
+/// Does what [`harness::low_level::shrink::shrink`] does, and also simplifies the tuning and the drill.
 pub fn shrink(
     scenario: &TunedScenario,
     budget: Budget,
     run: impl Fn(&TunedScenario, bool) -> Verdict + Sync,
-    progress: impl Fn(&Shrunk<TunedScenario>) + Sync,
-) -> Option<Shrunk<TunedScenario>> {
-    let unwrapped = |Shrunk { scenario, violation, runs, is_done }: Shrunk<Plan>| Shrunk {
-        scenario: TunedScenario::clone(&scenario),
-        violation,
-        runs,
-        is_done,
+    progress: impl Fn(&ShrinkResult<TunedScenario>) + Sync,
+) -> Option<ShrinkResult<TunedScenario>> {
+    let unwrapped = |ShrinkResult { scenario, violation, runs, is_done }: ShrinkResult<Plan>| {
+        ShrinkResult { scenario: TunedScenario::clone(&scenario), violation, runs, is_done }
     };
-    let progress = |shrunk: &Shrunk<Plan>| progress(&unwrapped(shrunk.clone()));
+    let progress = |shrunk: &ShrinkResult<Plan>| progress(&unwrapped(shrunk.clone()));
     shrink_plan(&scenario.clone().into(), budget, |plan, keep_text| run(plan, keep_text), progress)
         .map(unwrapped)
 }
@@ -34,19 +31,19 @@ pub(crate) fn shrink_plan(
     plan: &Plan,
     budget: Budget,
     run: impl Fn(&Plan, bool) -> Verdict + Sync,
-    progress: impl Fn(&Shrunk<Plan>) + Sync,
-) -> Option<Shrunk<Plan>> {
+    progress: impl Fn(&ShrinkResult<Plan>) + Sync,
+) -> Option<ShrinkResult<Plan>> {
     shrink_tuned(plan, budget, |plan| is_fair(plan), simpler_clusters, run, progress)
 }
 
-/// Does what [`harness::hunt::hunt`] does, for tuned scenarios.
+/// Does what [`harness::low_level::hunt::hunt`] does, for tuned scenarios.
 pub fn hunt(
     config: Hunt,
     fresh: impl Fn(u64) -> TunedScenario,
     run: impl Fn(&TunedScenario, bool) -> Verdict + Sync,
     progress: impl Fn(u64, usize),
-) -> Hunted<TunedScenario> {
-    harness::hunt::hunt_inputs(config, fresh, run, progress)
+) -> HuntResult<TunedScenario> {
+    harness::low_level::hunt::hunt_inputs(config, fresh, run, progress)
 }
 
 /// Returns simpler clusters, simplest first. `max_node` is the highest node that the scenario refers to.

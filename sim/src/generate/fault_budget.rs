@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use harness::{
+use harness::low_level::{
     fault::{Fault, FaultKind},
     world::{clock::ClockSpec, network::Network},
 };

@@ -1,9 +1,11 @@
 //! The faults of an unfocused scenario.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
-    swarm::{self, crash_of_all, crash_point_and_long_tail, pick, restarts, stall},
+    Random,
+    low_level::{
+        fault::{Fault, FaultKind},
+        swarm::{self, crash_of_all, crash_point_and_long_tail, pick, restarts, stall},
+    },
 };
 
 use super::{Fixed, disk_faults, fault_budget::min_members, incidents};

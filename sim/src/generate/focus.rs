@@ -7,11 +7,13 @@
 //! Source: Groce et al., "Swarm Testing" (2012), on features that suppress bugs.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
-    scenario::version::FileVersion,
-    swarm::{crash_point_and_long_tail, faults, pick, subset},
-    world::network::{Link, Network},
+    Random,
+    low_level::{
+        fault::{Fault, FaultKind},
+        scenario::version::FileVersion,
+        swarm::{crash_point_and_long_tail, faults, pick, subset},
+        world::network::{Link, Network},
+    },
 };
 use kv::{
     core::{quorum::Level, time::Micros},
@@ -78,7 +80,9 @@ pub fn scenario(seed: u64) -> TunedScenario {
     let random = &mut Random::new(seed, "focused scenario");
     let draw = || {
         let mut draft = Draft::quiet(seed, random);
-        of(seed).into_iter().for_each(|focus| draft.stress(focus, random));
+        for focus in of(seed) {
+            draft.stress(focus, random);
+        }
         draft.finish(random)
     };
     std::iter::repeat_with(draw).find(is_fair).expect("most drafts are within the fault budget")
@@ -183,8 +187,8 @@ impl Draft {
 
     fn fence(&mut self, random: &mut Random) {
         // A join needs a majority, but does not wait for a member that only loses slots.
-        (self.cluster.nodes, self.cluster.replication) =
-            (self.cluster.nodes.max(3), pick(&[1, 2, 2, 3], random));
+        self.cluster.nodes = self.cluster.nodes.max(3);
+        self.cluster.replication = pick(&[1, 2, 2, 3], random);
         self.cluster.config.pull_every = Micros::from_millis(pick(&[20, 100, 400], random));
         self.changes.insert(0, ChangeAsked { at_ms: 0, kind: ChangeKind::Join });
         let stale = random.random_range(1..=self.cluster.nodes);
@@ -208,7 +212,8 @@ impl Draft {
             self.cluster.replication = pick(&[1, 2, 3], random);
         }
         // Writes through the same coordinator also race.
-        let (busy, share) = (self.node(random), pick(&[0.0, 0.7, 0.7], random));
+        let busy = self.node(random);
+        let share = pick(&[0.0, 0.7, 0.7], random);
         for operation in self.add(&clients, random) {
             if random.random_bool(share) {
                 operation.node = busy;
@@ -218,13 +223,15 @@ impl Draft {
 
     fn reads(&mut self, random: &mut Random) {
         self.lag(random);
-        let (keys, levels) = (pick(&[1, 2, 4], random), subset(&Level::EVERY, random));
+        let keys = pick(&[1, 2, 4], random);
+        let levels = subset(&Level::EVERY, random);
         let mut clients = Clients { count: 4, operations: 100, keys, levels, kinds: (1, 1, 6) };
         let scan_share = pick(&[0.0, 0.5], random);
         // Replicas that have different keys in a slot end their pages at different positions.
         let is_paged = scan_share > 0.0 && random.random_bool(0.5);
         if is_paged {
-            (clients.keys, clients.kinds) = (12, (2, 1, 6));
+            clients.keys = 12;
+            clients.kinds = (2, 1, 6);
             self.cluster.config.bounds.keys_listed = pick(&[1, 2, 3], random);
             if self.changes.is_empty() {
                 self.cluster.replication = pick(&[2, 3], random);
@@ -261,7 +268,8 @@ impl Draft {
         self.add(&Clients { count: 4, operations: 30, keys: 8, levels, kinds: (2, 3, 1) }, random);
         // Coordinators that follow a fast clock give simultaneous writes the same timestamp.
         if random.random_bool(0.4) {
-            (self.cluster.config.max_hints, self.link.loss) = (0, 250);
+            self.cluster.config.max_hints = 0;
+            self.link.loss = 250;
             self.cluster.clocks = clocks(self.cluster.nodes, &self.cluster.config, 1.0, random);
             workload::add_ties(&mut self.operations, self.cluster.nodes, self.load_ms, random);
         }
@@ -270,7 +278,8 @@ impl Draft {
     /// Puts all keys in one slot, with few overwrites, and purges tombstones as early as possible.
     fn horizon(&mut self, random: &mut Random) {
         let config = &mut self.cluster.config;
-        (config.max_hints, config.gc_grace) = (0, Micros::from_millis(pick(&[10, 50], random)));
+        config.max_hints = 0;
+        config.gc_grace = Micros::from_millis(pick(&[10, 50], random));
         config.sync_every = Micros::from_millis(pick(&[100, 200], random));
         self.lag(random);
         let levels = vec![Level::One, pick(&[Level::One, Level::Quorum], random)];
@@ -279,7 +288,8 @@ impl Draft {
         self.add(&clients, random);
         // Reads and scans between two rounds of anti-entropy meet such records.
         if random.random_bool(0.5) {
-            let (round_us, levels) = (self.load_ms * 500, vec![Level::Quorum]);
+            let round_us = self.load_ms * 500;
+            let levels = vec![Level::Quorum];
             self.cluster.config.sync_every = Micros(round_us);
             self.link.loss = 200;
             self.cut_off(self.load_ms / 4, random);
@@ -350,7 +360,8 @@ impl Draft {
         if random.random_bool(0.2) {
             // The joiner dies while it pulls, and the operator leaves its eviction to the members.
             let config = &mut self.cluster.config;
-            (config.pull_every, config.bounds.slots_pulled) = (Micros::from_millis(200), 4);
+            config.pull_every = Micros::from_millis(200);
+            config.bounds.slots_pulled = 4;
             config.evict_after = Micros::from_millis(20 * period_ms);
             let kinds = [ChangeKind::Join, ChangeKind::KillJoiner];
             self.changes.extend(kinds.map(|kind| ChangeAsked { at_ms: 0, kind }));
@@ -467,14 +478,13 @@ impl Draft {
         all.extend(crash_point_and_long_tail(nodes, load_ms, random));
         // Reorder through a storm, which ends. A link would keep delaying messages after healing, and then any request
         // could time out.
-        let (usual, storm) = (
-            Link { reorder: 0, ..link },
-            FaultKind::Storm { loss: 0, duplicate: 0, reorder: link.reorder },
-        );
+        let usual = Link { reorder: 0, ..link };
+        let storm = FaultKind::Storm { loss: 0, duplicate: 0, reorder: link.reorder };
         all.extend((link.reorder > 0).then_some(Fault { at_ms: 0, for_ms: load_ms, kind: storm }));
         let network = Network::of(usual);
         let timeout = Micros(min_timeout_us(&cluster, &network)).max(Micros::from_millis(150));
-        (cluster.config.request_timeout, cluster.config.pause_after) = (timeout, timeout);
+        cluster.config.request_timeout = timeout;
+        cluster.config.pause_after = timeout;
         let ends = all.iter().map(|fault| fault.at_ms + fault.for_ms);
         TunedScenario {
             version: FileVersion,

@@ -1,7 +1,10 @@
 //! The released decoder from bytes to scenarios of plain requests. Each byte makes one small decision. The `cluster` fuzzer
 //! uses [`crate::commands::fuzz::plan`], which has every operation.
 
-use harness::fault::{Fault, FaultKind, FaultName};
+use harness::{
+    FaultName,
+    low_level::fault::{Fault, FaultKind},
+};
 use kv::core::quorum::Level;
 use strum::VariantArray as _;
 
@@ -58,7 +61,8 @@ pub fn scenario(input: &[u8]) -> Option<TunedScenario> {
     let mut bytes = Bytes(&input[..input.len().min(MAX_INPUT_BYTES)]);
     let seed = u16::from_le_bytes([bytes.next(), bytes.next()]);
     let mut scenario = focus::scenario(seed.into());
-    (scenario.stale, scenario.heal_at_ms) = (None, LOAD_MS + 500);
+    scenario.stale = None;
+    scenario.heal_at_ms = LOAD_MS + 500;
     scenario.operations.clear();
     scenario.faults.clear();
     scenario.changes.clear();
@@ -86,7 +90,8 @@ pub fn scenario(input: &[u8]) -> Option<TunedScenario> {
 }
 
 fn operation(number: usize, client: u32, nodes: u32, bytes: &mut Bytes<'_>) -> Operation {
-    let (key, level) = (bytes.pick(&KEYS).to_string(), bytes.pick(&Level::EVERY));
+    let key = bytes.pick(&KEYS).to_string();
+    let level = bytes.pick(&Level::EVERY);
     // A value must identify its write.
     let value = format!("v{number}");
     let action = match bytes.next() % 8 {
@@ -100,7 +105,9 @@ fn operation(number: usize, client: u32, nodes: u32, bytes: &mut Bytes<'_>) -> O
 }
 
 fn fault(nodes: u32, bytes: &mut Bytes<'_>) -> Fault {
-    let (at_ms, for_ms, node) = (bytes.at_ms(), bytes.at_ms() / 2, bytes.node(nodes));
+    let at_ms = bytes.at_ms();
+    let for_ms = bytes.at_ms() / 2;
+    let node = bytes.node(nodes);
     let kind = match bytes.pick(FaultName::VARIANTS) {
         FaultName::Crash => FaultKind::Crash(vec![node]),
         FaultName::CrashAll => FaultKind::CrashAll,
@@ -128,7 +135,8 @@ fn fault(nodes: u32, bytes: &mut Bytes<'_>) -> Fault {
 }
 
 fn change(nodes: u32, bytes: &mut Bytes<'_>) -> ChangeAsked {
-    let (at_ms, node) = (bytes.at_ms(), bytes.node(nodes));
+    let at_ms = bytes.at_ms();
+    let node = bytes.node(nodes);
     ChangeAsked { at_ms, kind: change_of(bytes.pick(ChangeName::VARIANTS), node) }
 }
 

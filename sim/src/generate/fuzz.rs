@@ -1,10 +1,12 @@
 //! The plans of the `cluster` fuzzer: a seed of any kind that the default mix has, with the harness's edits.
 
 use harness::{
-    aimed,
-    fuzz::{Generator, decode},
-    random::Random,
-    swarm::pick,
+    Random,
+    low_level::{
+        aimed,
+        fuzz::{Generator, decode},
+        swarm::pick,
+    },
 };
 use kv::core::quorum::Level;
 use strum::VariantArray as _;
@@ -57,8 +59,8 @@ impl Generator for Plans {
             let (op, level) = workload.draw(unique, &mut (unique - 1_000), random);
             return op.to_action(key, unique, level);
         }
-        let (value, level) =
-            (format!("edit{edit}"), pick(&[neighbor.level(), pick(&Level::EVERY, random)], random));
+        let value = format!("edit{edit}");
+        let level = pick(&[neighbor.level(), pick(&Level::EVERY, random)], random);
         match random.random_range(0..8_u32) {
             0 | 1 => Action::Put(key, value, level),
             2 => Action::PutFor(key, value, pick(&[1, 50, 500], random), level),

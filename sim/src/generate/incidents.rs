@@ -1,9 +1,11 @@
 //! Incidents: combinations of changes or faults that independent draws seldom produce.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
-    swarm::pick,
+    Random,
+    low_level::{
+        fault::{Fault, FaultKind},
+        swarm::pick,
+    },
 };
 
 use crate::scenario::{ChangeAsked, ChangeKind, Cluster};
@@ -32,7 +34,8 @@ pub(super) fn clock_reset(nodes: u32, load_ms: u64, faults: &mut Vec<Fault>, ran
     let others: Vec<u32> = (1..=nodes).filter(|node| *node != wrong).collect();
     let first = vec![wrong, pick(&others, random)];
     let late: Vec<u32> = others.into_iter().filter(|node| !first.contains(node)).collect();
-    let (at_ms, for_ms) = (random.random_range(load_ms / 4..load_ms / 2), load_ms / 2);
+    let at_ms = random.random_range(load_ms / 4..load_ms / 2);
+    let for_ms = load_ms / 2;
     let by_us = -random.random_range(10_000_000..100_000_000_i64);
     faults.push(Fault { at_ms, for_ms: 20, kind: FaultKind::Crash(first) });
     faults.push(Fault { at_ms, for_ms, kind: FaultKind::ClockJump(wrong, by_us) });

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
-use harness::{random::Random, swarm::pick};
+use harness::{Random, low_level::swarm::pick};
 use kv::core::{
     ring::{RING_SIZE, Ring, slot_of},
     store::GROUP_SLOTS,
@@ -13,7 +13,8 @@ use crate::scenario::{Cluster, Operation};
 /// For each slot, the lowest number that hashes to it.
 static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
     let mut tags = vec![None; usize::from(RING_SIZE)];
-    let (mut missing, mut number) = (tags.len(), 0_u32);
+    let mut missing = tags.len();
+    let mut number = 0_u32;
     while missing > 0 {
         let tag = &mut tags[usize::from(slot_of(&number.to_string(), RING_SIZE).0)];
         missing -= usize::from(tag.is_none());
@@ -58,12 +59,15 @@ impl Slots {
 
 /// In some seeds, moves the keys to boundary slots, and in some spreads the operations over many keys of one slot.
 pub(super) fn place(operations: &mut [Operation], cluster: &Cluster, random: &mut Random) {
-    let (is_moved, is_crowded) = (random.random_bool(0.5), random.random_bool(0.06));
+    let is_moved = random.random_bool(0.5);
+    let is_crowded = random.random_bool(0.06);
     if !is_moved && !is_crowded {
         return;
     }
-    let (slots, mut by_tag) = (Slots::of(cluster), BTreeMap::new());
-    let (crowded, crowd) = (slots.draw(random), pick(&[20, 200], random));
+    let slots = Slots::of(cluster);
+    let mut by_tag = BTreeMap::new();
+    let crowded = slots.draw(random);
+    let crowd = pick(&[20, 200], random);
     for operation in operations {
         // The empty value is unique only among the writes of its original key.
         let is_unique = operation.action.written() != Some(Some(""));

@@ -24,13 +24,15 @@ mod workload;
 pub mod zones;
 
 use harness::{
-    fault::Fault,
-    random::Random,
-    scenario::version::FileVersion,
-    swarm::{cut_off, faults, full_disk, network, pick, rot, slow_disk, subset},
-    world::{
-        clock::ClockSpec,
-        network::{Link, Network},
+    Random,
+    low_level::{
+        fault::Fault,
+        scenario::version::FileVersion,
+        swarm::{cut_off, faults, full_disk, network, pick, rot, slow_disk, subset},
+        world::{
+            clock::ClockSpec,
+            network::{Link, Network},
+        },
     },
 };
 use kv::{
@@ -102,10 +104,8 @@ fn mixed(seed: u64, fixed: &Fixed) -> TunedScenario {
     if is_changed && fixed.replication.is_none() && rings.random_bool(0.4) {
         cluster.replication = pick(&[1, 1, 2], &mut rings);
     }
-    let (mut changes, stale) = match is_changed {
-        true => ring_changes(&cluster, load_ms, &mut rings),
-        false => (Vec::new(), None),
-    };
+    let (mut changes, stale) =
+        if is_changed { ring_changes(&cluster, load_ms, &mut rings) } else { (Vec::new(), None) };
     if fixed.leaves_sizes() {
         incidents::scale_up(&mut cluster, &mut changes, &mut Random::new(seed, "scale-up"));
     }
@@ -147,10 +147,16 @@ fn mixed(seed: u64, fixed: &Fixed) -> TunedScenario {
     // Send more requests to the node that receives no ring updates.
     if let Some(stale) = stale {
         let redirected = operations.iter_mut().filter(|_| rings.random_bool(0.25));
-        redirected.for_each(|operation| operation.node = stale);
+        for operation in redirected {
+            operation.node = stale;
+        }
     }
     match fixed.level {
-        Some(level) => operations.iter_mut().for_each(|op| op.action.set_level(level)),
+        Some(level) => {
+            for op in operations.iter_mut() {
+                op.action.set_level(level);
+            }
+        }
         None => workload::make_linearizable(
             &mut operations,
             &mut Random::new(seed, "linearizable keys"),
@@ -292,9 +298,10 @@ fn ring_changes(
 
 /// In some seeds, draws several shard counts: hosts differ in their cores, even across a restart.
 fn shards(random: &mut Random) -> Vec<u16> {
-    match random.random_bool(0.3) {
-        true => (0..random.random_range(2..=3)).map(|_| pick(&[1, 2, 3, 4, 6], random)).collect(),
-        false => Vec::new(),
+    if random.random_bool(0.3) {
+        (0..random.random_range(2..=3)).map(|_| pick(&[1, 2, 3, 4, 6], random)).collect()
+    } else {
+        Vec::new()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use harness::{breed::Bred, shrink::Simpler};
+use harness::low_level::{breed::Bred, shrink::Simpler};
 use kv::{
     core::{ring::RING_SIZE, time::Micros},
     node::config::NodeConfig,
@@ -19,7 +19,9 @@ const SHORT_KEYS: [&str; 3] = ["a", "b", "c"];
 
 impl Bred for Store {
     fn make_unique(action: &mut Action, number: usize) {
-        action.value_mut().into_iter().for_each(|value| *value = format!("v{number}"));
+        if let Some(value) = action.value_mut() {
+            *value = format!("v{number}");
+        }
     }
 }
 
@@ -77,7 +79,9 @@ impl Simpler for Store {
     fn simpler_operations(all: &[Operation]) -> Vec<Vec<Operation>> {
         let with = |change: &dyn Fn(&mut Action)| {
             let mut simpler = all.to_vec();
-            simpler.iter_mut().for_each(|operation| change(&mut operation.action));
+            for operation in simpler.iter_mut() {
+                change(&mut operation.action);
+            }
             simpler
         };
         let mut simpler = vec![with(&shorten_value), with(&drop_deadline)];

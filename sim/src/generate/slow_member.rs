@@ -1,9 +1,11 @@
 //! Scenarios for P20: one member becomes slow, while clients increment counters through the others.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
-    swarm::pick,
+    Random,
+    low_level::{
+        fault::{Fault, FaultKind},
+        swarm::pick,
+    },
 };
 use kv::{
     core::{quorum::Level, time::Micros},
@@ -34,7 +36,8 @@ pub(crate) fn scenario(seed: u64) -> TunedScenario {
     cluster.config =
         NodeConfig { shards: 1, seed, evict_after: Micros(0), ..NodeConfig::default() };
     cluster.tuning = Tuning::default();
-    let (nodes, slow) = (cluster.nodes, random.random_range(1..=cluster.nodes));
+    let nodes = cluster.nodes;
+    let slow = random.random_range(1..=cluster.nodes);
     let delay_us = pick(&[5_000, 30_000, 150_000], random);
     let kinds = [
         FaultKind::Slow(slow, delay_us),

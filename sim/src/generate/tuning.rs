@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{random::Random, swarm::pick};
+use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
 
 use crate::scenario::{
@@ -66,7 +66,8 @@ pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
 
 /// In most seeds, shrinks some of the knobs that only full servers read, or some of the others.
 fn draw_knobs(is_server_only: bool, random: &mut Random) -> BTreeMap<String, u64> {
-    let (share, mut drawn) = (pick(&[0.0, 0.15, 0.5], random), BTreeMap::new());
+    let share = pick(&[0.0, 0.15, 0.5], random);
+    let mut drawn = BTreeMap::new();
     for knob in KNOBS.iter().filter(|knob| knob.is_server_only == is_server_only) {
         if random.random_bool(share) {
             for knob in [Some(knob), knob.with.and_then(knobs::named)].into_iter().flatten() {

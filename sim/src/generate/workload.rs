@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use harness::{
-    random::Random,
-    swarm::{pick, subset},
+    Random,
+    low_level::swarm::{pick, subset},
 };
 use kv::{
     core::{quorum::Level, types::Limits},
@@ -166,8 +166,8 @@ pub(super) fn add_ties(
 ) {
     let mut client = operations.iter().map(|operation| operation.client).max().unwrap_or(0);
     for key in (0..12).map(|number| format!("tie{number}")) {
-        let (after_us, first) =
-            (random.random_range(0..load_ms * 1_000), random.random_range(1..=nodes));
+        let after_us = random.random_range(0..load_ms * 1_000);
+        let first = random.random_range(1..=nodes);
         let put = Action::Put(key.clone(), key.clone(), Level::One);
         for (node, action) in [(first, put), (first % nodes + 1, Action::Delete(key, Level::One))] {
             client += 1;
@@ -187,7 +187,8 @@ pub(super) fn expire(operations: &mut [Operation], load_ms: u64, random: &mut Ra
         if let Action::Put(key, value, level) = action
             && random.random_bool(share)
         {
-            let (key, value) = (std::mem::take(key), std::mem::take(value));
+            let key = std::mem::take(key);
+            let value = std::mem::take(value);
             *action = Action::PutFor(key, value, random.random_range(1..=longest), *level);
         }
     }

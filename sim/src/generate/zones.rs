@@ -1,9 +1,11 @@
 //! Scenarios with zones: changes of zones, weights and limits under faults, and outages of entire zones.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
-    swarm::pick,
+    Random,
+    low_level::{
+        fault::{Fault, FaultKind},
+        swarm::pick,
+    },
 };
 use kv::{
     core::{quorum::Level, time::Micros, types::Limits},
@@ -39,7 +41,8 @@ pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
 /// Adds zones to a scenario, with up to three later reconfigurations and up to two outages.
 pub fn add(mut scenario: TunedScenario) -> TunedScenario {
     let random = &mut Random::new(scenario.seed, "zones");
-    let (nodes, load_ms) = (scenario.cluster.nodes, scenario.heal_at_ms.max(2));
+    let nodes = scenario.cluster.nodes;
+    let load_ms = scenario.heal_at_ms.max(2);
     let mut times = Vec::from_iter((0..random.random_range(1..=4)).map(|_| {
         // Some begin just before a membership change, which then meets them.
         if scenario.changes.is_empty() || random.random_bool(0.5) {
@@ -59,10 +62,8 @@ pub fn add(mut scenario: TunedScenario) -> TunedScenario {
         } else {
             let sites = sites(nodes, pick(&[1, 2, 3, 3, 3, 4], random), random);
             if sites.zones(nodes) > 1 && random.random_bool(0.4) {
-                let (at_ms, for_ms) = (
-                    (at_ms + random.random_range(0..1_000)).min(load_ms - 1),
-                    random.random_range(50..3_000),
-                );
+                let at_ms = (at_ms + random.random_range(0..1_000)).min(load_ms - 1);
+                let for_ms = random.random_range(50..3_000);
                 scenario.faults.push(Fault {
                     at_ms,
                     for_ms,
@@ -114,12 +115,15 @@ fn lose_zone(sites: &Sites, nodes: u32, random: &mut Random) -> FaultKind {
 /// wrong.
 fn outage(seed: u64, random: &mut Random) -> TunedScenario {
     let mut draft = Draft::quiet(seed, random);
-    (draft.cluster.nodes, draft.cluster.replication) = (pick(&[4, 6, 6, 7, 9], random), 3);
+    draft.cluster.nodes = pick(&[4, 6, 6, 7, 9], random);
+    draft.cluster.replication = 3;
     draft.link.latency_us = (200, 2_000);
     let mut scenario = draft.finish(random);
-    let (cluster, evict_after) = (&mut scenario.cluster, Micros::from_millis(2_000));
+    let cluster = &mut scenario.cluster;
+    let evict_after = Micros::from_millis(2_000);
     cluster.config = NodeConfig { shards: 1, seed, evict_after, ..NodeConfig::default() };
-    let (nodes, sites) = (cluster.nodes, sites(cluster.nodes, pick(&[3, 3, 3, 4], random), random));
+    let nodes = cluster.nodes;
+    let sites = sites(cluster.nodes, pick(&[3, 3, 3, 4], random), random);
     let kind = lose_zone(&sites, nodes, random);
     let others = Vec::from_iter((1..=nodes).filter(|node| !kind.nodes().contains(node)));
     let rebalance = Reconfiguration { at_ms: 0, kind: ReconfigurationKind::Rebalance(sites) };
@@ -128,7 +132,8 @@ fn outage(seed: u64, random: &mut Random) -> TunedScenario {
     scenario.faults = vec![Fault { at_ms: OUTAGE_FROM_MS, for_ms, kind }];
     scenario.heal_at_ms = OUTAGE_HEALS_AT_MS;
     for (client, turn) in (0..3).flat_map(|client| (0..60).map(move |turn| (client, turn))) {
-        let (key, label) = (format!("k{}", random.random_range(0..20)), format!("{client}-{turn}"));
+        let key = format!("k{}", random.random_range(0..20));
+        let label = format!("{client}-{turn}");
         let action = match turn % 3 {
             0 => Op::Increment.to_action(conditional_key(key), label, Level::Quorum),
             1 => Action::Put(key, label, Level::Quorum),

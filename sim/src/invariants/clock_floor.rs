@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{violation::Violation, watch::Scene};
+use harness::{Violation, low_level::invariant::StepContext};
 use kv::core::{clock::HybridClock, env::Entry, time::Seconds, types::NodeId};
 
 use super::ring_history::Rings;
@@ -31,7 +31,7 @@ impl Floors {
 
     /// Returns how far a clock reading is behind a node's journal, if the errors of correct clocks cannot explain the
     /// gap.
-    fn lag(&self, scene: &Scene<'_, Store>, node: NodeId, wall_us: u64) -> Option<Seconds> {
+    fn lag(&self, scene: &StepContext<'_, Store>, node: NodeId, wall_us: u64) -> Option<Seconds> {
         let drift = scene.setup.config.max_clock_drift.0;
         let lag = self.0.get(&node)?.checked_sub(wall_us)?;
         (drift > 0 && lag > 4 * drift + 2 * HybridClock::FLOOR_STEP.0).then_some(Seconds(lag))
@@ -40,7 +40,7 @@ impl Floors {
     /// Checks the coordinator's clock for an acknowledged write.
     pub fn check_write(
         &self,
-        scene: &Scene<'_, Store>,
+        scene: &StepContext<'_, Store>,
         rings: &Rings,
         op: &Done,
     ) -> Result<(), Violation> {
@@ -64,7 +64,7 @@ impl Floors {
     /// Checks that a node does not distrust its own clock after measuring a peer's clock that is behind its journal.
     pub fn check_measurement(
         &self,
-        scene: &mut Scene<'_, Store>,
+        scene: &mut StepContext<'_, Store>,
         node: NodeId,
         (peer, ahead_us): (NodeId, i64),
     ) -> Result<(), Violation> {
@@ -89,6 +89,6 @@ impl Floors {
 }
 
 /// Returns whether no other node's clock has ever jumped.
-fn is_only_wrong_clock(scene: &Scene<'_, Store>, node: NodeId) -> bool {
+fn is_only_wrong_clock(scene: &StepContext<'_, Store>, node: NodeId) -> bool {
     scene.hosts.nodes().all(|other| other == node.0 || scene.hosts.wall_us(other, 0).is_some())
 }

@@ -1,6 +1,9 @@
 //! The step invariants that follow a node's exchanges: those of rounds, pauses and acceptors, and the protocol monitors.
 
-use harness::{violation::Violation, watch::Scene, world::INVARIANT};
+use harness::{
+    Violation,
+    low_level::{invariant::StepContext, world::INVARIANT},
+};
 use kv::{
     core::{env::Entry, time::Micros, types::NodeId},
     node::Ports as _,
@@ -35,7 +38,7 @@ impl Exchanges {
     /// Begins a node's next incarnation.
     pub(super) fn started(
         &mut self,
-        scene: &Scene<'_, Store>,
+        scene: &StepContext<'_, Store>,
         node: NodeId,
     ) -> Result<(), Violation> {
         let (rounds, writes, _) = self.nodes.entry(node).or_default();
@@ -54,14 +57,16 @@ impl Exchanges {
     /// Checks the exchanges of a node since its last step.
     pub(super) fn check(
         &mut self,
-        scene: &Scene<'_, Store>,
+        scene: &StepContext<'_, Store>,
         rings: &Rings,
         me: NodeId,
     ) -> Result<(), Violation> {
         let Some(running) = scene.hosts.node(me.0) else { return Ok(()) };
         let (rounds, writes, votes) = self.nodes.entry(me).or_default();
         let ports = running.node.ports();
-        let (now, gc_grace, broken) = (ports.now(), self.gc_grace, broken(me));
+        let now = ports.now();
+        let gc_grace = self.gc_grace;
+        let broken = broken(me);
         self.monitors
             .synced(Step { me, now, gc_grace, rings, rounds }, ports.durable().0)
             .map_err(&broken)?;

@@ -4,8 +4,8 @@ use crate::text::as_text::AsText as _;
 use std::{collections::BTreeMap, sync::Arc};
 
 use harness::{
-    violation::Violation,
-    world::{INVARIANT, host::Hosts},
+    Violation,
+    low_level::world::{INVARIANT, host::Hosts},
 };
 use kv::{
     core::{

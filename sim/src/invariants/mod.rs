@@ -18,10 +18,12 @@ use crate::text::as_text::AsText as _;
 use std::{collections::BTreeMap, sync::Arc};
 
 use harness::{
-    log::Happened,
-    violation::Violation,
-    watch::{Scene, Watch, Watched},
-    world::{INVARIANT, host::Hosts},
+    Violation,
+    low_level::{
+        invariant::{HasInvariants, Invariant, StepContext},
+        log::StoryEvent,
+        world::{INVARIANT, host::Hosts},
+    },
 };
 use kv::core::{
     compat::JournalItem,
@@ -56,7 +58,7 @@ use crate::{
     text::{actions, versions::format_version},
 };
 
-impl Watched for Store {
+impl HasInvariants for Store {
     type Watch = StoreWatch;
     const DURABILITY: &str = "P10";
 }
@@ -98,13 +100,17 @@ pub struct StoreWatch {
     incarnation_positions: FxHashMap<NodeId, usize>,
 }
 
-impl Watch<Store> for StoreWatch {
+impl Invariant<Store> for StoreWatch {
     fn new(setup: &Cluster, first: &Arc<Ring>) -> (Self, Option<Violation>) {
         let (rings, violation) = Rings::new(first);
-        let (seen, all_crashed) = (FxHashMap::default(), Vec::new());
-        let (collected, hints) = (Collected::default(), Hints::new(setup.config.hint_for));
-        let (pending_purges, quorum_durability) = (BTreeMap::new(), QuorumDurability::default());
-        let (deadlines, incarnation_positions) = (Deadlines::default(), FxHashMap::default());
+        let seen = FxHashMap::default();
+        let all_crashed = Vec::new();
+        let collected = Collected::default();
+        let hints = Hints::new(setup.config.hint_for);
+        let pending_purges = BTreeMap::new();
+        let quorum_durability = QuorumDurability::default();
+        let deadlines = Deadlines::default();
+        let incarnation_positions = FxHashMap::default();
         let watch = Self {
             rings,
             seen,
@@ -122,7 +128,7 @@ impl Watch<Store> for StoreWatch {
     }
 
     /// Checks P2: a node starts with exactly the records in its journal.
-    fn started(&mut self, scene: &mut Scene<'_, Store>, node: u32) -> Result<(), Violation> {
+    fn started(&mut self, scene: &mut StepContext<'_, Store>, node: u32) -> Result<(), Violation> {
         let id = NodeId(node);
         status::annotate(scene, node);
         let entries = scene.hosts.entries(node, 0);
@@ -136,7 +142,9 @@ impl Watch<Store> for StoreWatch {
         let recovered = entries.map(|entries| newest(&entries)).unwrap_or_default();
         let versions = recovered.iter().map(|(key, record)| (key.clone(), record.version));
         let versions: BTreeMap<Key, Version> = versions.collect();
-        self.all_crashed.iter_mut().for_each(|crash| crash.started(id, &versions));
+        for crash in self.all_crashed.iter_mut() {
+            crash.started(id, &versions);
+        }
         self.seen.insert(id, versions.into_iter().collect());
         self.pending_purges.remove(&id);
         if scene.hosts.says_something(node) {
@@ -155,7 +163,8 @@ impl Watch<Store> for StoreWatch {
         let version_in = |records: &BTreeMap<Key, Record>| {
             format_version(records.get(key).map(|record| record.version))
         };
-        let (held, recovered) = (version_in(&held), version_in(&recovered));
+        let held = version_in(&held);
+        let recovered = version_in(&recovered);
         let message =
             format!("bad recovery: {id} restarted with {held}, but its journal has {recovered}");
         Err(Violation::new("P2", message).about(key.as_str()))
@@ -163,7 +172,7 @@ impl Watch<Store> for StoreWatch {
 
     fn stepped(
         &mut self,
-        scene: &mut Scene<'_, Store>,
+        scene: &mut StepContext<'_, Store>,
         node: u32,
         from: usize,
     ) -> Result<(), Violation> {
@@ -227,7 +236,7 @@ impl Watch<Store> for StoreWatch {
     /// Records the values, rings and purges that have become durable on a node.
     fn synced(
         &mut self,
-        scene: &mut Scene<'_, Store>,
+        scene: &mut StepContext<'_, Store>,
         node: u32,
         from: usize,
         upto: usize,
@@ -244,7 +253,7 @@ impl Watch<Store> for StoreWatch {
             first_ring.get_or_insert(ring.epoch());
             self.quorum_durability.has_ring(NodeId(node), scene.at_us);
             if self.rings.at(ring.epoch()).is_none() {
-                let event = || Happened::Said("ring", actions::ring(ring));
+                let event = || StoryEvent::Said("ring", actions::ring(ring));
                 scene.log.tell(scene.at_us, event);
             }
             let is_new = self.rings.at(ring.epoch()).is_none();
@@ -266,7 +275,7 @@ impl Watch<Store> for StoreWatch {
 
     fn answered(
         &mut self,
-        scene: &mut Scene<'_, Store>,
+        scene: &mut StepContext<'_, Store>,
         op: &Done,
         answer: &Answer,
     ) -> Result<(), Violation> {
@@ -299,7 +308,7 @@ impl StoreWatch {
     /// Checks P2, P11 and P14 for the version of a key that a node now holds.
     fn check_held(
         &mut self,
-        scene: &Scene<'_, Store>,
+        scene: &StepContext<'_, Store>,
         id: NodeId,
         (key, holds): (&Key, Option<Version>),
     ) -> Result<(), Violation> {
@@ -335,7 +344,11 @@ impl StoreWatch {
     }
 
     /// Runs the checks that apply when a node sends messages or replies.
-    fn check_outputs(&mut self, scene: &mut Scene<'_, Store>, id: NodeId) -> Result<(), Violation> {
+    fn check_outputs(
+        &mut self,
+        scene: &mut StepContext<'_, Store>,
+        id: NodeId,
+    ) -> Result<(), Violation> {
         let hosts = scene.hosts;
         if self.incarnation_positions.contains_key(&id) {
             self.check_incarnation_durable(hosts, id)?;
@@ -364,13 +377,16 @@ impl StoreWatch {
 
     /// Records a simultaneous crash of all nodes.
     pub fn all_crash(&mut self, at_us: u64, nodes: impl Iterator<Item = NodeId>) {
-        let (kept, away) = (BTreeMap::new(), nodes.collect());
+        let kept = BTreeMap::new();
+        let away = nodes.collect();
         self.all_crashed.push(AllCrashed { at_us, kept, away });
     }
 
     /// Records that a node has lost its disk and will never restart.
     pub fn never_starts(&mut self, node: NodeId) {
-        self.all_crashed.iter_mut().for_each(|crash| crash.gone(node));
+        for crash in self.all_crashed.iter_mut() {
+            crash.gone(node);
+        }
         self.quorum_durability.lost(node);
     }
 

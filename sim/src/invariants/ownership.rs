@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{violation::Violation, world::INVARIANT};
+use harness::{Violation, low_level::world::INVARIANT};
 use kv::core::{
     ring::{MemberState, Placement, Ring},
     types::{NodeId, Slot},
@@ -35,7 +35,8 @@ fn side(ring: &Ring, include: fn(MemberState) -> bool) -> Side<'_> {
     let members = ring.members().iter().filter(|(_, member)| include(member.state));
     members
         .map(|(id, it)| {
-            let (process, placement) = ((it.address.as_str(), it.instance), ring.placement_of(*id));
+            let process = (it.address.as_str(), it.instance);
+            let placement = ring.placement_of(*id);
             (*id, Seat { process, placement, tokens: &it.tokens })
         })
         .collect()
@@ -101,7 +102,8 @@ fn check_summaries(ring: &Ring) -> Result<(), Violation> {
 /// Checks the first and last slots, and the slots on both sides of a sample of each member's tokens.
 fn check_all(ring: &Ring, owners: impl Fn(Slot) -> Owners) -> Result<(), Violation> {
     let last = ring.size() - 1;
-    let (old_side, new_side) = (old_side(ring), new_side(ring));
+    let old_side = old_side(ring);
+    let new_side = new_side(ring);
     let is_joint = old_side != new_side;
     let members = old_side.values().chain(new_side.values().filter(|_| is_joint));
     let tokens =

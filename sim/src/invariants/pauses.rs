@@ -51,7 +51,8 @@ impl PausedWrites {
                 if limit.is_some() {
                     Rule::NoDelayedWrite.checked(OperationKind::of_request(request));
                 }
-                let (key, value) = (key.clone(), value.clone());
+                let key = key.clone();
+                let value = value.clone();
                 self.writes.push(Write { ticket: *ticket, shard: *shard, key, value, limit });
                 None
             }
@@ -96,7 +97,8 @@ impl PausedWrites {
     fn delayed(&self, version: Version, is_of: impl Fn(&Write) -> bool) -> Option<(String, Key)> {
         let is_above = |write: &&Write| write.limit.is_some_and(|limit| version.timestamp > limit);
         let write = self.writes.iter().filter(is_above).find(|write| is_of(write))?;
-        let (ticket, name) = (write.ticket, format_version(version));
+        let ticket = write.ticket;
+        let name = format_version(version);
         let message = format!(
             "delayed write: op {ticket} was sent before a pause of {} ended, but got {name} after it",
             version.node

@@ -11,8 +11,8 @@ use std::{
 };
 
 use harness::{
-    violation::Violation,
-    world::{INVARIANT, host::Hosts},
+    Violation,
+    low_level::world::{INVARIANT, host::Hosts},
 };
 use kv::core::{
     message::{Body, Message, TopologyBody},
@@ -90,7 +90,8 @@ impl QuorumDurability {
         if !op.action.level().is_majority() {
             return Ok(());
         }
-        let (coordinator, ring) = (NodeId(op.node), rings.last());
+        let coordinator = NodeId(op.node);
+        let ring = rings.last();
         let key = Key::trusted(op.action.key());
         let is_permanent = is_permanent && !op.action.is_conditional() && !is_purged(&key, version);
         let epoch = inspect(hosts, coordinator, |node| node.inspect_key(&key, |s| s.epoch()));
@@ -168,7 +169,8 @@ impl QuorumDurability {
         let mut checked_any = false;
         for (key, (version, is_permanent)) in acknowledged {
             let owners = ring.owners(ring.slot_of(key.as_str()));
-            let (old, new) = (owners.old(), owners.new_set());
+            let old = owners.old();
+            let new = owners.new_set();
             let is_in = |set, node| owners.members(set).any(|owner| owner == node);
             let pulls = is_in(new, id) && (!is_in(old, id) || new.len() < old.len());
             let acknowledged = (*version, *is_permanent && !is_purged(key, *version));

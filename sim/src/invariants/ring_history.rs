@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use harness::{violation::Violation, world::INVARIANT};
+use harness::{Violation, low_level::world::INVARIANT};
 use kv::core::{
     ring::{Member, MemberState, Ring},
     types::{Epoch, NodeId, Slot},
@@ -63,11 +63,12 @@ impl Rings {
     pub fn take(&mut self, ring: &Arc<Ring>) -> Result<Vec<Sometimes>, Violation> {
         let epoch = ring.epoch();
         if let Some(known) = self.at(epoch) {
-            return match known == ring {
-                true => Ok(Vec::new()),
-                false => Err(invariant_violation(format!(
+            return if known == ring {
+                Ok(Vec::new())
+            } else {
+                Err(invariant_violation(format!(
                     "conflicting rings for epoch {epoch}: {known:?} and {ring:?}"
-                ))),
+                )))
             };
         }
         let Some(before) = epoch.0.checked_sub(1).and_then(|e| self.at(Epoch(e))) else {
@@ -116,8 +117,8 @@ fn check_admission(before: &Ring, after: &Ring) -> Result<(), Violation> {
     let is_single = after.members().keys().filter(|id| is_joining(id)).count() == 1;
     for slot in (0..after.size()).map(Slot) {
         let owners = after.owners(slot);
-        let (size, joiners) =
-            (owners.new_set().len(), owners.members(owners.new_set()).filter(is_joining).count());
+        let size = owners.new_set().len();
+        let joiners = owners.members(owners.new_set()).filter(is_joining).count();
         if 2 * (size - joiners) <= size && !(is_single && size <= 2) {
             let message = format!(
                 "unsafe join: ring {} admits joiners whose loss would cost slot {} its quorum ({joiners} of its {size} new replicas)",
@@ -139,7 +140,8 @@ fn clients(ring: &Ring) -> BTreeMap<NodeId, &str> {
 fn transition_events(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
     let same = (before.cluster(), before.size(), before.replication())
         == (after.cluster(), after.size(), after.replication());
-    let (from, to) = (before.limits(), after.limits());
+    let from = before.limits();
+    let to = after.limits();
     let loses_feature = before.has_conditional_writes() && !after.has_conditional_writes()
         || before.is_extended() && !after.is_extended();
     if !same
@@ -151,7 +153,8 @@ fn transition_events(before: &Ring, after: &Ring) -> Option<Vec<Sometimes>> {
         return None;
     }
     let has = |ring: &Ring, state| ring.members().values().filter(|m| m.state == state).count();
-    let (old, new) = (old_side(before), new_side(before));
+    let old = old_side(before);
+    let new = new_side(before);
     let mut events = Vec::new();
     // Whether an existing member keeps its client address.
     let stays =
@@ -228,7 +231,9 @@ mod tests {
         assert_eq!(rings.take(&evicted), Ok(vec![Sometimes::JointAfterJoint]));
         let cancelled = {
             let mut members = evicted.members().clone();
-            members.values_mut().for_each(|member| member.state = MemberState::Active);
+            for member in members.values_mut() {
+                member.state = MemberState::Active;
+            }
             Arc::new(evicted.next(members).unwrap())
         };
         assert_eq!(rings.take(&cancelled), Ok(vec![Sometimes::GivenUp]));
@@ -259,7 +264,8 @@ mod tests {
         let moved = |ring: &Ring, state| {
             let mut members = ring.members().clone();
             let member = members.get_mut(&NodeId(2)).unwrap();
-            (member.client, member.state) = ("client2:1".into(), state);
+            member.client = "client2:1".into();
+            member.state = state;
             Arc::new(ring.next(members).unwrap())
         };
         let both = rings.take(&moved(&first(), MemberState::Leaving)).unwrap_err();
@@ -283,8 +289,14 @@ mod tests {
             let joint = first.after(&(1..=joiners).map(join).collect(), false).unwrap();
             Rings::new(&first).0.take(&Arc::new(joint)).is_ok()
         };
-        assert!(holds(1, 1) && holds(2, 1) && holds(3, 1) && holds(5, 2));
-        assert!(!holds(1, 2) && !holds(2, 2) && !holds(3, 2) && !holds(5, 3));
+        assert!(holds(1, 1));
+        assert!(holds(2, 1));
+        assert!(holds(3, 1));
+        assert!(holds(5, 2));
+        assert!(!holds(1, 2));
+        assert!(!holds(2, 2));
+        assert!(!holds(3, 2));
+        assert!(!holds(5, 3));
     }
 
     #[test]
@@ -294,8 +306,10 @@ mod tests {
             let mut members = ring.members().clone();
             let taken = |slot: &Slot| ring.members().values().any(|m| m.tokens.contains(slot));
             let free = (0..ring.size()).map(Slot).find(|slot| !taken(slot)).unwrap();
-            let (address, tokens) = ("node5:1".into(), vec![free]);
-            let (client, state) = (String::new(), MemberState::Joining);
+            let address = "node5:1".into();
+            let tokens = vec![free];
+            let client = String::new();
+            let state = MemberState::Joining;
             let joins = Member { address, client, instance, state, tokens };
             members.insert(NodeId(5), joins);
             Arc::new(ring.next(members).unwrap())

@@ -225,7 +225,9 @@ impl Rounds {
         }
         for slot in slots {
             let queries = self.gc_queries.get_mut(&(from, *slot)).into_iter().flatten();
-            queries.for_each(|query| query.is_answered |= query.round == (epoch, round));
+            for query in queries {
+                query.is_answered |= query.round == (epoch, round);
+            }
         }
         let is_outdated =
             matches!(round, Round::Pull(..)) && self.retired.contains(&identity((epoch, round)));

@@ -1,12 +1,12 @@
 //! The status of a node in stories and reports: the epoch of its ring, and its state in that ring.
 
-use harness::{annotation::Annotation, watch::Scene};
+use harness::low_level::{annotation::Annotation, invariant::StepContext};
 use kv::core::{ring::MemberState, types::NodeId};
 
 use crate::system::Store;
 
 /// Annotates a node's status after it has started, or has appended a ring to its journal.
-pub(super) fn annotate(scene: &mut Scene<'_, Store>, node: u32) {
+pub(super) fn annotate(scene: &mut StepContext<'_, Store>, node: u32) {
     let Some(running) = scene.hosts.node(node) else { return };
     scene.log.annotate(scene.at_us, || {
         let ring = running.node.ring();

@@ -1,9 +1,11 @@
 //! Step invariants of versions and clocks: P2 monotonic-replica, P14 clock-causality, and what may be purged.
 
 use harness::{
-    violation::Violation,
-    watch::Scene,
-    world::{INVARIANT, clock::ClockSpec, host::Hosts},
+    Violation,
+    low_level::{
+        invariant::StepContext,
+        world::{INVARIANT, clock::ClockSpec, host::Hosts},
+    },
 };
 use kv::core::{
     env::Entry,
@@ -22,7 +24,7 @@ use crate::{
 
 /// Checks P2 and P14 for the version of a key that a node now holds.
 pub(super) fn check_version(
-    scene: &Scene<'_, Store>,
+    scene: &StepContext<'_, Store>,
     id: NodeId,
     key: &Key,
     seen: Option<Version>,
@@ -40,7 +42,8 @@ pub(super) fn check_version(
     let drift = scene.setup.config.max_clock_drift;
     let bound = true_time(scene.at_us).plus(drift);
     if let Some(version) = holds.filter(|version| version.timestamp > bound && drift.0 > 0) {
-        let (version, bound) = (format_version(version), relative_ms(bound));
+        let version = format_version(version);
+        let bound = relative_ms(bound);
         let message = format!(
             "future version: {id} stores {version}, beyond true time plus the drift bound ({bound} ms)"
         );
@@ -52,7 +55,7 @@ pub(super) fn check_version(
 /// Checks the error bound that P14 relies on: a measured clock offset is wrong by at most half a round trip, and round
 /// trips longer than a quarter of the drift bound are discarded. Skips the check if either clock has just jumped.
 pub(super) fn check_offset(
-    scene: &Scene<'_, Store>,
+    scene: &StepContext<'_, Store>,
     id: NodeId,
     peer: NodeId,
     ahead_us: i64,
@@ -71,7 +74,8 @@ pub(super) fn check_offset(
     if beyond_us == 0 || beyond_us <= tolerance_us() {
         return Ok(());
     }
-    let (measured, truth) = (ahead_us / 1_000, true_us / 1_000);
+    let measured = ahead_us / 1_000;
+    let truth = true_us / 1_000;
     let message = format!(
         "wrong clock offset: {id} measured {peer} at {measured:+} ms, but the true offset is {truth:+} ms"
     );
@@ -93,14 +97,13 @@ pub(super) fn check_purgeable(
         }
         _ => None,
     });
-    match value.flatten().is_some_and(|value| value.deadline().is_none()) {
-        true => {
-            let message = format!(
-                "live value purged: {id} purged {}, which was never deleted",
-                format_version(version)
-            );
-            Err(Violation::new(INVARIANT, message).about(key.as_str()))
-        }
-        false => Ok(()),
+    if value.flatten().is_some_and(|value| value.deadline().is_none()) {
+        let message = format!(
+            "live value purged: {id} purged {}, which was never deleted",
+            format_version(version)
+        );
+        Err(Violation::new(INVARIANT, message).about(key.as_str()))
+    } else {
+        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use harness::world::host::Hosts;
+use harness::low_level::world::host::Hosts;
 use kv::core::{detector::Health, quorum::Level, ring::Ring, types::NodeId};
 
 use super::{StoreOperator, verdicts::Verdicts};
@@ -132,8 +132,8 @@ impl StoreOperator {
         let mut audit_requests: Vec<(u32, Action)> = members.iter().map(put).collect();
         if self.audits_increments && self.current().has_conditional_writes() {
             let increment = |node: &NodeId| {
-                let (key, label) =
-                    (compat::conditional_key("audit"), format!("by {node} among {among}"));
+                let key = compat::conditional_key("audit");
+                let label = format!("by {node} among {among}");
                 (node.0, Op::Increment.to_action(key, label, Level::Quorum))
             };
             audit_requests.extend(members.iter().take(AUDITED_COORDINATORS).map(increment));

@@ -14,10 +14,12 @@ use std::{
 };
 
 use harness::{
-    fault::FaultKind,
-    operator::{Operated, Operator},
-    random::Random,
-    world::World,
+    Random,
+    low_level::{
+        fault::FaultKind,
+        operator::{HasOperator, Operator},
+        world::World,
+    },
 };
 use kv::{
     core::{
@@ -112,7 +114,8 @@ pub struct StoreOperator {
 
 /// Returns the changes of a scenario, its permanent failures, and the number of joiners that die soon after joining.
 fn scheduled_changes(scenario: &Scenario) -> (Vec<PendingChange>, Vec<(u64, NodeId)>, usize) {
-    let (mut deaths, mut doomed) = (Vec::new(), 0);
+    let mut deaths = Vec::new();
+    let mut doomed = 0;
     let mut pending = Vec::new();
     for (instance, scheduled) in (FIRST_INSTANCE..).zip(&scenario.changes) {
         let at = scheduled.at_ms * 1_000;
@@ -155,11 +158,11 @@ impl StoreOperator {
         // If members evict dead peers automatically, give them time to do so first.
         let config = &scenario.cluster.config;
         let evicts = config.detect_every.0 > 0 && config.evict_after.0 > 0;
-        let eviction_wait_us = match evicts {
-            true => 20 * config.detect_every.0 + 2 * config.evict_after.0,
-            false => 0,
-        };
-        pending.iter_mut().filter(|w| w.is_dead).for_each(|pending| pending.at += eviction_wait_us);
+        let eviction_wait_us =
+            if evicts { 20 * config.detect_every.0 + 2 * config.evict_after.0 } else { 0 };
+        for pending in pending.iter_mut().filter(|w| w.is_dead) {
+            pending.at += eviction_wait_us;
+        }
         let newest = first.clone();
         let random = Random::new(scenario.seed, "operator");
         let next_instance = FIRST_INSTANCE + scenario.changes.len() as u64;
@@ -246,7 +249,8 @@ impl StoreOperator {
     fn schedule_death(&mut self, node: NodeId, now: u64) {
         let at = now + self.random.random_range(0..DOOMED_WITHIN_US);
         self.deaths.push((at, node));
-        let (change, at) = (Change::Evict(node), at + self.eviction_wait_us);
+        let change = Change::Evict(node);
+        let at = at + self.eviction_wait_us;
         self.pending.push(PendingChange { change, at, requested: false, is_dead: true });
     }
 
@@ -259,9 +263,10 @@ impl StoreOperator {
                 && member.state == MemberState::Evicted
                 && !self.removal_requested.contains(id)
             {
-                let name = match self.died.contains(id) {
-                    true => Sometimes::EvictedDead,
-                    false => Sometimes::EvictedAlive,
+                let name = if self.died.contains(id) {
+                    Sometimes::EvictedDead
+                } else {
+                    Sometimes::EvictedAlive
                 };
                 world.tally.sometimes(name);
             }
@@ -287,7 +292,7 @@ impl StoreOperator {
     }
 }
 
-impl Operated for Store {
+impl HasOperator for Store {
     type Operator = StoreOperator;
     const CONVERGENCE: &str = "P1";
 }
@@ -312,10 +317,13 @@ impl Operator<Store> for StoreOperator {
     }
 
     fn look(&mut self, world: &mut World<Store>, is_partitioned: bool) -> Vec<u32> {
-        let (now, before) = (world.at(), self.newest.epoch());
+        let now = world.at();
+        let before = self.newest.epoch();
         self.is_polling = true;
         self.sync_processes(world);
-        self.verdicts.iter_mut().for_each(|verdicts| verdicts.check(world, &self.newest));
+        for verdicts in self.verdicts.iter_mut() {
+            verdicts.check(world, &self.newest);
+        }
         let dead = self.take_due_failures(now);
         self.reconfigure(world);
         if !self.pending.is_empty() {
@@ -357,7 +365,8 @@ impl Operator<Store> for StoreOperator {
         let id = NodeId(node);
         self.died.insert(id);
         let Some(member) = self.newest.members().get(&id) else { return };
-        let (at, instance) = (world.at(), self.next_instance);
+        let at = world.at();
+        let instance = self.next_instance;
         self.next_instance += 1;
         let join = Change::Join(Joiner::new(member.address.clone(), instance));
         for (change, is_dead) in [(Change::Evict(id), true), (join, false)] {
@@ -395,8 +404,10 @@ impl Operator<Store> for StoreOperator {
         }
     }
 
-    fn planned_fault_began(&mut self, fault: &harness::plan::PlannedFault) {
-        self.verdicts.iter_mut().for_each(|verdicts| verdicts.disturb(fault));
+    fn planned_fault_began(&mut self, fault: &harness::low_level::plan::PlannedFault) {
+        for verdicts in self.verdicts.iter_mut() {
+            verdicts.disturb(fault);
+        }
     }
 
     fn compares_replicas(&self) -> bool {
@@ -412,7 +423,8 @@ impl Operator<Store> for StoreOperator {
     }
 
     fn unsettled_without(&mut self, world: &World<Store>, cut_off: &[u32]) -> Option<String> {
-        let (hosts, ring) = (&world.hosts, self.current());
+        let hosts = &world.hosts;
+        let ring = self.current();
         let is_reachable = |node: &NodeId| !cut_off.contains(&node.0);
         // While a change waits for the cut-off nodes, the others must serve but need not converge.
         let differ = (!ring.is_joint()).then(|| evidence::difference(hosts, ring, is_reachable));

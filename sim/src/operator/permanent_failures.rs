@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::world::World;
+use harness::low_level::world::World;
 use kv::core::{
     ring::{Change, Member, MemberState, NodeSet, Ring},
     types::NodeId,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use harness::world::World;
+use harness::low_level::world::World;
 use kv::core::ring::{Change, Ring};
 
 use crate::{

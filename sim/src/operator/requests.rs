@@ -1,6 +1,6 @@
 //! The operator's requests for ring changes, and their retries.
 
-use harness::world::World;
+use harness::low_level::world::World;
 use kv::core::{
     ring::{Change, ChangeError},
     types::NodeId,
@@ -19,7 +19,8 @@ use crate::{
 impl StoreOperator {
     /// Requests the next reconfiguration if it is due, until a ring reflects it.
     pub(super) fn reconfigure(&mut self, world: &mut World<Store>) {
-        let (ring, now_ms) = (&self.newest, world.at() / 1_000);
+        let ring = &self.newest;
+        let now_ms = world.at() / 1_000;
         let Reconfigurations { queue, rebalance } = &mut self.reconfigurations;
         let Some(next) = queue.front_mut().filter(|next| next.at_ms <= now_ms) else { return };
         let is_reflected = match &next.kind {
@@ -46,7 +47,9 @@ impl StoreOperator {
 
     /// Requests the changes that are due, and retries those that have not taken effect.
     pub(super) fn request_changes(&mut self, world: &mut World<Store>) {
-        let (now, newest, instances) = (world.at(), self.newest.clone(), &self.instances);
+        let now = world.at();
+        let newest = self.newest.clone();
+        let instances = &self.instances;
         let mut pending = std::mem::take(&mut self.pending);
         let members: Vec<NodeId> = newest.members().keys().copied().collect();
         pending.retain_mut(|pending| {

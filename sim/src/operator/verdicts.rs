@@ -3,7 +3,10 @@
 
 use std::ops::Range;
 
-use harness::{plan::PlannedFault, run::LIVENESS, violation::Violation, world::World};
+use harness::{
+    Violation,
+    low_level::{plan::PlannedFault, run::LIVENESS, world::World},
+};
 use kv::{
     core::{detector::Health, ring::Ring, types::Epoch},
     node::Ports as _,
@@ -34,7 +37,8 @@ impl Verdicts {
     /// Returns the check for a scenario, unless detection is off or the network is too slow for its probes.
     pub(super) fn of(scenario: &TunedScenario) -> Option<Self> {
         let TunedScenario { cluster, network, faults, .. } = scenario;
-        let (period_us, heal_us) = (cluster.config.detect_every.0, scenario.heal_at_ms * 1_000);
+        let period_us = cluster.config.detect_every.0;
+        let heal_us = scenario.heal_at_ms * 1_000;
         let links = || network.links.iter().map(|(_, _, link)| link).chain([&network.usual]);
         let delays = links()
             .map(|link| link.latency_us.1 * if link.reorder > 0 { REORDER_FACTOR } else { 1 });

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use harness::{property::Judged, run::Verdict, tally::Tally};
+use harness::low_level::{property::HasProperties, run::Verdict, tally::Tally};
 use strum::VariantArray;
 
 use crate::checklist;
@@ -75,7 +75,7 @@ thread_local! {
 }
 
 /// Calls `run`, and adds the checks that it made and the probes that it reached on this thread to its verdict's tally.
-pub(crate) fn counted<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
+pub(crate) fn counted<S: HasProperties>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
     // A run that panicked leaves its counts behind.
     CHECKS.take();
     checklist::take_reached();

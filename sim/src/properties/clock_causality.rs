@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{order::overtaken, violation::Violation};
+use harness::{Violation, low_level::order::overtaken};
 use kv::core::record::Version;
 
 use super::{
@@ -36,8 +36,8 @@ pub fn check(
         for (node, indices) in by_node {
             Guarantee::ClockCausality.count_checks(indices.len());
             if let Some((write, (_, seen, before))) = older_write(history, reported, &indices) {
-                let (got, version) =
-                    (format_version(version(&history[write])), format_version(seen));
+                let got = format_version(version(&history[write]));
+                let version = format_version(seen);
                 let message = format!(
                     "causality violated: n{node} replied to op {before} with {version}, then gave op {write} the version {got}, which is not newer"
                 );

@@ -7,7 +7,7 @@
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{tally::Tally, violation::Violation};
+use harness::{Violation, low_level::tally::Tally};
 use kv::core::{
     record::Record,
     time::Timestamp,
@@ -46,7 +46,8 @@ pub fn check(evidence: &Evidence, tally: &mut Tally) -> Result<(), Violation> {
                     continue;
                 }
                 let key = key.as_str();
-                let (version, last) = (format_version(version), format_version(last));
+                let version = format_version(version);
+                let last = format_version(last);
                 let message = format!(
                     "lost write: op {index} wrote {version}, but the replicas end with {last}"
                 );
@@ -71,7 +72,8 @@ pub fn check_audit(history: &History, audit: usize) -> Result<(), Violation> {
             let found = version(&history[*index]);
             Guarantee::Convergence.count_checks(1);
             if found < Some(newest) {
-                let (newest, found) = (format_version(Some(newest)), format_version(found));
+                let newest = format_version(Some(newest));
+                let found = format_version(found);
                 let message = format!(
                     "lost write: op {writer} wrote {newest}, but op {index} returned {found} after all faults healed"
                 );
@@ -98,7 +100,8 @@ fn owners_agree(evidence: &Evidence) -> Result<(), Violation> {
         if let Some(other) = others.iter().find(differs) {
             let version =
                 |record: Option<&Record>| format_version(record.map(|record| record.version));
-            let (one, two) = (version(record_of(first)), version(record_of(other)));
+            let one = version(record_of(first));
+            let two = version(record_of(other));
             let message = format!("replicas diverged: {first} ends with {one}, {other} with {two}");
             return Err(Violation::new(Property::P1, message).about(key.as_str()));
         }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::core::{
     quorum::Level,
     record::Version,

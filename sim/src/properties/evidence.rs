@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use harness::world::{World, host::Hosts};
+use harness::low_level::world::{World, host::Hosts};
 use kv::{
     core::{
         env::Entry,
@@ -70,7 +70,8 @@ impl Evidence {
             records.retain(|key, _| !conditional::is_conditional_key(key.as_str()));
             records
         };
-        let (hosts, mut collected) = (&world.hosts, world.watch.collected(world.at()));
+        let hosts = &world.hosts;
+        let mut collected = world.watch.collected(world.at());
         // A replica that has purged newer tombstones of the slot, and holds nothing for the key, need not store a
         // tombstone or an expired value.
         let mut written = written(hosts);
@@ -94,7 +95,8 @@ impl Evidence {
             }
         }
         let purged = deletes.into_iter().filter_map(|op| {
-            let ((_, version), key) = (written_at(op)?, op.action.key());
+            let (_, version) = written_at(op)?;
+            let key = op.action.key();
             let since = collected.since(ring.slot_of(key), version)?;
             Some((version, key, since.max(op.returned_us?)))
         });
@@ -229,12 +231,13 @@ pub fn keys(history: &[Done]) -> BTreeSet<String> {
 
 /// Turns an operation on a key of conditional commands, which P19 judges, into a failed read, so that no index changes.
 fn masked(op: &Done) -> Done {
-    match op.action.is_conditional() {
-        true => Done {
+    if op.action.is_conditional() {
+        Done {
             action: Action::Get(op.action.key().into(), Level::One),
             outcome: Outcome::Failed("conditional"),
             ..op.clone()
-        },
-        false => op.clone(),
+        }
+    } else {
+        op.clone()
     }
 }

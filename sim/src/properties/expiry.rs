@@ -8,7 +8,7 @@
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
 
-use harness::{violation::Violation, watch::Scene};
+use harness::{Violation, low_level::invariant::StepContext};
 use kv::core::{
     env::Entry,
     record::{Record, Version},
@@ -67,7 +67,7 @@ impl Deadlines {
     /// The reply contradicts the value's expiry time, or a write got the wrong expiry time.
     pub fn check(
         &self,
-        scene: &Scene<'_, Store>,
+        scene: &StepContext<'_, Store>,
         op: &Done,
         answer: &Answer,
     ) -> Result<bool, Violation> {
@@ -88,12 +88,12 @@ impl Deadlines {
         Guarantee::Expiry.count_checks(1);
         Rule::Expiry.checked(OperationKind::of(&op.action));
         let is_expired = record.value.is_none();
-        let message = match is_expired {
-            false if deadline.has_passed(begun) => "returned",
-            true if drift.0 > 0 && !latest.is_some_and(|now| deadline.has_passed(now)) => {
-                "did not return"
-            }
-            _ => return Ok(is_expired),
+        let message = if !is_expired && deadline.has_passed(begun) {
+            "returned"
+        } else if is_expired && drift.0 > 0 && !latest.is_some_and(|now| deadline.has_passed(now)) {
+            "did not return"
+        } else {
+            return Ok(is_expired);
         };
         let expiry = relative_ms(Timestamp::from_micros(deadline.as_millis() * 1_000));
         let version = format_version(record.version);
@@ -107,7 +107,7 @@ impl Deadlines {
     /// Checks the expiry time of a value that was written with a TTL of `ms` milliseconds.
     fn check_written(
         &self,
-        scene: &Scene<'_, Store>,
+        scene: &StepContext<'_, Store>,
         op: &Done,
         version: Version,
         ms: u64,

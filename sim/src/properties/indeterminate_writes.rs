@@ -1,7 +1,7 @@
 //! P5 indeterminate-writes: a write that timed out may surface later, but once a quorum read has returned it, it stays.
 //! The final state of the replicas is no older.
 
-use harness::violation::Violation;
+use harness::Violation;
 
 use super::{
     Property,
@@ -20,7 +20,8 @@ pub fn check(evidence: &Evidence) -> Result<(), Violation> {
             let last = held.get(key).copied();
             Guarantee::IndeterminateWrites.count_checks(1);
             if last < found {
-                let (found, last) = (format_version(found), format_version(last));
+                let found = format_version(found);
+                let last = format_version(last);
                 let message = format!(
                     "lost write: op {read} returned {found}, but the replicas end with {last}"
                 );

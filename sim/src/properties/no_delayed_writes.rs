@@ -9,7 +9,7 @@
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::{
         quorum::Level,
@@ -29,7 +29,8 @@ use crate::{
 
 /// Returns the maximum delay between a write's request and the issue of its version.
 fn max_version_delay(level: Level, config: &NodeConfig) -> Micros {
-    let (pause, timeout) = (config.pause_after.0, config.request_timeout.0);
+    let pause = config.pause_after.0;
+    let timeout = config.request_timeout.0;
     let late = match level {
         Level::Quorum | Level::All | Level::Linearizable => 3 * pause + 2 * timeout,
         Level::One | Level::Session => pause,

@@ -7,7 +7,10 @@
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
 
-use harness::{order::overtaken, violation::Violation, world::host::Hosts};
+use harness::{
+    Violation,
+    low_level::{order::overtaken, world::host::Hosts},
+};
 use kv::core::{
     record::{Record, Version},
     ring::Ring,

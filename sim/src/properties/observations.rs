@@ -1,8 +1,8 @@
 //! Helpers shared by the checkers: selection of reads and writes, and detection of stale reads.
 
 use harness::{
-    order::{self, overtaken},
-    violation::Violation,
+    Violation,
+    low_level::order::{self, overtaken},
 };
 use kv::core::{quorum::Level, record::Version};
 
@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// A completed operation that later ones must observe: its completion time, version and history index.
-pub type Seen = order::Seen<Version>;
+pub type Seen = order::CompletedVersion<Version>;
 /// A started operation, with the version that it returned.
-pub type Begun = order::Begun<Version>;
+pub type Begun = order::StartedOperation<Version>;
 
 /// Finds a read that started after one of `seen` completed and returned an older version.
 pub fn stale_read(history: &[Done], seen: Vec<Seen>, reads: &[usize]) -> Option<(usize, Seen)> {
@@ -53,7 +53,8 @@ pub fn missed(
     history: &[Done],
 ) -> Violation {
     let (_, missed, other) = seen;
-    let (missed, found) = (format_version(*missed), format_version(version(&history[read])));
+    let missed = format_version(*missed);
+    let found = format_version(version(&history[read]));
     let message = format!(
         "stale read: op {other} completed with {missed}; op {read} started later and returned {found}"
     );

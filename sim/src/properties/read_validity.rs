@@ -3,7 +3,7 @@
 
 use crate::text::as_text::AsText as _;
 
-use harness::{history::Outcome, tally::Tally, violation::Violation};
+use harness::{Outcome, Violation, low_level::tally::Tally};
 use rustc_hash::FxHashMap;
 
 use super::{Property, catalog::Guarantee};

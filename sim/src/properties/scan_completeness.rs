@@ -8,7 +8,7 @@
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{tally::Tally, violation::Violation};
+use harness::{Violation, low_level::tally::Tally};
 use kv::core::{
     record::Version,
     types::{Key, Value},

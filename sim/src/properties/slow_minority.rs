@@ -4,10 +4,11 @@
 //! It applies to a plan in which nothing else goes wrong.
 
 use harness::{
-    fault::FaultKind,
-    history::Outcome,
-    plan::{PlannedFault, PlannedKind},
-    violation::Violation,
+    Outcome, Violation,
+    low_level::{
+        fault::FaultKind,
+        plan::{PlannedFault, PlannedKind},
+    },
 };
 
 use super::catalog::Guarantee;

@@ -8,7 +8,7 @@
 use crate::text::as_text::AsText as _;
 use std::collections::BTreeMap;
 
-use harness::{history::Outcome, tally::Tally, violation::Violation};
+use harness::{Outcome, Violation, low_level::tally::Tally};
 use kv::core::{quorum::Level, record::Version};
 
 use super::{
@@ -31,7 +31,8 @@ pub fn check(history: &History, tally: &mut Tally) -> Result<(), Violation> {
             let (known, first) = *values.entry(version).or_insert((value, *index));
             Guarantee::UniqueVersions.count_checks(1);
             if known != value {
-                let (version, known) = (format_version(version), format_value(known));
+                let version = format_version(version);
+                let known = format_value(known);
                 let value = format_value(value);
                 let message = format!(
                     "duplicate version: {version} is {known} for op {first} but {value} for op {index}"

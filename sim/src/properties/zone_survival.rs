@@ -4,10 +4,11 @@
 //! It applies to a plan in which nothing else goes wrong.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    history::Outcome,
-    tally::Topic,
-    violation::Violation,
+    Outcome, Violation,
+    low_level::{
+        fault::{Fault, FaultKind},
+        tally::Topic,
+    },
 };
 use kv::core::quorum::Level;
 
@@ -25,7 +26,8 @@ const DETECTION_MS: u64 = 5_000;
 /// Checks a run, if the property applies to its plan.
 pub(crate) fn check(plan: &Plan, verdict: &Verdict) -> Result<(), Violation> {
     let Some(Fault { at_ms, for_ms, kind }) = outage(plan) else { return Ok(()) };
-    let (zone, end_ms) = (kind.nodes(), (at_ms + for_ms).min(plan.heal_at_ms));
+    let zone = kind.nodes();
+    let end_ms = (at_ms + for_ms).min(plan.heal_at_ms);
     let names = Vec::from_iter(zone.iter().map(|node| format!("n{node}"))).join(", ");
     let during = verdict.history.iter().filter(|op| {
         (at_ms + DETECTION_MS..end_ms).contains(&(op.invoked_us / 1_000))
@@ -54,7 +56,8 @@ fn outage(plan: &Plan) -> Option<&Fault> {
     let (cluster, [fault]) = (&plan.cluster, &plan.faults[..]) else { return None };
     let [rebalance] = &cluster.tuning.reconfigurations[..] else { return None };
     let (FaultKind::Crash(nodes) | FaultKind::Partition(nodes)) = &fault.kind else { return None };
-    let (sites, reconfigurations) = (rebalance.sites()?, vec![rebalance.clone()]);
+    let sites = rebalance.sites()?;
+    let reconfigurations = vec![rebalance.clone()];
     let applies = *nodes == sites.zone_of(*nodes.first()?, cluster.nodes)
         && sites.zones(cluster.nodes) >= 3
         && cluster.replication == 3

@@ -1,6 +1,6 @@
 //! The frame of every run, in both simulations: its limits, the check of its keys' slots, and the last edits of its verdict.
 
-use harness::{violation::Violation, world::INVARIANT};
+use harness::{Violation, low_level::world::INVARIANT};
 use kv::core::ring::slot_of;
 
 use crate::{

@@ -5,7 +5,7 @@ pub mod nodes;
 
 use std::thread;
 
-use harness::tally::Gate;
+use harness::low_level::tally::CoverageAssertion;
 use kv::core::quorum::Level;
 
 pub use crate::scenario::World;
@@ -80,11 +80,11 @@ impl World {
 
     /// Returns a plan that lists the faults that `plan` aims, and so can be saved and shrunk.
     pub fn pinned(self, plan: &Plan) -> Plan {
-        harness::run::pinned(plan, || self.run_plan(plan, true))
+        harness::low_level::run::pinned(plan, || self.run_plan(plan, true))
     }
 
     /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
-    pub fn gates(self, only: Option<Level>) -> Vec<Gate> {
+    pub fn gates(self, only: Option<Level>) -> Vec<CoverageAssertion> {
         match self {
             Self::Node => coverage::gates(only),
             Self::Full => servers::gates(only),

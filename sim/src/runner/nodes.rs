@@ -3,7 +3,10 @@
 
 use std::rc::Rc;
 
-use harness::{run::Run, sweep::caught, tally::Topic, violation::Violation};
+use harness::{
+    Violation,
+    low_level::{run::Run, sweep::caught, tally::Topic},
+};
 use kv::core::message::Message;
 
 use super::guard::guarded;

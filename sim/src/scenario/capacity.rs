@@ -1,6 +1,6 @@
 //! The capacity drill of a scenario: an operator's changes of a cluster that uses much of its memory.
 
-use harness::scenario::sense::{Sense, within};
+use harness::low_level::scenario::validation::{Validation, within};
 use kv::core::ring::Weight;
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +38,7 @@ pub(crate) enum CapacityStep {
 }
 
 impl CapacityDrill {
-    pub(super) fn check(&self) -> Sense {
+    pub(super) fn check(&self) -> Validation {
         within("cluster.tuning.capacity.max_bytes", self.max_bytes, 32_768..=1_048_576)?;
         within("the length of cluster.tuning.capacity.steps", self.steps.len(), 0..=MAX_STEPS)?;
         for step in &self.steps {

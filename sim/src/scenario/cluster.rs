@@ -2,11 +2,11 @@
 
 use std::ops::{Deref, DerefMut};
 
-use harness::{
+use harness::low_level::{
     journal::Disks,
     scenario::{
         Setup,
-        sense::{MAX_US, Sense, within},
+        validation::{MAX_US, Validation, within},
     },
     world::clock::ClockSpec,
 };
@@ -286,7 +286,7 @@ impl Setup for Cluster {
         format!("{} {nodes}, R = {}", self.nodes, self.replication)
     }
 
-    fn check(&self, changes: usize) -> Sense {
+    fn check(&self, changes: usize) -> Validation {
         TunedCluster::from(self.clone()).check(changes)
     }
 }
@@ -316,7 +316,7 @@ impl Setup for TunedCluster {
         self.base.words()
     }
 
-    fn check(&self, changes: usize) -> Sense {
+    fn check(&self, changes: usize) -> Validation {
         within("cluster.replication", self.replication, 1..=100)?;
         within("cluster.opened", self.opened, 0..=u32::MAX / 2)?;
         // Each member needs a slot for a token.
@@ -338,7 +338,7 @@ impl Setup for TunedCluster {
 /// The maximum for `hint_for` and `gc_grace`: one year.
 const MAX_RETENTION_US: u64 = 365 * 24 * 3_600_000_000;
 
-fn check_config(config: &NodeConfig) -> Sense {
+fn check_config(config: &NodeConfig) -> Validation {
     let named = |name: &str| format!("cluster.config.{name}");
     within(&named("shards"), config.shards, 1..=1_024)?;
     within(&named("max_in_flight"), config.max_in_flight, 1..=1_000_000)?;

@@ -3,7 +3,7 @@
 use std::{fs, io::Read as _, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use harness::scenario::{Scenario, ScenarioError, Setup};
+use harness::low_level::scenario::{Scenario, ScenarioError, Setup};
 
 use super::{Action, ChangeKind, Plan, TunedScenario};
 

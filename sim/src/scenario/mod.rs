@@ -11,7 +11,7 @@ pub(crate) mod knobs;
 pub(crate) mod reconfiguration;
 mod tuning;
 
-use harness::scenario::{self, Wanted};
+use harness::low_level::scenario::{self, ScheduledAdminOperation};
 use kv::core::quorum::Level;
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
@@ -28,11 +28,11 @@ pub type Scenario = scenario::Scenario<Cluster, Action, ChangeKind>;
 /// The complete input of a run, as generators draw it and files store it.
 pub type TunedScenario = scenario::Scenario<TunedCluster, Action, ChangeKind>;
 /// A tuned scenario, with the gray failures and aimed faults that the node simulation can add to it.
-pub type Plan = harness::plan::Plan<TunedCluster, Action, ChangeKind>;
+pub type Plan = harness::low_level::plan::Plan<TunedCluster, Action, ChangeKind>;
 /// A scheduled client operation.
 pub type Operation = scenario::Operation<Action>;
 /// A scheduled ring change.
-pub type ChangeAsked = Wanted<ChangeKind>;
+pub type ChangeAsked = ScheduledAdminOperation<ChangeKind>;
 
 /// Converts a scenario to one with the default tuning and no drill, which runs the same way.
 pub fn tuned(scenario: &Scenario) -> TunedScenario {
@@ -86,7 +86,7 @@ pub enum ChangeKind {
     Client(u32),
 }
 
-impl scenario::Wish for ChangeKind {
+impl scenario::AdminOperation for ChangeKind {
     fn node(&self) -> Option<u32> {
         match self {
             Self::Leave(node)

@@ -1,6 +1,6 @@
 //! Changes of zones, weights and limits in a scenario.
 
-use harness::scenario::sense::{MAX_MS, Sense, within};
+use harness::low_level::scenario::validation::{MAX_MS, Validation, within};
 use kv::core::{
     ring::{Placement, Weight},
     types::Limits,
@@ -83,7 +83,7 @@ impl Reconfiguration {
     }
 }
 
-pub(super) fn check(all: &[Reconfiguration]) -> Sense {
+pub(super) fn check(all: &[Reconfiguration]) -> Validation {
     const NAME: &str = "cluster.tuning.reconfigurations";
     within(&format!("the length of {NAME}"), all.len(), 0..=MAX_LENGTH)?;
     for Reconfiguration { at_ms, kind } in all {

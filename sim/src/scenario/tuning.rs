@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::scenario::sense::{MAX_MS, Sense, no_sense, within};
+use harness::low_level::scenario::validation::{MAX_MS, Validation, invalid, within};
 use kv::core::{quorum::Level, ring::Placement};
 use serde::{Deserialize, Serialize};
 
@@ -196,13 +196,13 @@ impl Tuning {
         run()
     }
 
-    pub(super) fn check(&self) -> Sense {
+    pub(super) fn check(&self) -> Validation {
         let Scheduling { batch_us, preempt_us, .. } = self.scheduling;
         within("cluster.tuning.scheduling.batch_us", batch_us, 0..=1_000_000)?;
         within("cluster.tuning.scheduling.preempt_us", preempt_us, 0..=1_000_000)?;
         for (name, value) in &self.knobs {
             let Some(knob) = knobs::named(name) else {
-                return no_sense(format!(
+                return invalid(format!(
                     "cluster.tuning.knobs has no {name:?}; sim/src/scenario/sizes.txt lists the knobs"
                 ));
             };
@@ -215,7 +215,7 @@ impl Tuning {
         self.check_server_faults()
     }
 
-    fn check_edge_cases(&self) -> Sense {
+    fn check_edge_cases(&self) -> Validation {
         if let Some(LostMessages { at_ms, for_ms, .. }) = self.lost_messages {
             within(
                 "the end of cluster.tuning.lost_messages",
@@ -236,7 +236,7 @@ impl Tuning {
             || self.upgrade.is_some()
             || self.moved_address.is_some();
         if is_excluded && !self.graceful_stops.is_empty() {
-            return no_sense(
+            return invalid(
                 "cluster.tuning.graceful_stops need a journal, and no upgrade or moved_address"
                     .to_string(),
             );
@@ -249,7 +249,7 @@ impl Tuning {
         self.reconfigurations.iter().find_map(|it| it.kind.placement(node))
     }
 
-    fn check_server_faults(&self) -> Sense {
+    fn check_server_faults(&self) -> Validation {
         if let Some(Upgrade { from_protocol, step_ms, .. }) = self.upgrade {
             within("cluster.tuning.upgrade.from_protocol", from_protocol, 16..=21)?;
             within("cluster.tuning.upgrade.step_ms", step_ms, 1..=60_000)?;
@@ -275,20 +275,20 @@ impl Tuning {
                 || self.moved_address.is_some()
                 || self.full_memory.is_some();
             if has_others || self.oracle || self.server.storage != Storage::Always {
-                return no_sense("cluster.tuning.capacity needs `storage: Always`, and no oracle, upgrade, moved_address or full_memory".to_string());
+                return invalid("cluster.tuning.capacity needs `storage: Always`, and no oracle, upgrade, moved_address or full_memory".to_string());
             }
         }
         let restarts = self.upgrade.is_some() || self.moved_address.is_some();
         if restarts && self.server.storage != Storage::Always {
-            return no_sense(
+            return invalid(
                 "cluster.tuning.upgrade and moved_address need `storage: Always`".to_string(),
             );
         }
         if self.upgrade.is_some() && !self.reconfigurations.is_empty() {
-            return no_sense("cluster.tuning.reconfigurations need the current release on every node, so no upgrade".to_string());
+            return invalid("cluster.tuning.reconfigurations need the current release on every node, so no upgrade".to_string());
         }
         if self.oracle && self.refuses_commands() {
-            return no_sense("cluster.tuning.oracle must be off with full_memory, raised limits, or an upgrade from below protocol 19".to_string());
+            return invalid("cluster.tuning.oracle must be off with full_memory, raised limits, or an upgrade from below protocol 19".to_string());
         }
         Ok(())
     }

@@ -2,9 +2,11 @@
 
 use anyhow::{Result, ensure};
 use harness::{
-    fault::{FaultKind, FaultName},
-    random::Random,
-    scenario::sense::{MAX_MS, MAX_US},
+    FaultName, Random,
+    low_level::{
+        fault::FaultKind,
+        scenario::validation::{MAX_MS, MAX_US},
+    },
 };
 use kv::core::{ring::RING_SIZE, shard::Bounds, time::Micros, types::Limits};
 
@@ -90,11 +92,12 @@ fn adapt(scenario: TunedScenario, draws: bool) -> TunedScenario {
     faults.retain(|fault| !UNSUPPORTED_FAULTS.contains(&FaultName::from(&fault.kind)));
     changes.retain(|change| is_supported(ChangeName::from(change.kind)));
     // Keep the partition only if every replica set and the cluster retain a majority, whichever nodes it cuts off.
-    let (owners, cut_off_count) =
-        (cluster.replication.min(cluster.nodes as usize), scenario.cut_off.len());
-    let cut_off = match changes.is_empty() && cut_off_count <= owners.saturating_sub(1) / 2 {
-        true => scenario.cut_off,
-        false => Vec::new(),
+    let owners = cluster.replication.min(cluster.nodes as usize);
+    let cut_off_count = scenario.cut_off.len();
+    let cut_off = if changes.is_empty() && cut_off_count <= owners.saturating_sub(1) / 2 {
+        scenario.cut_off
+    } else {
+        Vec::new()
     };
     let mut fitted =
         TunedScenario { cluster, changes, faults, operations, stale: None, cut_off, ..scenario };
@@ -125,7 +128,8 @@ fn is_supported(change: ChangeName) -> bool {
 ///
 /// An operation or a limit is out of range. The message names it and the allowed range.
 pub fn check_commands(scenario: &TunedScenario) -> Result<()> {
-    let (limits, defaults) = (scenario.cluster.config.limits, Limits::default());
+    let limits = scenario.cluster.config.limits;
+    let defaults = Limits::default();
     ensure!(
         limits.key >= defaults.key && limits.value >= defaults.value,
         "full servers need cluster.config.limits of at least {} for keys and {} for values",

@@ -1,8 +1,8 @@
 //! Coverage assertions of the full-server simulation.
 
 use harness::{
-    fault::FaultName,
-    tally::{Gate, Topic},
+    FaultName,
+    low_level::tally::{CoverageAssertion, Topic},
 };
 use kv::{core::quorum::Level, resp::table::COMMANDS};
 use strum::{IntoStaticStr, VariantArray, VariantNames as _};
@@ -136,26 +136,34 @@ pub enum Sometimes {
 }
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.
-pub fn gates(only: Option<Level>) -> Vec<Gate> {
+pub fn gates(only: Option<Level>) -> Vec<CoverageAssertion> {
     let faults = FaultName::VARIANTS.iter().filter(|fault| !UNSUPPORTED_FAULTS.contains(fault));
-    let mut gates: Vec<Gate> = faults.map(|fault| Gate::new(Topic::Fault, fault.name())).collect();
-    gates.extend(Drill::VARIANTS.iter().map(|name| Gate::new(Topic::Fault, *name)));
+    let mut gates: Vec<CoverageAssertion> =
+        faults.map(|fault| CoverageAssertion::new(Topic::Fault, fault.name())).collect();
+    gates.extend(Drill::VARIANTS.iter().map(|name| CoverageAssertion::new(Topic::Fault, *name)));
     for level in Level::EVERY.iter().filter(|level| only.is_none_or(|only| only == **level)) {
-        let ok_gate = |kind| Gate::new(Topic::Operation, format!("{kind} {level} ok"));
+        let ok_gate = |kind| CoverageAssertion::new(Topic::Operation, format!("{kind} {level} ok"));
         gates.extend(["put", "delete", "get"].map(ok_gate));
     }
     if only.is_none_or(|only| only == Level::Quorum) {
-        gates.push(Gate::new(Topic::Operation, "list quorum ok"));
+        gates.push(CoverageAssertion::new(Topic::Operation, "list quorum ok"));
     }
-    gates.extend(["BUSY", "CLOCK", "OOM", "PAUSED"].map(|code| Gate::new(Topic::Operation, code)));
-    gates.extend(Storage::VARIANTS.iter().map(|name| Gate::new(Topic::Event, *name)));
+    gates.extend(
+        ["BUSY", "CLOCK", "OOM", "PAUSED"]
+            .map(|code| CoverageAssertion::new(Topic::Operation, code)),
+    );
+    gates.extend(Storage::VARIANTS.iter().map(|name| CoverageAssertion::new(Topic::Event, *name)));
     let commands = COMMANDS.iter().flat_map(|spec| [spec].into_iter().chain(spec.subcommands));
-    gates.extend(commands.map(|spec| Gate::new(Topic::Note, spec.name)));
+    gates.extend(commands.map(|spec| CoverageAssertion::new(Topic::Note, spec.name)));
     // Exempt: a journal reuses its preallocated space, so a full disk stops a process in only one run in a thousand. A
     // joiner that is silent until its join is aborted is just as rare.
     let exempt = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];
     let events = Sometimes::VARIANTS.iter().filter(|event| !exempt.contains(event));
-    gates.extend(events.map(|event| Gate::new(Topic::Event, <&str>::from(event))));
-    gates.extend(SessionEvent::VARIANTS.iter().map(|it| Gate::new(Topic::Event, <&str>::from(it))));
+    gates.extend(events.map(|event| CoverageAssertion::new(Topic::Event, <&str>::from(event))));
+    gates.extend(
+        SessionEvent::VARIANTS
+            .iter()
+            .map(|it| CoverageAssertion::new(Topic::Event, <&str>::from(it))),
+    );
     gates
 }

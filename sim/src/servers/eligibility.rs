@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
+    Random,
+    low_level::fault::{Fault, FaultKind},
 };
 use kv::core::time::Micros;
 

@@ -127,7 +127,8 @@ impl Subscriber for LogCapture {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let (node, target) = (node_on(pipes::machine()), event.metadata().target());
+        let node = node_on(pipes::machine());
+        let target = event.metadata().target();
         if target == JOURNAL_TARGET {
             if let Some((node, event)) = node.zip(journal_event(event)) {
                 self.recorder.journal(node, event);

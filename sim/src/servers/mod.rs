@@ -29,11 +29,12 @@ use std::{
 };
 
 use harness::{
-    fault::{Fault, FaultKind},
-    history::Outcome,
-    sweep::{caught, thread_cpu},
-    tally::Topic,
-    violation::Violation,
+    Outcome, Violation,
+    low_level::{
+        fault::{Fault, FaultKind},
+        sweep::{caught, thread_cpu},
+        tally::Topic,
+    },
 };
 use kv::core::quorum::Level;
 use madsim::{
@@ -178,7 +179,8 @@ impl<'a> Run<'a> {
         self.begin_upgrade().await?;
         self.phase("load");
         self.recorder.has_load_begun.store(true, Ordering::Relaxed);
-        let (load, clients) = (Instant::now(), self.clients());
+        let load = Instant::now();
+        let clients = self.clients();
         let operator = spawn(self.operator.clone().run());
         let oracle = Oracle::of(self.scenario, &self.cluster, &self.recorder, self.max_skew_us());
         let oracle = oracle.map(|oracle| spawn(oracle.run_under_load()));
@@ -307,7 +309,9 @@ impl<'a> Run<'a> {
                 return Err(Violation::new("liveness", message));
             }
             // A process may exit because its disk was full, even if there is space again by now.
-            self.cluster.nodes().into_iter().for_each(|node| self.cluster.start(node));
+            for node in self.cluster.nodes() {
+                self.cluster.start(node);
+            }
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -320,7 +324,8 @@ impl<'a> Run<'a> {
             operations.iter().filter(|operation| operation.client == client).cloned().collect()
         };
         let run = |client| {
-            let (cluster, recorder) = (self.cluster.clone(), self.recorder.clone());
+            let cluster = self.cluster.clone();
+            let recorder = self.recorder.clone();
             spawn(client::run(
                 cluster,
                 recorder,
@@ -357,7 +362,9 @@ impl<'a> Run<'a> {
         let mut connection = Connection::open(server, &scratch, self.read_timeout(keys)).await?;
         let is_complete = self.read(&mut connection, keys, level).await;
         let data = scratch.take();
-        data.violation.into_iter().for_each(|violation| self.recorder.violated(violation));
+        for violation in data.violation {
+            self.recorder.violated(violation);
+        }
         let is_answered = |op: &Done| op.outcome == Outcome::Unknown(ANSWERED);
         (is_complete && data.history.iter().all(is_answered)).then_some(data.values)
     }
@@ -371,7 +378,9 @@ impl<'a> Run<'a> {
     /// Reads keys in batches that are small enough to avoid BUSY.
     async fn read(&self, connection: &mut Connection, keys: &[String], level: Level) -> bool {
         for batch in keys.chunks(self.scenario.cluster.config.max_in_flight.min(READS_PER_BATCH)) {
-            batch.iter().for_each(|key| connection.add(&Action::Get(key.clone(), level)));
+            for key in batch.iter() {
+                connection.add(&Action::Get(key.clone(), level));
+            }
             if !connection.flush().await {
                 return false;
             }
@@ -427,7 +436,9 @@ impl<'a> Run<'a> {
                 connection.flush().await;
             }
             let data = scratch.take();
-            data.violation.into_iter().for_each(|violation| self.recorder.violated(violation));
+            for violation in data.violation {
+                self.recorder.violated(violation);
+            }
             let outcome = data.history.first().map(|op| op.outcome.clone());
             if outcome != Some(Outcome::Unknown(ANSWERED)) {
                 return Some(format!("a write at n{node} failed: {outcome:?}"));
@@ -441,16 +452,15 @@ impl<'a> Run<'a> {
         let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
         // The reply often wins the race against the end of the stream, so one success proves little.
         for behavior in Behavior::VARIANTS.iter().chain(&[Behavior::HalfClosed; 10]) {
-            let (scratch, mut is_answered) = (Arc::new(Recorder::new(false)), false);
+            let scratch = Arc::new(Recorder::new(false));
+            let mut is_answered = false;
             if let Some(mut open) = Connection::open(server.clone(), &scratch, self.timeout).await {
                 open.add(&Action::Get(FINAL_WRITE_KEY.into(), Level::Quorum));
                 is_answered = open.flush_with(*behavior).await;
             }
-            scratch
-                .take()
-                .violation
-                .into_iter()
-                .for_each(|violation| self.recorder.violated(violation));
+            for violation in scratch.take().violation {
+                self.recorder.violated(violation);
+            }
             if !is_answered {
                 return Some(format!("n{} does not reply to a {behavior:?} client", server.1));
             }

@@ -58,7 +58,8 @@ impl Operator {
         setup: &scenario::Cluster,
     ) -> Self {
         let replication = setup.replication;
-        let (leavers, next) = (Mutex::default(), Mutex::new(setup.nodes + 1));
+        let leavers = Mutex::default();
+        let next = Mutex::new(setup.nodes + 1);
         Self {
             cluster,
             recorder,

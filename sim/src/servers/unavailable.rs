@@ -1,6 +1,9 @@
 //! The full-server simulation in a build without `--cfg madsim`, where it cannot run. Every attempt fails with that reason.
 
-use harness::{tally::Gate, violation::Violation, world::INVARIANT};
+use harness::{
+    Violation,
+    low_level::{tally::CoverageAssertion, world::INVARIANT},
+};
 use kv::core::quorum::Level;
 
 use crate::{scenario::TunedScenario, system::Verdict};
@@ -28,6 +31,6 @@ pub(crate) fn run_here(_: &TunedScenario, _: bool) -> Verdict {
     Verdict { violation: Some(Violation::new(INVARIANT, NEEDS_MADSIM)), ..Verdict::default() }
 }
 
-pub(crate) fn gates(_: Option<Level>) -> Vec<Gate> {
+pub(crate) fn gates(_: Option<Level>) -> Vec<CoverageAssertion> {
     Vec::new()
 }

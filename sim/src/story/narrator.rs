@@ -4,9 +4,11 @@ use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
-    history::Outcome,
-    story::narrator::{Message as Delivery, Narrated, Narrator},
-    text::quoted,
+    Outcome,
+    low_level::{
+        story::narrator::{Message as Delivery, Narrated, Narrator},
+        text::quoted,
+    },
 };
 use kv::core::{
     message::{Body, KeyAnswer, Message, ShardBody},
@@ -181,7 +183,8 @@ impl Narrator<Store> for StoreNarrator {
     /// Links a coordinator's request to the marked operation that caused it.
     fn sent(&mut self, verdict: &Verdict, at: u64, from: u32, message: &Box<Message>) {
         let Body::KeyRequest(request) = &message.body else { return };
-        let (op, key) = (request.op(), request.key());
+        let op = request.op();
+        let key = request.key();
         let from = NodeId(from);
         self.key_by_request.entry((from, op)).or_insert_with(|| key.as_str().to_string());
         if self.marked_by_request.contains_key(&(from, op)) {
@@ -206,7 +209,9 @@ impl Narrator<Store> for StoreNarrator {
         verdict: &Verdict,
         delivery: &Delivery<'_, Box<Message>>,
     ) -> Option<String> {
-        let (from, to, message) = (NodeId(delivery.from), NodeId(delivery.to), delivery.message);
+        let from = NodeId(delivery.from);
+        let to = NodeId(delivery.to);
+        let message = delivery.message;
         let verb = verb(&message.body);
         if let Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { op, record, .. })) =
             &message.body
@@ -249,9 +254,12 @@ impl Narrator<Store> for StoreNarrator {
     /// Describes any message, with the key of its request if the story is about another.
     fn necessary_message(&self, _: &Verdict, delivery: &Delivery<'_, Box<Message>>) -> String {
         let body = &delivery.message.body;
-        let of_key = |key: &str| match self.key.as_deref() == Some(key) {
-            true => String::new(),
-            false => format!(" of {}", quoted(key)),
+        let of_key = |key: &str| {
+            if self.key.as_deref() == Some(key) {
+                String::new()
+            } else {
+                format!(" of {}", quoted(key))
+            }
         };
         let request = match body {
             Body::KeyRequest(request) => Some((NodeId(delivery.from), request.op())),

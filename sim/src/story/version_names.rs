@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kv::core::record::{Record, Version};
 
-use harness::{
+use harness::low_level::{
     annotation::Annotation,
     text::{TIED, quoted},
 };
@@ -33,7 +33,8 @@ impl VersionNames {
     /// Collects the versions from the history, the messages, and the journals and final state of the nodes.
     pub fn new(verdict: &Verdict) -> Self {
         let mut all: BTreeMap<String, BTreeSet<Version>> = BTreeMap::new();
-        let (mut values, mut reused) = (BTreeMap::new(), BTreeSet::new());
+        let mut values = BTreeMap::new();
+        let mut reused = BTreeSet::new();
         let mut add = |key: &str, version, value: Option<&str>| {
             all.entry(key.to_string()).or_default().insert(version);
             let Some(value) = value else { return };
@@ -64,7 +65,9 @@ impl VersionNames {
         }
         if let Some(key) = key {
             let held = verdict.held.iter().filter_map(|(_, held)| held.record.as_ref());
-            held.for_each(|record| add(key, record.version, None));
+            for record in held {
+                add(key, record.version, None);
+            }
         }
         let sorted = |(key, versions): (String, BTreeSet<Version>)| {
             (key, versions.into_iter().collect::<Vec<Version>>())
@@ -82,9 +85,10 @@ impl VersionNames {
             *other != version && other.timestamp.micros() == version.timestamp.micros()
         };
         let name = format!("v{}@{}", index + 1, version.node);
-        match neighbors.iter().any(ties) || self.reused.contains(&(key.to_string(), version)) {
-            true => format!("{name}{TIED}(t={})", format_timestamp(version.timestamp)),
-            false => name,
+        if neighbors.iter().any(ties) || self.reused.contains(&(key.to_string(), version)) {
+            format!("{name}{TIED}(t={})", format_timestamp(version.timestamp))
+        } else {
+            name
         }
     }
 

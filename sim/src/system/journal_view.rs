@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::world::host::Hosts;
+use harness::low_level::world::host::Hosts;
 use kv::core::{
     env::Entry,
     record::{Record, Version},
@@ -19,7 +19,9 @@ pub fn newest(entries: &[Entry]) -> BTreeMap<Key, Record> {
     for entry in entries {
         match entry {
             Entry::Dropped(_, keys) | Entry::Collected(_, _, keys) => {
-                keys.iter().for_each(|key| drop(newest.remove(key)));
+                for key in keys.iter() {
+                    newest.remove(key);
+                }
             }
             Entry::Record(key, record) => {
                 // A re-appended record may have expired and become a tombstone.

@@ -12,14 +12,16 @@ pub mod trace;
 use std::{collections::BTreeMap, ops::Range, rc::Rc, sync::Arc};
 
 use harness::{
-    disk::Disk,
-    history::TIMEOUT,
-    journal::{Opened, Unopened},
-    random::Random,
-    run::Verdict as VerdictOf,
-    system::{DoneOf, Input, Io, System},
-    tally::Tally,
-    world::host::Hosts,
+    Random,
+    low_level::{
+        disk::Disk,
+        history::TIMEOUT,
+        journal::{OpenError, Opened},
+        run::Verdict as VerdictOf,
+        system::{Input, Io, RecordedOperationOf, System},
+        tally::Tally,
+        world::host::Hosts,
+    },
 };
 use kv::{
     core::{
@@ -64,11 +66,11 @@ pub struct Store;
 /// The result of a run.
 pub type Verdict = VerdictOf<Store>;
 /// An operation in the history.
-pub type Done = DoneOf<Store>;
+pub type Done = RecordedOperationOf<Store>;
 /// The outcome of an operation.
-pub type Outcome = harness::history::Outcome<Answer>;
+pub type Outcome = harness::Outcome<Answer>;
 /// An event that may appear in a story.
-pub type Happened = harness::log::Happened<Store>;
+pub type Happened = harness::low_level::log::StoryEvent<Store>;
 
 /// The ports of a simulated node.
 pub type SimPorts = ports::SimPorts<Store>;
@@ -149,7 +151,8 @@ impl System for Store {
         };
 
         let defer_us = scheduling.batch_us / 4;
-        let (id, ports) = (NodeId(id), ports::SimPorts::new(io).deferring_batches(defer_us));
+        let id = NodeId(id);
+        let ports = ports::SimPorts::new(io).deferring_batches(defer_us);
         // The journal's own incarnation entries come later and take precedence.
         let before = Entry::Opened(Incarnation(setup.opened));
         let recovered = Recovered::replay([before].into_iter().chain(entries));
@@ -167,7 +170,7 @@ impl System for Store {
         node: u32,
         disk: Disk,
         tally: &mut Tally,
-    ) -> Result<Opened<Entry>, Unopened<Entry>> {
+    ) -> Result<Opened<Entry>, OpenError<Entry>> {
         let spec = setup.journal.expect("the harness opens journals only if disks are configured");
         journal::open(&spec, node, disk, tally)
     }
@@ -187,7 +190,8 @@ impl System for Store {
     fn step(running: &mut Running, input: Input<Self>, io: &Io<Self>) {
         let Running { node, scheduler, filter, touched, holds, measured } = running;
         let before = io.appended();
-        (*touched, *measured) = (None, None);
+        *touched = None;
+        *measured = None;
         if let (Input::Message(from, message), Some(filter)) = (&input, filter)
             && filter.loses(*from, node.id().0, message)
         {
@@ -204,7 +208,8 @@ impl System for Store {
         let mut affected = affected_shards(&input, node.shards());
         scheduler.run(node, [input].into_iter(), io);
         if scheduler.deliver_late_answer(node, io) {
-            (*touched, affected) = (None, 0..node.shards());
+            *touched = None;
+            affected = 0..node.shards();
         }
         *measured = previous_offset.and_then(|(peer, before)| {
             offset(node, peer).filter(|now| Some(*now) != before).map(|now| (peer, now))
@@ -221,7 +226,8 @@ impl System for Store {
     }
 
     fn look(running: &mut Running) {
-        (running.touched, running.measured) = (None, None);
+        running.touched = None;
+        running.measured = None;
         running.scheduler.notice_pause(&running.node);
         running.node.check_for_pause();
         running.node.time_out_if_stalled();

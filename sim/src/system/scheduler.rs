@@ -4,8 +4,8 @@
 use std::{cell::Cell, collections::VecDeque};
 
 use harness::{
-    random::Random,
-    system::{Input, Io, System},
+    Random,
+    low_level::system::{Input, Io, System},
 };
 use kv::{
     core::{
@@ -146,7 +146,9 @@ where
                 self.run(node, inputs.into_iter(), io);
             }
             SchedulerTimer::EndPreemption => {
-                self.preempted.drain(..).for_each(|mut outbox| node.flush(&mut outbox));
+                for mut outbox in self.preempted.drain(..) {
+                    node.flush(&mut outbox);
+                }
             }
         }
     }
@@ -159,7 +161,9 @@ where
         io: &Io<S>,
     ) {
         node.ports().exchanges().push(Exchange::Inputs(node.epoch(), inputs.len()));
-        let (mut batch_era, mut local, mut must_run) = (None, Vec::new(), false);
+        let mut batch_era = None;
+        let mut local = Vec::new();
+        let mut must_run = false;
         for input in inputs {
             must_run |= !matches!(input, Input::Durable(_) | Input::Change(_));
             match input {
@@ -212,7 +216,8 @@ where
     }
 
     fn receive(&mut self, node: &Node<SimPorts<S>>, from: u32, message: Box<Message>) {
-        let (answers, before) = (message.unbatched(), node.ports().exchanges().len());
+        let answers = message.unbatched();
+        let before = node.ports().exchanges().len();
         let answers = answers.as_deref().unwrap_or(std::slice::from_ref(&*message));
         node.ports()
             .exchanges()
@@ -252,13 +257,10 @@ where
                 // The reply to a read is built from the store afterwards, so no later request may change its key.
                 let is_new = local.iter().all(|(_, other)| other.key() != request.key());
                 let has_room = local.len() < kv::node::MAX_LOCAL_REQUESTS;
-                match self.spec.fast_path
-                    && is_new
-                    && has_room
-                    && as_local(node, &request).is_some()
-                {
-                    true => local.push((id, request)),
-                    false => node.request(&mut self.batch, id, request),
+                if self.spec.fast_path && is_new && has_room && as_local(node, &request).is_some() {
+                    local.push((id, request))
+                } else {
+                    node.request(&mut self.batch, id, request)
                 }
             }
             Asked::List(key) => {
@@ -280,7 +282,8 @@ where
         request: Request,
     ) -> Option<Request> {
         let Some(op) = Op::of_request(&request) else { return Some(request) };
-        let (key, level) = (request.key().clone(), request.level());
+        let key = request.key().clone();
+        let level = request.level();
         if let Op::Set(number) = op {
             return Some(Request::Put { key, value: Some(value_of(number)), level });
         }
@@ -321,7 +324,9 @@ where
         all: &[(RequestId, Request)],
     ) -> Vec<bool> {
         let requests: Vec<_> = all.iter().filter_map(|(_, one)| as_local(node, one)).collect();
-        let (mut ran, mut written, mut found) = (vec![false; all.len()], Vec::new(), Vec::new());
+        let mut ran = vec![false; all.len()];
+        let mut written = Vec::new();
+        let mut found = Vec::new();
         node.run_local(
             (era, &requests),
             |at| all[at].0,
@@ -343,7 +348,8 @@ where
         self.outbox.replies.append(&mut written);
         // The fast path returns only the value, but the history needs the version.
         for (at, value) in found {
-            let (id, key) = (all[at].0, all[at].1.key());
+            let id = all[at].0;
+            let key = all[at].1.key();
             let record = node.inspect_key(key, |shard| shard.record(key));
             let record = record.map(|record| record.at(node.ports().now()));
             let stored = record.as_ref().and_then(|record| record.value.as_ref());
@@ -386,7 +392,8 @@ fn as_local<'a>(node: &Node<impl Ports>, request: &'a Request) -> Option<LocalRe
         }
         Request::Get { .. } | Request::Put { .. } | Request::Restore { .. } => return None,
     };
-    let (key, ring) = (request.key().as_bytes(), node.ring());
+    let key = request.key().as_bytes();
+    let ring = node.ring();
     let local = LocalRequest { slot: ring.slot_of(key), key, value, level: request.level() };
     local.is_local_to(node.id(), ring.owners(local.slot)).then_some(local)
 }

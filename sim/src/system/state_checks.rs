@@ -14,12 +14,16 @@ pub(super) fn check_shards(node: &Node<impl Ports>, shards: Range<usize>, has_wr
     if has_written {
         check_all(node)
     } else {
-        shards.for_each(|shard| node.inspect(shard, Shard::check_requests))
+        for shard in shards {
+            node.inspect(shard, Shard::check_requests);
+        }
     }
 }
 
 pub(super) fn check_all(node: &Node<impl Ports>) {
-    (0..node.shards()).for_each(|shard| node.inspect(shard, |s| s.check_invariants()));
+    for shard in 0..node.shards() {
+        node.inspect(shard, |s| s.check_invariants());
+    }
 }
 
 /// Checks each slot's digest against a second implementation.

@@ -1,6 +1,6 @@
 //! The recorded steps of a run, in the store's own types, for the model to replay.
 
-use harness::{system::Input, trace::RecordedStep};
+use harness::low_level::{system::Input, trace::RecordedStep};
 use kv::{
     core::{
         env::{Counter, Entry, Reply, Request},
@@ -92,8 +92,8 @@ fn trace_step(step: RecordedStep<Store>) -> TraceStep {
     }
 }
 
-fn given(given: harness::trace::Given<Store>) -> Given {
-    use harness::trace::Given as Recorded;
+fn given(given: harness::low_level::trace::StepCause<Store>) -> Given {
+    use harness::low_level::trace::StepCause as Recorded;
     match given {
         Recorded::Start => Given::Start,
         Recorded::Crash => Given::Crash,

@@ -1,6 +1,6 @@
 //! Descriptions of operator and client actions, for stories.
 
-use harness::text::{nodes, quoted};
+use harness::low_level::text::{nodes, quoted};
 use kv::core::{
     ring::{Change, MemberState, Ring},
     types::Limits,
@@ -67,9 +67,10 @@ pub fn ring(ring: &Ring) -> String {
             changes.push(format!("{} {verb}", nodes(&of_state)));
         }
     }
-    match changes.is_empty() {
-        true => format!("ring {epoch} decided: {}", nodes(&members_in(MemberState::Active))),
-        false => format!("ring {epoch} decided (joint): {}", changes.join(", ")),
+    if changes.is_empty() {
+        format!("ring {epoch} decided: {}", nodes(&members_in(MemberState::Active)))
+    } else {
+        format!("ring {epoch} decided (joint): {}", changes.join(", "))
     }
 }
 

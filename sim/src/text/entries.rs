@@ -1,6 +1,6 @@
 //! Descriptions of journal entries, for stories and reports.
 
-use harness::text::quoted;
+use harness::low_level::text::quoted;
 use kv::core::{
     compat::JournalItem, conditional::Register, env::Entry, record::Record, types::Key,
 };
@@ -43,10 +43,11 @@ pub fn entry(entry: &Entry) -> String {
 /// Returns whether the entry with this description touches a key.
 pub fn touches(description: &str, key: &str) -> bool {
     let key = format!("{key:?}");
-    match description.starts_with('"') {
+    if description.starts_with('"') {
         // The value of another key's record may look like this key.
-        true => description.starts_with(&key),
-        false => description.contains(&key),
+        description.starts_with(&key)
+    } else {
+        description.contains(&key)
     }
 }
 

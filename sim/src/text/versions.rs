@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use harness::world::clock::START_US;
+use harness::low_level::world::clock::START_US;
 use kv::core::{record::Version, time::Timestamp, types::NodeId};
 
 /// Returns true time at `at` microseconds into a run.
@@ -49,9 +49,10 @@ fn parse_timestamp(text: &str) -> Option<Timestamp> {
     let (fraction, logical) = rest.split_once('+').unwrap_or((rest, "0"));
     let is_relative = fraction.len() == 3 && whole.len() < ABSOLUTE_DIGITS;
     let [whole, fraction, logical] = [whole, fraction, logical].map(|part| part.parse().ok());
-    let (micros, logical): (u64, u64) = match is_relative {
-        true => (START_US + whole? * 1_000 + fraction?, logical?),
-        false => (whole.filter(|micros| *micros < START_US)?, fraction?),
+    let (micros, logical): (u64, u64) = if is_relative {
+        (START_US + whole? * 1_000 + fraction?, logical?)
+    } else {
+        (whole.filter(|micros| *micros < START_US)?, fraction?)
     };
     Some(Timestamp(Timestamp::from_micros(micros).0.checked_add(logical)?))
 }

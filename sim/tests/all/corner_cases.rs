@@ -1,6 +1,6 @@
 //! Hand-built scenarios for situations that random seeds rarely or never reach.
 
-use harness::{
+use harness::low_level::{
     fault::{Fault, FaultKind},
     plan::{PlannedFault, PlannedKind},
     story::story,
@@ -18,14 +18,14 @@ use sim::{
 
 /// Builds a fault-free scenario with R = 3 on a fast network, with the seed's settings and clients.
 fn fault_free(seed: u64, nodes: u32, operations: usize) -> TunedScenario {
-    let (replication, operations) = (Some(3), Some(operations));
+    let replication = Some(3);
+    let operations = Some(operations);
     let fixed = Fixed { nodes: Some(nodes), replication, operations, ..Fixed::default() };
     let mut scenario = generate::scenario(seed, &fixed);
     scenario.cluster.slots = 256;
-    scenario
-        .operations
-        .iter_mut()
-        .for_each(|operation| operation.node = 1 + operation.node % nodes);
+    for operation in scenario.operations.iter_mut() {
+        operation.node = 1 + operation.node % nodes;
+    }
     let link = Link { latency_us: (50, 200), loss: 0, duplicate: 0, reorder: 0 };
     let (faults, changes, cut_off) = Default::default();
     TunedScenario { network: Network::of(link), faults, changes, stale: None, cut_off, ..scenario }
@@ -49,7 +49,8 @@ fn happened(verdict: &Verdict, event: Sometimes) -> bool {
 
 /// Crashes a node at every point of every step under load, one run per point. Returns the number of points.
 fn crash_everywhere(base: &TunedScenario, node: u32, at_ms: u64) -> usize {
-    let (mut steps, mut outputs) = (0, 0);
+    let mut steps = 0;
+    let mut outputs = 0;
     let mut scenario = base.clone();
     let mut points = 0;
     loop {
@@ -59,7 +60,8 @@ fn crash_everywhere(base: &TunedScenario, node: u32, at_ms: u64) -> usize {
         if happened(&verdict, Sometimes::StepCutShort) {
             outputs += 1;
         } else if happened(&verdict, Sometimes::CrashAfterStep) {
-            (steps, outputs) = (steps + 1, 0);
+            steps += 1;
+            outputs = 0;
         } else {
             return points;
         }
@@ -72,8 +74,11 @@ fn crash_at_every_point_of_put_delete_and_join() {
     const BEGIN_MS: u64 = 100;
     let mut base = fault_free(0, 3, 1);
     let config = &mut base.cluster.config;
-    (config.shards, config.page) = (1, 256);
-    (base.cluster.slots, base.cluster.sync_us, base.heal_at_ms) = (32, (50, 500), 400);
+    config.shards = 1;
+    config.page = 256;
+    base.cluster.slots = 32;
+    base.cluster.sync_us = (50, 500);
+    base.heal_at_ms = 400;
     base.cluster.shards.clear();
     assert!(base.cluster.journal.is_some(), "torn writes require a journal");
     let to_operation = |(node, action)| Operation { client: 0, after_us: 1_000, node, action };

@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use harness::log::first_difference;
+use harness::low_level::log::first_difference;
 use sim::{
     generate::{self, Fixed},
     runner::nodes::run,
@@ -52,7 +52,8 @@ fn logs_are_identical_across_threads_and_processes() {
 #[test]
 fn different_seeds_give_different_logs_and_hashes() {
     let verdict = |seed| run(&generate::scenario(seed, &Fixed::default()), true);
-    let (one, other) = (verdict(1), verdict(2));
+    let one = verdict(1);
+    let other = verdict(2);
     assert_ne!(one.text, other.text);
     assert_ne!(one.hash, other.hash);
     // The hash covers the same events whether or not the text is kept.
@@ -215,7 +216,8 @@ fn source_files(path: &Path) -> Vec<PathBuf> {
 #[test]
 fn store_reads_its_host_only_through_the_platform() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../kv/src");
-    let (files, mut found) = (source_files(&root), Vec::new());
+    let files = source_files(&root);
+    let mut found = Vec::new();
     for path in files.iter().filter(|path| path.extension().is_some_and(|it| it == "rs")) {
         let name = path.strip_prefix(&root).unwrap();
         if UNCHECKED.iter().any(|part| name.starts_with(part)) {

@@ -3,9 +3,11 @@
 use std::{collections::BTreeSet, sync::Mutex};
 
 use harness::{
-    hunt::Hunt,
-    tally::{Tally, Topic},
-    violation::Violation,
+    Violation,
+    low_level::{
+        hunt::Hunt,
+        tally::{Tally, Topic},
+    },
 };
 use sim::{
     generate::{

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{fault::FaultName, random::Random};
+use harness::{FaultName, Random};
 use proptest::{
     collection::vec,
     prelude::*,
@@ -106,7 +106,7 @@ fn cluster_corpus_has_every_kind_of_the_simulation() {
             dense::scenario(seed),
         ] {
             missing.extend(kinds(&World::Full.fit_tuned(scenario.clone()).into()));
-            missing.extend(kinds(&harness::aimed::plan(scenario)));
+            missing.extend(kinds(&harness::low_level::aimed::plan(scenario)));
         }
     }
     for entry in fs::read_dir(cluster_corpus()).unwrap() {
@@ -114,7 +114,7 @@ fn cluster_corpus_has_every_kind_of_the_simulation() {
     }
     assert!(
         missing.is_empty(),
-        "{missing:?}; docs/testing/fuzzing.md describes how to renew the corpus"
+        "{missing:?}; docs/verification/fuzzing.md describes how to renew the corpus"
     );
 }
 
@@ -140,6 +140,8 @@ fn renew_cluster_corpus() {
             break;
         };
         fs::write(cluster_corpus().join(format!("{number:02}")), input).unwrap();
-        candidates.iter_mut().for_each(|(_, features)| *features = &*features - &covered);
+        for (_, features) in candidates.iter_mut() {
+            *features = &*features - &covered;
+        }
     }
 }

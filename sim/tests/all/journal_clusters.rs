@@ -1,6 +1,6 @@
 //! Clusters that run the production journal code on simulated disks.
 
-use harness::{
+use harness::low_level::{
     fault::{Fault, FaultKind},
     journal::Sometimes,
     tally::Topic,
@@ -39,7 +39,8 @@ fn journals_of_idle_cluster_quiesce() {
     let idle = run(&scenario, false);
     assert_eq!((&busy.violation, &idle.violation), (&None, &None));
     let while_idle = |event| count(&idle, event) - count(&busy, event);
-    let (written, compactions) = (while_idle(Sometimes::Written), while_idle(Sometimes::Cleaned));
+    let written = while_idle(Sometimes::Written);
+    let compactions = while_idle(Sometimes::Cleaned);
     // Five nodes idle for a minute and write only clock high-water marks.
     assert!(written < 5 * 60 * 10, "{written} writes");
     assert!(compactions <= written, "{compactions} compactions for {written} writes");
@@ -47,7 +48,10 @@ fn journals_of_idle_cluster_quiesce() {
 
 #[test]
 fn repeated_cluster_crashes_lose_no_acknowledged_write() {
-    let (mut started, mut cut, mut lost, mut survived) = (0, 0, 0, 0);
+    let mut started = 0;
+    let mut cut = 0;
+    let mut lost = 0;
+    let mut survived = 0;
     for seed in 0..20 {
         let spec = JournalSpec { sync_fails: 3, cut_starts: 5, ..SPEC };
         let mut scenario = with_journals(seed, spec);
@@ -60,11 +64,10 @@ fn repeated_cluster_crashes_lose_no_acknowledged_write() {
         lost += count(&verdict, Sometimes::Lost);
         survived += count(&verdict, Sometimes::Survived);
     }
-    assert!(started > 500 && cut > 20, "{started} starts, {cut} of them interrupted");
-    assert!(
-        lost > 20 && survived > 20,
-        "{lost} restarts lost unsynced entries, {survived} recovered some"
-    );
+    assert!(started > 500, "{started} starts, {cut} of them interrupted");
+    assert!(cut > 20, "{started} starts, {cut} of them interrupted");
+    assert!(lost > 20, "{lost} restarts lost unsynced entries, {survived} recovered some");
+    assert!(survived > 20, "{lost} restarts lost unsynced entries, {survived} recovered some");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{disk::Disk, random::Random};
+use harness::{Random, low_level::disk::Disk};
 use kv::{
     core::{
         env::Entry,
@@ -77,7 +77,8 @@ impl Run {
 
     /// Opens the journal and checks its contents. Returns whether the journal is usable.
     fn open(&mut self, seed: u64) -> bool {
-        let (mut found, mut incarnation) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut incarnation = 0;
         let opened =
             Log::open(SimDisk(self.disk.clone()), settings(seed), DIR_ID, |entry| match entry {
                 Entry::Record(key, record) => found.push((key, record)),
@@ -123,9 +124,10 @@ impl Run {
         let recovered = newest(&found);
         // Corruption of the last batch looks like a torn write until a later batch records that it was durable.
         let is_corrupted = !self.disk.damage().is_empty();
-        let (required, opened) = match is_corrupted {
-            true => (&self.durable_before, self.opened_before),
-            false => (&self.durable, self.opened),
+        let (required, opened) = if is_corrupted {
+            (&self.durable_before, self.opened_before)
+        } else {
+            (&self.durable, self.opened)
         };
         for (key, record) in required {
             let held = recovered.get(key).map(|held| held.version);
@@ -188,7 +190,8 @@ impl Run {
         if !log.is_compacting() && log.used_bytes() <= SEGMENTS * log.segment_bytes() {
             return true;
         }
-        let (pending, newest) = (&mut self.pending, &self.newest);
+        let pending = &mut self.pending;
+        let newest = &self.newest;
         let compacted = log.compact(|entry| {
             let Entry::Record(key, record) = &entry else { return };
             if newest.get(key) == Some(record) {
@@ -212,9 +215,10 @@ impl Run {
     /// Stops the process with a kill or a power loss.
     fn end(&mut self) {
         self.log = None;
-        match self.random.random_bool(0.3) {
-            true => self.disk.kill(),
-            false => drop(self.disk.power_off(&mut self.random)),
+        if self.random.random_bool(0.3) {
+            self.disk.kill()
+        } else {
+            drop(self.disk.power_off(&mut self.random))
         }
     }
 }

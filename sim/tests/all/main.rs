@@ -23,8 +23,8 @@ mod sweep;
 
 #[test]
 fn every_test_file_is_declared_as_a_module() {
-    let (main_source, dir) =
-        (include_str!("main.rs"), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/all"));
+    let main_source = include_str!("main.rs");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/all");
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap();

@@ -8,10 +8,12 @@ use std::{
 };
 
 use harness::{
-    property::Property as _,
-    run::clients::AUDITOR,
-    tally::{Tally, Topic},
-    violation::Violation,
+    Violation,
+    low_level::{
+        property::Property as _,
+        run::clients::AUDITOR,
+        tally::{Tally, Topic},
+    },
 };
 use kv::{
     core::{
@@ -333,8 +335,10 @@ fn p1_rejects_audit_older_than_acknowledged_write() {
         let history = [&written[..], &[get(Quorum, time, 9, 10)]].concat();
         convergence::check_audit(&history.into(), written.len()).is_ok()
     };
-    assert!(audit_passes(3) && audit_passes(7));
-    assert!(!audit_passes(1) && !audit_passes(0));
+    assert!(audit_passes(3));
+    assert!(audit_passes(7));
+    assert!(!audit_passes(1));
+    assert!(!audit_passes(0));
 }
 
 #[test]
@@ -380,7 +384,8 @@ fn p13_still_finds_violations_around_a_purged_tombstone() {
     };
     assert!(violated(&deleted, &[lget(0, 5, 6)]), "the tombstone was not purged yet");
     assert!(violated(&deleted, &[lput(3, 11, 12), lget(0, 13, 14)]), "a later put is lost");
-    let (empty, old) = (lget(0, 11, 12), lget(1, 13, 14));
+    let empty = lget(0, 11, 12);
+    let old = lget(1, 13, 14);
     assert!(
         violated(&unknown(deleted.clone()), &[empty.clone(), old]),
         "the value was resurrected"
@@ -416,11 +421,8 @@ fn p13_reports_conflicting_operations_and_their_writes() {
     let violation = p13_violation(&history).unwrap();
     assert_eq!(violation.operations, [0, 1, 2, 3]);
     assert_eq!(violation.key.as_deref(), Some("k"));
-    assert!(
-        violation.what.contains("op 2 completed with ")
-            && violation.what.contains("; op 3 started later"),
-        "{violation}"
-    );
+    assert!(violation.what.contains("op 2 completed with "), "{violation}");
+    assert!(violation.what.contains("; op 3 started later"), "{violation}");
 }
 
 #[test]

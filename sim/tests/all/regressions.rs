@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use harness::story::story;
+use harness::low_level::story::story;
 use sim::{
     scenario::{Plan, World, untuned},
     system::Store,

@@ -3,10 +3,12 @@
 use std::ops::Range;
 
 use harness::{
-    fault::{Fault, FaultKind},
-    history::Outcome,
-    story::story,
-    world::network::{Link, Network},
+    Outcome,
+    low_level::{
+        fault::{Fault, FaultKind},
+        story::story,
+        world::network::{Link, Network},
+    },
 };
 use kv::{
     core::{quorum::Level, time::Micros},
@@ -26,8 +28,12 @@ fn scenario(faults: &[(Range<u64>, FaultKind)], writes_ms: &[u64]) -> TunedScena
     let mut scenario = World::Full.fit_tuned(generate::scenario(0, &fixed));
     let cluster = &mut scenario.cluster;
     cluster.config = NodeConfig { shards: 1, evict_after: Micros(0), ..NodeConfig::default() };
-    (cluster.sync_us, cluster.clocks, cluster.shards) = ((50, 50), Vec::new(), Vec::new());
-    cluster.journal.iter_mut().for_each(|journal| journal.sync_fails = 0);
+    cluster.sync_us = (50, 50);
+    cluster.clocks = Vec::new();
+    cluster.shards = Vec::new();
+    for journal in cluster.journal.iter_mut() {
+        journal.sync_fails = 0;
+    }
     cluster.tuning = Tuning::default();
     let fault = |(ms, kind): &(Range<u64>, FaultKind)| Fault {
         at_ms: ms.start,

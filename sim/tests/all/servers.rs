@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use harness::{story::story, violation::Violation};
+use harness::{Violation, low_level::story::story};
 use kv::{
     journal::{
         contract,
@@ -77,7 +77,8 @@ fn trace_keeps_the_latest_log_lines_and_few_about_connections() {
 #[test]
 fn failure_trace_shows_appends_and_fsyncs_of_the_key() {
     let mut scenario = World::Full.fit_tuned(generate::scenario(3, &Fixed::default()));
-    (scenario.faults, scenario.changes) = (Vec::new(), Vec::new());
+    scenario.faults = Vec::new();
+    scenario.changes = Vec::new();
     let mut verdict = World::Full.run_tuned(&scenario, true);
     let is_acknowledged = |done: &Done| matches!(done.outcome.answer(), Some(Answer::Written(_)));
     let index = verdict.history.iter().position(is_acknowledged).unwrap();
@@ -96,9 +97,13 @@ fn server_disk_meets_contract_and_loses_unsynced_writes() {
         contract::check(&Directory::open(other_host.path()).unwrap());
         let file = Directory::open(failed_host.path()).unwrap().create("file").unwrap();
         let write = |sector: u64, byte: u8| file.write_at(sector * 512, &[byte; 512]).unwrap();
-        (0..3).for_each(|sector| write(sector, b'a'));
+        for sector in 0..3 {
+            write(sector, b'a');
+        }
         file.sync().unwrap();
-        (0..3).for_each(|sector| write(sector, b'b'));
+        for sector in 0..3 {
+            write(sector, b'b');
+        }
         write(1, b'c');
         // Power loss on another host must not affect this file.
         lose_power(other_host.path(), || true).unwrap();

@@ -2,7 +2,10 @@
 
 use std::{sync::OnceLock, time::Duration};
 
-use harness::{random::Random, shrink::Budget, story::story, tally::Topic, violation::Violation};
+use harness::{
+    Random, Violation,
+    low_level::{shrink::Budget, story::story, tally::Topic},
+};
 use kv::core::quorum::Level;
 use sim::{
     generate::{
@@ -36,7 +39,8 @@ fn reduce_randomly(scenario: &mut TunedScenario, random: &mut Random) {
 
 #[test]
 fn scenario_subset_within_fault_budget_passes() {
-    let (mut checked, mut random) = (0, Random::new(0, "parts"));
+    let mut checked = 0;
+    let mut random = Random::new(0, "parts");
     for seed in 0..150 {
         let mut scenario = generate::scenario(seed, &generate::Fixed::default());
         assert!(is_fair(&scenario), "seed {seed} exceeds the fault budget before reduction");
@@ -97,7 +101,8 @@ fn shrinker_removes_irrelevant_operations_first() {
 #[test]
 fn shrinker_shortens_keys_and_values_and_drops_ttls() {
     let mut scenario = generate::scenario(0, &generate::Fixed::default());
-    let (key, value) = ("{tag}a long key".to_string(), format!("culprit{}", ".".repeat(99)));
+    let key = "{tag}a long key".to_string();
+    let value = format!("culprit{}", ".".repeat(99));
     scenario.operations[0].action = Action::PutFor(key, value, 7, Level::Quorum);
     let run = |scenario: &TunedScenario, _| {
         let mut values =
@@ -135,7 +140,8 @@ fn shrunk_trace_fits_a_screen() {
         });
         let small = shrink(&large.unwrap(), AMPLE_BUDGET, run, |_| {}).unwrap();
         let trace = story::<Store>(&untuned(&small.scenario), &run(&small.scenario, true), 100);
-        assert!(small.is_done && trace.lines().count() <= 50, "{trace}");
+        assert!(small.is_done, "{trace}");
+        assert!(trace.lines().count() <= 50, "{trace}");
         assert!(trace.starts_with("scenario: "), "no seed replays a shrunk scenario\n{trace}");
         insta::assert_snapshot!(name, trace);
     }

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use harness::{
-    annotation::Annotation,
-    fault::{Fault, FaultKind},
-    story::{json, story},
-    system::System as _,
-    violation::Violation,
-    world::network::Fate,
+    Violation,
+    low_level::{
+        annotation::Annotation,
+        fault::{Fault, FaultKind},
+        story::{json, story},
+        system::System as _,
+        world::network::Fate,
+    },
 };
 use kv::core::{
     env::Entry,
@@ -55,11 +57,14 @@ fn done(node: u32, action: Action, times: (u64, u64), outcome: Outcome) -> Done 
 /// Builds a run in which n1 writes to itself and n2, its message to n3 is lost, and a read sees only n3.
 fn missed_write() -> (TunedScenario, Verdict) {
     let key = || Key::trusted("k");
-    let (old, new) = (record(1_000, 2, "v0"), record(20_000, 1, "v1"));
+    let old = record(1_000, 2, "v0");
+    let new = record(20_000, 1, "v1");
     let storm = FaultKind::Storm { loss: 116, duplicate: 0, reorder: 30 };
     let mut scenario = generate::scenario(0, &Fixed { nodes: Some(3), ..Fixed::default() });
     scenario.cluster.replication = 3;
-    (scenario.stale, scenario.changes, scenario.operations) = (None, Vec::new(), Vec::new());
+    scenario.stale = None;
+    scenario.changes = Vec::new();
+    scenario.operations = Vec::new();
     scenario.faults = vec![Fault { at_ms: 10, for_ms: 1_250, kind: storm.clone() }];
     let put = |value: &str| Action::Put("k".into(), value.into(), Level::Quorum);
     let get = || Action::Get("k".into(), Level::Quorum);
@@ -161,14 +166,16 @@ fn failure_trace_is_chronological_with_short_names() {
 #[test]
 fn passing_trace_names_the_keys() {
     let (scenario, mut verdict) = missed_write();
-    (verdict.violation, verdict.held) = (None, Vec::new());
+    verdict.violation = None;
+    verdict.held = Vec::new();
     insta::assert_snapshot!(story::<Store>(&untuned(&scenario), &verdict, WIDTH));
 }
 
 #[test]
 fn trace_omits_faults_of_unstarted_processes() {
     let (scenario, mut verdict) = missed_write();
-    (verdict.violation, verdict.held) = (None, Vec::new());
+    verdict.violation = None;
+    verdict.held = Vec::new();
     let pause = FaultKind::Pause;
     verdict.told = vec![
         (0, Happened::Started(1)),
@@ -223,7 +230,8 @@ fn trace_shows_journal_entries_only_of_the_key() {
 fn trace_shows_timestamps_only_where_versions_tie() {
     let tied = Entry::Record(Key::trusted("k"), record(20_000, 3, "v2"));
     let trace = story_with(vec![(20_000, append(3, 2, tied))]);
-    assert!(trace.contains("v2@n1 (t=20.000)") && trace.contains("v3@n3 (t=20.000)"), "{trace}");
+    assert!(trace.contains("v2@n1 (t=20.000)"), "{trace}");
+    assert!(trace.contains("v3@n3 (t=20.000)"), "{trace}");
     assert!(!trace.contains("v1@n2 (t="), "{trace}");
 }
 
@@ -265,7 +273,8 @@ fn json_trace_has_structured_requests_and_outcomes() {
             assert_eq!(entry["outcome"]["ok"]["written"], version.to_string());
         }
     }
-    assert!(outcome_kinds.contains("ok") && outcome_kinds.len() > 1, "{outcome_kinds:?}");
+    assert!(outcome_kinds.contains("ok"), "{outcome_kinds:?}");
+    assert!(outcome_kinds.len() > 1, "{outcome_kinds:?}");
 }
 
 /// Returns the timestamps of a trace, in order of appearance.
@@ -294,7 +303,8 @@ fn trace_is_bounded_ordered_and_free_of_debug_output() {
             .filter(|(_, done)| version_of(done).is_some())
             .collect();
         let Some((index, done)) = ok.get(ok.len() / 2) else { continue };
-        let (index, key) = (*index, done.action.key().to_string());
+        let index = *index;
+        let key = done.action.key().to_string();
         let what = format!("op {index} is marked as a violation by this test");
         verdict.violation = Some(Violation::new("P3", what).shown_by(&key, &[index]));
         let text = story::<Store>(&untuned(&scenario), &verdict, WIDTH);
@@ -311,7 +321,8 @@ fn trace_is_bounded_ordered_and_free_of_debug_output() {
             assert!(!text.contains(debug_output), "{debug_output}\n{text}");
         }
         let timestamps = timestamps(&text);
-        assert!(timestamps.is_sorted() && timestamps.len() > 1, "{text}");
+        assert!(timestamps.is_sorted(), "{text}");
+        assert!(timestamps.len() > 1, "{text}");
         assert!(text.lines().count() < 200, "{text}");
         with_faults += usize::from(text.contains("  fault "));
     }

@@ -7,7 +7,7 @@ use std::{
     cell::RefCell, collections::BTreeMap, fmt::Write as _, fs, path::Path, rc::Rc, sync::Mutex,
 };
 
-use harness::{
+use harness::low_level::{
     fault::{Fault, FaultKind},
     sweep::{Sweep, sweep},
     tally::Topic,
@@ -53,7 +53,9 @@ fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) 
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/costs/{name}.txt"));
     if std::env::var_os("RENEW_COSTS").is_some() {
         let mut text = String::new();
-        counts.iter().for_each(|(metric, count)| writeln!(text, "{count} {metric}").unwrap());
+        for (metric, count) in counts.iter() {
+            writeln!(text, "{count} {metric}").unwrap();
+        }
         return fs::write(&path, text).unwrap();
     }
     let text = fs::read_to_string(&path).unwrap();
@@ -65,7 +67,8 @@ fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) 
         baseline.keys().chain(counts.keys().filter(|metric| !baseline.contains_key(*metric)))
     {
         let count_in = |counts: &Counts| counts.get(metric).copied().unwrap_or_default() as f64;
-        let (expected, actual) = (count_in(&baseline), count_in(counts));
+        let expected = count_in(&baseline);
+        let actual = count_in(counts);
         if (actual - expected).abs() > tolerance(expected) {
             writeln!(changed, "{metric}: {expected} before, {actual} now").unwrap();
         }
@@ -95,7 +98,9 @@ fn small_cluster(later: impl Fn(String) -> Action) -> TunedScenario {
         ..Bounds::default()
     };
     let config = &mut scenario.cluster.config;
-    (config.shards, config.page, config.bounds) = (2, 3, bounds);
+    config.shards = 2;
+    config.page = 3;
+    config.bounds = bounds;
     config.gc_grace = Micros::from_millis(4_000);
     config.evict_after = Micros::from_millis(6_000);
     let operation = |client: u32, number: u32| {
@@ -148,7 +153,9 @@ fn single_event_scenarios() -> Vec<(&'static str, TunedScenario)> {
 fn contended_scenarios() -> Vec<(&'static str, TunedScenario)> {
     let at_one_node = |later: fn(String) -> Action| {
         let mut scenario = small_cluster(later);
-        scenario.operations.iter_mut().for_each(|operation| operation.node = 1);
+        for operation in scenario.operations.iter_mut() {
+            operation.node = 1;
+        }
         scenario.cluster.tuning.scheduling.batch_us = 2_000;
         scenario
     };
@@ -209,14 +216,17 @@ fn single_event_costs_match_baseline() {
 
 #[test]
 fn costs_under_load_and_faults_match_baseline() {
-    let (all, fixed) = (Mutex::new(Counts::new()), Fixed::default());
+    let all = Mutex::new(Counts::new());
+    let fixed = Fixed::default();
     let options = Sweep { from: 0, seeds: SEEDS, jobs: 2, stop_at_first: false, logs: None };
     let run = |seed, _| {
         let (verdict, mut counts) = run_counting_messages(&generate::scenario(seed, &fixed), 0);
         let converged = verdict.converged_us.unwrap_or_default() / 1_000;
         counts.insert("milliseconds until all had converged".into(), converged);
         let mut all = all.lock().unwrap();
-        counts.into_iter().for_each(|(metric, count)| *all.entry(metric).or_default() += count);
+        for (metric, count) in counts {
+            *all.entry(metric).or_default() += count;
+        }
         verdict
     };
     let swept = sweep(&options, run, |_| {}).unwrap();
@@ -234,9 +244,12 @@ fn costs_under_load_and_faults_match_baseline() {
 fn tombstone_gc_keeps_up_with_a_burst_of_short_lived_keys() {
     const BURST: u32 = 2_000;
     let mut scenario = TunedScenario { seed: 1, ..idle(MEMBERS) };
-    (scenario.cluster.replication, scenario.cluster.slots) = (3, 256);
+    scenario.cluster.replication = 3;
+    scenario.cluster.slots = 256;
     let config = &mut scenario.cluster.config;
-    (config.shards, config.page, config.bounds.pages) = (1, 1, 1);
+    config.shards = 1;
+    config.page = 1;
+    config.bounds.pages = 1;
     config.gc_grace = Micros::from_millis(1_000);
     let write = |number: u32| Operation {
         client: number % CLIENTS,

@@ -49,7 +49,8 @@ fn main() -> ExitCode {
     let mut lost = 0;
     for write in 0..writes {
         let node = u16::try_from(write % 4).expect("four nodes");
-        let (mut connection, key) = (cluster.connect(node), format!("k{}", write % keys));
+        let mut connection = cluster.connect(node);
+        let key = format!("k{}", write % keys);
         // A restarted node rejects writes until its clock passes the persisted high-water mark.
         eventually("a write", || connection.set::<_, _, ()>(&key, write).ok());
         let found: Option<u32> = eventually("a read", || connection.get(&key).ok());

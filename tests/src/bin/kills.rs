@@ -30,7 +30,9 @@ struct Args {
 fn main() -> ExitCode {
     let Args { rounds, nodes, writers } = Args::parse();
     let mut cluster = Cluster::start_with_data(nodes, &[]);
-    let (mut keys, mut acknowledged, mut lost) = (Written::keys(writers), 0, 0);
+    let mut keys = Written::keys(writers);
+    let mut acknowledged = 0;
+    let mut lost = 0;
     for round in 1..=rounds {
         // Vary the time of the kill from round to round.
         let load = Duration::from_millis(50 + u64::from(round * 37 % 400));
@@ -39,7 +41,9 @@ fn main() -> ExitCode {
         restart_nodes(&mut cluster);
         let elapsed = start.elapsed().as_secs_f64();
         let missing = missing(&cluster, &keys);
-        missing.iter().for_each(|problem| print_line(format_args!("round {round}: {problem}")));
+        for problem in missing.iter() {
+            print_line(format_args!("round {round}: {problem}"));
+        }
         lost += missing.len();
         print_line(format_args!(
             "round {round}: {acknowledged} writes so far, started in {elapsed:.1} s"

@@ -53,7 +53,8 @@ fn open(disk: &Memory, settings: Settings) -> (Result<Log<Memory>, Error>, Vec<E
 /// Fuzzes journal recovery. The input encodes a sequence of writes, then a sequence of corruptions.
 pub fn journal(data: &[u8]) {
     let mut input = FuzzInput(data);
-    let (disk, settings) = (Memory::default(), settings(input.byte()));
+    let disk = Memory::default();
+    let settings = settings(input.byte());
     let mut written = write(&disk, settings, &mut input);
     let mut is_forged = false;
     for _ in 0..input.below(MAX_STEPS) {
@@ -101,11 +102,16 @@ fn record(written: &mut BTreeSet<String>) -> Entry {
 
 /// Writes a journal, reopening it at times. Returns every entry that was appended.
 fn write(disk: &Memory, settings: Settings, input: &mut FuzzInput<'_>) -> BTreeSet<String> {
-    let (mut written, mut pending) = (BTreeSet::new(), Pending::default());
+    let mut written = BTreeSet::new();
+    let mut pending = Pending::default();
     let mut log = open(disk, settings).0.expect("an empty directory can be opened");
     for _ in 0..input.below(MAX_STEPS) {
         match input.byte() % 8 {
-            0..=2 => (0..input.byte() % 40).for_each(|_| pending.push(&record(&mut written))),
+            0..=2 => {
+                for _ in 0..input.byte() % 40 {
+                    pending.push(&record(&mut written));
+                }
+            }
             3 => log.write(&mut pending).expect("a disk that does not fail"),
             4 | 5 => {
                 log.write(&mut pending).expect("a disk that does not fail");
@@ -117,7 +123,9 @@ fn write(disk: &Memory, settings: Settings, input: &mut FuzzInput<'_>) -> BTreeS
                 match log.compact(|entry| entries.push(entry)).expect("nothing is corrupt yet") {
                     None => {}
                     Some(is_last) => {
-                        entries.iter().for_each(|entry| pending.push(entry));
+                        for entry in entries.iter() {
+                            pending.push(entry);
+                        }
                         if is_last {
                             log.finish_compaction(&mut pending);
                         }
@@ -154,14 +162,19 @@ fn corrupt(disk: &Memory, input: &mut FuzzInput<'_>) -> bool {
         }
         2 => {
             let from = page(&target, input);
-            target.iter_mut().skip(from).take(PAGE).for_each(|byte| *byte = 0);
+            for byte in target.iter_mut().skip(from).take(PAGE) {
+                *byte = 0;
+            }
         }
         3 => {
             // A misdirected page write.
             let other = other.try_borrow().map_or_else(|_| target.clone(), |other| other.clone());
-            let (from, to) = (page(&other, input), page(&target, input));
+            let from = page(&other, input);
+            let to = page(&target, input);
             let moved = other.iter().skip(from).take(PAGE);
-            target.iter_mut().skip(to).zip(moved).for_each(|(byte, new)| *byte = *new);
+            for (byte, new) in target.iter_mut().skip(to).zip(moved) {
+                *byte = *new;
+            }
         }
         4 => {
             let length = input.below(target.len() + 1);
@@ -176,7 +189,9 @@ fn corrupt(disk: &Memory, input: &mut FuzzInput<'_>) -> bool {
         _ => {
             let at = page(&target, input);
             let forged = forged(&name, at, input);
-            target.iter_mut().skip(at).zip(forged).for_each(|(byte, new)| *byte = new);
+            for (byte, new) in target.iter_mut().skip(at).zip(forged) {
+                *byte = new;
+            }
             return true;
         }
     }

@@ -50,7 +50,9 @@ pub fn resp(data: &[u8]) {
 
 fn commands(pieces: &[&[u8]]) -> Vec<String> {
     // A small limit, so that the fuzzer reaches it.
-    let (mut parser, mut buffer, mut found) = (Parser::new(4_096), Vec::new(), Vec::new());
+    let mut parser = Parser::new(4_096);
+    let mut buffer = Vec::new();
+    let mut found = Vec::new();
     for piece in pieces {
         buffer.extend_from_slice(piece);
         loop {

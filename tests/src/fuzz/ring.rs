@@ -23,7 +23,8 @@ fn next(data: &mut &[u8]) -> u8 {
 /// Fuzzes ring transitions. The input encodes an initial cluster, then the changes requested at each step.
 pub fn ring(mut data: &[u8]) {
     let data = &mut data;
-    let (members, replication) = (1 + next(data) % 9, 1 + usize::from(next(data) % 6));
+    let members = 1 + next(data) % 9;
+    let replication = 1 + usize::from(next(data) % 6);
     let size = u16::from(members) + u16::from(next(data)) % 60;
     let addresses: Vec<String> = (0..members).map(|n| format!("h{n}:1")).collect();
     let mut ring = Ring::form(&addresses, replication, size).expect("the parameters are valid");
@@ -96,7 +97,8 @@ fn force(ring: &Ring, data: &mut &[u8]) -> Option<Ring> {
     let failed: BTreeSet<NodeId> = (0..next(data) % 4).map(|_| node(ring, data)).collect();
     let me = ring.members().keys().find(|member| !failed.contains(member))?;
     let next = ring.forced(*me, &failed).ok()?;
-    assert!(next.epoch() > ring.epoch() && !next.is_joint());
+    assert!(next.epoch() > ring.epoch());
+    assert!(!next.is_joint());
     assert!(next.members().keys().all(|member| !failed.contains(member)));
     check(&next);
     Some(next)
@@ -108,7 +110,8 @@ fn check(ring: &Ring) {
     let count = |predicate: fn(&Member) -> bool| {
         ring.members().values().filter(|member| predicate(member)).count().min(ring.replication())
     };
-    let (old, new) = (count(|m| m.state.is_old()), count(|m| m.state.is_new()));
+    let old = count(|m| m.state.is_old());
+    let new = count(|m| m.state.is_new());
     for slot in 0..ring.size() {
         let owners = ring.owners(Slot(slot));
         let distinct: BTreeSet<&NodeId> = owners.all().iter().collect();

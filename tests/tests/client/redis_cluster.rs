@@ -64,7 +64,8 @@ fn dbsize_sums_to_the_key_count_across_nodes() {
     }
     let size = |node| redis::cmd("DBSIZE").query::<u32>(&mut cluster.connect(node)).unwrap();
     let sizes = [0, 1, 2].map(size);
-    assert!(sizes.iter().sum::<u32>() == 100 && !sizes.contains(&0), "{sizes:?}");
+    assert_eq!(sizes.iter().sum::<u32>(), 100, "{sizes:?}");
+    assert!(!sizes.contains(&0), "{sizes:?}");
 }
 
 #[test]
@@ -80,7 +81,9 @@ fn cluster_shards_lists_each_slot_once_and_every_node() {
     for (slots, ranges, nodes, members) in shards {
         assert_eq!((&*slots, &*nodes, members.len()), ("slots", "nodes", 1));
         for range in ranges.chunks(2) {
-            (range[0]..=range[1]).for_each(|slot| seen[slot as usize] += 1);
+            for slot in range[0]..=range[1] {
+                seen[slot as usize] += 1;
+            }
         }
         let text = |value: &redis::Value| redis::from_redis_value_ref::<String>(value).unwrap();
         let fields: BTreeMap<String, String> =
@@ -98,9 +101,11 @@ fn time_cluster_myid_and_client_help_reply() {
     let mut connection = cluster.connect(0);
     let (seconds, micros): (u64, u32) = redis::cmd("TIME").query(&mut connection).unwrap();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    assert!(now.abs_diff(seconds) < 60 && micros < 1_000_000);
+    assert!(now.abs_diff(seconds) < 60);
+    assert!(micros < 1_000_000);
     let id: String = redis::cmd("CLUSTER").arg("MYID").query(&mut connection).unwrap();
-    assert!(id.len() == 40 && cluster_nodes(&cluster, 0)[0].starts_with(&id), "{id}");
+    assert_eq!(id.len(), 40, "{id}");
+    assert!(cluster_nodes(&cluster, 0)[0].starts_with(&id), "{id}");
     let help: Vec<String> = redis::cmd("CLIENT").arg("HELP").query(&mut connection).unwrap();
     assert!(help[0].starts_with("CLIENT <subcommand>"), "{help:?}");
 }

@@ -55,7 +55,8 @@ fn ring_lists_client_addresses_of_initial_and_joined_members() {
 #[test]
 fn wildcard_listen_address_requires_an_advertised_address() {
     let port = consecutive_ports(2);
-    let (client, peer) = (format!("0.0.0.0:{port}"), format!("0.0.0.0:{}", port + 10_000));
+    let client = format!("0.0.0.0:{port}");
+    let peer = format!("0.0.0.0:{}", port + 10_000);
     for (args, expected) in [
         (["--client", &client, "--peer", "127.0.0.1:1"], "add --advertise-client HOST:PORT"),
         (["--client", "[::]:7001", "--peer", "127.0.0.1:1"], "add --advertise-client HOST:PORT"),
@@ -121,7 +122,8 @@ fn restart_under_an_address_alias_replaces_the_old_member() {
     // A joiner cannot replace the member that it joins through.
     let own = format!("localhost:{}", cluster.peer_address(1).port());
     let free = consecutive_ports(1);
-    let (client, peer) = (local(free).to_string(), local(free + 10_000).to_string());
+    let client = local(free).to_string();
+    let peer = local(free + 10_000).to_string();
     let seed = cluster.peer_address(1).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--advertise-peer", &own];
     let (code, _, stderr) = orrery(&[&args[..], &["--join", &seed]].concat());
@@ -137,8 +139,10 @@ fn joiner_advertising_a_live_members_address_does_not_replace_it() {
     wait_for_client_addresses(0, &cluster, &[0, 1].map(|node| cluster.address(node).to_string()));
     let epoch = ring(0, &cluster).unwrap()["epoch"].clone();
     let free = consecutive_ports(1);
-    let (client, peer) = (local(free).to_string(), local(free + 10_000).to_string());
-    let (seed, member_address) = (cluster.peer_address(0).to_string(), cluster.peer_address(1));
+    let client = local(free).to_string();
+    let peer = local(free + 10_000).to_string();
+    let seed = cluster.peer_address(0).to_string();
+    let member_address = cluster.peer_address(1);
     for member_address in
         [member_address.to_string(), format!("localhost:{}", member_address.port())]
     {
@@ -160,7 +164,8 @@ fn joiner_advertising_a_live_members_address_does_not_replace_it() {
 #[test]
 fn duplicate_initial_member_and_shared_port_are_rejected() {
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let list = format!("{peer},localhost:{}", port + 10_000);
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &list];
     let (code, _, stderr) = orrery(&args);

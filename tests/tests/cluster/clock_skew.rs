@@ -63,7 +63,9 @@ fn clock_skew_is_reported_in_errors_logs_ring_and_info() {
 fn stopped_cluster(flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::start_with_data(3, flags);
     let write = |node| cluster.connect(node).set::<_, _, ()>("key", "old").ok();
-    (0..3).for_each(|node| eventually("a write", || write(node)));
+    for node in 0..3 {
+        eventually("a write", || write(node));
+    }
     cluster.nodes.iter_mut().for_each(Process::kill);
     cluster
 }

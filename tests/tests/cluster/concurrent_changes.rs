@@ -106,10 +106,8 @@ fn accept_loss_unblocks_eviction_when_most_replicas_are_lost() {
         });
         assert_eq!(blocked["cause"], "owners_down");
         let table = ask(&cluster, 0, &["ring"]);
-        assert!(
-            table.contains("blocked: most replicas of some slots") && table.contains(command),
-            "{table}"
-        );
+        assert!(table.contains("blocked: most replicas of some slots"), "{table}");
+        assert!(table.contains(command), "{table}");
     };
     assert_remedy_is_shown();
     // A majority of the members commits the eviction, but it cannot finish: some slots lost two of three replicas.
@@ -117,7 +115,8 @@ fn accept_loss_unblocks_eviction_when_most_replicas_are_lost() {
     eventually("a joint ring", || ring(0, &cluster).filter(|ring| ring["joint"] == true));
     assert_remedy_is_shown();
     let output = ask(&cluster, 0, &["evict", "n4", "n5", "--accept-loss"]);
-    assert!(output.contains("n4, n5") && output.contains("is lost"), "{output}");
+    assert!(output.contains("n4, n5"), "{output}");
+    assert!(output.contains("is lost"), "{output}");
     wait_for_members(&cluster, 2, &["n1", "n2", "n3"]);
     assert!(ring(2, &cluster).unwrap()["blocked"].is_null());
     // The data of the surviving replicas is intact.
@@ -277,7 +276,8 @@ fn ring_wait_blocks_until_a_paused_node_catches_up() {
     let cluster = Cluster::start(3, &["--evict-after", "0"]);
     fill(&cluster, 0, 1_000);
     cluster.nodes[2].signal(Signal::STOP);
-    let (mut connection, value) = (cluster.connect(0), "v".repeat(200));
+    let mut connection = cluster.connect(0);
+    let value = "v".repeat(200);
     for first in (0..WRITTEN).step_by(500) {
         let pairs: Vec<(String, &str)> =
             (first..first + 500).map(|n| (format!("late{n}"), value.as_str())).collect();
@@ -286,6 +286,7 @@ fn ring_wait_blocks_until_a_paused_node_catches_up() {
     }
     cluster.nodes[2].signal(Signal::CONT);
     ask(&cluster, 2, &["ring", "--wait"]);
-    let (held, all) = (records(&cluster, 2), records(&cluster, 0));
+    let held = records(&cluster, 2);
+    let all = records(&cluster, 0);
     assert_eq!((held, all), (all, 1_000 + WRITTEN as u64), "records on n3 and on n1");
 }

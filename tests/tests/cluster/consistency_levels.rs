@@ -48,7 +48,9 @@ fn linearizable_needs_a_majority_and_applies_nothing_without_one() {
     assert_eq!(code(one.get::<_, String>("a")), "TIMEOUT");
     assert!(info(one).contains("requests_unavailable:2\r\n"));
 
-    cluster.nodes[1..].iter().for_each(|node| node.signal(Signal::CONT));
+    for node in cluster.nodes[1..].iter() {
+        node.signal(Signal::CONT);
+    }
     for node in 0..3 {
         let mut connection = connect(&cluster, node, &["READ", "all"]);
         let found: Vec<Option<String>> = eventually("all replicas reply", || {

@@ -70,7 +70,9 @@ fn ttl_survives_crash_join_and_backup() {
 
     cluster.nodes.iter_mut().for_each(tests::process::Process::kill);
     cluster.nodes = (0..3).map(|node| cluster.process(node)).collect();
-    cluster.nodes.iter_mut().for_each(|node| assert!(node.line("ready ").is_some()));
+    for node in cluster.nodes.iter_mut() {
+        assert!(node.line("ready ").is_some());
+    }
     let mut joiner = cluster.joiner(3, 0);
     assert!(joiner.line("ready ").is_some());
     let joined = cluster.address(3).to_string();
@@ -119,5 +121,6 @@ fn put_ttl_flag_sets_an_expiry() {
     assert_eq!(put("100").0, Some(0));
     assert!((1..=100).contains(&query_integer(&mut cluster.connect(0), "TTL", "k")));
     let (code, _, stderr) = put("0");
-    assert!(code == Some(2) && stderr.contains("0 is not in 1.."), "{code:?}: {stderr}");
+    assert_eq!(code, Some(2), "{code:?}: {stderr}");
+    assert!(stderr.contains("0 is not in 1.."), "{code:?}: {stderr}");
 }

@@ -174,7 +174,9 @@ fn sigterm_drains_a_request_that_waits_for_peers() {
     let mut observer = cluster.connect(0);
     let mut stream = cluster.stream(0);
     let signal_peers = |cluster: &Cluster, signal| {
-        cluster.nodes[1..].iter().for_each(|peer| peer.signal(signal));
+        for peer in cluster.nodes[1..].iter() {
+            peer.signal(signal);
+        }
     };
     signal_peers(&cluster, Signal::STOP);
     stream.write_all(b"SET a b\r\n").unwrap();

@@ -42,7 +42,8 @@ fn join_under_load_streams_all_keys_and_becomes_active() {
     assert!(members(&ring).iter().all(|(_, state)| state == "Active"), "{ring}");
     assert_filled(&mut cluster.connect(3), 3_000);
     let table = ask(&cluster, 1, &["ring"]);
-    assert!(table.contains("n4") && table.contains("Active"), "{table}");
+    assert!(table.contains("n4"), "{table}");
+    assert!(table.contains("Active"), "{table}");
 }
 
 #[test]
@@ -174,8 +175,8 @@ fn cancel_aborts_a_stalled_join() {
 #[test]
 fn invalid_membership_commands_are_rejected_with_advice() {
     let cluster = Cluster::start(1, &[]);
-    let (client_address, peer_address) =
-        (cluster.address(0).to_string(), cluster.peer_address(0).to_string());
+    let client_address = cluster.address(0).to_string();
+    let peer_address = cluster.peer_address(0).to_string();
     let mut connection = cluster.connect(0);
     let () = connection.set("a", "b").unwrap();
     let run = |words: &[&str]| {
@@ -204,17 +205,16 @@ fn invalid_membership_commands_are_rejected_with_advice() {
     assert!(message.contains("wrong number of arguments"), "{message}");
     // Join via a client port, and later via an address with no listener.
     let free = consecutive_ports(1);
-    let (client, peer) = (local(free).to_string(), local(free + 10_000).to_string());
+    let client = local(free).to_string();
+    let peer = local(free + 10_000).to_string();
     let serve = ["serve", "--client", &client, "--peer", &peer, "--join"];
     let (code, _, message) = orrery(&[&serve[..], &[client_address.as_str()]].concat());
     assert_eq!(code, Some(1), "{message}");
     assert!(message.contains(&format!("{client_address} is not a peer port")), "{message}");
     let (code, _, message) =
         orrery(&[&serve[..], &[&peer_address, "--replication", "99"]].concat());
-    assert!(
-        code == Some(1) && message.contains("--replication is 99, but the cluster"),
-        "{message}"
-    );
+    assert_eq!(code, Some(1), "{message}");
+    assert!(message.contains("--replication is 99, but the cluster"), "{message}");
     // Listen on the peer address of a live member.
     let taken = ["serve", "--client", &client, "--peer", &peer_address, "--join", &peer];
     let (code, _, message) = orrery(&taken);
@@ -266,7 +266,8 @@ fn accept_loss_forces_a_ring_after_losing_a_majority() {
     let message = cluster.connect(2).get::<_, String>("k1").unwrap_err();
     assert_eq!(message.code(), Some("TIMEOUT"));
     let output = ask(&cluster, 2, &["evict", "n1", "n2", "--accept-loss"]);
-    assert!(output.contains("is lost") && output.contains("Never start n1, n2 again"), "{output}");
+    assert!(output.contains("is lost"), "{output}");
+    assert!(output.contains("Never start n1, n2 again"), "{output}");
     wait_for_members(&cluster, 2, &["n3"]);
     let mut connection = cluster.connect(2);
     assert_eq!(connection.get::<_, usize>("everywhere").unwrap(), 1);

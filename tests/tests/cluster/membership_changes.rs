@@ -180,7 +180,8 @@ fn accept_loss_on_a_live_member_requires_force() {
 fn join_succeeds_with_one_seed_paused() {
     let cluster = Cluster::start(3, &["--evict-after", "0"]);
     cluster.nodes[0].signal(Signal::STOP);
-    let (client, peer) = (cluster.address(3).to_string(), cluster.peer_address(3).to_string());
+    let client = cluster.address(3).to_string();
+    let peer = cluster.peer_address(3).to_string();
     // One seed list for all nodes, so it includes the joiner itself.
     let all = [0, 1, 3].map(|node| cluster.peer_address(node).to_string()).join(",");
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &all];
@@ -239,7 +240,8 @@ fn leave_of_a_dead_member_is_rejected() {
     let address = cluster.address(0).to_string();
     let (code, _, stderr) = orrery(&["leave", "n4", "--no-wait", "--connect", &address]);
     assert_eq!(code, Some(1));
-    assert!(stderr.contains("nothing was done") && stderr.contains("orrery evict n4"), "{stderr}");
+    assert!(stderr.contains("nothing was done"), "{stderr}");
+    assert!(stderr.contains("orrery evict n4"), "{stderr}");
     wait_for_members(&cluster, 0, &["n1", "n2", "n3", "n4"]);
 }
 

@@ -16,7 +16,8 @@ fn alternating_pipelines_read_their_own_writes_in_order() {
         cluster.session(node).wait_for("SET ready 1", "OK");
     }
     let client = |node: u16, mut connection: redis::Connection| {
-        let (mut pipeline, mut expected) = (redis::pipe(), Vec::new());
+        let mut pipeline = redis::pipe();
+        let mut expected = Vec::new();
         // Each key comes up again while its earlier commands are in flight.
         for number in 0..300 {
             let key = format!("{node}:{}", number % 70);
@@ -45,7 +46,8 @@ fn command_that_waits_for_its_key_does_not_hold_up_other_keys() {
         observer.ask("DBSIZE") != before
     };
     let (local, remote): (Vec<_>, Vec<_>) = (0..20).map(|n| format!("k{n}")).partition(is_local);
-    let (local, remote) = (&local[0], &remote[0]);
+    let local = &local[0];
+    let remote = &remote[0];
     cluster.nodes[1].signal(Signal::STOP);
     let mut stream = cluster.stream(0);
     write!(stream, "SET {remote} new\r\nGET {remote}\r\nSET {local} new\r\n").unwrap();
@@ -75,7 +77,8 @@ fn deadline_of_a_parked_command_starts_when_it_is_sent() {
 #[test]
 fn killed_connection_starts_no_parked_command() {
     let cluster = stalled_cluster();
-    let (mut victim, mut operator) = (cluster.stream(0), cluster.session(0));
+    let mut victim = cluster.stream(0);
+    let mut operator = cluster.session(0);
     let id = ask(&victim, "CLIENT ID\n").remove(0);
     write!(victim, "SET k 1\r\nSET k 2\r\nSET k 3\r\n").unwrap();
     operator.expect(&[("CONSISTENCY READ one", "OK")]);

@@ -102,7 +102,9 @@ fn listen_again(address: &str) -> TcpListener {
 fn restarted_sole_initial_member_rejoins_the_grown_cluster() {
     let mut cluster = Cluster::start(1, &[]);
     let mut others: Vec<Process> = (1..3).map(|number| cluster.joiner(number, 0)).collect();
-    others.iter_mut().for_each(|process| drop(wait_until_ready(process)));
+    for process in others.iter_mut() {
+        drop(wait_until_ready(process));
+    }
     wait_for_members(&cluster, 0, &["n1", "n2", "n3"]);
     fill(&cluster, 0, 1_000);
     cluster.nodes[0].kill();
@@ -137,7 +139,8 @@ fn unreachable_joiner_is_rejected_temporarily_and_own_address_permanently() {
     let Welcome::Refused(refusal) = request_join(member, &member.to_string(), 7) else {
         panic!("the member's own address was accepted");
     };
-    assert!(matches!(refusal, Refusal::Address(_)) && refusal.is_final(), "{refusal:?}");
+    assert!(matches!(refusal, Refusal::Address(_)), "{refusal:?}");
+    assert!(refusal.is_final(), "{refusal:?}");
     let _listener = listen_again(&address);
     let Welcome::Member(ring) = request_join(member, &address, 7) else {
         panic!("a reachable address was rejected");
@@ -149,7 +152,8 @@ fn unreachable_joiner_is_rejected_temporarily_and_own_address_permanently() {
 fn joiner_retries_until_a_final_refusal() {
     let member = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let seed = member.local_addr().unwrap().to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &seed];
     let mut process = Process::start("joiner", &args.map(String::from));
@@ -169,7 +173,8 @@ fn joiner_retries_until_a_final_refusal() {
 fn joiner_contacts_all_seeds_concurrently() {
     let members = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let all = members.each_ref().map(|member| member.local_addr().unwrap().to_string()).join(",");
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &all];
     let mut process = Process::start("joiner", &args.map(String::from));

@@ -18,11 +18,14 @@ fn scan(connection: &mut Connection, cursor: u64, options: &[&str]) -> (u64, Vec
 
 /// Runs a full scan. Returns the keys and the number of calls.
 fn scan_all(connection: &mut Connection, options: &[&str]) -> (BTreeSet<String>, usize) {
-    let (mut found, mut cursor, mut calls) = (BTreeSet::new(), 0, 0);
+    let mut found = BTreeSet::new();
+    let mut cursor = 0;
+    let mut calls = 0;
     loop {
         let (next, keys) = scan(connection, cursor, options);
         found.extend(keys);
-        (cursor, calls) = (next, calls + 1);
+        cursor = next;
+        calls += 1;
         if cursor == 0 {
             return (found, calls);
         }
@@ -84,14 +87,16 @@ fn scan_is_complete_across_ring_changes() {
     wait_until_ready(&mut joiner);
     for _ in 0..8 {
         let (next, keys) = scan(&mut connection, cursor, &["COUNT", "100"]);
-        (cursor, found) = (next, [found, keys].concat());
+        cursor = next;
+        found = [found, keys].concat();
     }
     ask(&cluster, 1, &["leave"]);
     // Continue from the same cursor on another node.
     connection = cluster.connect(2);
     while cursor != 0 {
         let (next, keys) = scan(&mut connection, cursor, &["COUNT", "100"]);
-        (cursor, found) = (next, [found, keys].concat());
+        cursor = next;
+        found = [found, keys].concat();
     }
     let found: BTreeSet<String> = found.into_iter().collect();
     assert_eq!(found, (0..KEYS).map(|n| format!("k{n}")).collect());

@@ -55,7 +55,8 @@ fn replies(messages: &[&str]) -> Vec<String> {
     /// The sender's id, incarnation, revivals and SWIM incarnation, then the receiver's id, incarnation and revivals.
     const HEADER: &str = "01 05 06 07  02 08 00";
     let ring = Ring::form(&["a:1", "b:1", "c:1"].map(String::from), 3, RING_SIZE).unwrap();
-    let (period, evict_after) = (Micros(1_000_000), Micros(0));
+    let period = Micros(1_000_000);
+    let evict_after = Micros(0);
     let config = DetectorConfig { node: NodeId(2), seed: 1, period, evict_after };
     let mut detector = Detector::new(config, Arc::new(ring), Incarnation(8));
     let mut recorder = Recorder::default();

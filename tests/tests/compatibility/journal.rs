@@ -60,7 +60,8 @@ fn encode(entry: &Entry) -> Vec<u8> {
 }
 
 fn decode(bytes: &[u8]) -> Entry {
-    let (mut head, mut batch) = (BATCH, Vec::new());
+    let mut head = BATCH;
+    let mut batch = Vec::new();
     write_batch(&mut head, [bytes].into_iter(), &mut batch);
     read_entries(&head, &batch[BATCH_HEAD..]).next().unwrap().unwrap()
 }
@@ -95,7 +96,8 @@ fn batch_header_and_checksums_have_their_released_bytes() {
         0d000000000000000c0000000000000028000000000000000200000003000000defbb5ec01830115\
         000000f4fac9680301618180d09de9ceb8fd18ac02010576616c7565";
     let entries = [Entry::Member(NodeId(131)), Entry::Record(key("a"), record())];
-    let (mut head, mut batch) = (BATCH, Vec::new());
+    let mut head = BATCH;
+    let mut batch = Vec::new();
     write_batch(&mut head, entries.each_ref().map(encode).iter().map(Vec::as_slice), &mut batch);
     let released = page(RELEASED);
     assert_eq!(hex(&batch), hex(&released));

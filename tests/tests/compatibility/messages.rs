@@ -174,7 +174,8 @@ fn messages() -> Samples<Message> {
 }
 
 fn greetings() -> Samples<Greeting> {
-    let (address, client) = (|| "peer:17001".to_string(), || "client:7001".to_string());
+    let address = || "peer:17001".to_string();
+    let client = || "client:7001".to_string();
     let join = |cluster| Join { cluster, address: address(), client: client(), instance: DIGEST };
     let hello = Hello {
         cluster: CLUSTER,

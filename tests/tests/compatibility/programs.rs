@@ -3,6 +3,7 @@
 //! The `compatibility` test runs them. This file is also an example of the package `model`, where a build with
 //! `--cfg madsim` compiles their parts that need `sim` and `model`.
 
+#![allow(clippy::needless_for_each, clippy::match_bool, reason = "the programs are frozen")]
 #![cfg_attr(not(test), allow(dead_code, unused_imports, reason = "an example has no tests"))]
 
 #[path = "4475b2b/program.rs"]

@@ -120,8 +120,11 @@ impl Released {
 
     fn start_with(&self, member: u16, extra_args: &[&str]) -> Process {
         let peer = |member| local(self.sample.peer_ports + member).to_string();
-        let (client, name) = (local(CLIENT_PORTS + member).to_string(), format!("n{member}"));
-        let (own, first, data) = (peer(member), [1, 2, 3].map(peer), self.path(&name));
+        let client = local(CLIENT_PORTS + member).to_string();
+        let name = format!("n{member}");
+        let own = peer(member);
+        let first = [1, 2, 3].map(peer);
+        let data = self.path(&name);
         let initial = first.join(",");
         let mut args = vec!["serve", "--client", &client, "--peer", &own, "--data", &data];
         args.extend(["--evict-after", "0", &self.clock_offset]);
@@ -143,7 +146,8 @@ impl Released {
         self.assert_served(|| connect(local(CLIENT_PORTS + 4)), "all");
         let backup = self.path("new-backup");
         succeeds(&["backup", &backup, "--connect", &local(CLIENT_PORTS + 1).to_string()]);
-        let (old, new) = (backup_lines(&self.path("backup")), backup_lines(&backup));
+        let old = backup_lines(&self.path("backup"));
+        let new = backup_lines(&backup);
         assert!(old.len() > 64, "64 headers and the records");
         assert_eq!(old.symmetric_difference(&new).collect::<Vec<_>>(), [""; 0]);
         nodes
@@ -241,7 +245,9 @@ fn upgrade_is_refused_while_gc_grace_rules_out_conditional_writes() {
     let _lock = lock_ports(CLIENT_PORTS);
     let released = Released::unpack(PLAIN);
     let mut nodes = MEMBERS.map(|member| released.start_with(member, &["--gc-grace", "30s"]));
-    nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    for node in nodes.iter_mut() {
+        drop(wait_until_ready(node));
+    }
     nodes[0].logs("conditional writes are unavailable");
     let address = local(CLIENT_PORTS + 1).to_string();
     let names_the_cause = || refused(&["upgrade", "--connect", &address]).contains("--gc-grace");
@@ -254,7 +260,9 @@ fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
     let _lock = lock_ports(CLIENT_PORTS);
     let released = Released::unpack(PLAIN);
     let mut nodes = MEMBERS.map(|member| released.start(member));
-    nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    for node in nodes.iter_mut() {
+        drop(wait_until_ready(node));
+    }
     let address = local(CLIENT_PORTS + 1);
     let formats = || MEMBERS.map(|n| journal_format(Path::new(&released.path(&format!("n{n}")))));
     let mut session = Session::open(address).unwrap();
@@ -271,7 +279,9 @@ fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
     nodes.iter_mut().for_each(Process::kill);
     assert_eq!(formats(), [5; 4]);
     let mut nodes = MEMBERS.map(|member| released.start(member));
-    nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    for node in nodes.iter_mut() {
+        drop(wait_until_ready(node));
+    }
     Session::open(address).unwrap().wait_for("GETEX expires:0", "in 2100!");
 }
 

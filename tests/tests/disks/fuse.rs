@@ -21,8 +21,8 @@ use fuser::{
     ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
 use harness::{
-    disk::{Disk, File},
-    random::Random,
+    Random,
+    low_level::disk::{Disk, File},
 };
 use tempfile::TempDir;
 
@@ -55,7 +55,9 @@ impl Machine {
         std::thread::spawn(move || {
             // The simulated disk is not `Send`, so one thread owns it.
             let mut files = Files::new(seed);
-            receiver.into_iter().for_each(|job| job(&mut files));
+            for job in receiver {
+                job(&mut files);
+            }
         });
         let mut machine =
             Self { session: None, mount_point: tempfile::tempdir()?, files: Handle(jobs) };
@@ -137,9 +139,10 @@ impl Files {
             self.paths.push(Some(path.to_string()));
             self.paths.len() - 1
         });
-        let (kind, perm) = match is_directory {
-            true => (FileType::Directory, 0o755),
-            false => (FileType::RegularFile, 0o644),
+        let (kind, perm) = if is_directory {
+            (FileType::Directory, 0o755)
+        } else {
+            (FileType::RegularFile, 0o644)
         };
         Ok(FileAttr {
             ino: INodeNo(index as u64 + 1),
@@ -205,9 +208,9 @@ impl Files {
     }
 
     fn forget(&mut self, path: &str) {
-        self.paths.iter_mut().filter(|known| known.as_deref() == Some(path)).for_each(|known| {
+        for known in self.paths.iter_mut().filter(|known| known.as_deref() == Some(path)) {
             *known = None;
-        });
+        }
     }
 
     /// Renames a file. The server never renames directories.
@@ -353,9 +356,11 @@ impl Filesystem for Handle {
         _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
-        let (name, new_name) = (text(name), text(new_name));
+        let name = text(name);
+        let new_name = text(new_name);
         self.run_and_reply(reply, move |files| {
-            let (from, to) = (files.name(parent, &name)?, files.name(new_parent, &new_name)?);
+            let from = files.name(parent, &name)?;
+            let to = files.name(new_parent, &new_name)?;
             files.rename(&from, &to)
         });
     }

@@ -123,7 +123,8 @@ fn power_failures_under_load_lose_no_acknowledged_write() {
         let Some(mut machines) = machines(size) else { return };
         let mut cluster = cluster_in(&paths(&machines));
         let mut keys = Written::keys(6);
-        let (mut rounds, mut acknowledged) = (0, 0);
+        let mut rounds = 0;
+        let mut acknowledged = 0;
         // Repeat until a power failure has destroyed some unsynced data.
         let lost = loop {
             rounds += 1;
@@ -159,7 +160,8 @@ fn full_disk_stops_the_node_without_data_loss() {
 fn start_on_a_full_disk_gives_advice_and_cleans_up() {
     let Some(machines) = machines(1) else { return };
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let data = machines[0].path();
     let start = |bytes| {
         machines[0].disk(move |disk, _| disk.set_capacity(Some(bytes)));
@@ -168,10 +170,8 @@ fn start_on_a_full_disk_gives_advice_and_cleans_up() {
     };
     let reason = start(0);
     let named = format!("cannot use data directory {}: ", data.display());
-    assert!(
-        reason.contains(&named) && reason.contains("; free some space, or choose another"),
-        "{reason}"
-    );
+    assert!(reason.contains(&named), "{reason}");
+    assert!(reason.contains("; free some space, or choose another"), "{reason}");
     assert_eq!(std::fs::read_dir(data).expect("a directory").count(), 0);
     let reason = start(1 << 20);
     assert!(reason.contains("disk full: no space for segment-00000001;"), "{reason}");

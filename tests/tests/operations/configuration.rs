@@ -80,7 +80,8 @@ fn file_as_people_save_it_configures_the_node_like_a_clean_one() {
     let saved = "\u{feff}# Settings\r\n\r\nDefault_Read = 'ALL'  \r\n\tdurability = \"Interval\"\r\n\
                  MAX-MEMORY = \"512 mib\" # half\r\nmax-value = 2_048";
     for text in [clean, saved] {
-        let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses());
+        let dir = tempfile::tempdir().unwrap();
+        let addresses = free_addresses();
         let file = dir.path().join("o.toml");
         fs::write(&file, text).unwrap();
         let data = dir.path().join("data");
@@ -127,7 +128,8 @@ fn invalid_setting_is_a_usage_error_that_names_its_source() {
         ("", Some(("ORRERY_CONFIG", "absent")), "cannot use the configuration file absent"),
     ] {
         let (code, _, errors) = check(file, variable.as_slice(), &[]);
-        assert!(code == Some(2) && errors.contains(expected), "{expected}: {code:?} {errors}");
+        assert_eq!(code, Some(2), "{expected}: {code:?} {errors}");
+        assert!(errors.contains(expected), "{expected}: {code:?} {errors}");
         assert!(!errors.contains("hunter2"), "{errors}");
     }
 }
@@ -143,8 +145,10 @@ fn misspelled_variable_gets_a_warning_and_an_unrelated_one_none() {
 
 #[test]
 fn one_file_serves_founders_and_joiners_and_a_mismatch_is_rejected() {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| free_addresses()));
-    let (file, founder) = (dir.path().join("o.toml"), &addresses[0][1]);
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = [(); 3].map(|()| free_addresses());
+    let file = dir.path().join("o.toml");
+    let founder = &addresses[0][1];
     let text = format!(
         "initial-cluster = ['{founder}']\njoin = ['{founder}']\ncluster-name = 'x'\nreplication = 2\nmax-key = 99\nin-memory = true"
     );
@@ -159,7 +163,8 @@ fn one_file_serves_founders_and_joiners_and_a_mismatch_is_rejected() {
 
 #[test]
 fn json_log_has_one_object_per_line_including_the_fatal_error() {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses());
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = free_addresses();
     let file = dir.path().join("o.toml");
     fs::write(&file, "log-format = 'json'\nin-memory = true").unwrap();
     let mut node = serve(&file, &addresses, &[]);
@@ -173,9 +178,8 @@ fn json_log_has_one_object_per_line_including_the_fatal_error() {
     let serving = lines.iter().find(|line| line["message"] == "serving clients").unwrap();
     assert_eq!((&serving["level"], &serving["node"]), (&json!("INFO"), &json!("n1")));
     let last = lines.last().unwrap();
-    assert!(
-        last["level"] == "ERROR" && last["message"].as_str().unwrap().contains("cannot listen")
-    );
+    assert_eq!(last["level"], "ERROR");
+    assert!(last["message"].as_str().unwrap().contains("cannot listen"));
     assert!(lines.iter().all(|line| line["timestamp"].is_string()));
 }
 
@@ -187,5 +191,6 @@ fn completions_and_man_pages_cover_the_subcommands() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(orrery(&["man", dir.path().to_str().unwrap()]).0, Some(0));
     let page = fs::read_to_string(dir.path().join("orrery-import.1")).unwrap();
-    assert!(page.contains(r"dry\-run") && dir.path().join("orrery.1").exists());
+    assert!(page.contains(r"dry\-run"));
+    assert!(dir.path().join("orrery.1").exists());
 }

@@ -20,7 +20,8 @@ const HTTP: [&str; 2] = ["--http", "127.0.0.1:0"];
 #[test]
 fn commands_are_counted_by_name_level_and_outcome_without_keys() {
     let mut cluster = Cluster::start_with_data(2, &[HTTP, ["--request-timeout", "100ms"]].concat());
-    let (http, client) = (cluster.nodes[0].http_address(), cluster.stream(0));
+    let http = cluster.nodes[0].http_address();
+    let client = cluster.stream(0);
     let commands = "SET secret 1\r\nGET secret\r\nCONSISTENCY READ one\r\nGET secret\r\nGET\r\nsecret\r\nCLIENT ID\r\n";
     eventually("a write at both replicas", || {
         (ask(&cluster.stream(1), "SET warm 1\r\n") == ["+OK"]).then_some(())
@@ -66,7 +67,8 @@ fn commands_are_counted_by_name_level_and_outcome_without_keys() {
 #[test]
 fn scripts_and_transactions_are_measured_with_a_level() {
     let cluster = Cluster::start(1, &[HTTP, ["--default-read", "all"]].concat());
-    let (http, mut client) = (cluster.nodes[0].http_address(), cluster.connect(0));
+    let http = cluster.nodes[0].http_address();
+    let mut client = cluster.connect(0);
     for (command, level) in [
         ("eval return 1 key", "quorum"),
         ("evalsha 0 1 key", "quorum"),
@@ -102,14 +104,16 @@ fn half_closed_probe_gets_its_response() {
 
 #[test]
 fn node_outside_a_ring_is_alive_and_not_ready() {
-    let ([client, peer], [_, nowhere]) = (free_addresses(), free_addresses());
+    let [client, peer] = free_addresses();
+    let [_, nowhere] = free_addresses();
     let args =
         ["serve", "--client", &client, "--peer", &peer, "--join", &nowhere, HTTP[0], HTTP[1]];
     let node = Process::start("joiner", &strings(&args));
     let http = node.http_address();
     assert_eq!(get(http, "/healthz").0, 200);
     let (code, reason) = get(http, "/readyz");
-    assert!(code == 503 && reason.ends_with("\r\n\r\nnot serving: loading\n"), "{reason}");
+    assert_eq!(code, 503, "{reason}");
+    assert!(reason.ends_with("\r\n\r\nnot serving: loading\n"), "{reason}");
     assert!(get(http, "/metrics").1.contains("\norrery_ready 0\n"));
     let status = get(http, "/status.json").1;
     let status: Value = serde_json::from_str(status.split_once("\r\n\r\n").unwrap().1).unwrap();

@@ -44,11 +44,13 @@ fn rolling_restart_gated_by_readyz_fails_no_quorum_request() {
     let addresses = [0, 1, 2].map(|node| cluster.address(node));
     // A client holds its node's lock for a request, so a node stops only between requests.
     let is_up = [(); 3].map(|()| RwLock::new(true));
-    let (is_done, requests) = (AtomicBool::new(false), AtomicU64::new(0));
+    let is_done = AtomicBool::new(false);
+    let requests = AtomicU64::new(0);
     thread::scope(|scope| {
         let _stop = StopOnDrop(&is_done);
         for (address, is_up) in addresses.into_iter().zip(&is_up) {
-            let (is_done, requests) = (&is_done, &requests);
+            let is_done = &is_done;
+            let requests = &requests;
             scope.spawn(move || {
                 for number in (0..).take_while(|_| !is_done.load(Relaxed)) {
                     thread::sleep(std::time::Duration::from_millis(2));

@@ -34,7 +34,8 @@ impl Redis {
             tests::skip("import and export need redis-server");
             return None;
         }
-        let (dir, port) = (tempfile::tempdir().unwrap(), consecutive_ports(1));
+        let dir = tempfile::tempdir().unwrap();
+        let port = consecutive_ports(1);
         let mut command = Command::new("redis-server");
         command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""]);
         command.args(extra).current_dir(dir.path());
@@ -119,15 +120,14 @@ fn transfer(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
 
 #[track_caller]
 fn assert_fails((code, report): (Option<i32>, Value), cause: &str) {
-    assert!(
-        code == Some(1) && report["error"].as_str().unwrap().contains(cause),
-        "expected {cause:?} in {report}"
-    );
+    assert_eq!(code, Some(1), "expected {cause:?} in {report}");
+    assert!(report["error"].as_str().unwrap().contains(cause), "expected {cause:?} in {report}");
 }
 
 #[track_caller]
 fn assert_copies((code, report): (Option<i32>, Value), keys: usize) {
-    assert!(code == Some(0) && report["copied"] == keys, "expected {keys} keys in {report}");
+    assert_eq!(code, Some(0), "expected {keys} keys in {report}");
+    assert_eq!(report["copied"], keys, "expected {keys} keys in {report}");
 }
 
 /// Starts a transfer, and kills it once the target has some keys. Returns how many it has then.
@@ -177,7 +177,8 @@ fn assert_round_trip(keys: u32) {
 #[test]
 fn skipped_keys_are_counted_named_and_change_the_exit_code() {
     let Some(redis) = Redis::start(&[]) else { return };
-    let (cluster, mut connection) = (Cluster::start(1, &[]), redis.connect());
+    let cluster = Cluster::start(1, &[]);
+    let mut connection = redis.connect();
     let long_key = "k".repeat(51);
     for line in [
         "MSET a:1 x b:1 y".into(),
@@ -189,22 +190,19 @@ fn skipped_keys_are_counted_named_and_change_the_exit_code() {
     ] {
         run::<()>(&mut connection, &line);
     }
-    let (url, address) = (redis.url(), cluster.address(0).to_string());
+    let url = redis.url();
+    let address = cluster.address(0).to_string();
     let (code, output, errors) =
         orrery(&["import", &url, "--dry-run", "--verbose", "--connect", &address]);
+    assert_eq!(code, Some(3), "{output}");
     assert!(
-        code == Some(3)
-            && output.starts_with("would copy 3 keys, 0 with an expiry time; skipped 4\n"),
+        output.starts_with("would copy 3 keys, 0 with an expiry time; skipped 4\n"),
         "{output}"
     );
-    assert!(
-        output.contains("1 key, type hash: \"a:hash\"")
-            && output.contains("1 key, key over --max-key 50")
-    );
-    assert!(
-        errors.contains("database 3 has 1 keys") && errors.matches("skipped (").count() == 4,
-        "{errors}"
-    );
+    assert!(output.contains("1 key, type hash: \"a:hash\""));
+    assert!(output.contains("1 key, key over --max-key 50"));
+    assert!(errors.contains("database 3 has 1 keys"), "{errors}");
+    assert_eq!(errors.matches("skipped (").count(), 4, "{errors}");
     assert_eq!(run::<usize>(&mut cluster.connect(0), "DBSIZE"), 0);
 
     let (code, report) = transfer(&cluster, &["import", &url, "--match", "a:*"]);
@@ -218,7 +216,8 @@ fn skipped_keys_are_counted_named_and_change_the_exit_code() {
 #[test]
 fn redis_cluster_is_a_source_and_a_target() {
     let Some(nodes) = redis_cluster() else { return };
-    let (source, target) = (Cluster::start(2, &["--cluster-clients"]), Cluster::start(1, &[]));
+    let source = Cluster::start(2, &["--cluster-clients"]);
+    let target = Cluster::start(1, &[]);
     let contents = generate(3_000);
     load(&mut source.connect(0), &contents);
     assert_eq!(transfer(&source, &["export", &nodes[0].url()]).1["copied"], 3_000);
@@ -232,14 +231,12 @@ fn error_names_the_side_and_the_option_that_it_concerns() {
     let cluster = Cluster::start(1, &[]);
     let (code, report) = transfer(&cluster, &["import", &redis.url()]);
     let error = report["error"].as_str().unwrap();
-    assert!(
-        code == Some(1)
-            && error.starts_with("Redis at ")
-            && error.contains("--redis-password-file"),
-        "{error}"
-    );
+    assert_eq!(code, Some(1), "{error}");
+    assert!(error.starts_with("Redis at "), "{error}");
+    assert!(error.contains("--redis-password-file"), "{error}");
     let url = redis.url().replace("//", "//:hunter2@");
     assert_eq!(transfer(&cluster, &["export", &url]).0, Some(0));
     let (code, _, errors) = orrery(&["import", &cluster.address(0).to_string(), "--connect", &url]);
-    assert!(code == Some(1) && errors.contains("is not a serving Orrery node"), "{errors}");
+    assert_eq!(code, Some(1), "{errors}");
+    assert!(errors.contains("is not a serving Orrery node"), "{errors}");
 }

@@ -47,7 +47,9 @@ fn document() -> String {
         if entry.subcommands.is_empty() || entry.arity == -1 {
             text += &line(entry);
         }
-        entry.subcommands.iter().for_each(|entry| text += &line(entry));
+        for entry in entry.subcommands.iter() {
+            text += &line(entry);
+        }
     }
     text += "\n## Unsupported commands\n\nThese have no effect, and the error gives the reason.\n\n| Redis commands | Reason |\n| --- | --- |\n";
     for refused in UNSUPPORTED {

@@ -165,7 +165,9 @@ impl SourceFile {
             UseTree::Rename(rename) => self.name(&with(rename.ident.to_string())),
             UseTree::Glob(_) => self.name(before),
             UseTree::Group(group) => {
-                group.items.iter().for_each(|tree| self.record_use(tree, before))
+                for tree in group.items.iter() {
+                    self.record_use(tree, before);
+                }
             }
         }
     }

@@ -106,7 +106,8 @@ fn source_paths_in_the_manual_exist() {
 
 #[test]
 fn readme_and_architecture_stay_within_their_size_limits() {
-    let (readme, architecture) = (page("README.md"), page("ARCHITECTURE.md"));
+    let readme = page("README.md");
+    let architecture = page("ARCHITECTURE.md");
     assert!(readme.len() <= 6_000, "README.md has {} bytes", readme.len());
     assert!(architecture.len() <= 10_000, "ARCHITECTURE.md has {} bytes", architecture.len());
     let first_screen = readme.lines().take(25).collect::<Vec<_>>().join("\n");

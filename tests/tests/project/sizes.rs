@@ -37,9 +37,10 @@ impl<'a> Entry<'a> {
     }
 
     pub fn covers(&self, path: &str, name: &str) -> bool {
-        match self.is_directory() {
-            true => path.starts_with(self.path),
-            false => path == self.path && self.names.split(',').any(|listed| listed == name),
+        if self.is_directory() {
+            path.starts_with(self.path)
+        } else {
+            path == self.path && self.names.split(',').any(|listed| listed == name)
         }
     }
 

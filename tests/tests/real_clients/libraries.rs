@@ -162,9 +162,10 @@ impl Runtime {
                  cargo build --quiet --manifest-path rust/Cargo.toml --target-dir ../rust/target",
             ),
         };
-        let result = match INSTALLED.runtimes().contains(&name) {
-            true => installed::install(directory, name, files, command),
-            false => Err("its clients are not installed".into()),
+        let result = if INSTALLED.runtimes().contains(&name) {
+            installed::install(directory, name, files, command)
+        } else {
+            Err("its clients are not installed".into())
         };
         let skip = |error: &String| {
             installed::skip(&format!("no libraries of {name} can be installed here: {error}"));
@@ -241,7 +242,8 @@ impl Library {
             Support::WholeFor(scope) => format!("works for {scope}"),
             Support::Partial(part) => format!("INCOMPLETE (works: {part})"),
         };
-        let (passed, total) = (checks.len() - self.gaps.len(), checks.len());
+        let passed = checks.len() - self.gaps.len();
+        let total = checks.len();
         let mut parts = vec![format!("{} {version}: {verdict}", self.name)];
         parts.push(format!("{passed} of {total} checks pass"));
         parts.extend(self.gaps.iter().map(|gap| format!("`{}` needs {}", gap.check, gap.needs)));
@@ -309,7 +311,9 @@ fn libraries_work_through_three_nodes_except_for_listed_gaps() {
     runtimes.retain(|runtime| *runtime != Runtime::Rust || installed::includes_rust());
     runtimes.retain(|runtime| runtime.install(&directory));
     let mut cluster = start_cluster();
-    let (mut whole, mut scoped, mut failures) = (0, 0, Vec::new());
+    let mut whole = 0;
+    let mut scoped = 0;
+    let mut failures = Vec::new();
     for library in LIBRARIES.iter().filter(|library| runtimes.contains(&library.runtime)) {
         match check_despite_overload(library, &directory, &mut cluster) {
             Ok(summary) => {
@@ -323,7 +327,8 @@ fn libraries_work_through_three_nodes_except_for_listed_gaps() {
             }
         }
     }
-    let (working, total) = (whole + scoped, LIBRARIES.len());
+    let working = whole + scoped;
+    let total = LIBRARIES.len();
     println!(
         "{working} of {total} libraries work: {whole} without gaps, {scoped} in the stated scope"
     );

@@ -121,7 +121,8 @@ fn clients_lose_no_write_across_node_replacement_and_failure() {
         }
     }
     let row = |((language, name, version), [plain, cluster]): (&(_, _, _), &[Vec<String>; 2])| {
-        let (plain, cluster) = (plain.join(", "), cluster.join(", "));
+        let plain = plain.join(", ");
+        let cluster = cluster.join(", ");
         format!("| {name} ({language}) | {version} | {plain} | {cluster} |")
     };
     let rows: Vec<String> = table.iter().map(row).collect();

@@ -27,7 +27,8 @@ pub fn compare(name: &str, header: &str, rows: &[String]) {
     let guard = PAGE_LOCK.lock();
     let path = path();
     let document = fs::read_to_string(&path).expect("the document");
-    let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->\n"));
+    let begin = format!("<!-- {name}: begin -->\n");
+    let end = format!("<!-- {name}: end -->\n");
     let (before, rest) = document.split_once(&begin).expect("where the table begins");
     let (old, after) = rest.split_once(&end).expect("where the table ends");
     let line = "| --- ".repeat(header.split('|').count() - 2) + "|";

@@ -58,7 +58,8 @@ fn relay(
     writes: &AtomicU32,
 ) -> io::Result<()> {
     let mut node = TcpStream::connect(node)?;
-    let (mut from, mut to) = (node.try_clone()?, client.try_clone()?);
+    let mut from = node.try_clone()?;
+    let mut to = client.try_clone()?;
     thread::spawn(move || drop(io::copy(&mut from, &mut to)));
     let mut chunk = [0; 4096];
     loop {
@@ -71,10 +72,7 @@ fn relay(
             node.shutdown(Shutdown::Both)?;
             return client.shutdown(Shutdown::Both);
         }
-        match is_write {
-            true => client.write_all(reply.as_bytes())?,
-            false => node.write_all(&chunk[..size])?,
-        }
+        if is_write { client.write_all(reply.as_bytes())? } else { node.write_all(&chunk[..size])? }
     }
 }
 
@@ -106,7 +104,8 @@ fn resend_table_matches_observed_behavior() {
         });
         let [lost, loading, timeout] =
             tried.map(|(running, proxy)| describe_sends(running, &proxy));
-        let (name, language) = (client.name, client.language());
+        let name = client.name;
+        let language = client.language();
         format!("| {name} ({language}) | {lost} | {loading} | {timeout} |")
     };
     let rows: Vec<String> = clients.iter().map(row).collect();

@@ -90,7 +90,8 @@ struct Case {
 impl Case {
     fn read(line: &str) -> Self {
         let mut parts = line.split('\t').map(str::to_string);
-        let (sent, answer) = (parts.next().expect("a case"), parts.next().unwrap_or_default());
+        let sent = parts.next().expect("a case");
+        let answer = parts.next().unwrap_or_default();
         let difference = parts.next().map(|ours| (ours, parts.next().unwrap_or_default()));
         Self { sent, answer, difference }
     }
@@ -162,7 +163,8 @@ fn read_reply(from: &mut impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
 
 /// Sends a command, and returns the raw reply.
 fn send_command(mut connection: &TcpStream, command: &str) -> Vec<u8> {
-    let (mut text, mut words) = (Vec::new(), Vec::new());
+    let mut text = Vec::new();
+    let mut words = Vec::new();
     let sent = match inline::split(command.as_bytes(), &mut text, &mut words) {
         Ok(()) => {
             let words = words.iter().map(|range| &text[range.clone()]);
@@ -184,7 +186,8 @@ fn send_command(mut connection: &TcpStream, command: &str) -> Vec<u8> {
 
 /// Returns all keys from KEYS or from a full SCAN. They are sorted, because the order is up to the server.
 fn all_keys(connection: &TcpStream, command: &str) -> Vec<u8> {
-    let (mut keys, mut cursor) = (BTreeSet::new(), "0".to_string());
+    let mut keys = BTreeSet::new();
+    let mut cursor = "0".to_string();
     loop {
         let bytes = send_command(connection, &command.replacen(" 0", &format!(" {cursor}"), 1));
         let (page, next) = match RespValue::read(&bytes) {
@@ -225,7 +228,8 @@ fn without_script_location(reply: String) -> String {
 
 /// Sends bytes on a connection of their own, and returns all that the server sends back.
 fn send_raw(address: SocketAddr, raw: &str) -> Vec<u8> {
-    let (own, mut bytes) = (stream(address), Vec::new());
+    let own = stream(address);
+    let mut bytes = Vec::new();
     (&own).write_all(&unescaped(raw)).expect("the server accepts input");
     own.shutdown(Shutdown::Write).expect("the connection is open");
     // Closing a socket with unread input resets the connection.
@@ -242,7 +246,8 @@ fn replies(address: SocketAddr, setup: Setup, cases: &[Case]) -> Vec<String> {
         }
         connection
     };
-    let (mut connection, other) = (open(), open());
+    let mut connection = open();
+    let other = open();
     let answer = |case: &Case| {
         let bytes = match case.sent.split_once(':') {
             Some(("raw", raw)) => return send_raw(address, raw),
@@ -286,7 +291,8 @@ fn mismatches(cases: &mut [Case], setup: Setup, users: Option<&str>, renews: boo
     if theirs.is_none() {
         tests::skip(&format!("check of the recorded replies: no redis-server {VERSION}"));
     }
-    let (mut theirs, mut mismatches) = (theirs.into_iter().flatten(), Vec::new());
+    let mut theirs = theirs.into_iter().flatten();
+    let mut mismatches = Vec::new();
     for (case, ours) in cases.iter_mut().filter(|case| setup.runs(case)).zip(ours) {
         let theirs =
             theirs.next().map_or_else(|| setup.convert(&case.answer), without_script_location);
@@ -317,9 +323,8 @@ fn compare(table: &str, setups: &[Setup], users: Option<&str>, min_equal_percent
     let mut faults: Vec<String> = setups.iter().flat_map(run).collect();
     if renews {
         let mut lines = cases.iter().map(Case::line);
-        let new = text.lines().map(|line| match is_case(&line) {
-            true => lines.next().expect("a case") + "\n",
-            false => format!("{line}\n"),
+        let new = text.lines().map(|line| {
+            if is_case(&line) { lines.next().expect("a case") + "\n" } else { format!("{line}\n") }
         });
         fs::write(path(table), new.collect::<String>()).expect("a file");
     }

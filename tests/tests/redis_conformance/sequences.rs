@@ -59,7 +59,8 @@ fn now_ms() -> i64 {
 
 fn exchange(mut stream: &TcpStream, pipeline: &Pipeline) -> Replies {
     stream.write_all(&pipeline.encode()).expect("the server accepts input");
-    let (mut replies, mut buffer) = (Replies::default(), [0; 16 * 1024]);
+    let mut replies = Replies::default();
+    let mut buffer = [0; 16 * 1024];
     while replies.complete.len() < pipeline.commands.len() {
         match stream.read(&mut buffer).expect("the server replies") {
             0 => break,
@@ -75,7 +76,8 @@ impl Target {
         ChaCha8Rng::seed_from_u64(seed).fill_bytes(&mut data);
         let key_prefix = &format!("{seed}:{ttl_ms}:");
         let pipelines = decode(&data, Setup { key_prefix, short_ttl_ms: Some(ttl_ms) });
-        let (streams, mut model) = (self.addresses.map(stream), Model::default());
+        let streams = self.addresses.map(stream);
+        let mut model = Model::default();
         model.keyspace.is_redis = self.is_redis;
         // The times between which the short TTL ends.
         let mut expiry: Option<Range<i64>> = None;

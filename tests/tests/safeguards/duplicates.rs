@@ -25,7 +25,9 @@ fn start_n3(cluster: &Cluster, data: &Path, index: u16) -> Process {
 }
 
 fn await_links_to_n3(cluster: &Cluster, state: &str) {
-    (0..2).for_each(|node| await_info(&mut cluster.connect(node), "peer_n3", state));
+    for node in 0..2 {
+        await_info(&mut cluster.connect(node), "peer_n3", state);
+    }
 }
 
 fn assert_fenced(mut process: Process) {

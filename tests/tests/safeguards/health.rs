@@ -20,7 +20,9 @@ fn await_masters(cluster: &Cluster, connection: &mut Connection, nodes: &[u16]) 
 #[test]
 fn ping_gets_loading_until_the_node_serves() {
     let mut cluster = Cluster::start_with_data(3, &[]);
-    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    for node in cluster.nodes.iter_mut() {
+        node.kill();
+    }
     cluster.nodes[0] = cluster.process(0);
     cluster.nodes[0].logs("waiting for peers");
     let mut connection = cluster.connect(0);
@@ -61,7 +63,9 @@ fn node_with_a_skewed_clock_gets_no_slots_in_any_table() {
     cluster.nodes[2].line("ready ").unwrap();
     await_reply(&mut cluster.connect(2), &["PING"], "CLOCK");
     await_info(&mut cluster.connect(0), "peer_n3", "health=clock_skew");
-    (0..3).for_each(|node| await_masters(&cluster, &mut cluster.connect(node), &[0, 1]));
+    for node in 0..3 {
+        await_masters(&cluster, &mut cluster.connect(node), &[0, 1]);
+    }
 }
 
 #[test]

@@ -61,7 +61,9 @@ fn full_node_rejects_only_conditional_commands_that_can_grow_a_value() {
         reply(&mut filler, &["CONSISTENCY", "WRITE", "all"]);
         fill(&mut filler, "a");
         let growing = "INCR n,DECRBY n 1,INCRBYFLOAT n 1,APPEND n 1,SETRANGE n 0 2,GETSET n 2,SETNX new 1,SET n 2 XX";
-        growing.split(',').for_each(|command| session.expect(&[(command, "OOM …")]));
+        for command in growing.split(',') {
+            session.expect(&[(command, "OOM …")]);
+        }
         session.expect(&[(r#"EVAL "return redis.call('INCR', KEYS[1])" 1 n"#, "OOM …")]);
         let block = session.pipeline("MULTI\nINCR n\nEXEC").concat();
         assert!(block.contains("OOM command not allowed"), "{block}");
@@ -101,7 +103,8 @@ fn unlinks_of_absent_keys_stop_an_eighth_above_the_limit() {
 #[test]
 fn coordinator_rejects_only_writes_whose_owner_is_full() {
     let cluster = Cluster::start(2, &[&LIMITED[..], &["--replication", "1"]].concat());
-    let (mut coordinator, mut owner) = (cluster.connect(0), cluster.connect(1));
+    let mut coordinator = cluster.connect(0);
+    let mut owner = cluster.connect(1);
     let mut tag_of_n2 = |wanted: bool| {
         let is_wanted = |tag: &String| {
             let before = reply(&mut owner, &["DBSIZE"]);
@@ -110,7 +113,8 @@ fn coordinator_rejects_only_writes_whose_owner_is_full() {
         };
         (0..100).map(|tag| tag.to_string()).find(is_wanted).unwrap()
     };
-    let (remote, local) = (tag_of_n2(true), tag_of_n2(false));
+    let remote = tag_of_n2(true);
+    let local = tag_of_n2(false);
     let written = fill(&mut coordinator, &remote);
     assert!(dataset(&mut coordinator) < VALUE);
     await_info(&mut coordinator, "peer_n2", "oom=1");
@@ -126,7 +130,8 @@ fn limit_has_a_default_and_rejects_a_number_in_another_unit() {
     let cluster = Cluster::start(1, &[]);
     assert_ne!(field(&mut cluster.connect(0), &["INFO"], "maxmemory"), "0");
     let (code, _, stderr) = orrery(&["serve", "--max-memory", "512"]);
-    assert!(code == Some(2) && stderr.contains("from 1MiB"), "{stderr}");
+    assert_eq!(code, Some(2), "{stderr}");
+    assert!(stderr.contains("from 1MiB"), "{stderr}");
 }
 
 #[test]
@@ -189,7 +194,8 @@ fn hints_give_way_to_writes() {
         let mut tags = (0..100).map(|tag| tag.to_string());
         tags.find(|tag| reply(&mut connection, &["GET", tag]).starts_with(answer)).unwrap()
     };
-    let (local, remote) = (tag_with("nil"), tag_with("TIMEOUT"));
+    let local = tag_with("nil");
+    let remote = tag_with("TIMEOUT");
     let pairs = (0..90).map(|key| (format!("{{{remote}}}{key}"), "v".repeat(VALUE)));
     redis::cmd("MSET").arg(Vec::from_iter(pairs)).exec(&mut connection).unwrap_err();
     eventually("hints", || (dataset(&mut connection) > LIMIT / 2).then_some(()));
@@ -204,7 +210,8 @@ fn command_on_many_keys_cannot_jump_over_the_limit() {
     let pairs = Vec::from_iter((0..300).map(|key| (key, "v".repeat(VALUE))));
     let block = String::from_iter((0..300).map(|key| format!("SETRANGE {key} 9999 x\n")));
     let exec = cluster.session(0).pipeline(&format!("MULTI\n{block}EXEC")).pop().unwrap();
-    assert!(exec.starts_with("EXECABORT") && exec.contains("OOM"), "{exec}");
+    assert!(exec.starts_with("EXECABORT"), "{exec}");
+    assert!(exec.contains("OOM"), "{exec}");
     for result in [
         redis::cmd("MSET").arg(&pairs).exec(&mut connection),
         redis::cmd("UNLINK").arg(Vec::from_iter(0..50_000)).exec(&mut connection),

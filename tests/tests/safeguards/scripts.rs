@@ -33,7 +33,8 @@ fn expect_result(session: &mut Session, transcript: &[(&str, &str)]) {
 fn assert_stopped(cluster: &Cluster, cases: &[(&str, &str)]) {
     thread::scope(|scope| {
         for (number, (body, error)) in cases.iter().enumerate() {
-            let (mut session, key) = (cluster.session(0), format!("k{number}"));
+            let mut session = cluster.session(0);
+            let key = format!("k{number}");
             scope.spawn(move || {
                 expect_result(
                     &mut session,
@@ -244,7 +245,8 @@ const READ_BY_SCRIPT: &str = r#"EVAL "return redis.call('GET', KEYS[1])" 1 k"#;
 #[test]
 fn client_deadline_keeps_a_script_from_overwriting_a_later_write() {
     let cluster = Cluster::start(1, &PATIENT);
-    let (mut hasty, mut other) = (cluster.session(0), cluster.session(0));
+    let mut hasty = cluster.session(0);
+    let mut other = cluster.session(0);
     hasty.expect(&[("CLIENT DEADLINE 5", "OK")]);
     // The deadline passes while the script runs, and then while it waits.
     for is_waiting in [false, true] {
@@ -258,7 +260,8 @@ fn client_deadline_keeps_a_script_from_overwriting_a_later_write() {
 fn broken_connection_cancels_its_waiting_script() {
     let cluster = Cluster::start(1, &PATIENT);
     let _busy = occupy_threads(&cluster, 2);
-    let (mut stream, mut other) = (cluster.stream(0), cluster.session(0));
+    let mut stream = cluster.stream(0);
+    let mut other = cluster.session(0);
     stream.write_all(format!("PING\r\n{}\r\n", after_write("k", "")).as_bytes()).unwrap();
     // Closing with an unread reply resets the connection.
     stream.peek(&mut [0]).unwrap();
@@ -349,7 +352,8 @@ fn each_call_of_a_script_needs_the_permission_of_its_user() {
     std::fs::write(&users, rules).unwrap();
     let acl = ["--acl-file", users.path().to_str().unwrap()];
     let cluster = Cluster::start(1, &[&PATIENT[..], &acl].concat());
-    let (mut admin, mut session) = (cluster.session(0), cluster.session(0));
+    let mut admin = cluster.session(0);
+    let mut session = cluster.session(0);
     let delete = after_write("app:k", "return redis.call('DEL', KEYS[1])");
     // The cached script must not keep the permissions of its first caller.
     admin.expect(&[(&delete, "1"), ("SET app:k before", "OK")]);

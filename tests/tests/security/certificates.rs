@@ -17,7 +17,8 @@ fn issue_expired(files: &Files) {
     let key = KeyPair::from_pem(&files.read("certs/ca.key")).unwrap();
     let issuer = Issuer::from_ca_cert_pem(&files.read("certs/ca.crt"), key).unwrap();
     let mut params = CertificateParams::new(["127.0.0.1".to_string()]).unwrap();
-    (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
+    params.not_before = date_time_ymd(2020, 1, 1);
+    params.not_after = date_time_ymd(2021, 1, 1);
     let key = KeyPair::generate().unwrap();
     files.write("expired.crt", &params.signed_by(&key, &issuer).unwrap().pem());
     files.write("expired.key", &key.serialize_pem());
@@ -95,7 +96,8 @@ fn client_learns_what_is_wrong_with_its_tls() {
     for (flags, parts) in cases {
         let (code, errors) = put(&node, &flags);
         assert_has(&errors, &parts);
-        assert!(code == Some(1) && !errors.contains("may or may not"), "{errors}");
+        assert_eq!(code, Some(1), "{errors}");
+        assert!(!errors.contains("may or may not"), "{errors}");
     }
     assert_eq!(put(&node, &files.tls("certs/ca.crt", "certs/app")).0, Some(0));
     let plain = Cluster::start(1, &[]);
@@ -121,7 +123,8 @@ fn process_without_a_node_certificate_cannot_join_or_learn_the_ring() {
         assert_has(&joiner.log(), &[cause]);
     }
     // Every link, join and probe begins with a greeting. Its only reply is a TLS alert.
-    let (mut peer, mut greeting) = (stream(cluster.peer_address(0)), Vec::new());
+    let mut peer = stream(cluster.peer_address(0));
+    let mut greeting = Vec::new();
     let ring = kv::core::ring::Ring::form(&["other:1".into()], 1, 16).unwrap();
     wire::encode(&Greeting::new(Purpose::Form(ring.cluster())), &mut greeting);
     peer.write_all(&greeting).unwrap();
@@ -162,9 +165,11 @@ fn invalid_certificate_in_a_reload_leaves_the_old_one_in_force() {
 fn replies_beyond_the_tls_buffer_reach_a_client_that_reads_late() {
     let files = Files::new();
     let node = Cluster::start(1, &args(&files.node_tls(), &[]));
-    let (mut client, payload) =
-        (Client::tls(node.address(0), &files.path("certs/ca.crt")), "x".repeat(60_000));
-    (0..200).for_each(|_| client.send(&encode(&format!("ECHO {payload}"))).unwrap());
+    let mut client = Client::tls(node.address(0), &files.path("certs/ca.crt"));
+    let payload = "x".repeat(60_000);
+    for _ in 0..200 {
+        client.send(&encode(&format!("ECHO {payload}"))).unwrap();
+    }
     assert!((0..200).all(|_| text(client.receive().unwrap()) == payload));
 }
 
@@ -177,7 +182,8 @@ fn certs_keeps_keys_private_and_replaces_nothing_unasked() {
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
     let read = || ["certs/ca.key", "certs/localhost.key"].map(|name| files.read(name));
-    let (before, dir) = (read(), files.path("certs"));
+    let before = read();
+    let dir = files.path("certs");
     assert_has(&refused(&["certs", "--dir", &dir]), &["localhost.crt exists", "--renew"]);
     assert_has(&refused(&["certs", "--dir", &dir, "--renew", "ca"]), &["those of the CA"]);
     assert_eq!(orrery(&["certs", "--dir", &dir, "../up"]).0, Some(2));
@@ -191,7 +197,8 @@ fn certs_keeps_keys_private_and_replaces_nothing_unasked() {
     );
     assert_eq!(read(), before);
     files.certs("certs", &["--renew"]);
-    assert!(read()[0] == before[0] && read()[1] != before[1]);
+    assert_eq!(read()[0], before[0]);
+    assert_ne!(read()[1], before[1]);
 }
 
 #[test]
@@ -240,7 +247,8 @@ fn plain_http_to_a_tls_port_gets_an_http_error() {
 fn wildcard_certificate_covers_one_label() {
     let files = Files::new();
     files.certs("certs", &["*.db.example,*.other.example"]);
-    let (dir, tls) = (files.path("certs"), files.tls("certs/ca.crt", "certs/_.db.example"));
+    let dir = files.path("certs");
+    let tls = files.tls("certs/ca.crt", "certs/_.db.example");
     for (peer, is_valid) in [("a.db.example:1", true), ("a.b.db.example:1", false)] {
         let (code, _, errors) =
             orrery(&[&["config", "check"], &args(&tls, &["--advertise-peer", peer])[..]].concat());
@@ -271,11 +279,10 @@ fn foreign_ca_gives_a_valid_certificate_or_the_cause() {
         let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
         openssl(&format!("req -x509 {key} -keyout {name}.key -out {name}.crt -subj {flags}"));
     };
-    let (dir, tls) = (files.path(""), files.tls("ca.crt", "localhost"));
-    let (issue, check) = (
-        ["certs", "--renew", "--dir", &dir],
-        [&["config", "check"], &args(&tls, &[])[..]].concat(),
-    );
+    let dir = files.path("");
+    let tls = files.tls("ca.crt", "localhost");
+    let issue = ["certs", "--renew", "--dir", &dir];
+    let check = [&["config", "check"], &args(&tls, &[])[..]].concat();
     create("root", "/CN=root");
     for (flags, root) in [
         ("/DC=com/DC=example/OU=a/OU=b/CN=ca", "ca"),

@@ -135,8 +135,8 @@ fn loaded_cluster_moves_to_tls_and_rotates_its_ca_without_a_failed_request() {
         is_paused: AtomicBool::new(false),
         written: AtomicUsize::new(0),
     });
-    let (mut migration, is_over) =
-        (Migration { cluster, files: &files, writers: &writers }, &AtomicBool::new(false));
+    let mut migration = Migration { cluster, files: &files, writers: &writers };
+    let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
         let _stop = Stop(is_over);
         for (node, writer) in writers.iter().enumerate() {

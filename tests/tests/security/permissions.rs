@@ -46,7 +46,9 @@ pub fn start_redis(files: &Files, versions: &[&str]) -> Option<(Process, SocketA
 fn sample(spec: &CommandSpec, key: &str) -> String {
     let mut words: Vec<&str> = spec.name.split('|').collect();
     words.resize(spec.arity.unsigned_abs().into(), "x");
-    spec.keys.iter().for_each(|keys| words[keys.first as usize] = key);
+    for keys in spec.keys.iter() {
+        words[keys.first as usize] = key;
+    }
     words.join(" ")
 }
 
@@ -81,9 +83,11 @@ fn expected(spec: &CommandSpec, user: Option<&str>, key: &str) -> String {
 fn every_command_is_checked_for_every_user_as_in_redis() {
     let files = Files::new();
     // Later releases word their errors differently.
-    let (node, redis) = (start(&files), start_redis(&files, &["7.0"]));
+    let node = start(&files);
+    let redis = start_redis(&files, &["7.0"]);
     let all = COMMANDS.iter().flat_map(|spec| [spec].into_iter().chain(spec.subcommands));
-    let (mut checked, mut compared) = (0, 0);
+    let mut checked = 0;
+    let mut compared = 0;
     for spec in all.filter(|spec| spec.subcommands.is_empty() || spec.arity == -1) {
         for user in [None, Some("reader"), Some("app"), Some("admin")] {
             for key in ["app:key", "other:key"] {
@@ -117,7 +121,9 @@ fn listings_reveal_only_keys_that_the_user_may_read() {
     let node = start(&files);
     let [mut admin, mut app] =
         ["admin", "app"].map(|user| Client::plain(node.address(0)).logged_in(user));
-    (0..20).for_each(|number| drop(admin.ask(&format!("SET hidden:{{tag}}{number} v"))));
+    for number in 0..20 {
+        drop(admin.ask(&format!("SET hidden:{{tag}}{number} v")));
+    }
     assert_eq!(app.ask("RANDOMKEY"), "nil");
     assert_eq!(app.ask("SET app:{tag} v"), "OK");
     let slot: u64 = app.ask("CLUSTER KEYSLOT tag").parse().unwrap();
@@ -193,7 +199,9 @@ fn no_password_appears_in_logs_or_replies() {
     let lines =
         ["SET k v", "AUHT app-secret", "ACL SETUSER x >app-secret", "AUTH admin admin-secret"];
     admin.send(&lines.map(encode).concat()).unwrap();
-    lines.iter().for_each(|_| drop(admin.receive().unwrap()));
+    for _ in lines.iter() {
+        drop(admin.receive().unwrap());
+    }
     for command in ["SLOWLOG GET", "CLIENT LIST", "INFO", "ACL LOG", "ACL LIST"] {
         shown += &admin.ask(command);
     }

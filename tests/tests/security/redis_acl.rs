@@ -46,7 +46,8 @@ fn compare_sequences(base: &str, rules: &[&str], last: &[&str], probes: &[&str])
             }
         }
     }
-    let (files, written) = (Files::new(), lines.concat() + DEFAULT_USER);
+    let files = Files::new();
+    let written = lines.concat() + DEFAULT_USER;
     files.write("users.acl", &written);
     let Some((_redis, address)) = start_redis(&files, VERSIONS) else {
         return tests::skip(NO_REDIS);
@@ -60,7 +61,9 @@ fn compare_sequences(base: &str, rules: &[&str], last: &[&str], probes: &[&str])
         assert_eq!(admin.ask("ACL LOAD"), "OK");
         let [ours, theirs] = [&mut admin, &mut redis_admin].map(listed_users);
         assert_eq!(ours.len(), theirs.len());
-        ours.iter().zip(&theirs).for_each(|(ours, theirs)| assert_eq!(ours, theirs));
+        for (ours, theirs) in ours.iter().zip(&theirs) {
+            assert_eq!(ours, theirs);
+        }
         if probes.is_empty() {
             continue;
         }
@@ -133,7 +136,9 @@ fn denial_log_groups_entries_as_in_redis() {
         let mut app = Client::plain(address).logged_in("app");
         for (commands, expected) in DENIALS {
             assert_eq!(app.ask("ACL LOG RESET"), "OK");
-            commands.split(';').for_each(|command| drop(app.ask(command)));
+            for command in commands.split(';') {
+                drop(app.ask(command));
+            }
             let entries: Vec<_> = list(&mut app, "ACL LOG").map(summary).collect();
             assert_eq!(entries, *expected, "{server}: {commands}");
         }

@@ -18,9 +18,11 @@ fn start(files: &Files, size: u16) -> Cluster {
 #[test]
 fn every_command_takes_a_url_a_ca_and_a_password() {
     let files = Files::new();
-    let (cluster, restored) = (start(&files, 4), start(&files, 1));
-    let (ca, password, backup) =
-        (files.path("certs/ca.crt"), files.path("admin.password"), files.path("backup"));
+    let cluster = start(&files, 4);
+    let restored = start(&files, 1);
+    let ca = files.path("certs/ca.crt");
+    let password = files.path("admin.password");
+    let backup = files.path("backup");
     let run = |cluster: &Cluster, command: &[&str]| {
         let url = format!("rediss://admin@{}", cluster.address(0));
         let login = ["--connect", &url, "--tls-ca", &ca, "--password-file", &password];
@@ -37,7 +39,9 @@ fn every_command_takes_a_url_a_ca_and_a_password() {
         &["leave", "n4"],
         &["ring", "--wait"],
     ];
-    commands.iter().for_each(|command| drop(run(&cluster, command)));
+    for command in commands.iter() {
+        drop(run(&cluster, command));
+    }
     run(&restored, &["restore", &backup]);
     assert_eq!(run(&restored, &["get", "kept"]), "value\n");
 }
@@ -46,7 +50,8 @@ fn every_command_takes_a_url_a_ca_and_a_password() {
 fn denied_command_fails_at_once_and_hides_the_password() {
     let files = Files::new();
     let node = start(&files, 1);
-    let (ca, backup) = (files.path("certs/ca.crt"), files.path("backup"));
+    let ca = files.path("certs/ca.crt");
+    let backup = files.path("backup");
     let commands: [&[&str]; 5] = [
         &["put", "k", "v"],
         &["status", "--watch"],
@@ -63,7 +68,8 @@ fn denied_command_fails_at_once_and_hides_the_password() {
             let url = format!("rediss://{login}{}", node.address(0));
             let errors = refused(&[command, &["--connect", &url, "--tls-ca", &ca]].concat());
             assert_has(&errors, &[code]);
-            assert!(!errors.contains("secret") && !errors.contains("may or may not"), "{errors}");
+            assert!(!errors.contains("secret"), "{errors}");
+            assert!(!errors.contains("may or may not"), "{errors}");
         }
     }
     assert_has(
@@ -78,10 +84,9 @@ fn denied_command_fails_at_once_and_hides_the_password() {
     );
     let (code, _, errors) =
         orrery(&["status", "--connect", "rediss://admin:admin-secret@host:port"]);
-    assert!(
-        code == Some(2) && errors.contains("invalid URL") && !errors.contains("secret"),
-        "{errors}"
-    );
+    assert_eq!(code, Some(2), "{errors}");
+    assert!(errors.contains("invalid URL"), "{errors}");
+    assert!(!errors.contains("secret"), "{errors}");
 }
 
 #[tokio::test]
@@ -124,7 +129,8 @@ async fn rust_client_logs_in_over_tls_at_every_node() {
 
 #[test]
 fn secure_development_cluster_prints_commands_that_work() {
-    let (port, files) = (consecutive_ports(3).to_string(), Files::new());
+    let port = consecutive_ports(3).to_string();
+    let files = Files::new();
     let data = files.path("dev data");
     let mut dev = Process::start(
         "dev",

@@ -13,7 +13,8 @@ use crate::{Client, Files, args, assert_has, encode, text};
 fn connection_without_a_login_holds_little_and_is_closed() {
     let files = Files::new();
     let node = Cluster::start(1, &args(&files.acl(), &[]));
-    let (idle, mut long) = (node.stream(0), node.stream(0));
+    let idle = node.stream(0);
+    let mut long = node.stream(0);
     long.write_all(&encode(&format!("AUTH {}", "x".repeat(20_000)))[..15_000]).unwrap();
     assert_has(&String::from_utf8_lossy(&read_all(&long)), &["-NOAUTH", "at most 4096 bytes"]);
     let flooding = node.stream(0);
@@ -31,7 +32,8 @@ fn connection_without_a_login_holds_little_and_is_closed() {
 fn large_command_may_follow_the_login_in_one_write() {
     let files = Files::new();
     let node = Cluster::start(1, &args(&files.acl(), &[]));
-    let (mut client, payload) = (Client::plain(node.address(0)), "x".repeat(50_000));
+    let mut client = Client::plain(node.address(0));
+    let payload = "x".repeat(50_000);
     client
         .send(&[encode("AUTH app app-secret"), encode(&format!("ECHO {payload}"))].concat())
         .unwrap();

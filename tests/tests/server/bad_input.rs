@@ -44,7 +44,8 @@ impl<'a> Canary<'a> {
         let found: String = self.connection.get("witness").unwrap();
         assert_eq!(found, "w".repeat(200));
         let () = self.connection.set("witness", found).unwrap();
-        let (before, peak) = (self.before, self.cluster.nodes[0].peak_memory());
+        let before = self.before;
+        let peak = self.cluster.nodes[0].peak_memory();
         assert!(peak < before + SLACK, "memory went from {before} to {peak} bytes");
     }
 }
@@ -149,7 +150,9 @@ fn handshake_with_old_protocol_or_wrong_identity_is_rejected() {
     let theirs = Ring::form(&addresses, 1, RING_SIZE).unwrap().cluster();
     let second = addresses[1].clone();
     let hello = |cluster, from, to| {
-        let (from, to, address) = (NodeId(from), NodeId(to), second.clone());
+        let from = NodeId(from);
+        let to = NodeId(to);
+        let address = second.clone();
         Greeting::new(Purpose::Link(Hello {
             cluster,
             from,
@@ -202,9 +205,11 @@ fn silent_peer_connections_time_out() {
 fn ten_thousand_pipelined_commands_are_answered_in_order() {
     let cluster = Cluster::start(3, &PATIENT);
     let mut canary = Canary::new(&cluster);
-    let (mut bytes, mut expected) = (Vec::new(), String::new());
+    let mut bytes = Vec::new();
+    let mut expected = String::new();
     for number in 0..5_000 {
-        let (key, value) = (format!("k{}", number % 7), format!("v{number}"));
+        let key = format!("k{}", number % 7);
+        let value = format!("v{number}");
         reply::command(&mut bytes, &["SET", &key, &value]);
         reply::command(&mut bytes, &["GET", &key]);
         expected.push_str(&format!("+OK\r\n${}\r\n{value}\r\n", value.len()));

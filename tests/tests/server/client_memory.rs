@@ -82,7 +82,8 @@ fn unread_replies_are_bounded_and_their_memory_is_released() {
     // Wait until the node has run all commands that it will, so that only our own INFO moves the counter.
     eventually("the node stops running commands", || {
         let commands = || info_number(&cluster, "total_commands_processed");
-        let (before, after) = (commands(), commands());
+        let before = commands();
+        let after = commands();
         // The client library sends two extra commands on each new connection.
         (after <= before + 3).then_some(())
     });
@@ -121,7 +122,8 @@ fn unread_pipeline_buffers_requests_instead_of_replies() {
     // Buffers double as they grow. The replies would be thirty times as large.
     let held = info_number(&cluster, "client_memory");
     assert!(held < 4 * requests.len() as u64, "{held} bytes are held");
-    let (mut left, mut chunk) = (COMMANDS * (value.len() + "$200\r\n\r\n".len()), vec![0; 1 << 20]);
+    let mut left = COMMANDS * (value.len() + "$200\r\n\r\n".len());
+    let mut chunk = vec![0; 1 << 20];
     while left > 0 {
         let size = stream.read(&mut chunk).unwrap();
         assert!(size > 0, "{left} bytes are missing");

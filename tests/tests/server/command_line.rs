@@ -45,7 +45,8 @@ fn ring_plan_reports_balance_and_data_movement() {
     let plan = ["ring", "plan", "--nodes", "3..5", "--replication", "3"];
     let (code, text, _) = orrery(&[&plan[..], &["--svg", plot_name]].concat());
     assert_eq!(code, Some(0));
-    assert!(text.contains("R = 3") && text.contains("max/mean"), "{text}");
+    assert!(text.contains("R = 3"), "{text}");
+    assert!(text.contains("max/mean"), "{text}");
     let curves = std::fs::read_to_string(&plot).unwrap().matches("<polyline").count();
     assert_eq!(curves, 4);
     let (code, json, _) = orrery(&[&plan[..], &["--json"]].concat());
@@ -202,7 +203,8 @@ fn dev_restarts_the_cluster_in_its_data_directory() {
 #[test]
 fn dev_replaces_a_node_whose_directory_was_removed() {
     let directory = tempfile::tempdir().unwrap();
-    let (data, port) = (directory.path().display().to_string(), consecutive_ports(3));
+    let data = directory.path().display().to_string();
+    let port = consecutive_ports(3);
     let args = ["dev", "--port", &port.to_string(), "--data", &data].map(String::from);
     for last in ["n3", "n4"] {
         let mut dev = Process::start("dev", &args);
@@ -327,8 +329,10 @@ fn negative_numbers_are_invalid_options_but_valid_keys() {
 
 #[test]
 fn error_replies_go_to_stderr_with_exit_code_1() {
-    let (peers, client) = (consecutive_ports(2), consecutive_ports(1));
-    let (client, peer) = (local(client).to_string(), local(peers + 10_000).to_string());
+    let peers = consecutive_ports(2);
+    let client = consecutive_ports(1);
+    let client = local(client).to_string();
+    let peer = local(peers + 10_000).to_string();
     let absent = local(peers + 10_001).to_string();
     let list = format!("{peer},{absent}");
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &list];
@@ -355,7 +359,8 @@ fn closed_stderr_does_not_cause_a_panic() {
 
 #[test]
 fn invalid_arguments_are_rejected_with_the_expected_form() {
-    let (client_hint, peer_hint) = ("such as 127.0.0.1:7001", "such as 10.0.0.1:17001");
+    let client_hint = "such as 127.0.0.1:7001";
+    let peer_hint = "such as 10.0.0.1:17001";
     for (args, expected) in [
         (&["status", "--connect", ""][..], client_hint),
         (&["status", "--watch", "--connect", ""], client_hint),
@@ -424,7 +429,8 @@ fn command_that_is_suspended_and_resumed_still_gets_its_reply() {
 #[test]
 fn large_value_passes_through_non_blocking_standard_streams() {
     let cluster = Cluster::start(1, &["--max-value", "1048576"]);
-    let (address, value) = (cluster.address(0).to_string(), vec![b'v'; 1 << 20]);
+    let address = cluster.address(0).to_string();
+    let value = vec![b'v'; 1 << 20];
     let (input, mut feed) = std::io::pipe().unwrap();
     rustix::io::ioctl_fionbio(&input, true).unwrap();
     let put = ["put", "k", "--connect", &address];
@@ -440,7 +446,8 @@ fn large_value_passes_through_non_blocking_standard_streams() {
     let mut get = Command::new(binary()).args(get).stdout(output).spawn().unwrap();
     let mut read = Vec::new();
     drain.read_to_end(&mut read).unwrap();
-    assert!(get.wait().unwrap().success() && read == value, "{} bytes", read.len());
+    assert!(get.wait().unwrap().success(), "{} bytes", read.len());
+    assert_eq!(read, value, "{} bytes", read.len());
 }
 
 #[test]

@@ -28,7 +28,8 @@ const REQUESTS: &str =
 fn assert_loading(client: &TcpStream) {
     assert_eq!(ask(client, SETUP_COMMANDS), ["+OK", "+OK", "+OK", "hi", "me"]);
     for reply in ask(client, REQUESTS) {
-        assert!(reply.starts_with("-LOADING ") && reply.contains("nothing was done"), "{reply}");
+        assert!(reply.starts_with("-LOADING "), "{reply}");
+        assert!(reply.contains("nothing was done"), "{reply}");
     }
     let info = ask(client, "INFO\r\n").remove(0);
     assert!(info.lines().any(|line| line == "loading:1"), "{info}");
@@ -66,7 +67,8 @@ fn connection_opened_before_bootstrap_is_served_afterwards() {
     let first = consecutive_ports(3);
     let peers: Vec<String> = (0..3).map(|n| local(first + 10_000 + n).to_string()).collect();
     let start = |node: u16| {
-        let (client, peer) = (local(first + node).to_string(), &peers[usize::from(node)]);
+        let client = local(first + node).to_string();
+        let peer = &peers[usize::from(node)];
         let list = peers.join(",");
         let args = ["serve", "--client", &client, "--peer", peer, "--initial-cluster", &list];
         Process::start(&format!("n{}", node + 1), &args.map(String::from))
@@ -94,7 +96,8 @@ fn connection_opened_before_bootstrap_is_served_afterwards() {
 /// Starts a single node with a low limit on open files. Returns it and its client port.
 fn start_with_file_limit(files: u32) -> (Process, u16) {
     let port = consecutive_ports(2);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
     let mut node = Process::start_with_files("short of files", files, &args);
     wait_until_ready(&mut node);
@@ -135,7 +138,8 @@ fn file_limit_rejects_clients_but_admits_operators_and_peers() {
     assert_eq!(code, Some(1));
     assert!(stderr.contains("max number of clients reached"), "{stderr}");
     // So does a peer.
-    let (client, peer) = (local(port + 1).to_string(), local(port + 10_001).to_string());
+    let client = local(port + 1).to_string();
+    let peer = local(port + 10_001).to_string();
     let join = local(port + 10_000).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--join", &join];
     let mut joiner = Process::start("joiner", &args.map(String::from));
@@ -159,7 +163,8 @@ fn descriptor_exhaustion_is_logged_and_the_node_recovers() {
     // Lower the limit below the 256 that the node planned for at startup.
     let limit = |current| Rlimit { current: Some(current), maximum: Some(256) };
     prlimit(Some(node.id()), Resource::Nofile, limit(64)).unwrap();
-    let (mut served, mut rejected) = (Vec::new(), 0);
+    let mut served = Vec::new();
+    let mut rejected = 0;
     while rejected < 20 {
         let mut client = stream(local(port));
         let _ = client.write_all(b"PING\r\n");
@@ -191,12 +196,14 @@ fn descriptor_exhaustion_is_logged_and_the_node_recovers() {
 #[test]
 fn too_low_a_file_limit_is_rejected_at_startup() {
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
     let mut node = Process::start_with_files("without files", 32, &args);
     assert_eq!(node.wait().code(), Some(1));
     let log = node.log();
-    assert!(log.contains("the open-file limit is 32") && log.contains("at least 64"), "{log}");
+    assert!(log.contains("the open-file limit is 32"), "{log}");
+    assert!(log.contains("at least 64"), "{log}");
 }
 
 #[test]

@@ -42,7 +42,8 @@ fn closed_pipe() -> PipeWriter {
 /// Starts a single node that logs to `errors`, and waits until it is ready.
 fn node_with_errors_to(errors: Stdio) -> (Process, u16) {
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
     let mut node = Process::start_with_errors_to("a node without a log", &args, errors);
     assert!(node.line("ready ").is_some(), "the node exited");
@@ -140,7 +141,8 @@ fn serve_survives_a_full_closed_or_blocked_stdout() {
     let (reader, writer) = full_pipe();
     for output in [Stdio::from(full_disk()), closed_pipe().into(), writer.into()] {
         let port = consecutive_ports(1);
-        let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+        let client = local(port).to_string();
+        let peer = local(port + 10_000).to_string();
         let args = ["serve", "--client", &client, "--peer", &peer].map(String::from);
         let node = Process::start_with_output_to("a node without an output", &args, output);
         eventually("the node serves", || {
@@ -195,7 +197,8 @@ fn startup_error_is_printed_without_blocking_the_exit() {
 #[test]
 fn repeated_cause_is_logged_once_per_second_with_a_count() {
     let cluster = Cluster::start(1, &[]);
-    let (started, port) = (Instant::now(), cluster.peer_address(0).port());
+    let started = Instant::now();
+    let port = cluster.peer_address(0).port();
     storm_of_peers(port, 2_000);
     let is_close_line = |line: &&str| line.contains("closed peer connection");
     let event_count = |line: &str| -> u64 {

@@ -204,7 +204,8 @@ fn large_command_does_not_starve_other_clients() {
     let words: Vec<String> = ["EXISTS".to_string()].into_iter().chain(keys).collect();
     let mut large = Vec::new();
     reply::command(&mut large, &words);
-    let (stream, mut other) = (cluster.stream(0), cluster.connect(0));
+    let stream = cluster.stream(0);
+    let mut other = cluster.connect(0);
     (&stream).write_all(&large.repeat(4)).unwrap();
     let () = other.set("a", "b").unwrap();
     stream.shutdown(Shutdown::Write).unwrap();
@@ -279,7 +280,8 @@ fn command_reports_key_positions_and_docs() {
     let mut string_commands = redis::cmd("COMMAND");
     string_commands.arg(&["LIST", "FILTERBY", "ACLCAT", "STRING"]);
     let string_commands: Vec<String> = string_commands.query(&mut connection).unwrap();
-    assert!(string_commands.contains(&"get".into()) && !string_commands.contains(&"del".into()));
+    assert!(string_commands.contains(&"get".into()));
+    assert!(!string_commands.contains(&"del".into()));
     let key_spec = |name: &str| -> (i64, i64, i64, i64) {
         let has_name = |entry: &&Vec<Value>| entry[0] == Value::BulkString(name.into());
         let entry = all.iter().find(has_name).unwrap();

@@ -21,7 +21,8 @@ fn write_through_one_node_is_readable_through_any() {
     let cluster = Cluster::start(3, &[]);
     let mut connections: Vec<Connection> = (0..3).map(|node| cluster.connect(node)).collect();
     for round in 0..30 {
-        let (key, value) = (format!("key{round}"), format!("value{round}"));
+        let key = format!("key{round}");
+        let value = format!("value{round}");
         let () = connections[round % 3].set(&key, &value).unwrap();
         for connection in &mut connections {
             assert_eq!(connection.get::<_, String>(&key).unwrap(), value);
@@ -57,7 +58,8 @@ fn every_size_of_cluster_serves() {
 fn bad_input_gets_an_error_that_names_the_limit_and_nothing_is_written() {
     let cluster = Cluster::start(1, &[]);
     let mut connection = cluster.connect(0);
-    let (key, value) = ("k".repeat(51), "v".repeat(201));
+    let key = "k".repeat(51);
+    let value = "v".repeat(201);
     let bad: &[&[&[u8]]] = &[
         &[b"SET", key.as_bytes(), b"v"],
         &[b"SET", b"k", value.as_bytes()],
@@ -96,7 +98,8 @@ fn bad_input_gets_an_error_that_names_the_limit_and_nothing_is_written() {
 #[test]
 fn levels_are_chosen_per_connection_and_reset() {
     let cluster = Cluster::start(3, &["--default-write", "all"]);
-    let (mut one, mut other) = (cluster.connect(0), cluster.connect(0));
+    let mut one = cluster.connect(0);
+    let mut other = cluster.connect(0);
     let show = |connection: &mut Connection| -> Vec<String> {
         redis::cmd("CONSISTENCY").query(connection).unwrap()
     };
@@ -111,7 +114,8 @@ fn levels_are_chosen_per_connection_and_reset() {
 fn node_of_another_cluster_is_rejected_with_a_reason() {
     let cluster = Cluster::start(2, &[]);
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let list = format!("{},{},{peer}", cluster.peer_address(0), cluster.peer_address(1));
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &list];
     let mut foreign_node = Process::start("stranger", &args.map(String::from));

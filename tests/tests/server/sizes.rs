@@ -55,7 +55,9 @@ fn large_binary_values_survive_crash_join_and_backup() {
     }
     cluster.nodes.iter_mut().for_each(tests::process::Process::kill);
     cluster.nodes = (0..3).map(|node| cluster.process(node)).collect();
-    cluster.nodes.iter_mut().for_each(|node| assert!(node.line("ready ").is_some()));
+    for node in cluster.nodes.iter_mut() {
+        assert!(node.line("ready ").is_some());
+    }
     check(&mut cluster.connect(1), &records);
 
     let mut joiner = cluster.joiner(3, 0);
@@ -174,7 +176,8 @@ fn get_escapes_bytes_that_are_not_utf8() {
     let address = cluster.address(0).to_string();
     cluster.connect(0).set::<_, _, ()>("k", &b"a\xff\0b"[..]).unwrap();
     let (code, output, _) = orrery(&["get", "k", "--connect", &address]);
-    assert!(code == Some(0) && !output.contains('\u{fffd}'), "{output:?}");
+    assert_eq!(code, Some(0), "{output:?}");
+    assert!(!output.contains('\u{fffd}'), "{output:?}");
     assert!(output.contains("\\xff"), "{output:?}");
     let too_long = refused(&["put", "k", &"v".repeat(201), "--connect", &address]);
     assert!(too_long.contains("the value has 201 characters, the limit is 200"), "{too_long}");

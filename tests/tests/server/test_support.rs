@@ -14,7 +14,8 @@ use tests::{
 };
 
 fn serve_args(port: u16) -> [String; 6] {
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     ["serve", "--in-memory", "--client", &client, "--peer", &peer].map(String::from)
 }
 

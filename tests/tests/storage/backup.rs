@@ -88,7 +88,8 @@ fn restore_works_at_any_cluster_size_and_keeps_newer_writes() {
 
 #[test]
 fn backup_resumes_but_never_overwrites_a_complete_or_foreign_one() {
-    let (cluster, other) = (Cluster::start(1, &[]), Cluster::start(1, &[]));
+    let cluster = Cluster::start(1, &[]);
+    let other = Cluster::start(1, &[]);
     fill(&cluster, 0, 1_000);
     let directory = tempfile::tempdir().unwrap();
     let backup_path = directory.path().display().to_string();
@@ -109,7 +110,8 @@ fn backup_resumes_but_never_overwrites_a_complete_or_foreign_one() {
     let oldest = fs::File::open(&parts(directory.path())[5]).unwrap();
     oldest.set_modified(std::time::UNIX_EPOCH).unwrap();
     let (code, text, warning) = orrery(&with_node(&cluster, &["backup", &backup_path]));
-    assert!(code == Some(0) && warning.contains("years old"), "{warning}");
+    assert_eq!(code, Some(0), "{warning}");
+    assert!(warning.contains("years old"), "{warning}");
     assert!(text.contains("; resumed with 62 of 64 files complete"), "{text}");
     assert_eq!(parts(directory.path()), all_parts);
     assert!(all_parts.iter().map(contents).eq(before.iter().cloned()));
@@ -152,7 +154,8 @@ fn backup_ignores_a_foreign_node_at_a_members_address() {
     let mut cluster = Cluster::start(3, &["--evict-after", "0"]);
     fill(&cluster, 0, 300);
     cluster.nodes[2].kill();
-    let (client, peer) = (cluster.address(2).to_string(), consecutive_ports(1) + 10_000);
+    let client = cluster.address(2).to_string();
+    let peer = consecutive_ports(1) + 10_000;
     let args = ["serve", "--client", &client, "--peer", &local(peer).to_string()];
     let mut foreign_node = Process::start("stranger", &args.map(String::from));
     wait_until_ready(&mut foreign_node);
@@ -276,7 +279,8 @@ fn restore_does_not_count_expired_values_as_restored() {
 
 #[test]
 fn restore_replaces_a_conditional_write_only_if_told_to() {
-    let (source, target) = (Cluster::start(1, &[]), Cluster::start(1, &[]));
+    let source = Cluster::start(1, &[]);
+    let target = Cluster::start(1, &[]);
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
     source.session(0).expect(&[("MSET counted 500 deleted 500 other 500", "OK")]);
@@ -292,7 +296,9 @@ fn restore_replaces_a_conditional_write_only_if_told_to() {
         || connection.mget::<_, Vec<Option<u32>>>(&["counted", "deleted", "other"]).unwrap();
 
     let (code, _, error) = orrery(&with_node(&target, &["restore", path]));
-    assert!(code != Some(0) && error.contains("2 keys") && error.contains("--prefer"), "{error}");
+    assert_ne!(code, Some(0), "{error}");
+    assert!(error.contains("2 keys"), "{error}");
+    assert!(error.contains("--prefer"), "{error}");
     assert_eq!(all(), [Some(1), None, None]);
     let text = run_ok(&target, &["restore", path, "--prefer", "cluster"]);
     assert!(text.contains("1 records NOT restored: their keys were deleted"), "{text}");

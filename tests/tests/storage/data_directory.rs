@@ -46,9 +46,11 @@ fn sole_owner_without_its_directory_rejects_writes_and_allows_a_backup() {
         cluster.nodes[0].logs("data directory lost; rejecting requests");
         let reply = ask(&cluster.stream(0), "SET k0 lost\r\n").remove(0);
         assert!(reply.starts_with('-'), "{durability}: {reply}");
-        let (backup, at) = (aside.path().join("backup"), cluster.address(0).to_string());
+        let backup = aside.path().join("backup");
+        let at = cluster.address(0).to_string();
         let (code, text, stderr) = orrery(&["backup", backup.to_str().unwrap(), "--connect", &at]);
-        assert!(code == Some(0) && text.contains(": 100 records"), "{text}{stderr}");
+        assert_eq!(code, Some(0), "{text}{stderr}");
+        assert!(text.contains(": 100 records"), "{text}{stderr}");
         cluster.nodes[0].signal(Signal::TERM);
         assert_eq!(cluster.nodes[0].wait().code(), Some(1));
     }
@@ -58,9 +60,11 @@ fn sole_owner_without_its_directory_rejects_writes_and_allows_a_backup() {
 fn removed_lock_file_neither_admits_a_second_node_nor_prevents_a_restart() {
     let mut cluster = Cluster::start_with_data(1, &[]);
     fill(&cluster, 0, 100);
-    let (data, port) = (cluster.data(0), consecutive_ports(1));
+    let data = cluster.data(0);
+    let port = consecutive_ports(1);
     fs::remove_file(data.join("lock")).unwrap();
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let stderr =
         refused(&["serve", "--client", &client, "--peer", &peer, "--data", data.to_str().unwrap()]);
     assert!(stderr.contains("another process is using the data directory"), "{stderr}");
@@ -82,14 +86,16 @@ fn foreign_directory_named_like_a_member_is_left_alone() {
     command.arg("--data").arg(data.path());
     let mut node = Process::run("n1", command);
     assert_eq!(node.wait().code(), Some(1));
-    assert!(node.log().contains("is not empty") && file.exists(), "{}", node.log());
+    assert!(node.log().contains("is not empty"), "{}", node.log());
+    assert!(file.exists(), "{}", node.log());
 }
 
 #[test]
 fn unusual_paths_work_for_every_command_and_stay_private() {
     let parent = tempfile::tempdir().unwrap();
     let path = |name: &[u8]| parent.path().join(OsStr::from_bytes(name));
-    let (data, backup) = (path(b"data \xff\r\nrole:slave"), path(b"backup \xfe"));
+    let data = path(b"data \xff\r\nrole:slave");
+    let backup = path(b"backup \xfe");
     let port = consecutive_ports(1);
     let mut command = serve(port);
     command.arg("--data").arg(&data);
@@ -97,7 +103,8 @@ fn unusual_paths_work_for_every_command_and_stay_private() {
     wait_until_ready(&mut node);
     let () = connect(local(port)).set("k", "v").unwrap();
     let info: String = redis::cmd("INFO").query(&mut connect(local(port))).unwrap();
-    assert!(info.contains(r"\r\nrole:slave") && !info.contains("\nrole:slave"), "{info}");
+    assert!(info.contains(r"\r\nrole:slave"), "{info}");
+    assert!(!info.contains("\nrole:slave"), "{info}");
     let json = |command: &str, dir: &Path, extra_args: &[&str]| -> Value {
         let output =
             Command::new(binary()).arg(command).arg(dir).arg("--json").args(extra_args).output();
@@ -132,7 +139,8 @@ fn require_data_refuses_a_missing_or_empty_volume_and_creates_nothing() {
     fill(&cluster, 0, 10);
     cluster.nodes[0].kill();
     cluster.start_with(&["--require-data"]);
-    let (data, volume) = (cluster.data(0), cluster.data(0).with_extension("volume"));
+    let data = cluster.data(0);
+    let volume = cluster.data(0).with_extension("volume");
     let assert_refused = || {
         let mut node = cluster.process(0);
         assert_eq!(node.wait().code(), Some(1));
@@ -151,7 +159,8 @@ fn require_data_refuses_a_missing_or_empty_volume_and_creates_nothing() {
 
 #[test]
 fn nodes_sharing_a_working_directory_find_their_data_in_any_order() {
-    let (cwd, first) = (tempfile::tempdir().unwrap(), consecutive_ports(3));
+    let cwd = tempfile::tempdir().unwrap();
+    let first = consecutive_ports(3);
     let ports = [first, first + 1, first + 2];
     let start = |port: u16| {
         let mut command = serve(port);

@@ -20,14 +20,16 @@ fn wiped_initial_member_loses_its_id_after_a_full_restart() {
     cluster.nodes[1].kill();
     fs::remove_dir_all(cluster.data(0)).unwrap();
     // Only n2 has the writes. The other two are a majority of the ring, but must not serve.
-    let (mut wiped, mut stale) = (cluster.process(0), cluster.process(2));
+    let mut wiped = cluster.process(0);
+    let mut stale = cluster.process(2);
     wiped.logs("rejoining as a new member");
     // Kill the wiped node before it has joined: what it has written to disk so far belongs to no member.
     wiped.kill();
     wiped = cluster.process(0);
     wiped.logs("rejoining as a new member");
     stale.logs("waiting for peers: 1 of 3 members are reachable, 2 are needed");
-    assert!(wiped.printed("ready ").is_none() && stale.printed("ready ").is_none());
+    assert!(wiped.printed("ready ").is_none());
+    assert!(stale.printed("ready ").is_none());
     let mut current = cluster.process(1);
     assert_eq!(
         (wait_until_ready(&mut current), wait_until_ready(&mut stale)),
@@ -35,7 +37,9 @@ fn wiped_initial_member_loses_its_id_after_a_full_restart() {
     );
     assert_eq!(wait_until_ready(&mut wiped), "n4");
     wait_for_members(&cluster, 1, &["n2", "n3", "n4"]);
-    (0..3).for_each(|node| assert_filled(&mut cluster.connect(node), 1_000));
+    for node in 0..3 {
+        assert_filled(&mut cluster.connect(node), 1_000);
+    }
 }
 
 #[test]
@@ -74,10 +78,14 @@ fn accept_loss_bootstraps_a_new_cluster_from_corrupt_members() {
     let mut cluster = Cluster::start_with_data(3, &[]);
     fill(&cluster, 0, 3_000);
     cluster.nodes.iter_mut().for_each(Process::kill);
-    (0..3).for_each(|node| tests::damage::damage(&cluster.data(node)));
+    for node in 0..3 {
+        tests::damage::damage(&cluster.data(node));
+    }
     let (values, is_intact) = check(&cluster.data(0));
-    assert!(!is_intact && (1..3_000).contains(&values), "{values}");
-    let (client, peer) = (cluster.address(0).to_string(), cluster.peer_address(0).to_string());
+    assert!(!is_intact, "{values}");
+    assert!((1..3_000).contains(&values), "{values}");
+    let client = cluster.address(0).to_string();
+    let peer = cluster.peer_address(0).to_string();
     let data = cluster.data(0).display().to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &peer];
     let extra_args = ["--replication", "3", "--data", &data, "--accept-loss"];
@@ -87,7 +95,9 @@ fn accept_loss_bootstraps_a_new_cluster_from_corrupt_members() {
     others[0].logs("start one process with --accept-loss");
     let mut first = Process::start("n1", &args);
     wait_until_ready(&mut first);
-    others.iter_mut().for_each(|other| drop(wait_until_ready(other)));
+    for other in others.iter_mut() {
+        drop(wait_until_ready(other));
+    }
     // Every node has at least as many keys as n1 could salvage.
     for node in 0..3 {
         eventually("the salvaged keys", || {

@@ -80,7 +80,9 @@ fn directory_of_an_earlier_cluster_is_rejected_and_kept() {
     let data = cluster.data(0);
     let aside = data.with_extension("aside");
     fs::rename(&data, &aside).unwrap();
-    (1..3).for_each(|node| fs::remove_dir_all(cluster.data(node)).unwrap());
+    for node in 1..3 {
+        fs::remove_dir_all(cluster.data(node)).unwrap();
+    }
     restart_nodes(&mut cluster);
     fill(&cluster, 0, 5);
     thread::sleep(STEP_DOWN_WINDOW);
@@ -98,7 +100,9 @@ fn directory_of_an_earlier_cluster_is_rejected_and_kept() {
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((code, &found["values"]), (Some(0), &300.into()), "{found}");
     // The members of the new cluster lose nothing.
-    (1..3).for_each(|node| assert_filled(&mut cluster.connect(node), 5));
+    for node in 1..3 {
+        assert_filled(&mut cluster.connect(node), 5);
+    }
 }
 
 #[test]
@@ -109,18 +113,24 @@ fn member_with_old_data_does_not_stop_a_wiped_majority() {
         node.signal(Signal::TERM);
         assert!(node.wait().success());
     }
-    (0..2).for_each(|node| fs::remove_dir_all(cluster.data(node)).unwrap());
+    for node in 0..2 {
+        fs::remove_dir_all(cluster.data(node)).unwrap();
+    }
     for node in 0..2 {
         cluster.nodes[node] = cluster.process(node as u16);
     }
-    cluster.nodes[..2].iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    for node in cluster.nodes[..2].iter_mut() {
+        drop(wait_until_ready(node));
+    }
     fill(&cluster, 0, 50);
     thread::sleep(STEP_DOWN_WINDOW);
     let old_member = cluster.process(2);
     old_member.logs("restarted without the earlier data");
     cluster.nodes[0].logs("peer rejected this process peer=n3");
     cluster.nodes[1].logs("peer rejected this process peer=n3");
-    (0..2).for_each(|node| assert_filled(&mut cluster.connect(node), 50));
+    for node in 0..2 {
+        assert_filled(&mut cluster.connect(node), 50);
+    }
     // A new member that restarts does not exit either.
     cluster.nodes[0].kill();
     cluster.nodes[0] = cluster.process(0);
@@ -130,7 +140,9 @@ fn member_with_old_data_does_not_stop_a_wiped_majority() {
     fs::rename(cluster.data(2), cluster.data(2).with_extension("aside")).unwrap();
     cluster.nodes[2] = cluster.process(2);
     wait_until_ready(&mut cluster.nodes[2]);
-    (0..3).for_each(|node| assert_filled(&mut cluster.connect(node), 50));
+    for node in 0..3 {
+        assert_filled(&mut cluster.connect(node), 50);
+    }
 }
 
 #[test]
@@ -141,17 +153,23 @@ fn new_cluster_name_rejects_an_old_directory_at_once() {
         node.signal(Signal::TERM);
         assert!(node.wait().success());
     }
-    (0..2).for_each(|node| fs::remove_dir_all(cluster.data(node)).unwrap());
+    for node in 0..2 {
+        fs::remove_dir_all(cluster.data(node)).unwrap();
+    }
     cluster.start_with(&["--cluster-name", "second"]);
     for node in 0..2 {
         cluster.nodes[node] = cluster.process(node as u16);
     }
-    cluster.nodes[..2].iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    for node in cluster.nodes[..2].iter_mut() {
+        drop(wait_until_ready(node));
+    }
     cluster.start_with(&["--cluster-name", "first"]);
     let old_member = cluster.process(2);
     old_member.logs("rejected by the peer: the nodes belong to different clusters");
     fill(&cluster, 0, 50);
-    (0..2).for_each(|node| assert_filled(&mut cluster.connect(node), 50));
+    for node in 0..2 {
+        assert_filled(&mut cluster.connect(node), 50);
+    }
 }
 
 /// The two new nodes are a majority of their initial list, and could bootstrap a second cluster.
@@ -191,10 +209,14 @@ fn node_rejected_by_all_peers_keeps_its_acknowledged_writes() {
     let aside = |node: u16| cluster.data(node).with_extension("aside");
     let asides: Vec<_> = (0..3).map(aside).collect();
     cluster.nodes.iter_mut().for_each(Process::kill);
-    (0..3).for_each(|node| fs::rename(cluster.data(node), &asides[usize::from(node)]).unwrap());
+    for node in 0..3 {
+        fs::rename(cluster.data(node), &asides[usize::from(node)]).unwrap();
+    }
     // Restart as if the disks were not mounted.
     cluster.nodes = (0..3).map(|node| cluster.process(node)).collect();
-    cluster.nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    for node in cluster.nodes.iter_mut() {
+        drop(wait_until_ready(node));
+    }
     fill(&cluster, 0, 500);
     thread::sleep(STEP_DOWN_WINDOW);
     for node in 1..3 {
@@ -295,7 +317,8 @@ fn single_node_keeps_its_records_at_every_durability_level() {
     let data = tempfile::tempdir().unwrap();
     let data = data.path().join("not/there/yet").display().to_string();
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--data", &data, "--durability"];
     for (round, level) in ["always", "interval", "none", "always"].into_iter().enumerate() {
         let args: Vec<String> =
@@ -321,7 +344,8 @@ fn single_node_logs_why_it_ignores_a_new_initial_cluster() {
     let data = tempfile::tempdir().unwrap();
     let path = data.path().display().to_string();
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let start = |extra_args: &[&str]| {
         let args = ["serve", "--client", &client, "--peer", &peer, "--data", &path];
         let args: Vec<String> = args.iter().chain(extra_args).map(ToString::to_string).collect();
@@ -344,9 +368,11 @@ fn single_node_logs_why_it_ignores_a_new_initial_cluster() {
 #[test]
 fn unusable_or_foreign_directories_are_rejected_and_left_unchanged() {
     let mut cluster = Cluster::start_with_data(2, &[]);
-    let (first, second) = (cluster.data(0), cluster.data(1));
+    let first = cluster.data(0);
+    let second = cluster.data(1);
     let port = consecutive_ports(1);
-    let (client, peer) = (local(port).to_string(), local(port + 10_000).to_string());
+    let client = local(port).to_string();
+    let peer = local(port + 10_000).to_string();
     let start = |data: &Path| {
         let data = data.display().to_string();
         refused(&["serve", "--client", &client, "--peer", &peer, "--data", &data])
@@ -360,10 +386,8 @@ fn unusable_or_foreign_directories_are_rejected_and_left_unchanged() {
     for bad in [&file, &file.join("below"), Path::new("/sys/orrery")] {
         let message = start(bad);
         let named = format!("cannot use data directory {}: ", bad.display());
-        assert!(
-            message.contains(&named) && message.contains("choose another directory with --data"),
-            "{message}"
-        );
+        assert!(message.contains(&named), "{message}");
+        assert!(message.contains("choose another directory with --data"), "{message}");
         assert_eq!(message.lines().count(), 1, "{message}");
     }
     assert_eq!(fs::read(&file).unwrap(), b"mine");
@@ -398,7 +422,9 @@ fn unusable_or_foreign_directories_are_rejected_and_left_unchanged() {
     let message = start(&newer);
     assert!(message.contains("has format version 9"), "{message}");
     cluster.nodes = (0..2).map(|node| cluster.process(node)).collect();
-    cluster.nodes.iter_mut().for_each(|node| drop(wait_until_ready(node)));
+    for node in cluster.nodes.iter_mut() {
+        drop(wait_until_ready(node));
+    }
 }
 
 #[test]
@@ -418,7 +444,8 @@ fn check_verifies_a_directory_without_changing_it() {
     let mark = data.join("member-0001/mark");
     fs::rename(&mark, data.join("aside")).unwrap();
     let (code, text, _) = orrery(&["check", &data_path]);
-    assert!(code == Some(0) && text.contains("no corruption found, but a lost tail"), "{text}");
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("no corruption found, but a lost tail"), "{text}");
     fs::rename(data.join("aside"), &mark).unwrap();
     let json =
         || -> Value { serde_json::from_str(&orrery(&["check", "--json", &data_path]).1).unwrap() };
@@ -513,7 +540,8 @@ fn corruption_of_the_only_copy_requires_accept_loss() {
     assert!(log.contains("start with --accept-loss to continue with the "), "{log}");
     let after: Vec<Vec<u8>> = segments(&data).iter().map(|path| fs::read(path).unwrap()).collect();
     assert!(before == after, "nothing was changed");
-    let (client, peer) = (cluster.address(0).to_string(), cluster.peer_address(0).to_string());
+    let client = cluster.address(0).to_string();
+    let peer = cluster.peer_address(0).to_string();
     let data = data.display().to_string();
     let args = ["serve", "--client", &client, "--peer", &peer, "--data", &data, "--accept-loss"];
     let mut restarted = Process::start("n1", &args.map(String::from));

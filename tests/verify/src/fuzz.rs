@@ -50,7 +50,8 @@ pub fn run(root: &Path, target: &str, seconds: u32, verbose: bool) -> Result<boo
     );
 
     // libFuzzer writes new inputs to the first corpus that it gets.
-    let (grown, stored) = (format!("target/fuzz/corpus/{target}"), format!("fuzz/corpus/{target}"));
+    let grown = format!("target/fuzz/corpus/{target}");
+    let stored = format!("fuzz/corpus/{target}");
     fs::create_dir_all(root.join(&grown)).with_context(|| grown.clone())?;
     let mut command = cargo_fuzz(root, "run", target);
     command.arg(&grown).args(Some(stored).filter(|stored| root.join(stored).exists()));
@@ -61,8 +62,8 @@ pub fn run(root: &Path, target: &str, seconds: u32, verbose: bool) -> Result<boo
         command.args(PLAN_OPTIONS);
     }
     let mut child = command.stderr(Stdio::piped()).spawn().context("cannot run cargo")?;
-    let (interval, mut shown_at) =
-        (Duration::from_secs(seconds.into()) / STATUS_LINES, Instant::now());
+    let interval = Duration::from_secs(seconds.into()) / STATUS_LINES;
+    let mut shown_at = Instant::now();
     for line in BufReader::new(child.stderr.take().context("stderr is not piped")?).split(b'\n') {
         let line = String::from_utf8_lossy(&line?).into_owned();
         let is_status = line.starts_with('#') && line.contains(" cov: ");

@@ -43,7 +43,8 @@ impl Outcome {
     /// Formats the verdict and the times.
     pub fn line(&self, name: &str) -> String {
         let status = if self.passed() { "PASS" } else { "FAIL" };
-        let (seconds, cpu) = (self.elapsed.as_secs_f64(), self.cpu.as_secs_f64());
+        let seconds = self.elapsed.as_secs_f64();
+        let cpu = self.cpu.as_secs_f64();
         format!("{status} {name:<12} {seconds:>7.1} s {cpu:>7.1} s of CPU")
     }
 }

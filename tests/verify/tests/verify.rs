@@ -116,7 +116,9 @@ fn names(tier: &[&str]) -> Vec<String> {
 
 #[test]
 fn each_tier_extends_the_one_before_and_keeps_the_released_steps() {
-    let (default, all, long) = (names(&[]), names(&["--all"]), names(&["--long"]));
+    let default = names(&[]);
+    let all = names(&["--all"]);
+    let long = names(&["--long"]);
     assert!(all.starts_with(&default));
     assert!(long.starts_with(&all));
 
@@ -171,10 +173,8 @@ fn default_output_fits_one_screen_and_verbose_adds_commands() {
     let (code, summary, progress) = verify("true", &[], &[]);
     assert_eq!(code, Some(0));
     let output = progress + &summary;
-    assert!(
-        output.lines().count() <= 30 && output.lines().all(|line| line.len() <= 80),
-        "{output}"
-    );
+    assert!(output.lines().count() <= 30, "{output}");
+    assert!(output.lines().all(|line| line.len() <= 80), "{output}");
     let (_, summary, _) = verify("true", &["--verbose"], &[]);
     assert!(summary.contains("cargo fmt --all --check"), "{summary}");
 }
@@ -185,7 +185,8 @@ fn fuzz_errors_name_their_remedy() {
         [("clutser", "choose from acl, cluster,"), ("resp", "cargo install cargo-fuzz")]
     {
         let (code, _, stderr) = verify("exit 101", &["--fuzz", target], &[]);
-        assert!(code == Some(2) && stderr.contains(remedy), "{stderr}");
+        assert_eq!(code, Some(2), "{stderr}");
+        assert!(stderr.contains(remedy), "{stderr}");
     }
 }
 
@@ -197,7 +198,8 @@ fn fuzz_sets_the_flags_and_grows_the_corpus_under_target() {
         let (exit, _, stderr) = verify(script, &["--fuzz", target, "--seconds", "7"], &env);
         let corpora =
             format!("target/fuzz/corpus/{target} fuzz/corpus/{target} -- -max_total_time=7");
-        assert!(stderr.contains(flags) && stderr.contains(&corpora), "{stderr}");
+        assert!(stderr.contains(flags), "{stderr}");
+        assert!(stderr.contains(&corpora), "{stderr}");
         assert_eq!(exit, code.parse().ok());
     }
 }

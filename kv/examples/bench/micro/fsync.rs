@@ -56,7 +56,8 @@ fn measure(file: &File, size: usize, syncs: bool, writes: u16) -> io::Result<(f6
     let memory = vec![b'x'; size + PAGE];
     let start = memory.as_ptr().align_offset(PAGE);
     let bytes = &memory[start..start + size];
-    let (begin, before) = (Instant::now(), cpu());
+    let begin = Instant::now();
+    let before = cpu();
     for index in 0..usize::from(writes) {
         file.write_all_at(bytes, (index * size % (PAGES * PAGE)) as u64)?;
         if syncs {

@@ -39,7 +39,8 @@ fn grow_ring(replication: usize) -> Ring {
             allocate::join(&members, 1, replication, RING_SIZE).expect("the ring has free slots");
         for tokens in tokens {
             let id = u32::try_from(id).expect("the id fits in u32");
-            let (address, client) = (format!("host{id}:17001"), String::new());
+            let address = format!("host{id}:17001");
+            let client = String::new();
             members.insert(
                 NodeId(id),
                 Member { address, client, instance: 0, state: MemberState::Active, tokens },
@@ -77,7 +78,8 @@ fn medians(rounds: u16, mut subject: impl FnMut(), mut baseline: impl FnMut()) -
 }
 
 pub fn run(options: Options) -> Result<()> {
-    let (rounds, mut out) = (options.rounds, io::stdout());
+    let rounds = options.rounds;
+    let mut out = io::stdout();
     let keys: Vec<String> = (0..KEYS).map(|n| format!("user:{n:08}")).collect();
     writeln!(out, "{MEMBERS} members, medians of {rounds} rounds")?;
     for replication in [3, 5] {
@@ -109,14 +111,16 @@ pub fn run(options: Options) -> Result<()> {
         };
         let per_key = |total: f64| total / KEYS as f64;
         let (subject, baseline) = medians(rounds, lookup, hash);
-        let (subject, baseline) = (per_key(subject), per_key(baseline));
+        let subject = per_key(subject);
+        let baseline = per_key(baseline);
         writeln!(
             out,
             "  key to owners   {subject:>9.1} ns  {:>6.2} of the CRC alone ({baseline:.1} ns)",
             subject / baseline
         )?;
         let (subject, baseline) = medians(rounds, lookup, tree);
-        let (subject, baseline) = (per_key(subject), per_key(baseline));
+        let subject = per_key(subject);
+        let baseline = per_key(baseline);
         writeln!(
             out,
             "                  {subject:>9.1} ns  {:>6.2} of a token-tree walk ({baseline:.1} ns)",
@@ -132,7 +136,8 @@ pub fn run(options: Options) -> Result<()> {
             }
         };
         let (subject, baseline) = medians(rounds, rebuild, walks);
-        let (subject, baseline) = (subject / 1e3, baseline / 1e3);
+        let subject = subject / 1e3;
+        let baseline = baseline / 1e3;
         writeln!(
             out,
             "  owner table     {subject:>9.1} us  {:>6.2} of one walk per slot ({baseline:.1} us)",
@@ -145,7 +150,8 @@ pub fn run(options: Options) -> Result<()> {
             );
         };
         let (subject, baseline) = medians(rounds, join, walks);
-        let (subject, baseline) = (subject / 1e3, baseline / 1e3);
+        let subject = subject / 1e3;
+        let baseline = baseline / 1e3;
         writeln!(
             out,
             "  token allocation{subject:>9.1} us  {:>6.2} of one walk per slot ({baseline:.1} us)",

@@ -124,7 +124,9 @@ impl Cluster {
         let record = Record { version, value: Some(Value::trusted(&[b'x'; 100])) };
         for key in (0..records).map(|number| Key::trusted(&format!("key:{number:012}"))) {
             if ring.slot_of(key.as_bytes()).0.is_multiple_of(SHARDS) {
-                shards[..3].iter_mut().for_each(|shard| shard.restore(&key, &record));
+                for shard in shards[..3].iter_mut() {
+                    shard.restore(&key, &record);
+                }
             }
         }
         let mut world = World::default();
@@ -141,7 +143,8 @@ impl Cluster {
             Input::Timer(timer) => format!("timer {timer:?}").to_lowercase(),
             _ => "new ring".into(),
         };
-        let (world, begin) = (&mut self.world, Instant::now());
+        let world = &mut self.world;
+        let begin = Instant::now();
         world.node = node;
         self.shards[node as usize - 1].handle(input, world);
         self.steps.push((name, begin.elapsed()));
@@ -154,7 +157,9 @@ impl Cluster {
 
     /// Installs a ring, and runs until no shard has slots left to pull or hand over.
     fn adopt(&mut self, ring: &Arc<Ring>) {
-        (1..=4).for_each(|node| self.step(node, Input::Ring(ring.clone())));
+        for node in 1..=4 {
+            self.step(node, Input::Ring(ring.clone()));
+        }
         while self.shards.iter().any(|shard| shard.pending_transfers() != (0, 0))
             && let Some(((at, _), (node, input))) = self.world.due.pop_first()
         {
@@ -177,9 +182,10 @@ fn run_once(records: u32) -> Result<Vec<(String, Duration)>> {
             cluster.adopt(&ring);
         }
     }
-    match cluster.shards[1..].iter().all(|shard| shard.counts() == before) {
-        true => Ok(cluster.steps),
-        false => Err("not all records have moved".into()),
+    if cluster.shards[1..].iter().all(|shard| shard.counts() == before) {
+        Ok(cluster.steps)
+    } else {
+        Err("not all records have moved".into())
     }
 }
 
@@ -187,10 +193,9 @@ pub fn run(options: Options) -> Result<()> {
     let Options { records, turns } = options;
     let mut fastest = run_once(records)?;
     for _ in 1..turns {
-        fastest
-            .iter_mut()
-            .zip(run_once(records)?)
-            .for_each(|(one, other)| one.1 = one.1.min(other.1));
+        for (one, other) in fastest.iter_mut().zip(run_once(records)?) {
+            one.1 = one.1.min(other.1);
+        }
     }
     let mut kinds: BTreeMap<String, Vec<Duration>> = BTreeMap::new();
     for (name, duration) in fastest {
@@ -209,8 +214,10 @@ pub fn run(options: Options) -> Result<()> {
     for (name, mut times) in kinds {
         times.sort_unstable();
         let micros = |at: usize| times[at].as_secs_f64() * 1e6;
-        let (count, total) = (times.len(), times.iter().sum::<Duration>().as_secs_f64() * 1e3);
-        let (median, longest) = (micros(count / 2), micros(count - 1));
+        let count = times.len();
+        let total = times.iter().sum::<Duration>().as_secs_f64() * 1e3;
+        let median = micros(count / 2);
+        let longest = micros(count - 1);
         writeln!(out, "{name:<20} {count:>8} {median:>10.1} {longest:>10.1} {total:>10.1}")?;
     }
     Ok(())

@@ -21,7 +21,8 @@ const KEYS: usize = 1_000;
 
 /// Alternates reads and writes, one at a time. Returns the sorted latencies of each, in microseconds.
 fn measure(client: &mut Client, time: Duration) -> Result<[Vec<f64>; 2]> {
-    let (start_time, mut latencies) = (Instant::now(), [Vec::new(), Vec::new()]);
+    let start_time = Instant::now();
+    let mut latencies = [Vec::new(), Vec::new()];
     for number in 0.. {
         if start_time.elapsed() >= time {
             break;
@@ -32,7 +33,9 @@ fn measure(client: &mut Client, time: Duration) -> Result<[Vec<f64>; 2]> {
         client.call(args)?;
         latencies[number % 2].push(sent.elapsed().as_secs_f64() * 1e6);
     }
-    latencies.iter_mut().for_each(|latencies| latencies.sort_by(f64::total_cmp));
+    for latencies in latencies.iter_mut() {
+        latencies.sort_by(f64::total_cmp);
+    }
     Ok(latencies)
 }
 
@@ -42,7 +45,8 @@ fn print_phase(phase: &str, [gets, sets]: [Vec<f64>; 2]) -> Result<()> {
             latencies.get(latencies.len() * percent / 100).copied().unwrap_or(f64::NAN)
         };
         let mean = latencies.iter().sum::<f64>() / latencies.len() as f64;
-        let (median, p99) = (at(50), at(99));
+        let median = at(50);
+        let p99 = at(99);
         writeln!(
             io::stdout(),
             "{phase:<16} {command}  mean {mean:>6.0} µs  median {median:>6.0} µs  p99 {p99:>6.0} µs"

@@ -61,7 +61,8 @@ impl Cluster {
     }
 
     fn add(&mut self, node: usize, args: &[&str]) -> Result<()> {
-        let (client, peer) = (self.clients[node], self.peers[node]);
+        let client = self.clients[node];
+        let peer = self.peers[node];
         let mut command = Command::new(&self.binary);
         command.args(["serve", "--client", &format!("127.0.0.1:{client}")]);
         command.args(["--peer", &format!("127.0.0.1:{peer}"), "--in-memory"]).args(args);
@@ -132,7 +133,8 @@ fn join(binary: &Path, keys: u64, tag: Option<u32>) -> Result<Option<String>> {
         let writer = scope.spawn(|| write(port, &stop));
         let mut change = || -> Result<_> {
             sleep(SETTLE_TIME);
-            let (start_time, cpu) = (Instant::now(), cluster.cpu());
+            let start_time = Instant::now();
+            let cpu = cluster.cpu();
             let member = format!("127.0.0.1:{}", cluster.peers[0]);
             cluster.add(3, &["--join", &member])?;
             wait_until("the fourth node has joined", || {
@@ -160,8 +162,8 @@ fn join(binary: &Path, keys: u64, tag: Option<u32>) -> Result<Option<String>> {
             .map(|(_, latency)| *latency)
             .collect()
     };
-    let ((p99, max), (p99_during, max_during)) =
-        (p99_and_max(part(true)), p99_and_max(part(false)));
+    let (p99, max) = p99_and_max(part(true));
+    let (p99_during, max_during) = p99_and_max(part(false));
     let layout = if tag.is_some() { "one tag" } else { "spread" };
     let total = latencies.last().map_or(Duration::ZERO, |(at, _)| *at - start_time);
     Ok(Some(format!(
@@ -185,7 +187,8 @@ fn catch_up(
     sleep(SETTLE_TIME);
     cluster.nodes[2].signal(Signal::CONT)?;
     filled?;
-    let (start_time, cpu) = (Instant::now(), cluster.cpu());
+    let start_time = Instant::now();
+    let cpu = cluster.cpu();
     // The node closes connections that were opened while it was paused.
     let mut present = None;
     wait_until("the resumed node replies", || {
@@ -225,7 +228,8 @@ pub fn run(options: Options) -> Result<()> {
     writeln!(out, "catch-up of a node that was paused during {count} QUORUM writes:")?;
     for (layout, tag) in [("spread", ""), ("one tag", "{tag}")] {
         let (lacking, elapsed, cpu) = catch_up(&binary, count, |key| format!("{tag}key-{key}"))?;
-        let (seconds, rate) = (elapsed.as_secs_f64(), lacking as f64 / elapsed.as_secs_f64());
+        let seconds = elapsed.as_secs_f64();
+        let rate = lacking as f64 / elapsed.as_secs_f64();
         writeln!(
             out,
             "{layout:<10} {lacking:>7} missing, {seconds:>6.1} s, {rate:>8.0} per second, {cpu:.1} s of CPU"

@@ -74,14 +74,15 @@ impl Nodes {
         command.args(["serve", "--client", &format!("127.0.0.1:{}", self.clients[node])]);
         command.args(["--peer", &peer(node), "--data"]).arg(self.directory.join(node.to_string()));
         command.args(["--durability", &self.durability]);
-        match node == NODES - 1 {
-            true => command.args(["--join", &first[0]]),
-            false => command.args(["--initial-cluster", &first.join(",")]).args([
+        if node == NODES - 1 {
+            command.args(["--join", &first[0]]);
+        } else {
+            command.args(["--initial-cluster", &first.join(",")]).args([
                 "--max-value",
                 "1048576",
                 "--max-client-memory",
                 "1073741824",
-            ]),
+            ]);
         };
         self.running().insert(node, Process::start("orrery", &mut command)?);
         Ok(())
@@ -103,14 +104,17 @@ impl Nodes {
 /// Runs small requests until stopped. Returns their sorted latencies in microseconds, and the number of errors.
 async fn small_requests(client: &Client, stop: Arc<AtomicBool>) -> Result<(Vec<u128>, usize)> {
     let one = |number: u64| {
-        let (client, stop) = (client.clone(), stop.clone());
+        let client = client.clone();
+        let stop = stop.clone();
         async move {
-            let (mut times, mut errors) = (Vec::new(), 0);
+            let mut times = Vec::new();
+            let mut errors = 0;
             for round in 0.. {
                 if stop.load(Relaxed) {
                     break;
                 }
-                let (key, began) = (format!("small {number} {}", round % 100), Instant::now());
+                let key = format!("small {number} {}", round % 100);
+                let began = Instant::now();
                 let done = match round % 2 {
                     0 => client.put(key, [b's'; 100]).await,
                     _ => client.get(key).await.map(|_| ()),
@@ -122,7 +126,8 @@ async fn small_requests(client: &Client, stop: Arc<AtomicBool>) -> Result<(Vec<u
         }
     };
     let tasks: Vec<_> = (0..CLIENTS).map(|number| tokio::spawn(one(number))).collect();
-    let (mut all, mut errors) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut errors = 0;
     for task in tasks {
         let (times, failed) = task.await?;
         all.extend(times);
@@ -139,7 +144,8 @@ async fn phase(
     before: Option<f64>,
     action: impl FnOnce() -> Result<()> + Send + 'static,
 ) -> Result<f64> {
-    let (stop, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
+    let stop = Arc::new(AtomicBool::new(false));
+    let began = Instant::now();
     let stop_clients = stop.clone();
     let action = tokio::task::spawn_blocking(move || {
         let done = action();
@@ -151,7 +157,9 @@ async fn phase(
     let at = |per_mille: usize| {
         times.get(times.len() * per_mille / 1_000).map_or(f64::NAN, |t| *t as f64 / 1e3)
     };
-    let (median, p99, p999) = (at(500), at(990), at(999));
+    let median = at(500);
+    let p99 = at(990);
+    let p999 = at(999);
     let ratio = before.map_or(String::new(), |before| format!("{:>7.1}", p99 / before));
     print_line(&format!(
         "{name:<34} {:>6.1} s {:>8} {median:>9.2} {p99:>9.2} {p999:>9.2} {errors:>7}{ratio}",
@@ -167,12 +175,15 @@ async fn large_values(client: &Client, options: &Options, is_write: bool) -> Res
     let mut wrong = 0;
     for chunk in numbers.chunks(CONCURRENCY) {
         let one = |number: u64| {
-            let (client, size) = (client.clone(), options.size);
+            let client = client.clone();
+            let size = options.size;
             async move {
-                let (key, value) = (format!("large {number}"), bytes(number, size));
-                match is_write {
-                    true => client.put(key, value).await.map(|()| true),
-                    false => Ok::<_, ClientError>(client.get(key).await? == Some(value)),
+                let key = format!("large {number}");
+                let value = bytes(number, size);
+                if is_write {
+                    client.put(key, value).await.map(|()| true)
+                } else {
+                    Ok::<_, ClientError>(client.get(key).await? == Some(value))
                 }
             }
         };
@@ -186,8 +197,10 @@ async fn large_values(client: &Client, options: &Options, is_write: bool) -> Res
 
 #[tokio::main]
 pub async fn run(options: Options) -> Result<()> {
-    let (directory, binary) = (tempfile::tempdir()?, binary()?);
-    let (clients, peers) = (free_ports()?, free_ports()?);
+    let directory = tempfile::tempdir()?;
+    let binary = binary()?;
+    let clients = free_ports()?;
+    let peers = free_ports()?;
     let running = Mutex::default();
     let durability = options.durability.clone();
     let nodes =

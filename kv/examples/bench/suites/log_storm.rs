@@ -45,7 +45,8 @@ struct Cluster {
 impl Cluster {
     fn start(log: &str, stderr: [Stdio; 3]) -> Result<Self> {
         let [a, b, c, d, e, f] = free_ports()?;
-        let (clients, peers) = ([a, b, c], [d, e, f]);
+        let clients = [a, b, c];
+        let peers = [d, e, f];
         let list = peers.map(|port| format!("127.0.0.1:{port}")).join(",");
         let binary = binary()?;
         let mut nodes = Vec::new();
@@ -68,12 +69,14 @@ impl Cluster {
 
     /// Returns the number of writes acknowledged during one time slice.
     fn measure(&self, slice: Duration, bad: &AtomicU64) -> Result<u64> {
-        let (stop, ok) = (AtomicBool::new(false), AtomicU64::new(0));
+        let stop = AtomicBool::new(false);
+        let ok = AtomicU64::new(0);
         let should_stop = || stop.load(Ordering::Relaxed);
         scope(|scope| {
             let mut work = Vec::new();
             for writer in 0..WRITERS {
-                let (ok, should_stop) = (&ok, &should_stop);
+                let ok = &ok;
+                let should_stop = &should_stop;
                 work.push(
                     scope.spawn(move || write(self.clients[writer % 3], writer, ok, should_stop)),
                 );
@@ -171,14 +174,17 @@ pub fn run(options: Options) -> Result<()> {
     let (_unread, unread) = full_pipe()?;
     let bad_logs = Cluster::start("info", [full.into(), closed.into(), unread])?;
     let quiet = Cluster::start("off", [Stdio::null(), Stdio::null(), Stdio::null()])?;
-    let (mut totals, mut ratios) = ([0, 0], Vec::new());
-    let (bad, start_time) = (AtomicU64::new(0), Instant::now());
+    let mut totals = [0, 0];
+    let mut ratios = Vec::new();
+    let bad = AtomicU64::new(0);
+    let start_time = Instant::now();
     for _ in 0..options.seconds {
         let counts = [bad_logs.measure(SLICE, &bad)?, quiet.measure(SLICE, &bad)?];
         totals = [totals[0] + counts[0], totals[1] + counts[1]];
         ratios.push(counts[0] as f64 / counts[1] as f64);
     }
-    let (bad, elapsed) = (bad.load(Ordering::Relaxed), start_time.elapsed().as_secs_f64());
+    let bad = bad.load(Ordering::Relaxed);
+    let elapsed = start_time.elapsed().as_secs_f64();
     let mut out = io::stdout();
     let seconds = options.seconds as f64;
     writeln!(

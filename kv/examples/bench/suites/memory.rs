@@ -83,7 +83,8 @@ pub fn run(options: Options) -> Result<()> {
     let baseline = measure(&Server::start(&options.against, baseline, redis)?, &options)?;
 
     let mut out = io::stdout();
-    let (records, connections) = (options.records, options.connections);
+    let records = options.records;
+    let connections = options.connections;
     writeln!(out, "{connections} idle connections, then {records} records of 16 and 100 bytes")?;
     let other = options.against.trim_end_matches("-server");
     writeln!(out, "{:<28} {:>9} {other:>9} {:>9}", "", "orrery", "ratio")?;
@@ -101,8 +102,10 @@ pub fn run(options: Options) -> Result<()> {
         ("MB, all deleted", |usage| usage.deleted, 1e6),
     ];
     for (name, usage, unit) in rows {
-        let (orrery, baseline) = (usage(&orrery) as f64, usage(&baseline) as f64);
-        let (shown, redis) = (orrery / unit, baseline / unit);
+        let orrery = usage(&orrery) as f64;
+        let baseline = usage(&baseline) as f64;
+        let shown = orrery / unit;
+        let redis = baseline / unit;
         writeln!(out, "{name:<28} {shown:>9.1} {redis:>9.1} {:>9.2}", orrery / baseline)?;
     }
     let ratio = orrery.deleted as f64 / baseline.full as f64;

@@ -24,7 +24,8 @@ pub struct Options {
 }
 
 fn scrape(address: &str) -> std::io::Result<()> {
-    let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
+    let mut stream = TcpStream::connect(address)?;
+    let mut response = String::new();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
     stream.read_to_string(&mut response)?;
     let has_metrics = response.contains("\norrery_commands_total{");
@@ -34,7 +35,8 @@ fn scrape(address: &str) -> std::io::Result<()> {
 pub fn run(Options { pairs, baseline }: &Options) -> Result<()> {
     require("redis-benchmark", "redis-tools")?;
     let [http] = free_ports()?;
-    let (program, http) = (binary()?, format!("127.0.0.1:{http}"));
+    let program = binary()?;
+    let http = format!("127.0.0.1:{http}");
     let servers = [
         &Server::orrery(&program, 1, None, &[ONE_WORKER, &["--http", &http]].concat())?,
         &Server::orrery(baseline.as_ref().unwrap_or(&program), 1, None, ONE_WORKER)?,

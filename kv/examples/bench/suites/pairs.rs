@@ -109,7 +109,8 @@ impl Options {
         once: impl Fn(usize) -> Result<Measurement>,
     ) -> Result<()> {
         let rounds = self.rounds(once)?;
-        let (rate, cpu) = (medians(&rounds, |it| it.rate), medians(&rounds, |it| it.cpu_us));
+        let rate = medians(&rounds, |it| it.rate);
+        let cpu = medians(&rounds, |it| it.cpu_us);
         let mut out = io::stdout();
         write!(out, "{name:<22}{workload:<21}")?;
         write!(out, " {:>9.0} {:>9.0} {:>6.2}", rate.0, rate.1, rate.2)?;

@@ -78,7 +78,8 @@ fn benchmark(
     test: &str,
     operations: u32,
 ) -> Result<std::result::Result<(f64, f64), String>> {
-    let (port, run) = (port.to_string(), operations.to_string());
+    let port = port.to_string();
+    let run = operations.to_string();
     let args = ["-p", &port, "-t", test, "-n", &run, "-P", "16", "-r", "100000", "--csv"];
     let done = Command::new("redis-benchmark").args(args).output()?;
     let text = String::from_utf8_lossy(&done.stdout);
@@ -94,18 +95,21 @@ fn benchmark(
 /// Writes this writer's keys through two nodes that stay, until stopped. Returns the last acknowledged value of each
 /// key, and the number of failed writes.
 fn write(writer: u64, ports: [u16; 2], stop: &AtomicBool, ok: &AtomicU64) -> (Vec<u64>, u64) {
-    let (mut acked, mut failed) = (vec![0; 1_000], 0);
+    let mut acked = vec![0; 1_000];
+    let mut failed = 0;
     let mut clients: Vec<Option<Client>> = vec![None, None];
     for value in 1.. {
         if stop.load(Ordering::Relaxed) {
             return (acked, failed);
         }
-        let (target, key) = (value as usize % 2, value as usize % acked.len());
+        let target = value as usize % 2;
+        let key = value as usize % acked.len();
         let client = match clients[target].take() {
             Some(client) => Ok(client),
             None => Client::connect(ports[target]),
         };
-        let (name, text) = (format!("kept-{writer}-{key}"), value.to_string());
+        let name = format!("kept-{writer}-{key}");
+        let text = value.to_string();
         let result = client.and_then(|mut client| {
             let reply = client.request(&["SET", &name, &text])?;
             Ok((client, reply))
@@ -209,7 +213,8 @@ impl Setup {
 
     fn fourth(&self) -> Result<Graceful> {
         let at = |port: u16| format!("127.0.0.1:{port}");
-        let (client, peer) = (at(self.port(4)), at(self.port(4) + 10_000));
+        let client = at(self.port(4));
+        let peer = at(self.port(4) + 10_000);
         let args = ["serve", "--in-memory", "--client", &client, "--peer", &peer, "--join"];
         start(&self.binary, &[strings(&args), vec![at(self.port(1) + 10_000)]].concat())
     }
@@ -247,7 +252,8 @@ impl Setup {
     fn change(&self, trial: &mut Trial) -> Result<Graceful> {
         let [before, joins, leaves, after] = &mut trial.phases;
         (0..self.options.runs).try_for_each(|_| self.measure(before))?;
-        let (start_time, fourth) = (Instant::now(), self.fourth()?);
+        let start_time = Instant::now();
+        let fourth = self.fourth()?;
         trial.join = self.measure_until(3, start_time, joins)?;
         let start_time = Instant::now();
         Client::connect(self.port(2))?.request(&["RING", "LEAVE", "n1"])?;
@@ -260,17 +266,20 @@ impl Setup {
         let _cluster = self.cluster()?;
         // Give each record time to reach its third replica.
         thread::sleep(Duration::from_millis(100));
-        let (start_time, _fourth) = (Instant::now(), self.fourth()?);
+        let start_time = Instant::now();
+        let _fourth = self.fourth()?;
         self.wait_for(3, start_time)
     }
 
     fn trial(&self) -> Result<Trial> {
         let mut trial = Trial { idle_join: self.idle_join()?, ..Trial::default() };
         let _cluster = self.cluster()?;
-        let (stop, ok, ports) =
-            (AtomicBool::new(false), AtomicU64::new(0), [2, 3].map(|n| self.port(n)));
+        let stop = AtomicBool::new(false);
+        let ok = AtomicU64::new(0);
+        let ports = [2, 3].map(|n| self.port(n));
         let (acked, _fourth) = thread::scope(|scope| -> Result<_> {
-            let (stop, ok) = (&stop, &ok);
+            let stop = &stop;
+            let ok = &ok;
             let spawn = |writer| scope.spawn(move || write(writer, ports, stop, ok));
             let writers: Vec<_> = (0..WRITERS).map(spawn).collect();
             let fourth = self.change(&mut trial);
@@ -285,7 +294,8 @@ impl Setup {
                 lost += retry(|| missing(self.port(node), writer, acked))?;
             }
         }
-        let (keys, ok) = (self.options.keys, ok.into_inner());
+        let keys = self.options.keys;
+        let ok = ok.into_inner();
         let found = retry(|| count_preloaded(self.port(4), keys))?;
         let (_, _, members) = retry(|| ring(self.port(4)))?;
         let failed: u64 = acked.iter().map(|(_, failed)| failed).sum();
@@ -293,9 +303,10 @@ impl Setup {
             "members {}; n4 finds {found} of {keys} records; {ok} concurrent writes were acknowledged and {failed} failed; {lost} are missing",
             members.join(", ")
         ))?;
-        match lost == 0 && found == keys {
-            true => Ok(trial),
-            false => Err("acknowledged writes were lost".into()),
+        if lost == 0 && found == keys {
+            Ok(trial)
+        } else {
+            Err("acknowledged writes were lost".into())
         }
     }
 }
@@ -314,7 +325,8 @@ fn line(trials: &[Trial], phase: usize) -> String {
                 median(ratios.collect()),
             )
         };
-        let (rate, p99) = (both(|run| run.0), both(|run| run.1));
+        let rate = both(|run| run.0);
+        let p99 = both(|run| run.1);
         line += &format!(
             "  {name} {:>7.0}/s ({:.2}), p99 {:>4.1} ms ({:.2})",
             rate.0, rate.1, p99.0, p99.1
@@ -325,15 +337,17 @@ fn line(trials: &[Trial], phase: usize) -> String {
 
 pub fn run(options: Options) -> Result<()> {
     require("redis-benchmark", "redis-tools")?;
-    let (keys, count) = (options.keys, options.trials);
+    let keys = options.keys;
+    let count = options.trials;
     let setup = Setup { options, binary: binary()? };
     print_line(&format!("3 nodes, R = 3, {keys} records of 50 characters"))?;
     let trials = (0..count).map(|_| setup.trial()).collect::<Result<Vec<_>>>()?;
     print_line(&format!("medians of {count} trials; ratios to the first phase in parentheses"))?;
     (0..PHASES.len()).try_for_each(|phase| print_line(&line(&trials, phase)))?;
     let median_of = |figure: fn(&Trial) -> f64| median(trials.iter().map(figure).collect());
-    let (join, idle, ratio) =
-        (median_of(|t| t.join), median_of(|t| t.idle_join), median_of(|t| t.join / t.idle_join));
+    let join = median_of(|t| t.join);
+    let idle = median_of(|t| t.idle_join);
+    let ratio = median_of(|t| t.join / t.idle_join);
     print_line(&format!(
         "n4 joined in {join:.2} s, and without clients in {idle:.2} s ({ratio:.2})"
     ))?;

@@ -186,12 +186,14 @@ fn row(test: Test, rounds: &[Vec<Measurement>]) -> String {
             median_of(&|r| figure(&r[0]) / figure(&r[1])),
         )
     };
-    let (rate, cpu, p99) = (compare(|m| m.rate), compare(|m| m.cpu_us), compare(|m| m.p99_ms));
+    let rate = compare(|m| m.rate);
+    let cpu = compare(|m| m.cpu_us);
+    let p99 = compare(|m| m.p99_ms);
     let mut row = format!("{:<20}{:>8.0} {:>9.0} {:>5.2}", test.label(), rate.0, rate.1, rate.2);
     row += &format!(" {:>8.2} {:>6.2} {:>6.2} {:>6.2} {:>6.2}", cpu.0, cpu.1, cpu.2, p99.0, p99.1);
     if rounds.iter().all(|round| round.len() > 2) {
-        let (rate, cpu) =
-            (median_of(&|r| r[2].rate / r[1].rate), median_of(&|r| r[2].cpu_us / r[1].cpu_us));
+        let rate = median_of(&|r| r[2].rate / r[1].rate);
+        let cpu = median_of(&|r| r[2].cpu_us / r[1].cpu_us);
         row += &format!(" {rate:>8.2} {cpu:>6.2}");
     }
     row
@@ -201,10 +203,8 @@ pub fn run(options: Options) -> Result<()> {
     if let Some(port) = options.limit {
         return null_server::serve(port, Some(options.threads.into()));
     }
-    let (pairs, operations) = match options.quick {
-        true => (1, 20_000),
-        false => (options.pairs, options.operations),
-    };
+    let (pairs, operations) =
+        if options.quick { (1, 20_000) } else { (options.pairs, options.operations) };
     let is_on_disk = options.durability != Durability::Memory;
     let all = if is_on_disk { ON_DISK } else { IN_MEMORY };
     let only = options.only.to_lowercase();
@@ -218,7 +218,8 @@ pub fn run(options: Options) -> Result<()> {
     require("redis-benchmark", "redis-tools")?;
     let directory = tempfile::tempdir_in(".")?;
     let servers = start(&options, directory.path())?;
-    let (mut out, mut filled) = (io::stdout(), 0);
+    let mut out = io::stdout();
+    let mut filled = 0;
     let load = format!("redis-benchmark -c 50 -d {VALUE}");
     writeln!(out, "{load}, threads per server: {}, medians of {pairs} pairs", options.threads)?;
     if !is_on_disk {

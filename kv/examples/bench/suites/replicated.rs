@@ -58,8 +58,9 @@ struct Suite<'a> {
 
 pub fn run(Options { parts, pairs, workers }: &Options) -> Result<()> {
     require("redis-benchmark", "redis-tools")?;
-    let (program, directory, workers) =
-        (binary()?, tempfile::tempdir_in(".")?, workers.to_string());
+    let program = binary()?;
+    let directory = tempfile::tempdir_in(".")?;
+    let workers = workers.to_string();
     let suite = Suite { pairs, program: &program, directory: directory.path(), workers: &workers };
     pairs.print_heading(&format!("QUORUM, R = 3, workers per node: {workers}"))?;
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
@@ -105,7 +106,8 @@ impl Suite<'_> {
 
     /// redis-benchmark cannot end a batch with another command, so both sides get this program's load.
     fn wait(&self) -> Result<()> {
-        let (servers, keys) = ([self.orrery(3, None)?, self.valkey(&[])?], self.pairs.keys());
+        let servers = [self.orrery(3, None)?, self.valkey(&[])?];
+        let keys = self.pairs.keys();
         servers.iter().try_for_each(|server| fill(server, 0..keys))?;
         let label = test("set", PIPELINE, Some(keys)).label();
         self.pairs.compare("orrery / WAIT 1", &label, |side| {
@@ -157,8 +159,8 @@ impl Suite<'_> {
     fn nodes(&self) -> Result<()> {
         let three = self.orrery(3, None)?;
         for nodes in [5, 9] {
-            let (name, servers) =
-                (format!("{nodes} nodes / 3"), [&self.orrery(nodes, None)?, &three]);
+            let name = format!("{nodes} nodes / 3");
+            let servers = [&self.orrery(nodes, None)?, &three];
             self.pairs.compare_plain(&name, servers, &["set", "get"], 500_000)?;
         }
         Ok(())

@@ -45,7 +45,8 @@ fn start(directory: &Path) -> Result<(Server, Server, u16)> {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let (keys, operations) = (options.keys(), options.operations(1_000_000));
+    let keys = options.keys();
+    let operations = options.operations(1_000_000);
     require("redis-server", "redis-server")?;
     require("redis-benchmark", "redis-tools")?;
     let directory = tempfile::tempdir()?;

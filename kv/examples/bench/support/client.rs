@@ -22,7 +22,9 @@ impl Client {
     /// Sends commands in one write.
     pub fn send(&mut self, commands: &[Vec<String>]) -> Result<()> {
         let mut out = Vec::new();
-        commands.iter().for_each(|args| kv::resp::codec::reply::command(&mut out, args));
+        for args in commands.iter() {
+            kv::resp::codec::reply::command(&mut out, args);
+        }
         Ok(self.0.get_mut().write_all(&out)?)
     }
 

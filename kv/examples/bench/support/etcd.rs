@@ -44,9 +44,10 @@ impl Connection {
     pub async fn get(&mut self, key: &str, value: &str) -> Result<()> {
         let reply = self.call(&self.methods.range, &strings(&[key])).await?;
         // Search from the end: only the key count follows the value.
-        match reply.windows(value.len()).rev().any(|part| part == value.as_bytes()) {
-            true => Ok(()),
-            false => Err(format!("etcd did not return the value of {key}").into()),
+        if reply.windows(value.len()).rev().any(|part| part == value.as_bytes()) {
+            Ok(())
+        } else {
+            Err(format!("etcd did not return the value of {key}").into())
         }
     }
 
@@ -55,7 +56,8 @@ impl Connection {
         // Compare: the target (2) is VALUE (3), of this key (3), against this value (7). EQUAL is the default.
         let compare =
             [vec![2 << 3, 3], field(3, key.as_bytes()), field(7, old.as_bytes())].concat();
-        let (put, range) = (field(2, &strings(&[key, new])), field(1, &strings(&[key])));
+        let put = field(2, &strings(&[key, new]));
+        let range = field(1, &strings(&[key]));
         let request = [field(1, &compare), field(2, &put), field(3, &range)].concat();
         let reply = self.call(&self.methods.txn, &request).await?;
         let response = reply.get(FRAME_HEADER..).and_then(|message| find(message, 3));
@@ -74,7 +76,8 @@ impl Connection {
         let mut requests = self.requests.clone().ready().await?;
         let (response, mut body) = requests.send_request(request.body(())?, false)?;
         body.send_data(frame(message)?, true)?;
-        let (mut stream, mut bytes) = (response.await?.into_body(), Vec::new());
+        let mut stream = response.await?.into_body();
+        let mut bytes = Vec::new();
         while let Some(data) = stream.data().await.transpose()? {
             stream.flow_control().release_capacity(data.len())?;
             bytes.extend_from_slice(&data);
@@ -108,7 +111,8 @@ fn frame(message: &[u8]) -> Result<Bytes> {
 
 /// Encodes a length-delimited protobuf field, whose number is below 16.
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
-    let (mut out, mut length) = (vec![number << 3 | 2], bytes.len());
+    let mut out = vec![number << 3 | 2];
+    let mut length = bytes.len();
     while length >= 0x80 {
         out.push(length as u8 | 0x80);
         length >>= 7;
@@ -126,7 +130,8 @@ fn strings(texts: &[&str]) -> Vec<u8> {
 /// Returns the first length-delimited field with this number. The other fields must be such fields or varints.
 fn find(mut message: &[u8], number: u64) -> Option<&[u8]> {
     loop {
-        let (tag, value) = (take_varint(&mut message)?, take_varint(&mut message)?);
+        let tag = take_varint(&mut message)?;
+        let value = take_varint(&mut message)?;
         if tag & 7 == 2 {
             let bytes = message.split_off(..usize::try_from(value).ok()?)?;
             if tag >> 3 == number {

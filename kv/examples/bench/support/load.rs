@@ -75,15 +75,18 @@ pub async fn drive(
     batch_size: u64,
     clients: impl Iterator<Item = impl Future<Output = Result<Vec<Duration>>> + Send + 'static>,
 ) -> Result<Measurement> {
-    let (before, begin) = (server.cpu_us()?, Instant::now());
-    let (mut tasks, mut latencies) = (JoinSet::from_iter(clients), Vec::new());
+    let before = server.cpu_us()?;
+    let begin = Instant::now();
+    let mut tasks = JoinSet::from_iter(clients);
+    let mut latencies = Vec::new();
     while let Some(finished) =
         timeout(TIMEOUT, tasks.join_next()).await.map_err(|_| "timed out waiting for a client")?
     {
         latencies.extend(finished??);
     }
     let done = (latencies.len() as u64 * batch_size) as f64;
-    let (rate, cpu_us) = (done / begin.elapsed().as_secs_f64(), server.cpu_us()? - before);
+    let rate = done / begin.elapsed().as_secs_f64();
+    let cpu_us = server.cpu_us()? - before;
     Ok(Measurement { rate, cpu_us: cpu_us / done, p99_ms: p99_ms(&mut latencies) })
 }
 
@@ -95,11 +98,14 @@ pub fn pipelines(
     batch_size: u64,
     encode: impl Fn(&mut Batch, u64) + Clone + Send + 'static,
 ) -> Result<Measurement> {
-    let (batches, next) = (u64::from(operations) / batch_size, Arc::new(AtomicU64::new(0)));
+    let batches = u64::from(operations) / batch_size;
+    let next = Arc::new(AtomicU64::new(0));
     let client = |mut stream| {
-        let (next, encode) = (next.clone(), encode.clone());
+        let next = next.clone();
+        let encode = encode.clone();
         async move {
-            let (mut batch, mut latencies) = (Batch::default(), Vec::new());
+            let mut batch = Batch::default();
+            let mut latencies = Vec::new();
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);
                 if number >= batches {

@@ -34,7 +34,9 @@ static VALUE: std::sync::RwLock<Vec<u8>> = std::sync::RwLock::new(Vec::new());
 const READ_SIZE: usize = 64 * 1_024;
 
 async fn serve_connection(mut stream: TcpStream) -> Result<()> {
-    let (mut parser, mut read, mut replies) = (Parser::default(), Vec::new(), Vec::new());
+    let mut parser = Parser::default();
+    let mut read = Vec::new();
+    let mut replies = Vec::new();
     let mut value = Vec::new();
     loop {
         read.reserve(READ_SIZE);

@@ -23,16 +23,18 @@ pub fn binary() -> Result<PathBuf> {
     let example = std::env::current_exe()?;
     let ancestor =
         |levels| example.ancestors().nth(levels).ok_or("not in a target directory; set ORRERY_BIN");
-    let (profile, target) = (ancestor(2)?, ancestor(3)?);
+    let profile = ancestor(2)?;
+    let target = ancestor(3)?;
     let status = super::cargo::cargo()
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["build", "--quiet", "-p", "kv", "--bin", "orrery", "--target-dir"])
         .arg(target)
         .args(profile.ends_with("release").then_some("--release"))
         .status()?;
-    match status.success() {
-        true => Ok(profile.join("orrery")),
-        false => Err("cargo build -p kv --bin orrery failed".into()),
+    if status.success() {
+        Ok(profile.join("orrery"))
+    } else {
+        Err("cargo build -p kv --bin orrery failed".into())
     }
 }
 

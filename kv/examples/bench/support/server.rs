@@ -33,7 +33,8 @@ impl Server {
         data: Option<&Path>,
         flags: &[&str],
     ) -> Result<Self> {
-        let (ports, peers) = (allocate_ports(nodes)?, allocate_ports(nodes)?);
+        let ports = allocate_ports(nodes)?;
+        let peers = allocate_ports(nodes)?;
         let peers: Vec<String> = peers.into_iter().map(local).collect();
         let mut processes = Vec::new();
         for (port, peer) in ports.iter().zip(&peers) {
@@ -64,7 +65,8 @@ impl Server {
 
     /// Starts three etcd members. They accept writes once they have elected a leader.
     pub fn etcd(data: &Path) -> Result<Self> {
-        let (ports, peers) = (free_ports::<3>()?, free_ports::<3>()?);
+        let ports = free_ports::<3>()?;
+        let peers = free_ports::<3>()?;
         let url = |port: u16| format!("http://{}", local(port));
         let all = peers.map(|port| format!("m{port}={}", url(port))).join(",");
         let mut processes = Vec::new();
@@ -83,9 +85,11 @@ impl Server {
     ///
     /// A replica needs `directory` for its first snapshot, even without persistence.
     pub fn redis(program: &str, replicas: usize, directory: &Path, flags: &[&str]) -> Result<Self> {
-        let (ports, mut processes) = (allocate_ports(1 + replicas)?, Vec::new());
+        let ports = allocate_ports(1 + replicas)?;
+        let mut processes = Vec::new();
         for port in ports.iter().map(u16::to_string) {
-            let (mut command, directory) = (Command::new(program), directory.join(&port));
+            let mut command = Command::new(program);
+            let directory = directory.join(&port);
             fs::create_dir(&directory)?;
             command.args(["--bind", "127.0.0.1", "--port", &port, "--save", ""]).args(flags);
             // A replica that falls behind must not be disconnected.
@@ -97,7 +101,8 @@ impl Server {
             processes.push(Process::start(program, &mut command)?);
         }
         let server = Self { processes, ports }.serving(program)?;
-        let (mut client, replicas) = (Client::connect(server.port())?, replicas.to_string());
+        let mut client = Client::connect(server.port())?;
+        let replicas = replicas.to_string();
         client.call(&["SET", "replicated", "1"])?;
         wait_until("the replicas acknowledge a write", || {
             client.call(&["WAIT", &replicas, "100"]).is_ok_and(|count| count == replicas)

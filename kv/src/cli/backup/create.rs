@@ -43,8 +43,10 @@ impl BackupArgs {
 pub fn run(args: &BackupArgs) -> Result<bool> {
     let mut reader =
         ClusterReader::connect(&args.node.connect, Duration::from_secs(args.timeout.into()))?;
-    let (cluster, conditional_writes) = (reader.cluster.clone(), reader.has_conditional_writes);
-    let (parts, dir_name) = (BackupDir::create(&args.dir)?, Escaped(args.dir.display()));
+    let cluster = reader.cluster.clone();
+    let conditional_writes = reader.has_conditional_writes;
+    let parts = BackupDir::create(&args.dir)?;
+    let dir_name = Escaped(args.dir.display());
     let total_parts = BackupDir::all().count();
     let (existing_parts, mut records, mut values) = verify_existing(args, &cluster, &parts)?;
     ensure!(
@@ -99,7 +101,9 @@ fn verify_existing(
     cluster: &str,
     parts: &BackupDir,
 ) -> Result<(usize, usize, usize)> {
-    let (mut count, mut records, mut values) = (0, 0, 0);
+    let mut count = 0;
+    let mut records = 0;
+    let mut values = 0;
     for slots in BackupDir::all().filter(|slots| parts.has(slots)) {
         let advice = "delete that file and run the backup again";
         let mut part = parts.read(&slots).context(advice)?;

@@ -191,12 +191,14 @@ impl BackupDir {
         let unfinished = path.with_extension("unfinished");
         let write_error = || format!("cannot write {}", path.display());
         let mut writer = BufWriter::new(create_private(&unfinished).with_context(write_error)?);
-        let (mut checksum, mut count) = (0, 0);
+        let mut checksum = 0;
+        let mut count = 0;
         let mut add = |line: &[u8], writer: &mut BufWriter<File>| {
             checksum = crc32c_append(crc32c_append(checksum, line), b"\n");
             writer.write_all(line).and_then(|()| writer.write_all(b"\n")).with_context(write_error)
         };
-        let (first_slot, last_slot) = (*slots.start(), *slots.end());
+        let first_slot = *slots.start();
+        let last_slot = *slots.end();
         let header = Header {
             orrery_backup: if has_conditional_writes {
                 FORMAT_VERSION
@@ -382,7 +384,8 @@ mod tests {
     fn backup_is_private_and_replaces_a_leftover_symlink() {
         use std::os::unix::fs::{MetadataExt as _, symlink};
         let parent = tempfile::tempdir().unwrap();
-        let (dir, other) = (parent.path().join("new/backup"), parent.path().join("other"));
+        let dir = parent.path().join("new/backup");
+        let other = parent.path().join("other");
         let parts = BackupDir::create(&dir).unwrap();
         let part = parts.path(&(0..=255));
         fs::write(&other, "untouched").unwrap();

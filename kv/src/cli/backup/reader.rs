@@ -111,7 +111,8 @@ impl<'a> ClusterReader<'a> {
             slots_per_read: 1,
         };
         let ring = reader.ring()?;
-        (reader.cluster, reader.has_conditional_writes) = (ring.cluster, ring.conditional_writes);
+        reader.cluster = ring.cluster;
+        reader.has_conditional_writes = ring.conditional_writes;
         Ok(reader)
     }
 
@@ -165,7 +166,8 @@ impl<'a> ClusterReader<'a> {
 
     /// Reads a range of slots, retrying until the timeout while the ring changes or too many members are unreachable.
     fn read_with_retries(&mut self, slots: &RangeInclusive<u16>) -> Result<NewestRecords> {
-        let (started, timeout) = (Instant::now(), self.timeout);
+        let started = Instant::now();
+        let timeout = self.timeout;
         let mut is_reported = false;
         loop {
             match self.try_read(slots, started.elapsed() < RING_SETTLE_TIME.min(timeout / 2)) {
@@ -201,7 +203,8 @@ impl<'a> ClusterReader<'a> {
             ring.cluster,
             self.cluster
         );
-        let (mut newest_records, mut unreachable) = (NewestRecords::new(), Vec::new());
+        let mut newest_records = NewestRecords::new();
+        let mut unreachable = Vec::new();
         // A joining member has no records that the others lack.
         for member in ring.members.iter().filter(|member| member.state != "Joining") {
             let read = match &member.client {
@@ -301,12 +304,15 @@ impl Page {
     fn parse(answers: Vec<RespValue>) -> Option<Self> {
         let mut answers = answers.into_iter();
         let mut text = || answers.next()?.text();
-        let (cluster, id, epoch) = (text()?, text()?, text()?);
+        let cluster = text()?;
+        let id = text()?;
+        let epoch = text()?;
         let RespValue::Number(is_last) = answers.next()? else { return None };
         let mut records = Vec::new();
         while let Some(key) = answers.next() {
             let RespValue::Bytes(key) = key else { return None };
-            let (time, node) = (answers.next()?.text()?, answers.next()?.text()?);
+            let time = answers.next()?.text()?;
+            let node = answers.next()?.text()?;
             let value = match answers.next()? {
                 RespValue::Bytes(value) => Some(Value::trusted(&value)),
                 RespValue::Nothing => None,

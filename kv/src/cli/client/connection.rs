@@ -134,7 +134,9 @@ impl Connection {
         commands: &[impl AsRef<[W]>],
     ) -> Result<Vec<RespValue>> {
         let mut out = Vec::new();
-        commands.iter().for_each(|command| reply::command(&mut out, command.as_ref()));
+        for command in commands.iter() {
+            reply::command(&mut out, command.as_ref());
+        }
         self.send(&out)?;
         commands.iter().map(|_| self.next_reply()).collect()
     }
@@ -192,7 +194,8 @@ impl Connection {
                 self.input.advance(size);
                 return Ok(answer);
             }
-            let (filled, mut input) = (self.input.len(), std::mem::take(&mut self.input));
+            let filled = self.input.len();
+            let mut input = std::mem::take(&mut self.input);
             input.resize(filled + READ_BYTES, 0);
             let read = self.with_stream(|stream| stream.read(&mut input[filled..]));
             input.truncate(filled + *read.as_ref().unwrap_or(&0));

@@ -37,9 +37,12 @@ impl JsonBytes {
 
 /// Formats bytes for a terminal, escaping control characters and anything that is not UTF-8.
 pub fn printable(bytes: &[u8]) -> String {
-    let escape = |ch: char| match ch.is_control() && !matches!(ch, '\n' | '\t') {
-        true => ch.escape_default().to_string(),
-        false => ch.to_string(),
+    let escape = |ch: char| {
+        if ch.is_control() && !matches!(ch, '\n' | '\t') {
+            ch.escape_default().to_string()
+        } else {
+            ch.to_string()
+        }
     };
     match std::str::from_utf8(bytes) {
         Ok(text) => text.chars().map(escape).collect(),

@@ -37,9 +37,12 @@ fn open(args: &ClientArgs) -> Result<Connection> {
 
 /// Sends a write. After a connection error, its outcome is unknown.
 fn write(args: &ClientArgs, command: &[&[u8]]) -> Result<RespValue> {
-    open(args)?.request(command).map_err(|error| match error.is::<AccessDenied>() {
-        true => error,
-        false => error.context("the write may or may not take effect"),
+    open(args)?.request(command).map_err(|error| {
+        if error.is::<AccessDenied>() {
+            error
+        } else {
+            error.context("the write may or may not take effect")
+        }
     })
 }
 
@@ -51,7 +54,8 @@ pub fn get(args: &ClientArgs, key: &[u8], raw: bool) -> Result<bool> {
             written => written.map(|()| true).context("cannot write to standard output"),
         },
         RespValue::Bytes(value) => {
-            let (key, json) = (JsonBytes::new(key), JsonBytes::new(&value));
+            let key = JsonBytes::new(key);
+            let json = JsonBytes::new(&value);
             show(args, &printable(&value), json!({ "key": key, "value": json }))?;
             Ok(true)
         }
@@ -111,7 +115,8 @@ pub fn put(args: &ClientArgs, key: &[u8], value: Option<&[u8]>, ttl: Option<u64>
     let value = match value {
         Some(value) => Cow::Borrowed(value),
         None => {
-            let (max_bytes, mut read) = (MAX_VALUE_BYTES, Vec::new());
+            let max_bytes = MAX_VALUE_BYTES;
+            let mut read = Vec::new();
             let input =
                 Blocking(std::io::stdin()).take(max_bytes as u64 + 1).read_to_end(&mut read);
             input.context("cannot read standard input")?;
@@ -253,10 +258,7 @@ fn json_value(name: &str, value: &str) -> Value {
 }
 
 fn show(args: &ClientArgs, text: &str, json: Value) -> Result<()> {
-    match args.json {
-        true => print_line(&json),
-        false => print_line(&text),
-    }
+    if args.json { print_line(&json) } else { print_line(&text) }
 }
 
 /// Prints a line to standard output. A broken pipe is not an error.
@@ -296,9 +298,10 @@ pub fn print_diagnostic(line: &dyn Display) {
 
 fn report_failure(args: &ClientArgs, answer: RespValue) -> Result<bool> {
     let error = error_message(answer);
-    match args.json {
-        true => print_line(&json!({ "error": error }))?,
-        false => print_diagnostic(&format_args!("error: {error}")),
+    if args.json {
+        print_line(&json!({ "error": error }))?;
+    } else {
+        print_diagnostic(&format_args!("error: {error}"));
     }
     Ok(false)
 }

@@ -99,7 +99,8 @@ pub fn run(args: &CertsArgs) -> Result<bool> {
     let clients = args.clients.iter().map(|name| Subject::Client(name));
     let subjects: Vec<Subject<'_>> = nodes.map(Subject::Node).chain(clients).collect();
     for (index, subject) in subjects.iter().enumerate() {
-        let (name, (cert, key)) = (subject.name(), files(&args.dir, subject.name()));
+        let name = subject.name();
+        let (cert, key) = files(&args.dir, subject.name());
         ensure!(
             !name.eq_ignore_ascii_case("ca"),
             "the files of {name} would replace those of the CA"
@@ -133,7 +134,9 @@ pub fn run(args: &CertsArgs) -> Result<bool> {
     }
     for subject in subjects {
         let (cert, key) = authority.issue(subject, args.days)?;
-        let (name, cert, key) = (subject.name(), Escaped(cert.display()), Escaped(key.display()));
+        let name = subject.name();
+        let cert = Escaped(cert.display());
+        let key = Escaped(key.display());
         print_line(&format_args!("{name}: --tls-ca {ca} --tls-cert {cert} --tls-key {key}"))?;
     }
     let key = files(&args.dir, "ca").1;
@@ -225,7 +228,8 @@ impl Authority {
         };
         let mut params =
             parameters(subject.name(), names.split(',').map(String::from).collect(), days)?;
-        (params.is_ca, params.extended_key_usages) = (IsCa::ExplicitNoCa, purposes);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.extended_key_usages = purposes;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let pair = KeyPair::generate()?;
         let chain = self.sign(&params, &pair).with_context(|| {
@@ -297,7 +301,8 @@ fn with_issuer_name(draft: &[u8], name: &[u8], key: &KeyPair) -> Result<Certific
 
 /// Splits a DER sequence into its encoded fields.
 fn der_fields(sequence: &[u8]) -> Result<Vec<&[u8]>> {
-    let (mut fields, mut input) = (Vec::new(), Any::from_der(sequence)?.1.data);
+    let mut fields = Vec::new();
+    let mut input = Any::from_der(sequence)?.1.data;
     while !input.is_empty() {
         let (rest, _) = Any::from_der(input)?;
         fields.push(&input[..input.len() - rest.len()]);
@@ -314,9 +319,11 @@ fn to_pem(certificate: &CertificateDer<'_>) -> String {
 }
 
 fn parameters(name: &str, alternative_names: Vec<String>, days: u16) -> Result<CertificateParams> {
-    let (mut params, now) = (CertificateParams::new(alternative_names)?, OffsetDateTime::now_utc());
+    let mut params = CertificateParams::new(alternative_names)?;
+    let now = OffsetDateTime::now_utc();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (now - BACKDATING, now + Duration::days(days.into()));
+    params.not_before = now - BACKDATING;
+    params.not_after = now + Duration::days(days.into());
     // Python's strict verification requires it.
     params.use_authority_key_identifier_extension = true;
     Ok(params)

@@ -60,9 +60,10 @@ pub fn run(args: &CheckArgs) -> Result<bool> {
     // Check again: a node may have started during the scan, and its writes would look like corruption.
     check_unused(&args.dir)?;
     let report = report?;
-    match args.json {
-        true => print_line(&report.json())?,
-        false => print_line(&report.text())?,
+    if args.json {
+        print_line(&report.json())?;
+    } else {
+        print_line(&report.text())?;
     }
     Ok(report.damage.is_empty())
 }
@@ -105,7 +106,8 @@ fn check(path: &Path) -> Result<JournalReport> {
     let mut scan = scan(&dir).with_context(dir_name)?;
     scan.detect_truncation(Settings::default().segment_bytes);
     ensure!(scan.folder.is_some(), "{} has no journal", dir_name());
-    let (mut recovered, mut entries) = (Recovered::default(), 0);
+    let mut recovered = Recovered::default();
+    let mut entries = 0;
     scan.entries(|entry| {
         entries += 1;
         recovered.take(entry);
@@ -128,7 +130,8 @@ fn check(path: &Path) -> Result<JournalReport> {
 impl JournalReport {
     /// Returns whether this member is the only replica of some slots.
     fn is_sole_replica(&self) -> bool {
-        let (member, ring) = (self.recovered.member(), self.recovered.ring());
+        let member = self.recovered.member();
+        let ring = self.recovered.ring();
         member.zip(ring).is_some_and(|(me, ring)| server::sole_replica_slots(ring, me) > 0)
     }
 

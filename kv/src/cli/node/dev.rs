@@ -195,11 +195,10 @@ struct Files {
 
 impl Files {
     fn create(args: &DevArgs) -> Result<Self> {
-        let temporary = match args.data.is_none() && (args.secure || !args.in_memory) {
-            true => {
-                Some(tempfile::tempdir().context("cannot create a temp directory; try --data")?)
-            }
-            false => None,
+        let temporary = if args.data.is_none() && (args.secure || !args.in_memory) {
+            Some(tempfile::tempdir().context("cannot create a temp directory; try --data")?)
+        } else {
+            None
         };
         let dir = args.data.as_deref().or(temporary.as_ref().map(TempDir::path));
         let secrets = dir.map(|dir| subdir(dir, "security"));
@@ -322,10 +321,12 @@ fn banner(
         None => "--in-memory".into(),
     };
     flags.extend(args.options.0.iter().map(|option| format!(" {}", shell_word(option.as_ref()))));
-    let (count, port) = (clients.len(), clients[0]);
+    let count = clients.len();
+    let port = clients[0];
     let mut usage = format!("Try: redis-cli -p {port}. Ctrl-C stops the cluster.");
     if let Some(security) = security {
-        let (ca, password) = (shell_word(&security.ca), shell_word(&security.password_file));
+        let ca = shell_word(&security.ca);
+        let password = shell_word(&security.password_file);
         usage = format!(
             "Ctrl-C stops the cluster.\n\
              Try: REDISCLI_AUTH=$(cat {password}) redis-cli -p {port} --tls --cacert {ca} --user {DEV_USER}\n\
@@ -356,9 +357,10 @@ fn subdir(data: &Path, name: &str) -> PathBuf {
 /// Quotes a path as one word of a shell command.
 fn shell_word(path: &Path) -> String {
     let text = Escaped(path.display()).to_string();
-    match text.chars().all(|ch| ch.is_alphanumeric() || "/._-=".contains(ch)) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+    if text.chars().all(|ch| ch.is_alphanumeric() || "/._-=".contains(ch)) {
+        text
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 

@@ -43,7 +43,8 @@ impl Args for NodeOptions {
 impl FromArgMatches for NodeOptions {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let given = |arg: Arg| {
-            let (id, name) = (arg.get_id().as_str(), arg.get_long()?);
+            let id = arg.get_id().as_str();
+            let name = arg.get_long()?;
             if id == ALLOW_FLUSH || matches.value_source(id)? != ValueSource::CommandLine {
                 return None;
             }

@@ -25,7 +25,8 @@ impl DevSecurity {
     pub(super) fn create(dir: &Path) -> Result<Self> {
         let authority = Authority::open(dir)?;
         let (cert, key) = authority.issue(Subject::Node(LOOPBACK), DEFAULT_DAYS)?;
-        let (password_file, acl_file) = (dir.join("password"), dir.join("users.acl"));
+        let password_file = dir.join("password");
+        let acl_file = dir.join("users.acl");
         if !password_file.exists() || !acl_file.exists() {
             let mut bytes = [0; 32];
             getrandom::fill(&mut bytes).map_err(anyhow::Error::msg)?;

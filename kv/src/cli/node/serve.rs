@@ -26,7 +26,9 @@ pub fn run(args: &ServeArgs, layers: &Layers) -> Result<bool> {
     args.check_usage().unwrap_or_else(|error| exit_with_usage_error(error));
     let lost_lines = log::start_as(args.log_format)?.dropped();
     log::abort_on_panic();
-    layers.warnings.iter().for_each(|hint| tracing::warn!(%hint, "unknown variable"));
+    for hint in layers.warnings.iter() {
+        tracing::warn!(%hint, "unknown variable");
+    }
     let (mut settings, mut options) = args.to_settings(layers)?;
     let peer = settings.advertise_peer.clone();
     if args.data.is_none() && !args.in_memory {

@@ -113,9 +113,10 @@ impl<'a> AdminClient<'a> {
 
     /// Prints the command's final result.
     pub fn finish(&mut self, text: &str) -> Result<bool> {
-        match self.args.json {
-            true => print_line(&json!({ "done": text }))?,
-            false => print_line(&text)?,
+        if self.args.json {
+            print_line(&json!({ "done": text }))?;
+        } else {
+            print_line(&text)?;
         }
         Ok(true)
     }
@@ -163,7 +164,8 @@ struct ProgressReporter {
 
 impl ProgressReporter {
     fn new() -> Self {
-        let (last_line, last_hint) = (String::new(), String::new());
+        let last_line = String::new();
+        let last_hint = String::new();
         Self { last_line, hint_at: Instant::now() + HINT_AFTER, last_hint }
     }
 
@@ -189,7 +191,8 @@ impl ProgressReporter {
 /// Waits until the node responds and [`View::is_settled`] holds. A node that was just started may not listen or serve
 /// yet, and may disconnect again to rejoin; none of these ends the wait.
 pub fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Result<()> {
-    let (until, mut reporter) = (Instant::now() + timeout, ProgressReporter::new());
+    let until = Instant::now() + timeout;
+    let mut reporter = ProgressReporter::new();
     loop {
         match node.poll()? {
             PollResult::View(view) if view.is_settled() => {
@@ -219,7 +222,8 @@ pub fn follow(
     retry_command: impl Fn(&View) -> Vec<String>,
     is_complete: impl Fn(&View) -> bool,
 ) -> Result<View, FollowError> {
-    let (mut reporter, mut last_request) = (ProgressReporter::new(), Instant::now());
+    let mut reporter = ProgressReporter::new();
+    let mut last_request = Instant::now();
     let mut seen_departing = BTreeSet::new();
     loop {
         // Retry once: a broken connection does not mean that the node is gone.

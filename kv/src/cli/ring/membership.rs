@@ -140,8 +140,11 @@ pub fn leave(leaver: Option<NodeId>, args: &ChangeArgs) -> Result<bool> {
         "{name} went down before it had handed over its data, and its leave may still be in progress. Restart it, \
          or, if it is permanently lost, run orrery evict {name}"
     );
-    let (epoch, remaining) = (view.epoch, members(view.members.len()));
-    view.zone_notes().iter().for_each(|note| print_diagnostic(note));
+    let epoch = view.epoch;
+    let remaining = members(view.members.len());
+    for note in view.zone_notes().iter() {
+        print_diagnostic(note);
+    }
     // If the connected node is the one that left, it is about to exit: suggest another.
     let other = view.members.iter().find_map(|member| member.client.as_ref());
     let next = match other.filter(|_| is_connected_node) {
@@ -239,8 +242,11 @@ pub fn evict(
     };
     let view =
         follow(&mut node, nodes, retry_command, is_complete).map_err(FollowError::into_error)?;
-    let (epoch, remaining) = (view.epoch, members(view.members.len()));
-    view.zone_notes().iter().for_each(|note| print_diagnostic(note));
+    let epoch = view.epoch;
+    let remaining = members(view.members.len());
+    for note in view.zone_notes().iter() {
+        print_diagnostic(note);
+    }
     node.finish(&format!("{list} evicted: epoch {epoch} has {remaining}"))
 }
 
@@ -285,7 +291,8 @@ pub fn cancel(args: &ChangeArgs) -> Result<bool> {
 
 /// `orrery upgrade`.
 pub fn upgrade(args: &ChangeArgs) -> Result<bool> {
-    let (mut node, command) = (AdminClient::new(&args.node), ["RING", "UPGRADE"].map(String::from));
+    let mut node = AdminClient::new(&args.node);
+    let command = ["RING", "UPGRADE"].map(String::from);
     node.reconfigure(&command)?;
     if args.no_wait {
         return node.finish("requested to enable conditional writes");

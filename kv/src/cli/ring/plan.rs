@@ -100,10 +100,12 @@ impl FromStr for NodeRange {
     fn from_str(text: &str) -> Result<Self, InvalidNodeRange> {
         let (from, to) = text.split_once("..").ok_or(InvalidNodeRange)?;
         let number = |text: &str| text.parse::<usize>().map_err(|_| InvalidNodeRange);
-        let (from, to) = (number(from)?, number(to)?);
-        match 1 <= from && from <= to && to <= 100 {
-            true => Ok(Self { from, to }),
-            false => Err(InvalidNodeRange),
+        let from = number(from)?;
+        let to = number(to)?;
+        if 1 <= from && from <= to && to <= 100 {
+            Ok(Self { from, to })
+        } else {
+            Err(InvalidNodeRange)
         }
     }
 }
@@ -242,7 +244,8 @@ fn panels(plans: &[Plan]) -> Vec<Panel> {
     let curves: Vec<Vec<Curve>> = plans.iter().map(curves).collect();
     let points = || curves.iter().flatten().flat_map(|curve| &curve.points);
     let max_of = |axis: fn(&(f64, f64)) -> f64| points().map(axis).fold(0.0, f64::max);
-    let (max_x, max_y) = (max_of(|point| point.0).max(1.0), max_of(|point| point.1).max(1.1));
+    let max_x = max_of(|point| point.0).max(1.0);
+    let max_y = max_of(|point| point.1).max(1.1);
     let axis = |name: &str, from, to| Axis { name: name.into(), from, to, is_log: false };
     let panel = |(plan, curves): (&Plan, Vec<Curve>)| Panel {
         title: format!("R = {}", plan.replication),

@@ -132,11 +132,13 @@ impl Plan {
                 member.max_memory.map(|limit| HumanBytes(limit).to_string()).unwrap_or_default(),
             ]);
         }
-        table.column_iter_mut().skip(2).for_each(|it| it.set_cell_alignment(CellAlignment::Right));
+        for it in table.column_iter_mut().skip(2) {
+            it.set_cell_alignment(CellAlignment::Right);
+        }
         print_line(&table)?;
         let Self { slots_moved, slots_total, .. } = self;
-        let (percent, bytes) =
-            (100.0 * *slots_moved as f64 / *slots_total as f64, HumanBytes(self.bytes_moved));
+        let percent = 100.0 * *slots_moved as f64 / *slots_total as f64;
+        let bytes = HumanBytes(self.bytes_moved);
         print_line(&format_args!(
             "moves {slots_moved} of {slots_total} slot replicas ({percent:.1} %), about {bytes}"
         ))?;

@@ -46,7 +46,8 @@ const LINE_HEIGHT: f64 = 18.0;
 pub fn svg(panels: &[Panel], columns: usize) -> String {
     let columns = columns.clamp(1, panels.len().max(1));
     let rows = panels.len().div_ceil(columns).max(1);
-    let (width, below) = (PANEL.0 * columns as f64, PANEL.1 * rows as f64);
+    let width = PANEL.0 * columns as f64;
+    let below = PANEL.1 * rows as f64;
     let (legend, lines) = legend(&names(panels), (width, below));
     let height = below + LINE_HEIGHT * lines as f64;
     let mut out = format!(
@@ -81,10 +82,7 @@ impl Axis {
 
     /// Returns the values to label.
     fn ticks(&self) -> Vec<f64> {
-        match self.is_log {
-            true => log_ticks(self.from, self.to),
-            false => ticks(self.from, self.to),
-        }
+        if self.is_log { log_ticks(self.from, self.to) } else { ticks(self.from, self.to) }
     }
 }
 
@@ -159,11 +157,14 @@ fn names(panels: &[Panel]) -> Vec<&str> {
 
 /// Renders the legend, wrapped to `width`. Returns it with its number of lines.
 fn legend(names: &[&str], (width, below): (f64, f64)) -> (String, usize) {
-    let (mut out, mut x, mut lines) = (String::new(), MARGIN.0, 1);
+    let mut out = String::new();
+    let mut x = MARGIN.0;
+    let mut lines = 1;
     for (index, name) in names.iter().enumerate() {
         let entry_width = 26.0 + 6.0 * name.len() as f64;
         if x + entry_width > width && x > MARGIN.0 {
-            (x, lines) = (MARGIN.0, lines + 1);
+            x = MARGIN.0;
+            lines += 1;
         }
         let y = below + LINE_HEIGHT * (lines as f64 - 0.6);
         let _ = writeln!(
@@ -192,7 +193,8 @@ fn format_compact(value: f64) -> String {
 /// Returns the ticks of a logarithmic axis: the powers of ten in range, and their multiples by 2 and 5 if there are
 /// few.
 fn log_ticks(from: f64, to: f64) -> Vec<f64> {
-    let (first, last) = (from.log10().floor() as i32, to.log10().floor() as i32);
+    let first = from.log10().floor() as i32;
+    let last = to.log10().floor() as i32;
     let times: &[f64] = if last - first < 3 { &[1.0, 2.0, 5.0] } else { &[1.0] };
     let all = (first..=last).flat_map(|power| times.iter().map(move |n| n * 10f64.powi(power)));
     all.filter(|value| (from..=to * 1.000_001).contains(value)).collect()
@@ -224,7 +226,8 @@ mod tests {
         let panel = |title: &str| {
             let curve =
                 |name: &str| Curve { name: name.into(), points: vec![(1.0, 1.0), (9.0, 2.0)] };
-            let (x, y) = (axis(1.0, 9.0, title == "left"), axis(0.0, 2.0, false));
+            let x = axis(1.0, 9.0, title == "left");
+            let y = axis(0.0, 2.0, false);
             Panel { title: title.into(), x, y, curves: vec![curve("one"), curve("other")] }
         };
         let text = svg(&[panel("left"), panel("right"), panel("below")], 2);
@@ -232,7 +235,8 @@ mod tests {
         assert_eq!((text.matches(">one<").count(), text.matches(">other<").count()), (1, 1));
         assert!([">left<", ">right<", ">below<"].iter().all(|title| text.contains(title)));
         assert!(text.contains("width=\"840\" height=\"738\""), "{text}");
-        assert!(!text.contains("NaN") && !text.contains("inf"), "{text}");
+        assert!(!text.contains("NaN"), "{text}");
+        assert!(!text.contains("inf"), "{text}");
         assert!(!svg(&[], 0).contains("NaN"));
     }
 

@@ -217,7 +217,8 @@ fn select(
     limits: &Limits,
     report: &mut Report,
 ) -> impl Iterator<Item = Vec<Vec<u8>>> + use<> {
-    let (mut batches, mut bytes) = (BTreeMap::<usize, Vec<_>>::new(), 0);
+    let mut batches = BTreeMap::<usize, Vec<_>>::new();
+    let mut bytes = 0;
     for (key, shape) in shapes {
         match shape {
             Shape::Missing => report.vanished(1),

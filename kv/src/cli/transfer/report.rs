@@ -106,11 +106,12 @@ impl Report {
         self.bar.finish_and_clear();
         let Self { copied, expiring, vanished, .. } = self;
         if let Err(error) = result {
-            return Err(error.context(match is_dry_run {
-                true => "the dry run failed; nothing was written".into(),
-                false => format!(
+            return Err(error.context(if is_dry_run {
+                "the dry run failed; nothing was written".into()
+            } else {
+                format!(
                     "stopped after at least {copied} keys; run the command again to copy all keys"
-                ),
+                )
             }));
         }
         let skipped: usize = self.skipped.values().map(|(count, _)| count).sum();

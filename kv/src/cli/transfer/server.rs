@@ -101,7 +101,8 @@ impl Server {
                 _ => None,
             });
             let Some(error) = error else { return Ok(replies) };
-            let (address, code) = (&self.address, error.split(' ').next().unwrap_or_default());
+            let address = &self.address;
+            let code = error.split(' ').next().unwrap_or_default();
             ensure!(
                 !["MOVED", "ASK"].contains(&code),
                 "{address} replied {error}: the cluster is moving slots; wait until it has finished"
@@ -118,7 +119,9 @@ impl Server {
     /// Redis closes a connection that is idle, or whose replies exceed its output buffer limit. So each new connection
     /// gets shorter pipelines.
     fn pipeline(&mut self, commands: &[Vec<&[u8]>]) -> Result<Vec<RespValue>> {
-        let (mut replies, mut window, mut attempt) = (Vec::new(), commands.len(), 1);
+        let mut replies = Vec::new();
+        let mut window = commands.len();
+        let mut attempt = 1;
         while replies.len() < commands.len() {
             let rest = &commands[replies.len()..];
             match self.connection.pipeline(&rest[..window.min(rest.len())]) {
@@ -130,7 +133,8 @@ impl Server {
                 }
                 Err(error) => {
                     self.reconnect(error)?;
-                    (window, attempt) = (window.div_ceil(8), attempt + 1);
+                    window = window.div_ceil(8);
+                    attempt += 1;
                 }
             }
         }

@@ -28,8 +28,10 @@ impl SlotMap {
         let RespValue::All(ranges) = server.request(&[b"CLUSTER", b"SLOTS"])? else {
             return Err(invalid());
         };
-        let (mut addresses, mut slots) = (Vec::new(), vec![None; usize::from(RING_SIZE)]);
-        let (mut ids, asked) = (Vec::new(), server.address.as_str());
+        let mut addresses = Vec::new();
+        let mut slots = vec![None; usize::from(RING_SIZE)];
+        let mut ids = Vec::new();
+        let asked = server.address.as_str();
         for range in &ranges {
             use RespValue::{All, Bytes, Number};
             let All(range) = range else { return Err(invalid()) };

@@ -186,10 +186,8 @@ impl Store {
 
     /// Reads keys of a node. Omits those that no longer hold a string.
     pub fn read(&mut self, node: usize, keys: Vec<Vec<u8>>) -> Result<Vec<Entry>> {
-        let (expiry, base): (&[u8], _) = match self.has_absolute_times {
-            true => (b"PEXPIRETIME", 0),
-            false => (b"PTTL", unix_millis()),
-        };
+        let (expiry, base): (&[u8], _) =
+            if self.has_absolute_times { (b"PEXPIRETIME", 0) } else { (b"PTTL", unix_millis()) };
         let replies = self.call_twice(node, &keys, [b"GET", expiry])?;
         let entry = |(key, pair)| match pair {
             (RespValue::Bytes(value), RespValue::Number(time @ -1..)) => Some(Entry {
@@ -204,10 +202,8 @@ impl Store {
 
     /// Writes each entry to the node of its slot.
     pub fn write(&mut self, entries: &[Entry]) -> Result<()> {
-        let (option, base): (&[u8], _) = match self.has_absolute_times {
-            true => (b"PXAT", 0),
-            false => (b"PX", unix_millis()),
-        };
+        let (option, base): (&[u8], _) =
+            if self.has_absolute_times { (b"PXAT", 0) } else { (b"PX", unix_millis()) };
         let time = |entry: &Entry| entry.expires_at.map(|at| (at - base).max(1).to_string());
         let times: Vec<_> = entries.iter().map(time).collect();
         let mut commands: BTreeMap<usize, Vec<Vec<&[u8]>>> = BTreeMap::new();
@@ -240,7 +236,8 @@ impl Store {
 /// Returns a key that a user is unlikely to be granted without all keys of `pattern`. No one key stands for a class, so
 /// a class and what follows it count as `*`.
 fn probe_key(pattern: &[u8]) -> Vec<u8> {
-    let (mut key, mut bytes) = (Vec::new(), pattern.iter().copied());
+    let mut key = Vec::new();
+    let mut bytes = pattern.iter().copied();
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' => key.push(bytes.next().unwrap_or(byte)),

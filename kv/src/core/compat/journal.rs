@@ -93,7 +93,8 @@ impl Entry {
 
     /// Encodes a tagged item.
     pub(crate) fn tagged(tag: ItemTag, content: &impl Serialize) -> Self {
-        let (node, mut bytes) = (NodeId(tag as u32), Vec::new());
+        let node = NodeId(tag as u32);
+        let mut bytes = Vec::new();
         debug_assert!(!node.is_valid(), "{tag:?} could be a member's id");
         canonical::append(content, &mut bytes).expect("encoding into a Vec cannot fail");
         Self::HintsOver(node, bytes.chunks(MAX_KEY_BYTES).map(Key::trusted).collect())

@@ -154,7 +154,9 @@ impl Body {
         let mut bytes = Vec::with_capacity(TYPICAL_MESSAGE_BYTES + item_bytes);
         bytes.extend([0, tag as u8]);
         canonical::append(header, &mut bytes).expect("encoding into a Vec cannot fail");
-        items.into_iter().for_each(|item| bytes.extend_from_slice(item));
+        for item in items {
+            bytes.extend_from_slice(item);
+        }
         let body = Self::Gossip(bytes);
         debug_assert!(body.min_protocol() <= NEWEST_PROTOCOL, "{tag:?} needs a newer protocol");
         body
@@ -273,15 +275,17 @@ mod tests {
 
     #[test]
     fn batch_keeps_its_bytes_and_stands_for_its_requests() {
-        let (first, version) =
-            (OpId { shard: 1, sequence: 7 }, Version { timestamp: Timestamp(5), node: NodeId(2) });
+        let first = OpId { shard: 1, sequence: 7 };
+        let version = Version { timestamp: Timestamp(5), node: NodeId(2) };
         let write = BatchItem::write(
             2,
             RecordRef { key: b"k", version, value: Some(b"v"), deadline: None },
         );
         let read = BatchItem { index: 3, key: b"r", request: ItemRequest::Read(Some(version)) };
         let mut items = Vec::new();
-        [write, read].iter().for_each(|item| item.encode(&mut items));
+        for item in [write, read].iter() {
+            item.encode(&mut items);
+        }
         let body =
             Body::tagged_with(MessageTag::Batch, &BatchHeader { first, shards: 4 }, [&items[..]]);
         assert_eq!(
@@ -300,8 +304,8 @@ mod tests {
 
     #[test]
     fn fetch_responses_keep_their_bytes_and_end_at_an_invalid_index() {
-        let (first, version) =
-            (OpId { shard: 1, sequence: 7 }, Version { timestamp: Timestamp(5), node: NodeId(2) });
+        let first = OpId { shard: 1, sequence: 7 };
+        let version = Version { timestamp: Timestamp(5), node: NodeId(2) };
         let mut bytes = Vec::new();
         BatchItem { index: 3, key: b"r", request: ItemRequest::Fetch }.encode(&mut bytes);
         assert_eq!(std::mem::take(&mut bytes), b"\x03\x01r\x03");

@@ -69,7 +69,8 @@ impl Command {
         let (version, before) =
             current.map_or((None, None), |record| (Some(record.version), record.value));
         // An equal value gets a new version too, because that is how a watching transaction detects the write.
-        let (mut value, mut has_write) = (before.clone(), false);
+        let mut value = before.clone();
+        let mut has_write = false;
         for operation in self.operations.iter() {
             // The caller meets any error when it applies the operation.
             has_write |= operation.write(&mut value, limits);

@@ -168,13 +168,15 @@ impl Contents {
         if !records.all(|record| at.may_follow(record.version, read_at)) {
             return None;
         }
-        let (mut changed, mut size) = (BTreeSet::new(), BatchSize::default());
+        let mut changed = BTreeSet::new();
+        let mut size = BatchSize::default();
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
             if !size.has_room_for(command, &at.limits) {
                 break;
             }
-            let (key, current) = (&command.key, newest(&self.pending, &command.key));
+            let key = &command.key;
+            let current = newest(&self.pending, &command.key);
             // A batch leaves one result for each key.
             let own = current.as_ref().filter(|_| changed.contains(key));
             let next = own.map_or_else(|| at.version_after(current.as_ref()), |it| it.version);
@@ -270,8 +272,10 @@ mod tests {
             let version = (1..step).fold(Version::first_step(Timestamp(0)), |it, _| it.next_step());
             circumstances().may_follow(version, Timestamp::from_micros(age_us))
         };
-        assert!(may_follow(MAX_STEP / 2, 0) && !may_follow(MAX_STEP / 2 + 1, 0));
-        assert!(may_follow(MAX_STEP, 1_000_000) && !may_follow(MAX_STEP, 999_999));
+        assert!(may_follow(MAX_STEP / 2, 0));
+        assert!(!may_follow(MAX_STEP / 2 + 1, 0));
+        assert!(may_follow(MAX_STEP, 1_000_000));
+        assert!(!may_follow(MAX_STEP, 999_999));
     }
 
     /// Returns the number of commands that run on a value of this length.

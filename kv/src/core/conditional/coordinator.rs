@@ -98,9 +98,13 @@ impl Registers {
         if queued.is_empty() {
             return;
         }
-        let (proposer, limits) = (self.proposer_of(slot, env), self.ring.limits());
-        let (mut requests, mut commands, mut may_overflow) = (Vec::new(), Vec::new(), false);
-        let (mut bytes, mut max_result_bytes) = (0, 0);
+        let proposer = self.proposer_of(slot, env);
+        let limits = self.ring.limits();
+        let mut requests = Vec::new();
+        let mut commands = Vec::new();
+        let mut may_overflow = false;
+        let mut bytes = 0;
+        let mut max_result_bytes = 0;
         while commands.len() < knob!(MAX_BATCH_COMMANDS)
             && bytes < max_message_bytes()
             && (max_result_bytes < max_message_bytes()
@@ -119,7 +123,8 @@ impl Registers {
         self.last_batch_id = env.now().max(self.last_batch_id.successor());
         let batch =
             Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
-        let (since, resend) = (env.uptime(), self.backoff(&batch, env));
+        let since = env.uptime();
+        let resend = self.backoff(&batch, env);
         let turn = (proposer, since);
         let submission = Submission { batch, requests, may_overflow, since, turn, resend, queued };
         self.submit(slot, &submission, env);
@@ -155,7 +160,9 @@ impl Registers {
         if replies.len() < requests.len() {
             env.count_register_event(Event::ConditionalBatchSplit, 1);
             let rest = requests.drain(replies.len()..).zip(&batch.commands[replies.len()..]);
-            rest.rev().for_each(|((id, at), command)| queued.push_front((id, command.clone(), at)));
+            for ((id, at), command) in rest.rev() {
+                queued.push_front((id, command.clone(), at));
+            }
             self.drop_queued(slot, self.config.request_timeout, Failure::Unavailable, env);
         }
         self.take_turns(slot, replies, env.uptime());
@@ -194,7 +201,9 @@ impl Registers {
             return;
         };
         self.in_flight -= requests.len();
-        requests.into_iter().enumerate().for_each(|(index, (id, _))| env.answer(id, reply(index)));
+        for (index, (id, _)) in requests.into_iter().enumerate() {
+            env.answer(id, reply(index));
+        }
         self.submit_next(slot, queued, env);
     }
 
@@ -204,8 +213,8 @@ impl Registers {
         for slot in Vec::from_iter(self.submissions.keys().copied()) {
             self.drop_queued(slot, timeout, Failure::Unavailable, env);
             let Submission { since, mut turn, mut resend, .. } = self.submissions[&slot];
-            let (is_overdue, is_turn_over) =
-                (elapsed(since, env) >= timeout, self.is_turn_over(turn, env));
+            let is_overdue = elapsed(since, env) >= timeout;
+            let is_turn_over = self.is_turn_over(turn, env);
             if is_overdue || is_turn_over {
                 self.failover.skipped_at.insert(turn.0, env.uptime());
             }
@@ -222,7 +231,8 @@ impl Registers {
                 continue;
             }
             let submission = self.submissions.get_mut(&slot).expect("it was just read");
-            (submission.turn, submission.resend) = (turn, resend);
+            submission.turn = turn;
+            submission.resend = resend;
             self.submit(slot, &self.submissions[&slot], env);
         }
     }

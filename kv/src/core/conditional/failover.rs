@@ -62,7 +62,9 @@ impl Registers {
         is_current: impl Fn(NodeId) -> bool,
         env: &mut impl RegisterEnv,
     ) -> Vec<(NodeId, Message)> {
-        let (me, now, mut probes) = (self.config.node, env.uptime(), Vec::new());
+        let me = self.config.node;
+        let now = env.uptime();
+        let mut probes = Vec::new();
         if !self.is_tick_armed {
             // Without further ticks, no suspicion would end.
             self.latency = LatencyMonitor::default();

@@ -37,15 +37,18 @@ fn parse(bytes: &[u8]) -> Option<Extended> {
 fn format(number: Extended) -> String {
     // The magnitude is `significand / 2^shift`.
     let bits = number.abs().to_bits();
-    let (significand, shift) = (u128::from(bits as u64), 16_383 + 63 - (bits >> 64) as i32);
+    let significand = u128::from(bits as u64);
+    let shift = 16_383 + 63 - (bits >> 64) as i32;
     let Ok(shift @ 1..) = u32::try_from(shift) else {
         // An integer. The width is the number of zeros that may stand in for an exponent.
         return format!("{number:MAX_NUMBER_BYTES$.MAX_NUMBER_BYTES$}").trim().into();
     };
     let scale = 10_u128.pow(DECIMALS as u32);
-    let (scaled, shift) = (significand * scale, shift.min(u128::BITS - 1));
-    let (quotient, remainder, half) =
-        (scaled >> shift, scaled & ((1 << shift) - 1), 1 << (shift - 1));
+    let scaled = significand * scale;
+    let shift = shift.min(u128::BITS - 1);
+    let quotient = scaled >> shift;
+    let remainder = scaled & ((1 << shift) - 1);
+    let half = 1 << (shift - 1);
     let rounded = quotient + u128::from(remainder > half || remainder == half && quotient % 2 == 1);
     let sign = if number.is_negative() && rounded > 0 { "-" } else { "" };
     let text = format!("{sign}{}.{:0DECIMALS$}", rounded / scale, rounded % scale);

@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn messages_keep_their_bytes() {
-        let (sent, latency) = (Micros(300), Some(Micros(5)));
+        let sent = Micros(300);
+        let latency = Some(Micros(5));
         let bytes = |message: LatencyMessage| postcard::to_stdvec(&message).unwrap();
         assert_eq!(bytes(LatencyMessage::Probe { sent }), [0, 172, 2]);
         let report = LatencyMessage::Report { sent, latency, is_slow: true };

@@ -186,7 +186,8 @@ mod tests {
             applied: [(PROCESS, (Timestamp(8), Some(replies.clone())))].into_iter().collect(),
             floor: Timestamp(9),
         });
-        let (slot, empty) = (Slot(1), || (ROUND, Arc::default()));
+        let slot = Slot(1);
+        let empty = || (ROUND, Arc::default());
         for (body, released) in [
             (
                 RegisterBody::Submit(slot, batch().into()),

@@ -261,7 +261,8 @@ fn overwrite(
     limits: &Limits,
 ) -> Result<Vec<u8>, OperationError> {
     let end = offset.checked_add(part.len()).filter(|end| *end <= max_value_bytes(limits));
-    let (end, mut bytes) = (end.ok_or(OperationError::TooLong)?, value.to_vec());
+    let end = end.ok_or(OperationError::TooLong)?;
+    let mut bytes = value.to_vec();
     bytes.resize(end.max(value.len()), 0);
     bytes[offset..end].copy_from_slice(part);
     Ok(bytes)

@@ -78,7 +78,9 @@ impl Registers {
             }
             Phase::Idle => return,
         };
-        votes.missing().for_each(|acceptor| self.send(acceptor, body.clone(), env));
+        for acceptor in votes.missing() {
+            self.send(acceptor, body.clone(), env);
+        }
     }
 
     pub(super) fn on_promise(
@@ -95,13 +97,13 @@ impl Registers {
             if votes.meets(Level::Quorum) {
                 proposer.contents =
                     highest.take().map(|(_, contents)| contents).unwrap_or_default();
-                (proposer.phase, proposer.since) = (Phase::Idle, env.uptime());
+                proposer.phase = Phase::Idle;
+                proposer.since = env.uptime();
                 env.count_register_event(Event::ResultAdopted, proposer.contents.pending.len());
                 // Not earlier: a result that is no longer in these contents is on a majority by now.
-                proposer
-                    .waiting
-                    .values()
-                    .for_each(|waiting| self.read_keys(slot, ballot, waiting, env));
+                for waiting in proposer.waiting.values() {
+                    self.read_keys(slot, ballot, waiting, env);
+                }
             }
         }
         self.advance(slot, proposer, env);
@@ -121,7 +123,8 @@ impl Registers {
             votes.count(from);
             if votes.meets(Level::Quorum) {
                 let answers = mem::take(answers);
-                (proposer.phase, proposer.since) = (Phase::Idle, env.uptime());
+                proposer.phase = Phase::Idle;
+                proposer.since = env.uptime();
                 self.write_results(slot, &mut proposer, answers, env);
             }
         }
@@ -207,7 +210,8 @@ impl Registers {
                 );
             }
         }
-        let (turns, now) = (&self.coordinator_turns, env.now());
+        let turns = &self.coordinator_turns;
+        let now = env.now();
         let is_due = proposer.waiting.values().any(|waiting| waiting.is_ready(slot, turns, now));
         // A register that is full waits for its writes.
         let has_room =

@@ -42,7 +42,9 @@ impl Registers {
     }
 
     pub(super) fn on_pull(&self, puller: NodeId, from: Slot, env: &mut impl RegisterEnv) {
-        let (mut registers, mut bytes, mut next) = (Vec::new(), 0, None);
+        let mut registers = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         for (examined, (slot, register)) in self.registers.starting_at(from).enumerate() {
             if examined >= knob!(MAX_PAGE_REGISTERS) || bytes >= max_message_bytes() {
                 next = Some(*slot);

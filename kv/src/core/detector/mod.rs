@@ -251,9 +251,10 @@ impl Detector {
                 self.cut.retain(|node| ring.members().contains_key(node));
             }
             DetectorInput::Cut(peer, is_cut) => {
-                let changed = match is_cut && self.ring.members().contains_key(&peer) {
-                    true => self.cut.insert(peer),
-                    false => self.cut.remove(&peer),
+                let changed = if is_cut && self.ring.members().contains_key(&peer) {
+                    self.cut.insert(peer)
+                } else {
+                    self.cut.remove(&peer)
                 };
                 if changed {
                     self.report_silent(env);
@@ -346,7 +347,9 @@ impl Detector {
         self.due = due.into_iter().map(|((at, n), timer)| ((postpone(at), n), timer)).collect();
         let since = self.down_since.values_mut().chain(self.suspect_since.values_mut());
         let since = since.chain(self.expected.values_mut());
-        since.for_each(|since| *since = postpone(*since));
+        for since in since {
+            *since = postpone(*since);
+        }
     }
 
     /// Announces this node, once per period, to a few members that SWIM considers dead or does not know. Otherwise
@@ -354,8 +357,8 @@ impl Detector {
     fn announce_to_down(&mut self, env: &mut impl DetectorEnv) {
         let tick_count = self.tick_count;
         self.tick_count = tick_count.wrapping_add(1);
-        let (ticks, fanout) =
-            (usize::try_from(TICKS_PER_PERIOD).unwrap_or(1), knob!(ANNOUNCE_FANOUT));
+        let ticks = usize::try_from(TICKS_PER_PERIOD).unwrap_or(1);
+        let fanout = knob!(ANNOUNCE_FANOUT);
         if !tick_count.is_multiple_of(ticks) {
             return;
         }
@@ -411,7 +414,9 @@ impl Detector {
         // If no majority is up, this node may be the one that is partitioned, so the others' downtime does not count.
         let is_voter = |node: &&NodeId| self.ring.members()[*node].state.is_old();
         if 2 * down.iter().filter(is_voter).count() >= self.ring.old_members() {
-            self.down_since.values_mut().for_each(|since| *since = now);
+            for since in self.down_since.values_mut() {
+                *since = now;
+            }
         }
         // Nor does the downtime of a zone. Its members fail and return one by one, so those that are merely silent count.
         if self.ring.has_zones() && !down.is_empty() {

@@ -89,7 +89,9 @@ impl Cluster {
         let mut world = World::default();
         let mut detectors: Vec<Detector> =
             (1..=members).map(|node| detector(node, 1, &ring)).collect();
-        detectors.iter_mut().for_each(|detector| detector.start(&mut world));
+        for detector in detectors.iter_mut() {
+            detector.start(&mut world);
+        }
         let gone = vec![BTreeSet::new(); detectors.len()];
         Self { detectors, gone, world, delivered: Vec::new() }
     }
@@ -242,7 +244,8 @@ fn swim_announces_rarely_and_keeps_down_members_an_hour() {
 
 #[test]
 fn unseen_member_is_down_after_twice_the_suspicion_timeout() {
-    let (mut cluster, tick) = (Cluster::new(2), PERIOD.0 / TICKS_PER_PERIOD);
+    let mut cluster = Cluster::new(2);
+    let tick = PERIOD.0 / TICKS_PER_PERIOD;
     cluster.advance(Micros(tick), &[1]);
     let since = cluster.world.now;
     while cluster.health(2, 1) == Health::Unknown {
@@ -265,7 +268,8 @@ fn departed_members_leave_no_detector_state() {
     }
     let detector = &cluster.detectors[0];
     assert_eq!(detector.ring.members().len(), 3);
-    assert!(detector.down_since.is_empty() && detector.gone.is_empty());
+    assert!(detector.down_since.is_empty());
+    assert!(detector.gone.is_empty());
     cluster.step(1, DetectorInput::Timer);
     assert!(cluster.detectors[0].expected.is_empty());
 }
@@ -304,7 +308,9 @@ fn dead_joiner_is_gone_sooner_than_dead_member() {
     let mut members = ring(4).members().clone();
     members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
     let joint = Arc::new(ring(4).next(members).unwrap());
-    (1..=4).for_each(|node| cluster.step(node, DetectorInput::Ring(joint.clone())));
+    for node in 1..=4 {
+        cluster.step(node, DetectorInput::Ring(joint.clone()));
+    }
     let mut until_gone = |node| {
         let died = cluster.world.now;
         while !cluster.gone[0].contains(&NodeId(node)) {
@@ -503,7 +509,8 @@ fn malformed_and_non_member_gossip_is_ignored() {
 fn non_canonical_gossip_is_rejected() {
     let mut cluster = Cluster::new(3);
     cluster.advance(Micros(10_000), &[1, 2, 3]);
-    let (mut accepted, mut with_updates) = (0, 0);
+    let mut accepted = 0;
+    let mut with_updates = 0;
     for (from, to, bytes) in cluster.delivered.clone() {
         let refused = cluster.count(Counter::GossipRefused);
         cluster.step(to.0, DetectorInput::Gossip(from, bytes.clone()));
@@ -518,10 +525,8 @@ fn non_canonical_gossip_is_rejected() {
         }
         assert_eq!(cluster.count(Counter::GossipRefused), refused + 2, "{bytes:?}");
     }
-    assert!(
-        accepted > 20 && with_updates > 5,
-        "{accepted} were accepted, {with_updates} with updates"
-    );
+    assert!(accepted > 20, "{accepted} were accepted, {with_updates} with updates");
+    assert!(with_updates > 5, "{accepted} were accepted, {with_updates} with updates");
 }
 
 /// A node that returns from a partition must not cancel a healthy join.
@@ -532,7 +537,9 @@ fn node_without_majority_reports_no_member_gone() {
     let mut members = ring(4).members().clone();
     members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
     let joint = Arc::new(ring(4).next(members).unwrap());
-    (1..=4).for_each(|node| cluster.step(node, DetectorInput::Ring(joint.clone())));
+    for node in 1..=4 {
+        cluster.step(node, DetectorInput::Ring(joint.clone()));
+    }
     cluster.advance(LONG, &[1]);
     assert_eq!(cluster.gone[0], BTreeSet::new());
     // The partition heals, and the others get their full timeout.
@@ -602,12 +609,16 @@ impl Cluster {
     /// Returns three members that never evict, and the joiner n4. All have heard of each other.
     fn with_joiner() -> Self {
         let mut cluster = Cluster::new(4);
-        cluster.detectors.iter_mut().for_each(|detector| detector.config.evict_after = Micros(0));
+        for detector in cluster.detectors.iter_mut() {
+            detector.config.evict_after = Micros(0);
+        }
         cluster.advance(LONG, &[1, 2, 3, 4]);
         let mut members = ring(4).members().clone();
         members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
         let joint = Arc::new(ring(4).next(members).unwrap());
-        (1..=4).for_each(|node| cluster.step(node, DetectorInput::Ring(joint.clone())));
+        for node in 1..=4 {
+            cluster.step(node, DetectorInput::Ring(joint.clone()));
+        }
         cluster
     }
 }
@@ -616,7 +627,9 @@ impl Cluster {
 fn dead_joiner_is_reported_within_periods_without_evict_after() {
     for (is_cut, periods) in [(false, 9), (true, 5)] {
         let mut cluster = Cluster::with_joiner();
-        (1..=3).for_each(|node| cluster.step(node, DetectorInput::Cut(NodeId(4), is_cut)));
+        for node in 1..=3 {
+            cluster.step(node, DetectorInput::Cut(NodeId(4), is_cut));
+        }
         cluster.advance(Micros(2 * PERIOD.0), &[1, 2, 3]);
         assert_eq!(cluster.world.dead_joiners, []);
         cluster.advance(Micros((periods - 2) * PERIOD.0), &[1, 2, 3]);
@@ -637,7 +650,9 @@ fn joiner_that_answers_is_not_dead_despite_a_broken_link() {
 #[test]
 fn isolated_member_reports_no_joiner_as_dead() {
     let mut cluster = Cluster::with_joiner();
-    (2..=4).for_each(|peer| cluster.step(1, DetectorInput::Cut(NodeId(peer), true)));
+    for peer in 2..=4 {
+        cluster.step(1, DetectorInput::Cut(NodeId(peer), true));
+    }
     cluster.advance(LONG, &[1]);
     assert_eq!(cluster.world.dead_joiners, []);
 }

@@ -170,7 +170,8 @@ impl<'a> BatchItem<'a> {
 
     /// Returns the request that the item stands for.
     pub(crate) fn to_request(self, first: OpId) -> KeyRequest {
-        let (op, key) = (first.plus(self.index.into()), Key::trusted(self.key));
+        let op = first.plus(self.index.into());
+        let key = Key::trusted(self.key);
         match self.record() {
             Some(record) => KeyRequest::Write {
                 op,

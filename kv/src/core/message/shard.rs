@@ -297,7 +297,9 @@ impl RangeDiff {
     /// Returns an empty result, which makes the requester retry the range, or skip the slot if `is_last` is set.
     pub fn nothing(range: Range, is_last: bool) -> Self {
         let Range { slot, after, .. } = range;
-        let (upto, records, want) = (after.clone(), Vec::new(), Vec::new());
+        let upto = after.clone();
+        let records = Vec::new();
+        let want = Vec::new();
         Self { slot, after, upto, is_last, records, want }
     }
 }

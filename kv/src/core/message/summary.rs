@@ -6,7 +6,8 @@ use super::shard::{KeyAnswer, KeyRequest, Offer, ShardBody, SlotsAnswer, SlotsRe
 
 impl fmt::Display for KeyRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, op): (&str, _) = (self.into(), self.op());
+        let name: &str = self.into();
+        let op = self.op();
         write!(f, "{name} {}.{} {}", op.shard, op.sequence, self.key())?;
         match self {
             KeyRequest::Write { record, again: false, .. } => write!(f, " = {record}"),

@@ -155,11 +155,13 @@ mod tests {
             let replacement = Change::Join(Joiner::new("node1:1", 99));
             let others = [Change::Leave(NodeId(1)), Change::Evict(NodeId(1)), replacement];
             for other in others.map(Some).into_iter().chain([None]) {
-                let (before, mut changes) = (ring(members, replication), joins(5));
+                let before = ring(members, replication);
+                let mut changes = joins(5);
                 changes.extend(other);
                 let joint = before.proposal(&changes, &JoinerPlacements::new(), false).unwrap();
                 let context = format!("N={members} R={replication} {changes:?}");
-                assert!(before.may_be_followed_by(&joint) && joiners(&joint) > 0, "{context}");
+                assert!(before.may_be_followed_by(&joint), "{context}");
+                assert!(joiners(&joint) > 0, "{context}");
                 for owners in joint.owner_sets() {
                     let is_unavoidable = owners.new_set().len() <= 2 && joiners(&joint) == 1;
                     let has_quorum = has_quorum_without_joiners(&joint, owners);
@@ -196,7 +198,8 @@ mod tests {
     fn ring_with_more_joiners_than_admitted_is_still_valid() {
         let before = ring(3, 3);
         let joint = before.after(&joins(5), false).unwrap();
-        assert!(joiners(&joint) == 5 && before.may_be_followed_by(&joint));
+        assert_eq!(joiners(&joint), 5);
+        assert!(before.may_be_followed_by(&joint));
         assert_eq!(
             joint.proposal(&BTreeSet::new(), &JoinerPlacements::new(), true).unwrap().old_members(),
             8

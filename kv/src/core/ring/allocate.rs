@@ -89,10 +89,7 @@ pub fn check_room(
     }
     let taken: usize = members.values().map(|member| member.tokens.len()).sum();
     let free = usize::from(size).saturating_sub(taken);
-    match free < joining {
-        true => Err(RingError::Full { size, free, joining }),
-        false => Ok(()),
-    }
+    if free < joining { Err(RingError::Full { size, free, joining }) } else { Ok(()) }
 }
 
 /// Returns the layout of the members that stay.

@@ -50,7 +50,9 @@ pub struct Joiner {
 impl Joiner {
     /// Creates a joiner with this peer address and instance id.
     pub fn new(address: impl Into<String>, instance: u64) -> Self {
-        let (address, client, replaces) = (address.into(), String::new(), BTreeSet::new());
+        let address = address.into();
+        let client = String::new();
+        let replaces = BTreeSet::new();
         Self { address, instance, client, replaces }
     }
 
@@ -144,12 +146,11 @@ impl Ring {
                 allocate::check_room(self.members(), 1, self.replication(), self.size())?;
                 let limit = super::MAX_MEMBERS.min(usize::from(self.size()));
                 let given = self.members().len() + 1;
-                match given <= limit {
-                    true => Ok(()),
-                    false => {
-                        let size = self.size();
-                        Err(RingError::TooManyMembers { given, limit, size }.into())
-                    }
+                if given <= limit {
+                    Ok(())
+                } else {
+                    let size = self.size();
+                    Err(RingError::TooManyMembers { given, limit, size }.into())
                 }
             }
             Change::Leave(node) | Change::Evict(node) => match self.members().get(node) {
@@ -160,22 +161,30 @@ impl Ring {
                     Err(ChangeError::Last(*node))
                 }
                 Some(_) => {
-                    let (stay, replication) = (stay - 1, self.replication());
+                    let stay = stay - 1;
+                    let replication = self.replication();
                     // With fewer than R members, every member already holds every key.
-                    match is_leave && stay + 1 == replication {
-                        true => Err(ChangeError::TooFew { stay, replication }),
-                        false => Ok(()),
+                    if is_leave && stay + 1 == replication {
+                        Err(ChangeError::TooFew { stay, replication })
+                    } else {
+                        Ok(())
                     }
                 }
             },
-            Change::Cancel(epoch) => match self.is_joint() && self.epoch() == *epoch {
-                true => Ok(()),
-                false => Err(ChangeError::NothingToCancel(*epoch)),
-            },
-            Change::Client(node, _) => match self.members().contains_key(node) {
-                true => Ok(()),
-                false => Err(ChangeError::NoMember(*node)),
-            },
+            Change::Cancel(epoch) => {
+                if self.is_joint() && self.epoch() == *epoch {
+                    Ok(())
+                } else {
+                    Err(ChangeError::NothingToCancel(*epoch))
+                }
+            }
+            Change::Client(node, _) => {
+                if self.members().contains_key(node) {
+                    Ok(())
+                } else {
+                    Err(ChangeError::NoMember(*node))
+                }
+            }
         }
     }
 
@@ -238,22 +247,19 @@ impl Ring {
                 && !self.lacks_zone(change, joiners)
         };
         let is_client = |change: &&Change| matches!(change, Change::Client(..));
-        match self.is_joint() {
-            false => {
-                let (clients, others): (Vec<&Change>, Vec<&Change>) =
-                    changes.iter().partition(is_client);
-                others.into_iter().any(begins)
+        if self.is_joint() {
+            let is_cancelled = changes.contains(&Change::Cancel(self.epoch()));
+            let mut gone = self.evicted_by(changes).into_iter().map(Change::Evict);
+            is_synced
+                || is_cancelled
+                || gone.any(|change| begins(&change))
+                || self.replacement_during_change(changes, joiners).is_some()
+        } else {
+            let (clients, others): (Vec<&Change>, Vec<&Change>) =
+                changes.iter().partition(is_client);
+            others.into_iter().any(begins)
                     // The last of a member's several addresses wins, and may equal its current one.
                     || !clients.is_empty() && self.with_clients(changes).is_some()
-            }
-            true => {
-                let is_cancelled = changes.contains(&Change::Cancel(self.epoch()));
-                let mut gone = self.evicted_by(changes).into_iter().map(Change::Evict);
-                is_synced
-                    || is_cancelled
-                    || gone.any(|change| begins(&change))
-                    || self.replacement_during_change(changes, joiners).is_some()
-            }
         }
     }
 
@@ -264,7 +270,8 @@ impl Ring {
             if ring.reflects(change) || ring.allows(change).is_err() {
                 continue;
             }
-            let (mut members, mut sections) = (ring.members().clone(), ring.value.sections.clone());
+            let mut members = ring.members().clone();
+            let mut sections = ring.value.sections.clone();
             match change {
                 Change::Join(joiner) => {
                     let Some(placement) = self.placement_for(joiner, joiners) else { continue };
@@ -356,16 +363,17 @@ impl Ring {
     /// those may now be gone.
     fn revert_leaves(&self, before: &Members, members: &mut Members) {
         let count = |of: &Members| of.values().filter(|member| member.state.is_new()).count();
-        let (stay, replication) = (count(members), self.replication());
+        let stay = count(members);
+        let replication = self.replication();
         // If there were already fewer than R members, all of them hold every key, so leaves proceed unless no member
         // would remain.
         let must_revert = count(before) >= replication || members.len() < before.len() || stay == 0;
-        let missing = match stay < count(before) && must_revert {
-            true => replication.saturating_sub(stay),
-            false => 0,
-        };
+        let missing =
+            if stay < count(before) && must_revert { replication.saturating_sub(stay) } else { 0 };
         let leaving = members.values_mut().filter(|member| member.state == MemberState::Leaving);
-        leaving.take(missing).for_each(|member| member.state = MemberState::Active);
+        for member in leaving.take(missing) {
+            member.state = MemberState::Active;
+        }
     }
 
     /// Returns the members of this joint ring that `changes` evict. A process that requests to join evicts the member at its

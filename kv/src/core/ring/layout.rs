@@ -131,7 +131,8 @@ impl Layout {
         let member = |index: usize| self.tokens[index.checked_sub(count).unwrap_or(index)].member;
         // Slide a window from each token to its last replica. The window's end never moves back.
         let mut inside = vec![0u32; self.members];
-        let (mut distinct, mut end) = (0, 0);
+        let mut distinct = 0;
+        let mut end = 0;
         let mut losers = Vec::with_capacity(count);
         for first in 0..count {
             while distinct < depth && end < first + count {

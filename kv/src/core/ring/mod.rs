@@ -111,8 +111,9 @@ impl TryFrom<RingValue> for Ring {
         let states: NodeMap<_> =
             value.members.iter().map(|(id, member)| (*id, member.state)).collect();
         let old_members = states.values().filter(|state| state.is_old()).count();
-        let (is_joint, fingerprint, zones) =
-            (value.is_joint(), hasher.finish(), NodeMap::default());
+        let is_joint = value.is_joint();
+        let fingerprint = hasher.finish();
+        let zones = NodeMap::default();
         let ring = Self { value, fingerprint, sets, table, old_members, is_joint, states, zones };
         let mut firsts = BTreeMap::new();
         let first_in_zone = |id| Some((id, *firsts.entry(ring.zone_of(id)?).or_insert(id)));
@@ -145,7 +146,8 @@ impl Ring {
             addresses.iter().zip(allocate::initial(count, size)).enumerate()
         {
             let id = NodeId(u32::try_from(index + 1).expect("at most MAX_MEMBERS"));
-            let (address, state) = (address.clone(), MemberState::Active);
+            let address = address.clone();
+            let state = MemberState::Active;
             let member = Member { address, client: String::new(), instance: 0, state, tokens };
             members.insert(id, member);
         }
@@ -301,7 +303,9 @@ impl Ring {
     /// Returns the distinct replica sets, each with its number of slots.
     pub(crate) fn set_sizes(&self) -> Vec<(&Owners, usize)> {
         let mut sizes = Vec::from_iter(self.owner_sets().map(|owners| (owners, 0)));
-        self.table.iter().for_each(|set| sizes[usize::from(*set)].1 += 1);
+        for set in self.table.iter() {
+            sizes[usize::from(*set)].1 += 1;
+        }
         sizes
     }
 
@@ -344,7 +348,8 @@ mod tests {
     fn cluster_name_changes_cluster_id() {
         let named = |name| ring(3, 3).named(name).unwrap().cluster();
         assert_eq!(named(""), ring(3, 3).cluster());
-        assert!(named("a") != named("") && named("a") != named("b"));
+        assert_ne!(named("a"), named(""));
+        assert_ne!(named("a"), named("b"));
     }
 
     #[test]
@@ -356,7 +361,8 @@ mod tests {
         let mut elsewhere = ring.members().clone();
         elsewhere.get_mut(&NodeId(3)).unwrap().client = "host3:8".into();
         let next = ring.next(elsewhere).unwrap();
-        assert!(ring.may_be_followed_by(&next) && ring != next);
+        assert!(ring.may_be_followed_by(&next));
+        assert_ne!(ring, next);
     }
 
     #[test]
@@ -472,7 +478,8 @@ mod tests {
     /// The surviving member must not be left out of its own forced ring, which would then be empty.
     #[test]
     fn forced_ring_keeps_survivor_that_was_evicted() {
-        let (me, gone) = (NodeId(1), [2, 3, 4].map(NodeId).into());
+        let me = NodeId(1);
+        let gone = [2, 3, 4].map(NodeId).into();
         let evicted = ring(4, 3).after(&[Change::Evict(me)].into(), false).unwrap();
         let alone = evicted.forced(me, &gone).unwrap();
         assert_eq!(alone.members().keys().collect::<Vec<_>>(), [&me]);

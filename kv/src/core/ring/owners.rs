@@ -180,10 +180,12 @@ mod tests {
     #[test]
     fn sole_replica_must_be_in_both_sets() {
         let only = |new: &[usize]| {
-            let (all, old) = (vec![NodeId(1)], NodeSet::from_iter([0]));
+            let all = vec![NodeId(1)];
+            let old = NodeSet::from_iter([0]);
             Owners { all, old, new: new.iter().copied().collect() }.are_only(NodeId(1))
         };
-        assert!(only(&[0]) && !only(&[]));
+        assert!(only(&[0]));
+        assert!(!only(&[]));
     }
 
     #[test]

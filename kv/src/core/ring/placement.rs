@@ -126,8 +126,8 @@ impl<'a> TokenSearch<'a> {
         let gained: f64 = takeover.losers.iter().map(|loser| takeover.lost[*loser]).sum();
         let joiner = self.excess[self.joiner] + gained;
         // The cost of taking x slots of the gap is square * x² + linear * x + a constant.
-        let (mut square, mut linear) =
-            (2.0 * self.weights.gaps, -2.0 * self.weights.gaps * width as f64);
+        let mut square = 2.0 * self.weights.gaps;
+        let mut linear = -2.0 * self.weights.gaps * width as f64;
         if let Some(loser) = loser {
             square += 2.0;
             linear += 2.0 * (joiner - self.excess[loser] + takeover.lost[loser]);

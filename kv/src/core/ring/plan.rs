@@ -113,7 +113,8 @@ fn random_share(points: &[(u64, usize)], nodes: usize, replication: usize) -> f6
 }
 
 fn member(tokens: Vec<Slot>) -> Member {
-    let (address, client) = (String::new(), String::new());
+    let address = String::new();
+    let client = String::new();
     Member { address, client, instance: 0, state: MemberState::Active, tokens }
 }
 
@@ -262,7 +263,8 @@ mod tests {
                 }
                 assert!(allocate::join(ring.members(), 0, replication, size).unwrap().is_empty());
                 let tokens: usize = ring.members().values().map(|m| m.tokens.len()).sum();
-                assert!(refused && tokens == usize::from(size), "{tokens} tokens of {size}");
+                assert!(refused, "{tokens} tokens of {size}");
+                assert_eq!(tokens, usize::from(size), "{tokens} tokens of {size}");
             }
         }
     }
@@ -270,7 +272,8 @@ mod tests {
     #[test]
     fn fewer_random_tokens_balance_worse() {
         let [few, many] = [16, 256].map(|tokens| random_max_over_mean(50, tokens, &[1])[0]);
-        assert!(few > many && many > 1.05, "{few} {many}");
+        assert!(few > many, "{few} {many}");
+        assert!(many > 1.05, "{few} {many}");
     }
 
     proptest! {

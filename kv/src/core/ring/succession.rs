@@ -8,7 +8,8 @@ use crate::core::types::NodeId;
 impl Ring {
     /// Returns whether `next` is a legal successor of this ring.
     pub fn may_be_followed_by(&self, next: &Ring) -> bool {
-        let (ours, theirs) = (&self.value, &next.value);
+        let ours = &self.value;
+        let theirs = &next.value;
         if !self.has_conditional_writes() && next.has_conditional_writes() {
             return self.upgraded().as_ref() == Some(next);
         }

@@ -93,7 +93,8 @@ impl TryFrom<Vec<Section>> for Sections {
     type Error = &'static str;
 
     fn try_from(encoded: Vec<Section>) -> Result<Self, Self::Error> {
-        let (mut sections, malformed) = (Self::default(), |_| "a section of the ring is malformed");
+        let mut sections = Self::default();
+        let malformed = |_| "a section of the ring is malformed";
         for (tag, content) in encoded {
             match tag {
                 PLACEMENTS_TAG => {
@@ -168,7 +169,8 @@ impl RingValue {
         size: u16,
     ) -> Self {
         let next_id = members.keys().max().map_or(NodeId(1), |id| NodeId(id.0 + 1));
-        let (epoch, policy) = (Epoch(1), Policy::new(replication));
+        let epoch = Epoch(1);
+        let policy = Policy::new(replication);
         let (given_up, limits, sections) = Default::default();
         Self { cluster, epoch, size, policy, next_id, members, given_up, limits, sections }
     }
@@ -226,7 +228,8 @@ impl RingValue {
         if let Some(id) = self.members.keys().find(|id| **id >= self.next_id || !id.is_valid()) {
             return Err(RingError::Id(*id));
         }
-        let (replication, members) = (self.policy.factor(), self.members.len());
+        let replication = self.policy.factor();
+        let members = self.members.len();
         if replication == 0 || replication > MAX_MEMBERS {
             return Err(RingError::Replication { replication, members });
         }

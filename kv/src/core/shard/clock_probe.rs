@@ -41,9 +41,10 @@ impl Shard {
     /// Returns the delay until the next probe. Writes are rejected while too few clocks are measured, so probes are
     /// then more frequent. They slow down after a few attempts, since those peers are unlikely to respond soon.
     pub(super) fn next_probe_delay(&mut self) -> Micros {
-        self.fast_probes = match self.has_measured_clocks() {
-            true => 0,
-            false => (self.fast_probes + 1).min(Self::MAX_FAST_PROBES + 1),
+        self.fast_probes = if self.has_measured_clocks() {
+            0
+        } else {
+            (self.fast_probes + 1).min(Self::MAX_FAST_PROBES + 1)
         };
         let divisor = match self.fast_probes {
             0 => return self.config.probe_every,

@@ -380,7 +380,9 @@ impl Shard {
                 self.complete_or_reissue(op, put, env);
             }
         }
-        let (next, is_idle, period) = (self.next_op, self.in_flight() == 0, self.hedge_after());
+        let next = self.next_op;
+        let is_idle = self.in_flight() == 0;
+        let period = self.hedge_after();
         self.hedge.rearm(next, is_idle, period, env);
     }
 

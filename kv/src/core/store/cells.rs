@@ -36,7 +36,8 @@ pub(super) struct CellId(pub(super) u32);
 
 impl CellId {
     pub(super) fn new(size: usize, number: usize) -> Self {
-        assert!(size < 1 << (32 - INDEX_BITS) && number < 1 << INDEX_BITS, "too many records");
+        assert!(size < 1 << (32 - INDEX_BITS), "too many records");
+        assert!(number < 1 << INDEX_BITS, "too many records");
         Self((size as u32) << INDEX_BITS | number as u32)
     }
 
@@ -270,7 +271,8 @@ impl Cells {
 fn decode(bytes: &[u8]) -> RecordRef<'_> {
     let (timestamp, mut rest) = bytes.split_first_chunk().expect("a cell has a header");
     let node = NodeId(number(&mut rest));
-    let (key, value) = (number(&mut rest), number(&mut rest) as usize);
+    let key = number(&mut rest);
+    let value = number(&mut rest) as usize;
     let deadline = if key & EXPIRY_FLAG == 0 { None } else { Some(deadline(&mut rest)) };
     let (key, rest) = rest.split_at((key & !EXPIRY_FLAG) as usize);
     let version = Version { timestamp: Timestamp(u64::from_le_bytes(*timestamp)), node };
@@ -352,7 +354,8 @@ fn deadline(bytes: &mut &[u8]) -> Deadline {
 
 #[inline]
 fn number(bytes: &mut &[u8]) -> u32 {
-    let (mut number, mut shift) = (0, 0);
+    let mut number = 0;
+    let mut shift = 0;
     loop {
         let (first, rest) = bytes.split_first().expect("a varint is terminated");
         *bytes = rest;
@@ -380,7 +383,8 @@ mod tests {
     fn chunks_are_more_than_half_the_maximum_size() {
         for size in 1..LARGE_CLASS {
             let chunk = class_bytes(size) << chunk_shift(class_bytes(size));
-            assert!(chunk <= MAX_CHUNK_BYTES && 2 * chunk > MAX_CHUNK_BYTES, "{size}: {chunk}");
+            assert!(chunk <= MAX_CHUNK_BYTES, "{size}: {chunk}");
+            assert!(2 * chunk > MAX_CHUNK_BYTES, "{size}: {chunk}");
         }
     }
 
@@ -433,11 +437,10 @@ mod tests {
     fn each_length_maps_to_smallest_fitting_class() {
         for length in 12..=class_bytes(LARGE_CLASS - 1) {
             let size = class_for(length);
-            assert!(class_bytes(size) >= length && class_bytes(size - 1) < length, "{length}");
-            assert!(
-                class_bytes(size) <= MAX_CHUNK_BYTES && size < 1 << (32 - INDEX_BITS),
-                "{length}"
-            );
+            assert!(class_bytes(size) >= length, "{length}");
+            assert!(class_bytes(size - 1) < length, "{length}");
+            assert!(class_bytes(size) <= MAX_CHUNK_BYTES, "{length}");
+            assert!(size < 1 << (32 - INDEX_BITS), "{length}");
             assert!(
                 class_bytes(size) <= length + 3 || class_bytes(size) * 8 <= length * 9,
                 "{length}"

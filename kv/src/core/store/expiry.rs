@@ -28,15 +28,17 @@ impl Store {
     /// Continues the sweep for the cost of reading about `limit` records. Expired values become tombstones of the same
     /// version, so that no digest changes. Returns their number, and whether the sweep is complete.
     pub fn expire(&mut self, limit: usize, now: Timestamp) -> (usize, bool) {
-        let (mut expired, mut budget) =
-            (Vec::new(), limit.max(1).saturating_mul(BOUNDS_PER_RECORD));
+        let mut expired = Vec::new();
+        let mut budget = limit.max(1).saturating_mul(BOUNDS_PER_RECORD);
         while budget > 0
             && let Some((size, block)) = self.expiries.next_block()
         {
             let read = self.sweep_block(size, block, now, &mut expired);
             budget = budget.saturating_sub(1 + read * BOUNDS_PER_RECORD);
         }
-        expired.iter().for_each(|key| self.expire_key(key.as_bytes()));
+        for key in expired.iter() {
+            self.expire_key(key.as_bytes());
+        }
         (expired.len(), !self.expiries.is_sweeping())
     }
 
@@ -66,7 +68,8 @@ impl Store {
 
     /// Replaces an expired value with a tombstone of the same version.
     pub(crate) fn expire_key(&mut self, key: &[u8]) {
-        let (slot, fingerprint) = (slot_of(key, self.size), self.fingerprint(key));
+        let slot = slot_of(key, self.size);
+        let fingerprint = self.fingerprint(key);
         let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
         let state = state.expect("a slot with a record has a state");
         let leaf = state.leaves.leaf_for_mut(key);
@@ -121,14 +124,17 @@ mod tests {
         assert_eq!(store.expire(512, Timestamp::from_micros(5_000)), (4, true));
         assert_eq!(store.expire(64, Timestamp::from_micros(5_000)), (0, true));
         let (expired, is_complete) = store.expire(512, Timestamp::from_micros(10_000));
-        assert!((400..=512 + BLOCK_CELLS).contains(&expired) && !is_complete, "{expired}");
+        assert!((400..=512 + BLOCK_CELLS).contains(&expired), "{expired}");
+        assert!(!is_complete, "{expired}");
         store.check();
     }
 
     #[test]
     fn expiry_index_follows_a_value_that_moves_to_another_block() {
         let mut store = Store::new(1, SIZE);
-        (0..200).for_each(|number| put(&mut store, number, 1, 9));
+        for number in 0..200 {
+            put(&mut store, number, 1, 9);
+        }
         put(&mut store, 199, 2, 1);
         assert!(store.remove(slot_of("00000", SIZE), "00000"));
         assert_eq!(store.expire(1_000, Timestamp::from_micros(5_000)), (1, true));

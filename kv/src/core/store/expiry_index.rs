@@ -34,8 +34,8 @@ impl ExpiryIndex {
         if self.bounds.len() <= cell_id.size() {
             self.bounds.resize_with(cell_id.size() + 1, Vec::new);
         }
-        let (row, block) =
-            (&mut self.bounds[cell_id.size()], cell_id.number() / knob!(BLOCK_CELLS));
+        let row = &mut self.bounds[cell_id.size()];
+        let block = cell_id.number() / knob!(BLOCK_CELLS);
         if row.len() <= block {
             row.resize(block + 1, None);
         }

@@ -9,7 +9,8 @@ impl Store {
     /// Panics unless a slot's digest, counts and indexes match its records, and each record is found by its key.
     pub fn check_slot(&self, slot: Slot) {
         let Some(state) = self.slot(slot) else { return };
-        let (mut digest, mut tombstones) = (0, 0);
+        let mut digest = 0;
+        let mut tombstones = 0;
         for cell_id in state.leaves.after(None).flat_map(|leaf| leaf.cell_ids()) {
             let cell = self.cells.get(cell_id);
             let key = cell.key;
@@ -23,7 +24,9 @@ impl Store {
         }
         for leaf in state.leaves.after(None) {
             let mut counts = Counts::default();
-            leaf.cell_ids().for_each(|cell_id| counts.add(Counts::of(&self.cells.get(cell_id))));
+            for cell_id in leaf.cell_ids() {
+                counts.add(Counts::of(&self.cells.get(cell_id)));
+            }
             assert_eq!(counts, leaf.counts, "counts of a leaf of {slot}");
         }
         self.by_hash.check(state, &self.cells);
@@ -33,7 +36,9 @@ impl Store {
 
     /// Panics unless every slot is consistent, and every record is in exactly one.
     pub fn check(&self) {
-        self.slots.iter().for_each(|state| self.check_slot(state.slot));
+        for state in self.slots.iter() {
+            self.check_slot(state.slot);
+        }
         let held: usize = self.slots.iter().map(|state| state.leaves.len()).sum();
         assert_eq!(held, self.len(), "records that are in no slot");
         assert_eq!(self.groups, self.groups_of(|_| true), "the digests of the groups");

@@ -124,8 +124,8 @@ impl Leaf {
         let fingerprint_words = (self.len() + self.len() / 8 + 1).div_ceil(FINGERPRINTS_PER_WORD);
         let old = std::mem::take(&mut self.words);
         let mut words = vec![0; fingerprint_words * (FINGERPRINTS_PER_WORD + 1)];
-        let (used, first) =
-            (self.len().div_ceil(FINGERPRINTS_PER_WORD), old.len() / (FINGERPRINTS_PER_WORD + 1));
+        let used = self.len().div_ceil(FINGERPRINTS_PER_WORD);
+        let first = old.len() / (FINGERPRINTS_PER_WORD + 1);
         words[..used].copy_from_slice(&old[..used]);
         words[fingerprint_words..fingerprint_words + self.len()]
             .copy_from_slice(&old[first..first + self.len()]);
@@ -142,7 +142,8 @@ impl Leaf {
 
     /// Removes a record, and moves the last one to its index.
     fn take(&mut self, at: usize) -> CellId {
-        let (cell_id, last) = (self.at(at), self.len() - 1);
+        let cell_id = self.at(at);
+        let last = self.len() - 1;
         self.set(at, self.fingerprint(last), self.at(last));
         self.len -= 1;
         if self.len() < self.capacity() / 2 {
@@ -239,7 +240,8 @@ impl Leaves {
 
     /// Removes a record from the leaf that covers its key.
     pub(super) fn take(&mut self, record: &RecordRef<'_>, at: usize) -> CellId {
-        let (key, leaf) = (record.key, self.leaf_index(record.key));
+        let key = record.key;
+        let leaf = self.leaf_index(record.key);
         self.leaf_for_mut(key).counts.subtract(Counts::of(record));
         let cell_id = self.leaf_for_mut(key).take(at);
         if leaf > 0 && self.more[leaf - 1].1.len() == 0 {
@@ -304,7 +306,9 @@ mod tests {
         let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
         let tombstone = |key| RecordRef { key, version, value: None, deadline: None };
         let mut leaves = Leaves::default();
-        (0..1_000).for_each(|cell_id| leaves.add(0, CellId(cell_id), |at| tombstone(key_at(at))));
+        for cell_id in 0..1_000 {
+            leaves.add(0, CellId(cell_id), |at| tombstone(key_at(at)));
+        }
         assert!(leaves.more.len() > 1);
         for key in &keys {
             let is_match = |cell_id| (key_at(cell_id) == key.as_bytes()).then_some(());

@@ -65,8 +65,11 @@ impl Store {
     /// Creates an empty store for a ring of `size` slots. `seed` comes from the environment, and affects only how keys
     /// are hashed for lookup.
     pub fn new(seed: u64, size: u16) -> Self {
-        let (cells, slots) = (Cells::default(), HashTable::new());
-        let (groups, expiries, by_hash) = ([0; GROUPS], Default::default(), Default::default());
+        let cells = Cells::default();
+        let slots = HashTable::new();
+        let groups = [0; GROUPS];
+        let expiries = Default::default();
+        let by_hash = Default::default();
         Self { seed, size, cells, slots, groups, live: 0, expiring: 0, expiries, by_hash }
     }
 
@@ -199,7 +202,8 @@ impl Store {
             let cell = self.cells.get_if_key(cell_id, key)?;
             Some((cell_id, cell.version, Counts::of(&cell)))
         };
-        let (mut change, mut freed) = (record_digest(key_hash, record.version), None);
+        let mut change = record_digest(key_hash, record.version);
+        let mut freed = None;
         let cell_id = if let Some((at, (mut cell_id, old_version, old_counts))) =
             leaf.find(fingerprint, inspect)
         {
@@ -231,7 +235,9 @@ impl Store {
         self.groups[group_of(slot)] ^= change;
         self.live += usize::from(record.value.is_some());
         self.expiring += usize::from(record.deadline.is_some());
-        freed.into_iter().for_each(|cell_id| self.free(cell_id));
+        if let Some(cell_id) = freed {
+            self.free(cell_id);
+        }
         true
     }
 
@@ -536,7 +542,8 @@ mod tests {
         for key in ["{a}1", "{a}2", "{a}3"] {
             put(&mut store, key, &record(1, 1, Some(&"v".repeat(96))));
         }
-        assert!(!store.is_empty() && store != Store::new(1, SIZE));
+        assert!(!store.is_empty());
+        assert_ne!(store, Store::new(1, SIZE));
         let slot = slot_of("a", SIZE);
         for (bytes, found) in [(1, 1), (100, 1), (101, 2), (200, 2), (201, 3)] {
             let mut budget = PageBudget { records: 9, bytes };
@@ -569,7 +576,8 @@ mod tests {
                 model.insert(Key::trusted(&key), new);
             }
             store.check();
-            let (mut all, mut after) = (Vec::new(), None);
+            let mut all = Vec::new();
+            let mut after = None;
             while let (page, false) =
                 store.page(slot, after.as_ref(), &mut PageBudget::for_records(256))
             {
@@ -729,7 +737,9 @@ mod tests {
                 if keys.is_empty() {
                     break;
                 }
-                keys.iter().for_each(|key| assert_eq!(store.get(key.as_bytes()), None));
+                for key in &keys {
+                    assert_eq!(store.get(key.as_bytes()), None);
+                }
                 all.extend(keys);
             }
             all.sort();
@@ -786,8 +796,10 @@ mod tests {
             let write = |store: &mut Store, (key, time): &(usize, u64)| {
                 put(store, &format!("key{key}"), &record(*time, 1, Some("v")));
             };
-            writes.iter().for_each(|w| write(&mut one, w));
-            writes.iter().rev().for_each(|w| write(&mut other, w));
+            for (first, last) in writes.iter().zip(writes.iter().rev()) {
+                write(&mut one, first);
+                write(&mut other, last);
+            }
             prop_assert_eq!(one.digests(), other.digests());
             prop_assert!(one == other);
         }

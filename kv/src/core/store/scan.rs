@@ -27,7 +27,8 @@ impl Store {
         let after = after.map(|key| key.as_bytes());
         let leaves = state.leaves.after(after);
         let leaves = leaves.filter(|leaf| usize::from(leaf.counts.tombstones) < leaf.len());
-        let (mut keys, mut last) = (Vec::new(), None);
+        let mut keys = Vec::new();
+        let mut last = None;
         for (read, leaf) in leaves.enumerate() {
             // The first leaf may have no key after `after`, and stopping without a key would mean the end of the slot.
             if read >= knob!(MAX_LEAVES_READ) && last.is_some() {
@@ -102,7 +103,9 @@ mod tests {
 
     /// Returns the sorted live keys of a full scan, and the number of records that it reads.
     fn scan(store: &Store) -> (Vec<Key>, usize) {
-        let (mut keys, mut read, mut next) = (Vec::new(), 0, Some(0));
+        let mut keys = Vec::new();
+        let mut read = 0;
+        let mut next = Some(0);
         while let Some(from) = next {
             read += store.by_hash.candidates(store.slot(slot()).unwrap(), from, 256).len();
             let page = store.list(slot(), from, 256, NOW);
@@ -116,7 +119,9 @@ mod tests {
     #[test]
     fn scan_of_a_large_slot_reads_each_record_about_once() {
         let mut store = Store::new(1, SIZE);
-        (0..10_000).for_each(|number| put(&mut store, number, 1, Some(Value::trusted("v"))));
+        for number in 0..10_000 {
+            put(&mut store, number, 1, Some(Value::trusted("v")));
+        }
         let (keys, read) = scan(&store);
         assert!(keys.into_iter().eq((0..10_000).map(key)));
         assert!(read < 10_100, "{read}");
@@ -125,7 +130,9 @@ mod tests {
     #[test]
     fn hash_index_follows_records_that_grow_expire_and_are_purged() {
         let mut store = Store::new(1, SIZE);
-        (0..3_000).for_each(|number| put(&mut store, number, 1, Some(Value::trusted("v"))));
+        for number in 0..3_000 {
+            put(&mut store, number, 1, Some(Value::trusted("v")));
+        }
         for number in 0..3_000 {
             match number % 4 {
                 0 => put(&mut store, number, 2, Some(Value::trusted(&"v".repeat(50)))),
@@ -142,19 +149,20 @@ mod tests {
             store.remove(slot(), key(number).as_bytes());
         }
         store.check();
-        assert!(
-            !store.slot(slot()).unwrap().leaves.is_large()
-                && scan(&store).0.into_iter().eq(live(100))
-        );
+        assert!(!store.slot(slot()).unwrap().leaves.is_large());
+        assert!(scan(&store).0.into_iter().eq(live(100)));
     }
 
     #[test]
     fn live_keys_skips_tombstones_and_pages_through_expired_values() {
         for (dead, pages) in [(None, 1), (expired(), 2)] {
             let mut store = Store::new(1, SIZE);
-            (0..10_000).for_each(|number| put(&mut store, number, 1, dead.clone()));
+            for number in 0..10_000 {
+                put(&mut store, number, 1, dead.clone());
+            }
             put(&mut store, 10_000, 1, Some(Value::trusted("v")));
-            let (mut keys, mut after) = (Vec::new(), None);
+            let mut keys = Vec::new();
+            let mut after = None;
             for _ in 0..pages {
                 assert!(keys.is_empty());
                 (keys, after) = store.live_keys(slot(), after.as_ref(), 1, NOW);

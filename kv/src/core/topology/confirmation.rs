@@ -33,7 +33,8 @@ impl Topology {
         if !self.is_member() {
             return;
         }
-        let (era, epoch) = (confirmation.era, self.ring.epoch());
+        let era = confirmation.era;
+        let epoch = self.ring.epoch();
         if self.ring.is_majority(&confirmation.confirmed_by) {
             self.confirmation = None;
             env.note(Counter::RingConfirmed);

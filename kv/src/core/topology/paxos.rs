@@ -42,9 +42,10 @@ impl Topology {
             return self.ring.next(members).ok();
         }
         let (changes, is_synced) = self.changes_to_propose();
-        match changes.is_empty() && !is_synced {
-            true => None,
-            false => self.ring.proposal(&changes, &self.joiner_placements, is_synced),
+        if changes.is_empty() && !is_synced {
+            None
+        } else {
+            self.ring.proposal(&changes, &self.joiner_placements, is_synced)
         }
     }
 
@@ -130,12 +131,11 @@ impl Topology {
         if !self.is_member() {
             return;
         }
-        let body = match self.promise(ballot, env) {
-            true => {
-                self.back_off(env);
-                Paxos::Promise { ballot, accepted: self.acceptor.accepted.clone() }
-            }
-            false => self.refusal(ballot, env),
+        let body = if self.promise(ballot, env) {
+            self.back_off(env);
+            Paxos::Promise { ballot, accepted: self.acceptor.accepted.clone() }
+        } else {
+            self.refusal(ballot, env)
         };
         self.send(from, body, env);
     }
@@ -210,13 +210,12 @@ impl Topology {
         if !self.is_member() || !self.ring.may_be_followed_by(&ring) {
             return;
         }
-        let body = match self.accept(ballot, ring, env) {
-            true => {
-                // Arm the timer, so that this acceptor drives the decision if the proposer dies.
-                self.back_off(env);
-                Paxos::Accepted { ballot }
-            }
-            false => self.refusal(ballot, env),
+        let body = if self.accept(ballot, ring, env) {
+            // Arm the timer, so that this acceptor drives the decision if the proposer dies.
+            self.back_off(env);
+            Paxos::Accepted { ballot }
+        } else {
+            self.refusal(ballot, env)
         };
         self.send(from, body, env);
     }

@@ -285,7 +285,8 @@ fn compaction_keeps_up_with_writes_larger_than_a_segment() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path()).unwrap();
     let value = Value::trusted(&"v".repeat(60_000));
-    let (mut longest, mut pending) = (0, Pending::default());
+    let mut longest = 0;
+    let mut pending = Pending::default();
     for number in 0..100 {
         for _ in 0..20 {
             let version = Version { timestamp: Timestamp(number), node: NodeId(1) };
@@ -293,7 +294,8 @@ fn compaction_keeps_up_with_writes_larger_than_a_segment() {
             pending.push(&Entry::Record(Key::trusted("k"), record));
         }
         // Like the server, compact or preallocate twice as much as was written.
-        let (mut owed, mut is_compacted) = (2 * pending.size() as u64, false);
+        let mut owed = 2 * pending.size() as u64;
+        let mut is_compacted = false;
         while owed > 0 {
             let nothing = |records: &[(&[u8], Version)]| vec![false; records.len()];
             let step = log.maintain(true, || 0, nothing, |entry| pending.push(&entry));
@@ -320,7 +322,8 @@ fn write_uses_partially_allocated_segment() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path()).unwrap();
     log.next_length = 64 << 20;
-    assert!(log.prepare().unwrap() && log.prepare().unwrap());
+    assert!(log.prepare().unwrap());
+    assert!(log.prepare().unwrap());
     let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
     let value = Some(Value::trusted(&"v".repeat(60_000)));
     let entry = Entry::Record(Key::trusted("k"), Record { version, value });

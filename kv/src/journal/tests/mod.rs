@@ -55,7 +55,9 @@ fn open_corrupt(path: &Path) -> (Vec<Entry>, Vec<Damage>) {
 
 fn write(log: &mut Log<Directory>, entries: &[Entry]) {
     let mut pending = Pending::default();
-    entries.iter().for_each(|entry| pending.push(entry));
+    for entry in entries.iter() {
+        pending.push(entry);
+    }
     log.write(&mut pending).unwrap();
     assert!(pending.is_empty());
 }
@@ -69,7 +71,9 @@ fn write_and_sync(log: &mut Log<Directory>, entries: &[Entry]) {
 fn write_journal(path: &Path, batches: u64) -> Vec<Entry> {
     let (mut log, _) = open(path).unwrap();
     let entries: Vec<Entry> = (0..batches).map(|batch| record(batch, batch)).collect();
-    entries.iter().for_each(|entry| write_and_sync(&mut log, std::slice::from_ref(entry)));
+    for entry in entries.iter() {
+        write_and_sync(&mut log, std::slice::from_ref(entry));
+    }
     entries
 }
 
@@ -83,7 +87,8 @@ fn flip(path: &Path, segment: u32, at: u64) {
 
 /// Returns the segment and the offset of a batch, in a journal whose batches take one page each.
 fn position_of(batch: u64) -> (u32, u64) {
-    let (segment, page) = ((batch - 1) / (SEGMENT_PAGES - 1), (batch - 1) % (SEGMENT_PAGES - 1));
+    let segment = (batch - 1) / (SEGMENT_PAGES - 1);
+    let page = (batch - 1) % (SEGMENT_PAGES - 1);
     (u32::try_from(segment + 1).unwrap(), (page + 1) * PAGE as u64)
 }
 
@@ -115,7 +120,8 @@ fn oversized_entry_and_multi_batch_write_round_trip() {
     write_and_sync(&mut log, &many);
     let (_, entries) = open(dir.path()).unwrap();
     assert_eq!(entries.len(), 60_001);
-    assert!(entries[0] == long && entries[1..] == many);
+    assert_eq!(entries[0], long);
+    assert_eq!(entries[1..], many);
 }
 
 #[test]
@@ -140,7 +146,9 @@ fn intact_batches_after_a_torn_one_are_discarded() {
     let entries = write_journal(dir.path(), 3);
     let (mut log, _) = open(dir.path()).unwrap();
     let unsynced: Vec<Entry> = (10..13).map(|n| record(n, n)).collect();
-    unsynced.iter().for_each(|entry| write(&mut log, std::slice::from_ref(entry)));
+    for entry in unsynced.iter() {
+        write(&mut log, std::slice::from_ref(entry));
+    }
     drop(log);
     flip(dir.path(), 1, position_of(4).1 + 90);
     let (mut log, found) = open(dir.path()).unwrap();
@@ -167,12 +175,11 @@ fn corrupt_durable_batch_is_reported_without_modifying_files() {
                 [&entries[..4], &entries[5..]].concat(),
                 "all readable entries are returned"
             );
-            let expected = match is_of_entry {
-                true => {
-                    let page = u32::try_from(at / PAGE as u64).unwrap();
-                    Damage::Entries { batch: 5, at: (segment, page), entries: 1 }
-                }
-                false => Damage::Missing { batches: 5..=5, near: Some(segment) },
+            let expected = if is_of_entry {
+                let page = u32::try_from(at / PAGE as u64).unwrap();
+                Damage::Entries { batch: 5, at: (segment, page), entries: 1 }
+            } else {
+                Damage::Missing { batches: 5..=5, near: Some(segment) }
             };
             assert_eq!(damage, [expected]);
         }
@@ -212,7 +219,8 @@ fn stale_batch_header_does_not_hide_later_batches() {
     }
     write_journal(dir.path(), 13);
     let [old, new] = [&before, &dir].map(|dir| dir.path().join(name_of(2)));
-    let (old, mut bytes) = (fs::read(old).unwrap(), fs::read(&new).unwrap());
+    let old = fs::read(old).unwrap();
+    let mut bytes = fs::read(&new).unwrap();
     bytes[2 * PAGE..3 * PAGE].copy_from_slice(&old[2 * PAGE..3 * PAGE]);
     fs::write(new, bytes).unwrap();
     fs::remove_file(dir.path().join(MARK)).unwrap();
@@ -226,14 +234,17 @@ fn batch_header_inside_a_value_does_not_change_directory_id() {
     let [theirs, ours] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let their_dir = Directory::open(theirs.path()).unwrap();
     let mut other = Log::open(their_dir, settings(), DIRECTORY_ID + 1, |_| {}).unwrap();
-    (0..5).for_each(|number| write_and_sync(&mut other, &[record(number, number)]));
+    for number in 0..5 {
+        write_and_sync(&mut other, &[record(number, number)]);
+    }
     let (mut log, _) = open(ours.path()).unwrap();
     let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
     let value = Some(Value::trusted(&"v".repeat(5 * PAGE)));
     write_and_sync(&mut log, &[Entry::Record(Key::trusted("k"), Record { version, value })]);
     write_and_sync(&mut log, &[record(1, 1)]);
     let [from, to] = [&theirs, &ours].map(|dir| dir.path().join(name_of(1)));
-    let (from, mut bytes) = (fs::read(from).unwrap(), fs::read(&to).unwrap());
+    let from = fs::read(from).unwrap();
+    let mut bytes = fs::read(&to).unwrap();
     bytes[3 * PAGE..4 * PAGE].copy_from_slice(&from[3 * PAGE..4 * PAGE]);
     fs::write(to, bytes).unwrap();
     assert!(!open_corrupt(ours.path()).1.is_empty(), "the overwritten value is corrupt");
@@ -254,7 +265,8 @@ fn corrupt_last_batch_is_detected_after_idle_mark() {
 
 #[test]
 fn foreign_and_newer_segments_are_rejected() {
-    let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let ours = tempfile::tempdir().unwrap();
+    let theirs = tempfile::tempdir().unwrap();
     write_journal(ours.path(), 20);
     let dir = Directory::open(theirs.path()).unwrap();
     let mut log = Log::open(dir, settings(), 0xbeef, |_| {}).unwrap();

@@ -133,7 +133,8 @@ impl DurabilityBarrier {
             return Vec::new();
         }
         // Under the lock, because the position does not cover the entries of an outbox that arrives after it is read.
-        let (upto, now) = (ports.durable(), ports.uptime());
+        let upto = ports.durable();
+        let now = ports.uptime();
         let ready = waiting.outboxes.extract_if(.., |(at, _)| *at <= upto);
         let ready: Vec<Outbox> = ready.map(|(_, outbox)| outbox).collect();
         waiting.bytes -= ready.iter().map(bytes).sum::<usize>();

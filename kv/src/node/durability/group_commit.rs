@@ -157,7 +157,8 @@ impl Commit {
     /// Marks the pending entries as due and wakes the writer.
     fn make_due(&self, mut shared: OrderedGuard<MutexGuard<'_, Shared>>) {
         shared.is_due = true;
-        let (was_idle, writer) = (std::mem::take(&mut shared.is_idle), shared.writer.take());
+        let was_idle = std::mem::take(&mut shared.is_idle);
+        let writer = shared.writer.take();
         drop(shared);
         if was_idle {
             self.wake.notify_one();
@@ -204,7 +205,8 @@ impl Commit {
                 }
             };
         }
-        (shared.is_idle, shared.is_due) = (false, false);
+        shared.is_idle = false;
+        shared.is_due = false;
         std::mem::swap(&mut shared.pending, into);
         Taken::Upto(Position(shared.appended))
     }
@@ -234,7 +236,8 @@ impl Commit {
     pub fn close(&self) {
         let mut shared = self.shared.lock();
         shared.is_closed = true;
-        let (gatherer, writer) = (std::mem::take(&mut shared.gatherer), shared.writer.take());
+        let gatherer = std::mem::take(&mut shared.gatherer);
+        let writer = shared.writer.take();
         drop(shared);
         self.wake.notify_one();
         writer.into_iter().for_each(Waker::wake);

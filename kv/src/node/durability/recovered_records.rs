@@ -75,11 +75,15 @@ impl Records {
     pub(crate) fn for_each(&self, mut visit: impl FnMut(Key, Record)) {
         match self {
             Self::Sorted(records) => {
-                records.iter().for_each(|(key, record)| visit(key.clone(), record.clone()));
+                for (key, record) in records.iter() {
+                    visit(key.clone(), record.clone());
+                }
             }
             Self::Sharded(stores) => {
                 let records = stores.iter().flat_map(Store::records);
-                records.for_each(|(key, record)| visit(key, record));
+                for (key, record) in records {
+                    visit(key, record);
+                }
             }
         }
     }

@@ -47,7 +47,9 @@ impl Recovered {
     /// Replays the entries of a journal, in order.
     pub fn replay(entries: impl IntoIterator<Item = Entry>) -> Self {
         let mut recovered = Self::default();
-        entries.into_iter().for_each(|entry| recovered.take(entry));
+        for entry in entries {
+            recovered.take(entry);
+        }
         recovered
     }
 
@@ -67,7 +69,9 @@ impl Recovered {
                 self.hints.insert((owner, key.clone()), hint.clone());
             }
             JournalItem::HintsDropped(owner, keys) => {
-                keys.iter().for_each(|key| drop(self.hints.remove(&(owner, key.clone()))));
+                for key in keys.iter() {
+                    self.hints.remove(&(owner, key.clone()));
+                }
             }
             JournalItem::Purged(slot, horizon, keys) => {
                 self.remove_records(keys);
@@ -84,7 +88,9 @@ impl Recovered {
     }
 
     fn remove_records(&mut self, keys: &[Key]) {
-        keys.iter().for_each(|key| self.records.remove(key));
+        for key in keys.iter() {
+            self.records.remove(key);
+        }
     }
 
     /// Sets a number, random for each process, that the node mixes into the ids of its requests.
@@ -164,7 +170,8 @@ impl Recovered {
     /// Builds a shard on `ring` from the recovered state. Records that were replayed into shard stores are moved, not
     /// copied.
     pub fn shard(&mut self, config: ShardConfig, ring: Arc<Ring>) -> Shard {
-        let (node_shard, shards) = (config.shard, config.shards);
+        let node_shard = config.shard;
+        let shards = config.shards;
         let mut shard = Shard::new(config, ring.clone(), self.clock_floor, self.next_incarnation());
         shard.set_nonce(self.nonce);
         for (slot, horizon) in &self.horizons {

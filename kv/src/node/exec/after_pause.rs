@@ -168,7 +168,8 @@ mod tests {
     fn put(node: &Node<&FakePorts>, era: Era, level: Level) -> Option<Reply> {
         let mut batch = node.batch();
         batch.set_era(era);
-        let (key, value) = (Key::trusted("k"), Some(Value::trusted("v")));
+        let key = Key::trusted("k");
+        let value = Some(Value::trusted("v"));
         node.request(&mut batch, RequestId(1), Request::Put { key, value, level });
         node.run_and_flush(&mut batch);
         node.ports().replies.borrow_mut().pop()
@@ -187,7 +188,8 @@ mod tests {
         assert_eq!(put(&node, before, Level::One), REJECTED);
         assert_eq!(ports.paused.borrow()[..], [Micros(1_001_000)]);
         let after = node.era();
-        assert!(after > before && !node.is_confirmed());
+        assert!(after > before);
+        assert!(!node.is_confirmed());
         assert_eq!(put(&node, after, Level::One), REJECTED);
         let is_confirmation_request = |message: &(NodeId, Message)| {
             matches!(message.1.body, Body::Topology(TopologyBody::IsNewest { .. }))

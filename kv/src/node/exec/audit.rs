@@ -56,7 +56,8 @@ impl<P: Ports> Node<P> {
 
     /// Runs commands on the fast path of a node without a journal. Returns the replies of those that it executed.
     pub fn run_commands_in_memory(&self, era: Era, commands: &[(Slot, Command)]) -> Vec<Reply> {
-        let (mut outbox, mut replies) = (Outbox::default(), Vec::new());
+        let mut outbox = Outbox::default();
+        let mut replies = Vec::new();
         self.run_direct_in_memory((era, commands), &mut outbox, |reply| {
             replies.push(reply);
             true

@@ -31,7 +31,9 @@ impl<P: Ports> Node<P> {
         for (shard, indices) in by_shard.iter().enumerate().filter(|(_, all)| !all.is_empty()) {
             let records: Vec<(&[u8], Version)> = indices.iter().map(|at| records[*at]).collect();
             let found = self.inspect(shard, |shard| shard.holds(&records));
-            indices.iter().zip(found).for_each(|(at, is_held)| held[*at] = is_held);
+            for (at, is_held) in indices.iter().zip(found) {
+                held[*at] = is_held;
+            }
         }
         held
     }

@@ -97,7 +97,9 @@ impl<P: Ports> Node<P> {
     /// Returns an empty batch for this node, in the current era.
     pub fn batch(&self) -> Batch {
         let shards = self.shards.iter().map(|_| Vec::new()).collect();
-        let (topology, detector, outbox) = (Vec::new(), Vec::new(), Outbox::default());
+        let topology = Vec::new();
+        let detector = Vec::new();
+        let outbox = Outbox::default();
         Batch {
             shards,
             peer_batches: vec![Vec::new(); self.shards.len()],
@@ -154,12 +156,14 @@ impl<P: Ports> Node<P> {
     pub fn run(&self, batch: &mut Batch, outbox: &mut Outbox) {
         let times = self.times();
         if self.is_disk_stalled(times.1) {
-            batch.shards.iter_mut().for_each(|inputs| shed_load(inputs, outbox));
+            for inputs in batch.shards.iter_mut() {
+                shed_load(inputs, outbox);
+            }
             batch.peer_batches.iter_mut().for_each(Vec::clear);
             conditional::shed_load(&mut batch.registers, outbox);
         }
-        let (mut outputs, count) =
-            (StepOutputs::new(outbox), batch.shards.iter().map(Vec::len).sum());
+        let mut outputs = StepOutputs::new(outbox);
+        let count = batch.shards.iter().map(Vec::len).sum();
         let mut has_backlog = false;
         for (index, (inputs, messages)) in
             batch.shards.iter_mut().zip(&mut batch.peer_batches).enumerate()
@@ -167,8 +171,8 @@ impl<P: Ports> Node<P> {
             if !inputs.is_empty() || !messages.is_empty() {
                 let name = ShardTag(u16::try_from(index).expect("at most 2^16 shards"));
                 self.step(name, times, &self.shards[index], &mut outputs, |shard, env| {
-                    let (was_open, is_batched) =
-                        (shard.has_open_batches(), self.should_batch(count, shard));
+                    let was_open = shard.has_open_batches();
+                    let is_batched = self.should_batch(count, shard);
                     self.feed(inputs, (batch.era, is_batched), shard, env);
                     has_backlog |= self.send_or_defer_batches(shard, was_open, env);
                     if !messages.is_empty() {
@@ -193,12 +197,16 @@ impl<P: Ports> Node<P> {
         }
         if !batch.topology.is_empty() {
             self.step(TopologyTag, times, &self.topology, &mut outputs, |topology, env| {
-                batch.topology.drain(..).for_each(|input| topology.handle(input, env));
+                for input in batch.topology.drain(..) {
+                    topology.handle(input, env);
+                }
             });
         }
         if !batch.detector.is_empty() {
             self.step(DetectorTag, times, &self.detector, &mut outputs, |detector, env| {
-                batch.detector.drain(..).for_each(|input| detector.handle(input, env));
+                for input in batch.detector.drain(..) {
+                    detector.handle(input, env);
+                }
             });
         }
         self.submit(outputs);

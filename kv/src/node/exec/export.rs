@@ -55,9 +55,10 @@ impl<P: Ports> Node<P> {
             let shard = self.shard_of(Slot(slot));
             let (epoch, (records, is_last)) = self.inspect(shard, |shard| {
                 // This node's records of other slots may have been deleted since.
-                let page = match shard.is_old_owner(Slot(slot)) {
-                    true => shard.page(Slot(slot), after, &mut budget),
-                    false => (Vec::new(), true),
+                let page = if shard.is_old_owner(Slot(slot)) {
+                    shard.page(Slot(slot), after, &mut budget)
+                } else {
+                    (Vec::new(), true)
                 };
                 (shard.epoch(), page)
             });
@@ -86,7 +87,9 @@ impl<P: Ports> Node<P> {
     /// Returns the first `limit` keys with a value that this node holds in a slot, in ascending order.
     pub fn keys_in(&self, slot: Slot, limit: usize) -> Vec<Key> {
         let shard = self.shard_of(slot);
-        let (mut keys, mut after, mut is_last) = (Vec::new(), None, limit == 0);
+        let mut keys = Vec::new();
+        let mut after = None;
+        let mut is_last = limit == 0;
         let now = self.ports.now();
         while !is_last && keys.len() < limit {
             let (live, upto) =

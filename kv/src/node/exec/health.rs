@@ -24,7 +24,8 @@ impl<P: Ports> Node<P> {
             return Err(Failure::Paused);
         }
         // The step only gives the shard access to the clocks; it writes and sends nothing.
-        let (mut outbox, mut clock) = (Outbox::default(), Ok(()));
+        let mut outbox = Outbox::default();
+        let mut clock = Ok(());
         let mut outputs = StepOutputs::new(&mut outbox);
         self.step(ShardTag(0), times, &self.shards[0], &mut outputs, |shard, env| {
             clock = shard.check_clock(env);

@@ -87,7 +87,8 @@ impl<P: Ports> Node<P> {
     /// Routes a peer's batch to the shards that may have its slots.
     fn route_batch(&self, batch: &mut Batch, from: NodeId, header: BatchHeader, message: Message) {
         let ours = u16::try_from(self.shards.len()).expect("at most 2^16 - 1 shards");
-        let (shard, shards) = (header.first.shard, header.shards);
+        let shard = header.first.shard;
+        let shards = header.shards;
         if shard >= shards {
             return;
         }
@@ -97,7 +98,9 @@ impl<P: Ports> Node<P> {
         let concerned = (0..ours)
             .zip(&mut batch.peer_batches)
             .filter(|(index, _)| may_share((shard, shards), (*index, ours)));
-        concerned.for_each(|(_, messages)| messages.push((from, message.clone())));
+        for (_, messages) in concerned {
+            messages.push((from, message.clone()));
+        }
     }
 
     /// Splits a multi-slot request among the local shards by slot. The peer may have a different number of shards.

@@ -31,9 +31,10 @@ impl<P: Ports> Node<P> {
         let mut ready = Outbox::default();
         for mut outbox in self.barrier.release(&self.ports) {
             self.deliver_internal(&mut outbox);
-            match ready.is_empty() {
-                true => ready = outbox,
-                false => ready.append(outbox),
+            if ready.is_empty() {
+                ready = outbox;
+            } else {
+                ready.append(outbox)
             }
         }
         self.flush(&mut ready);
@@ -82,7 +83,8 @@ impl<P: Ports> Node<P> {
     /// Copies the detector's current sets to the machines that use them. The detector stays locked meanwhile, so that an
     /// older set cannot replace a newer one.
     fn copy_detector_sets(&self, changed: ChangedSets) {
-        let (times, mut outbox) = (self.times(), Outbox::default());
+        let times = self.times();
+        let mut outbox = Outbox::default();
         let mut outputs = StepOutputs::new(&mut outbox);
         let detector = self.detector.lock();
         if changed.silent {
@@ -112,7 +114,8 @@ impl<P: Ports> Node<P> {
     /// Frees expired values, and then as many bytes of hints as `excess` returns.
     #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn reclaim_memory(&self, excess: impl Fn() -> usize) {
-        let (times, mut outbox) = (self.times(), Outbox::default());
+        let times = self.times();
+        let mut outbox = Outbox::default();
         let mut outputs = StepOutputs::new(&mut outbox);
         for (index, shard) in (0..).zip(&self.shards) {
             self.step(ShardTag(index), times, shard, &mut outputs, |shard, env| {

@@ -58,9 +58,10 @@ impl SessionRequest {
     pub fn id_ranges(self, count: u32) -> Vec<RangeInclusive<RequestId>> {
         let at = |sequence| Self { sequence, ..self }.id();
         let last = self.sequence.wrapping_add(count.saturating_sub(1));
-        match last >= self.sequence {
-            true => vec![self.id()..=at(last)],
-            false => vec![self.id()..=at(u32::MAX), at(0)..=at(last)],
+        if last >= self.sequence {
+            vec![self.id()..=at(last)]
+        } else {
+            vec![self.id()..=at(u32::MAX), at(0)..=at(last)]
         }
     }
 
@@ -281,13 +282,17 @@ impl Sessions {
             open.draining = true;
             open.queues.values().cloned().collect()
         };
-        answers.iter().for_each(|answers| answers.close());
+        for answers in answers.iter() {
+            answers.close();
+        }
     }
 
     /// Signals the sessions that are open now to finish, and returns their number.
     pub fn end_all(&self) -> usize {
         let answers: Vec<Arc<Answers>> = self.open.lock().queues.values().cloned().collect();
-        answers.iter().for_each(|answers| answers.close());
+        for answers in answers.iter() {
+            answers.close();
+        }
         answers.len()
     }
 
@@ -374,7 +379,8 @@ mod tests {
             for offset in 0..count {
                 assert!(contains(first.wrapping_add(offset)), "{first} {count} {offset}");
             }
-            assert!(!contains(first.wrapping_add(count)) && !contains(first.wrapping_sub(1)));
+            assert!(!contains(first.wrapping_add(count)));
+            assert!(!contains(first.wrapping_sub(1)));
         }
     }
 
@@ -385,7 +391,8 @@ mod tests {
         let (first, _) = sessions.open(1);
         sessions.open.lock().opened = u64::from(u32::MAX);
         let next = [sessions.open(1).0, sessions.open(1).0];
-        assert!(first == 1 && next == [0, 2], "{next:?}");
+        assert_eq!(first, 1, "{next:?}");
+        assert_eq!(next, [0, 2], "{next:?}");
     }
 
     #[test]

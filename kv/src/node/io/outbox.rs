@@ -84,9 +84,10 @@ impl Outbox {
     /// Adds a shard's reply, for a client or for the register machine.
     #[inline(always)]
     pub(crate) fn reply(&mut self, request: RequestId, reply: Reply) {
-        match Registers::is_own(request) {
-            true => self.internal().registers.push(RegisterInput::Reply(request, reply)),
-            false => self.replies.push((request, reply)),
+        if Registers::is_own(request) {
+            self.internal().registers.push(RegisterInput::Reply(request, reply))
+        } else {
+            self.replies.push((request, reply))
         }
     }
 
@@ -171,7 +172,9 @@ impl Batch {
     /// Releases spare capacity beyond about `capacity` inputs.
     pub fn shrink(&mut self, capacity: usize) {
         let capacity = (capacity / self.shards.len()).max(4);
-        self.shards.iter_mut().for_each(|inputs| inputs.shrink_to(capacity));
+        for inputs in self.shards.iter_mut() {
+            inputs.shrink_to(capacity);
+        }
         self.registers.shrink_to(capacity * self.shards.len());
     }
 

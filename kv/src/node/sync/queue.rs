@@ -58,7 +58,8 @@ impl<T> Queue<T> {
 
     /// Like [`Queue::new`], but also limits the total weight. An empty queue accepts one item of any weight.
     pub fn weighed(bound: usize, max_weight: usize, weigh: fn(&T) -> usize) -> Self {
-        let (items, heavy) = (VecDeque::new(), VecDeque::new());
+        let items = VecDeque::new();
+        let heavy = VecDeque::new();
         let closing = Closing::Open;
         let inner = Inner { items, heavy, weight: 0, waker: None, closing, dropped: 0 };
         Self { inner: OrderedMutex::new(inner), bound, max_weight, weigh }
@@ -69,8 +70,8 @@ impl<T> Queue<T> {
         let waker = {
             let mut inner = self.inner.lock();
             for item in items {
-                let (item_weight, count) =
-                    ((self.weigh)(&item), inner.items.len() + inner.heavy.len());
+                let item_weight = (self.weigh)(&item);
+                let count = inner.items.len() + inner.heavy.len();
                 let weight = inner.weight.saturating_add(item_weight);
                 if count >= self.bound || (count > 0 && weight > self.max_weight) {
                     inner.dropped += 1;
@@ -195,7 +196,8 @@ mod tests {
     fn weight_limit_admits_light_items_or_one_heavy_item() {
         let queue = Queue::weighed(9, 10, |item: &usize| *item);
         queue.push_all([20, 1]);
-        let (mut cx, mut taken) = (Context::from_waker(Waker::noop()), Vec::new());
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut taken = Vec::new();
         let _ = queue.poll_take(&mut cx, &mut taken);
         assert_eq!((&taken[..], queue.dropped()), (&[20][..], 1));
         queue.push_all([4, 6, 1, 0]);
@@ -208,7 +210,8 @@ mod tests {
     fn light_items_overtake_heavy_items() {
         const MANY: usize = HEAVY_WEIGHT_PER_POLL;
         let queue = Queue::weighed(9, 3 * MANY, |item: &usize| *item);
-        let (mut cx, mut taken) = (Context::from_waker(Waker::noop()), Vec::new());
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut taken = Vec::new();
         queue.push_all([MANY + 1, 1, MANY + 2, MANY + 3]);
         assert_eq!(queue.dropped(), 1, "the total weight exceeds the limit");
         let mut take = |wanted: &[usize]| {

@@ -13,7 +13,8 @@ fn run(node: &Node<&FakePorts>, era: Era, requests: &[(&str, Option<&str>)]) -> 
             level: Level::Quorum,
         })
         .collect();
-    let (mut results, mut outbox) = (vec!["-".to_string(); requests.len()], Outbox::default());
+    let mut results = vec!["-".to_string(); requests.len()];
+    let mut outbox = Outbox::default();
     node.run_local(
         (era, &requests),
         |at| RequestId(at as u64),

@@ -110,7 +110,8 @@ fn salvaged_entries(recovered: &Recovered) -> BTreeSet<String> {
 
 fn put(node: &Node<&FakePorts>, id: u64, key: &str) {
     let mut batch = node.batch();
-    let (key, value) = (Key::trusted(key), Some(Value::trusted("v")));
+    let key = Key::trusted(key);
+    let value = Some(Value::trusted("v"));
     node.request(&mut batch, RequestId(id), Request::Put { key, value, level: Level::One });
     node.run_and_flush(&mut batch);
 }
@@ -121,7 +122,8 @@ fn barrier_holds_write_ack_and_dependent_read_until_durable() {
     let node = node(&ports, 1, 1);
     put(&node, 1, "a");
     let mut batch = node.batch();
-    let (key, level) = (Key::trusted("a"), Level::One);
+    let key = Key::trusted("a");
+    let level = Level::One;
     node.request(&mut batch, RequestId(2), Request::Get { key, level, at_least: None });
     node.run_and_flush(&mut batch);
     node.durable();
@@ -145,9 +147,11 @@ fn stalled_disk_sheds_load_and_times_out_waiting_clients() {
     };
     sync();
     let write = |number: u64| {
-        let (key, value) = (Key::trusted(&number.to_string()), Some(Value::trusted("v")));
+        let key = Key::trusted(&number.to_string());
+        let value = Some(Value::trusted("v"));
         let version = Version { timestamp: Timestamp::from_micros(number), node: NodeId(2) };
-        let (op, record) = (OpId { shard: 0, sequence: number }, Record { version, value });
+        let op = OpId { shard: 0, sequence: number };
+        let record = Record { version, value };
         let body =
             KeyRequest::Write { op, again: false, key, record, sure_upto: Timestamp(0) }.into();
         let mut batch = node.batch();
@@ -193,7 +197,8 @@ fn replies_waiting_for_one_fsync_are_sent_together() {
     for batch_of in 0..3 {
         let mut batch = node.batch();
         for id in batch_of * 20..(batch_of + 1) * 20 {
-            let (key, value) = (Key::trusted(&format!("k{id}")), Some(Value::trusted("v")));
+            let key = Key::trusted(&format!("k{id}"));
+            let value = Some(Value::trusted("v"));
             let put = Request::Put { key, value, level: Level::One };
             node.request(&mut batch, RequestId(id), put);
         }
@@ -248,7 +253,8 @@ fn detector_report_of_unresponsive_members_reaches_every_shard() {
         ports.messages.borrow_mut().clear();
         let mut batch = node.batch();
         for id in 0..100 {
-            let (key, level) = (Key::trusted(&format!("k{id}")), Level::Quorum);
+            let key = Key::trusted(&format!("k{id}"));
+            let level = Level::Quorum;
             node.request(&mut batch, RequestId(id), Request::Get { key, level, at_least: None });
             if (id + 1) % size == 0 {
                 node.run_and_flush(&mut batch);
@@ -316,7 +322,8 @@ fn sharded_replay_matches_sorted_replay() {
     entries.splice(200..200, (0..70).map(dropped));
     entries.extend((0..9).map(dropped));
     let ring = Arc::new(Ring::form(&["h1:1".to_string()], 1, RING_SIZE).unwrap());
-    let (mut sorted, mut placed) = (Recovered::default(), Recovered::of_server(&config));
+    let mut sorted = Recovered::default();
+    let mut placed = Recovered::of_server(&config);
     for entry in entries {
         sorted.take(entry.clone());
         placed.take(entry);
@@ -384,7 +391,9 @@ fn evicted_node_is_not_released_before_shards_hand_over() {
 fn recovery_works_with_a_different_shard_count() {
     let ports = FakePorts { durable: Cell::new(u64::MAX), ..FakePorts::default() };
     let first = node(&ports, 1, 4);
-    (0..50).for_each(|n| put(&first, n, &format!("key{n}")));
+    for n in 0..50 {
+        put(&first, n, &format!("key{n}"));
+    }
     let entries = ports.entries.borrow().clone();
     let ring = first.ring();
     let config = NodeConfig { shards: 3, ..NodeConfig::default() };
@@ -472,8 +481,11 @@ fn anti_entropy_converges_across_different_shard_counts() {
             let recovered = Recovered::replay(entries);
             Node::start(NodeId(id), &config, ring.clone(), recovered, ports)
         };
-        let (one, other) = (start(1, shards.0, &worlds[0]), start(2, shards.1, &worlds[1]));
-        worlds.iter().for_each(|ports| drop(ports.messages.take()));
+        let one = start(1, shards.0, &worlds[0]);
+        let other = start(2, shards.1, &worlds[1]);
+        for ports in worlds.iter() {
+            drop(ports.messages.take());
+        }
         let records = |node: &Node<&FakePorts>| -> BTreeMap<Key, Record> {
             (0..node.shards()).flat_map(|s| node.inspect(s, Shard::records)).collect()
         };

@@ -43,7 +43,8 @@ impl Users {
     ///
     /// A line is malformed, has an unsupported rule, or exceeds a limit.
     pub fn parse(text: &str) -> Result<Self, AclError> {
-        let (mut users, mut patterns) = (Self::default(), 0);
+        let mut users = Self::default();
+        let mut patterns = 0;
         for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
             let error = |reason| AclError { line: index + 1, reason };
             let Some(user) = parse_line(line).map_err(error)? else { continue };

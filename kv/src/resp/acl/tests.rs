@@ -11,7 +11,8 @@ fn user(rules: &str) -> Arc<User> {
 }
 
 fn allows(user: &User, command: &str) -> bool {
-    let (mut bytes, mut parser) = (Vec::new(), Parser::default());
+    let mut bytes = Vec::new();
+    let mut parser = Parser::default();
     reply::command(&mut bytes, &command.split(' ').collect::<Vec<_>>());
     parser.parse(&bytes).unwrap();
     let args = parser.args(&bytes);
@@ -23,8 +24,12 @@ fn allows(user: &User, command: &str) -> bool {
 
 fn assert_allows(rules: &str, allowed: &[&str], denied: &[&str]) {
     let user = user(rules);
-    allowed.iter().for_each(|command| assert!(allows(&user, command), "{rules}: {command}"));
-    denied.iter().for_each(|command| assert!(!allows(&user, command), "{rules}: {command}"));
+    for command in allowed.iter() {
+        assert!(allows(&user, command), "{rules}: {command}");
+    }
+    for command in denied.iter() {
+        assert!(!allows(&user, command), "{rules}: {command}");
+    }
 }
 
 fn lines(text: &str) -> Vec<String> {
@@ -93,7 +98,8 @@ fn every_command_that_writes_a_key_needs_write_access() {
 fn every_command_is_in_a_known_category() {
     for command in CommandSpec::all() {
         let is_known = |category: &&str| in_category(&category[1..]).is_some();
-        assert!(!command.categories.is_empty() && command.categories.iter().all(is_known));
+        assert!(!command.categories.is_empty());
+        assert!(command.categories.iter().all(is_known));
     }
 }
 
@@ -118,7 +124,9 @@ fn any_current_password_of_an_enabled_user_authenticates() {
     let accepts = |name: &str, password: &str| {
         users.authenticate(name.as_bytes(), password.as_bytes()).is_some()
     };
-    assert!(accepts("a", "new") && accepts("a", "p") && accepts("d", "anything"));
+    assert!(accepts("a", "new"));
+    assert!(accepts("a", "p"));
+    assert!(accepts("d", "anything"));
     let wrong = [("a", "old"), ("a", ""), ("a", HASH_OF_P), ("b", "p"), ("c", ""), ("A", "new")];
     assert!(!wrong.into_iter().any(|(name, password)| accepts(name, password)));
 }
@@ -168,7 +176,8 @@ fn invalid_line_is_reported_without_quoting_a_password() {
     ];
     for (line, cause) in cases {
         let error = Users::parse(&format!("user first\n\n{line}")).unwrap_err().to_string();
-        assert!(error.starts_with("line 3: ") && error.contains(cause), "{error}");
+        assert!(error.starts_with("line 3: "), "{error}");
+        assert!(error.contains(cause), "{error}");
         assert!(!error.contains("hunter"), "{error}");
     }
 }

@@ -124,8 +124,8 @@ impl User {
             _ => return Err("unknown rule; a password starts with > and has no spaces".into()),
         }
         self.is_unrestricted = self.commands.is_full() && self.may_access_all(KeyAccess::BOTH);
-        (self.may_get, self.may_set) =
-            (self.commands.contains("get"), self.commands.contains("set"));
+        self.may_get = self.commands.contains("get");
+        self.may_set = self.commands.contains("set");
         Ok(())
     }
 

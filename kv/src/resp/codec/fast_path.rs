@@ -51,10 +51,8 @@ pub fn parse(bytes: &[u8]) -> Option<Plain<'_>> {
         _ => return None,
     };
     let (key, rest) = bulk(rest)?;
-    let (value, rest) = match is_set {
-        true => bulk(rest).map(|(value, rest)| (Some(value), rest))?,
-        false => (None, rest),
-    };
+    let (value, rest) =
+        if is_set { bulk(rest).map(|(value, rest)| (Some(value), rest))? } else { (None, rest) };
     Some(Plain { key, value, size: bytes.len() - rest.len() })
 }
 
@@ -72,10 +70,12 @@ pub(super) fn parse_increment(bytes: &[u8]) -> Option<(&[u8], usize)> {
 #[inline]
 fn bulk(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let [b'$', first @ b'0'..=b'9', rest @ ..] = bytes else { return None };
-    let (mut length, mut rest) = (usize::from(first - b'0'), rest);
+    let mut length = usize::from(first - b'0');
+    let mut rest = rest;
     for _ in 1..MAX_DIGITS {
         let [digit @ b'0'..=b'9', after @ ..] = rest else { break };
-        (length, rest) = (10 * length + usize::from(digit - b'0'), after);
+        length = 10 * length + usize::from(digit - b'0');
+        rest = after;
     }
     let (text, rest) = rest.strip_prefix(b"\r\n")?.split_at_checked(length)?;
     Some((text, rest.strip_prefix(b"\r\n")?))

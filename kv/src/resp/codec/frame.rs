@@ -124,7 +124,8 @@ impl Default for Parser {
 impl Parser {
     /// Creates a parser that skips commands larger than `max_bytes`.
     pub fn new(max_bytes: usize) -> Self {
-        let (args, line) = (Vec::new(), Vec::new());
+        let args = Vec::new();
+        let line = Vec::new();
         Self { args, line, is_inline: false, at: 0, state: State::Start, max_bytes }
     }
 
@@ -136,7 +137,8 @@ impl Parser {
     /// Frees the memory of a large command, unless one is partly parsed.
     pub fn shrink(&mut self) {
         if self.state == State::Start {
-            (self.args, self.line) = (Vec::new(), Vec::new());
+            self.args = Vec::new();
+            self.line = Vec::new();
         }
     }
 
@@ -153,7 +155,8 @@ impl Parser {
             return None;
         }
         let plain = fast_path::parse(buffer).filter(|plain| plain.size <= self.max_bytes)?;
-        (self.at, self.state) = (0, State::Start);
+        self.at = 0;
+        self.state = State::Start;
         Some(plain)
     }
 
@@ -164,7 +167,8 @@ impl Parser {
         let is_skipping = matches!(self.state, State::Skipping { .. });
         let parsed = fast_path::parse_increment(buffer)
             .filter(|(_, size)| !is_skipping && *size <= self.max_bytes)?;
-        (self.at, self.state) = (0, State::Start);
+        self.at = 0;
+        self.state = State::Start;
         Some(parsed)
     }
 
@@ -183,7 +187,8 @@ impl Parser {
             // The command is still being skipped.
             Parsed::Nothing(_) if matches!(self.state, State::Skipping { .. }) => self.at = 0,
             Parsed::Command(_) | Parsed::Nothing(_) | Parsed::Skipped(..) => {
-                (self.at, self.state) = (0, State::Start);
+                self.at = 0;
+                self.state = State::Start;
             }
         }
         Ok(parsed)
@@ -306,7 +311,8 @@ impl Parser {
         let end = buffer[self.at..].iter().position(|byte| *byte == b'\n').map(|end| self.at + end);
         let length = end.unwrap_or(buffer.len());
         if length > MAX_INLINE {
-            let (given, limit) = (MAX_INLINE as u64 + 1, MAX_INLINE as u64);
+            let given = MAX_INLINE as u64 + 1;
+            let limit = MAX_INLINE as u64;
             return Err(FrameError::TooLong { what: "inline", given, limit });
         }
         let Some(end) = end else {
@@ -425,7 +431,8 @@ mod tests {
     }
 
     fn commands_of(mut parser: Parser, pieces: &[&[u8]]) -> Found {
-        let (mut buffer, mut found) = (Vec::new(), Vec::new());
+        let mut buffer = Vec::new();
+        let mut found = Vec::new();
         for piece in pieces {
             buffer.extend_from_slice(piece);
             loop {
@@ -549,7 +556,8 @@ mod tests {
             let pieces: Vec<&[u8]> = bytes.chunks(4_093).collect();
             let found = commands(&pieces).unwrap();
             let shown = |at: usize| String::from_utf8_lossy(&found[at][0]).into_owned();
-            assert!(shown(0).contains(reason) && shown(2).contains(reason), "{}", shown(0));
+            assert!(shown(0).contains(reason), "{}", shown(0));
+            assert!(shown(2).contains(reason), "{}", shown(0));
             assert_eq!((found.len(), shown(1), shown(3)), (4, "PING".into(), "PING".into()));
         }
     }

@@ -116,7 +116,8 @@ mod tests {
     use super::*;
 
     fn words(line: &[u8]) -> Result<Vec<Vec<u8>>, Unbalanced> {
-        let (mut text, mut words) = (Vec::new(), Vec::new());
+        let mut text = Vec::new();
+        let mut words = Vec::new();
         split(line, &mut text, &mut words)?;
         Ok(words.into_iter().map(|word| text[word].to_vec()).collect())
     }

@@ -100,7 +100,8 @@ fn header(out: &mut Vec<u8>, kind: u8, value: usize) {
     out.push(kind);
     // Write the digits from last to first. Most lengths have only one or two.
     let mut digits = [0; 20];
-    let (mut at, mut rest) = (digits.len(), value);
+    let mut at = digits.len();
+    let mut rest = value;
     loop {
         at -= 1;
         digits[at] = b'0' + u8::try_from(rest % 10).expect("a digit");

@@ -40,7 +40,8 @@ impl RespValue {
     /// The input is not RESP2, or exceeds a size or nesting limit.
     pub fn read(input: &[u8]) -> Result<Option<(Self, usize)>, ReplyParseError> {
         // Check for completeness before allocating, because an incomplete reply is parsed again after every read.
-        let (mut at, mut missing) = (0, 1);
+        let mut at = 0;
+        let mut missing = 1;
         while missing > 0 {
             let Some(head) = Head::read(input, &mut at)? else { return Ok(None) };
             missing -= 1;

@@ -148,7 +148,9 @@ pub(super) fn parse_kill(
     args: Args<'_>,
 ) -> Result<(ClientCommand<'_>, Option<&[u8]>), CommandError> {
     let mut user = None;
-    let (mut filter, mut skips_me, mut words) = (Filter::default(), true, args.from(2));
+    let mut filter = Filter::default();
+    let mut skips_me = true;
+    let mut words = args.from(2);
     if args.len() == 3 {
         filter.address = Some(args.get(2));
         return Ok((ClientCommand::Kill { filter, skips_me: false, is_old: true }, user));

@@ -54,7 +54,8 @@ impl<'a> ClusterCommand<'a> {
             ClusterSubcommand::KeySlot => Self::KeySlot(Key::new(args.get(2), limits)?),
             ClusterSubcommand::CountKeysInSlot => Self::Count(slot(integer(args.get(2))?)?),
             ClusterSubcommand::GetKeysInSlot => {
-                let (slot, count) = (slot(integer(args.get(2))?), integer(args.get(3))?);
+                let slot = slot(integer(args.get(2))?);
+                let count = integer(args.get(3))?;
                 match (slot, usize::try_from(count)) {
                     (Ok(slot), Ok(count)) => Self::Keys(slot, count.min(MAX_LISTED_KEYS)),
                     _ => return Err(CommandError::SlotOrCount),

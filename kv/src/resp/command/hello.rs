@@ -21,7 +21,8 @@ pub(super) fn parse_hello(args: Args<'_>) -> Result<Hello<'_>, CommandError> {
         Some(Ok(_)) => return Err(CommandError::Protocol),
         Some(Err(_)) => return Err(CommandError::NoProtocol),
     };
-    let (mut hello, mut options) = (Hello { version, credentials: None, name: None }, args.from(2));
+    let mut hello = Hello { version, credentials: None, name: None };
+    let mut options = args.from(2);
     while let Some(option) = options.next() {
         // What follows the credentials may be the rest of a password with spaces, so the error does not quote it.
         let quoted = if hello.credentials.is_some() { b"AUTH" } else { option };

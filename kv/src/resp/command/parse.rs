@@ -51,7 +51,8 @@ impl<'a> Command<'a> {
                 return Ok(Command::Help(entry));
             }
             Search::NoSubcommand(entry) => {
-                let (command, subcommand) = (entry.name, excerpt(args.get(1)));
+                let command = entry.name;
+                let subcommand = excerpt(args.get(1));
                 return Err(CommandError::Subcommand { command, subcommand });
             }
             Search::Unknown => {
@@ -218,7 +219,8 @@ fn on_or_off(word: &[u8]) -> Result<Command<'_>, CommandError> {
 }
 
 fn set<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, CommandError> {
-    let (mut expiry, mut options): (Option<(&[u8], _)>, _) = (None, args.from(3));
+    let mut expiry: Option<(&[u8], _)> = None;
+    let mut options = args.from(3);
     while let Some(word) = options.next() {
         if is_conditional_option(word) {
             let option = excerpt(word).to_uppercase();
@@ -277,7 +279,8 @@ fn keys_of(args: Args<'_>) -> Result<Vec<&[u8]>, CommandError> {
 }
 
 fn consistency(args: Args<'_>) -> Result<Command<'_>, CommandError> {
-    let (mut read, mut write) = (None, None);
+    let mut read = None;
+    let mut write = None;
     let mut words = args.from(1);
     while let Some(word) = words.next() {
         let level = words.next().ok_or(CommandError::Arity("consistency"))?;
@@ -341,7 +344,9 @@ fn records_restore<'a>(args: Args<'a>, limits: &Limits) -> Result<Command<'a>, C
 }
 
 fn evict(args: Args<'_>) -> Result<RingCommand<'_>, CommandError> {
-    let (mut nodes, mut force, mut accept_loss) = (Vec::new(), false, false);
+    let mut nodes = Vec::new();
+    let mut force = false;
+    let mut accept_loss = false;
     for word in args.from(2) {
         match word {
             word if word.eq_ignore_ascii_case(b"FORCE") => force = true,
@@ -470,7 +475,8 @@ mod tests {
 
     #[test]
     fn errors_name_the_limit_or_the_command() {
-        let (key, value) = ("k".repeat(51), "v".repeat(201));
+        let key = "k".repeat(51);
+        let value = "v".repeat(201);
         assert_eq!(
             error(&["GET", &key]),
             "ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done; `orrery limits` raises the limit"

@@ -46,7 +46,8 @@ fn assign<'a, T: FromStr<Err: Display> + PartialEq + Display>(
     words: &mut impl Iterator<Item = &'a [u8]>,
     values: &mut BTreeMap<NodeId, T>,
 ) -> Result<(), String> {
-    let (node, value): (NodeId, T) = (next(words)?, next(words)?);
+    let node: NodeId = next(words)?;
+    let value: T = next(words)?;
     if let Some(other) = values.get(&node).filter(|other| **other != value) {
         return Err(format!("{node} is given both {other} and {value}"));
     }
@@ -69,7 +70,8 @@ pub(crate) fn parse_zone(args: Args<'_>) -> Result<Zone, String> {
 
 impl Rebalance {
     pub(crate) fn parse(args: Args<'_>) -> Result<Self, String> {
-        let (mut request, mut words) = (Self::default(), args.from(2));
+        let mut request = Self::default();
+        let mut words = args.from(2);
         while let Some(word) = words.next() {
             match word {
                 _ if is(word, "zone") => assign(&mut words, &mut request.zones)?,
@@ -86,7 +88,8 @@ impl Rebalance {
 
 impl RaiseLimits {
     pub(crate) fn parse(args: Args<'_>) -> Result<Self, String> {
-        let (mut request, mut words) = (Self::default(), args.from(2));
+        let mut request = Self::default();
+        let mut words = args.from(2);
         while let Some(word) = words.next() {
             let limit = match word {
                 _ if is(word, "max-key") => &mut request.key,

@@ -54,7 +54,8 @@ impl Scan {
     pub fn parse(args: Args<'_>) -> Result<Self, CommandError> {
         let cursor = Cursor::parse(args.get(1))?;
         let mut scan = Self { cursor, count: 10, pattern: None, is_other_type: false };
-        let (mut options, mut pattern) = (args.from(2), None);
+        let mut options = args.from(2);
+        let mut pattern = None;
         while let Some(word) = options.next() {
             let argument = options.next().ok_or(CommandError::Syntax)?;
             if word.eq_ignore_ascii_case(b"COUNT") {
@@ -99,7 +100,8 @@ mod tests {
 
     fn parse(words: &[&str]) -> Result<Scan, String> {
         let words = [&["SCAN"], words].concat();
-        let (mut buffer, mut ranges) = (Vec::new(), Vec::new());
+        let mut buffer = Vec::new();
+        let mut ranges = Vec::new();
         for word in words {
             ranges.push(buffer.len()..buffer.len() + word.len());
             buffer.extend_from_slice(word.as_bytes());

@@ -73,7 +73,8 @@ fn substring(value: &[u8], from: i64, to: i64) -> &[u8] {
         return &[];
     }
     let offset = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
-    let (from, end) = (offset(from), offset(to).saturating_add(1).min(length));
+    let from = offset(from);
+    let end = offset(to).saturating_add(1).min(length);
     let range = usize::try_from(from).ok().zip(usize::try_from(end).ok());
     range.and_then(|(from, end)| value.get(from..end)).unwrap_or_default()
 }
@@ -102,7 +103,8 @@ mod tests {
     #[test]
     fn ttl_and_expiretime_report_the_expiry() {
         let until = |ms: u64| Value::trusted("v").until(ms.try_into().ok());
-        let (seconds, ms) = (Unit::Seconds, Unit::Milliseconds);
+        let seconds = Unit::Seconds;
+        let ms = Unit::Milliseconds;
         for (query, value, expected) in [
             (ValueQuery::Left(seconds, 1_000), Some(until(2_600)), ":2\r\n"),
             (ValueQuery::Left(ms, 1_000), Some(until(2_600)), ":1600\r\n"),

@@ -71,7 +71,8 @@ impl CommandDef {
 
     /// Sets the version and the group that Redis reports for the command of this name.
     pub(super) const fn redis(mut self, since: &'static str, group: &'static str) -> Self {
-        (self.spec.since, self.spec.group) = (since, group);
+        self.spec.since = since;
+        self.spec.group = group;
         self
     }
 
@@ -81,7 +82,9 @@ impl CommandDef {
         categories: Strings,
         tips: Strings,
     ) -> Self {
-        (self.spec.flags, self.spec.categories, self.spec.tips) = (flags, categories, tips);
+        self.spec.flags = flags;
+        self.spec.categories = categories;
+        self.spec.tips = tips;
         self
     }
 
@@ -112,7 +115,8 @@ impl CommandDef {
     }
 
     pub(super) const fn specs<const N: usize>(rows: &[Self]) -> [CommandSpec; N] {
-        let (mut specs, mut index) = ([rows[0].spec; N], 0);
+        let mut specs = [rows[0].spec; N];
+        let mut index = 0;
         while index < N {
             specs[index] = rows[index].spec;
             index += 1;

@@ -16,7 +16,9 @@ use crate::resp::{
 /// Encodes the reply to `COMMAND`, and to `COMMAND INFO` without names.
 pub fn all(out: &mut Vec<u8>, dialect: Dialect) {
     reply::array(out, COMMANDS.len());
-    COMMANDS.iter().for_each(|entry| details(out, dialect, entry));
+    for entry in COMMANDS.iter() {
+        details(out, dialect, entry);
+    }
 }
 
 /// Encodes the reply to `COMMAND INFO name …`, with a null for each unknown name.
@@ -33,7 +35,9 @@ pub fn some(out: &mut Vec<u8>, dialect: Dialect, entries: &[Option<&'static Comm
 /// Encodes the reply to `COMMAND LIST`. As in Redis, it includes subcommands.
 pub fn names(out: &mut Vec<u8>) {
     reply::array(out, CommandSpec::all().count());
-    CommandSpec::all().for_each(|entry| reply::bulk(out, entry.name.as_bytes()));
+    for entry in CommandSpec::all() {
+        reply::bulk(out, entry.name.as_bytes());
+    }
 }
 
 /// Returns the names that `COMMAND LIST FILTERBY kind argument` selects. Case is ignored.
@@ -70,7 +74,9 @@ pub fn docs(out: &mut Vec<u8>, dialect: Dialect, entries: Option<&[&'static Comm
         None => COMMANDS.iter().collect(),
     };
     reply::map(out, all.len(), dialect);
-    all.into_iter().for_each(|entry| command_docs(out, dialect, entry));
+    for entry in all {
+        command_docs(out, dialect, entry);
+    }
 }
 
 fn details(out: &mut Vec<u8>, dialect: Dialect, entry: &CommandSpec) {
@@ -79,20 +85,30 @@ fn details(out: &mut Vec<u8>, dialect: Dialect, entry: &CommandSpec) {
     reply::signed(out, entry.arity.into());
     words(out, dialect, entry.flags);
     let (first, last, step) = entry.key_positions();
-    [first, last, step].into_iter().for_each(|position| reply::signed(out, position));
+    for position in [first, last, step] {
+        reply::signed(out, position);
+    }
     words(out, dialect, entry.categories);
     reply::set(out, entry.tips.len(), dialect);
-    entry.tips.iter().for_each(|tip| reply::bulk(out, tip.as_bytes()));
+    for tip in entry.tips.iter() {
+        reply::bulk(out, tip.as_bytes());
+    }
     let script_access = entry.script_key_access();
     reply::set(out, usize::from(entry.keys.is_some() || script_access.is_some()), dialect);
-    script_access.iter().for_each(|access| script_key_spec(out, dialect, access));
-    entry.keys.iter().for_each(|keys| key_spec(out, dialect, *keys));
+    for access in script_access.iter() {
+        script_key_spec(out, dialect, access);
+    }
+    for keys in entry.keys.iter() {
+        key_spec(out, dialect, *keys);
+    }
     // Redis sends an array here in both protocol versions, but a set if it is empty.
     match entry.subcommands {
         [] => reply::set(out, 0, dialect),
         subcommands => {
             reply::array(out, subcommands.len());
-            subcommands.iter().for_each(|entry| details(out, dialect, entry));
+            for entry in subcommands.iter() {
+                details(out, dialect, entry);
+            }
         }
     }
 }
@@ -142,7 +158,9 @@ fn command_docs(out: &mut Vec<u8>, dialect: Dialect, entry: &CommandSpec) {
     if !entry.subcommands.is_empty() {
         reply::bulk(out, b"subcommands");
         reply::map(out, entry.subcommands.len(), dialect);
-        entry.subcommands.iter().for_each(|entry| command_docs(out, dialect, entry));
+        for entry in entry.subcommands.iter() {
+            command_docs(out, dialect, entry);
+        }
     }
 }
 
@@ -171,7 +189,9 @@ fn arguments(out: &mut Vec<u8>, dialect: Dialect, all: &[Argument]) {
             reply::bulk(out, b"key_spec_index");
             reply::integer(out, 0);
         }
-        argument.token.iter().for_each(|token| text(out, "token", token));
+        for token in argument.token.iter() {
+            text(out, "token", token);
+        }
         if !flags.is_empty() {
             reply::bulk(out, b"flags");
             words(out, dialect, &flags);
@@ -187,5 +207,7 @@ fn text(out: &mut Vec<u8>, name: &str, value: &str) {
 
 fn words(out: &mut Vec<u8>, dialect: Dialect, words: &[&str]) {
     reply::set(out, words.len(), dialect);
-    words.iter().for_each(|word| reply::simple(out, word));
+    for word in words.iter() {
+        reply::simple(out, word);
+    }
 }

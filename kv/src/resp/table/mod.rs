@@ -119,7 +119,8 @@ mod tests {
                     CommandSpec::named(entry.name.as_bytes()).map(|e| e.word),
                     Some(entry.word)
                 );
-                assert!(!entry.summary.is_empty() && entry.arity != 0, "{}", entry.name);
+                assert!(!entry.summary.is_empty(), "{}", entry.name);
+                assert_ne!(entry.arity, 0, "{}", entry.name);
             }
         }
         assert!(matches!(

@@ -282,7 +282,10 @@ impl Keys {
 
 impl Argument {
     pub(crate) const fn new(name: &'static str, kind: &'static str) -> Self {
-        let (token, is_optional, is_multiple, parts) = (None, false, false, &[] as &[Self]);
+        let token = None;
+        let is_optional = false;
+        let is_multiple = false;
+        let parts = &[] as &[Self];
         Self { name, kind, token, is_optional, is_multiple, parts }
     }
 

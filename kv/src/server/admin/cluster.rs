@@ -20,7 +20,8 @@ use crate::{
 
 /// Returns the current slot map. The cached one is reused unless the ring or the serving members have changed.
 fn slot_map(server: &Server) -> Arc<SlotMap> {
-    let (ring, me) = (server.node.ring(), server.node.id());
+    let ring = server.node.ring();
+    let me = server.node.id();
     let liveness = server.node.health();
     let own = match health::condition(server) {
         Condition::Ok => Reach::Serving,
@@ -64,18 +65,20 @@ fn reach_of(server: &Server, peer: NodeId, liveness: Option<&Health>) -> Reach {
 /// assigns to it, because cluster clients sum the counts of all nodes.
 pub fn keys(server: &Server) -> usize {
     let node = &server.node;
-    match server.settings.cluster_clients {
-        true => slot_map(server).local_slots().map(|slot| node.live_in(slot)).sum(),
-        false => node.counts().1,
+    if server.settings.cluster_clients {
+        slot_map(server).local_slots().map(|slot| node.live_in(slot)).sum()
+    } else {
+        node.counts().1
     }
 }
 
 /// Like [`keys`], but counts only keys with a TTL.
 pub fn expiring_keys(server: &Server) -> usize {
     let node = &server.node;
-    match server.settings.cluster_clients {
-        true => slot_map(server).local_slots().map(|slot| node.expiring_in(slot)).sum(),
-        false => node.expiry().0,
+    if server.settings.cluster_clients {
+        slot_map(server).local_slots().map(|slot| node.expiring_in(slot)).sum()
+    } else {
+        node.expiry().0
     }
 }
 
@@ -106,7 +109,9 @@ pub fn encode_reply(
         ClusterCommand::Keys(slot, limit) => {
             let keys = node.keys_in(*slot, *limit);
             reply::array(out, keys.len());
-            keys.iter().for_each(|key| reply::bulk(out, key.as_bytes()));
+            for key in keys.iter() {
+                reply::bulk(out, key.as_bytes());
+            }
         }
         ClusterCommand::FailureReports(id) => {
             let ring = node.ring();

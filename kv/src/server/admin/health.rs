@@ -57,9 +57,10 @@ pub fn check(server: &Server, level: Level) -> Result<(), Unhealthy> {
     server.node.check_coordinator().map_err(Unhealthy::Rejecting)?;
     let ring = server.node.ring();
     let down = unreachable(server, &ring);
-    match down.is_empty() || ring.owner_sets().any(|owners| level.is_met_without(owners, &down)) {
-        true => Ok(()),
-        false => Err(Unhealthy::NoQuorum(level)),
+    if down.is_empty() || ring.owner_sets().any(|owners| level.is_met_without(owners, &down)) {
+        Ok(())
+    } else {
+        Err(Unhealthy::NoQuorum(level))
     }
 }
 
@@ -88,7 +89,8 @@ pub fn unavailable_slots(server: &Server) -> usize {
 
 /// Returns the members that cannot currently act as replicas.
 pub(in crate::server) fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<NodeId> {
-    let (me, liveness) = (server.node.id(), server.node.health());
+    let me = server.node.id();
+    let liveness = server.node.health();
     let is_reachable = |peer: &NodeId| {
         let status = server.links.status(*peer);
         status.is_some_and(|status| status.condition != Condition::DiskStalled)

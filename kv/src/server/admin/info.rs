@@ -208,7 +208,8 @@ fn commandstats_section(process: &ProcessState, lines: &mut Lines) {
     }
     commands.remove(CommandLabel::UNKNOWN.name);
     for (name, (Histogram { count, sum, .. }, failed)) in commands {
-        let (usec, mean) = (sum.as_micros(), sum.as_secs_f64() * 1e6 / count as f64);
+        let usec = sum.as_micros();
+        let mean = sum.as_secs_f64() * 1e6 / count as f64;
         let fields = format_args!(
             "calls={count},usec={usec},usec_per_call={mean:.2},rejected_calls=0,failed_calls={failed}"
         );
@@ -251,17 +252,24 @@ fn keyspace_section(server: &Server, lines: &mut Lines) {
 }
 
 fn security_section(process: &ProcessState, lines: &mut Lines) {
-    let (security, (clients, peers)) = (&process.security, process.security.tls_modes());
+    let security = &process.security;
+    let (clients, peers) = process.security.tls_modes();
     lines.add("auth_required", u8::from(security.users().anonymous().is_none()));
     lines.add("client_tls", clients);
     lines.add("peer_tls", peers);
-    security.tls().expires_at().iter().for_each(|at| lines.add("certificate_expires_at", at));
+    for at in security.tls().expires_at().iter() {
+        lines.add("certificate_expires_at", at);
+    }
     if let Some((at, file)) = security.tls().ca_expiry() {
         lines.add("ca_expires_at", at);
         lines.add("ca_expiring_file", file.display());
     }
-    security.reload_error().iter().for_each(|error| lines.add("reload_error", error));
-    process.exposure().iter().for_each(|gaps| lines.add("security_warning", gaps));
+    for error in security.reload_error().iter() {
+        lines.add("reload_error", error);
+    }
+    for gaps in process.exposure().iter() {
+        lines.add("security_warning", gaps);
+    }
 }
 
 fn node_section(server: &Server, lines: &mut Lines) {
@@ -311,7 +319,8 @@ fn node_section(server: &Server, lines: &mut Lines) {
 }
 
 fn zone_fields(server: &Server, ring: &Ring, lines: &mut Lines) {
-    let (placement, losses) = (ring.new_placement_of(server.node.id()), ring.zone_losses());
+    let placement = ring.new_placement_of(server.node.id());
+    let losses = ring.zone_losses();
     lines.add("zone", placement.zone.as_ref().map_or("", Zone::as_str));
     lines.add("weight", placement.weight);
     lines.add("zones", Vec::from_iter(losses.iter().map(|loss| loss.zone.as_str())).join(" "));
@@ -322,21 +331,25 @@ fn zone_fields(server: &Server, ring: &Ring, lines: &mut Lines) {
 fn peers_section(server: &Server, lines: &mut Lines) {
     let node = &server.node;
     let ring = node.ring();
-    let (peers, health) = (node.ports().directory().peers(), node.health());
-    let (clocks, slow) = (clock_skew::measured(node), node.slow_members());
+    let peers = node.ports().directory().peers();
+    let health = node.health();
+    let clocks = clock_skew::measured(node);
+    let slow = node.slow_members();
     for (id, member) in ring.members().iter().filter(|(id, _)| **id != node.id()) {
-        let (address, link) = (&member.address, server.links.state(*id));
+        let address = &member.address;
+        let link = server.links.state(*id);
         let dropped = peers.get(id).map_or(0, |peer| peer.queue.dropped());
         let seems = health.get(id).map_or("unknown", |health| health.name());
-        let (client, clock) = (&member.client, clocks.format_offset(*id));
+        let client = &member.client;
+        let clock = clocks.format_offset(*id);
         let status = server.links.status(*id).filter(|_| health.get(id) != Some(&Health::Down));
         let condition = status.map_or("unreachable".into(), |value| value.condition.to_string());
         let oom = u8::from(status.is_some_and(|value| value.memory >= Pressure::Full));
         let slow = u8::from(slow.contains(id));
         let protocol =
             server.links.version(*id).map_or("unknown".into(), |value| value.to_string());
-        let (zone, weight) =
-            (ring.zone_of(*id).map_or("", Zone::as_str), ring.new_placement_of(*id).weight);
+        let zone = ring.zone_of(*id).map_or("", Zone::as_str);
+        let weight = ring.new_placement_of(*id).weight;
         let fields = format_args!(
             "address={address},client={client},link={link},seems={seems},dropped={dropped},clock_offset_us={clock},\
              health={condition},oom={oom},protocol={protocol},slow={slow},zone={zone},weight={weight}"

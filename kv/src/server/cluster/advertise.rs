@@ -41,7 +41,8 @@ fn propose_together(server: &Server, changes: Vec<Change>) {
 
 /// Returns the changes that this node should propose for missing or outdated addresses.
 fn needed_changes(server: &Server) -> Vec<Change> {
-    let (ring, me) = (server.node.ring(), server.node.id());
+    let ring = server.node.ring();
+    let me = server.node.id();
     let members = ring.members();
     if ring.is_joint() || !members.contains_key(&me) || server.may_have_grown() {
         return Vec::new();

@@ -125,7 +125,9 @@ async fn check_no_other_cluster(
 ) -> Result<()> {
     let mut probes = JoinSet::new();
     for (address, at) in resolve_all(others(ring, Some(*me))).await? {
-        let (tls, at, cluster) = (tls.clone(), at.to_string(), ring.cluster());
+        let tls = tls.clone();
+        let at = at.to_string();
+        let cluster = ring.cluster();
         probes.spawn(async move {
             let reply = transport::greet(&tls, &address, &at, Purpose::Form(cluster));
             let reply = timeout(PROBE_TIMEOUT, reply).await;
@@ -161,7 +163,9 @@ async fn check_previous_cluster_gone(
 ) -> Result<()> {
     let mut probes = JoinSet::new();
     for (address, at) in resolve_all(others(before, me)).await? {
-        let (tls, at, cluster) = (tls.clone(), at.to_string(), before.cluster());
+        let tls = tls.clone();
+        let at = at.to_string();
+        let cluster = before.cluster();
         probes.spawn(async move {
             let reply = transport::greet(&tls, &address, &at, Purpose::Form(cluster));
             (timeout(PROBE_TIMEOUT, reply).await, address, at)

@@ -109,11 +109,13 @@ impl SkewMonitor {
 
 /// Logs when a clock becomes skewed, periodically while it stays so, and when it recovers. Never returns.
 pub async fn watch(server: Arc<Server>) {
-    let (mut watch, mut was_behind) = (SkewMonitor::default(), false);
+    let mut watch = SkewMonitor::default();
+    let mut was_behind = false;
     loop {
         sleep(POLL_INTERVAL).await;
         fires!(POLL_INTERVAL);
-        let (ring, clocks) = (server.node.ring(), measured(&server.node));
+        let ring = server.node.ring();
+        let clocks = measured(&server.node);
         if clocks.max_skew.0 > 0 {
             for line in watch.check(Instant::now(), &ring, &clocks) {
                 log_event(line, server.node.id(), clocks.max_skew);
@@ -140,7 +142,8 @@ fn warn_if_behind_journal(node: &ServerNode, was_behind: bool) -> bool {
 
 fn log_event(line: SkewEvent, me: NodeId, max_skew: Micros) {
     let (SkewEvent::Skewed(node, ahead_us) | SkewEvent::Recovered(node, ahead_us)) = line;
-    let (skew, limit) = (Seconds(ahead_us.unsigned_abs()), Seconds(max_skew.0));
+    let skew = Seconds(ahead_us.unsigned_abs());
+    let limit = Seconds(max_skew.0);
     let direction = if ahead_us > 0 { "ahead" } else { "behind" };
     match line {
         SkewEvent::Skewed(..) if node == me => {
@@ -162,7 +165,8 @@ mod tests {
     fn skew_is_logged_at_onset_each_minute_and_on_recovery() {
         let addresses: Vec<String> = (1..=3).map(|n| format!("h{n}:1")).collect();
         let ring = Ring::form(&addresses, 3, RING_SIZE).unwrap();
-        let (mut watch, start) = (SkewMonitor::default(), Instant::now());
+        let mut watch = SkewMonitor::default();
+        let start = Instant::now();
         let mut check = |seconds: u64, ahead_us: i64| {
             let ahead_us = BTreeMap::from([(NodeId(1), 0), (NodeId(2), ahead_us)]);
             let clocks = ClockOffsets { ahead_us, max_skew: Micros(500_000) };

@@ -76,11 +76,13 @@ pub async fn manage(server: Arc<Server>) {
 /// Earlier probes were lost, and shards that know enough clocks probe again only later. A member that joined meanwhile
 /// would leave them with too few measurements, and they would reject writes.
 pub fn probe_clock(server: &Server, peer: NodeId) {
-    let (node, ring) = (&server.node, server.node.ring());
+    let node = &server.node;
+    let ring = server.node.ring();
     if !ring.members().contains_key(&peer) {
         return;
     }
-    let (epoch, uptime) = (ring.epoch(), node.ports().uptime());
+    let epoch = ring.epoch();
+    let uptime = node.ports().uptime();
     let body = node.inspect(0, |shard| shard.probe_at(uptime)).into();
     let mut outbox = Outbox::default();
     outbox.messages.push((peer, Message { epoch, body }));
@@ -98,7 +100,8 @@ async fn send(server: Arc<Server>, id: NodeId, peer: Arc<Peer>) {
         peer.queue.clear();
         match linked {
             Ok(link) => {
-                (backoff, last_error) = (INITIAL_BACKOFF, String::new());
+                backoff = INITIAL_BACKOFF;
+                last_error = String::new();
                 info!(peer = %id, %address, protocol = link.version, "connected to peer");
                 server.links.connected(id, link.version, link.status);
                 server.node.set_link_down(id, false);
@@ -172,7 +175,8 @@ fn set_down(server: &Server, peer: NodeId) {
 /// Greets the node at an address, whichever member it is, so that it learns this node's new address. It then dials
 /// this node, and so reveals its own.
 pub async fn introduce(server: Arc<Server>, address: String) {
-    let (links, mut greeting) = (&server.links, Vec::new());
+    let links = &server.links;
+    let mut greeting = Vec::new();
     let hello = links.hello(server.node.id());
     handshake::encode_hello(handshake::newest(), hello, links.lineage(), &mut greeting);
     let greeted = async {
@@ -240,7 +244,9 @@ async fn send_hello(
     address: &str,
     version: u16,
 ) -> Result<(Stream, BytesMut, LinkReply)> {
-    let (links, mut greeting, mut input) = (&server.links, Vec::new(), BytesMut::new());
+    let links = &server.links;
+    let mut greeting = Vec::new();
+    let mut input = BytesMut::new();
     handshake::encode_hello(version, links.hello(peer), links.lineage(), &mut greeting);
     let mut stream = dial::connect_peer(&server.process.security.tls(), address, address).await?;
     let reply = exchange(&mut stream, &greeting, &mut input).await?;
@@ -314,8 +320,10 @@ async fn send_all(
     Link { mut stream, mut input, version, .. }: Link,
     queue: &Queue<Message>,
 ) -> anyhow::Error {
-    let (mut messages, mut out) = (Vec::<Message>::new(), Vec::new());
-    let (mut window, mut ring) = (SendWindow::new(queue.max_weight()), server.node.ring());
+    let mut messages = Vec::<Message>::new();
+    let mut out = Vec::new();
+    let mut window = SendWindow::new(queue.max_weight());
+    let mut ring = server.node.ring();
     let mut claimed = std::pin::pin!(server.links.claimed(peer));
     loop {
         tokio::select! {

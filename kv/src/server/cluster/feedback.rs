@@ -34,7 +34,8 @@ pub fn encode_status(
     (status, vitals): (Status, Vitals),
     gc_grace: Micros,
 ) -> Vec<u8> {
-    let (mut out, largest_record) = (Vec::new(), vitals.largest_record.unwrap_or_default());
+    let mut out = Vec::new();
+    let largest_record = vitals.largest_record.unwrap_or_default();
     match version {
         WITH_FLOW_CONTROL.. => {
             wire::encode(&Frame::Status { status, vitals, gc_grace, largest_record }, &mut out);
@@ -99,14 +100,16 @@ mod tests {
             assert!(decode(version, &released[..length]).is_some());
         }
         assert_eq!(status(21)[4..], [&[0][..], &released, &[9]].concat());
-        let (vitals, gc_grace) = (Some(vitals), Some(Micros(7)));
+        let vitals = Some(vitals);
+        let gc_grace = Some(Micros(7));
         assert_eq!(
             decode(21, &status(21)[4..]),
             Some(Feedback::Status { status: Status::LOADING, vitals, gc_grace })
         );
         assert_eq!(encode_acknowledgement(5)[4..], [1, 5]);
         assert_eq!(decode(21, &[1, 5]), Some(Feedback::Acknowledged(5)));
-        let (zone, weight) = ("a".parse().ok(), "2".parse().ok());
+        let zone = "a".parse().ok();
+        let weight = "2".parse().ok();
         let profile =
             Profile { zone, interim_zone: None, weight, max_memory: 3, max_client_memory: 4 };
         let bytes = [2, 1, 1, b'a', 0, 1, 2, 3, 4];

@@ -156,7 +156,8 @@ impl SendWindow {
 
     /// Appends the frames of the messages that may be sent now. The caller must write them.
     pub fn encode(&mut self, out: &mut Vec<u8>, now: impl FnOnce() -> Instant) {
-        let (mut messages, start) = (Vec::new(), out.len());
+        let mut messages = Vec::new();
+        let start = out.len();
         for lane in &mut self.lanes {
             while lane.in_flight_bytes < self.window
                 && let Some(heavy) = lane.waiting.pop_front()
@@ -171,7 +172,8 @@ impl SendWindow {
         self.light.clear();
         self.sent += (out.len() - start) as u64;
         if !messages.is_empty() {
-            let (end, acknowledged_before) = (self.sent, self.acknowledged);
+            let end = self.sent;
+            let acknowledged_before = self.acknowledged;
             self.flights.push_back(Flight { messages, end, sent_at: now(), acknowledged_before });
             self.assert_bounds();
         }
@@ -252,15 +254,17 @@ mod tests {
     }
 
     fn write(sequence: u64, bytes: usize) -> Message {
-        let (op, key, record) = (OpId { shard: 0, sequence }, Key::trusted("k"), record(bytes));
+        let op = OpId { shard: 0, sequence };
+        let key = Key::trusted("k");
+        let record = record(bytes);
         let write = KeyRequest::Write { op, again: false, key, record, sure_upto: Timestamp(0) };
         Message { epoch: Epoch(1), body: write.into() }
     }
 
     /// Returns the batch that stands for `write(sequence, 600)` and the next one.
     fn batch(sequence: u64) -> Message {
-        let (header, mut items) =
-            (BatchHeader { first: OpId { shard: 0, sequence }, shards: 1 }, Vec::new());
+        let header = BatchHeader { first: OpId { shard: 0, sequence }, shards: 1 };
+        let mut items = Vec::new();
         for index in 0..2 {
             BatchItem::write(index, RecordRef::of(b"k", &record(600))).encode(&mut items);
         }
@@ -275,8 +279,12 @@ mod tests {
         messages: impl IntoIterator<Item = Message>,
         now: Instant,
     ) -> Vec<Message> {
-        messages.into_iter().for_each(|message| assert!(window.push(message)));
-        let (mut out, mut sent, mut at) = (Vec::new(), Vec::new(), 0);
+        for message in messages {
+            assert!(window.push(message));
+        }
+        let mut out = Vec::new();
+        let mut sent = Vec::new();
+        let mut at = 0;
         window.encode(&mut out, || now);
         while let Some((frame, used)) = wire::frame(&out[at..]).unwrap() {
             sent.extend(wire::decode_messages(frame).unwrap());
@@ -287,7 +295,8 @@ mod tests {
 
     #[test]
     fn resend_is_dropped_until_the_first_copy_is_acknowledged() {
-        let (mut window, now) = (SendWindow::new(1 << 20), Instant::now());
+        let mut window = SendWindow::new(1 << 20);
+        let now = Instant::now();
         assert_eq!(send(&mut window, [write(1, 5_000), batch(10)], now).len(), 2);
         let resends = || [write(1, 5_000), write(11, 600)];
         assert_eq!(send(&mut window, resends(), now), []);
@@ -300,7 +309,8 @@ mod tests {
 
     #[test]
     fn full_window_holds_bulk_data_but_no_small_request() {
-        let (mut window, now) = (SendWindow::new(300_000), Instant::now());
+        let mut window = SendWindow::new(300_000);
+        let now = Instant::now();
         assert_eq!(send(&mut window, [write(1, 300_000)], now).len(), 1);
         let sent = send(&mut window, [write(2, 300_000), batch(10), write(3, 10)], now);
         assert_eq!(sent, [write(3, 10), batch(10)]);
@@ -311,16 +321,21 @@ mod tests {
 
     #[test]
     fn window_grows_on_a_long_link_and_shrinks_when_it_slows() {
-        let (mut window, mut now) = (SendWindow::new(usize::MAX), Instant::now());
+        let mut window = SendWindow::new(usize::MAX);
+        let mut now = Instant::now();
         let mut round = |window: &mut SendWindow, round_trip_ms| {
             let count = window.window.div_ceil(100_000) as u64;
             send(window, (0..count).map(|sequence| write(sequence, 100_000)), now);
             now += Duration::from_millis(round_trip_ms);
             window.acknowledge(u64::MAX, now);
         };
-        (0..5).for_each(|_| round(&mut window, 50));
+        for _ in 0..5 {
+            round(&mut window, 50);
+        }
         assert_eq!(window.window, MAX_WINDOW_BYTES);
-        (0..30).for_each(|_| round(&mut window, 1_000));
+        for _ in 0..30 {
+            round(&mut window, 1_000);
+        }
         assert_eq!(window.window, MIN_WINDOW_BYTES);
     }
 }

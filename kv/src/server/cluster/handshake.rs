@@ -103,7 +103,8 @@ pub struct Request {
 
 /// Decodes a greeting of any supported version.
 pub fn decode_greeting(frame: &[u8]) -> Result<Request, Refusal> {
-    let (version, expected) = (wire::version_of(frame)?, RingSettings::default());
+    let version = wire::version_of(frame)?;
+    let expected = RingSettings::default();
     if version <= PROTOCOL {
         let purpose = wire::decode_greeting(frame)?.purpose;
         return Ok(Request { version, purpose, lineage: None, expected, profile: None });
@@ -118,7 +119,8 @@ pub fn decode_greeting(frame: &[u8]) -> Result<Request, Refusal> {
     match request.purpose {
         Purpose::Join(_) if version >= WITH_ZONES => {
             let (expected, profile) = canonical::decode(rest).map_err(invalid)?;
-            (request.expected, request.profile) = (expected, Some(profile));
+            request.expected = expected;
+            request.profile = Some(profile);
         }
         Purpose::Join(_) => request.expected = canonical::decode(rest).map_err(invalid)?,
         Purpose::Link(_) | Purpose::Form(_) => {
@@ -197,7 +199,8 @@ mod tests {
 
     #[test]
     fn protocol_18_keeps_its_bytes() {
-        let (address, client) = ("a:1".into(), "b:1".into());
+        let address = "a:1".into();
+        let client = "b:1".into();
         let join = Join { cluster: None, address, client, instance: 7 };
         let expected = RingSettings { replication: Some(3), max_key: None, max_value: Some(9) };
         let mut frame = Vec::new();

@@ -54,7 +54,8 @@ impl Candidate {
     /// Builds this process's request, with a new instance id. A former member keeps its `last` placement, which an operator
     /// may have changed since the process started.
     pub fn new(process: &ProcessState, cluster: Option<ClusterId>, last: &Placement) -> Self {
-        let (settings, mut profile) = (&process.settings, process.profile.clone());
+        let settings = &process.settings;
+        let mut profile = process.profile.clone();
         if *last != Placement::default() {
             profile.weight = Some(last.weight);
         }
@@ -145,7 +146,8 @@ pub async fn handle_request(
 
 /// Proposes a join until it is decided or refused, or until the joiner must ask again.
 async fn await_decision(server: &Server, request: &JoinRequest<'_>) -> Welcome {
-    let (started, mut proposed) = (Instant::now(), None::<(Instant, Epoch)>);
+    let started = Instant::now();
+    let mut proposed = None::<(Instant, Epoch)>;
     while started.elapsed() < DECISION_TIMEOUT {
         let ring = server.node.ring();
         if ring.reflects(&request.change) {
@@ -223,7 +225,8 @@ pub async fn evict_if_admitted(server: Arc<Server>, instance: u64) {
 
 /// Withdraws the join of this node, if it is still joining. It is about to shut down, and quorums must not count on it.
 pub async fn withdraw(server: &Server) {
-    let (node, me) = (&server.node, server.node.id());
+    let node = &server.node;
+    let me = server.node.id();
     let is_joining = || node.ring().states().get(me) == Some(MemberState::Joining);
     if !is_joining() {
         return;

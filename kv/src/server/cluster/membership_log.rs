@@ -86,7 +86,9 @@ mod tests {
     fn each_state_change_of_another_member_is_reported() {
         let addresses = ["a:1", "b:1", "c:1", "d:1"].map(String::from);
         let first = Ring::form(&addresses, 2, 256).unwrap();
-        let (me, gone, joiner) = (NodeId(1), NodeId(2), NodeId(5));
+        let me = NodeId(1);
+        let gone = NodeId(2);
+        let joiner = NodeId(5);
         assert!(changes(&first, &first, me).is_empty());
 
         let joint = after(&first, Change::Join(Joiner::new("e:1", 7)));

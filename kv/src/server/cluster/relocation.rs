@@ -19,7 +19,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Keeps the peer addresses in the ring up to date. Never returns.
 pub async fn run(server: Arc<Server>) {
-    let (mut greetings, mut greeting, mut waited) = (JoinSet::new(), BTreeSet::new(), 0);
+    let mut greetings = JoinSet::new();
+    let mut greeting = BTreeSet::new();
+    let mut waited = 0;
     let mut tick = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
     loop {
         tokio::select! {
@@ -33,7 +35,8 @@ pub async fn run(server: Arc<Server>) {
                 tick.set(tokio::time::sleep(POLL_INTERVAL));
             }
         }
-        let (ring, me) = (server.node.ring(), server.node.id());
+        let ring = server.node.ring();
+        let me = server.node.id();
         let linked = linked_members(&server, &ring);
         let mut moved = linked.clone();
         moved.retain(|id, address| ring.members()[id].address != *address);
@@ -41,7 +44,8 @@ pub async fn run(server: Arc<Server>) {
             let (Start::Form { members, .. } | Start::Join { members }) = &server.settings.start;
             for seed in members.iter().filter(|seed| !linked.values().any(|at| at == *seed)) {
                 if greeting.insert(seed.clone()) {
-                    let (greeted, seed) = (introduce(server.clone(), seed.clone()), seed.clone());
+                    let greeted = introduce(server.clone(), seed.clone());
+                    let seed = seed.clone();
                     greetings.spawn(async move {
                         greeted.await;
                         seed
@@ -60,9 +64,12 @@ pub async fn run(server: Arc<Server>) {
 /// Returns the current addresses of this node and of the members that it is linked with.
 fn linked_members(server: &Server, ring: &Ring) -> BTreeMap<NodeId, String> {
     let links = &server.links;
-    let address = |id: NodeId, in_ring| match id == server.node.id() {
-        true => Some((id, links.address().to_string())),
-        false => links.is_up(id).then(|| (id, links.address_of(id, in_ring))),
+    let address = |id: NodeId, in_ring| {
+        if id == server.node.id() {
+            Some((id, links.address().to_string()))
+        } else {
+            links.is_up(id).then(|| (id, links.address_of(id, in_ring)))
+        }
     };
     ring.members().iter().filter_map(|(id, member)| address(*id, &member.address)).collect()
 }

@@ -72,7 +72,8 @@ pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
             );
             continue;
         };
-        let (receiver, joins) = (server.clone(), joins.clone());
+        let receiver = server.clone();
+        let joins = joins.clone();
         server.spawn(async move {
             let received = async {
                 let Some(io) = accept_peer(&receiver.process.security.tls(), stream).await? else {
@@ -101,14 +102,16 @@ fn cause(error: &anyhow::Error) -> String {
 /// rings is older. The sender may even have restarted with the initial member list, and need to learn that the cluster
 /// has moved.
 fn exchange_rings(server: &Server, hello: &Hello) {
-    let (node, peer) = (&server.node, hello.from);
+    let node = &server.node;
+    let peer = hello.from;
     let is_non_member = !node.ring().members().contains_key(&peer) && peer != node.id();
     if !is_non_member || !node.ports().directory().add_contact(peer, &hello.address) {
         return;
     }
     let ours = Message { epoch: node.ring().epoch(), body: TopologyBody::RingRequest.into() };
     let theirs = Message { epoch: Epoch(0), body: TopologyBody::RingRequest.into() };
-    let (mut batch, mut outbox) = (node.batch(), Outbox::default());
+    let mut batch = node.batch();
+    let mut outbox = Outbox::default();
     outbox.messages.push((peer, ours));
     node.flush(&mut outbox);
     node.message(&mut batch, peer, theirs);
@@ -216,7 +219,8 @@ fn reply_to(
     (version, lineage): (u16, Option<&Lineage>),
     status: &mut watch::Receiver<Status>,
 ) -> LinkReply {
-    let (links, instance) = (&server.links, server.links.instance());
+    let links = &server.links;
+    let instance = server.links.instance();
     match (links.check_hello(&server.node.ring(), server.node.ports().directory(), hello), lineage)
     {
         (Err(refusal), _) => {
@@ -255,9 +259,11 @@ async fn receive_messages(
     if version >= handshake::WITH_ZONES {
         report(&mut io, &feedback::encode_profile(&server.process.profile)).await?;
     }
-    let (mut is_first, mut has_client) = (true, false);
+    let mut is_first = true;
+    let mut has_client = false;
     let mut vitals = server.vitals.subscribe();
-    let (mut has_news, mut receipts) = (version >= WITH_MOVES, Receipts::default());
+    let mut has_news = version >= WITH_MOVES;
+    let mut receipts = Receipts::default();
     loop {
         if std::mem::take(&mut has_news) {
             let news = (*status.borrow_and_update(), *vitals.borrow_and_update());

@@ -270,7 +270,8 @@ pub fn check_restart(ring: &Ring, me: NodeId, profile: &Profile) -> Result<()> {
 
 /// Warns about options that the ring overrides.
 pub fn warn_about_ignored_options(server: &Server) {
-    let (ring, profile) = (server.node.ring(), &server.process.profile);
+    let ring = server.node.ring();
+    let profile = &server.process.profile;
     let current = ring.new_placement_of(server.node.id());
     if profile.placement_or(current) != *current && !server.awaits_placement.load(Acquire) {
         warn!(

@@ -52,7 +52,9 @@ mod tests {
                 10 + RESERVED_FILES + clients + operators + greetings < files,
                 "{files}: {limits:?}"
             );
-            assert!(clients > 0 && operators > 0 && greetings > 0, "{files}: {limits:?}");
+            assert!(clients > 0, "{files}: {limits:?}");
+            assert!(operators > 0, "{files}: {limits:?}");
+            assert!(greetings > 0, "{files}: {limits:?}");
         }
         assert_eq!(ConnectionLimits::within(MIN_OPEN_FILES - 1, 3, 1), None);
         assert_eq!(

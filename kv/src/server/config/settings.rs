@@ -70,7 +70,8 @@ impl Settings {
     /// Returns the settings of a single in-memory node that listens on these addresses, with the defaults of `orrery
     /// serve --in-memory`.
     pub fn new(client: impl Into<String>, peer: impl Into<String>) -> Self {
-        let (client, peer) = (client.into(), peer.into());
+        let client = client.into();
+        let peer = peer.into();
         Self {
             advertise_client: client.clone(),
             advertise_peer: peer.clone(),
@@ -98,7 +99,8 @@ impl Settings {
 
     /// Builds a join request, with a new instance id each time.
     pub(crate) fn join_request(&self, client: String, cluster: Option<ClusterId>) -> Join {
-        let (address, instance) = (self.advertise_peer.clone(), identity::random());
+        let address = self.advertise_peer.clone();
+        let instance = identity::random();
         Join { cluster, address, client, instance }
     }
 

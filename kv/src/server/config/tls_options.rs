@@ -37,7 +37,9 @@ pub struct TlsOptions {
 impl TlsOptions {
     /// Requires TLS of clients, and mutual TLS of peers. Set [`TlsOptions::ca`] as well.
     pub fn new(cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        let (cert, key, mode) = (cert.into(), key.into(), TlsMode::Required);
+        let cert = cert.into();
+        let key = key.into();
+        let mode = TlsMode::Required;
         Self { cert, key, ca: None, client_ca: None, clients: mode, peers: mode }
     }
 }

@@ -28,7 +28,8 @@ pub fn authorize(
     };
     let user = authenticate(security, client, header.as_bytes())?;
     let Some(denied) = commands.iter().find(|name| !user.may_run(name)) else { return Ok(()) };
-    let (command, name) = ((*denied).to_string(), user.name().to_string());
+    let command = (*denied).to_string();
+    let name = user.name().to_string();
     security.denials.record(Reason::Command, command, name, format!("addr={client}"));
     Err((StatusCode::FORBIDDEN, format!("this user lacks the permission +{denied}")))
 }
@@ -38,7 +39,8 @@ fn authenticate(
     client: SocketAddr,
     header: &[u8],
 ) -> Result<Arc<User>, Rejection> {
-    let (address, now) = (Some(client.ip()), Instant::now());
+    let address = Some(client.ip());
+    let now = Instant::now();
     // The password is not checked meanwhile, so that parallel connections gain nothing.
     if security.throttle.delay(address, now).is_some() {
         return Err((StatusCode::TOO_MANY_REQUESTS, "too many failed logins; retry later".into()));

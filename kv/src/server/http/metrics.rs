@@ -99,7 +99,8 @@ impl Family<'_> {
     }
 
     fn add_histogram(&mut self, labels: Labels<'_>, of: &Histogram) {
-        let (mut histogram, mut count) = (proto::Histogram::default(), 0);
+        let mut histogram = proto::Histogram::default();
+        let mut count = 0;
         let buckets = BOUNDS_US.iter().zip(of.buckets).map(|(bound, samples)| {
             count += samples;
             let mut bucket = proto::Bucket::default();
@@ -191,7 +192,8 @@ fn security_metrics(process: &ProcessState, metrics: &mut Metrics) {
 }
 
 fn data_metrics(server: &Server, metrics: &mut Metrics) {
-    let (vitals, (records, keys)) = (vitals::measure(server), server.node.counts());
+    let vitals = vitals::measure(server);
+    let (records, keys) = server.node.counts();
     for (name, help, value) in [
         ("orrery_keys", "Records with a value on this node.", keys as u64),
         ("orrery_tombstones", "Tombstones on this node.", records.saturating_sub(keys) as u64),
@@ -227,8 +229,10 @@ fn data_metrics(server: &Server, metrics: &mut Metrics) {
 }
 
 fn member_metrics(server: &Server, metrics: &mut Metrics) {
-    let (ring, clocks) = (server.node.ring(), clock_skew::measured(&server.node));
-    let (node, cluster) = (server.node.id().to_string(), ring.cluster().to_string());
+    let ring = server.node.ring();
+    let clocks = clock_skew::measured(&server.node);
+    let node = server.node.id().to_string();
+    let cluster = ring.cluster().to_string();
     metrics
         .gauge("orrery_node_info", "The node's member id and cluster id.")
         .add(&[("node", &node), ("cluster", &cluster)], 1.0);
@@ -289,8 +293,8 @@ fn zone_metrics(server: &Server, metrics: &mut Metrics) {
     let ring = server.node.ring();
     let mut family = metrics.gauge("orrery_member_weight", "The member's weight, with its zone.");
     for id in ring.states().keys() {
-        let (zone, weight) =
-            (ring.zone_of(id).map_or("", Zone::as_str), ring.new_placement_of(id).weight);
+        let zone = ring.zone_of(id).map_or("", Zone::as_str);
+        let weight = ring.new_placement_of(id).weight;
         family.add(&[("member", &id.to_string()), ("zone", zone)], weight.get().into());
     }
     let losses = ring.zone_losses();

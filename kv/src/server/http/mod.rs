@@ -41,7 +41,8 @@ pub async fn serve(process: Arc<ProcessState>, listener: Option<TcpListener>) {
     let Some(listener) = listener else { return };
     let mut is_closed = process.is_closed.subscribe();
     let mut acceptor = Acceptor::new(Arc::new(listener), "HTTP", "");
-    let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
+    let mut tasks = JoinSet::new();
+    let mut open = VecDeque::<AbortHandle>::new();
     loop {
         let (socket, client) = tokio::select! {
             biased;

@@ -43,15 +43,17 @@ impl ChangeProgress {
 }
 
 fn vitals(server: &Server, member: NodeId) -> Option<Vitals> {
-    match member == server.node.id() {
-        true => Some(*server.vitals.borrow()),
-        false => server.links.vitals(member),
+    if member == server.node.id() {
+        Some(*server.vitals.borrow())
+    } else {
+        server.links.vitals(member)
     }
 }
 
 /// Describes the process and, if it is in one, the ring.
 pub fn describe(process: &ProcessState) -> Value {
-    let (server, not_ready) = (process.node(), readiness::check(process).err());
+    let server = process.node();
+    let not_ready = readiness::check(process).err();
     let condition = server.as_deref().map_or(Condition::Loading, health::condition);
     json!({
         "version": env!("CARGO_PKG_VERSION"),
@@ -65,7 +67,8 @@ pub fn describe(process: &ProcessState) -> Value {
 
 /// Extends the reply of the `RING` command.
 fn describe_ring(server: &Server, own: Condition) -> Value {
-    let (ring, liveness) = (server.node.ring(), server.node.health());
+    let ring = server.node.ring();
+    let liveness = server.node.health();
     let slow = server.node.slow_members();
     let mut described = ring::describe(server, &ring);
     for (index, id) in ring.members().keys().enumerate() {

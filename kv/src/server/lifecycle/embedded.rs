@@ -70,7 +70,8 @@ impl EmbeddedServer {
     ///
     /// There is no current tokio runtime.
     pub fn start_with(mut settings: Settings, options: Options) -> Self {
-        let ((stop, stopped), (ready_sender, ready)) = (oneshot::channel(), watch::channel(None));
+        let (stop, stopped) = oneshot::channel();
+        let (ready_sender, ready) = watch::channel(None);
         let task = tokio::spawn(async move {
             let stop = async {
                 // Dropping the sender is the signal to stop.
@@ -144,7 +145,8 @@ mod tests {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = taken.local_addr().unwrap().to_string();
         let mut node = EmbeddedServer::start(Settings::new(&client, "127.0.0.1:17988"));
-        assert!(node.ready().await.is_err() && node.ready().await.is_err());
+        assert!(node.ready().await.is_err());
+        assert!(node.ready().await.is_err());
         assert!(node.stop().await.is_err());
     }
 

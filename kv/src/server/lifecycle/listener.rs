@@ -86,7 +86,8 @@ impl ProcessState {
         permit: Permit,
         incoming: Incoming,
     ) {
-        let (process, first) = (self.clone(), self.open_session(admission, incoming, None));
+        let process = self.clone();
+        let first = self.open_session(admission, incoming, None);
         tokio::spawn(async move {
             process.run_connections(first).await;
             drop(permit);

@@ -117,7 +117,8 @@ impl Removal {
     /// Returns whether the handover has made no progress for [`HANDOVER_STALL_TIMEOUT`].
     fn is_stuck(&mut self, progress: Progress, now: Instant) -> bool {
         if progress != self.progress {
-            (self.progress, self.since) = (progress, now);
+            self.progress = progress;
+            self.since = now;
         }
         fires!(HANDOVER_STALL_TIMEOUT, now.duration_since(self.since) >= HANDOVER_STALL_TIMEOUT)
     }
@@ -137,7 +138,8 @@ pub async fn run<R: FnMut(SocketAddr, NodeId)>(
     let wait_reason = String::new();
     let ring = membership.borrow().ring.clone();
     let had_records = server.node.counts().0 > 0;
-    let (serves_since, removal) = (None, None);
+    let serves_since = None;
+    let removal = None;
     let mut member_run = MemberRun {
         server,
         ready,
@@ -199,7 +201,8 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
         if membership.is_member {
             return None;
         }
-        let (progress, now) = (self.progress(membership), Instant::now());
+        let progress = self.progress(membership);
+        let now = Instant::now();
         let removal = self.removal.get_or_insert_with(|| {
             info!(node = %me, epoch = membership.ring.epoch().0, "no longer a member");
             Removal { progress, since: now, released: None }
@@ -212,9 +215,10 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
         let is_catching_up = self
             .serves_since
             .is_none_or(|since| !fires!(CATCH_UP_TIME, now - since >= CATCH_UP_TIME));
-        let last = match membership.ring.is_join_cancelled(self.server.links.instance()) {
-            true => MemberState::Joining,
-            false => membership.last,
+        let last = if membership.ring.is_join_cancelled(self.server.links.instance()) {
+            MemberState::Joining
+        } else {
+            membership.last
         };
         let outcome = || progress.outcome(is_released);
         match last {
@@ -286,7 +290,8 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
         }
         let server = self.server;
         if server.may_have_grown() {
-            let (me, wait) = (server.node.id(), RECONNECT_WINDOW);
+            let me = server.node.id();
+            let wait = RECONNECT_WINDOW;
             return self.log_wait_reason(format!(
                 "{me} is alone in its first ring; waiting {wait:?} for peers, in case it restarted and the cluster has grown"
             ));
@@ -295,13 +300,14 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
         let majority = members / 2 + 1;
         if reachable < majority {
             let others = server.links.restarted();
-            let others = match others.is_empty() {
-                true => String::new(),
-                false => format!(
+            let others = if others.is_empty() {
+                String::new()
+            } else {
+                format!(
                     "; {} restarted without the earlier data. If it is serving clients, this data \
                      directory belongs to an earlier cluster: move it away, and start with an empty one",
                     others.join(", ")
-                ),
+                )
             };
             return self.log_wait_reason(format!(
                 "waiting for peers: {reachable} of {members} members are reachable, {majority} are needed{others}"

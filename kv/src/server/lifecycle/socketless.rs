@@ -122,7 +122,8 @@ fn create(
         node: config,
         clock_offset_ms: 0,
     };
-    let (options, addresses) = (Options::default(), [SocketAddr::from(([127, 0, 0, 1], 0)); 2]);
+    let options = Options::default();
+    let addresses = [SocketAddr::from(([127, 0, 0, 1], 0)); 2];
     let security = Security::load(&options, &settings)?;
     let mut process = ProcessState::new(settings, &options, security, addresses);
     process.clock = clock;

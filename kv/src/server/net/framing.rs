@@ -69,14 +69,10 @@ pub async fn read_frame(
         }
         buffer.reserve(16 * 1024);
         if io.read_buf(buffer).await? == 0 {
-            match buffer.is_empty() {
-                true => return Ok(None),
-                false => {
-                    return Err(explain(
-                        anyhow!("connection closed in the middle of a frame"),
-                        buffer,
-                    ));
-                }
+            if buffer.is_empty() {
+                return Ok(None);
+            } else {
+                return Err(explain(anyhow!("connection closed in the middle of a frame"), buffer));
             }
         }
     }

@@ -201,13 +201,15 @@ impl<'a> Matcher<'a> {
         }
         let is_anchored = pattern.starts_with(b"^");
         let mut rest = &before_nul(pattern)[usize::from(is_anchored)..];
-        let (mut parser, mut items) = (PatternParser::default(), Vec::new());
+        let mut parser = PatternParser::default();
+        let mut items = Vec::new();
         while !rest.is_empty() {
             let (item, after) = parser.item(rest).unwrap_or_else(|it| (Item::Malformed(it), &[]));
             items.push(item);
             rest = after;
         }
-        let (captures, meter) = (vec![(0, None); parser.captures], StepMeter::new(deadline));
+        let captures = vec![(0, None); parser.captures];
+        let meter = StepMeter::new(deadline);
         Ok(Self { text, items, captures, choices: Vec::new(), is_anchored, meter })
     }
 
@@ -244,7 +246,8 @@ impl<'a> Matcher<'a> {
             if let Some(end) = self.match_item(item, at)? {
                 at = end;
             } else if let Some(choice) = self.backtrack()? {
-                (item, at) = (choice.item, choice.end);
+                item = choice.item;
+                at = choice.end;
                 self.choices.push(choice);
             } else {
                 return Ok(None);
@@ -278,7 +281,8 @@ impl<'a> Matcher<'a> {
         let text = self.text;
         match self.items[item] {
             Item::Greedy { class, min, max } => {
-                let (min_end, mut end) = (at + min, at);
+                let min_end = at + min;
+                let mut end = at;
                 while end - at < max && self.has_at(class, end)? {
                     end += 1;
                 }

@@ -58,8 +58,8 @@ impl PatternCall<'_> {
     }
 
     fn bad_argument(&self, number: usize, expected: &str) -> Error {
-        let (name, got) =
-            (self.name, self.args.get(number - 1).map_or("no value", Value::type_name));
+        let name = self.name;
+        let got = self.args.get(number - 1).map_or("no value", Value::type_name);
         Error::runtime(format!(
             "bad argument #{number} to '{name}' ({expected} expected, got {got})"
         ))
@@ -140,11 +140,15 @@ fn next_match(call: &PatternCall<'_>, text: &[u8], pattern: &[u8]) -> Result<Mul
 
 /// `gsub` with a string as the replacement.
 fn substitute(call: &PatternCall<'_>, text: &[u8], pattern: &[u8]) -> Result<MultiValue> {
-    let (template, max_count) = (call.string(3)?, call.integer_or(4, isize::MAX)?);
+    let template = call.string(3)?;
+    let max_count = call.integer_or(4, isize::MAX)?;
     let template = template.as_bytes();
     let mut matcher = Matcher::new(text, pattern, call.deadline)?;
     let max_count = if matcher.is_anchored { max_count.min(1) } else { max_count };
-    let (mut out, mut copied, mut from, mut count) = (Vec::new(), 0, 0, 0);
+    let mut out = Vec::new();
+    let mut copied = 0;
+    let mut from = 0;
+    let mut count = 0;
     while count < max_count
         && let Some(found) = matcher.find(from)?
     {
@@ -164,7 +168,8 @@ fn substitute(call: &PatternCall<'_>, text: &[u8], pattern: &[u8]) -> Result<Mul
             }
             check_size(out.len())?;
         }
-        (copied, from) = (found.end, found.end.max(found.start + 1));
+        copied = found.end;
+        from = found.end.max(found.start + 1);
         count += 1;
     }
     out.extend_from_slice(&text[copied..]);

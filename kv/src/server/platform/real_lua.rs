@@ -77,7 +77,8 @@ pub(in crate::server) fn run_script(
     call: &mut dyn FnMut(&OwnedArgs) -> RespValue,
     is_permitted: &dyn Fn(&OwnedArgs) -> Result<bool, String>,
 ) -> Result<Vec<u8>, String> {
-    let (deadline, call) = (Instant::now() + TIME_LIMIT, RefCell::new(call));
+    let deadline = Instant::now() + TIME_LIMIT;
+    let call = RefCell::new(call);
     let check_time = move || check_deadline(deadline);
     let run = |lua: Lua| {
         let script = compile(&lua, source, deadline)?;
@@ -102,11 +103,12 @@ pub(in crate::server) fn run_script(
             lua.load(include_str!("sandbox.lua")).set_name("=sandbox").call((script, host))
         })?;
         let mut out = Vec::new();
-        match has_returned {
-            true => encode(&result, &mut out, (dialect, deadline), 0).map(|()| out),
-            false => Err(mlua::Error::runtime(
+        if has_returned {
+            encode(&result, &mut out, (dialect, deadline), 0).map(|()| out)
+        } else {
+            Err(mlua::Error::runtime(
                 lua.coerce_string(result)?.map(|text| text.to_string_lossy()).unwrap_or_default(),
-            )),
+            ))
         }
     };
     with_interpreter(deadline, run)
@@ -257,9 +259,10 @@ fn encode(
         Value::Table(_) => return Err(reply_limit(&format!("{MAX_REPLY_DEPTH} levels"))),
         _ => reply::null(out, dialect),
     }
-    match out.len() > MAX_REPLY_MIB << 20 {
-        true => Err(reply_limit(&format!("{MAX_REPLY_MIB} MiB"))),
-        false => Ok(()),
+    if out.len() > MAX_REPLY_MIB << 20 {
+        Err(reply_limit(&format!("{MAX_REPLY_MIB} MiB")))
+    } else {
+        Ok(())
     }
 }
 

@@ -75,7 +75,8 @@ impl Tls {
         // rustls ignores the expiry of a CA, but most clients do not.
         let cas = options.ca.iter().chain(&options.client_ca);
         let expiries = cas.filter_map(|ca| Some((pem::ca_expiry(ca)?, ca.clone())));
-        let (expires_at, ca_expiry) = (Some(identity.expires_at), expiries.min());
+        let expires_at = Some(identity.expires_at);
+        let ca_expiry = expiries.min();
         let mut tls = Self { expires_at, ca_expiry, fingerprint, ..Self::default() };
         if options.clients != TlsMode::Off {
             let ca = options.client_ca.as_deref();
@@ -258,7 +259,8 @@ fn check_node_usage(
     roots: &RootCertStore,
 ) -> Result<(), rustls::Error> {
     let (own, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
-    let (own, algorithms) = (own.try_into()?, provider().signature_verification_algorithms.all);
+    let own = own.try_into()?;
+    let algorithms = provider().signature_verification_algorithms.all;
     verify_server_cert_signed_by_trust_anchor(
         &own,
         roots,

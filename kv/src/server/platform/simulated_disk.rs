@@ -75,7 +75,8 @@ pub fn synced_files(dir: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for name in directory::Directory::open_to_read(dir)?.names()? {
         let path = dir.join(&name);
-        let (inode, mut bytes) = (path.metadata()?.ino(), std::fs::read(path)?);
+        let inode = path.metadata()?.ino();
+        let mut bytes = std::fs::read(path)?;
         UNSYNCED.with_borrow(|all| {
             for Unsynced { at, before, .. } in all.iter().rev().filter(|it| it.inode == inode) {
                 bytes[*at as usize..][..before.len()].copy_from_slice(before);
@@ -209,7 +210,9 @@ impl DiskFile for OpenFile {
         let Self { dir, inode, file } = self;
         let length = read_batch_head(bytes).map(|head| BATCH_HEAD + head.length as usize);
         let batch = length.and_then(|length| Some(bytes.get(..length)?.to_vec()));
-        let (dir, inode, file) = (dir.clone(), *inode, file.clone());
+        let dir = dir.clone();
+        let inode = *inode;
+        let file = file.clone();
         let unsynced = Unsynced { dir, inode, file, at, before, batch };
         UNSYNCED.with_borrow_mut(|all| all.push(unsynced));
         info!(target: JOURNAL_TARGET, step = "write", file = self.inode);
@@ -221,7 +224,8 @@ impl DiskFile for OpenFile {
         if simnet::sync_fails() {
             return Err(io::Error::other("simulated fsync failure"));
         }
-        let (at, machine) = (Instant::now(), simnet::machine());
+        let at = Instant::now();
+        let machine = simnet::machine();
         UNSYNCED.with_borrow_mut(|all| {
             let synced = all.extract_if(.., |write| write.inode == self.inode);
             let batches = synced.filter_map(|write| {

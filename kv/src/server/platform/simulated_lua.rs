@@ -24,7 +24,8 @@ thread_local! {
 pub async fn on_script_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    let (result, elapsed) = (work(), ELAPSED.take());
+    let result = work();
+    let elapsed = ELAPSED.take();
     if !elapsed.is_zero() {
         madsim::time::sleep(elapsed).await;
     }
@@ -85,7 +86,9 @@ fn encode(value: &RespValue, out: &mut Vec<u8>, dialect: Dialect) {
         RespValue::Error(error) => reply::error(out, error),
         RespValue::All(all) => {
             reply::array(out, all.len());
-            all.iter().for_each(|value| encode(value, out, dialect));
+            for value in all.iter() {
+                encode(value, out, dialect);
+            }
         }
     }
 }

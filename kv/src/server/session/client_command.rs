@@ -28,9 +28,12 @@ impl Session {
             }
             ClientCommand::GetName => {
                 let name = self.connection.with_info(|info| info.name.clone());
-                self.reply_with(|out, dialect| match name.is_empty() {
-                    true => reply::null(out, dialect),
-                    false => reply::bulk(out, name.as_bytes()),
+                self.reply_with(|out, dialect| {
+                    if name.is_empty() {
+                        reply::null(out, dialect)
+                    } else {
+                        reply::bulk(out, name.as_bytes())
+                    }
                 });
             }
             ClientCommand::SetInfo(field, text) => {

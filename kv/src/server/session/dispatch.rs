@@ -193,7 +193,8 @@ impl Session {
                 self.write_level = self.process.settings.default_write;
                 self.connection.with_info(|info| (info.name, info.dialect) = Default::default());
                 self.pipeline.deadline = None;
-                (self.multi, self.watch) = (None, None);
+                self.multi = None;
+                self.watch = None;
                 self.log_out();
                 // RESET gets a reply after CLIENT REPLY OFF, but not after SKIP.
                 self.pipeline.is_muted &= self.reply_mode == ReplyMode::On;
@@ -347,7 +348,8 @@ impl Session {
         };
         self.dialect = dialect;
         self.connection.with_info(|info| info.dialect = dialect);
-        let (number, mode) = (self.connection.id, self.process.settings.mode());
+        let number = self.connection.id;
+        let mode = self.process.settings.mode();
         let zone = self.process.availability_zone();
         self.reply_with(|out, dialect| {
             introspection::hello_with(out, dialect, number, mode, zone.as_ref())
@@ -356,7 +358,8 @@ impl Session {
 
     fn consistency(&mut self, read: Option<Level>, write: Option<Level>) {
         if read.is_none() && write.is_none() {
-            let (read, write) = (self.read_level.to_string(), self.write_level.to_string());
+            let read = self.read_level.to_string();
+            let write = self.write_level.to_string();
             return self.reply_with(|out, dialect| {
                 reply::map(out, 2, dialect);
                 for text in ["read", &read, "write", &write] {
@@ -375,7 +378,8 @@ impl Session {
     /// Runs RANDOMKEY: picks one of this node's live keys from the first non-empty slot, starting at a random slot.
     fn random_key(&mut self) {
         let server = self.server().expect("admission requires a serving node");
-        let (node, random) = (&server.node, identity::random());
+        let node = &server.node;
+        let random = identity::random();
         let first = random % u64::from(RING_SIZE);
         let slots = (0..RING_SIZE).map(|slot| (first + u64::from(slot)) % u64::from(RING_SIZE));
         let slots = slots.map(|slot| Slot(u16::try_from(slot).expect("a slot fits in u16")));
@@ -440,7 +444,9 @@ impl Session {
     /// Rejects a command with an error, and aborts any open MULTI block.
     pub(crate) fn refuse(&mut self, error: &impl fmt::Display) {
         self.counters.refused += 1;
-        self.multi.iter_mut().for_each(|multi| multi.is_aborted = true);
+        for multi in self.multi.iter_mut() {
+            multi.is_aborted = true;
+        }
         self.reply_with(|out, _| reply::error(out, &error.to_string()));
     }
 }

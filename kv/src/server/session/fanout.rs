@@ -40,7 +40,8 @@ impl Session {
 
     /// Reads several keys.
     pub(crate) fn read_all(&mut self, kind: ReplyKind, keys: Vec<Key>) {
-        let (count, first) = (keys.len(), self.pipeline.begin(kind, keys.len()));
+        let count = keys.len();
+        let first = self.pipeline.begin(kind, keys.len());
         self.send_requests(count, first, Requests::Reads(keys.into_iter()));
     }
 
@@ -69,7 +70,9 @@ impl Session {
         if self.memory.must_drain() {
             return self.pipeline.reject_parked("ERR the connection was killed; nothing was done");
         }
-        self.pipeline.take_parked().for_each(|request| self.send_or_park(request));
+        for request in self.pipeline.take_parked() {
+            self.send_or_park(request);
+        }
     }
 
     /// Writes a record from a backup, keeping its version.
@@ -85,7 +88,8 @@ impl Session {
             // If a key appears twice, write only its last value.
             pairs = pairs.into_iter().collect::<BTreeMap<_, _>>().into_iter().collect();
         }
-        let (count, first) = (pairs.len(), self.pipeline.begin(ReplyKind::Written, pairs.len()));
+        let count = pairs.len();
+        let first = self.pipeline.begin(ReplyKind::Written, pairs.len());
         self.send_requests(count, first, Requests::Writes(pairs.into_iter()));
     }
 
@@ -103,7 +107,8 @@ impl Session {
             return self.refuse(&too_long);
         }
         let server = self.server().expect("admission requires a serving node");
-        let (ring, slot) = (server.node.ring(), usize::from(scan.cursor.slot.0));
+        let ring = server.node.ring();
+        let slot = usize::from(scan.cursor.slot.0);
         let (records, keys) = cluster_counts(&server);
         let slots = scan.count.saturating_mul(usize::from(RING_SIZE)) / keys.max(1);
         // A node that is still pulling slots underestimates the number of keys.
@@ -117,7 +122,8 @@ impl Session {
         for slot in slot..slot + slots {
             let slot = Slot(u16::try_from(slot).expect("a slot is less than the size of the ring"));
             self.send_list(sequence, slot, from);
-            (sequence, from) = (sequence.wrapping_add(1), 0);
+            sequence = sequence.wrapping_add(1);
+            from = 0;
         }
     }
 
@@ -159,8 +165,8 @@ impl Session {
             }
             FollowUp::Flush { keys, is_silent } => {
                 let was_muted = std::mem::replace(&mut self.pipeline.is_muted, is_silent);
-                let (count, first) =
-                    (keys.len(), self.pipeline.begin(ReplyKind::Written, keys.len()));
+                let count = keys.len();
+                let first = self.pipeline.begin(ReplyKind::Written, keys.len());
                 self.pipeline.is_muted = was_muted;
                 self.send_requests(count, first, Requests::Tombstones(keys.into_iter()));
             }
@@ -304,7 +310,8 @@ impl Session {
 
 /// Estimates the records and the live keys of the cluster, assuming that all nodes hold equal shares.
 fn cluster_counts(server: &Server) -> (usize, usize) {
-    let (ring, (records, live)) = (server.node.ring(), server.node.counts());
+    let ring = server.node.ring();
+    let (records, live) = server.node.counts();
     let replicas = ring.replication().min(ring.members().len()).max(1);
     (records * ring.members().len() / replicas, live * ring.members().len() / replicas)
 }

@@ -100,7 +100,8 @@ impl Session {
         if self.blocked.is_some() || self.multi.is_some() || self.watch.is_some() {
             return None;
         }
-        let (limits, user) = (&self.handle.as_ref()?.limits, self.auth.user()?);
+        let limits = &self.handle.as_ref()?.limits;
+        let user = self.auth.user()?;
         let plain = parser.plain(&input[at..]).filter(|plain| !is_throttled(plain.size))?;
         let key = Key::new(plain.key, limits).ok()?;
         let command = match plain.value {
@@ -167,13 +168,18 @@ impl Session {
     fn run_local(&mut self, run: &LocalBatch<'_>) {
         let Some(handle) = &self.handle else { return };
         let requests = &run.requests[..run.count];
-        let (session, first) = (handle.session, self.pipeline.next_sequence());
+        let session = handle.session;
+        let first = self.pipeline.next_sequence();
         let id =
             |at: usize| SessionRequest { session, sequence: first.wrapping_add(at as u32) }.id();
         // Results arrive shard by shard, not in command order.
-        let (mut outcomes, mut encoded) = ([const { Outcome::NotRun }; MAX_BATCH], Vec::new());
-        let (dialect, counts, output) = (self.dialect, &mut self.counters, &mut self.output);
-        let (mut completed, mut answered) = (0, 0);
+        let mut outcomes = [const { Outcome::NotRun }; MAX_BATCH];
+        let mut encoded = Vec::new();
+        let dialect = self.dialect;
+        let counts = &mut self.counters;
+        let output = &mut self.output;
+        let mut completed = 0;
+        let mut answered = 0;
         handle.server.node.run_local((handle.era, requests), id, &mut self.outbox, |at, ran| {
             outcomes[at] = match ran {
                 FastPathOutcome::Held => Outcome::Held,
@@ -211,7 +217,9 @@ impl Session {
             }
             let replies =
                 outcomes[..run.count].iter().filter_map(|outcome| outcome.encoded_reply(&encoded));
-            replies.for_each(|encoded_reply| self.output.extend_from_slice(encoded_reply));
+            for encoded_reply in replies {
+                self.output.extend_from_slice(encoded_reply);
+            }
         } else {
             self.enter_pipeline(run, &outcomes, &encoded);
         }
@@ -223,9 +231,10 @@ impl Session {
     /// Returns the label under which a SET or a GET is counted.
     #[inline]
     fn plain_label(&self, is_write: bool) -> CommandLabel {
-        match is_write {
-            true => CommandLabel { name: "set", level: Some(self.write_level) },
-            false => CommandLabel { name: "get", level: Some(self.read_level) },
+        if is_write {
+            CommandLabel { name: "set", level: Some(self.write_level) }
+        } else {
+            CommandLabel { name: "get", level: Some(self.read_level) }
         }
     }
 
@@ -233,7 +242,8 @@ impl Session {
     #[cold]
     fn enter_pipeline(&mut self, run: &LocalBatch<'_>, outcomes: &[Outcome], encoded: &[u8]) {
         for (at, outcome) in outcomes[..run.count].iter().enumerate() {
-            let (request, range) = (&run.requests[at], run.offsets[at]..run.offsets[at + 1]);
+            let request = &run.requests[at];
+            let range = run.offsets[at]..run.offsets[at + 1];
             self.measure(self.plain_label(request.value.is_some()), |session| {
                 session.enter_one(request, range, outcome, encoded);
                 Some(())
@@ -415,10 +425,8 @@ mod tests {
         send(&mut session, &["GET", "a"]);
         session.work();
         let replies = String::from_utf8_lossy(&session.output);
-        assert!(
-            replies.starts_with("-TIMEOUT ") && replies.ends_with("\r\n+OK\r\n$1\r\nv\r\n"),
-            "{replies}"
-        );
+        assert!(replies.starts_with("-TIMEOUT "), "{replies}");
+        assert!(replies.ends_with("\r\n+OK\r\n$1\r\nv\r\n"), "{replies}");
     }
 
     /// The values of one batch must not all be copied into the output at once.
@@ -426,9 +434,11 @@ mod tests {
     async fn large_replies_are_sent_in_order_over_several_turns() {
         const LARGE: usize = 100_000;
         let mut session = session_with(Limits { key: 50, value: LARGE });
-        let (mut expected, mut replies) = (Vec::new(), Vec::new());
+        let mut expected = Vec::new();
+        let mut replies = Vec::new();
         for round in 0..20 {
-            let (key, value) = (format!("k{}", round % 5), format!("{}", round % 10).repeat(LARGE));
+            let key = format!("k{}", round % 5);
+            let value = format!("{}", round % 10).repeat(LARGE);
             send(&mut session, &["SET", &key, &value]);
             reply::simple(&mut expected, "OK");
             for _ in 0..3 {
@@ -437,7 +447,8 @@ mod tests {
             }
         }
         while replies.len() < expected.len() {
-            let (stop, sent) = (session.work(), std::mem::take(&mut session.output));
+            let stop = session.work();
+            let sent = std::mem::take(&mut session.output);
             assert!((1..MAX_OUTPUT + 2 * LARGE).contains(&sent.len()), "{}", sent.len());
             replies.extend(sent);
             assert!(stop == Stop::Yield || replies.len() == expected.len(), "{stop:?}");

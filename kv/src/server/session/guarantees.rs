@@ -107,7 +107,8 @@ mod tests {
     fn read_of_untracked_key_is_stale_after_ring_change() {
         let mut versions = SessionVersions::for_level(Level::Session).unwrap();
         versions.seen = SeenVersions::new(1);
-        let (a, b) = (Key::trusted("a"), Key::trusted("b"));
+        let a = Key::trusted("a");
+        let b = Key::trusted("b");
         versions.sent(0, &a, Epoch(1));
         versions.sent(1, &b, Epoch(1));
         for sequence in 0..2 {

@@ -111,7 +111,9 @@ impl Session {
             self.meter.shrink(knob!(IDLE_CAPACITY));
             self.received.shrink_to(knob!(IDLE_CAPACITY));
             self.replies.shrink_to(knob!(IDLE_CAPACITY));
-            self.handle.iter_mut().for_each(|handle| handle.batch.shrink(knob!(IDLE_CAPACITY)));
+            for handle in self.handle.iter_mut() {
+                handle.batch.shrink(knob!(IDLE_CAPACITY));
+            }
         }
     }
 
@@ -180,12 +182,14 @@ impl Session {
                 break Stop::NeedsInput;
             }
             if let Some((at, name)) = self.try_fast_path(&mut parser, &input, used) {
-                (last, *at_once) = (Some((at, [name, 0..0])), *at_once + LOCAL_WEIGHT);
+                last = Some((at, [name, 0..0]));
+                *at_once += LOCAL_WEIGHT;
                 continue;
             }
             if let Some((size, is_immediate)) = self.try_plain(&mut parser, &input, *used) {
                 last = Some((*used, [fast_path::NAME, 0..0]));
-                (*used, *at_once) = (*used + size, *at_once + usize::from(is_immediate));
+                *used += size;
+                *at_once += usize::from(is_immediate);
                 continue;
             }
             let blocked = self.blocked.take().map(|size| Ok(Parsed::Command(size)));
@@ -218,18 +222,22 @@ impl Session {
         if let Some((at, words)) = last {
             self.record_last_command(words.map(|range| &input[at + range.start..at + range.end]));
         }
-        (self.parser, self.input) = (parser, input);
+        self.parser = parser;
+        self.input = input;
         stop
     }
 
     /// Does the work of one turn, and adds it to the command statistics.
     pub(super) fn measured_work(&mut self) -> Stop {
-        let (start, unparsed) = (Instant::now(), self.input.len());
+        let start = Instant::now();
+        let unparsed = self.input.len();
         let stop = self.work();
         self.report_in_flight();
-        self.pipeline.errors.drain(..).for_each(|(number, error)| self.meter.fail(number, error));
-        let (turn, pending) =
-            (start..Instant::now(), self.pipeline.first_number..self.pipeline.next_number());
+        for (number, error) in self.pipeline.errors.drain(..) {
+            self.meter.fail(number, error);
+        }
+        let turn = start..Instant::now();
+        let pending = self.pipeline.first_number..self.pipeline.next_number();
         self.process.commands.update(self.connection.id, |table| {
             self.meter.end_turn(turn, pending, table);
             table.received += unparsed.saturating_sub(self.input.len()) as u64;
@@ -267,7 +275,8 @@ impl Session {
         label: CommandLabel,
         start: impl FnOnce(&mut Self) -> Option<T>,
     ) -> Option<T> {
-        let (number, written) = (self.pipeline.next_number(), self.output.len());
+        let number = self.pipeline.next_number();
+        let written = self.output.len();
         let result = start(self)?;
         if self.pipeline.next_number() > number {
             self.meter.wait(label, number)
@@ -341,7 +350,8 @@ impl Session {
             Permission::MustWait => return None,
             Permission::TimedOut => {
                 if spec.verb == Verb::Basic(CommandId::Exec) {
-                    (self.multi, self.watch) = (None, None);
+                    self.multi = None;
+                    self.watch = None;
                 }
                 self.refuse_next(&OVERLOADED);
                 return Some(true);
@@ -363,7 +373,8 @@ impl Session {
         // Only a command that is in flight goes to the slow log, so no password gets there, not even in a mistyped command.
         match spec.verb {
             _ if self.is_conditional(spec, args) => {
-                let (number, before) = (self.pipeline.next_number(), self.pipeline.in_flight());
+                let number = self.pipeline.next_number();
+                let before = self.pipeline.in_flight();
                 if !self.start_conditional(spec, args) {
                     return None;
                 }
@@ -404,7 +415,8 @@ impl Session {
 
     /// Runs the command at `range` of the input, which the user may run. Returns true if it sent no request.
     pub(super) fn run_one(&mut self, command: Command<'_>, range: Range<usize>) -> bool {
-        let (number, before) = (self.pipeline.next_number(), self.pipeline.in_flight());
+        let number = self.pipeline.next_number();
+        let before = self.pipeline.in_flight();
         self.apply_reply_mode();
         self.admit(command);
         if self.pipeline.next_number() > number {

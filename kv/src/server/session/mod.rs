@@ -154,7 +154,8 @@ impl Session {
         admission: Admission,
         client: Option<SocketAddr>,
     ) -> Self {
-        let (read, write) = (process.settings.default_read, process.settings.default_write);
+        let read = process.settings.default_read;
+        let write = process.settings.default_write;
         let memory = process.memory.open(process.next_connection_id());
         let max_bytes = process.memory.max_command_bytes();
         Self {
@@ -345,7 +346,9 @@ impl Session {
             self.poll_replies();
         }
         let mut received = std::mem::take(&mut self.received);
-        received.drain(..).for_each(|(sequence, reply)| self.on_reply(sequence, reply));
+        for (sequence, reply) in received.drain(..) {
+            self.on_reply(sequence, reply);
+        }
         self.received = received;
         for (first, count) in self.pipeline.expire_overdue() {
             // A command with unsent requests runs alone, so those belong to the command that timed out.
@@ -367,7 +370,9 @@ impl Session {
         if let Some(handle) = &mut self.handle {
             handle.limits = handle.server.node.limits();
         }
-        let (mut used, mut requests, mut at_once) = (0, 0, 0);
+        let mut used = 0;
+        let mut requests = 0;
+        let mut at_once = 0;
         let stop = loop {
             self.send_unsent();
             self.send_parked();
@@ -393,7 +398,9 @@ impl Session {
             }
         };
         self.input.advance(used);
-        self.handle.iter().for_each(|handle| handle.server.charge_memory(used));
+        for handle in self.handle.iter() {
+            handle.server.charge_memory(used);
+        }
         self.process.outcomes.add(&mut self.counters);
         stop
     }
@@ -437,7 +444,9 @@ impl Session {
     }
 
     fn on_reply(&mut self, sequence: u32, mut reply: Reply) {
-        self.watch.iter_mut().for_each(|watch| watch.on_reply(sequence, &reply));
+        for watch in self.watch.iter_mut() {
+            watch.on_reply(sequence, &reply);
+        }
         // The record in the reply to a conditional command is no read: it must count neither as a hit nor as stale.
         let written = match &reply {
             Reply::Found(record) if self.pipeline.is_update(sequence) => {

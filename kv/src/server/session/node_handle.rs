@@ -32,7 +32,8 @@ impl NodeHandle {
         let era = server.node.era();
         let mut batch = server.node.batch();
         batch.set_era(era);
-        let (limits, routes) = (server.node.limits(), RouteCache::of(&server.node));
+        let limits = server.node.limits();
+        let routes = RouteCache::of(&server.node);
         Self { session, replies, batch, era, limits, routes, server }
     }
 

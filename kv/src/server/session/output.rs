@@ -67,7 +67,8 @@ impl Session {
         &mut self,
         io: &mut (impl AsyncRead + AsyncWrite + Unpin),
     ) -> io::Result<bool> {
-        let (mut sent, mut is_sent) = (0, self.output.is_empty());
+        let mut sent = 0;
+        let mut is_sent = self.output.is_empty();
         while !is_sent {
             self.memory.set_sending(true);
             let is_over_budget = self.memory.is_over_limit();
@@ -92,9 +93,11 @@ impl Session {
                     continue;
                 }
                 () = sleep_until(self.auth.deadline) => break,
-                () = memory_or_close(&mut self.memory, is_over_budget) => match self.memory.is_closing() {
-                    true => break,
-                    false => continue,
+                () = memory_or_close(&mut self.memory, is_over_budget) => {
+                    if self.memory.is_closing() {
+                        break;
+                    }
+                    continue;
                 }
             };
             match transfer {

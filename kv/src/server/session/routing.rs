@@ -28,7 +28,8 @@ pub struct RouteCache {
 impl RouteCache {
     /// Captures the node's current ring.
     pub fn of(node: &ServerNode) -> Self {
-        let (me, ring) = (node.id(), node.ring());
+        let me = node.id();
+        let ring = node.ring();
         let owns_all = ring.owner_sets().all(|owners| owners.position(me).is_some());
         let has_sole_slots = ring.owner_sets().any(|owners| owners.are_only(me));
         Self { me, ring, owns_all, has_sole_slots }

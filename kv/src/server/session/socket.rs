@@ -100,7 +100,8 @@ pub async fn linger(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Resul
     const QUIET: Duration = Duration::from_millis(300);
     io.shutdown().await?;
     let discard = async {
-        let (mut buffer, mut total) = (vec![0; DISCARD_CHUNK], 0);
+        let mut buffer = vec![0; DISCARD_CHUNK];
+        let mut total = 0;
         while total < MAX_DISCARDED {
             match timeout(QUIET, io.read(&mut buffer)).await {
                 Err(_) => return fires!(QUIET),

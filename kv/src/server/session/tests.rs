@@ -70,7 +70,8 @@ async fn draining_server_completes_in_flight_commands_only() {
     tokio::spawn(timers.run(server.node.clone()));
     let mut replies = String::new();
     client.read_to_string(&mut replies).await.unwrap();
-    assert!(replies.starts_with("-TIMEOUT ") && replies.lines().count() == 1, "{replies}");
+    assert!(replies.starts_with("-TIMEOUT "), "{replies}");
+    assert_eq!(replies.lines().count(), 1, "{replies}");
 }
 
 #[tokio::test]
@@ -82,7 +83,8 @@ async fn client_deadline_replies_timeout_early_and_once() {
     let mut lines = BufReader::new(&mut client).lines();
     let mut next = async || lines.next_line().await.unwrap().unwrap();
     assert_eq!(next().await, "+OK");
-    assert!(next().await.starts_with("-TIMEOUT ") && next().await.starts_with("-TIMEOUT "));
+    assert!(next().await.starts_with("-TIMEOUT "));
+    assert!(next().await.starts_with("-TIMEOUT "));
     assert_eq!(next().await, "+OK");
     // Now the node's late replies arrive, along with the reply to a command without a deadline.
     client.write_all(b"CLIENT DEADLINE 0\r\nGET b\r\nSELECT 0\r\n").await.unwrap();
@@ -98,7 +100,8 @@ async fn client_deadline_replies_timeout_early_and_once() {
 #[tokio::test]
 async fn killed_client_gets_in_flight_replies() {
     let (server, timers) = isolated_node();
-    let (mut killed, mut killer) = (connect(&server), connect(&server));
+    let mut killed = connect(&server);
+    let mut killer = connect(&server);
     killed.write_all(b"CLIENT SETNAME slow\r\nGET a\r\n").await.unwrap();
     tokio::task::yield_now().await;
     let kill = b"CLIENT LIST ID 1\r\nCLIENT KILL ID 2\r\nCLIENT KILL ID 1\r\nCLIENT LIST ID 2\r\n";
@@ -107,16 +110,19 @@ async fn killed_client_gets_in_flight_replies() {
     tokio::spawn(timers.run(server.node.clone()));
     let mut replies = String::new();
     killed.read_to_string(&mut replies).await.unwrap();
-    assert!(replies.starts_with("+OK\r\n-TIMEOUT ") && replies.lines().count() == 2, "{replies}");
+    assert!(replies.starts_with("+OK\r\n-TIMEOUT "), "{replies}");
+    assert_eq!(replies.lines().count(), 2, "{replies}");
     killer.shutdown().await.unwrap();
     let mut replies = String::new();
     killer.read_to_string(&mut replies).await.unwrap();
     let lines: Vec<&str> = replies.lines().collect();
-    assert!(lines[1].starts_with("id=1 ") && lines[1].contains(" name=slow "), "{replies}");
+    assert!(lines[1].starts_with("id=1 "), "{replies}");
+    assert!(lines[1].contains(" name=slow "), "{replies}");
     assert!(lines[1].contains(" cmd=get "), "{replies}");
     // By default, CLIENT KILL skips the calling connection.
     assert_eq!(lines[3..5], [":0", ":1"]);
-    assert!(lines[6].starts_with("id=2 ") && lines[6].contains(" cmd=client|"), "{replies}");
+    assert!(lines[6].starts_with("id=2 "), "{replies}");
+    assert!(lines[6].contains(" cmd=client|"), "{replies}");
     drop((killed, killer));
     let found =
         || server.process.connections.matching(&Filter::default(), server.process.client_address);
@@ -130,7 +136,8 @@ async fn killed_client_gets_in_flight_replies() {
 #[tokio::test]
 async fn killed_client_that_keeps_sending_is_disconnected() {
     let (server, _) = first_of(1, 1);
-    let (mut killed, mut killer) = (connect(&server), connect(&server));
+    let mut killed = connect(&server);
+    let mut killer = connect(&server);
     // More replies than the buffers can hold.
     killed.write_all("PING\r\n".repeat(100_000).as_bytes()).await.unwrap();
     killer.write_all(b"CLIENT KILL ID 1\r\n").await.unwrap();
@@ -148,7 +155,9 @@ async fn replies_behind_slow_command_are_bounded_and_complete() {
     let (server, timers) = isolated_node();
     let mut session = session_at(&server);
     session.input.extend_from_slice(b"GET a\r\n");
-    (0..MANY).for_each(|_| session.input.extend_from_slice(b"INFO\r\n"));
+    for _ in 0..MANY {
+        session.input.extend_from_slice(b"INFO\r\n");
+    }
     let stop = (0..MANY).map(|_| session.work()).find(|stop| *stop != Stop::Yield);
     assert_eq!(stop, Some(Stop::NeedsReplies));
     assert!(
@@ -187,14 +196,17 @@ async fn read_replies(sent: &[u8], expected: usize) -> Vec<u8> {
 async fn large_local_mget_reply_is_sent_completely() {
     let value = "v".repeat(200);
     let keys: Vec<String> = (0..4_000).map(|key| format!("k{key}")).collect();
-    let (mut sent, mut expected) = (Vec::new(), b"+OK\r\n".to_vec());
+    let mut sent = Vec::new();
+    let mut expected = b"+OK\r\n".to_vec();
     let pairs = keys.iter().flat_map(|key| [key.as_str(), &value]);
     reply::command(&mut sent, &["MSET"].into_iter().chain(pairs).collect::<Vec<_>>());
     for _ in 0..3 {
         let words = ["MGET"].into_iter().chain(keys.iter().map(String::as_str));
         reply::command(&mut sent, &words.collect::<Vec<_>>());
         reply::array(&mut expected, keys.len());
-        keys.iter().for_each(|_| reply::bulk(&mut expected, value.as_bytes()));
+        for _ in keys.iter() {
+            reply::bulk(&mut expected, value.as_bytes());
+        }
     }
     assert!(read_replies(&sent, expected.len()).await == expected);
 }
@@ -203,10 +215,13 @@ async fn large_local_mget_reply_is_sent_completely() {
 async fn replies_beyond_output_limit_are_all_sent() {
     const MANY: usize = MAX_IN_FLIGHT - 1;
     let value = "\u{1f642}".repeat(200);
-    let (mut sent, mut expected) = (Vec::new(), b"+OK\r\n".to_vec());
+    let mut sent = Vec::new();
+    let mut expected = b"+OK\r\n".to_vec();
     reply::command(&mut sent, &["SET", "k", &value]);
     sent.extend_from_slice(&b"GET k\r\n".repeat(MANY));
-    (0..MANY).for_each(|_| reply::bulk(&mut expected, value.as_bytes()));
+    for _ in 0..MANY {
+        reply::bulk(&mut expected, value.as_bytes());
+    }
     assert!(expected.len() > MAX_OUTPUT);
     assert!(read_replies(&sent, expected.len()).await == expected);
 }
@@ -225,9 +240,8 @@ async fn client_may_send_entire_pipeline_before_reading() {
     reply::bulk(&mut expected, value.as_bytes());
     let mut found = vec![0; 5 + MANY * expected.len()];
     client.read_exact(&mut found).await.unwrap();
-    assert!(
-        found.ends_with(&expected) && server.process.memory.held().0 < MANY * 8 + 8 * MAX_OUTPUT
-    );
+    assert!(found.ends_with(&expected));
+    assert!(server.process.memory.held().0 < MANY * 8 + 8 * MAX_OUTPUT);
 }
 
 #[tokio::test]
@@ -517,7 +531,8 @@ fn keys_and_flushall_cover_all_pages() {
 /// Returns the replies to pipelined commands, and the number of turns that they take.
 fn turns(session: &mut Session, sent: &str) -> (String, usize) {
     session.input.extend_from_slice(sent.as_bytes());
-    let (mut replies, mut turns) = (Vec::new(), 0);
+    let mut replies = Vec::new();
+    let mut turns = 0;
     while !session.pipeline.is_empty() || !session.input.is_empty() {
         session.work();
         replies.append(&mut session.output);
@@ -561,7 +576,8 @@ fn overlong_pattern_is_refused_before_any_request_is_sent() {
     let mut session = session_at(&isolated_node().0);
     for command in ["SCAN 0 MATCH", "KEYS", "CONFIG GET", "COMMAND LIST FILTERBY PATTERN"] {
         let reply = replies(&mut session, &format!("{command} {}\r\n", "?".repeat(2_049)));
-        assert!(reply.starts_with("-ERR ") && reply.contains("2048"), "{command}: {reply}");
+        assert!(reply.starts_with("-ERR "), "{command}: {reply}");
+        assert!(reply.contains("2048"), "{command}: {reply}");
         assert_eq!(session.pipeline.in_flight(), 0);
     }
 }
@@ -569,7 +585,8 @@ fn overlong_pattern_is_refused_before_any_request_is_sent() {
 #[test]
 fn killed_client_leaves_the_list_at_once_and_counts_once() {
     let (server, _) = first_of(1, 1);
-    let (_victim, mut killer) = (session_at(&server), session_at(&server));
+    let _victim = session_at(&server);
+    let mut killer = session_at(&server);
     let sent = "CLIENT KILL ID 1\r\nCLIENT LIST ID 1\r\nCLIENT KILL ID 1\r\n";
     assert_eq!(turns(&mut killer, sent).0, ":1\r\n$0\r\n\r\n:0\r\n");
 }
@@ -577,14 +594,16 @@ fn killed_client_leaves_the_list_at_once_and_counts_once() {
 #[tokio::test]
 async fn client_list_shows_buffers_and_omits_clients_that_quit() {
     let (server, _) = first_of(1, 1);
-    let (mut waiting, mut gone) = (connect(&server), connect(&server));
+    let mut waiting = connect(&server);
+    let mut gone = connect(&server);
     waiting.write_all(b"MULTI\r\nGET incomplete").await.unwrap();
     waiting.read_exact(&mut [0; 5]).await.unwrap();
     gone.write_all(b"QUIT\r\n").await.unwrap();
     gone.read_to_end(&mut Vec::new()).await.unwrap();
     let list = replies(&mut session_at(&server), "CLIENT LIST ID 1 2\r\n");
     for field in ["id=1 ", " flags=x ", " multi=0 ", " qbuf=14 ", " obl=0 "] {
-        assert!(list.contains(field) && !list.contains("id=2 "), "{field}: {list}");
+        assert!(list.contains(field), "{field}: {list}");
+        assert!(!list.contains("id=2 "), "{field}: {list}");
     }
 }
 
@@ -644,7 +663,8 @@ fn remote_key(server: &Server) -> (String, NodeId) {
 /// Answers the only in-flight read with a record of timestamp `time`, and returns the reply to the client.
 fn found(session: &mut Session, time: u64) -> String {
     let (_, owner) = remote_key(&session.server().unwrap());
-    let (mut cx, mut messages) = (Context::from_waker(Waker::noop()), Vec::new());
+    let mut cx = Context::from_waker(Waker::noop());
+    let mut messages = Vec::new();
     let _ = session.server().unwrap().node.ports().directory().peers()[&owner]
         .queue
         .poll_take(&mut cx, &mut messages);

@@ -42,7 +42,8 @@ impl CommandTimer {
         self.lengths.push_back(u8::try_from(length).expect("the prefix length fits in u8"));
         match self.parsed.last_mut() {
             Some((numbers, bytes)) if (numbers.end, bytes.end) == (number, range.start) => {
-                (numbers.end, bytes.end) = (number + 1, range.start + length);
+                numbers.end = number + 1;
+                bytes.end = range.start + length;
             }
             _ => self.parsed.push((number..number + 1, range.start..range.start + length)),
         }
@@ -74,7 +75,9 @@ impl CommandTimer {
     pub fn pause(&mut self, duration: Duration) {
         const SHORT: Duration = Duration::from_millis(1);
         if duration >= SHORT {
-            self.running.iter_mut().for_each(|running| running.start += duration);
+            for running in self.running.iter_mut() {
+                running.start += duration;
+            }
         }
     }
 
@@ -88,7 +91,8 @@ impl CommandTimer {
 
     /// Stops timing the commands numbered below `first`. Returns the duration and arguments of the slow ones.
     pub fn end(&mut self, first: u64) -> Vec<(Duration, Vec<Vec<u8>>)> {
-        let (mut slow, mut now) = (Vec::new(), None);
+        let mut slow = Vec::new();
+        let mut now = None;
         while let Some(run) = self.running.front_mut().filter(|run| run.numbers.start < first) {
             let duration = *now.get_or_insert_with(Instant::now) - run.start;
             let lengths =
@@ -131,12 +135,14 @@ mod tests {
         timer.begin(1, b"GET");
         timer.running[0].start -= 2 * SLOW_THRESHOLD;
         timer.pause(2 * SLOW_THRESHOLD);
-        assert!(timer.end(2).is_empty() && timer.is_empty());
+        assert!(timer.end(2).is_empty());
+        assert!(timer.is_empty());
     }
 
     #[test]
     fn slow_commands_of_one_run_keep_their_own_arguments() {
-        let (mut timer, long) = (CommandTimer::default(), "d".repeat(300));
+        let mut timer = CommandTimer::default();
+        let long = "d".repeat(300);
         let mut input = String::new();
         for (number, command) in [(0, "a"), (1, "bb"), (2, "ccc"), (3, &long), (4, "e"), (6, "ff")]
         {
@@ -145,10 +151,14 @@ mod tests {
         }
         timer.begin(1, input.as_bytes());
         timer.end(2);
-        timer.running.iter_mut().for_each(|run| run.start -= SLOW_THRESHOLD);
+        for run in timer.running.iter_mut() {
+            run.start -= SLOW_THRESHOLD;
+        }
         let slow = Vec::from_iter(timer.end(7).into_iter().flat_map(|(_, args)| args));
         assert_eq!(slow, ["ccc", &long[..PREFIX_BYTES], "e", "ff"].map(str::as_bytes));
-        assert!(timer.is_empty() && timer.lengths.is_empty() && timer.prefixes.is_empty());
+        assert!(timer.is_empty());
+        assert!(timer.lengths.is_empty());
+        assert!(timer.prefixes.is_empty());
     }
 
     #[tokio::test]

@@ -93,10 +93,7 @@ pub fn check_statement(
 /// Checks that every replica has memory for the tombstones of keys that turn out to have no value.
 pub fn check_tombstones(server: &Server, keys: &[Key]) -> Result<(), OutOfMemory> {
     check_bulk(server, keys.iter(), 0)?;
-    match server.is_any_member_full() {
-        true => check_keys(server, keys, Pressure::Exhausted),
-        false => Ok(()),
-    }
+    if server.is_any_member_full() { check_keys(server, keys, Pressure::Exhausted) } else { Ok(()) }
 }
 
 /// Checks that new records of these keys, with `value_bytes` in all, would take no replica beyond its hard limit. One key
@@ -111,7 +108,8 @@ pub fn check_bulk<'a>(
     if bytes < MIN_BULK_BYTES {
         return Ok(());
     }
-    let (ring, count) = (server.node.ring(), keys.len());
+    let ring = server.node.ring();
+    let count = keys.len();
     let mut growth: BTreeMap<NodeId, u64> = BTreeMap::new();
     for owner in keys.skip(1).flat_map(|key| ring.owners(ring.slot_of(key.as_bytes())).all()) {
         *growth.entry(*owner).or_default() += (bytes / count) as u64;

@@ -37,7 +37,9 @@ impl<T> KeyedQueue<T> {
     /// Puts items that the key's worker has taken back at the front.
     pub fn put_back(&self, key: &Key, items: Vec<T>) {
         if let Some(queue) = self.0.lock().get_mut(key) {
-            items.into_iter().rev().for_each(|item| queue.push_front(item));
+            for item in items.into_iter().rev() {
+                queue.push_front(item);
+            }
         }
     }
 }

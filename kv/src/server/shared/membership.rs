@@ -30,11 +30,13 @@ impl MembershipSender {
     /// Starts on `ring`. `was_evicted` matters only if the node is not in that ring.
     pub fn new(me: NodeId, ring: Arc<Ring>, was_evicted: bool) -> Self {
         let is_member = ring.members().contains_key(&me);
-        let last = match is_member {
-            true => MemberState::Joining,
+        let last = if is_member {
+            MemberState::Joining
+        } else if was_evicted {
             // A former member that restarts must first hand over its records.
-            false if was_evicted => MemberState::Evicted,
-            false => MemberState::Leaving,
+            MemberState::Evicted
+        } else {
+            MemberState::Leaving
         };
         let placement = ring.placement_of(me).clone();
         let membership = Membership { ring, last, is_member, placement };

@@ -78,8 +78,9 @@ impl ServingState {
     /// Compares the dataset with its limit, and reports a change to the peers and to the log.
     pub fn count_memory(&self, count: impl FnOnce() -> u64) -> Pressure {
         self.memory.recount(count, |used, pressure| {
-            let (max, is_full, was_full) =
-                (self.memory.max(), pressure >= Pressure::Full, self.is_full());
+            let max = self.memory.max();
+            let is_full = pressure >= Pressure::Full;
+            let was_full = self.is_full();
             self.status.send_if_modified(|status| {
                 self.is_full.store(is_full, Ordering::Release);
                 replace(&mut status.memory, pressure) != pressure

@@ -44,7 +44,9 @@ mod tests {
         largest.observe(50_000);
         largest.measured(0);
         assert!((40_000..50_000).contains(&largest.get(1 << 20)));
-        (0..100).for_each(|_| largest.measured(1_000));
+        for _ in 0..100 {
+            largest.measured(1_000);
+        }
         assert_eq!(largest.get(1 << 20), 1_000);
     }
 }

@@ -283,8 +283,10 @@ impl Server {
         let client = settings.advertised_client_address(process.client_address);
         let directory =
             open_journal.as_ref().map_or_else(Weak::new, |journal| Arc::downgrade(&journal.lock));
-        let (cluster, from, to, address) =
-            (ring.cluster(), me, me, settings.advertise_peer.clone());
+        let cluster = ring.cluster();
+        let from = me;
+        let to = me;
+        let address = settings.advertise_peer.clone();
         let hello = Hello { cluster, from, to, instance, address, client: client.clone() };
         let member_dir = open_journal.as_ref().map(|journal| journal.dir.clone());
         let links = load_links(hello, member_dir.as_deref());

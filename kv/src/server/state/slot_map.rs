@@ -226,9 +226,10 @@ impl SlotMap {
             let _ =
                 write!(text, "{id} {host}:{port}@0 {myself}{role} {master} 0 0 {epoch} connected");
             for (first, last) in self.ranges_of(at) {
-                let _ = match first == last {
-                    true => write!(text, " {first}"),
-                    false => write!(text, " {first}-{last}"),
+                let _ = if first == last {
+                    write!(text, " {first}")
+                } else {
+                    write!(text, " {first}-{last}")
                 };
             }
             text.push('\n');
@@ -241,7 +242,9 @@ impl SlotMap {
     /// As in Redis with `cluster-require-full-coverage no`, the state is `ok` as long as this node serves some slots.
     pub fn info(&self, members: usize, is_serving: bool, failed_slots: usize) -> String {
         let masters = (0..self.nodes.len()).filter(|at| self.ranges_of(*at).next().is_some());
-        let (size, masters, epoch) = (self.size, masters.count(), self.epoch.0);
+        let size = self.size;
+        let masters = masters.count();
+        let epoch = self.epoch.0;
         let lines = [
             ("cluster_state", if is_serving { "ok" } else { "fail" }.to_string()),
             ("cluster_slots_assigned", size.to_string()),
@@ -370,7 +373,9 @@ mod tests {
     fn check(map: &SlotMap) {
         let mut next = 0;
         for (first, last, node) in &map.ranges {
-            assert!(*first == next && last >= first && *node < map.nodes.len(), "{map:?}");
+            assert_eq!(*first, next, "{map:?}");
+            assert!(last >= first, "{map:?}");
+            assert!(*node < map.nodes.len(), "{map:?}");
             next = last + 1;
         }
         assert_eq!(next, RING_SIZE);
@@ -419,7 +424,8 @@ mod tests {
     fn replies_match_redis_format() {
         let map = SlotMap::of(&ring(1, 1), NodeId(1), "[::1]:7", without_zones(all(1)));
         let id = &map.nodes[0].id;
-        assert!(id.len() == 40 && id.bytes().all(|byte| byte.is_ascii_hexdigit()), "{id}");
+        assert_eq!(id.len(), 40, "{id}");
+        assert!(id.bytes().all(|byte| byte.is_ascii_hexdigit()), "{id}");
         let mut out = Vec::new();
         map.slots(&mut out, Dialect::Resp3);
         let slots =

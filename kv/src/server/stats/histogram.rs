@@ -30,7 +30,9 @@ impl Histogram {
 
     /// Adds the samples of another histogram.
     pub fn merge(&mut self, other: &Self) {
-        self.buckets.iter_mut().zip(other.buckets).for_each(|(ours, theirs)| *ours += theirs);
+        for (ours, theirs) in self.buckets.iter_mut().zip(other.buckets) {
+            *ours += theirs;
+        }
         self.count += other.count;
         self.sum += other.sum;
     }
@@ -42,7 +44,8 @@ mod tests {
 
     #[test]
     fn sample_goes_to_the_first_bucket_that_includes_it() {
-        let (mut first, mut second) = (Histogram::default(), Histogram::default());
+        let mut first = Histogram::default();
+        let mut second = Histogram::default();
         first.record(Duration::from_micros(50), 2);
         second.record(Duration::from_nanos(50_001), 1);
         second.record(Duration::from_secs(6), 1);

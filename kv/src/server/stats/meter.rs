@@ -93,15 +93,18 @@ impl CommandMeter {
         for (label, outcome, count) in self.completed.drain(..) {
             record(label, outcome, turn.start, count);
         }
-        let complete = match pending.is_empty() {
-            true => self.waiting.len(),
-            false => self.split_at(pending.start).unwrap_or(0),
+        let complete = if pending.is_empty() {
+            self.waiting.len()
+        } else {
+            self.split_at(pending.start).unwrap_or(0)
         };
         for run in self.waiting.drain(..complete) {
             record(run.label, run.outcome, run.start.unwrap_or(turn.start), run.count);
         }
         let parsed = self.waiting.iter_mut().rev().take_while(|run| run.start.is_none());
-        parsed.for_each(|run| run.start = Some(turn.start));
+        for run in parsed {
+            run.start = Some(turn.start);
+        }
     }
 
     /// Shrinks the queue to `capacity`.
@@ -118,10 +121,13 @@ mod tests {
 
     #[test]
     fn commands_of_one_run_keep_their_own_outcomes_and_times() {
-        let (mut meter, mut table) = (CommandMeter::default(), CommandTable::default());
+        let mut meter = CommandMeter::default();
+        let mut table = CommandTable::default();
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        (0..6).for_each(|number| meter.wait(CommandLabel::UNKNOWN, number));
+        for number in 0..6 {
+            meter.wait(CommandLabel::UNKNOWN, number);
+        }
         meter.fail(1, Outcome::Busy);
         meter.end_turn(at(0)..at(1), 3..6, &mut table);
         meter.wait(CommandLabel::UNKNOWN, 6);
@@ -138,7 +144,8 @@ mod tests {
     /// FLUSHALL lists keys in one entry, and deletes them in the next.
     #[test]
     fn command_takes_the_outcome_and_the_time_of_its_last_entry() {
-        let (mut meter, mut table) = (CommandMeter::default(), CommandTable::default());
+        let mut meter = CommandMeter::default();
+        let mut table = CommandTable::default();
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let flush = CommandLabel { name: "flushall", level: None };

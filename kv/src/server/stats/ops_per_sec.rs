@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn rate_covers_only_recent_samples() {
-        let (rate, start) = (Rate::default(), Instant::now());
+        let rate = Rate::default();
+        let start = Instant::now();
         assert_eq!(rate.per_second(), 0);
         for sample in 0..40u32 {
             // A thousand commands in each of the first ten intervals, then none.

@@ -67,7 +67,8 @@ mod tests {
     #[test]
     fn memory_and_cpu_time_are_reported() {
         let (now, peak) = memory();
-        assert!(now > 0 && peak >= now, "{now} {peak}");
+        assert!(now > 0, "{now} {peak}");
+        assert!(peak >= now, "{now} {peak}");
         while cpu().0.is_zero() {
             std::hint::black_box((0..100_000u64).sum::<u64>());
         }

@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn each_outcome_is_counted_under_its_name() {
-        let (totals, mut counts) = (Totals::default(), RequestCounters::default());
+        let totals = Totals::default();
+        let mut counts = RequestCounters::default();
         counts.count(&Reply::Found(None));
         counts.count(&Reply::Listed(Vec::new(), None));
         for failure in [

@@ -77,7 +77,8 @@ impl SlowLog {
 
     /// Records a latency sample for an event.
     pub fn event(&self, event_name: &'static str, duration: Duration) {
-        let (at, ms) = (now(), u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        let at = now();
+        let ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let mut inner = self.0.lock();
         let events = inner.events.entry(event_name).or_default();
         events.worst = events.worst.max(ms);
@@ -96,7 +97,9 @@ impl SlowLog {
         match command {
             SlowCommand::Commands(count) => {
                 reply::array(out, inner.commands.len().min(*count));
-                inner.commands.iter().take(*count).for_each(|entry| entry.encode(out));
+                for entry in inner.commands.iter().take(*count) {
+                    entry.encode(out);
+                }
             }
             SlowCommand::Count => reply::integer(out, inner.commands.len()),
             SlowCommand::Forget => {
@@ -109,7 +112,9 @@ impl SlowLog {
                     let (at, ms) = events.history.back().copied().unwrap_or_default();
                     reply::array(out, 4);
                     reply::bulk(out, event_name.as_bytes());
-                    [at, ms, events.worst].into_iter().for_each(|number| integer(out, number));
+                    for number in [at, ms, events.worst] {
+                        integer(out, number);
+                    }
                 }
             }
             SlowCommand::History(event_name) => {
@@ -118,7 +123,9 @@ impl SlowLog {
                 reply::array(out, history.clone().count());
                 for (at, ms) in history {
                     reply::array(out, 2);
-                    [*at, *ms].into_iter().for_each(|number| integer(out, number));
+                    for number in [*at, *ms] {
+                        integer(out, number);
+                    }
                 }
             }
             SlowCommand::ForgetEvents(events) => {

@@ -252,7 +252,8 @@ impl WriterThread {
             sole_replica_slots(&node.ring(), node.id()) > 0 && node.counts().1 > 0
         });
         self.lock.report_loss(cause.clone(), !has_only_copy);
-        let (dir, mut logged_at) = (self.lock.path(), None::<Instant>);
+        let dir = self.lock.path();
+        let mut logged_at = None::<Instant>;
         if !has_only_copy {
             return error!(?dir, reason = cause, "data directory lost; shutting down");
         }
@@ -307,7 +308,8 @@ impl WriterThread {
     }
 
     fn complete_write(&mut self, position: Position) -> Result<(), Error> {
-        let (commit, node) = (self.commit.clone(), self.node.clone());
+        let commit = self.commit.clone();
+        let node = self.node.clone();
         let release = || {
             if let Some(node) = node.upgrade() {
                 node.durable();
@@ -326,7 +328,8 @@ impl WriterThread {
     }
 
     fn sync(&mut self) -> Result<(), Error> {
-        (self.unsynced_since, self.unsynced) = (None, 0);
+        self.unsynced_since = None;
+        self.unsynced = 0;
         let start = Instant::now();
         self.log.sync()?;
         self.fsyncs.lock().record(start.elapsed(), 1);

@@ -99,7 +99,8 @@ mod tests {
         let mut last = Lineage::record_start(directory.path());
         for _ in 0..2 * MAX_STARTS {
             let next = Lineage::record_start(directory.path());
-            assert!(last.lacks(&next) && !next.lacks(&last));
+            assert!(last.lacks(&next));
+            assert!(!next.lacks(&last));
             last = next;
         }
     }

@@ -124,7 +124,11 @@ impl Cluster {
         let Some(peer) = &self.peer else { return Vec::new() };
         let sent = std::mem::take(&mut self.node.ports().log().messages);
         if !sent.is_empty() {
-            peer.submit(|batch| sent.into_iter().for_each(|(_, it)| peer.message(batch, ME, it)));
+            peer.submit(|batch| {
+                for (_, it) in sent {
+                    peer.message(batch, ME, it);
+                }
+            });
         }
         while peer.fire_timers() {}
         peer.ports().log().messages.drain(..).map(|(_, message)| message).collect()
@@ -184,7 +188,8 @@ impl Cluster {
     }
 
     fn check_replies(&self) {
-        let (mut versions, mut counts) = (BTreeSet::new(), BTreeSet::new());
+        let mut versions = BTreeSet::new();
+        let mut counts = BTreeSet::new();
         for (id, reply) in self.node.log(|log| log.replies.clone()) {
             match reply {
                 Reply::Failed(failure) => assert!(self.is_disrupted.get(), "{failure}"),
@@ -199,7 +204,8 @@ impl Cluster {
 
     /// All requests predate a pause, so none may get a version from after it.
     fn check_pauses(&self) {
-        let (resumed_at, era) = (self.resumed_at.get(), self.node.era());
+        let resumed_at = self.resumed_at.get();
+        let era = self.node.era();
         let expected = u64::from(resumed_at.is_some());
         self.node.log(|log| {
             assert_eq!(
@@ -219,7 +225,9 @@ impl Cluster {
 
     /// A restart must recover what the node holds in memory.
     fn check_recovery(&self) {
-        let (node, config, ring) = (&self.node, &self.setup.config, self.node.ring());
+        let node = &self.node;
+        let config = &self.setup.config;
+        let ring = self.node.ring();
         let mut recovered = node.log(|log| Recovered::replay(log.entries.values().cloned()));
         assert_eq!(recovered.counts(), node.counts(), "records in the journal, and in memory");
         let registers = recovered.registers(config.registers(ME, Incarnation(2)), ring.clone());

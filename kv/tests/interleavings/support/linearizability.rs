@@ -94,15 +94,18 @@ pub struct Subject<S>(pub fn() -> S);
 impl<S: 'static> Subject<S> {
     pub fn check(self, name: &str, operations: &[Operation<S>]) {
         let Self(setup) = self;
-        let (search, operations) = (Search::new(None), Arc::<[_]>::from(operations));
+        let search = Search::new(None);
+        let operations = Arc::<[_]>::from(operations);
         // In both orders: loom compares a store only with the last access before it, and so can miss one of the two.
         for first in operations.iter().copied() {
             for second in operations.iter().copied() {
                 let case = format!("{name}: `{}` beside `{}`", first.0, second.0);
                 let serial = Arc::new(Mutex::new(Vec::new()));
-                let (all, results) = (operations.clone(), serial.clone());
+                let all = operations.clone();
+                let results = serial.clone();
                 search.check(case.clone(), move || {
-                    let (one, other) = (Rc::new(setup()), Rc::new(setup()));
+                    let one = Rc::new(setup());
+                    let other = Rc::new(setup());
                     let in_order =
                         [first.1(one.clone(), 1), second.1(one.clone(), 2)].map(Task::start);
                     let [b, a] =

@@ -68,7 +68,9 @@ impl Log {
         }
         for (_, message) in &outbox.messages {
             check.message(message);
-            message.unbatched().iter().flatten().for_each(|item| check.message(item));
+            for item in message.unbatched().iter().flatten() {
+                check.message(item);
+            }
         }
         self.messages.extend(outbox.messages.iter().cloned());
         self.replies.extend(outbox.replies.iter().cloned());
@@ -129,7 +131,9 @@ impl OutputCheck<'_> {
                 self.record(record.version);
             }
             Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Written { op, newer, .. })) => {
-                newer.iter().chain(self.log.received.get(op)).for_each(|it| self.record(*it));
+                for it in newer.iter().chain(self.log.received.get(op)) {
+                    self.record(*it);
+                }
             }
             Body::Topology(TopologyBody::Paxos(Paxos::Promise { ballot, .. })) => {
                 self.require(

@@ -88,7 +88,8 @@ impl Setup {
 
     pub fn start(&self, id: NodeId, journal: Journal) -> Arc<TestNode> {
         let ports = TestPorts::new(id, journal, self.serves.then(|| Delivery::new(id, 8)));
-        let (ring, recovered) = (self.ring.clone(), Recovered::default());
+        let ring = self.ring.clone();
+        let recovered = Recovered::default();
         Arc::new(TestNode(Node::start(id, &self.config, ring, recovered, ports)))
     }
 
@@ -143,15 +144,20 @@ impl TestNode {
     /// Fires the timers that are due, and returns whether there were any.
     pub fn fire_timers(&self) -> bool {
         let due = self.ports().take_due();
-        due.iter().for_each(|alarm| self.submit(|batch| self.timer(batch, *alarm)));
+        for alarm in due.iter() {
+            self.submit(|batch| self.timer(batch, *alarm));
+        }
         !due.is_empty()
     }
 
     /// Runs a put of `value`, or a get, as a session does: on the fast path if possible, and otherwise in a batch.
     pub fn submit_local(&self, id: u64, key: &Key, value: Option<&[u8]>) {
-        let (slot, level) = (self.locate(key).0, Level::One);
+        let slot = self.locate(key).0;
+        let level = Level::One;
         let request = LocalRequest { slot, key: key.as_bytes(), value, level };
-        let (mut outbox, mut is_run, mut immediate_reply) = (Outbox::default(), false, None);
+        let mut outbox = Outbox::default();
+        let mut is_run = false;
+        let mut immediate_reply = None;
         self.run_local(
             (FIRST_ERA, &[request]),
             |_| RequestId(id),

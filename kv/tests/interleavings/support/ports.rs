@@ -41,7 +41,8 @@ pub struct TestPorts {
 
 impl TestPorts {
     pub fn new(id: NodeId, journal: Journal, delivery: Option<Delivery>) -> Self {
-        let (clock, timer_order) = (AtomicU64::new(1), AtomicU64::new(0));
+        let clock = AtomicU64::new(1);
+        let timer_order = AtomicU64::new(0);
         Self { id, journal, delivery, clock, timer_order, log: Mutex::default() }
     }
 

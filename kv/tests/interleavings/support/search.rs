@@ -71,8 +71,10 @@ impl Search {
     pub fn check(&self, case: String, model: impl Fn() + Send + Sync + 'static) {
         let mut builder = loom::model::Builder::new();
         // Environment variables must not be able to cut the exploration short.
-        (builder.max_permutations, builder.max_duration) = (None, None);
-        (builder.preemption_bound, builder.checkpoint_file) = (self.bound, None);
+        builder.max_permutations = None;
+        builder.max_duration = None;
+        builder.preemption_bound = self.bound;
+        builder.checkpoint_file = None;
         builder.max_branches = 30_000;
         let counted = self.interleavings.clone();
         name_failures();
@@ -86,8 +88,8 @@ impl Search {
 
     /// Adds the search to the summary or, if a filter has selected it, prints its size.
     pub fn report(self, name: &str) {
-        let (runs, seconds) =
-            (self.interleavings.load(Relaxed), self.started.elapsed().as_secs_f64());
+        let runs = self.interleavings.load(Relaxed);
+        let seconds = self.started.elapsed().as_secs_f64();
         if is_complete_run() {
             TOTALS[0].fetch_add(runs, Relaxed);
             TOTALS[1].fetch_add((seconds * 1e3) as u64, Relaxed);

@@ -197,7 +197,9 @@ impl World {
     fn apply(&mut self, transition: &Transition, loses_response: bool) {
         let (node, sent, finished) = &**transition;
         self.nodes[node.host.id.0 as usize - 1] = node.clone();
-        finished.iter().for_each(|(index, outcome)| self.history.finish(*index, *outcome));
+        for (index, outcome) in finished.iter() {
+            self.history.finish(*index, *outcome);
+        }
         for envelope in sent {
             if envelope.2.is_response() {
                 if !loses_response {
@@ -324,7 +326,9 @@ impl ConditionalModel {
                 let pipelined = later.take_while(|plan| plan.start == Start::Pipelined);
                 let ops = [op].into_iter().chain(pipelined.map(|plan| plan.op));
                 let ops: Vec<_> = (index..).zip(ops).collect();
-                ops.iter().for_each(|(index, op)| next.history.start(*index, *op));
+                for (index, op) in ops.iter() {
+                    next.history.start(*index, *op);
+                }
                 next.handle(node, Event::Clients(ops));
             }
             Action::Deliver(ref envelope, loses_response) => {
@@ -357,8 +361,9 @@ impl ConditionalModel {
             Incident::Tick(node, time) => world.handle(NodeId(node), Event::Tick(time)),
             Incident::Jump(node, time) => world.handle(NodeId(node), Event::Elapse(time)),
             Incident::Elapse(time) | Incident::Settle(time) => {
-                (1..=self.clocks.len() as u32)
-                    .for_each(|node| world.handle(NodeId(node), Event::Elapse(time)));
+                for node in 1..=self.clocks.len() as u32 {
+                    world.handle(NodeId(node), Event::Elapse(time));
+                }
             }
             Incident::Timer(node, timer) => world.handle(NodeId(node), Event::Timer(timer)),
             Incident::Restart(node) => {

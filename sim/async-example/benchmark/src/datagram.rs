@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{NodeId, Spec as _, random::Random, specs::Register};
+use harness::{NodeId, Random, Spec as _, specs::Register};
 use tokio::sync::oneshot;
 
 use crate::register::{Call, NODES, Platform, Replica, Versioned};
@@ -44,8 +44,8 @@ pub struct Rpc {
 impl Rpc {
     /// Begins a call, and returns its datagram and its answer.
     pub fn begin(&self, call: Call) -> (Datagram, oneshot::Receiver<Versioned>) {
-        let (id, (sender, answer)) =
-            (self.last_call.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        let id = self.last_call.fetch_add(1, Ordering::Relaxed);
+        let (sender, answer) = oneshot::channel();
         self.calls.lock().expect("lock is not poisoned").insert(id, sender);
         match call {
             Call::Query => (encode(QUERY, id, (0, 0)), answer),
@@ -56,7 +56,8 @@ impl Rpc {
     /// Handles a datagram, and returns the response, if there is one.
     pub fn receive(&self, datagram: &Datagram) -> Option<Datagram> {
         let word = |index: usize| u64::from_le_bytes(datagram.as_chunks().0[index]);
-        let (id, value) = (word(1), (word(2), word(3)));
+        let id = word(1);
+        let value = (word(2), word(3));
         let call = match word(0) {
             QUERY => Call::Query,
             STORE => Call::Store(value),
@@ -76,8 +77,8 @@ impl Rpc {
         seed: u64,
         workload: Workload,
     ) -> u64 {
-        let (mut random, share) =
-            (Random::new(seed, &id.to_string()), workload.requests / u64::from(NODES));
+        let mut random = Random::new(seed, &id.to_string());
+        let share = workload.requests / u64::from(NODES);
         let requests = (0..share).map(|number| {
             let request =
                 Register::generate(&mut random, 1 + number * u64::from(NODES) + u64::from(id));

@@ -11,8 +11,7 @@ mod register;
 use std::{process::ExitCode, time::Duration};
 
 use harness::{
-    Failure, Model, Sim,
-    fault::FaultName,
+    Failure, FaultName, Model, Sim,
     service::{Async, Replayed},
     specs::RegisterRequest,
 };
@@ -51,10 +50,13 @@ fn compare(unit: &str, engines: &[Engine]) -> f64 {
             rates.push(run() as f64 / (cpu_seconds() - start));
         }
     }
-    rates.iter_mut().for_each(|rates| rates.sort_by(f64::total_cmp));
+    for rates in rates.iter_mut() {
+        rates.sort_by(f64::total_cmp);
+    }
     let median = |engine: usize| rates[engine][ROUNDS / 2];
     for (engine, (name, _)) in engines.iter().enumerate() {
-        let (rate, ratio) = (median(engine), median(0) / median(engine));
+        let rate = median(engine);
+        let ratio = median(0) / median(engine);
         println!(
             "{name:<11}{rate:>9.0} {unit} a CPU second; the harness has {ratio:.2} times that"
         );
@@ -82,7 +84,9 @@ fn harness_runs() -> u64 {
 }
 
 fn peer_runs(run: fn(u64, Workload) -> u64) -> u64 {
-    (0..SEEDS).for_each(|seed| assert_eq!(run(seed, WORKLOAD), WORKLOAD.requests));
+    for seed in 0..SEEDS {
+        assert_eq!(run(seed, WORKLOAD), WORKLOAD.requests);
+    }
     SEEDS
 }
 
@@ -102,7 +106,8 @@ fn main() -> ExitCode {
         ("Model", harness_states),
         ("stateright", || on_stateright::explore(NATIVE_TRANSITIONS) as u64),
     ];
-    let (runs, states) = (compare("runs", &simulators), compare("states", &checkers));
+    let runs = compare("runs", &simulators);
+    let states = compare("states", &checkers);
     let is_met = runs >= TARGET_TO_TURMOIL && states >= TARGET_TO_STATERIGHT;
     let verdict = if is_met { "met" } else { "MISSED" };
     println!(

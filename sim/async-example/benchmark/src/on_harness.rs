@@ -37,7 +37,8 @@ impl Service for Server {
     async fn start(env: Env<Self>, _: Vec<()>) -> Self {
         let replica = Rc::<Replica>::default();
         if env.has_flag(HEARTBEATS) {
-            let (env, replica) = (env.clone(), replica.clone());
+            let env = env.clone();
+            let replica = replica.clone();
             tokio::task::spawn_local(async move { replica.heartbeat(&env, env.id()).await });
         }
         Self { env, replica }

@@ -36,7 +36,8 @@ impl Platform for Host {
 async fn node(id: NodeId, seed: u64, workload: Workload) -> u64 {
     let socket = Endpoint::bind(address(id)).await.expect("the port is free");
     let host = Arc::new(Host { rpc: Rpc::default(), socket });
-    let (server, beating) = (host.clone(), host.clone());
+    let server = host.clone();
+    let beating = host.clone();
     spawn_local(async move { beating.rpc.replica.heartbeat(&*beating, id).await });
     spawn_local(async move {
         let mut datagram = Datagram::default();

@@ -46,16 +46,20 @@ pub fn run(seed: u64, workload: Workload) -> u64 {
         .simulation_duration(workload.duration * 10)
         .max_message_latency(crate::MAX_LATENCY)
         .build();
-    let (answered, finished) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
+    let answered = Rc::new(Cell::new(0));
+    let finished = Rc::new(Cell::new(0));
     for id in 1..=NODES {
-        let (answered, finished) = (answered.clone(), finished.clone());
+        let answered = answered.clone();
+        let finished = finished.clone();
         sim.host(format!("n{id}"), move || {
-            let (answered, finished) = (answered.clone(), finished.clone());
+            let answered = answered.clone();
+            let finished = finished.clone();
             async move {
                 let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
                 let addresses = (1..=NODES).map(|id| turmoil::lookup(format!("n{id}"))).collect();
                 let host = Rc::new(Host { rpc: Rpc::default(), socket, addresses });
-                let (client, beating) = (host.clone(), host.clone());
+                let client = host.clone();
+                let beating = host.clone();
                 spawn_local(async move { beating.rpc.replica.heartbeat(&*beating, id).await });
                 spawn_local(async move {
                     client.sleep(crate::MAX_LATENCY).await;

@@ -110,7 +110,9 @@ impl<S: Service<Record = Record>> Storage<S> {
                 LogIdOf::<Types>::new(CommittedLeaderIdOf::<Types> { term: 0, node_id: 0 }, 0);
             state.apply(Record::Entry(EntryOf::<Types>::new_membership(log_id, members)));
         }
-        records.into_iter().for_each(|record| state.apply(record));
+        for record in records {
+            state.apply(record);
+        }
         if let Some(Snapshot { meta, snapshot }) = state.snapshot.clone() {
             env.sometimes("a node restarts from a snapshot", true);
             state.machine = (meta, snapshot);
@@ -177,7 +179,9 @@ impl<S: Service<Record = Record>> RaftLogStorage<Types> for Storage<S> {
     where
         I: IntoIterator<Item = EntryOf<Types>> + Send,
     {
-        entries.into_iter().for_each(|entry| self.write(Record::Entry(entry)));
+        for entry in entries {
+            self.write(Record::Entry(entry));
+        }
         if self.env.has_flag(EARLY_ACKNOWLEDGEMENT) {
             flushed.io_completed(Ok(()));
             return Ok(());

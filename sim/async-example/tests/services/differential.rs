@@ -14,7 +14,7 @@ use std::{
 };
 
 use harness::{
-    random::Random,
+    Random,
     service::{Async, Env, Listener, Refusal, Service, Stream},
 };
 use tokio::{

@@ -127,7 +127,10 @@ fn over_streams() -> Sim<Roles> {
 }
 
 fn crash_points(summary: &harness::node::Summary) -> u64 {
-    summary.swept.tally.count(harness::tally::Topic::Fault, "crash between file operations")
+    summary
+        .swept
+        .tally
+        .count(harness::low_level::tally::Topic::Fault, "crash between file operations")
 }
 
 #[test]

@@ -24,7 +24,7 @@ mod tutorial;
 
 use std::{env, process::Command, thread};
 
-use harness::{Failure, Node, Sim, fault::FaultName};
+use harness::{Failure, FaultName, Node, Sim};
 
 /// Returns a simulation without any fault.
 fn without_faults<N: Node>() -> Sim<N> {

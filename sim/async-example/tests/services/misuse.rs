@@ -38,7 +38,8 @@ impl Drop for Guard {
 
 impl Faulty {
     async fn make_mistake(&self) {
-        let (env, is) = (&self.env, |flag| self.env.has_flag(flag));
+        let env = &self.env;
+        let is = |flag| self.env.has_flag(flag);
         if is("hash order") {
             env.send(2, format!("{:?}", (0..9).collect::<HashSet<u32>>()));
         } else if is("thread_rng") {
@@ -71,7 +72,8 @@ impl Faulty {
     }
 
     async fn run_away(&self) {
-        let (env, is) = (&self.env, |flag| self.env.has_flag(flag));
+        let env = &self.env;
+        let is = |flag| self.env.has_flag(flag);
         while is("spin") {
             tokio::task::yield_now().await;
         }
@@ -79,7 +81,9 @@ impl Faulty {
             tokio::spawn(pending::<()>());
         }
         while is("slow tasks") {
-            (0..10_000).for_each(|_| drop(tokio::spawn(pending::<()>())));
+            for _ in 0..10_000 {
+                drop(tokio::spawn(pending::<()>()));
+            }
             sleep(Duration::from_millis(1)).await;
         }
         while is("bytes") {

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use harness::{
-    Input, Io, Node, Role, Roles, Sim,
-    history::Outcome,
+    Input, Io, Node, Outcome, Role, Roles, Sim,
     net::{TcpListener, TcpStream, UdpSocket},
     service::{Control, HostResult},
     specs::{Counter, CounterRequest},

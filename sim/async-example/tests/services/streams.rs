@@ -32,7 +32,8 @@ async fn exchange(env: &Env<Echo>, size: usize) -> io::Result<()> {
     let sent: Vec<u8> =
         (0..size).map(|_| random.random_range(b'a' as u32..=b'z' as u32) as u8).collect();
     let stream = env.connect(env.id() % env.nodes().end() + 1, PORT).await?;
-    let ((mut reader, mut writer), mut received) = (tokio::io::split(stream), Vec::new());
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let mut received = Vec::new();
     let write = async {
         writer.write_all(&sent).await?;
         writer.shutdown().await

@@ -90,7 +90,7 @@ fn format_2_scenario_of_c9aa626_keeps_its_verdict_and_its_event_log() {
         sim().main_with(["counter".into(), "replay".into(), scenario, "--log".into(), log.clone()]);
     let expected = std::fs::read_to_string(stored.join("retry.log")).unwrap();
     let actual = std::fs::read_to_string(log).unwrap();
-    assert_eq!(harness::log::first_difference(&expected, &actual), None);
+    assert_eq!(harness::low_level::log::first_difference(&expected, &actual), None);
 }
 
 /// In revision 0, these start times of n2 and n3 differ in the same bits as their numbers.

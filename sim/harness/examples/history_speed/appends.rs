@@ -1,6 +1,6 @@
 //! Histories in which 50 clients append to and read ten keys, for the linearizability checker.
 
-use harness::{linearizability::Entry, random::Random, spec::Spec};
+use harness::{Random, Spec, linearizability::Entry};
 use serde::{Deserialize, Serialize};
 
 const CLIENTS: usize = 50;

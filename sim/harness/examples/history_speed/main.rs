@@ -11,7 +11,7 @@ use std::{
 
 use clap::Parser;
 use harness::{
-    history::Outcome,
+    Outcome,
     linearizability::{self, DEFAULT_BUDGET, Verdict},
     workload::{Isolation, Log, Set, Transactions, Workload},
 };

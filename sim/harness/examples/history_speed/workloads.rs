@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
-    history::{AUDITOR, Done, Outcome},
-    random::Random,
+    Outcome, Random, RecordedOperation,
+    low_level::history::AUDITOR,
     workload::{
         Access, Isolation, Log, LogRequest, LogResponse, OperationOf, Set, SetRequest, SetResponse,
         Transaction, Transactions, Workload,
@@ -33,14 +33,19 @@ impl<W: Workload> Case<W> {
         history.sort_by_key(|operation| operation.invoked);
         let invoked = history.len() as u64 + 3 * LATENCY;
         let last = operation(request, invoked, invoked + 1, Outcome::Ok(response));
-        history.push(Done { client: AUDITOR, ..last });
+        history.push(RecordedOperation { client: AUDITOR, ..last });
         Self { history, flaw }
     }
 }
 
-fn operation<A, R>(action: A, invoked: u64, returned: u64, outcome: Outcome<R>) -> Done<A, R> {
+fn operation<A, R>(
+    action: A,
+    invoked: u64,
+    returned: u64,
+    outcome: Outcome<R>,
+) -> RecordedOperation<A, R> {
     let returned = Some(returned);
-    Done {
+    RecordedOperation {
         client: 0,
         node: 0,
         action,
@@ -53,7 +58,7 @@ fn operation<A, R>(action: A, invoked: u64, returned: u64, outcome: Outcome<R>) 
 }
 
 /// Returns an operation that took effect at `time`. One in 50 has an unknown outcome.
-fn around<A, R>(random: &mut Random, time: u64, action: A, response: R) -> Done<A, R> {
+fn around<A, R>(random: &mut Random, time: u64, action: A, response: R) -> RecordedOperation<A, R> {
     let invoked = time + random.random_range(0..LATENCY);
     let returned = time + LATENCY + random.random_range(0..LATENCY);
     let is_known = random.random_bool(0.98);

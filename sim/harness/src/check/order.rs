@@ -1,11 +1,11 @@
 //! Real-time order check: an operation must observe everything that completed before it started.
 
 /// A version that all later operations must observe: the completion time, the version, and the operation's index.
-pub type Seen<V> = (u64, V, usize);
+pub type CompletedVersion<V> = (u64, V, usize);
 
 /// An operation to check against those that completed before it started.
 #[derive(Clone, Debug)]
-pub struct Begun<V> {
+pub struct StartedOperation<V> {
     /// The invocation time.
     pub at: u64,
     /// The version that the operation wrote or read. `None` if a read found nothing.
@@ -20,13 +20,13 @@ pub struct Begun<V> {
 ///
 /// Sorts both lists by time, and sweeps them while tracking the newest version so far. O(n log n).
 pub fn overtaken<V: Ord + Clone>(
-    mut seen: Vec<Seen<V>>,
-    mut begun: Vec<Begun<V>>,
-) -> Option<(Begun<V>, Seen<V>)> {
+    mut seen: Vec<CompletedVersion<V>>,
+    mut begun: Vec<StartedOperation<V>>,
+) -> Option<(StartedOperation<V>, CompletedVersion<V>)> {
     seen.sort_unstable();
     begun.sort_unstable_by_key(|begun| (begun.at, begun.place));
     let mut seen = seen.into_iter().peekable();
-    let mut newest: Option<Seen<V>> = None;
+    let mut newest: Option<CompletedVersion<V>> = None;
     for begun in begun {
         while let Some(next) = seen.next_if(|(at, _, _)| *at < begun.at) {
             if newest.as_ref().is_none_or(|(_, version, _)| next.1 > *version) {
@@ -34,9 +34,10 @@ pub fn overtaken<V: Ord + Clone>(
             }
         }
         let Some(newest) = &newest else { continue };
-        let is_older = match begun.is_write {
-            true => begun.version.as_ref() <= Some(&newest.1),
-            false => begun.version.as_ref() < Some(&newest.1),
+        let is_older = if begun.is_write {
+            begun.version.as_ref() <= Some(&newest.1)
+        } else {
+            begun.version.as_ref() < Some(&newest.1)
         };
         if is_older {
             return Some((begun, newest.clone()));
@@ -45,12 +46,14 @@ pub fn overtaken<V: Ord + Clone>(
     None
 }
 
+released_names!(order);
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn begun(at: u64, version: Option<u32>, is_write: bool) -> Begun<u32> {
-        Begun { at, version, place: 9, is_write }
+    fn begun(at: u64, version: Option<u32>, is_write: bool) -> StartedOperation<u32> {
+        StartedOperation { at, version, place: 9, is_write }
     }
 
     #[test]

@@ -122,7 +122,9 @@ impl Content {
         if self.ideal.is_none() {
             self.ideal = Some(self.real.clone());
             let versions = self.pending.values_mut().flat_map(|pending| &mut pending.versions);
-            versions.for_each(|version| version.ideal = Some(version.real.clone()));
+            for version in versions {
+                version.ideal = Some(version.real.clone());
+            }
         }
     }
 
@@ -225,7 +227,9 @@ impl Content {
         if self.pending.values().all(|pending| pending.fate == Fate::Written) {
             for (first, count) in consecutive_runs(std::mem::take(&mut self.pending).into_keys()) {
                 let range = self.range(first).start..self.range(first + count - 1).end;
-                self.images().for_each(|image| image.persist_and_grow(range.clone()));
+                for image in self.images() {
+                    image.persist_and_grow(range.clone());
+                }
             }
             self.grow_platters(self.length());
             return Vec::new();
@@ -271,7 +275,8 @@ impl Content {
             if arrives && pending.fate == Fate::Written {
                 self.write_back(index);
             } else {
-                (pending.fate, pending.versions) = (Fate::Dropped, Vec::new());
+                pending.fate = Fate::Dropped;
+                pending.versions = Vec::new();
                 dropped.push(index);
             }
         }
@@ -294,7 +299,9 @@ impl Content {
         let end = ((index + 1) * self.sector_bytes).min(self.length());
         self.grow_platters(end);
         let range = self.range(index);
-        self.images().for_each(|image| image.persist(range.clone()));
+        for image in self.images() {
+            image.persist(range.clone());
+        }
     }
 
     fn grow_platters(&mut self, length: usize) {
@@ -375,7 +382,8 @@ impl Content {
 
     /// Draws the file's length after a power failure. None, all or part of any unsynced growth survives.
     fn surviving_length(&self, random: &mut Random) -> usize {
-        let (min, max) = (self.real.platter.len(), self.length());
+        let min = self.real.platter.len();
+        let max = self.length();
         match random.random_range(0..3_u32) {
             0 => min,
             1 => max,

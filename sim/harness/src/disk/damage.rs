@@ -4,7 +4,7 @@ use std::fmt;
 
 /// A byte range of a file (an extent).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct Extent {
     /// The file's name at the time of the report.
     pub file: String,
     /// The offset, in bytes.
@@ -13,7 +13,7 @@ pub struct Place {
     pub length: u64,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Extent {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { file, at, length } = self;
         let plural = if *length == 1 { "" } else { "s" };
@@ -27,23 +27,23 @@ pub enum Damage {
     /// A bit flip in data at rest.
     Flipped {
         /// The affected byte.
-        place: Place,
+        place: Extent,
         /// The bit, from 0 (least significant) to 7.
         bit: u32,
     },
     /// Two sectors at rest were swapped.
-    Swapped(Place, Place),
+    Swapped(Extent, Extent),
     /// A misdirected write, which an fsync reported as durable.
     Misdirected {
         /// The intended location.
-        meant: Place,
+        meant: Extent,
         /// The location that was overwritten. `None` if the disk held nothing else.
-        hit: Option<Place>,
+        hit: Option<Extent>,
     },
     /// A lost write, which an fsync reported as durable.
-    Lost(Place),
+    Lost(Extent),
     /// Data that a failed fsync marked clean. It is never written back, although a later fsync succeeds.
-    Dropped(Place),
+    Dropped(Extent),
 }
 
 impl fmt::Display for Damage {
@@ -70,9 +70,9 @@ impl fmt::Display for Damage {
 pub struct PowerLoss {
     /// The sectors whose latest contents were lost. Each has its synced contents, an intermediate version or zeros, or
     /// lies beyond the end of the file.
-    pub lost: Vec<Place>,
+    pub lost: Vec<Extent>,
     /// The torn sectors, which are partly new and partly old.
-    pub torn: Vec<Place>,
+    pub torn: Vec<Extent>,
     /// The number of trailing directory operations that were lost.
     pub names: usize,
 }

@@ -4,7 +4,7 @@ use std::{io, ops::Range};
 
 use super::{
     content::{FaultySector, WriteFault, consecutive_runs},
-    damage::{Damage, Place, PowerLoss},
+    damage::{Damage, Extent, PowerLoss},
     names::FileId,
     state::State,
 };
@@ -20,14 +20,14 @@ fn fsync_error() -> io::Error {
 
 impl State {
     /// Returns the extent of `count` sectors of a file, clamped to its length.
-    fn place(&mut self, id: FileId, first: usize, count: usize) -> Place {
+    fn place(&mut self, id: FileId, first: usize, count: usize) -> Extent {
         let content = self.content(id);
         let length: usize = (first..first + count).map(|sector| content.bytes_of(sector)).sum();
         let at = (first * self.sector_bytes) as u64;
-        Place { file: self.names.name(id), at, length: length as u64 }
+        Extent { file: self.names.name(id), at, length: length as u64 }
     }
 
-    fn extents(&mut self, id: FileId, sectors: Vec<usize>) -> Vec<Place> {
+    fn extents(&mut self, id: FileId, sectors: Vec<usize>) -> Vec<Extent> {
         let found = consecutive_runs(sectors).into_iter();
         found.map(|(first, count)| self.place(id, first, count)).collect()
     }
@@ -40,7 +40,8 @@ impl State {
             // Work on a copy, so that extents are reported with the names and lengths from before the failure.
             let mut after = self.content(id).clone();
             let loss = after.power_off(self.has_ordered_appends, random);
-            let (lost, torn) = (loss.lost.len(), loss.torn.iter().count());
+            let lost = loss.lost.len();
+            let torn = loss.torn.iter().count();
             self.counts.lost_sectors += lost as u64;
             self.counts.torn_sectors += torn as u64;
             done.lost.extend(self.extents(id, loss.lost));
@@ -118,7 +119,7 @@ impl State {
         own: &Range<usize>,
         run: &[FaultySector],
         seed: u64,
-    ) -> Option<Place> {
+    ) -> Option<Extent> {
         let mut others = self.at_rest();
         others.retain(|(file_id, sector)| *file_id != id || !own.contains(sector));
         if others.is_empty() {
@@ -169,19 +170,21 @@ impl State {
         let content = self.content(id);
         let is_at_rest =
             at < content.platter().len() && content.at_rest().any(|other| other == sector);
-        match is_at_rest && bit < 8 {
-            true => Ok(self.flip(id, at, bit)),
-            false => Err(io::ErrorKind::InvalidInput.into()),
+        if is_at_rest && bit < 8 {
+            Ok(self.flip(id, at, bit))
+        } else {
+            Err(io::ErrorKind::InvalidInput.into())
         }
     }
 
     fn flip(&mut self, id: FileId, at: usize, bit: u32) -> Damage {
-        let (sector, within) = (at / self.sector_bytes, at % self.sector_bytes);
+        let sector = at / self.sector_bytes;
+        let within = at % self.sector_bytes;
         let content = self.content(id);
         let mut bytes = content.sector(sector);
         bytes[within] ^= 1 << bit;
         content.damage(sector, &bytes);
-        let place = Place { file: self.names.name(id), at: at as u64, length: 1 };
+        let place = Extent { file: self.names.name(id), at: at as u64, length: 1 };
         let damage = Damage::Flipped { place, bit };
         self.damage.push(damage.clone());
         damage
@@ -207,17 +210,20 @@ impl State {
         one: (&str, u64),
         other: (&str, u64),
     ) -> io::Result<Damage> {
-        let (one, other) = (self.sector_at(one)?, self.sector_at(other)?);
-        match one == other {
-            true => Err(io::ErrorKind::InvalidInput.into()),
-            false => Ok(self.swap(one, other)),
+        let one = self.sector_at(one)?;
+        let other = self.sector_at(other)?;
+        if one == other {
+            Err(io::ErrorKind::InvalidInput.into())
+        } else {
+            Ok(self.swap(one, other))
         }
     }
 
     /// Returns the sector that starts at this offset, which must be complete and at rest.
     fn sector_at(&mut self, (name, at): (&str, u64)) -> io::Result<Sector> {
         let id = self.names.get(name)?;
-        let (size, at) = (self.sector_bytes, usize::try_from(at).unwrap_or(usize::MAX));
+        let size = self.sector_bytes;
+        let at = usize::try_from(at).unwrap_or(usize::MAX);
         let content = self.content(id);
         let is_complete = at % size == 0 && at.saturating_add(size) <= content.platter().len();
         let is_at_rest = is_complete && content.at_rest().any(|sector| sector == at / size);
@@ -234,14 +240,15 @@ impl State {
     }
 
     /// Returns the extents in which the platter differs from a fault-free one.
-    pub(super) fn damaged(&mut self) -> Vec<Place> {
+    pub(super) fn damaged(&mut self) -> Vec<Extent> {
         let files: Vec<(String, FileId)> =
             self.names.current().iter().map(|(name, id)| (name.clone(), *id)).collect();
         let mut found = Vec::new();
         for (file, id) in files {
             for (at, length) in self.content(id).damaged() {
-                let (at, length) = (at as u64, length as u64);
-                found.push(Place { file: file.clone(), at, length });
+                let at = at as u64;
+                let length = length as u64;
+                found.push(Extent { file: file.clone(), at, length });
             }
         }
         found

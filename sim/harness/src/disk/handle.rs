@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeMap, fmt, io, ops::Range, rc::Rc, syn
 
 use super::{
     content::WriteFault,
-    damage::{Counts, Damage, Place, PowerLoss},
+    damage::{Counts, Damage, Extent, PowerLoss},
     names::FileId,
     state::State,
 };
@@ -184,7 +184,9 @@ impl Disk {
 
     /// Evicts all clean data from the page cache, as under memory pressure, so that reads see the platter.
     pub fn drop_cache(&self) {
-        self.0.borrow_mut().files.values_mut().for_each(|inode| inode.content.drop_cache());
+        for inode in self.0.borrow_mut().files.values_mut() {
+            inode.content.drop_cache();
+        }
     }
 
     /// Flips a random bit of the data at rest, which is durable and has no pending write. Returns `None` if there is
@@ -273,8 +275,11 @@ impl Disk {
     /// Removes the capacity limit, the extra latency and all armed faults. Existing corruption remains.
     pub fn heal(&self) {
         let mut state = self.0.borrow_mut();
-        (state.capacity_bytes, state.latency_us) = (None, 0);
-        (state.next_write, state.next_sync, state.changes_left) = (None, None, None);
+        state.capacity_bytes = None;
+        state.latency_us = 0;
+        state.next_write = None;
+        state.next_sync = None;
+        state.changes_left = None;
     }
 }
 
@@ -320,13 +325,13 @@ impl Disk {
 
     /// Returns the extents that are corrupt now, by file and offset: those in which the platter differs from a
     /// fault-free disk's. Unsynced writes that a power failure lost or tore do not count.
-    pub fn damaged(&self) -> Vec<Place> {
+    pub fn damaged(&self) -> Vec<Extent> {
         self.0.borrow_mut().damaged()
     }
 
     /// Returns whether any byte in this range of a file is corrupt now.
     pub fn is_damaged(&self, file: &str, bytes: &Range<u64>) -> bool {
-        let overlaps = |place: Place| {
+        let overlaps = |place: Extent| {
             place.file == file && place.at < bytes.end && bytes.start < place.at + place.length
         };
         self.damaged().into_iter().any(overlaps)

@@ -97,6 +97,8 @@ pub(crate) mod tree;
 pub(crate) mod volume;
 
 pub use self::{
-    damage::{Counts, Damage, Place, PowerLoss},
+    damage::{Counts, Damage, Extent, PowerLoss},
     handle::{Disk, File},
 };
+
+released_names!(disk);

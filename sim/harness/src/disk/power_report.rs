@@ -1,6 +1,6 @@
 //! A power failure of a tree of files, with the lines that say what it kept, lost and tore.
 
-use super::{damage::Place, names::FileId, tree::Tree};
+use super::{damage::Extent, names::FileId, tree::Tree};
 use crate::util::random::Random;
 
 /// The maximum number of ranges or directory operations that one line lists.
@@ -46,8 +46,8 @@ pub(super) fn power_off(tree: &mut Tree, random: &mut Random) -> Vec<String> {
         }
         for (fate, places) in [("loses", &loss.lost), ("tears", &loss.torn)] {
             let is_visible =
-                |place: &&Place| place.file == file.reported_name && place.at < length as u64;
-            let range = |place: &Place| format!("{}..{}", place.at, place.at + place.length);
+                |place: &&Extent| place.file == file.reported_name && place.at < length as u64;
+            let range = |place: &Extent| format!("{}..{}", place.at, place.at + place.length);
             let ranges: Vec<String> = places.iter().filter(is_visible).map(range).collect();
             if !ranges.is_empty() {
                 fates.push(format!("{fate} writes to {}", listed(&ranges)));

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::log::{Happened, Log};
+use super::log::{Log, StoryEvent};
 use crate::{
     input::plan::{PlannedFault, PlannedKind},
     interface::system::System,
 };
 
-/// The label under which an annotation is stored as a [`Happened::Said`], with JSON as its text.
+/// The label under which an annotation is stored as a [`StoryEvent::Said`], with JSON as its text.
 const LABEL: &str = "annotation";
 
 /// An event for the reader of a story or report.
@@ -54,10 +54,10 @@ pub enum Annotation {
     },
     /// A message whose fate the scenario's network schedule decides. After shrinking, the failure depends on that fate.
     Necessary {
-        /// The id of the message, whose [`Happened::Sent`] precedes this annotation.
+        /// The id of the message, whose [`StoryEvent::Sent`] precedes this annotation.
         message: u64,
     },
-    /// The start of a planned or aimed fault. If its kind is basic, a [`Happened::FaultBegan`] follows.
+    /// The start of a planned or aimed fault. If its kind is basic, a [`StoryEvent::FaultBegan`] follows.
     FaultBegan(PlannedFault),
     /// The end of a fault whose kind is not basic.
     FaultEnded(PlannedKind),
@@ -90,14 +90,14 @@ pub enum Annotation {
 
 impl Annotation {
     /// Returns the annotation that an event holds, if any.
-    pub fn of<S: System>(event: &Happened<S>) -> Option<Self> {
-        let Happened::Said(LABEL, json) = event else { return None };
+    pub fn of<S: System>(event: &StoryEvent<S>) -> Option<Self> {
+        let StoryEvent::Said(LABEL, json) = event else { return None };
         serde_json::from_str(json).ok()
     }
 
     /// Wraps the annotation as a story event.
-    pub fn into_event<S: System>(self) -> Happened<S> {
-        Happened::Said(LABEL, serde_json::to_string(&self).expect("an annotation is plain data"))
+    pub fn into_event<S: System>(self) -> StoryEvent<S> {
+        StoryEvent::Said(LABEL, serde_json::to_string(&self).expect("an annotation is plain data"))
     }
 }
 

@@ -93,7 +93,7 @@ impl<S: System> fmt::Display for Event<'_, S> {
 
 /// An event that may appear in a story.
 #[derive_where(Clone, Debug)]
-pub enum Happened<S: System> {
+pub enum StoryEvent<S: System> {
     /// A message was sent: id, sender, receiver, message and fate.
     Sent(u64, u32, u32, S::Message, Fate),
     /// The message with this id was delivered.
@@ -124,26 +124,26 @@ pub enum Happened<S: System> {
     Said(&'static str, String),
 }
 
-impl<S: System> Happened<S> {
+impl<S: System> StoryEvent<S> {
     fn of(event: &Event<'_, S>) -> Option<Self> {
         Some(match event {
             Event::Sent(id, from, to, message, fate) => {
                 if !S::is_told(message) {
                     return None;
                 }
-                Happened::Sent(*id, *from, *to, (*message).clone(), *fate)
+                StoryEvent::Sent(*id, *from, *to, (*message).clone(), *fate)
             }
-            Event::Arrived(id, _) => Happened::Arrived(*id),
-            Event::ArrivedNowhere(id, _) => Happened::ArrivedNowhere(*id),
-            Event::LostByScript(id, _) => Happened::LostByScript(*id),
-            Event::Invoked(index, ..) => Happened::Invoked(*index),
-            Event::FaultBegan(kind) => Happened::FaultBegan((*kind).clone()),
-            Event::FaultEnded(kind) => Happened::FaultEnded((*kind).clone()),
-            Event::Stopped(node, lost) => Happened::Stopped(*node, *lost),
-            Event::Started(node) => Happened::Started(*node),
-            Event::Changed(node, change) => Happened::Asked(*node, (*change).clone()),
-            Event::Script(at, step) => Happened::Script(*at, (*step).clone()),
-            Event::Phase(name) => Happened::Phase(name),
+            Event::Arrived(id, _) => StoryEvent::Arrived(*id),
+            Event::ArrivedNowhere(id, _) => StoryEvent::ArrivedNowhere(*id),
+            Event::LostByScript(id, _) => StoryEvent::LostByScript(*id),
+            Event::Invoked(index, ..) => StoryEvent::Invoked(*index),
+            Event::FaultBegan(kind) => StoryEvent::FaultBegan((*kind).clone()),
+            Event::FaultEnded(kind) => StoryEvent::FaultEnded((*kind).clone()),
+            Event::Stopped(node, lost) => StoryEvent::Stopped(*node, *lost),
+            Event::Started(node) => StoryEvent::Started(*node),
+            Event::Changed(node, change) => StoryEvent::Asked(*node, (*change).clone()),
+            Event::Script(at, step) => StoryEvent::Script(*at, (*step).clone()),
+            Event::Phase(name) => StoryEvent::Phase(name),
             // The run reports the end of an operation itself, because a late reply does not count.
             Event::Answered(..) | Event::Unanswered(..) => return None,
             Event::Fired(..) | Event::Synced(..) | Event::Noted(..) | Event::Found(..) => {
@@ -156,8 +156,10 @@ impl<S: System> Happened<S> {
 /// Describes where two logs diverge: the number of the first differing event, the event before it, and both versions.
 /// Returns `None` if the logs are byte-identical.
 pub fn first_difference(one: &str, other: &str) -> Option<String> {
-    let (mut one, mut other) = (one.split_inclusive('\n'), other.split_inclusive('\n'));
-    let (mut number, mut before) = (1, "(the start)");
+    let mut one = one.split_inclusive('\n');
+    let mut other = other.split_inclusive('\n');
+    let mut number = 1;
+    let mut before = "(the start)";
     loop {
         match (one.next(), other.next()) {
             (None, None) => return None,
@@ -174,7 +176,7 @@ pub fn first_difference(one: &str, other: &str) -> Option<String> {
 }
 
 /// The events for a story, each with its time in microseconds since the run began.
-pub type Told<S> = Vec<(u64, Happened<S>)>;
+pub type StoryEvents<S> = Vec<(u64, StoryEvent<S>)>;
 
 thread_local! {
     static IS_DETAILED: Cell<bool> = const { Cell::new(false) };
@@ -195,7 +197,7 @@ pub struct Log<S: System> {
     /// Events consist of small integers, and this hasher needs only one multiplication for each.
     hash: FxHasher,
     text: Option<String>,
-    story_events: Told<S>,
+    story_events: StoryEvents<S>,
     events: u64,
 }
 
@@ -241,7 +243,7 @@ impl<S: System> Log<S> {
         if let Event::Sent(id, _, _, message, _) = event {
             self.write_detail(at, &format_args!("#{id} is {message:?}"));
         }
-        self.story_events.extend(Happened::of(event).map(|happened| (at, happened)));
+        self.story_events.extend(StoryEvent::of(event).map(|happened| (at, happened)));
     }
 
     /// Adds a line to the text if it is [detailed](detail_this_thread). The hash does not cover it.
@@ -259,7 +261,7 @@ impl<S: System> Log<S> {
     }
 
     /// Records an event for the story only. It affects neither the hash nor the text.
-    pub fn tell(&mut self, at: u64, happened: impl FnOnce() -> Happened<S>) {
+    pub fn tell(&mut self, at: u64, happened: impl FnOnce() -> StoryEvent<S>) {
         if self.text.is_some() {
             self.story_events.push((at, happened()));
         }
@@ -281,10 +283,12 @@ impl<S: System> Log<S> {
     }
 
     /// Returns the log's text and the story events, if they were kept.
-    pub fn into_text(self) -> (Option<String>, Told<S>) {
+    pub fn into_text(self) -> (Option<String>, StoryEvents<S>) {
         (self.text, self.story_events)
     }
 }
+
+released_names!(log);
 
 #[cfg(test)]
 mod tests {

@@ -7,7 +7,7 @@ use crate::interface::system::{Effects, Input, System};
 
 /// The cause of a recorded step.
 #[derive_where(Clone, Debug)]
-pub enum Given<S: System> {
+pub enum StepCause<S: System> {
     /// The node started and recovered its journal.
     Start,
     /// The node crashed and lost its unsynced entries.
@@ -26,7 +26,9 @@ pub struct RecordedStep<S: System> {
     /// The node's monotonic clock, in microseconds since it started.
     pub uptime_us: u64,
     /// The cause of the step.
-    pub given: Given<S>,
+    pub given: StepCause<S>,
     /// The outputs of the step.
     pub effects: Effects<S>,
 }
+
+released_names!(trace);

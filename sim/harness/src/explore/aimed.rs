@@ -45,7 +45,8 @@ enum GrayFailure {
 pub fn plan<C: Setup, A, W>(scenario: Scenario<C, A, W>) -> Plan<C, A, W> {
     let mut plan = Plan::from(scenario);
     let mut random = Random::new(plan.seed, "gray failures");
-    let (profile, nodes) = (Profile::of(plan.seed), plan.cluster.nodes());
+    let profile = Profile::of(plan.seed);
+    let nodes = plan.cluster.nodes();
     // Each run either hits a few kinds of step almost always, or all kinds now and then.
     let (faults, percents): (_, &[_]) = match profile {
         Profile::Isolations => (vec![FaultName::Partition], &[(100, 30), (100, 30), (50, 50)]),
@@ -105,8 +106,8 @@ pub(super) fn gray_failures(nodes: u32, load_ms: u64, random: &mut Random) -> Ve
             GrayFailure::GroupCrash => FaultKind::Crash(group.clone()).into(),
             GrayFailure::GroupPartition => FaultKind::Partition(group.clone()).into(),
         };
-        let (at_ms, for_ms) =
-            (random.random_range(0..load_ms), random.random_range(50..=interval_ms));
+        let at_ms = random.random_range(0..load_ms);
+        let for_ms = random.random_range(50..=interval_ms);
         PlannedFault::new(at_ms * 1_000, for_ms * 1_000, kind)
     };
     (0..load_ms.div_ceil(interval_ms)).map(fault).collect()

@@ -28,7 +28,9 @@ pub fn breed<S: Bred>(
             change::<S>(&mut child, other, random);
         }
         let numbered = child.operations.iter_mut().enumerate();
-        numbered.for_each(|(number, operation)| S::make_unique(&mut operation.action, number));
+        for (number, operation) in numbered {
+            S::make_unique(&mut operation.action, number);
+        }
         if child.check().is_ok() && S::is_fair(&child) {
             return child;
         }
@@ -51,7 +53,9 @@ fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mu
         _ => {
             let factor = [1, 2, 6, 8][random.random_range(0..4_usize)];
             let operations = child.operations.iter_mut();
-            operations.for_each(|operation| operation.after_us = operation.after_us * factor / 4);
+            for operation in operations {
+                operation.after_us = operation.after_us * factor / 4;
+            }
         }
     }
     child.changes.sort_by_key(|change| change.at_ms);

@@ -3,7 +3,7 @@
 use crate::{
     check::violation::Violation,
     events::log::{detail_this_thread, first_difference},
-    run::{Verdict, property::Judged},
+    run::{Verdict, property::HasProperties},
 };
 
 /// The property that is violated if two runs of one seed differ.
@@ -34,7 +34,7 @@ pub fn is_nondeterministic(violation: &Violation) -> bool {
 /// Repeats a run that had the log hash `hash` and ended with `violation`, and returns the violation to report. `rerun`
 /// takes `keep_text`. If the runs differ, the result keeps the original violation, and adds where they diverge.
 /// `first_text` is the detailed log of the first run, if it was kept.
-pub(crate) fn recheck<S: Judged>(
+pub(crate) fn recheck<S: HasProperties>(
     hash: u64,
     violation: Option<Violation>,
     first_text: Option<String>,
@@ -92,7 +92,8 @@ pub(crate) fn recheck<S: Judged>(
 /// Guesses the source of nondeterminism from two event logs.
 fn likely_cause(one: &str, other: &str) -> Option<&'static str> {
     let at = one.lines().zip(other.lines()).position(|(one, other)| one != other)?;
-    let (mut left, mut right) = (words_of_instant(one, at), words_of_instant(other, at));
+    let mut left = words_of_instant(one, at);
+    let mut right = words_of_instant(other, at);
     let is_clock = left.contains(&"tv_sec") || left.contains(&"tv_nsec");
     let (&first, &second) = left.iter().zip(&right).find(|(left, right)| left != right)?;
     left.sort_unstable();

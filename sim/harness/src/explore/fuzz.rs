@@ -16,9 +16,9 @@ use crate::{
         fault::{Fault, FaultName},
         network::{Fate, Sent},
         plan::Plan,
-        scenario::{Action, Operation, Setup, Wanted, Wish},
+        scenario::{Action, AdminOperation, Operation, ScheduledAdminOperation, Setup},
     },
-    run::{Verdict, property::Judged},
+    run::{Verdict, property::HasProperties},
     util::{
         panics::{add_panic_location, quiet_this_thread},
         random::Random,
@@ -41,7 +41,7 @@ pub trait Generator {
     /// A client's request.
     type Action: Action;
     /// An administrative operation.
-    type Change: Wish + Clone + Serialize + DeserializeOwned;
+    type Change: AdminOperation + Clone + Serialize + DeserializeOwned;
 
     /// Generates the plan of a seed, which must be valid and within the fault budget.
     fn plan(&self, seed: u64) -> Generated<Self>;
@@ -124,9 +124,11 @@ impl Edit {
         number: u32,
         plan: &mut Generated<G>,
     ) -> Option<()> {
-        let (random, nodes) = (&mut Random::new(self.seed.into(), "edit"), plan.cluster.nodes());
+        let random = &mut Random::new(self.seed.into(), "edit");
+        let nodes = plan.cluster.nodes();
         let [node, peer] = [self.node, self.choice].map(|byte| 1 + u32::from(byte) % nodes);
-        let (at_ms, for_ms) = (self.share(plan.heal_at_ms), 1 + self.scaled(plan.heal_at_ms / 2));
+        let at_ms = self.share(plan.heal_at_ms);
+        let for_ms = 1 + self.scaled(plan.heal_at_ms / 2);
         let request = self.share(plan.operations.len() as u64) as usize;
         let fault = usize::from(self.choice).checked_rem(plan.faults.len());
         let pause_us = self.scaled(plan.heal_at_ms * 250);
@@ -158,14 +160,15 @@ impl Edit {
             }
             EditKind::AddGrayFailure => {
                 let mut added = gray_failures(nodes, 1, random).pop()?;
-                (added.at_us, added.for_us) = (at_ms * 1_000, for_ms * 1_000);
+                added.at_us = at_ms * 1_000;
+                added.for_us = for_ms * 1_000;
                 plan.extension.faults.push(added);
             }
             EditKind::MoveFault => plan.faults[fault?].at_ms = at_ms,
             EditKind::RemoveFault => _ = plan.faults.remove(fault?),
-            EditKind::AddChange => {
-                plan.changes.push(Wanted { at_ms, kind: generator.change(node, random)? })
-            }
+            EditKind::AddChange => plan
+                .changes
+                .push(ScheduledAdminOperation { at_ms, kind: generator.change(node, random)? }),
             EditKind::DropMessage => plan.extension.fates.push(sent(Fate::Lost)),
             EditKind::DuplicateMessage => {
                 plan.extension.fates.push(sent(Fate::Twice(min_us, delay_us)))
@@ -192,7 +195,7 @@ impl Edit {
 ///
 /// Each failing input, each of at most one byte, and one in 16 of the others run twice. If the two logs differ, the violation is
 /// [nondeterministic](crate::sweep::is_nondeterministic).
-pub fn check<S: Judged>(
+pub fn check<S: HasProperties>(
     input: &[u8],
     run: impl Fn(bool) -> Verdict<S> + Sync,
 ) -> Option<Violation> {
@@ -265,7 +268,8 @@ mod tests {
 
     #[test]
     fn edits_generate_every_kind_of_fault_that_suits_any_system() {
-        let (mut random, mut names) = (Random::new(0, "inputs"), BTreeSet::new());
+        let mut random = Random::new(0, "inputs");
+        let mut names = BTreeSet::new();
         for length in 0..400 {
             let input = Vec::from_iter((0..length).map(|_| random.random_range(0..256_u32) as u8));
             let plan = decode(&OneFault, &input);

@@ -14,7 +14,7 @@ use crate::{
     check::violation::Violation,
     interface::system::ScenarioOf,
     record::tally::Tally,
-    run::{Verdict, property::Judged},
+    run::{Verdict, property::HasProperties},
     util::random::Random,
 };
 
@@ -33,31 +33,31 @@ pub struct Hunt {
 }
 
 /// The result of a search.
-pub struct Hunted<S> {
+pub struct HuntResult<S> {
     /// The number of scenarios run.
     pub runs: u64,
     /// The first failing scenario, its 1-based run number, and its violation.
     pub failed: Option<(S, u64, Violation)>,
     /// The coverage.
-    pub kept: Kept<S>,
+    pub kept: Corpus<S>,
     /// The CPU time spent generating, running and checking scenarios.
     pub cpu: Duration,
 }
 
 /// The coverage of a search: the counters that its runs have hit.
 #[derive(Debug)]
-pub struct Kept<S> {
+pub struct Corpus<S> {
     seen: BTreeSet<String>,
     scenario: PhantomData<S>,
 }
 
-impl<S> Default for Kept<S> {
+impl<S> Default for Corpus<S> {
     fn default() -> Self {
         Self { seen: BTreeSet::new(), scenario: PhantomData }
     }
 }
 
-impl<S: Clone> Kept<S> {
+impl<S: Clone> Corpus<S> {
     /// Returns the number of distinct counters hit.
     pub fn len(&self) -> usize {
         self.seen.len()
@@ -71,12 +71,12 @@ impl<S: Clone> Kept<S> {
 
 /// Searches until a scenario fails or the budget of runs is spent. `fresh` generates the scenario of a seed. `progress`
 /// receives the number of runs so far and the number of distinct counters hit.
-pub fn hunt<S: Judged>(
+pub fn hunt<S: HasProperties>(
     config: Hunt,
     fresh: impl Fn(u64) -> ScenarioOf<S>,
     run: impl Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64, usize),
-) -> Hunted<ScenarioOf<S>>
+) -> HuntResult<ScenarioOf<S>>
 where
     ScenarioOf<S>: Sync + Send,
 {
@@ -84,15 +84,16 @@ where
 }
 
 /// Like [`hunt`], for inputs of any type.
-pub fn hunt_inputs<S: Judged, I: Sync>(
+pub fn hunt_inputs<S: HasProperties, I: Sync>(
     config: Hunt,
     fresh: impl Fn(u64) -> I,
     run: impl Fn(&I, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64, usize),
-) -> Hunted<I> {
+) -> HuntResult<I> {
     let mut random = Random::new(config.seed, "hunt");
     let before = thread_cpu();
-    let mut hunted = Hunted { runs: 0, failed: None, kept: Kept::default(), cpu: Duration::ZERO };
+    let mut hunted =
+        HuntResult { runs: 0, failed: None, kept: Corpus::default(), cpu: Duration::ZERO };
     while hunted.runs < config.runs && hunted.failed.is_none() {
         let remaining = usize::try_from(config.runs - hunted.runs).unwrap_or(BATCH);
         let batch: Vec<I> =
@@ -121,7 +122,7 @@ struct RunResult {
 }
 
 /// Runs scenarios in parallel, each on a fresh thread. No scenario starts after one has failed.
-fn run_all<S: Judged, I: Sync>(
+fn run_all<S: HasProperties, I: Sync>(
     all: &[I],
     jobs: usize,
     run: &(impl Fn(&I, bool) -> Verdict<S> + Sync),
@@ -154,3 +155,5 @@ fn run_all<S: Judged, I: Sync>(
     result.sort_by_key(|(index, _)| *index);
     result.into_iter().map(|(_, result)| result).collect()
 }
+
+released_names!(hunt);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, hash_map::Entry};
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-use crate::record::tally::{Gate, Tally};
+use crate::record::tally::{CoverageAssertion, Tally};
 
 /// The pairwise coverage of a set of runs.
 #[derive(Clone, Debug, Default)]
@@ -44,12 +44,16 @@ impl Novelty {
     }
 
     /// Names each pair of one assertion from `left` and one from `right` that no run has met together.
-    pub fn missing_pairs(&self, left: &[Gate], right: &[Gate]) -> Vec<String> {
-        let indices = |gate: &Gate| -> Vec<u32> {
+    pub fn missing_pairs(
+        &self,
+        left: &[CoverageAssertion],
+        right: &[CoverageAssertion],
+    ) -> Vec<String> {
+        let indices = |gate: &CoverageAssertion| -> Vec<u32> {
             let names = gate.any_of.iter().map(|name| format!("{:?} {name}", gate.topic));
             names.filter_map(|name| self.names.get(&name).copied()).collect()
         };
-        let is_met = |one: &Gate, other: &Gate| {
+        let is_met = |one: &CoverageAssertion, other: &CoverageAssertion| {
             let others = indices(other);
             indices(one)
                 .into_iter()
@@ -81,7 +85,8 @@ impl Novelty {
         let indices: FxHashMap<u32, u32> =
             other.names.iter().map(|(name, index)| (*index, self.index(name.clone()))).collect();
         for ((first, second), hit) in &other.pairs {
-            let (first, second) = (indices[first], indices[second]);
+            let first = indices[first];
+            let second = indices[second];
             let pair = self.pairs.entry((first.min(second), first.max(second)));
             pair.and_modify(|(_, is_alone)| *is_alone = false).or_insert(*hit);
         }
@@ -91,7 +96,8 @@ impl Novelty {
     pub(crate) fn snapshot(&self) -> Snapshot {
         let ranks: FxHashMap<u32, u32> = self.names.values().copied().zip(0..).collect();
         let ranked = |((first, second), (seed, is_alone)): (&(u32, u32), &(u64, bool))| {
-            let (first, second) = (ranks[first], ranks[second]);
+            let first = ranks[first];
+            let second = ranks[second];
             (first.min(second), first.max(second), is_alone.then_some(*seed))
         };
         let mut pairs: Vec<_> = self.pairs.iter().map(ranked).collect();
@@ -171,11 +177,13 @@ mod tests {
         let mut novelty = Novelty::default();
         for (seed, names) in (0..).zip([["a", "b"], ["b", "c"]]) {
             let mut tally = Tally::default();
-            names.into_iter().for_each(|name| tally.sometimes(name));
+            for name in names {
+                tally.sometimes(name);
+            }
             novelty.add(seed, &tally);
         }
-        let gates =
-            ["a", "b", "c", "d"].map(|name| Gate::new(crate::record::tally::Topic::Event, name));
+        let gates = ["a", "b", "c", "d"]
+            .map(|name| CoverageAssertion::new(crate::record::tally::Topic::Event, name));
         assert_eq!(novelty.missing_pairs(&gates[..1], &gates[1..]), ["a with c", "a with d"]);
     }
 }

@@ -3,7 +3,7 @@
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use serde_json::{Value, json};
 
-use super::sweep::Swept;
+use super::sweep::SweepResult;
 use crate::{
     record::tally::{Tally, Topic},
     util::text,
@@ -28,7 +28,7 @@ const ROW_NAMES: [&str; 11] = [
 const FRAME: usize = 7;
 
 /// Formats every counter of a sweep as a table of at most `width` columns. Rows wrap between names.
-pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
+pub fn table(swept: &SweepResult, missing: &[String], width: usize) -> String {
     let names = ROW_NAMES.iter().map(|name| name.len()).max().unwrap_or(0);
     let text_width = width.saturating_sub(names + FRAME);
     let counters = |topic| counters(&swept.tally, topic, text_width);
@@ -75,7 +75,7 @@ pub fn table(swept: &Swept, missing: &[String], width: usize) -> String {
 const EMPTY_ROW: &str = "0";
 
 /// Estimates the chance that one more seed adds coverage.
-fn new_coverage(swept: &Swept) -> String {
+fn new_coverage(swept: &SweepResult) -> String {
     let (runs, alone) = swept.novelty.alone();
     let share = 100.0 * alone as f64 / runs.max(1) as f64;
     let pairs = swept.novelty.pairs();
@@ -85,25 +85,26 @@ fn new_coverage(swept: &Swept) -> String {
     )
 }
 
-fn simulated_s(swept: &Swept) -> f64 {
+fn simulated_s(swept: &SweepResult) -> f64 {
     swept.simulated_us as f64 / 1e6
 }
 
-fn cpu_s(swept: &Swept) -> f64 {
+fn cpu_s(swept: &SweepResult) -> f64 {
     swept.cpu.as_secs_f64().max(1e-9)
 }
 
 /// Formats a topic's total, followed by each of its counters.
 fn counters(tally: &Tally, topic: Topic, text_width: usize) -> String {
     let each: Vec<String> = tally.of(topic).map(|(name, n)| format!("{name} {n}")).collect();
-    match each.is_empty() {
-        true => EMPTY_ROW.into(),
-        false => format!("{}\n{}", tally.total(topic), text::listed(&each, text_width)),
+    if each.is_empty() {
+        EMPTY_ROW.into()
+    } else {
+        format!("{}\n{}", tally.total(topic), text::listed(&each, text_width))
     }
 }
 
 /// Formats a sweep as JSON.
-pub fn json(swept: &Swept, missing: &[String], verdict: &str) -> Value {
+pub fn json(swept: &SweepResult, missing: &[String], verdict: &str) -> Value {
     let topic = |topic| -> Value {
         swept.tally.of(topic).map(|(name, count)| (name.to_string(), json!(count))).collect()
     };
@@ -153,7 +154,8 @@ mod tests {
     fn table_fits_the_terminal_and_wraps_between_names() {
         let names: Vec<String> =
             (0..35).map(|n| format!("event {n}, {}", "more ".repeat(n % 5).trim())).collect();
-        let mut swept = Swept { seeds: 10, wall: Duration::from_secs(1), ..Swept::default() };
+        let mut swept =
+            SweepResult { seeds: 10, wall: Duration::from_secs(1), ..SweepResult::default() };
         for name in &names {
             swept.tally.add_many(Topic::Event, name.clone(), 12_345);
         }
@@ -163,7 +165,8 @@ mod tests {
             let widest = table.lines().map(|line| line.chars().count()).max();
             assert!(widest.is_some_and(|widest| widest <= width), "{width}: {widest:?}\n{table}");
             // A name that is longer than a line wraps between its words.
-            let (longest, counted) = (width - 14 - FRAME, " 12345,".len());
+            let longest = width - 14 - FRAME;
+            let counted = " 12345,".len();
             let fits = |name: &&String| name.len() + counted <= longest;
             let short: Vec<&String> = names.iter().filter(fits).collect();
             assert!(short.len() > names.len() / 2);

@@ -22,7 +22,8 @@ pub fn search<S: Narrated>(
     replay: &str,
 ) -> io::Result<bool> {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let (from, count) = (seeds.start, seeds.end.saturating_sub(seeds.start));
+    let from = seeds.start;
+    let count = seeds.end.saturating_sub(seeds.start);
     let config = Sweep { from, seeds: count, jobs, stop_at_first: true, logs: None };
     let swept = sweep(&config, |seed, keep_text| run::<S>(&scenario(seed), keep_text), |_| {})?;
     let ms = swept.wall.as_millis();
@@ -35,9 +36,10 @@ pub fn search<S: Narrated>(
     let verdict = caught(|| run(&scenario, true));
     let is_same =
         verdict.violation.as_ref().is_some_and(|again| again.property == failed.violation.property);
-    match is_same && !is_nondeterministic(&failed.violation) {
-        true => print(&story::<S>(&scenario, &verdict, width()))?,
-        false => print(&format!("seed {} FAILED {}", failed.seed, failed.violation))?,
+    if is_same && !is_nondeterministic(&failed.violation) {
+        print(&story::<S>(&scenario, &verdict, width()))?;
+    } else {
+        print(&format!("seed {} FAILED {}", failed.seed, failed.violation))?;
     }
     print(&format!("{} seeds run in {ms} ms; to replay:", swept.seeds))?;
     print(&format!("  {replay} {}", failed.seed))?;

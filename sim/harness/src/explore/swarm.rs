@@ -42,10 +42,8 @@ fn link(random: &mut Random) -> Link {
     let latencies = [(50, 200), (500, 5_000), (1_000, 20_000), (100, 60_000), (100, 100_000)];
     let latency_us = pick(&latencies, random);
     let max_loss = pick(&[100, 400], random);
-    let mut per_mille = |max: u32| match random.random_bool(0.5) {
-        true => random.random_range(0..max),
-        false => 0,
-    };
+    let mut per_mille =
+        |max: u32| if random.random_bool(0.5) { random.random_range(0..max) } else { 0 };
     Link {
         latency_us,
         loss: per_mille(max_loss),
@@ -141,7 +139,8 @@ pub(super) fn fault(
         FaultName::Crash => FaultKind::Crash(side(0.25)),
         FaultName::CrashAll => FaultKind::CrashAll,
         FaultName::CrashPoint => {
-            let (steps, outputs) = (random.random_range(0..20), random.random_range(0..3));
+            let steps = random.random_range(0..20);
+            let outputs = random.random_range(0..3);
             FaultKind::CrashPoint { node, steps, outputs }
         }
         FaultName::LongTail => FaultKind::LongTail,
@@ -186,10 +185,9 @@ pub fn scenario<A: Clone, W>(
     clients: u32,
     actions: &[A],
 ) -> Scenario<Plain, A, W> {
-    assert!(
-        nodes > 0 && clients > 0 && !actions.is_empty(),
-        "a scenario needs at least one node, client and action"
-    );
+    assert!(nodes > 0, "a scenario needs at least one node, client and action");
+    assert!(clients > 0, "a scenario needs at least one node, client and action");
+    assert!(!actions.is_empty(), "a scenario needs at least one node, client and action");
     let load_ms = 2_000;
     let mut random = Random::new(seed, "operations");
     let operations = (0..100).map(|_| Operation {

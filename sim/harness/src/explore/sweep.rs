@@ -23,7 +23,7 @@ use crate::{
     check::violation::Violation,
     events::log::is_detailed,
     record::tally::Tally,
-    run::{Verdict, property::Judged},
+    run::{Verdict, property::HasProperties},
     util::panics::describe_panic,
     world::INVARIANT,
 };
@@ -54,7 +54,7 @@ pub struct Failed {
 
 /// The result of a sweep.
 #[derive(Clone, Debug, Default)]
-pub struct Swept {
+pub struct SweepResult {
     /// The number of seeds run.
     pub seeds: u64,
     /// The failures, sorted by seed.
@@ -78,11 +78,11 @@ pub struct Swept {
 }
 
 /// Calls `run` on the current thread, and turns a panic into an invariant violation.
-pub fn caught<S: Judged>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
+pub fn caught<S: HasProperties>(run: impl FnOnce() -> Verdict<S>) -> Verdict<S> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| panicked(&*panic))
 }
 
-fn panicked<S: Judged>(panic: &(dyn std::any::Any + Send)) -> Verdict<S> {
+fn panicked<S: HasProperties>(panic: &(dyn std::any::Any + Send)) -> Verdict<S> {
     let message = format!("the run panicked: {}", describe_panic(panic));
     Verdict { violation: Some(Violation::new(INVARIANT, message)), ..Verdict::default() }
 }
@@ -103,30 +103,30 @@ pub fn thread_cpu() -> Duration {
 /// # Errors
 ///
 /// Fails if a log cannot be written.
-pub fn sweep<S: Judged>(
+pub fn sweep<S: HasProperties>(
     config: &Sweep,
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
-) -> std::io::Result<Swept> {
+) -> std::io::Result<SweepResult> {
     abandonable_sweep(config, run, progress, &AtomicBool::new(false), None)
 }
 
 /// Like [`sweep`]. Once the caller has reported a hung seed and set `is_abandoned`, no seed starts, and the process goes on.
 /// Nor does any but the first start after `time_limit`.
-pub(crate) fn abandonable_sweep<S: Judged>(
+pub(crate) fn abandonable_sweep<S: HasProperties>(
     config: &Sweep,
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
     is_abandoned: &AtomicBool,
     time_limit: Option<Duration>,
-) -> std::io::Result<Swept> {
+) -> std::io::Result<SweepResult> {
     if let Some(dir) = &config.logs {
         std::fs::create_dir_all(dir)?;
     }
     let started = Instant::now();
     let next = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
-    let total = Mutex::new(Swept::default());
+    let total = Mutex::new(SweepResult::default());
     let failure: Mutex<Option<std::io::Error>> = Mutex::new(None);
     let watchdog = Watchdog::default();
     std::thread::scope(|scope| {
@@ -243,7 +243,7 @@ struct RunSummary {
 }
 
 impl RunSummary {
-    fn of<S: Judged>(verdict: Verdict<S>) -> Self {
+    fn of<S: HasProperties>(verdict: Verdict<S>) -> Self {
         let Verdict { violation, events, hash, tally, simulated_us, converged_us, .. } = verdict;
         Self { violation, events, hash, tally, simulated_us, converged_us }
     }
@@ -253,7 +253,7 @@ impl RunSummary {
 pub(crate) const FIRST_RERUNS: u64 = 3;
 const RERUN_INTERVAL: u64 = 100;
 
-fn run_seed<S: Judged>(
+fn run_seed<S: HasProperties>(
     config: &Sweep,
     seed: u64,
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
@@ -275,7 +275,7 @@ fn run_seed<S: Judged>(
     Ok((summary, cpu))
 }
 
-fn add(total: &mut Swept, seed: u64, verdict: RunSummary, cpu: Duration) {
+fn add(total: &mut SweepResult, seed: u64, verdict: RunSummary, cpu: Duration) {
     total.seeds += 1;
     total.events += verdict.events;
     // Addition makes the hash independent of the order in which seeds finish.
@@ -297,3 +297,5 @@ fn add(total: &mut Swept, seed: u64, verdict: RunSummary, cpu: Duration) {
         total.failed.push(Failed { seed, violation });
     }
 }
+
+released_names!(sweep);

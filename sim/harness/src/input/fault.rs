@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 
 use crate::{
-    input::scenario::sense::{MAX_MS, MAX_US, Sense, thousandths, within},
+    input::scenario::validation::{MAX_MS, MAX_US, Validation, thousandths, within},
     util::text::{TIED, count, length, nodes},
 };
 
@@ -146,7 +146,7 @@ impl FaultKind {
     }
 
     /// Checks that the fault's parameters are in range.
-    pub(crate) fn check(&self) -> Sense {
+    pub(crate) fn check(&self) -> Validation {
         let max_us = i64::try_from(MAX_US).expect("one hour fits in i64");
         match self {
             FaultKind::Flapping(_, period_ms) => {
@@ -179,7 +179,8 @@ impl FaultKind {
             }
             FaultKind::CrashAll => "crash of all nodes, losing unsynced data".into(),
             FaultKind::CrashPoint { node, steps, outputs } => {
-                let (steps, outputs) = (count(*steps, "more step"), count(*outputs, "output"));
+                let steps = count(*steps, "more step");
+                let outputs = count(*outputs, "output");
                 format!("n{node} will crash after {steps} and {outputs} of the next step")
             }
             FaultKind::LongTail => "long-tailed latency on all links".into(),
@@ -207,7 +208,8 @@ impl FaultKind {
                 )
             }
             FaultKind::Flapping(side, period_ms) => {
-                let (side, every) = (nodes(side), length(period_ms * 1_000));
+                let side = nodes(side);
+                let every = length(period_ms * 1_000);
                 format!(
                     "flapping partition: {side} isolated from all other nodes, toggling every {every}"
                 )

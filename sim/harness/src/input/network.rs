@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::input::scenario::sense::{MAX_US, Sense, no_sense, within};
+use crate::input::scenario::validation::{MAX_US, Validation, invalid, within};
 
 /// The network configuration: its baseline behavior without faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub struct Link {
 
 /// The message counters, by outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
-pub enum Counted {
+pub enum MessageCounter {
     /// Delivered to a running node.
     #[strum(serialize = "delivered")]
     Delivered,
@@ -65,7 +65,7 @@ pub enum Counted {
     Withheld,
 }
 
-impl Counted {
+impl MessageCounter {
     /// Returns the name used in tables.
     pub fn name(self) -> &'static str {
         self.into()
@@ -91,7 +91,7 @@ pub enum Fate {
 
 impl Fate {
     /// Checks that this fate is valid in a schedule.
-    pub(crate) fn check(self) -> Sense {
+    pub(crate) fn check(self) -> Validation {
         match self {
             Fate::Arrives(after) | Fate::HeldBack(after) => {
                 within("a scheduled message's delay", after, 0..=MAX_US)
@@ -100,10 +100,10 @@ impl Fate {
                 within("a scheduled message's delay", first.max(second), 0..=MAX_US)
             }
             Fate::Lost => Ok(()),
-            Fate::Cut => no_sense(
+            Fate::Cut => invalid(
                 "a scheduled message cannot be Cut, because only faults cut links; use Lost",
             ),
-            Fate::Waits => no_sense("Waits is not allowed in a schedule; use a script"),
+            Fate::Waits => invalid("Waits is not allowed in a schedule; use a script"),
         }
     }
 }

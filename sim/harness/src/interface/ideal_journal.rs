@@ -102,7 +102,8 @@ mod tests {
     fn crash_loses_entries_without_a_completed_fsync() {
         let mut journal = Journal::default();
         assert_eq!(journal.append('a'), 1);
-        assert!(journal.begin_sync() && !journal.begin_sync());
+        assert!(journal.begin_sync());
+        assert!(!journal.begin_sync());
         journal.append('b');
         journal.end_sync();
         assert_eq!(journal.durable(), 1, "b was appended after the fsync began");

@@ -14,7 +14,7 @@
 use strum::{IntoStaticStr, VariantArray};
 
 pub use crate::input::disks::Disks;
-use crate::record::tally::{Gate, Tally, Topic};
+use crate::record::tally::{CoverageAssertion, Tally, Topic};
 
 /// An open journal that the system under test implements.
 pub trait OwnJournal<E> {
@@ -65,7 +65,7 @@ pub struct Opened<E> {
 
 /// An error from opening a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unopened<E> {
+pub enum OpenError<E> {
     /// The disk failed. The process must exit, and the next start may succeed.
     Failed(Failed),
     /// Durable data is corrupt: a description of the corruption, and the entries that can be salvaged.
@@ -126,8 +126,10 @@ pub enum Sometimes {
 ///
 /// [`Sometimes::TailCut`] is excluded, because it occurs in only one of several hundred runs. The journal's own tests
 /// must cover it.
-pub fn gates() -> Vec<Gate> {
-    let name = |name: &Sometimes| Gate::new(Topic::Event, <&str>::from(name));
+pub fn gates() -> Vec<CoverageAssertion> {
+    let name = |name: &Sometimes| CoverageAssertion::new(Topic::Event, <&str>::from(name));
     let asserted = Sometimes::VARIANTS.iter().filter(|event| **event != Sometimes::TailCut);
     asserted.map(name).collect()
 }
+
+released_names!(journal);

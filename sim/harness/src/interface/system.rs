@@ -16,11 +16,11 @@ use crate::{
     },
     interface::{
         ideal_journal::Journal,
-        journal::{Opened, Unopened},
+        journal::{OpenError, Opened},
         segment::SegmentSummary,
     },
     record::{
-        history::{Done, Outcome},
+        history::{Outcome, RecordedOperation},
         tally::Tally,
     },
 };
@@ -62,7 +62,7 @@ pub trait System: Sized + 'static {
     /// The session state that a client keeps between operations.
     type Client;
     /// An administrative operation, as stored in scenarios.
-    type Wish: crate::input::scenario::Wish
+    type Wish: crate::input::scenario::AdminOperation
         + Clone
         + Debug
         + PartialEq
@@ -98,7 +98,7 @@ pub trait System: Sized + 'static {
         node: u32,
         disk: Disk,
         tally: &mut Tally,
-    ) -> Result<Opened<Self::Entry>, Unopened<Self::Entry>> {
+    ) -> Result<Opened<Self::Entry>, OpenError<Self::Entry>> {
         let _ = (setup, node, disk, tally);
         unreachable!("a system with disks must implement open_journal")
     }
@@ -235,13 +235,13 @@ pub trait System: Sized + 'static {
     /// Interprets a reply as the outcome of the operation `done`.
     fn outcome(
         client: Option<&Self::Client>,
-        done: &DoneOf<Self>,
+        done: &RecordedOperationOf<Self>,
         reply: Self::Reply,
         node: Option<&Self::Node>,
     ) -> Outcome<Self::Answer>;
 
     /// Updates a client's session state when one of its operations ends.
-    fn ended(client: &mut Self::Client, ticket: u64, done: &DoneOf<Self>) {
+    fn ended(client: &mut Self::Client, ticket: u64, done: &RecordedOperationOf<Self>) {
         let _ = (client, ticket, done);
     }
 
@@ -263,7 +263,7 @@ pub type ScenarioOf<S> = Scenario<<S as System>::Setup, <S as System>::Action, <
 pub type PlanOf<S> = Plan<<S as System>::Setup, <S as System>::Action, <S as System>::Wish>;
 
 /// An operation in a history of the system `S`.
-pub type DoneOf<S> = Done<<S as System>::Action, <S as System>::Answer>;
+pub type RecordedOperationOf<S> = RecordedOperation<<S as System>::Action, <S as System>::Answer>;
 
 /// An input to a node.
 #[derive_where(Clone, Debug)]
@@ -387,3 +387,5 @@ impl<S: System> Io<S> {
         self.0.borrow_mut().effects.replies.push((ticket, reply));
     }
 }
+
+released_names!(system);

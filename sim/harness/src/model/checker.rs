@@ -18,7 +18,7 @@ use crate::{
         plan::PlannedFault,
         scenario::{
             Operation,
-            sense::{Sense, within},
+            validation::{Validation, within},
             version::FileVersion,
         },
     },
@@ -222,7 +222,7 @@ impl Checker {
         }
     }
 
-    fn validate(&self) -> Sense {
+    fn validate(&self) -> Validation {
         let Self { nodes, requests, .. } = self;
         within("nodes", *nodes, 1..=10)?;
         within(

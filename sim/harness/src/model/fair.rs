@@ -18,7 +18,7 @@ use crate::{
         process::ProcessInput,
         requests::{always_changes, final_reads, final_writes},
     },
-    run::{LIVENESS, operator::Operated as _},
+    run::{LIVENESS, operator::HasOperator as _},
 };
 
 /// The time that a message or an fsync takes, and that a client waits for an answer, in microseconds.
@@ -41,7 +41,8 @@ struct Schedule<'a, 'b> {
 /// Checks that the nodes outside `down` reach the goals and, if any are down, serve.
 pub(super) fn settle(transition: &mut Transition<'_>, down: NodeSet) -> Result<(), Violation> {
     transition.fair_steps = Some(0);
-    let (space, checks) = (transition.space, &transition.space.checks);
+    let space = transition.space;
+    let checks = &transition.space.checks;
     let mut schedule = Schedule { transition, down, last_message_us: 0 };
     if let Some(limit_us) = checks.convergence_us() {
         schedule.converge(limit_us)?;
@@ -93,7 +94,8 @@ impl Schedule<'_, '_> {
             let next_us = self.timers().map(|timer| timer.0).fold(until_us, u64::min);
             self.transition.now_us = self.transition.now_us.max(next_us);
         }
-        let (state, now_us) = (&self.transition.state, self.transition.now_us);
+        let state = &self.transition.state;
+        let now_us = self.transition.now_us;
         let mut events = vec![Event::Deliver(0); state.network.len().min(MAX_STEPS as usize)];
         events.extend(state.unsynced().filter(|node| !down.contains(*node)).map(Event::Sync));
         events.extend(
@@ -111,13 +113,15 @@ impl Schedule<'_, '_> {
     fn converge(&mut self, limit_us: u64) -> Result<(), Violation> {
         let checks = &self.transition.space.checks;
         let quiet_us = checks.quiet_us.filter(|_| self.down.0 == 0).unwrap_or(0);
-        let (mut stable_at, mut unmet) = (None, String::new());
+        let mut stable_at = None;
+        let mut unmet = String::new();
         loop {
             let now_us = self.transition.now_us;
             let nodes: Vec<_> = self.nodes().map(|id| self.transition.state.running(id)).collect();
             let mut until_us = limit_us;
             if let Some(goal) = checks.unmet_goal(&nodes) {
-                (stable_at, unmet) = (None, goal);
+                stable_at = None;
+                unmet = goal;
             } else {
                 // The goals must outlast the timers that are set, and a few hops of their messages.
                 let last_timer_us = || self.timers().map(|timer| timer.0).fold(now_us, u64::max);
@@ -145,10 +149,11 @@ impl Schedule<'_, '_> {
 
     /// Sends a request to the nodes in turn, until it succeeds.
     fn serve(&mut self, request: &BoxedRequest, limit_us: u64) -> Result<(), Violation> {
-        let (deadline_us, last) = (self.transition.now_us + limit_us, self.nodes().last());
+        let deadline_us = self.transition.now_us + limit_us;
+        let last = self.nodes().last();
         for node in self.nodes().cycle() {
-            let (id, timeout_us) =
-                (self.transition.state.answers.len(), self.transition.now_us + CLIENT_TIMEOUT_US);
+            let id = self.transition.state.answers.len();
+            let timeout_us = self.transition.now_us + CLIENT_TIMEOUT_US;
             self.transition.state.answers.push(None);
             self.transition.step(node, ProcessInput::Request(id as u64, request.clone()))?;
             loop {

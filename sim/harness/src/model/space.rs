@@ -60,7 +60,8 @@ impl Space {
 
     /// Converts a path that ends in a violation into a script.
     pub(super) fn script(&self, path: &[Event]) -> Counterexample {
-        let (mut script, mut fair) = (Vec::new(), None);
+        let mut script = Vec::new();
+        let mut fair = None;
         let (mut state, mut violation) = self.next(None, Some(&mut script));
         for event in path {
             if let Event::Settle(down) = event {

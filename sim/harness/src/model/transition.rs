@@ -177,7 +177,8 @@ impl Transition<'_> {
 
     fn check_history(&self) -> Result<(), Violation> {
         // Logical times: request i starts at 64 (i + 1), and the answers lie between these, in the order of their requests.
-        let (mut entries, mut numbers) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut numbers = Vec::new();
         for (number, (answer, (_, request))) in
             self.state.answers.iter().zip(&self.space.requests).enumerate()
         {
@@ -228,7 +229,8 @@ impl Transition<'_> {
 
     /// Fails if a request is unanswered although nothing more can happen, and no loss, crash or timeout explains it.
     fn check_deadlock(&self) -> Result<(), Violation> {
-        let (Self { space, state, .. }, left) = (self, self.state.budget);
+        let Self { space, state, .. } = self;
+        let left = self.state.budget;
         let is_terminal = state.answers.len() == space.requests.len()
             && state.network.is_empty()
             && state.unsynced().next().is_none();

@@ -26,7 +26,7 @@ use crate::{
     input::{clock::START_US, scenario::Setup as _},
     interface::{
         segment::SegmentSummary,
-        system::{DoneOf, Input, Io, System},
+        system::{Input, Io, RecordedOperationOf, System},
     },
     record::{history::Outcome, tally::Tally},
     util::{
@@ -397,7 +397,7 @@ impl System for Adapter {
 
     fn outcome(
         _: Option<&()>,
-        _: &DoneOf<Self>,
+        _: &RecordedOperationOf<Self>,
         reply: Self::Reply,
         _: Option<&Host>,
     ) -> Outcome<BoxedValue> {

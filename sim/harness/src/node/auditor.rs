@@ -21,9 +21,9 @@ use crate::{
         fault::{FaultKind, FaultName},
         plan::{PlannedFault, PlannedKind},
     },
-    interface::system::{DoneOf, ScenarioOf},
+    interface::system::{RecordedOperationOf, ScenarioOf},
     record::history::Outcome,
-    run::operator::{Operated, Operator},
+    run::operator::{HasOperator, Operator},
     util::text::{count, length},
     world::World,
 };
@@ -67,7 +67,7 @@ pub(crate) struct Auditor {
     traffic: (u64, u64),
 }
 
-impl Operated for Adapter {
+impl HasOperator for Adapter {
     type Operator = Auditor;
 }
 
@@ -90,7 +90,11 @@ impl Auditor {
     }
 
     /// Returns the final requests for the nodes outside `cut_off`. Reads come first, because a write may hide a lost one.
-    fn requests(&self, history: &[DoneOf<Adapter>], cut_off: &[u32]) -> Vec<(u32, Call)> {
+    fn requests(
+        &self,
+        history: &[RecordedOperationOf<Adapter>],
+        cut_off: &[u32],
+    ) -> Vec<(u32, Call)> {
         let checks = &self.cluster.checks;
         let is_reachable = |node: &u32| self.may_be_audited(*node) && !cut_off.contains(node);
         let mut nodes: Vec<u32> = self.entry_hosts.clone().filter(is_reachable).collect();
@@ -122,7 +126,8 @@ impl Operator<Adapter> for Auditor {
     const PROBES: bool = false;
 
     fn new(scenario: &ScenarioOf<Adapter>) -> Self {
-        let (seed, cluster) = (scenario.seed, scenario.cluster.clone());
+        let seed = scenario.seed;
+        let cluster = scenario.cluster.clone();
         let used = cluster.final_writes_above.filter(|_| cluster.checks.is_audited());
         let checks = &cluster.checks;
         let writes = used.map(|used| {
@@ -210,7 +215,8 @@ impl Operator<Adapter> for Auditor {
     }
 
     fn phase_began(&mut self) {
-        (self.met_since, self.has_relapsed) = (None, false);
+        self.met_since = None;
+        self.has_relapsed = false;
     }
 
     fn unsettled(&mut self, world: &World<Adapter>) -> Option<String> {
@@ -247,14 +253,22 @@ impl Operator<Adapter> for Auditor {
         })
     }
 
-    fn audit_without(&self, history: &[DoneOf<Adapter>], cut_off: &[u32]) -> Vec<(u32, Call)> {
+    fn audit_without(
+        &self,
+        history: &[RecordedOperationOf<Adapter>],
+        cut_off: &[u32],
+    ) -> Vec<(u32, Call)> {
         if cut_off.len() > self.cluster.checks.tolerated as usize {
             return Vec::new();
         }
         self.requests(history, cut_off)
     }
 
-    fn audit(&self, _: &World<Adapter>, history: &[DoneOf<Adapter>]) -> Vec<(u32, Call)> {
+    fn audit(
+        &self,
+        _: &World<Adapter>,
+        history: &[RecordedOperationOf<Adapter>],
+    ) -> Vec<(u32, Call)> {
         if self.cluster.counterexample {
             return Vec::new();
         }
@@ -262,7 +276,7 @@ impl Operator<Adapter> for Auditor {
         self.requests(history, &[])
     }
 
-    fn follow_up(&mut self, history: &[DoneOf<Adapter>]) -> Vec<(u32, Call)> {
+    fn follow_up(&mut self, history: &[RecordedOperationOf<Adapter>]) -> Vec<(u32, Call)> {
         let Some(last) = history.last().filter(|_| std::mem::take(&mut self.reads_back)) else {
             return Vec::new();
         };

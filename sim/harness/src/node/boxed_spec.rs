@@ -15,7 +15,7 @@ use serde::{Serialize, Serializer};
 
 use crate::{
     check::{linearizability::StateMachine, spec::Spec},
-    record::history::Done,
+    record::history::RecordedOperation,
     util::random::Random,
     workload::{Anomaly, SpecVisitor, Workload},
 };
@@ -243,7 +243,7 @@ impl StateMachine for BoxedState {
 }
 
 /// An operation of a history, in its boxes.
-pub(crate) type BoxedOperation<'a> = Done<&'a BoxedRequest, &'a BoxedValue>;
+pub(crate) type BoxedOperation<'a> = RecordedOperation<&'a BoxedRequest, &'a BoxedValue>;
 
 type Generate = Arc<dyn Fn(&mut Random, u64) -> BoxedRequest + Send + Sync>;
 type CheckHistory = Arc<dyn Fn(&[BoxedOperation<'_>]) -> Result<(), Anomaly> + Send + Sync>;
@@ -325,10 +325,14 @@ impl SpecVisitor for BoxSpec {
     }
 }
 
-fn unbox_operation<A: Any + Clone, R: Any + Clone>(op: &BoxedOperation<'_>) -> Done<A, R> {
-    let Done { client, node, action, invoked, invoked_us, returned, returned_us, .. } = *op;
+fn unbox_operation<A: Any + Clone, R: Any + Clone>(
+    op: &BoxedOperation<'_>,
+) -> RecordedOperation<A, R> {
+    let RecordedOperation {
+        client, node, action, invoked, invoked_us, returned, returned_us, ..
+    } = *op;
     let outcome = op.outcome.map(|response| response.get::<R>().clone());
-    Done {
+    RecordedOperation {
         client,
         node,
         action: action.get::<A>().clone(),

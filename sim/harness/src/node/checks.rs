@@ -17,7 +17,7 @@ use crate::{
         linearizability::{self, DEFAULT_BUDGET, Operation, Verdict},
         violation::Violation,
     },
-    input::scenario::sense::within,
+    input::scenario::validation::within,
     util::{ambient, text::count},
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,

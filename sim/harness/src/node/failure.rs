@@ -262,9 +262,10 @@ pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option
 
 /// Quotes a word for the shell, if it needs that.
 fn quoted(word: &str) -> String {
-    match word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
-        true => word.into(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
+    if word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+        word.into()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
     }
 }
 

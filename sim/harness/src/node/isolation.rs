@@ -11,13 +11,13 @@ use super::{
 };
 use crate::{
     check::violation::Violation,
-    events::log::{Happened, detail_this_thread, is_detailed},
+    events::log::{StoryEvent, detail_this_thread, is_detailed},
     explore::sweep::thread_cpu,
     input::{
         clock::START_US,
         network::{Fate, Sent},
     },
-    interface::system::DoneOf,
+    interface::system::RecordedOperationOf,
     record::tally::Tally,
     run::Verdict,
     util::{
@@ -29,40 +29,44 @@ use crate::{
 /// An event of a story that can leave its thread, which a node's own messages cannot.
 enum PortableEvent {
     Sent { id: u64, from: u32, to: u32, transcript: Transcript, fate: Fate },
-    Other(Box<dyn FnOnce() -> Happened<Adapter> + Send>),
+    Other(Box<dyn FnOnce() -> StoryEvent<Adapter> + Send>),
 }
 
 impl PortableEvent {
-    fn of(event: Happened<Adapter>) -> Self {
-        fn other(restore: impl FnOnce() -> Happened<Adapter> + Send + 'static) -> PortableEvent {
+    fn of(event: StoryEvent<Adapter>) -> Self {
+        fn other(restore: impl FnOnce() -> StoryEvent<Adapter> + Send + 'static) -> PortableEvent {
             PortableEvent::Other(Box::new(restore))
         }
 
         match event {
-            Happened::Sent(id, from, to, Hashed(message), fate) => {
+            StoryEvent::Sent(id, from, to, Hashed(message), fate) => {
                 Self::Sent { id, from, to, transcript: message.transcript(), fate }
             }
-            Happened::Arrived(id) => other(move || Happened::Arrived(id)),
-            Happened::ArrivedNowhere(id) => other(move || Happened::ArrivedNowhere(id)),
-            Happened::LostByScript(id) => other(move || Happened::LostByScript(id)),
-            Happened::Invoked(index) => other(move || Happened::Invoked(index)),
-            Happened::Ended(index) => other(move || Happened::Ended(index)),
-            Happened::FaultBegan(kind) => other(move || Happened::FaultBegan(kind)),
-            Happened::FaultEnded(kind) => other(move || Happened::FaultEnded(kind)),
-            Happened::Stopped(node, lost) => other(move || Happened::Stopped(node, lost)),
-            Happened::Started(node) => other(move || Happened::Started(node)),
-            Happened::Asked(node, ()) => other(move || Happened::Asked(node, ())),
-            Happened::Script(index, step) => other(move || Happened::Script(index, step)),
-            Happened::Phase(name) => other(move || Happened::Phase(name)),
-            Happened::Said(label, text) => other(move || Happened::Said(label, text)),
+            StoryEvent::Arrived(id) => other(move || StoryEvent::Arrived(id)),
+            StoryEvent::ArrivedNowhere(id) => other(move || StoryEvent::ArrivedNowhere(id)),
+            StoryEvent::LostByScript(id) => other(move || StoryEvent::LostByScript(id)),
+            StoryEvent::Invoked(index) => other(move || StoryEvent::Invoked(index)),
+            StoryEvent::Ended(index) => other(move || StoryEvent::Ended(index)),
+            StoryEvent::FaultBegan(kind) => other(move || StoryEvent::FaultBegan(kind)),
+            StoryEvent::FaultEnded(kind) => other(move || StoryEvent::FaultEnded(kind)),
+            StoryEvent::Stopped(node, lost) => other(move || StoryEvent::Stopped(node, lost)),
+            StoryEvent::Started(node) => other(move || StoryEvent::Started(node)),
+            StoryEvent::Asked(node, ()) => other(move || StoryEvent::Asked(node, ())),
+            StoryEvent::Script(index, step) => other(move || StoryEvent::Script(index, step)),
+            StoryEvent::Phase(name) => other(move || StoryEvent::Phase(name)),
+            StoryEvent::Said(label, text) => other(move || StoryEvent::Said(label, text)),
         }
     }
 
-    fn restore(self) -> Happened<Adapter> {
+    fn restore(self) -> StoryEvent<Adapter> {
         match self {
-            Self::Sent { id, from, to, transcript, fate } => {
-                Happened::Sent(id, from, to, Hashed(BoxedMessage::of_transcript(transcript)), fate)
-            }
+            Self::Sent { id, from, to, transcript, fate } => StoryEvent::Sent(
+                id,
+                from,
+                to,
+                Hashed(BoxedMessage::of_transcript(transcript)),
+                fate,
+            ),
             Self::Other(restore) => restore(),
         }
     }
@@ -76,7 +80,7 @@ struct PortableVerdict {
     told: Vec<(u64, PortableEvent)>,
     events: u64,
     tally: Tally,
-    history: Vec<DoneOf<Adapter>>,
+    history: Vec<RecordedOperationOf<Adapter>>,
     simulated_us: u64,
     converged_us: Option<u64>,
     sent: Vec<Sent>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{context::NodeId, role::RoleOptions, topology::Topology};
 use crate::{
     explore::swarm::pick,
-    input::scenario::{Wanted, Wish},
+    input::scenario::{AdminOperation, ScheduledAdminOperation},
     util::random::Random,
 };
 
@@ -45,7 +45,7 @@ impl AdminStep {
     }
 }
 
-impl Wish for AdminStep {
+impl AdminOperation for AdminStep {
     fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Add(node) | Self::Remove(node) | Self::Fail(node) | Self::Wipe(node) => {
@@ -152,7 +152,7 @@ impl Membership {
         custom: &[&str],
         load_ms: u64,
         random: &mut Random,
-    ) -> Vec<Wanted<AdminStep>> {
+    ) -> Vec<ScheduledAdminOperation<AdminStep>> {
         let count = random.random_range(0..=MAX_STEPS);
         let mut times_ms: Vec<u64> = (0..count).map(|_| random.random_range(0..load_ms)).collect();
         times_ms.sort_unstable();
@@ -169,7 +169,7 @@ impl Membership {
 
             let kind = pick(&pick(&groups, random), random);
             self.apply(&kind);
-            steps.push(Wanted { at_ms, kind });
+            steps.push(ScheduledAdminOperation { at_ms, kind });
         }
         steps
     }

@@ -17,7 +17,7 @@ use crate::{
     events::annotation::Annotation,
     record::tally::Topic,
     run::STEP_LIMIT,
-    world::watch::{Scene, Watch, Watched},
+    world::invariant::{HasInvariants, Invariant, StepContext},
 };
 
 /// The prefix under which a tally counts the evaluations of a "sometimes" assertion.
@@ -58,16 +58,20 @@ impl Observer {
     }
 }
 
-impl Watched for Adapter {
+impl HasInvariants for Adapter {
     type Watch = Observer;
 }
 
-impl Watch<Adapter> for Observer {
+impl Invariant<Adapter> for Observer {
     fn new(_: &Cluster, _: &Rc<Shared>) -> (Self, Option<Violation>) {
         (Self::default(), None)
     }
 
-    fn started(&mut self, scene: &mut Scene<'_, Adapter>, node: u32) -> Result<(), Violation> {
+    fn started(
+        &mut self,
+        scene: &mut StepContext<'_, Adapter>,
+        node: u32,
+    ) -> Result<(), Violation> {
         self.statuses.remove(&node);
         let record = |restart: &mut Restart| {
             restart.first_us.get_or_insert(scene.at_us);
@@ -81,11 +85,12 @@ impl Watch<Adapter> for Observer {
 
     fn stepped(
         &mut self,
-        scene: &mut Scene<'_, Adapter>,
+        scene: &mut StepContext<'_, Adapter>,
         node: u32,
         _: usize,
     ) -> Result<(), Violation> {
-        let (hosts, checks) = (scene.hosts, &scene.setup.checks);
+        let hosts = scene.hosts;
+        let checks = &scene.setup.checks;
         let Some(host) = hosts.node(node) else { return Ok(()) };
         let StepReport { notes, mut assertions, conflicts, violation, escapes, guest } =
             host.report.take();
@@ -147,7 +152,7 @@ pub(super) fn status_of(process: &dyn ProcessView) -> Option<String> {
 }
 
 fn check_replies(
-    scene: &mut Scene<'_, Adapter>,
+    scene: &mut StepContext<'_, Adapter>,
     node: u32,
     conflicts: &[RequestId],
 ) -> Result<(), Violation> {

@@ -20,7 +20,8 @@ pub(super) const SAMPLES: u64 = 64;
 /// Returns the kind of a request: the name of its first variant.
 pub(super) fn kind(request: &BoxedRequest) -> String {
     let path = request.type_name().split('<').next().unwrap_or_default();
-    let (type_name, text) = (path.rsplit(':').next(), abridged(request, 200));
+    let type_name = path.rsplit(':').next();
+    let text = abridged(request, 200);
     variants::names(&text).find(|name| Some(*name) != type_name).unwrap_or("request").into()
 }
 
@@ -55,8 +56,9 @@ pub(crate) fn final_writes(
     used: u64,
     rejected: &[&str],
 ) -> Vec<BoxedRequest> {
-    let (mut random, mut kinds, mut sample) =
-        (Random::new(seed, "final writes"), BTreeMap::new(), Vec::new());
+    let mut random = Random::new(seed, "final writes");
+    let mut kinds = BTreeMap::new();
+    let mut sample = Vec::new();
     for index in 0..SAMPLES {
         sample.push((spec.generate)(&mut random, 1 + index % used.max(1)));
         let request = (spec.generate)(&mut random, used + 2 + kinds.len() as u64);

@@ -7,7 +7,7 @@ use super::{
     site::{Config, ConfigValue},
     topology::{DEFAULT_ROLE, RoleSize, Topology},
 };
-use crate::input::scenario::sense::{Sense, no_sense, within};
+use crate::input::scenario::validation::{Validation, invalid, within};
 
 /// The maximum number of hosts in a run, with spares, clients and scripts.
 pub(crate) const MAX_HOSTS: u32 = 100;
@@ -107,21 +107,21 @@ impl RoleOptions {
         format!("{name}: {} {sizes:?} {is_reliable} {counts:?}", node_type.name)
     }
 
-    fn validate(&self) -> Sense {
+    fn validate(&self) -> Validation {
         let Self { name, sizes, .. } = self;
         let is_label = name.starts_with(|first: char| first.is_ascii_alphabetic())
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
             && name.len() <= MAX_NAME_BYTES;
         let is_number = name.strip_prefix(DEFAULT_ROLE).is_some_and(|it| it.parse::<u32>().is_ok());
         if !is_label || is_number || name.eq_ignore_ascii_case("localhost") {
-            return no_sense(format!(
+            return invalid(format!(
                 "{name:?} cannot name a role: use a letter and then letters, digits, `-` and `_`, up to {MAX_NAME_BYTES} in all, \
                  but not `localhost` or a name such as `n1`"
             ));
         }
 
         if let Some(mistake) = self.program.as_ref().and_then(|program| program.mistake.as_ref()) {
-            return no_sense(format!("{name}: {mistake}"));
+            return invalid(format!("{name}: {mistake}"));
         }
 
         let smallest = *sizes.start();
@@ -136,19 +136,19 @@ impl RoleOptions {
         )?;
 
         if self.is_reliable && (self.wipes > 0 || self.permanent_failures > 0) {
-            return no_sense(format!(
+            return invalid(format!(
                 "{name} is reliable, so it cannot have wipes or permanent failures"
             ));
         }
         if self.on_add.is_some() && self.spares == 0 {
-            return no_sense(format!("{name} has `on_add`, but no `spares` to add"));
+            return invalid(format!("{name} has `on_add`, but no `spares` to add"));
         }
         if self.on_wipe.is_some() && self.wipes == 0 {
-            return no_sense(format!("{name} has `on_wipe`, but no `wipes`"));
+            return invalid(format!("{name} has `on_wipe`, but no `wipes`"));
         }
         let may_shrink = self.spares > 0 || self.permanent_failures > 0 || smallest < *sizes.end();
         if self.on_remove.is_some() && !may_shrink {
-            return no_sense(format!(
+            return invalid(format!(
                 "{name} has `on_remove`, but never more than its smallest size; add `spares`"
             ));
         }
@@ -157,12 +157,12 @@ impl RoleOptions {
 }
 
 /// Checks the roles of a test.
-pub(crate) fn validate(roles: &[RoleOptions]) -> Sense {
+pub(crate) fn validate(roles: &[RoleOptions]) -> Validation {
     for role in roles {
         role.validate()?;
     }
     if roles.iter().all(|role| role.purpose != Purpose::Server) {
-        return no_sense("the cluster has no nodes; add a `role` or a `host`".to_string());
+        return invalid("the cluster has no nodes; add a `role` or a `host`".to_string());
     }
 
     let largest = Topology(roles.iter().map(|role| role.size(*role.sizes.end())).collect());
@@ -173,7 +173,7 @@ pub(crate) fn validate(roles: &[RoleOptions]) -> Sense {
     let mut seen = BTreeSet::new();
     for name in of_groups.map(|role| &role.name).chain(&names) {
         if !seen.insert(name.to_ascii_lowercase()) {
-            return no_sense(format!(
+            return invalid(format!(
                 "two roles or hosts have the name {name:?}; `own_clients` takes \"client\", and administrative steps \"admin\""
             ));
         }

@@ -24,7 +24,7 @@ use crate::{
     check::violation::Violation,
     events::{
         annotation::Annotation,
-        log::{Happened, Told, detail_this_thread},
+        log::{StoryEvent, StoryEvents, detail_this_thread},
     },
     explore::{
         determinism::{explain_for_programs, recheck},
@@ -238,7 +238,9 @@ impl Runner {
 /// Like [`Runner::replay`], with a watchdog of its own.
 #[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String, Box<Failure>> {
-    let (checks, path, copy) = (plan.cluster.checks.clone(), path.to_owned(), output.clone());
+    let checks = plan.cluster.checks.clone();
+    let path = path.to_owned();
+    let copy = output.clone();
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
 }
 
@@ -257,21 +259,23 @@ fn annotate_cycle(plan: &Plan, verdict: &mut Verdict<Adapter>) {
 }
 
 /// Keeps only the first messages of a storm, because its story and report would otherwise take longer than its run.
-fn omit_late_messages(told: &mut Told<Adapter>) {
+fn omit_late_messages(told: &mut StoryEvents<Adapter>) {
     const MAX_EVENTS: usize = 10_000;
     let Some((at, _)) = told.get(MAX_EVENTS) else { return };
-    let remark = (*at, Happened::Said("phase", "later messages are omitted".into()));
+    let remark = (*at, StoryEvent::Said("phase", "later messages are omitted".into()));
     let mut late = told.split_off(MAX_EVENTS);
-    late.retain(|(_, event)| !matches!(event, Happened::Sent(..) | Happened::Arrived(..)));
+    late.retain(|(_, event)| !matches!(event, StoryEvent::Sent(..) | StoryEvent::Arrived(..)));
     told.extend([remark].into_iter().chain(late));
 }
 
 #[cfg_attr(feature = "lazy-engine", inline)]
 fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
-    let (checks, nodes) = (&plan.cluster.checks, u64::from(plan.cluster.nodes));
-    let (max_pending, max_traffic) =
-        (checks.scaled(MAX_EFFECTS + 100 * nodes * nodes), checks.scaled(MAX_TRAFFIC * nodes));
-    let (mut run, mut second) = (Run::of_plan(plan, keep_text), 0);
+    let checks = &plan.cluster.checks;
+    let nodes = u64::from(plan.cluster.nodes);
+    let max_pending = checks.scaled(MAX_EFFECTS + 100 * nodes * nodes);
+    let max_traffic = checks.scaled(MAX_TRAFFIC * nodes);
+    let mut run = Run::of_plan(plan, keep_text);
+    let mut second = 0;
     run.world_mut().attach_volumes(plan.seed, &plan.extension.aimed);
     let mut director = Director::new(plan, &mut run);
     TRAFFIC.set(0);

@@ -20,7 +20,7 @@ use crate::{
         plan,
         scenario::{
             self, ScenarioError, Setup,
-            sense::{MAX_MS, MAX_US, Sense, no_sense_of, within},
+            validation::{MAX_MS, MAX_US, Validation, invalid_field, within},
         },
     },
     util::text::count,
@@ -194,7 +194,7 @@ impl Cluster {
     }
 
     /// Checks that the roles are those of the test.
-    fn check_roles(&self) -> Sense {
+    fn check_roles(&self) -> Validation {
         let in_file: Vec<_> = self.roles.iter().map(|role| &role.name).collect();
         let in_test: Vec<_> = self
             .checks
@@ -204,7 +204,7 @@ impl Cluster {
             .map(|role| &role.name)
             .collect();
         if in_file != in_test {
-            return no_sense_of(
+            return invalid_field(
                 "cluster.roles",
                 format!("the scenario has the roles {in_file:?}, but the test has {in_test:?}"),
             );
@@ -216,7 +216,7 @@ impl Cluster {
         }
         let hosts: u32 = self.roles.iter().map(RoleSize::hosts).sum();
         if !self.roles.is_empty() && hosts != self.nodes {
-            return no_sense_of(
+            return invalid_field(
                 "cluster.nodes",
                 format!("cluster.nodes is {}, but the roles have {hosts}", self.nodes),
             );
@@ -267,7 +267,7 @@ impl Setup for Cluster {
         sizes.join(", ")
     }
 
-    fn check(&self, changes: usize) -> Sense {
+    fn check(&self, changes: usize) -> Validation {
         within("cluster.revision", self.revision, 0..=REVISION)?;
         within("cluster.warm_up_ms", self.warm_up_ms, 0..=MAX_MS)?;
         self.check_roles()?;

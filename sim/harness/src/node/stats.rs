@@ -14,7 +14,7 @@ use super::{
 use crate::{
     check::linearizability::StateMachine as _,
     record::{
-        history::{Done, Outcome},
+        history::{Outcome, RecordedOperation},
         tally::Tally,
     },
     run::clients::AUDITOR,
@@ -48,7 +48,7 @@ pub(crate) fn success(kind: &str, is_after_restart: bool) -> String {
 /// Counts the cases of one run. `restarted_us` is the time by which every node had restarted.
 pub(super) fn count(
     spec: &SpecType,
-    history: &[Done<Call, BoxedValue>],
+    history: &[RecordedOperation<Call, BoxedValue>],
     restarted_us: Option<u64>,
     tally: &mut Tally,
 ) {
@@ -63,7 +63,7 @@ pub(super) fn count(
 
 fn count_cases(
     spec: &SpecType,
-    history: &[Done<Call, BoxedValue>],
+    history: &[RecordedOperation<Call, BoxedValue>],
     restarted_us: Option<u64>,
     tally: &mut Tally,
 ) {
@@ -109,14 +109,18 @@ fn count_cases(
 }
 
 /// Returns whether a response depends on a write, or `None` if none would in a sequential run.
-fn observes_write(spec: &SpecType, history: &[Done<Call, BoxedValue>]) -> Option<bool> {
+fn observes_write(
+    spec: &SpecType,
+    history: &[RecordedOperation<Call, BoxedValue>],
+) -> Option<bool> {
     let initial = spec.initial_state?();
     let mut sequential = initial.clone();
     let mut result = None;
     for op in history {
         let Some(response) = op.outcome.answer() else { continue };
         let mut state = initial.clone();
-        let (first, expected) = (state.apply(&op.action.0), sequential.apply(&op.action.0));
+        let first = state.apply(&op.action.0);
+        let expected = sequential.apply(&op.action.0);
         if state == initial && *response != first {
             return Some(true);
         } else if state == initial && expected != first {

@@ -22,14 +22,14 @@ use crate::{
         violation::Violation,
     },
     input::scenario::Setup as _,
-    interface::system::{DoneOf, ScenarioOf, System as _},
+    interface::system::{RecordedOperationOf, ScenarioOf, System as _},
     record::{
-        history::{AUDITOR, Done, Outcome},
+        history::{AUDITOR, Outcome, RecordedOperation},
         tally::{Tally, Topic},
     },
     run::{
         LIVENESS, LOST_WRITE, Verdict,
-        property::{Judged, Property},
+        property::{HasProperties, Property},
     },
     story::narrator::{self, Narrated, Narrator},
     workload::{Anomaly, LINEARIZABILITY, UNDECIDED},
@@ -52,7 +52,7 @@ pub(crate) fn deadlock(number: usize, node: u32, request: &dyn std::fmt::Debug) 
 /// Checks that the final writes, which a converged cluster has acknowledged, have changed each final read that they should.
 fn check_read_back(
     spec: &SpecType,
-    history: &[DoneOf<Adapter>],
+    history: &[RecordedOperationOf<Adapter>],
     audit_from: usize,
 ) -> Result<(), Violation> {
     let Some(initial_state) = spec.initial_state else { return Ok(()) };
@@ -85,7 +85,7 @@ fn check_read_back(
 /// Applies the check of a workload that is not a specification, if the test has one.
 pub(super) fn check_workload(
     cluster: &Cluster,
-    history: &[DoneOf<Adapter>],
+    history: &[RecordedOperationOf<Adapter>],
 ) -> Option<Result<(), Anomaly>> {
     let check = cluster.checks.spec().check_history.as_ref()?;
     let clients = cluster.client_hosts();
@@ -94,7 +94,7 @@ pub(super) fn check_workload(
     for op in history {
         // Shrinking renumbers the plan's clients, but a session belongs to its host.
         let is_own = clients.contains(&op.node) && op.client != AUDITOR;
-        operations.push(Done {
+        operations.push(RecordedOperation {
             client: if is_own { op.node - clients.start } else { op.client },
             node: op.node,
             action: &op.action.0,
@@ -138,7 +138,7 @@ pub(crate) enum HistoryProperty {
 /// A finished run's history, with the checks to apply.
 #[derive(Clone)]
 pub(crate) struct Evidence {
-    history: Vec<DoneOf<Adapter>>,
+    history: Vec<RecordedOperationOf<Adapter>>,
     cluster: Cluster,
     /// The time by which every node had restarted.
     restarted_us: Option<u64>,
@@ -161,7 +161,7 @@ fn final_usage(world: &World<Adapter>, auditor: &Auditor) -> Usage {
     total
 }
 
-impl Judged for Adapter {
+impl HasProperties for Adapter {
     type Evidence = Evidence;
     type Property = HistoryProperty;
     type Held = ();
@@ -171,7 +171,7 @@ impl Judged for Adapter {
         scenario: &ScenarioOf<Self>,
         world: &World<Self>,
         auditor: &Auditor,
-        history: &[DoneOf<Self>],
+        history: &[RecordedOperationOf<Self>],
     ) -> Evidence {
         let has_records =
             |node| world.hosts.node(node).is_some_and(|host| host.context().synced > 0);
@@ -243,7 +243,8 @@ impl Property<Evidence> for HistoryProperty {
                 (number, Operation { request: &op.action.0, invoked: op.invoked, completion })
             })
             .unzip();
-        let (mut checks, is_aimed) = (cluster.checks.clone(), cluster.final_writes_above.is_some());
+        let mut checks = cluster.checks.clone();
+        let is_aimed = cluster.final_writes_above.is_some();
         if is_aimed {
             checks.linearizability =
                 checks.linearizability.map(|steps| steps / AIMED_BUDGET_DIVISOR);

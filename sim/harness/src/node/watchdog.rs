@@ -202,7 +202,8 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
         timeout: Duration,
         job: impl FnOnce(&Arc<Self>) -> R + Send + 'static,
     ) -> Result<R, Hung<T>> {
-        let (watchdog, (sender, ended)) = (Arc::<Self>::default(), mpsc::channel::<()>());
+        let watchdog = Arc::<Self>::default();
+        let (sender, ended) = mpsc::channel::<()>();
         let shared = watchdog.clone();
         let thread = std::thread::spawn(move || {
             let _sender = sender;

@@ -39,7 +39,7 @@ impl<R> Outcome<R> {
 /// An operation in a history, completed or not (an *op* in Jepsen). Logical times are event numbers, so no two are
 /// equal.
 #[derive(Clone, Debug)]
-pub struct Done<A, R> {
+pub struct RecordedOperation<A, R> {
     /// The client.
     pub client: u32,
     /// The node that received the request.
@@ -57,3 +57,5 @@ pub struct Done<A, R> {
     /// The outcome, which is unknown until the operation completes.
     pub outcome: Outcome<R>,
 }
+
+released_names!(history);

@@ -8,7 +8,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::input::{fault::FaultName, network::Counted};
+use crate::input::{fault::FaultName, network::MessageCounter};
 
 /// A category of counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -54,27 +54,27 @@ pub enum Sometimes {
 
 /// A coverage assertion: a sweep must increment at least one of these counters.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Gate {
+pub struct CoverageAssertion {
     /// The category of the counters.
     pub topic: Topic,
     /// The names of the counters.
     pub any_of: Vec<Cow<'static, str>>,
 }
 
-impl Gate {
+impl CoverageAssertion {
     /// Creates an assertion on a single counter.
     pub fn new(topic: Topic, name: impl Into<Cow<'static, str>>) -> Self {
         Self { topic, any_of: vec![name.into()] }
     }
 
     /// Returns the coverage assertions that a sweep of [`crate::swarm::scenario`] meets, for a system that uses its journal:
-    /// those of [`Gate::all`] that need no clock faults, stalls, simulated disks, stale node or operator.
+    /// those of [`CoverageAssertion::all`] that need no clock faults, stalls, simulated disks, stale node or operator.
     pub fn usual() -> Vec<Self> {
         use FaultName::{ClockJump, FullDisk, Rot, SlowDisk, Stall};
         let faults = [ClockJump, Stall, Rot, FullDisk, SlowDisk]
             .map(|fault| Self::new(Topic::Fault, fault.name()));
         let others = [
-            Self::new(Topic::Message, Counted::Withheld.name()),
+            Self::new(Topic::Message, MessageCounter::Withheld.name()),
             Self::new(Topic::Event, <&str>::from(Sometimes::DidWithout)),
         ];
         Self::all()
@@ -86,7 +86,8 @@ impl Gate {
     /// Returns a coverage assertion for every fault, message fate and event that the harness counts.
     pub fn all() -> Vec<Self> {
         let faults = FaultName::VARIANTS.iter().map(|fault| Self::new(Topic::Fault, fault.name()));
-        let fates = Counted::VARIANTS.iter().map(|fate| Self::new(Topic::Message, fate.name()));
+        let fates =
+            MessageCounter::VARIANTS.iter().map(|fate| Self::new(Topic::Message, fate.name()));
         let events =
             Sometimes::VARIANTS.iter().map(|name| Self::new(Topic::Event, <&str>::from(name)));
         faults.chain(fates).chain(events).collect()
@@ -165,10 +166,11 @@ impl Tally {
     }
 
     /// Returns the names of the assertions that are not met.
-    pub fn missing(&self, gates: &[Gate]) -> Vec<String> {
-        let is_passed =
-            |gate: &&Gate| gate.any_of.iter().any(|name| self.count(gate.topic, name) > 0);
-        gates.iter().filter(|gate| !is_passed(gate)).map(Gate::name).collect()
+    pub fn missing(&self, gates: &[CoverageAssertion]) -> Vec<String> {
+        let is_passed = |gate: &&CoverageAssertion| {
+            gate.any_of.iter().any(|name| self.count(gate.topic, name) > 0)
+        };
+        gates.iter().filter(|gate| !is_passed(gate)).map(CoverageAssertion::name).collect()
     }
 }
 
@@ -186,7 +188,9 @@ impl HotCounters {
 
     /// Drains the counters into `tally`, which merges equal names that have different addresses.
     pub(crate) fn move_to(&mut self, topic: Topic, tally: &mut Tally) {
-        self.0.drain(..).for_each(|(name, count)| tally.add_many(topic, name, count));
+        for (name, count) in self.0.drain(..) {
+            tally.add_many(topic, name, count);
+        }
     }
 }
 
@@ -195,10 +199,14 @@ impl Tally {
     /// Creates a tally that counts each of these events once.
     pub(crate) fn of_events(names: &[&'static str]) -> Self {
         let mut tally = Self::default();
-        names.iter().for_each(|name| tally.add(Topic::Event, *name));
+        for name in names.iter() {
+            tally.add(Topic::Event, *name);
+        }
         tally
     }
 }
+
+released_names!(tally);
 
 #[cfg(test)]
 mod tests {
@@ -207,7 +215,7 @@ mod tests {
     #[test]
     fn coverage_assertion_is_met_by_any_of_its_counters() {
         let mut tally = Tally::default();
-        let gate = |names: &[&'static str]| Gate {
+        let gate = |names: &[&'static str]| CoverageAssertion {
             topic: Topic::Operation,
             any_of: names.iter().map(|name| Cow::Borrowed(*name)).collect(),
         };
@@ -221,8 +229,9 @@ mod tests {
 
     #[test]
     fn default_assertions_cover_every_fault_and_message_outcome() {
-        let all = FaultName::VARIANTS.len() + Counted::VARIANTS.len() + Sometimes::VARIANTS.len();
-        assert_eq!(Gate::all().len(), all);
-        assert_eq!(Tally::default().missing(&Gate::all()).len(), all);
+        let all =
+            FaultName::VARIANTS.len() + MessageCounter::VARIANTS.len() + Sometimes::VARIANTS.len();
+        assert_eq!(CoverageAssertion::all().len(), all);
+        assert_eq!(Tally::default().missing(&CoverageAssertion::all()).len(), all);
     }
 }

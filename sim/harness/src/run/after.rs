@@ -6,7 +6,7 @@ use crate::{
     events::annotation::Annotation,
     input::scenario::{Action as _, Setup as _},
     record::{history::Outcome, tally::Sometimes},
-    run::{operator::Operator as _, property::Judged},
+    run::{operator::Operator as _, property::HasProperties},
     util::text::{length, nodes},
     world::Wake,
 };
@@ -17,13 +17,14 @@ const POLL_INTERVAL_US: u64 = 250_000;
 /// The time limit for one audit operation, as a multiple of the client timeout.
 const AUDIT_TIMEOUTS: u64 = 4;
 
-impl<S: Judged> Run<'_, S> {
+impl<S: HasProperties> Run<'_, S> {
     /// Ends all faults. The `cut_off` nodes stay partitioned until the others have converged and served without them.
     pub(super) fn heal(&mut self) {
         let cut_off = &self.scenario.cut_off;
-        match cut_off.is_empty() {
-            true => self.enter(Phase::Converge, "heal"),
-            false => self.enter(Phase::ConvergeWithout, "heal all but those who stay cut off"),
+        if cut_off.is_empty() {
+            self.enter(Phase::Converge, "heal");
+        } else {
+            self.enter(Phase::ConvergeWithout, "heal all but those who stay cut off");
         }
         self.world.aim = None;
         self.agenda.clear();
@@ -61,13 +62,14 @@ impl<S: Judged> Run<'_, S> {
             }
             Phase::ServeWithout | Phase::Serve => {
                 let timeout_us = S::patience_us(&self.scenario.cluster);
-                let default_us = match self.is_probing {
+                let default_us = if self.is_probing {
                     // Time to try every node twice.
-                    true => limit_us.max(
+                    limit_us.max(
                         2 * self.world.hosts.nodes().count() as u64
                             * (timeout_us + POLL_INTERVAL_US),
-                    ),
-                    false => limit_us.min(AUDIT_TIMEOUTS * timeout_us),
+                    )
+                } else {
+                    limit_us.min(AUDIT_TIMEOUTS * timeout_us)
                 };
                 self.audit_since + self.operator.audit_limit_us().unwrap_or(default_us)
             }
@@ -121,13 +123,11 @@ impl<S: Judged> Run<'_, S> {
                 self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
             }
             Some(message) => {
-                let (within, healed) = (
-                    self.scenario.converge_within_ms,
-                    match self.phase {
-                        Phase::ConvergeWithout => "all reachable nodes were healed",
-                        _ => "all faults were healed",
-                    },
-                );
+                let within = self.scenario.converge_within_ms;
+                let healed = match self.phase {
+                    Phase::ConvergeWithout => "all reachable nodes were healed",
+                    _ => "all faults were healed",
+                };
                 let message = format!("{within} ms after {healed}, {message}");
                 self.fail(Violation::new(S::CONVERGENCE, message));
             }
@@ -211,7 +211,9 @@ impl<S: Judged> Run<'_, S> {
     /// Returns the violation of an audit request whose last attempt has failed.
     fn unserved(&self, index: usize, reason: &str, tries_all_nodes: bool) -> Violation {
         let op = &self.history[index];
-        let (node, action, cluster) = (op.node, &op.action, &self.scenario.cluster);
+        let node = op.node;
+        let action = &op.action;
+        let cluster = &self.scenario.cluster;
         let twice = if self.operator.repeats(action) { " twice in a row" } else { "" };
         let failed = if tries_all_nodes {
             "no node served".into()

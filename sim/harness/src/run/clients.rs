@@ -4,18 +4,18 @@ use super::{Phase, Run};
 pub use crate::record::history::AUDITOR;
 use crate::{
     check::violation::Violation,
-    events::log::{Event, Happened},
+    events::log::{Event, StoryEvent},
     input::scenario::Action as _,
-    interface::system::DoneOf,
-    record::history::{Done, Outcome, TIMEOUT},
-    run::{operator::Operator as _, property::Judged},
-    world::{INVARIANT, MISUSE, Wake, watch::Watch as _},
+    interface::system::RecordedOperationOf,
+    record::history::{Outcome, RecordedOperation, TIMEOUT},
+    run::{operator::Operator as _, property::HasProperties},
+    world::{INVARIANT, MISUSE, Wake, invariant::Invariant as _},
 };
 
 /// The reason for an unknown outcome when the client times out.
 const NO_ANSWER: &str = "no answer";
 
-impl<S: Judged> Run<'_, S> {
+impl<S: HasProperties> Run<'_, S> {
     pub(super) fn schedule(&mut self, client: usize) {
         let next = self.clients.get(client).and_then(|remaining| remaining.front());
         if let Some(operation) = next.map(|index| &self.scenario.operations[*index]) {
@@ -49,7 +49,7 @@ impl<S: Judged> Run<'_, S> {
             let session = self.sessions.get_mut(client as usize);
             S::ask(session, index as u64, &action, running, &mut self.world.tally)
         });
-        self.history.push(Done {
+        self.history.push(RecordedOperation {
             client,
             node,
             action,
@@ -94,15 +94,16 @@ impl<S: Judged> Run<'_, S> {
                 let message = format!("operation {index} was answered twice");
                 self.world.look(|_, _| Err(Violation::new(INVARIANT, message)));
             }
-            let (session, node) =
-                (self.sessions.get(op.client as usize), self.world.hosts.node(op.node));
+            let session = self.sessions.get(op.client as usize);
+            let node = self.world.hosts.node(op.node);
             let outcome = S::outcome(session, op, reply, node);
             if let (Outcome::Ok(answer), false) = (&outcome, is_late) {
                 self.world.look(|watch, scene| watch.answered(scene, op, answer));
             }
-            match is_late {
-                true => S::came_too_late(&outcome, &mut self.world.tally),
-                false => self.end(index, outcome),
+            if is_late {
+                S::came_too_late(&outcome, &mut self.world.tally)
+            } else {
+                self.end(index, outcome)
             }
         }
         // Reuse the buffer, unless the auditor's next request has already put a reply in the new one.
@@ -131,7 +132,7 @@ impl<S: Judged> Run<'_, S> {
         if !S::ANSWERS_ONCE || !self.scenario.script.is_empty() {
             return None;
         }
-        let is_match = |(index, op): &(usize, &DoneOf<S>)| {
+        let is_match = |(index, op): &(usize, &RecordedOperationOf<S>)| {
             let host = self.world.hosts.get(op.node);
             matches!(op.outcome, Outcome::Unknown(NO_ANSWER))
                 && op.client != AUDITOR
@@ -151,7 +152,7 @@ impl<S: Judged> Run<'_, S> {
         if let Outcome::Failed(reason) | Outcome::Unknown(reason) = &outcome {
             self.world.record(&Event::Unanswered(index, reason));
         }
-        self.world.log.tell(at, || Happened::Ended(index));
+        self.world.log.tell(at, || StoryEvent::Ended(index));
         self.pending.retain(|waiting| *waiting != index);
         self.logical_time += 1;
         let op = &mut self.history[index];

@@ -5,15 +5,15 @@ use crate::{
     events::log::Event,
     input::{
         plan::{PlannedFault, PlannedKind},
-        scenario::sense::MAX_US,
+        scenario::validation::MAX_US,
     },
-    interface::system::DoneOf,
+    interface::system::RecordedOperationOf,
     record::history::Outcome,
-    run::property::Judged,
+    run::property::HasProperties,
     world::{CrashKind, Wake, World},
 };
 
-impl<S: Judged> Run<'_, S> {
+impl<S: HasProperties> Run<'_, S> {
     pub(crate) fn control_mut(&mut self) -> &mut Control {
         &mut self.control
     }
@@ -26,7 +26,7 @@ impl<S: Judged> Run<'_, S> {
         &mut self.world
     }
 
-    pub(crate) fn history(&self) -> &[DoneOf<S>] {
+    pub(crate) fn history(&self) -> &[RecordedOperationOf<S>] {
         &self.history
     }
 

@@ -8,11 +8,11 @@ use crate::{
         plan::{MAX_FAULTS, PlannedFault, PlannedKind},
     },
     record::{history::Outcome, tally::Topic},
-    run::{operator::Operator as _, property::Judged},
+    run::{operator::Operator as _, property::HasProperties},
     world::{CrashKind, Wake, host::CrashPoint},
 };
 
-impl<S: Judged> Run<'_, S> {
+impl<S: HasProperties> Run<'_, S> {
     /// Puts the faults that the latest steps attracted on the agenda.
     #[inline]
     pub(super) fn schedule_aimed_faults(&mut self) {
@@ -59,7 +59,8 @@ impl<S: Judged> Run<'_, S> {
         if self.phase != Phase::Load {
             return;
         }
-        let (kind, at) = (self.faults[index].kind.clone(), self.world.at());
+        let kind = self.faults[index].kind.clone();
+        let at = self.world.at();
         self.faults[index].is_active = !kind.is_instantaneous();
         self.world.tally.add(Topic::Fault, kind.name());
         if let Some(basic) = kind.basic() {
@@ -80,7 +81,8 @@ impl<S: Judged> Run<'_, S> {
         if !std::mem::replace(&mut self.faults[index].is_active, false) {
             return;
         }
-        let (kind, at) = (self.faults[index].kind.clone(), self.world.at());
+        let kind = self.faults[index].kind.clone();
+        let at = self.world.at();
         if let Some(basic) = kind.basic() {
             self.world.record(&Event::FaultEnded(basic));
             if !self.faults[index].is_off {
@@ -127,11 +129,12 @@ impl<S: Judged> Run<'_, S> {
             FaultKind::SlowDisk(node, by_us) => self.world.slow_down_disk(*node, *by_us, on),
             FaultKind::Pause(node) => self.world.pause(*node, on),
             FaultKind::Stall(node) => {
-                match on {
-                    true => self.diverted.fill(Some(*node)),
-                    false => {
-                        let waits = self.diverted.iter_mut().filter(|to| **to == Some(*node));
-                        waits.for_each(|to| *to = None);
+                if on {
+                    self.diverted.fill(Some(*node));
+                } else {
+                    let waits = self.diverted.iter_mut().filter(|to| **to == Some(*node));
+                    for to in waits {
+                        *to = None;
                     }
                 }
                 self.world.pause(*node, on);
@@ -167,10 +170,7 @@ impl<S: Judged> Run<'_, S> {
 
     pub(super) fn crash_or_restart(&mut self, nodes: &[u32], crash: bool) {
         for node in nodes.iter().copied() {
-            match crash {
-                true => self.crash(node, CrashKind::Power),
-                false => self.world.restart(node),
-            }
+            if crash { self.crash(node, CrashKind::Power) } else { self.world.restart(node) }
         }
     }
 

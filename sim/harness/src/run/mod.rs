@@ -21,16 +21,16 @@ use crate::{
     check::violation::Violation,
     events::{
         annotation::Annotation,
-        log::{Event, Log, Told},
+        log::{Event, Log, StoryEvents},
         trace::RecordedStep,
     },
     input::{
         network::Sent,
         plan::{Extension, Plan, PlannedFault, PlannedKind},
     },
-    interface::system::{DoneOf, PlanOf, ScenarioOf},
+    interface::system::{PlanOf, RecordedOperationOf, ScenarioOf},
     record::tally::{Tally, Topic},
-    run::{operator::Operator as _, property::Judged},
+    run::{operator::Operator as _, property::HasProperties},
     world::{MISUSE, Turn, Wake, World},
 };
 
@@ -47,7 +47,7 @@ pub(crate) const AIMED_FAULT: &str = "aimed fault";
 
 /// The result of a run.
 #[derive_where(Default)]
-pub struct Verdict<S: Judged> {
+pub struct Verdict<S: HasProperties> {
     /// The first violation, if any.
     pub violation: Option<Violation>,
     /// The hash of the event log.
@@ -55,13 +55,13 @@ pub struct Verdict<S: Judged> {
     /// The text of the event log, if the run had `keep_text`.
     pub text: Option<String>,
     /// The events for the story, if the run had `keep_text`.
-    pub told: Told<S>,
+    pub told: StoryEvents<S>,
     /// The number of events in the log.
     pub events: u64,
     /// The run's counters.
     pub tally: Tally,
     /// The history of client operations.
-    pub history: Vec<DoneOf<S>>,
+    pub history: Vec<RecordedOperationOf<S>>,
     /// Each node's final state for the violation's key.
     pub held: Vec<(u32, S::Held)>,
     /// The length of the run, in microseconds of simulated time.
@@ -77,18 +77,18 @@ pub struct Verdict<S: Judged> {
 }
 
 /// Runs a scenario to completion. With `keep_text`, the verdict includes the log's text and the story events.
-pub fn run<S: Judged>(scenario: &ScenarioOf<S>, keep_text: bool) -> Verdict<S> {
+pub fn run<S: HasProperties>(scenario: &ScenarioOf<S>, keep_text: bool) -> Verdict<S> {
     Run::new(scenario, keep_text).complete()
 }
 
 /// Like [`run`], for a plan.
-pub fn run_plan<S: Judged>(plan: &PlanOf<S>, keep_text: bool) -> Verdict<S> {
+pub fn run_plan<S: HasProperties>(plan: &PlanOf<S>, keep_text: bool) -> Verdict<S> {
     Run::of_plan(plan, keep_text).complete()
 }
 
 /// Returns a plan that lists the faults that a run aimed, and so repeats that run without aiming. It can be saved and
 /// shrunk. `run` is called only if the plan aims, and must run it with `keep_text`.
-pub fn pinned<S: Judged, C: Clone>(
+pub fn pinned<S: HasProperties, C: Clone>(
     plan: &Plan<C, S::Action, S::Wish>,
     run: impl FnOnce() -> Verdict<S>,
 ) -> Plan<C, S::Action, S::Wish> {
@@ -104,7 +104,7 @@ pub fn pinned<S: Judged, C: Clone>(
     plan
 }
 
-impl<S: Judged> Verdict<S> {
+impl<S: HasProperties> Verdict<S> {
     /// Iterates over the planned and aimed faults that began, if the run had `keep_text`.
     pub(crate) fn planned_faults(&self) -> impl Iterator<Item = PlannedFault> {
         self.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
@@ -165,7 +165,7 @@ pub(crate) struct Control {
 }
 
 /// A run in progress. [`run`], or a runtime of the caller's, advances it from one event time to the next.
-pub struct Run<'a, S: Judged> {
+pub struct Run<'a, S: HasProperties> {
     scenario: &'a ScenarioOf<S>,
     world: World<S>,
     operator: S::Operator,
@@ -179,7 +179,7 @@ pub struct Run<'a, S: Judged> {
     audit_since: u64,
     /// Whether the front request has just succeeded, and is being repeated.
     is_repeating: bool,
-    history: Vec<DoneOf<S>>,
+    history: Vec<RecordedOperationOf<S>>,
     /// Operation counts by action name and outcome. The name is empty unless the operation succeeded or timed out.
     outcome_counts: Vec<((&'static str, &'static str), u64)>,
     /// For each operation, the incarnation of the node that received it.
@@ -208,7 +208,7 @@ pub struct Run<'a, S: Judged> {
     violation: Option<Violation>,
 }
 
-impl<'a, S: Judged> Run<'a, S> {
+impl<'a, S: HasProperties> Run<'a, S> {
     /// Creates a run, which starts at the first call to [`Run::next_at`].
     pub fn new(scenario: &'a ScenarioOf<S>, keep_text: bool) -> Self {
         Self::extended(scenario, &Extension::default(), keep_text)
@@ -451,7 +451,8 @@ impl<'a, S: Judged> Run<'a, S> {
         let held = key.map(|key| S::held(&self.world, &self.operator, key)).unwrap_or_default();
         let simulated_us = self.world.at();
         let World { log, tally, trace, mut network, .. } = self.world;
-        let (hash, events) = (log.hash(), log.events());
+        let hash = log.hash();
+        let events = log.events();
         let (text, told) = log.into_text();
         Verdict {
             violation: self.violation,

@@ -5,12 +5,12 @@ use crate::{
         fault::FaultKind,
         plan::{PlannedFault, PlannedKind},
     },
-    interface::system::{DoneOf, ScenarioOf, System},
-    world::{World, watch::Watched},
+    interface::system::{RecordedOperationOf, ScenarioOf, System},
+    world::{World, invariant::HasInvariants},
 };
 
 /// A system that has an operator.
-pub trait Operated: Watched {
+pub trait HasOperator: HasInvariants {
     /// The operator's type. Use [`Idle`] if the system has no administrative operations.
     type Operator: Operator<Self>;
     /// The name of the property that is violated if the cluster does not converge in time.
@@ -18,7 +18,7 @@ pub trait Operated: Watched {
 }
 
 /// The simulated administrator of a cluster.
-pub trait Operator<S: Watched>: Sized {
+pub trait Operator<S: HasInvariants>: Sized {
     /// Whether the operator may start further nodes. If not, a message to a node that does not exist is reported as misuse.
     const ADDS_NODES: bool = true;
     /// Whether to probe the cluster if [`Operator::audit`] is empty: after the properties are checked, one of the
@@ -105,19 +105,23 @@ pub trait Operator<S: Watched>: Sized {
 
     /// Like [`Operator::audit`], but while the nodes in `cut_off` are still partitioned. Return no requests if the rest
     /// of the cluster can no longer serve without them.
-    fn audit_without(&self, history: &[DoneOf<S>], cut_off: &[u32]) -> Vec<(u32, S::Action)> {
+    fn audit_without(
+        &self,
+        history: &[RecordedOperationOf<S>],
+        cut_off: &[u32],
+    ) -> Vec<(u32, S::Action)> {
         let _ = (history, cut_off);
         Vec::new()
     }
 
     /// Returns the final requests (the *audit*) to send after convergence, each with its target node. All must succeed.
-    fn audit(&self, world: &World<S>, history: &[DoneOf<S>]) -> Vec<(u32, S::Action)> {
+    fn audit(&self, world: &World<S>, history: &[RecordedOperationOf<S>]) -> Vec<(u32, S::Action)> {
         let _ = (world, history);
         Vec::new()
     }
 
     /// Returns further requests to send once the audit has settled. It is called again after those, until it has none.
-    fn follow_up(&mut self, history: &[DoneOf<S>]) -> Vec<(u32, S::Action)> {
+    fn follow_up(&mut self, history: &[RecordedOperationOf<S>]) -> Vec<(u32, S::Action)> {
         let _ = history;
         Vec::new()
     }
@@ -162,7 +166,7 @@ pub trait Operator<S: Watched>: Sized {
 /// An operator that does nothing, and always considers the cluster converged.
 pub struct Idle;
 
-impl<S: Watched> Operator<S> for Idle
+impl<S: HasInvariants> Operator<S> for Idle
 where
     <S as System>::Birth: Default,
 {

@@ -4,14 +4,14 @@ use strum::VariantArray;
 
 use crate::{
     check::violation::Violation,
-    interface::system::{DoneOf, ScenarioOf},
+    interface::system::{RecordedOperationOf, ScenarioOf},
     record::tally::Tally,
-    run::operator::Operated,
+    run::operator::HasOperator,
     world::World,
 };
 
 /// A system whose finished runs are checked against properties.
-pub trait Judged: Operated {
+pub trait HasProperties: HasOperator {
     /// The input of the checkers. Use plain values, so that each checker can be tested with handwritten input.
     type Evidence;
     /// The properties, as a fieldless enum. All variants are checked, in declaration order.
@@ -24,16 +24,16 @@ pub trait Judged: Operated {
         scenario: &ScenarioOf<Self>,
         world: &World<Self>,
         operator: &Self::Operator,
-        history: &[DoneOf<Self>],
+        history: &[RecordedOperationOf<Self>],
     ) -> Self::Evidence;
 
-    /// Checks the properties of a finished run. By default, those are the variants of [`Judged::Property`].
+    /// Checks the properties of a finished run. By default, those are the variants of [`HasProperties::Property`].
     fn check_properties(
         evidence: &Self::Evidence,
-        _history: &[DoneOf<Self>],
+        _history: &[RecordedOperationOf<Self>],
         tally: &mut Tally,
     ) -> Option<Violation> {
-        judge::<_, Self::Property>(evidence, tally)
+        check_properties::<_, Self::Property>(evidence, tally)
     }
 
     /// Returns each running node's final state for `key`.
@@ -54,7 +54,7 @@ pub trait Property<E>: VariantArray + Copy + 'static {
 }
 
 /// Checks all properties. Returns the first violation, with the names of any other violated properties.
-pub fn judge<E, P: Property<E>>(evidence: &E, tally: &mut Tally) -> Option<Violation> {
+pub fn check_properties<E, P: Property<E>>(evidence: &E, tally: &mut Tally) -> Option<Violation> {
     let mut violated: Vec<Violation> =
         P::VARIANTS.iter().filter_map(|property| property.judge(evidence, tally).err()).collect();
     let also = violated.iter().skip(1).map(|other| other.property).collect();

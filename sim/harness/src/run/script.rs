@@ -5,11 +5,11 @@ use crate::{
     check::violation::Violation,
     events::log::Event,
     input::scenario::{Operation, script::ScriptStep},
-    run::property::Judged,
+    run::property::HasProperties,
     world::{CrashKind, Wake},
 };
 
-impl<S: Judged> Run<'_, S> {
+impl<S: HasProperties> Run<'_, S> {
     /// Executes step `at` of the script. After the last step, normal random scheduling resumes.
     pub(super) fn script(&mut self, at: usize) {
         let Some(step) = self.scenario.script.get(at) else {

@@ -19,7 +19,7 @@ use crate::{
     explore::{
         report,
         shard::{self, Identity, Shard},
-        sweep::{Sweep, Swept},
+        sweep::{Sweep, SweepResult},
     },
     node::{
         adapter::Adapter,
@@ -226,7 +226,8 @@ impl Simulation {
             }
             Some(Command::Merge { files }) => {
                 let merged = shard::merge(files).map_err(invalid)?;
-                let (theirs, ours) = (&merged.identity, self.identity());
+                let theirs = &merged.identity;
+                let ours = self.identity();
                 if *theirs != ours {
                     let setting = ours
                         .settings
@@ -290,8 +291,8 @@ impl Simulation {
         args: &SweepArgs,
         is_quiet: bool,
     ) -> Result<Summary, Box<Failure>> {
-        let (seeds, jobs) =
-            (args.seeds.unwrap_or(self.seeds), args.jobs.map_or_else(Self::cores, usize::from));
+        let seeds = args.seeds.unwrap_or(self.seeds);
+        let jobs = args.jobs.map_or_else(Self::cores, usize::from);
         // A shard runs all of its seeds, so that the merged counts are complete.
         let all = Sweep {
             from: args.from,
@@ -325,7 +326,7 @@ impl Simulation {
     fn conclude(
         &self,
         runner: &Runner,
-        swept: Swept,
+        swept: SweepResult,
         regressions: &Regressions,
     ) -> Result<Summary, Box<Failure>> {
         self.check_seeds(runner, &swept, &regressions.failures, &self.output.scratch())?;

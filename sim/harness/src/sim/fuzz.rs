@@ -22,7 +22,8 @@ impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
         self.validate()?;
-        let (plan, input) = (fuzz::decode(&Plans(self), input), input.to_vec());
+        let plan = fuzz::decode(&Plans(self), input);
+        let input = input.to_vec();
         let mut sim = self.clone();
         sim.output.is_fuzzer = true;
         sim.guard(move |sim, runner| {
@@ -31,7 +32,8 @@ impl Simulation {
                 None => Ok(()),
                 Some(violation) if is_nondeterministic(&violation) => Err(violation.into()),
                 Some(violation) => {
-                    let (plan, directory) = (runner.pinned(&plan), sim.output.scratch());
+                    let plan = runner.pinned(&plan);
+                    let directory = sim.output.scratch();
                     Err(sim.minimize(runner, &plan, &violation, &directory))
                 }
             }

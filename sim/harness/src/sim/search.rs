@@ -16,12 +16,12 @@ use crate::{
     events::log::detail_this_thread,
     explore::{
         shrink::is_same_failure,
-        sweep::{FIRST_RERUNS, Failed, Sweep, Swept, abandonable_sweep, is_nondeterministic},
+        sweep::{FIRST_RERUNS, Failed, Sweep, SweepResult, abandonable_sweep, is_nondeterministic},
     },
     input::{
         fault::FaultName,
         plan::PlannedKind,
-        scenario::sense::{Sense, within},
+        scenario::validation::{Validation, within},
     },
     node::{
         adapter::Adapter,
@@ -70,11 +70,12 @@ impl Simulation {
             self.replay(path.as_ref())?;
             return Ok(Summary {
                 regressions: 1,
-                swept: Swept::default(),
+                swept: SweepResult::default(),
                 not_checked: Vec::new(),
             });
         }
-        let (seed, seeds) = (number_from(SEED_VARIABLE)?, number_from(SEEDS_VARIABLE)?);
+        let seed = number_from(SEED_VARIABLE)?;
+        let seeds = number_from(SEEDS_VARIABLE)?;
         let regressions =
             if seed.is_none() { self.replay_regressions()? } else { Regressions::default() };
         let seeds = if seed.is_some() { 1 } else { seeds.unwrap_or(self.seeds) };
@@ -127,7 +128,7 @@ impl Simulation {
         let min_requests = u32::from(!self.checks.has_role_for(Purpose::Script));
         let Settings { nodes, clients, operations, load_ms, client_timeout_us, .. } =
             &self.settings;
-        let check = || -> Sense {
+        let check = || -> Validation {
             within("the smallest cluster size", *nodes.start(), 1..=100)?;
             within("the largest cluster size", *nodes.end(), *nodes.start()..=100)?;
             within("clients", *clients, 1..=100)?;
@@ -309,7 +310,7 @@ impl Simulation {
         runner: &Runner,
         sweep: &Sweep,
         progress: impl Fn(u64) + Sync,
-    ) -> Result<Swept, Box<Failure>> {
+    ) -> Result<SweepResult, Box<Failure>> {
         let pass = |is_aimed: bool| {
             let run = |seed: u64, keep_text: bool| {
                 quiet_this_thread();
@@ -353,7 +354,7 @@ impl Simulation {
     pub(super) fn check_seeds(
         &self,
         runner: &Runner,
-        swept: &Swept,
+        swept: &SweepResult,
         regressions: &[Failure],
         directory: &Path,
     ) -> Result<(), Box<Failure>> {

@@ -8,7 +8,7 @@ use super::simulation::Simulation;
 use crate::{
     check::violation::Violation,
     explore::{
-        shrink::{Budget, Shrunk, frugal::shrink_frugally, shrink_plan},
+        shrink::{Budget, ShrinkResult, frugal::shrink_frugally, shrink_plan},
         sweep::DETERMINISM,
     },
     node::{
@@ -73,7 +73,7 @@ impl Simulation {
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn shrink(&self, runner: &Runner, scenario: &Plan) -> Option<Shrunk<Plan>> {
+    fn shrink(&self, runner: &Runner, scenario: &Plan) -> Option<ShrinkResult<Plan>> {
         let budget = Budget { time: self.shrink_for, jobs: Self::cores() };
         let caller = std::thread::current().id();
         let run = |scenario: &Plan, keep_text| {
@@ -97,7 +97,7 @@ impl Simulation {
             bar.inc(1);
             run(scenario, keep_text)
         };
-        let save = |Shrunk { scenario: plan, .. }: &Shrunk<Plan>| {
+        let save = |ShrinkResult { scenario: plan, .. }: &ShrinkResult<Plan>| {
             let operations = count(plan.operations.len(), "operation");
             let faults = count(plan.faults.len() + plan.planned_faults().len(), "fault");
             bar.set_message(format!("{operations} and {faults} in {}", checkpoint.display()));

@@ -6,7 +6,7 @@ use strum::VariantArray as _;
 
 use super::simulation::Simulation;
 use crate::{
-    explore::sweep::Swept,
+    explore::sweep::SweepResult,
     input::{fault::FaultName, plan::PlannedKind},
     node::{
         auditor::FILES,
@@ -42,14 +42,14 @@ pub struct Summary {
     /// The number of regression scenarios replayed.
     pub regressions: usize,
     /// The counters of the seeds, their aimed runs included.
-    pub swept: Swept,
+    pub swept: SweepResult,
     /// What the pass says nothing about, in words for people.
     pub not_checked: Vec<String>,
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Swept { seeds, tally, simulated_us, wall, .. } = &self.swept;
+        let SweepResult { seeds, tally, simulated_us, wall, .. } = &self.swept;
         if *seeds == 0 {
             return write!(f, "the scenario passed");
         }
@@ -58,9 +58,10 @@ impl fmt::Display for Summary {
         if self.regressions > 0 {
             write!(f, ", and {}", count(self.regressions, "regression"))?;
         }
-        let (requests, answered) =
-            (tally.total(Topic::Operation), tally.count(Topic::Operation, "request ok"));
-        let (seconds, faults) = (simulated_us / 1_000_000, tally.total(Topic::Fault));
+        let requests = tally.total(Topic::Operation);
+        let answered = tally.count(Topic::Operation, "request ok");
+        let seconds = simulated_us / 1_000_000;
+        let faults = tally.total(Topic::Fault);
         write!(
             f,
             "\n{seconds} s simulated, {faults} faults, {requests} requests, of which {answered} succeeded"
@@ -127,8 +128,9 @@ pub(super) fn fault_names(is_async: bool) -> impl Iterator<Item = &'static str> 
 
 impl Simulation {
     /// Fails if a name in the options is unknown, if the system did nothing, or if a "sometimes" assertion was never true.
-    pub(super) fn check_coverage(&self, swept: &Swept) -> Result<(), Box<Failure>> {
-        let (tally, cases) = (&swept.tally, stats::cases(&swept.tally));
+    pub(super) fn check_coverage(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
+        let tally = &swept.tally;
+        let cases = stats::cases(&swept.tally);
         let is_read =
             |flag: &str| tally.checks().any(|(name, _)| name.strip_prefix(FLAG) == Some(flag));
         self.checks.check_flags(is_read).map_err(invalid)?;
@@ -348,7 +350,7 @@ impl Simulation {
         (!names.is_empty()).then(|| format!("fault points that never fired: {}", names.join(", ")))
     }
 
-    pub(super) fn summary(&self, regressions: usize, swept: Swept) -> Summary {
+    pub(super) fn summary(&self, regressions: usize, swept: SweepResult) -> Summary {
         let tally = &swept.tally;
         let settings = &self.settings;
         let mut gaps = self.gaps_of_the_machine(tally);

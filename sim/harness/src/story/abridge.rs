@@ -89,7 +89,9 @@ const SHAPE_WORDS: usize = 5;
 
 /// Folds cycles. Within a phase, and between faults, only the first line of each shape stays.
 pub fn folded(lines: Vec<Line>) -> Vec<Line> {
-    let (mut kept, mut seen, mut repeats) = (Vec::<Line>::new(), BTreeSet::new(), None);
+    let mut kept = Vec::<Line>::new();
+    let mut seen = BTreeSet::new();
+    let mut repeats = None;
     let summary = |(number, first_us, last_us): (usize, u64, u64), kept: &[Line]| {
         let at_us = kept.last().map_or(0, |line| line.at_us);
         let text = format!(
@@ -139,7 +141,8 @@ pub fn keep_latest(
     lines: &mut Vec<Line>,
     limit: impl Fn(&str) -> Option<usize>,
 ) -> BTreeMap<String, usize> {
-    let (mut seen, mut omitted) = (BTreeMap::new(), BTreeMap::new());
+    let mut seen = BTreeMap::new();
+    let mut omitted = BTreeMap::new();
     lines.reverse();
     lines.retain(|line| {
         let Some(limit) = limit(&line.label) else { return true };

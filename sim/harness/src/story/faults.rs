@@ -6,7 +6,7 @@ use crate::{
     input::{
         fault::{Fault, FaultKind, FaultName},
         plan::PlannedFault,
-        scenario::sense::MAX_US,
+        scenario::validation::MAX_US,
     },
     util::{names::with_node_names, text::length},
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    events::{annotation::Annotation, log::Told},
+    events::{annotation::Annotation, log::StoryEvents},
     interface::system::System,
 };
 
@@ -19,7 +19,7 @@ pub(super) struct Journals {
 }
 
 impl Journals {
-    pub(super) fn new<S: System>(events: &Told<S>, key: Option<&str>) -> Self {
+    pub(super) fn new<S: System>(events: &StoryEvents<S>, key: Option<&str>) -> Self {
         let is_named = |key: &String| {
             events.iter().any(|(_, event)| {
                 matches!(Annotation::of(event), Some(Annotation::Append { text, .. }) if text.contains(key))

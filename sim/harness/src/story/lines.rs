@@ -13,7 +13,7 @@ use super::{
     operation::{Caller, response},
 };
 use crate::{
-    events::{annotation::Annotation, log::Happened},
+    events::{annotation::Annotation, log::StoryEvent},
     input::{
         network::Fate,
         plan::PlannedKind,
@@ -167,13 +167,13 @@ pub fn phase_text(name: &str, has_converged: bool) -> Option<&str> {
     })
 }
 
-fn necessary_id<S: Narrated>(event: &Happened<S>) -> Option<u64> {
+fn necessary_id<S: Narrated>(event: &StoryEvent<S>) -> Option<u64> {
     let Annotation::Necessary { message } = Annotation::of(event)? else { return None };
     Some(message)
 }
 
-fn arrival_id<S: Narrated>(event: &Happened<S>) -> Option<u64> {
-    let (Happened::Arrived(id) | Happened::ArrivedNowhere(id)) = event else { return None };
+fn arrival_id<S: Narrated>(event: &StoryEvent<S>) -> Option<u64> {
+    let (StoryEvent::Arrived(id) | StoryEvent::ArrivedNowhere(id)) = event else { return None };
     Some(*id)
 }
 
@@ -206,53 +206,53 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         self.lines.push(Line::new(at_us, label, text));
     }
 
-    fn add_event(&mut self, at: u64, happened: &'a Happened<S>) {
+    fn add_event(&mut self, at: u64, happened: &'a StoryEvent<S>) {
         match happened {
-            Happened::Invoked(index) => self.begin(at, *index),
-            Happened::Ended(_) if self.is_folded => {}
-            Happened::Ended(index) => self.end(at, *index),
-            Happened::Sent(id, from, to, message, fate) => {
+            StoryEvent::Invoked(index) => self.begin(at, *index),
+            StoryEvent::Ended(_) if self.is_folded => {}
+            StoryEvent::Ended(index) => self.end(at, *index),
+            StoryEvent::Sent(id, from, to, message, fate) => {
                 let sent_us = self.original_send_time(*id, *from, *to, *fate).unwrap_or(at);
                 self.in_flight.insert(*id, (*from, *to, message, sent_us));
                 self.narrator.sent(self.verdict, at, *from, message);
                 self.sent(at, *id, *fate);
             }
-            Happened::Arrived(id) => self.message(at, *id, ""),
-            Happened::ArrivedNowhere(id) => self.message(at, *id, "DROPPED (receiver down)"),
-            Happened::LostByScript(id) => self.message(at, *id, "DROPPED (by script)"),
-            Happened::FaultBegan(kind) => {
+            StoryEvent::Arrived(id) => self.message(at, *id, ""),
+            StoryEvent::ArrivedNowhere(id) => self.message(at, *id, "DROPPED (receiver down)"),
+            StoryEvent::LostByScript(id) => self.message(at, *id, "DROPPED (by script)"),
+            StoryEvent::FaultBegan(kind) => {
                 let text = self.faults.begin(at, kind);
                 self.lines.extend(text.map(|text| Line::new(at, FAULT, text)));
             }
-            Happened::FaultEnded(kind) => {
+            StoryEvent::FaultEnded(kind) => {
                 let text = self.faults.end(kind);
                 self.lines.extend(text.map(|text| Line::new(at, FAULT, text)));
             }
-            Happened::Stopped(node, lost) => self.stop(at, *node, *lost),
-            Happened::Started(node) => {
+            StoryEvent::Stopped(node, lost) => self.stop(at, *node, *lost),
+            StoryEvent::Started(node) => {
                 self.faults.node_started(*node);
                 // The initial start of each node is not worth a line.
                 if at > 0 {
                     self.push_line(at, "node", format!("n{node} starts"));
                 }
             }
-            Happened::Asked(node, change) => {
+            StoryEvent::Asked(node, change) => {
                 let (label, text) = self.narrator.change(*node, change);
                 // The operator retries a change until it takes effect, so show only the first attempt.
                 if self.changes.insert(format!("{change:?}")) {
                     self.push_line(at, label, text);
                 }
             }
-            Happened::Said(label, text) if DIRECTIVES.contains(label) => {
+            StoryEvent::Said(label, text) if DIRECTIVES.contains(label) => {
                 let line = Line::new(at, *label, one_line(text));
                 self.lines.push(Line { is_directive: true, ..line });
             }
-            Happened::Said(label, text) => match Annotation::of(happened) {
+            StoryEvent::Said(label, text) => match Annotation::of(happened) {
                 Some(annotation) => self.annotation(at, annotation),
                 None => self.push_line(at, *label, text),
             },
-            Happened::Script(number, step) => self.step(at, *number, step),
-            Happened::Phase(name) => self.phase(at, name),
+            StoryEvent::Script(number, step) => self.step(at, *number, step),
+            StoryEvent::Phase(name) => self.phase(at, name),
         }
     }
 
@@ -399,7 +399,8 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
     /// Adds a line for a delivered or dropped message, if it is necessary or the narrator considers it relevant.
     fn message(&mut self, at: u64, id: u64, lost: &str) {
         let Some((from, to, message, sent_us)) = self.in_flight.get(&id).copied() else { return };
-        let (arrives, is_scripted) = (lost.is_empty(), self.step.is_some());
+        let arrives = lost.is_empty();
+        let is_scripted = self.step.is_some();
         let is_duplicate = arrives && !self.delivered.insert(id);
         let is_necessary = self.necessary.contains(&id);
         let seen = Message { from, to, message, arrives, is_scripted };
@@ -411,9 +412,10 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             None if is_necessary => NECESSARY.into(),
             None => String::new(),
         };
-        let sent = match arrives && !is_scripted {
-            true => format!(" (sent at {})", ms(sent_us)),
-            false => String::new(),
+        let sent = if arrives && !is_scripted {
+            format!(" (sent at {})", ms(sent_us))
+        } else {
+            String::new()
         };
         let fate = match self.fates.get(&id) {
             _ if !arrives => format!("  {lost}"),

@@ -122,11 +122,14 @@ fn layout<S: Narrated>(
     if let Some(legend) = key.and_then(|key| narrator.legend(key)) {
         push_line(&legend, 2);
     }
-    remarks(lines).iter().for_each(|remark| push_line(remark, 2));
+    for remark in remarks(lines).iter() {
+        push_line(remark, 2);
+    }
     push_line(&format!("{:>12}", "ms"), 0);
     for line in &lines.lines {
         let mark = if line.is_marked { ">" } else { " " };
-        let (ms, label) = (ms(line.at_us), &line.label);
+        let ms = ms(line.at_us);
+        let label = &line.label;
         push_line(&format!("{mark}{ms:>11}  {label:<8}{}", line.text), INDENT);
     }
     for state in states {
@@ -189,7 +192,8 @@ fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Strin
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
     };
-    let (words, operations) = (scenario.cluster.words(), scenario.operations.len());
+    let words = scenario.cluster.words();
+    let operations = scenario.operations.len();
     let mut text = format!("{words}; {}", count(operations, "operation"));
     let invoked = verdict.history.iter().filter(|op| op.client != AUDITOR).count();
     if invoked < operations {

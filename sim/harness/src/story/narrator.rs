@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use crate::{
     input::scenario::Action as _,
-    interface::system::DoneOf,
-    run::{Verdict, property::Judged},
+    interface::system::RecordedOperationOf,
+    run::{Verdict, property::HasProperties},
 };
 
 /// A system whose runs can be printed as stories.
-pub trait Narrated: Judged {
+pub trait Narrated: HasProperties {
     /// The formatter. Use [`Plain`] if the `Debug` output of the system's values is readable enough.
     type Narrator: Narrator<Self>;
     /// The noun for one administrative operation, in a story's header.
@@ -51,7 +51,7 @@ pub struct Message<'a, M> {
 }
 
 /// A formatter of a system's values for stories.
-pub trait Narrator<S: Judged>: Sized {
+pub trait Narrator<S: HasProperties>: Sized {
     /// Creates the formatter for one run.
     fn new(verdict: &Verdict<S>) -> Self;
 
@@ -80,7 +80,7 @@ pub trait Narrator<S: Judged>: Sized {
     }
 
     /// Formats the result of a successful operation.
-    fn answer(&self, done: &DoneOf<S>, answer: &S::Answer) -> String {
+    fn answer(&self, done: &RecordedOperationOf<S>, answer: &S::Answer) -> String {
         let _ = done;
         format!("ok {answer:?}")
     }
@@ -141,13 +141,13 @@ pub trait Narrator<S: Judged>: Sized {
 /// The default narrator, which uses `Debug` formatting.
 pub struct Plain;
 
-impl<S: Judged> Narrator<S> for Plain {
+impl<S: HasProperties> Narrator<S> for Plain {
     fn new(_: &Verdict<S>) -> Self {
         Plain
     }
 }
 
 /// Returns whether an operation accesses the story's key. Always true if the story has no key.
-pub(crate) fn is_about<S: Judged>(done: &DoneOf<S>, key: Option<&str>) -> bool {
+pub(crate) fn is_about<S: HasProperties>(done: &RecordedOperationOf<S>, key: Option<&str>) -> bool {
     key.is_none_or(|key| done.action.key() == key)
 }

@@ -33,7 +33,7 @@ impl Random {
     }
 
     /// Returns a uniform sample from a non-empty range.
-    pub fn random_range<T, R: Drawn<T>>(&mut self, range: R) -> T {
+    pub fn random_range<T, R: SampleRange<T>>(&mut self, range: R) -> T {
         range.draw(self)
     }
 
@@ -55,7 +55,8 @@ impl Random {
             return word;
         }
         let product = u64::from(word) * u64::from(count);
-        let (high, low) = ((product >> 32) as u32, product as u32);
+        let high = (product >> 32) as u32;
+        let low = product as u32;
         if low <= count.wrapping_neg() {
             return high;
         }
@@ -71,7 +72,8 @@ impl Random {
             return word;
         }
         let product = u128::from(word) * u128::from(count);
-        let (high, low) = ((product >> 64) as u64, product as u64);
+        let high = (product >> 64) as u64;
+        let low = product as u64;
         if low <= count.wrapping_neg() {
             return high;
         }
@@ -81,7 +83,7 @@ impl Random {
 }
 
 /// A range that can be sampled, like rand's `SampleRange`.
-pub trait Drawn<T> {
+pub trait SampleRange<T> {
     /// Returns a uniform sample from the range.
     fn draw(self, random: &mut Random) -> T;
 }
@@ -94,14 +96,14 @@ pub trait Number: Copy + PartialOrd + std::fmt::Debug {
     fn between(low: Self, high: Self, random: &mut Random) -> Self;
 }
 
-impl<T: Number> Drawn<T> for Range<T> {
+impl<T: Number> SampleRange<T> for Range<T> {
     fn draw(self, random: &mut Random) -> T {
         assert!(self.start < self.end, "an empty range: {self:?}");
         T::between(self.start, self.end.before(), random)
     }
 }
 
-impl<T: Number> Drawn<T> for RangeInclusive<T> {
+impl<T: Number> SampleRange<T> for RangeInclusive<T> {
     fn draw(self, random: &mut Random) -> T {
         assert!(self.start() <= self.end(), "an empty range: {self:?}");
         T::between(*self.start(), *self.end(), random)
@@ -144,6 +146,8 @@ impl Number for usize {
         u32::between(place(low), place(high), random) as Self
     }
 }
+
+released_names!(random);
 
 #[cfg(test)]
 mod tests {

@@ -82,9 +82,10 @@ pub fn nodes(ids: &[u32]) -> String {
 
 /// Quotes a string, truncating it if it is long.
 pub fn quoted(text: &str) -> String {
-    match text.chars().count() > MAX_QUOTED_CHARS {
-        true => format!("{:?}…", text.chars().take(MAX_QUOTED_CHARS).collect::<String>()),
-        false => format!("{text:?}"),
+    if text.chars().count() > MAX_QUOTED_CHARS {
+        format!("{:?}…", text.chars().take(MAX_QUOTED_CHARS).collect::<String>())
+    } else {
+        format!("{text:?}")
     }
 }
 
@@ -95,7 +96,8 @@ fn fill_lines(
     first: &str,
     indent: usize,
 ) -> String {
-    let (mut text, mut line) = (String::new(), first.to_string());
+    let mut text = String::new();
+    let mut line = first.to_string();
     let mut is_empty = true;
     for part in parts {
         let length = line.chars().count() + usize::from(!is_empty) + part.chars().count();

@@ -2,11 +2,13 @@
 
 /// Iterates over the capitalized words and the booleans of `text`, outside string literals.
 pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
-    let (bytes, mut at) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut at = 0;
     let is_in_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii();
     std::iter::from_fn(move || {
         loop {
-            let (start, first) = (at, *bytes.get(at)?);
+            let start = at;
+            let first = *bytes.get(at)?;
             at += 1;
             if first == b'"' {
                 while *bytes.get(at)? != b'"' {

@@ -11,7 +11,7 @@ use crate::{
         linearizability::{self, DEFAULT_BUDGET, Entry, Verdict},
         spec::Spec,
     },
-    record::history::{Done, Outcome},
+    record::history::{Outcome, RecordedOperation},
     util::random::Random,
 };
 
@@ -21,7 +21,7 @@ pub(crate) const LINEARIZABILITY: &str = "linearizability";
 pub(crate) const UNDECIDED: &str = "linearizability undecided";
 
 /// An operation in a history of the workload `W`.
-pub type OperationOf<W> = Done<<W as Workload>::Request, <W as Workload>::Response>;
+pub type OperationOf<W> = RecordedOperation<<W as Workload>::Request, <W as Workload>::Response>;
 
 /// The requests that clients make, and the check of their history.
 #[diagnostic::on_unimplemented(

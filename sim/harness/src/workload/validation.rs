@@ -1,7 +1,7 @@
 //! The checks that every history must pass before its responses mean anything.
 
 use super::anomaly::Anomaly;
-use crate::record::history::{Done, Outcome};
+use crate::record::history::{Outcome, RecordedOperation};
 
 /// Returns the anomaly of a history that no client could have recorded.
 pub(super) fn malformed(cause: String, operations: impl IntoIterator<Item = usize>) -> Anomaly {
@@ -9,8 +9,8 @@ pub(super) fn malformed(cause: String, operations: impl IntoIterator<Item = usiz
 }
 
 /// Checks that each operation completes after its invocation, and that each success has a completion.
-pub(super) fn check_times<A, R>(history: &[Done<A, R>]) -> Result<(), Anomaly> {
-    for (op, Done { invoked, returned, outcome, .. }) in history.iter().enumerate() {
+pub(super) fn check_times<A, R>(history: &[RecordedOperation<A, R>]) -> Result<(), Anomaly> {
+    for (op, RecordedOperation { invoked, returned, outcome, .. }) in history.iter().enumerate() {
         let cause = match returned {
             Some(returned) if returned < invoked => {
                 format!("op {op} completed at {returned}, before its invocation at {invoked}")
@@ -26,19 +26,19 @@ pub(super) fn check_times<A, R>(history: &[Done<A, R>]) -> Result<(), Anomaly> {
 }
 
 /// Returns the time by which an operation had certainly taken effect. Only a success has one.
-pub(super) fn acknowledged<A, R>(operation: &Done<A, R>) -> Option<u64> {
+pub(super) fn acknowledged<A, R>(operation: &RecordedOperation<A, R>) -> Option<u64> {
     operation.outcome.answer().and(operation.returned)
 }
 
 /// Returns whether an operation certainly had no effect.
-pub(super) fn has_failed<A, R>(operation: &Done<A, R>) -> bool {
+pub(super) fn has_failed<A, R>(operation: &RecordedOperation<A, R>) -> bool {
     matches!(operation.outcome, Outcome::Failed(_))
 }
 
 /// Checks that the `writer` of a value may have taken effect before `reader` completed. `sighting` describes what the
 /// reader saw, and `name` is the anomaly otherwise.
 pub(super) fn check_origin<A, R>(
-    history: &[Done<A, R>],
+    history: &[RecordedOperation<A, R>],
     reader: usize,
     writer: Option<usize>,
     name: &'static str,

@@ -120,7 +120,9 @@ impl Aim {
         let _ = write!(self.text, "{value:?}");
         let mut hasher = FxHasher::default();
         role.hash(&mut hasher);
-        variants::names(&self.text).take(NAMES).for_each(|name| name.hash(&mut hasher));
+        for name in variants::names(&self.text).take(NAMES) {
+            name.hash(&mut hasher);
+        }
         self.features.push(hasher.finish());
         hasher.finish()
     }

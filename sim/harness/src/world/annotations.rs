@@ -1,12 +1,12 @@
 //! The annotations that the world adds for stories and reports: journal activity, and messages with a scheduled fate.
 
 use crate::{
-    events::{annotation::Annotation, log::Happened},
+    events::{annotation::Annotation, log::StoryEvent},
     input::network::Fate,
-    world::{cluster::World, watch::Watched},
+    world::{cluster::World, invariant::HasInvariants},
 };
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Annotates the entries of a node's journal from index `from` on.
     #[inline]
     pub(super) fn annotate_appends(&mut self, node: u32, from: usize) {
@@ -37,7 +37,7 @@ impl<S: Watched> World<S> {
         }
         if !S::is_told(message) {
             // The log left this message out of the story, which needs it after all.
-            self.log.tell(self.at, || Happened::Sent(id, from, to, message.clone(), fate));
+            self.log.tell(self.at, || StoryEvent::Sent(id, from, to, message.clone(), fate));
         }
         self.log.annotate(self.at, || Annotation::Necessary { message: id });
     }

@@ -18,7 +18,7 @@ use crate::{
     },
     input::{
         clock::NodeClock,
-        network::{Counted, Fate},
+        network::{Fate, MessageCounter},
         plan::{Extension, PlannedKind},
         scenario::Setup as _,
     },
@@ -29,10 +29,10 @@ use crate::{
         aim::Aim,
         copies::Copies,
         host::{CrashPoint, Host, Hosts},
+        invariant::{HasInvariants, Invariant as _, StepContext},
         network::{Endpoint, SimNetwork},
         own_disk::{CrashKind, DiskFaults, Storage},
         queue::{Queue, QueuedEvent, Wake, waiting::Pending},
-        watch::{Scene, Watch as _, Watched},
     },
 };
 
@@ -53,7 +53,7 @@ pub enum Turn {
 pub type Meter<S> = Box<dyn FnMut(u64, &<S as System>::Message)>;
 
 /// The simulated cluster and its environment.
-pub struct World<S: Watched> {
+pub struct World<S: HasInvariants> {
     pub(super) at: u64,
     pub(super) queue: Queue<S>,
     /// The nodes and their journals.
@@ -74,7 +74,7 @@ pub struct World<S: Watched> {
     pub log: Log<S>,
     /// The run's counters.
     pub tally: Tally,
-    counted: [u64; Counted::VARIANTS.len()],
+    counted: [u64; MessageCounter::VARIANTS.len()],
     pub(super) notes: HotCounters,
     pub(super) events: HotCounters,
     /// The number of messages sent.
@@ -115,7 +115,7 @@ pub struct World<S: Watched> {
     pub(super) torn_logs: Random,
 }
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Creates the hosts of a scenario without starting their nodes.
     pub(crate) fn new(
         scenario: &ScenarioOf<S>,
@@ -144,7 +144,7 @@ impl<S: Watched> World<S> {
             damaged: Vec::new(),
             log,
             tally: Tally::default(),
-            counted: [0; Counted::VARIANTS.len()],
+            counted: [0; MessageCounter::VARIANTS.len()],
             notes: HotCounters::default(),
             events: HotCounters::default(),
             sent: 0,
@@ -259,17 +259,17 @@ impl<S: Watched> World<S> {
         self.log.record(self.at, event);
     }
 
-    fn count(&mut self, what: Counted) {
+    fn count(&mut self, what: MessageCounter) {
         self.counted[what as usize] += 1;
     }
 
     /// Runs a check with the invariant checker. Only the first violation is kept.
     pub fn look(
         &mut self,
-        look: impl FnOnce(&mut S::Watch, &mut Scene<'_, S>) -> Result<(), Violation>,
+        look: impl FnOnce(&mut S::Watch, &mut StepContext<'_, S>) -> Result<(), Violation>,
     ) {
         let Self { at, setup, hosts, tally, log, .. } = self;
-        let mut scene = Scene { at_us: *at, setup, hosts, tally, log };
+        let mut scene = StepContext { at_us: *at, setup, hosts, tally, log };
         if let Err(violation) = look(&mut self.watch, &mut scene) {
             self.violated.get_or_insert(violation);
         }
@@ -290,7 +290,7 @@ impl<S: Watched> World<S> {
             // The receiver is a member whose process has not started yet.
             match due {
                 QueuedEvent::Arrive { from, to, .. } => {
-                    self.count(Counted::Nowhere);
+                    self.count(MessageCounter::Nowhere);
                     self.reset(from, to);
                 }
                 QueuedEvent::Disconnected { peer, resets, .. } => {
@@ -300,7 +300,8 @@ impl<S: Watched> World<S> {
             }
             return;
         };
-        let (starts, is_running) = (host.starts, host.node.is_some());
+        let starts = host.starts;
+        let is_running = host.node.is_some();
         if is_running && host.paused > 0 {
             host.backlog.push(due);
             return;
@@ -316,17 +317,17 @@ impl<S: Watched> World<S> {
                 self.disconnected(node, peer, resets)
             }
             QueuedEvent::Arrive { from, to, id, .. } if self.is_reset(from, to, id) => {
-                self.count(Counted::Cut)
+                self.count(MessageCounter::Cut)
             }
             QueuedEvent::Arrive { from, to, id, message } if !is_running => {
                 self.reset(from, to);
-                self.count(Counted::Nowhere);
+                self.count(MessageCounter::Nowhere);
                 self.record(&Event::ArrivedNowhere(id, to));
                 self.refuse(to, from, &message);
             }
             _ if !is_running => {}
             QueuedEvent::Arrive { to, from, id, message } => {
-                self.count(Counted::Delivered);
+                self.count(MessageCounter::Delivered);
                 self.record(&Event::Arrived(id, to));
                 self.step(to, Input::Message(from, message));
             }
@@ -402,17 +403,17 @@ impl<S: Watched> World<S> {
         match fate {
             Fate::Arrives(after) => self.queue.push(at + after, arrive(message)),
             Fate::HeldBack(after) => {
-                self.count(Counted::HeldBack);
+                self.count(MessageCounter::HeldBack);
                 self.queue.push(at + after, arrive(message));
             }
             Fate::Twice(first, second) => {
-                self.count(Counted::Doubled);
+                self.count(MessageCounter::Doubled);
                 self.queue.push(at + first, arrive(message.clone()));
                 self.queue.push(at + second, arrive(message));
             }
-            Fate::Lost => self.count(Counted::Lost),
-            Fate::Cut if withheld => self.count(Counted::Withheld),
-            Fate::Cut => self.count(Counted::Cut),
+            Fate::Lost => self.count(MessageCounter::Lost),
+            Fate::Cut if withheld => self.count(MessageCounter::Withheld),
+            Fate::Cut => self.count(MessageCounter::Cut),
             Fate::Waits => unreachable!("only scripted messages wait"),
         }
     }
@@ -432,7 +433,7 @@ impl<S: Watched> World<S> {
     pub(crate) fn close(&mut self) {
         self.notes.move_to(Topic::Note, &mut self.tally);
         self.events.move_to(Topic::Event, &mut self.tally);
-        for what in Counted::VARIANTS {
+        for what in MessageCounter::VARIANTS {
             self.tally.add_many(Topic::Message, what.name(), self.counted[*what as usize]);
         }
     }

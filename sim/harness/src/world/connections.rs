@@ -7,13 +7,13 @@ use crate::{
     events::annotation::Annotation,
     input::network::Fate,
     record::tally::Topic,
-    world::{cluster::World, queue::QueuedEvent, step::Cause, watch::Watched},
+    world::{cluster::World, invariant::HasInvariants, queue::QueuedEvent, step::Cause},
 };
 
 /// The time until both ends learn of a reset, in microseconds. It also paces a node that resends at once.
 const NOTIFICATION_US: u64 = 20_000;
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Adapts the fate of a message to its connection, if links are ordered.
     pub(super) fn fate_in_order(&mut self, from: u32, to: u32, fate: Fate) -> Fate {
         let Some(connections) = &mut self.connections else { return fate };
@@ -42,16 +42,22 @@ impl<S: Watched> World<S> {
         let Some(connections) = &mut self.connections else { return };
         let notifications = [(one, other), (other, one)].map(|(node, peer)| {
             let end = connections.entry((node, peer)).or_default();
-            (end.resets, end.dropped_upto, end.last_arrival_us) = (end.resets + 1, self.sent, 0);
+            end.resets += 1;
+            end.dropped_upto = self.sent;
+            end.last_arrival_us = 0;
             QueuedEvent::Disconnected { node, peer, resets: end.resets }
         });
         self.tally.add(Topic::Event, "connection reset");
         if let Some(pending) = &mut self.pending {
             pending.drop_between(one, other);
-            notifications.into_iter().for_each(|event| self.dispatch(event));
+            for event in notifications {
+                self.dispatch(event);
+            }
         } else {
             let at = self.at + NOTIFICATION_US;
-            notifications.into_iter().for_each(|event| self.queue.push(at, event));
+            for event in notifications {
+                self.queue.push(at, event);
+            }
         }
     }
 

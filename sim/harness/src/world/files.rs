@@ -5,7 +5,7 @@ use crate::{
         crash_points::{FileCrashPoint, Strike},
         volume::{Volume, VolumeFault, VolumeOptions},
     },
-    events::{annotation::Annotation, log::Happened},
+    events::{annotation::Annotation, log::StoryEvent},
     input::{
         clock::START_US,
         plan::{Aiming, PlannedFault, PlannedKind},
@@ -13,7 +13,7 @@ use crate::{
     },
     record::tally::Topic,
     util::{random::derive_seed, text::one_line},
-    world::{cluster::World, own_disk::CrashKind, watch::Watched},
+    world::{cluster::World, invariant::HasInvariants, own_disk::CrashKind},
 };
 
 /// The labels of a story's lines on file operations, and on what a crash or corruption does to files.
@@ -22,7 +22,7 @@ const DISK: &str = "disk";
 /// The time for which a plan arms a crash point that was aimed, in microseconds. Shrinking can then move it.
 const ARMED_US: u64 = 500_000;
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Gives each host a volume.
     pub(crate) fn attach_volumes(&mut self, seed: u64, aiming: &Aiming) {
         for (node, host) in (1..).zip(&self.hosts.0) {
@@ -97,6 +97,6 @@ impl<S: Watched> World<S> {
     }
 
     fn tell_of_files(&mut self, label: &'static str, text: impl FnOnce() -> String) {
-        self.log.tell(self.at, || Happened::Said(label, one_line(&text())));
+        self.log.tell(self.at, || StoryEvent::Said(label, one_line(&text())));
     }
 }

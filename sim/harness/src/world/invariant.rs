@@ -3,21 +3,21 @@
 use crate::{
     check::violation::Violation,
     events::log::Log,
-    interface::system::{DoneOf, System},
+    interface::system::{RecordedOperationOf, System},
     record::tally::Tally,
     world::host::Hosts,
 };
 
 /// A system with step invariants.
-pub trait Watched: System {
+pub trait HasInvariants: System {
     /// The invariant checker. Use `()` for none.
-    type Watch: Watch<Self>;
+    type Watch: Invariant<Self>;
     /// The name of the property that is violated if a node's own journal loses durable entries.
     const DURABILITY: &str = "durability";
 }
 
 /// The context passed to an invariant checker.
-pub struct Scene<'a, S: System> {
+pub struct StepContext<'a, S: System> {
     /// Microseconds since the run began.
     pub at_us: u64,
     /// The cluster configuration.
@@ -31,7 +31,7 @@ pub struct Scene<'a, S: System> {
 }
 
 /// An invariant checker, which observes every step of a run.
-pub trait Watch<S: System>: Sized {
+pub trait Invariant<S: System>: Sized {
     /// Creates the checker before any node starts. Also returns a violation if the initial state already has one.
     fn new(setup: &S::Setup, birth: &S::Birth) -> (Self, Option<Violation>);
 
@@ -40,7 +40,7 @@ pub trait Watch<S: System>: Sized {
     /// # Errors
     ///
     /// Returns the violation if an invariant does not hold.
-    fn started(&mut self, scene: &mut Scene<'_, S>, node: u32) -> Result<(), Violation> {
+    fn started(&mut self, scene: &mut StepContext<'_, S>, node: u32) -> Result<(), Violation> {
         let _ = (scene, node);
         Ok(())
     }
@@ -52,7 +52,7 @@ pub trait Watch<S: System>: Sized {
     /// Returns the violation if an invariant does not hold.
     fn stepped(
         &mut self,
-        scene: &mut Scene<'_, S>,
+        scene: &mut StepContext<'_, S>,
         node: u32,
         from: usize,
     ) -> Result<(), Violation> {
@@ -67,7 +67,7 @@ pub trait Watch<S: System>: Sized {
     /// Returns the violation if an invariant does not hold.
     fn synced(
         &mut self,
-        scene: &mut Scene<'_, S>,
+        scene: &mut StepContext<'_, S>,
         node: u32,
         from: usize,
         upto: usize,
@@ -83,8 +83,8 @@ pub trait Watch<S: System>: Sized {
     /// Returns the violation if an invariant does not hold.
     fn answered(
         &mut self,
-        scene: &mut Scene<'_, S>,
-        done: &DoneOf<S>,
+        scene: &mut StepContext<'_, S>,
+        done: &RecordedOperationOf<S>,
         answer: &S::Answer,
     ) -> Result<(), Violation> {
         let _ = (scene, done, answer);
@@ -92,7 +92,7 @@ pub trait Watch<S: System>: Sized {
     }
 }
 
-impl<S: System> Watch<S> for () {
+impl<S: System> Invariant<S> for () {
     fn new(_: &S::Setup, _: &S::Birth) -> (Self, Option<Violation>) {
         ((), None)
     }

@@ -4,13 +4,13 @@ use crate::{
     check::violation::Violation,
     disk::volume::VolumeFault,
     events::{annotation::Annotation, log::Event},
-    interface::journal::{Failed, Opened, Sometimes, Unopened},
+    interface::journal::{Failed, OpenError, Opened, Sometimes},
     record::tally::Tally,
     world::{
         cluster::World,
+        invariant::{HasInvariants, Invariant as _},
         own_disk::{CrashKind, DiskFaults, Storage},
         queue::QueuedEvent,
-        watch::{Watch as _, Watched},
     },
 };
 
@@ -19,7 +19,7 @@ const IDLE_US: u64 = 100_000;
 /// The range of delays before a process that exited on its own restarts, in microseconds.
 const RESTART_DELAY_US: (u64, u64) = (20_000, 1_000_000);
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Opens a node's journal, and returns the recovered entries. Returns `None` if that fails and the process exits.
     pub(super) fn open_journal(&mut self, id: u32) -> Option<Vec<S::Entry>> {
         let disk = self.host(id)?.storage.as_ref()?.disk.clone();
@@ -30,21 +30,21 @@ impl<S: Watched> World<S> {
         disk.go_on();
         match opened {
             Ok(opened) => self.check_recovery(id, opened, is_new),
-            Err(Unopened::Failed(_)) if is_interrupted => {
+            Err(OpenError::Failed(_)) if is_interrupted => {
                 self.record_journal_event(id, Sometimes::CutStart);
                 self.exited.push((id, CrashKind::Power));
                 None
             }
-            Err(Unopened::Failed(error)) => {
+            Err(OpenError::Failed(error)) => {
                 self.disk_failed(id, &error);
                 None
             }
-            Err(Unopened::Damaged(_, readable)) if self.hosts.is_rotten(id) => {
+            Err(OpenError::Damaged(_, readable)) if self.hosts.is_rotten(id) => {
                 self.record_journal_event(id, Sometimes::Damaged);
                 self.damaged.push((id, readable));
                 None
             }
-            Err(Unopened::Damaged(message, _)) => {
+            Err(OpenError::Damaged(message, _)) => {
                 let message = format!("n{id}'s intact journal was reported as corrupt: {message}");
                 self.violated.get_or_insert(Violation::new(S::DURABILITY, message));
                 None
@@ -65,9 +65,10 @@ impl<S: Watched> World<S> {
     pub(crate) fn rot(&mut self, id: u32) {
         let Some((storage, faults)) = self.storage(id) else { return };
         storage.is_corrupt = true;
-        match faults.swap(&storage.disk) {
-            true => self.tally.sometimes(Sometimes::Swapped),
-            false => faults.rot(&storage.disk),
+        if faults.swap(&storage.disk) {
+            self.tally.sometimes(Sometimes::Swapped)
+        } else {
+            faults.rot(&storage.disk)
         }
     }
 
@@ -110,9 +111,9 @@ impl<S: Watched> World<S> {
         let Some(host) = hosts.get_mut(id) else { return Ok(Vec::new()) };
         let Some(storage) = &mut host.storage else { return Ok(Vec::new()) };
         let journal = &mut host.io.0.borrow_mut().journal;
-        std::mem::take(&mut storage.salvaged)
-            .into_iter()
-            .for_each(|entry| _ = journal.append(entry));
+        for entry in std::mem::take(&mut storage.salvaged) {
+            journal.append(entry);
+        }
         if journal.begin_sync() {
             storage.write(journal, tally)?;
             storage.sync()?;
@@ -234,13 +235,14 @@ impl<S: Watched> World<S> {
     /// Sometimes recovers a copy of a journal that was just fsynced, after a power failure. Describes what is lost.
     fn audit_fsync(&mut self, id: u32) -> Option<String> {
         let (storage, faults) = self.storage(id).filter(|(storage, _)| !storage.is_corrupt)?;
-        let (copy, (mark, upto)) = (faults.audit(&storage.disk)?, storage.last_write());
+        let copy = faults.audit(&storage.disk)?;
+        let (mark, upto) = storage.last_write();
         let opened = match S::open_journal(&self.setup, id, copy, &mut Tally::default()) {
             Ok(opened) => opened,
-            Err(Unopened::Damaged(message, _)) => {
+            Err(OpenError::Damaged(message, _)) => {
                 return Some(format!("its journal would be corrupt: {message}"));
             }
-            Err(Unopened::Failed(error)) => return Some(format!("it would not start: {error:?}")),
+            Err(OpenError::Failed(error)) => return Some(format!("it would not start: {error:?}")),
         };
         let appended = self.hosts.entries(id, 0)?;
         let is_intact =
@@ -257,7 +259,8 @@ impl<S: Watched> World<S> {
 
     /// Schedules an idle check of a node's own journal, if all its entries are durable.
     pub(super) fn schedule_idle_check(&mut self, id: u32) {
-        let (at, is_scripted) = (self.at, self.pending.is_some());
+        let at = self.at;
+        let is_scripted = self.pending.is_some();
         let Some(host) = self.host(id) else { return };
         let (starts, entries) = (host.starts, host.io.0.borrow().journal.len());
         let is_done = host.io.0.borrow().journal.durable() == entries as u64;

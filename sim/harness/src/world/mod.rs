@@ -7,6 +7,7 @@ mod connections;
 mod copies;
 mod files;
 pub mod host;
+pub(crate) mod invariant;
 mod journals;
 pub mod network;
 mod own_disk;
@@ -16,7 +17,6 @@ mod queue;
 mod schedule;
 mod script;
 mod step;
-pub(crate) mod watch;
 
 pub use self::{
     cluster::{INVARIANT, MISUSE, Turn, World},

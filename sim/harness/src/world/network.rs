@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use super::schedule::{Schedule, indexed};
-pub use crate::input::network::{Counted, Fate, Link, Network, Sent};
+pub use crate::input::network::{Fate, Link, MessageCounter, Network, Sent};
 use crate::util::random::Random;
 
 /// The maximum factor by which a long tail multiplies a latency.
@@ -57,9 +57,13 @@ impl SimNetwork {
     /// Creates a network with no active faults.
     pub fn new(spec: &Network, random: Random) -> Self {
         let links = spec.links.iter().map(|(from, to, link)| ((*from, *to), *link)).collect();
-        let (cuts, islands, slow) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
+        let cuts = BTreeMap::new();
+        let islands = Vec::new();
+        let slow = BTreeMap::new();
         let schedule = Schedule::new(spec.schedule.as_deref());
-        let (default_link, storm, is_healed) = (spec.usual, (0, 0, 0), false);
+        let default_link = spec.usual;
+        let storm = (0, 0, 0);
+        let is_healed = false;
         Self {
             default_link,
             links,
@@ -143,7 +147,9 @@ impl SimNetwork {
         self.storm = (0, 0, 0);
         self.long_tails = 0;
         self.default_link.loss = 0;
-        self.links.values_mut().for_each(|link| link.loss = 0);
+        for link in self.links.values_mut() {
+            link.loss = 0;
+        }
         self.is_healed = true;
     }
 
@@ -183,8 +189,11 @@ impl SimNetwork {
         let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(separates);
         let link = self.links.get(&(from, to)).copied().unwrap_or(self.default_link);
         let slow = |node| self.slow.get(&node).copied().unwrap_or(0);
-        let (extra, min) = (slow(from) + slow(to), link.latency_us.0);
-        let (storm, has_tail, random) = (self.storm, self.long_tails > 0, &mut self.random);
+        let extra = slow(from) + slow(to);
+        let min = link.latency_us.0;
+        let storm = self.storm;
+        let has_tail = self.long_tails > 0;
+        let random = &mut self.random;
         let mut draw = || {
             let tail = if has_tail { tail_us(link, random) } else { 0 };
             by_chance(link, storm, extra + tail, random)
@@ -243,6 +252,8 @@ fn by_chance(link: Link, storm: (u32, u32, u32), extra: u64, random: &mut Random
     }
 }
 
+released_names!(world::network);
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -255,7 +266,8 @@ mod tests {
     #[test]
     fn planned_fate_replaces_one_draw_until_healing() {
         let fates = [1, 3].map(|after| Sent { from: 1, to: 2, after, fate: Fate::HeldBack(900) });
-        let (mut plain, mut planned) = (network(0), network(0).with_fates(&fates));
+        let mut plain = network(0);
+        let mut planned = network(0).with_fates(&fates);
         for after in 0..4 {
             if after == 3 {
                 planned.heal();

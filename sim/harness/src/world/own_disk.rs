@@ -51,7 +51,8 @@ pub(crate) struct Storage<E> {
 impl<E> Storage<E> {
     pub(crate) fn new(disks: &Disks) -> Self {
         let disk = Disk::with_sectors(disks.sector_bytes);
-        let (written, salvaged) = (Vec::new(), Vec::new());
+        let written = Vec::new();
+        let salvaged = Vec::new();
         Self { disk, journal: None, written, salvaged, is_corrupt: false, full: 0 }
     }
 
@@ -161,7 +162,8 @@ pub(crate) struct DiskFaults {
 impl DiskFaults {
     pub(crate) fn new(seed: u64, disks: Disks) -> Self {
         let swaps = Random::new(seed, "swapped sectors");
-        let (audits, audits_left) = (Random::new(seed, "fsync audits"), MAX_TRIGGERED_AUDITS);
+        let audits = Random::new(seed, "fsync audits");
+        let audits_left = MAX_TRIGGERED_AUDITS;
         Self { disks, random: Random::new(seed, "disk faults"), swaps, audits, audits_left }
     }
 
@@ -180,7 +182,8 @@ impl DiskFaults {
 
     /// Stops injecting faults.
     pub(crate) fn heal(&mut self) {
-        (self.disks.sync_fails, self.disks.cut_starts) = (0, 0);
+        self.disks.sync_fails = 0;
+        self.disks.cut_starts = 0;
     }
 
     /// Randomly makes the disk's next fsync fail.
@@ -234,7 +237,8 @@ impl DiskFaults {
             return false;
         }
         let size = self.disks.sector_bytes;
-        let (mut nonzero, mut empty) = (Vec::new(), Vec::new());
+        let mut nonzero = Vec::new();
+        let mut empty = Vec::new();
         for (name, bytes) in disk.safe() {
             for (at, sector) in (0_u64..).step_by(size).zip(bytes.chunks_exact(size)) {
                 let is_empty = sector.iter().all(|byte| *byte == 0);
@@ -287,8 +291,9 @@ mod tests {
     fn recovery_covers_entries_up_to_the_last_recovered_write() {
         let disks = Disks { sector_bytes: 512, sync_fails: 0, sync_fails_one_in: 1, cut_starts: 0 };
         for (found, expected) in [(0, 0), (1, 2), (2, 2), (3, 3), (4, 3), (5, 4)] {
-            let (mut storage, mut list, mut tally) =
-                (Storage::new(&disks), Journal::default(), Tally::default());
+            let mut storage = Storage::new(&disks);
+            let mut list = Journal::default();
+            let mut tally = Tally::default();
             assert_eq!(open(&mut storage, 0), 0, "the journal is new");
             list.append('a');
             list.append('b');
@@ -318,13 +323,16 @@ mod tests {
         storage.fill(true);
         storage.fill(true);
         storage.fill(false);
-        assert!(storage.is_full() && storage.disk.create("second").is_err());
+        assert!(storage.is_full());
+        assert!(storage.disk.create("second").is_err());
         storage.fill(false);
-        assert!(!storage.is_full() && storage.disk.create("second").is_ok());
+        assert!(!storage.is_full());
+        assert!(storage.disk.create("second").is_ok());
         storage.fill(true);
         storage.disk.set_latency_us(1);
         storage.heal();
-        assert!(storage.disk.create("third").is_ok() && storage.disk.latency_us() == 0);
+        assert!(storage.disk.create("third").is_ok());
+        assert_eq!(storage.disk.latency_us(), 0);
         storage.fill(false);
         assert!(!storage.is_full(), "a fault that ends after the run was healed changes nothing");
     }

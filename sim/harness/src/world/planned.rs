@@ -7,10 +7,10 @@ use crate::{
         network::Fate,
         plan::{Conditions, PlannedKind},
     },
-    world::{cluster::World, copies::CopyKey, queue::QueuedEvent, watch::Watched},
+    world::{cluster::World, copies::CopyKey, invariant::HasInvariants, queue::QueuedEvent},
 };
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Begins (`on`) or ends a fault.
     pub(crate) fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
         match *kind {

@@ -1,20 +1,20 @@
 //! Node lifecycle: starts, crashes, pauses and clock jumps.
 
 use crate::{
-    events::{annotation::Annotation, log::Event, trace::Given},
+    events::{annotation::Annotation, log::Event, trace::StepCause},
     input::{clock::NodeClock, scenario::Setup as _},
     interface::system::Effects,
     record::tally::Sometimes,
     world::{
         cluster::World,
         host::{CrashPoint, Host},
+        invariant::{HasInvariants, Invariant as _},
         own_disk::CrashKind,
         step::Cause,
-        watch::{Watch as _, Watched},
     },
 };
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Starts an additional node. If the system has its own journal, `head_start` holds its initial entries, such as
     /// those salvaged from a corrupt journal. Unused node numbers below `node` become hosts that never start.
     pub fn join(&mut self, node: u32, birth: S::Birth, head_start: Vec<S::Entry>) {
@@ -46,7 +46,8 @@ impl<S: Watched> World<S> {
 
     /// Starts or restarts a node, recovering its journal.
     pub(crate) fn start(&mut self, id: u32) {
-        let (at, setup) = (self.at, self.setup.clone());
+        let at = self.at;
+        let setup = self.setup.clone();
         let Some(host) = self.host(id) else { return };
         let Some(birth) = host.start_args.clone() else { return };
         if host.node.is_some() || host.down > 0 {
@@ -76,7 +77,7 @@ impl<S: Watched> World<S> {
             self.tally.sometimes(Sometimes::Restarted);
         }
         self.look(|watch, scene| watch.started(scene, id));
-        self.take_effects(id, entries_before, Some(Box::new(Given::Start)));
+        self.take_effects(id, entries_before, Some(Box::new(StepCause::Start)));
     }
 
     /// Crashes a node. Unsynced entries are lost; with the system's own journal or a torn log, some may survive.
@@ -92,11 +93,13 @@ impl<S: Watched> World<S> {
         let Some(host) = self.host(id) else { return };
         host.down += 1;
         host.backlog.clear();
-        let (was_running, has_storage) = (host.node.take().is_some(), host.storage.is_some());
+        let was_running = host.node.take().is_some();
+        let has_storage = host.storage.is_some();
         let lost = was_running.then(|| {
             let mut shared = host.io.0.borrow_mut();
             *shared.effects = Effects::default();
-            (shared.now_us, shared.uptime_us) = (0, 0);
+            shared.now_us = 0;
+            shared.uptime_us = 0;
             if has_storage { shared.journal.stop() } else { shared.journal.crash() }
         });
         if let Some(waiting) = &mut self.pending {
@@ -105,7 +108,7 @@ impl<S: Watched> World<S> {
         let Some(lost) = lost else { return };
         self.record(&Event::Stopped(id, lost));
         let entries = self.hosts.get(id).map_or(0, |host| host.io.0.borrow().journal.len());
-        self.trace_step(id, Given::Crash, &Effects::default(), entries);
+        self.trace_step(id, StepCause::Crash, &Effects::default(), entries);
         if lost > 0 {
             self.tally.sometimes(Sometimes::CrashLost);
         }
@@ -182,9 +185,10 @@ impl<S: Watched> World<S> {
         effects.replies.truncate(sent);
         if self.exited.iter().all(|(other, _)| *other != id) {
             self.exited.push((id, CrashKind::Power));
-            self.tally.sometimes(match sent < outputs {
-                true => Sometimes::StepCutShort,
-                false => Sometimes::CrashAfterStep,
+            self.tally.sometimes(if sent < outputs {
+                Sometimes::StepCutShort
+            } else {
+                Sometimes::CrashAfterStep
             });
         }
         true

@@ -2,23 +2,23 @@
 
 use crate::{
     events::log::Event,
-    input::scenario::script::{ScriptStep, Unfit},
+    input::scenario::script::{ScriptError, ScriptStep},
     world::{
         cluster::World,
+        invariant::HasInvariants,
         queue::{QueuedEvent, waiting::Pending},
-        watch::Watched,
     },
 };
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Holds all messages and timers for the script from now on.
     pub(crate) fn begin_script(&mut self) {
         self.pending = Some(Pending::default());
     }
 
     /// Executes a script step that concerns a message or timer. Fails if that is not pending.
-    pub(crate) fn script_step(&mut self, step: &ScriptStep) -> Result<(), Unfit> {
-        let pending = self.pending.as_mut().ok_or(Unfit::Over)?;
+    pub(crate) fn script_step(&mut self, step: &ScriptStep) -> Result<(), ScriptError> {
+        let pending = self.pending.as_mut().ok_or(ScriptError::Over)?;
         match step {
             ScriptStep::Ask(_) | ScriptStep::Crash(_) => {}
             ScriptStep::Deliver(wire) => {

@@ -6,7 +6,7 @@ use crate::{
     check::violation::Violation,
     events::{
         log::Event,
-        trace::{Given, RecordedStep},
+        trace::{RecordedStep, StepCause},
     },
     input::scenario::Setup as _,
     interface::system::{Effects, Input, System},
@@ -14,9 +14,9 @@ use crate::{
     util::panics::panic_text,
     world::{
         cluster::{INVARIANT, World},
+        invariant::{HasInvariants, Invariant as _},
         own_disk::CrashKind,
         queue::QueuedEvent,
-        watch::{Watch as _, Watched},
     },
 };
 
@@ -29,7 +29,7 @@ pub(super) enum Cause<S: System> {
     Ticks,
 }
 
-impl<S: Watched> World<S> {
+impl<S: HasInvariants> World<S> {
     /// Runs a node on one input, and applies the effects.
     #[inline]
     pub(super) fn step(&mut self, id: u32, input: Input<S>) {
@@ -49,16 +49,18 @@ impl<S: Watched> World<S> {
         let at = self.at;
         let due_ticks = self.due_ticks(id);
         let given = match (&self.trace, &cause) {
-            (Some(_), Cause::Input(input)) => Some(Box::new(Given::Input(input.clone()))),
+            (Some(_), Cause::Input(input)) => Some(Box::new(StepCause::Input(input.clone()))),
             _ => None,
         };
         let Some(host) = self.host(id) else { return };
         let Some(node) = &mut host.node else { return };
         let entries_before = host.io.0.borrow().journal.len();
-        let (clock, io) = (host.clock, &host.io);
+        let clock = host.clock;
+        let io = &host.io;
         let set_clocks = |at: u64| {
             let mut shared = io.0.borrow_mut();
-            (shared.now_us, shared.uptime_us) = (clock.wall_us(at), clock.uptime_us(at));
+            shared.now_us = clock.wall_us(at);
+            shared.uptime_us = clock.uptime_us(at);
             shared.set_time(at);
         };
         let stepped = catch_unwind(AssertUnwindSafe(|| {
@@ -93,8 +95,8 @@ impl<S: Watched> World<S> {
             aim.mark_feature(*mark);
         }
         let shared = host.io.0.borrow();
-        let (Effects { messages, replies, notes, .. }, journal) =
-            (&*shared.effects, &shared.journal);
+        let Effects { messages, replies, notes, .. } = &*shared.effects;
+        let journal = &shared.journal;
         let entries = journal.since(entries_before);
         let mut has_sent = false;
         for (to, message) in messages {
@@ -103,7 +105,9 @@ impl<S: Watched> World<S> {
         for entry in entries {
             aim.observe("appended", entry);
         }
-        notes.iter().for_each(|note| aim.mark(note));
+        for note in notes.iter() {
+            aim.mark(note);
+        }
         if !replies.is_empty() {
             aim.mark("reply");
         }
@@ -129,13 +133,15 @@ impl<S: Watched> World<S> {
         let at = self.at;
         if let Some(host) = self.host(node) {
             let mut shared = host.io.0.borrow_mut();
-            (shared.now_us, shared.uptime_us) = (host.clock.wall_us(at), host.clock.uptime_us(at));
+            shared.now_us = host.clock.wall_us(at);
+            shared.uptime_us = host.clock.uptime_us(at);
         }
     }
 
     /// Returns the times of the ticks that a node is due. Ticks are not queued, but replayed before the next step.
     fn due_ticks(&mut self, id: u32) -> impl Iterator<Item = u64> + use<S> {
-        let (at, every) = (self.at, S::look_every_us(&self.setup));
+        let at = self.at;
+        let every = S::look_every_us(&self.setup);
         let before = self.host(id).map_or(at, |host| host.last_tick_at);
         let every = every.unwrap_or(u64::MAX).max(1);
         let mut due_ticks = 0;
@@ -152,7 +158,7 @@ impl<S: Watched> World<S> {
         &mut self,
         id: u32,
         entries_before: usize,
-        given: Option<Box<Given<S>>>,
+        given: Option<Box<StepCause<S>>>,
     ) {
         let Some(host) = self.hosts.get_mut(id) else { return };
         let starts = host.starts;
@@ -207,22 +213,23 @@ impl<S: Watched> World<S> {
     /// Begins an fsync of a node's journal if one is needed, and returns whether it did.
     fn begins_sync(&mut self, id: u32) -> bool {
         let Some(host) = self.host(id) else { return false };
-        match host.storage.is_some() {
-            true => self.write_journal(id),
-            false => host.io.0.borrow_mut().journal.begin_sync(),
+        if host.storage.is_some() {
+            self.write_journal(id)
+        } else {
+            host.io.0.borrow_mut().journal.begin_sync()
         }
     }
 
     pub(super) fn trace_step(
         &mut self,
         node: u32,
-        given: Given<S>,
+        given: StepCause<S>,
         effects: &Effects<S>,
         entries_before: usize,
     ) {
         // No other engine models administrative requests.
         let (Some(trace), false) =
-            (&mut self.trace, matches!(given, Given::Input(Input::Change(_))))
+            (&mut self.trace, matches!(given, StepCause::Input(Input::Change(_))))
         else {
             return;
         };
@@ -230,7 +237,8 @@ impl<S: Watched> World<S> {
         let shared = host.io.0.borrow();
         let entries = shared.journal.since(entries_before).to_vec();
         let effects = Effects { entries, ..effects.clone() };
-        let (now_us, uptime_us) = (shared.now_us, shared.uptime_us);
+        let now_us = shared.now_us;
+        let uptime_us = shared.uptime_us;
         trace.push(RecordedStep { node, now_us, uptime_us, given, effects });
     }
 }

@@ -6,8 +6,7 @@ use std::{
 };
 
 use harness::{
-    Failure, Input, Io, Node, RequestId, Sim,
-    random::Random,
+    Failure, Input, Io, Node, Random, RequestId, Sim,
     specs::{Counter, CounterRequest},
 };
 use tempfile::tempdir;
@@ -76,9 +75,8 @@ fn fuzzer_injects_only_the_enabled_faults_and_its_failures_replay() {
         assert_eq!(failure.violation.property, property, "{failure}");
         let has_location = failure.to_string().contains(&format!("The panic is at {}:", file!()));
         assert_eq!(has_location, property == "invariant", "{failure}");
-        assert!(
-            failure.report.unwrap().exists() && failure.replay.unwrap().ends_with(" cargo test")
-        );
+        assert!(failure.report.unwrap().exists());
+        assert!(failure.replay.unwrap().ends_with(" cargo test"));
         let scenario = failure.scenario.unwrap();
         assert!(std::fs::read_to_string(&scenario).unwrap().matches("action:").count() <= 3);
         assert_eq!(sim.replay(scenario).unwrap_err().violation.property, property);

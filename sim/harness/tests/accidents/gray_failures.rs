@@ -20,7 +20,8 @@ impl Node for Stopwatch {
     }
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
-        let (id, ms) = (io.id(), io.uptime().as_millis());
+        let id = io.id();
+        let ms = io.uptime().as_millis();
         match input {
             Input::Timer(_) => {
                 io.append(());
@@ -93,7 +94,9 @@ impl Node for Stream {
         if let Input::Message(from, number) = input {
             return assert_eq!(number, next(&mut self.received, from), "out of sequence");
         }
-        io.nodes().for_each(|peer| io.send(peer, next(&mut self.sent, peer)));
+        for peer in io.nodes() {
+            io.send(peer, next(&mut self.sent, peer));
+        }
         io.set_timer(0, Duration::from_millis(15));
     }
 

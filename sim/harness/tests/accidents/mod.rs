@@ -57,6 +57,7 @@ fn assert_story(
     text: &str,
 ) -> Box<Failure> {
     let failure = assert_fails(result, property, text);
-    assert!(failure.story.is_some() && failure.to_string().lines().count() <= 60);
+    assert!(failure.story.is_some());
+    assert!(failure.to_string().lines().count() <= 60);
     failure
 }

@@ -1,6 +1,6 @@
 //! A correct system that refuses or parks requests, and so resembles one that does nothing.
 
-use harness::{Input, Io, Node, Spec, random::Random};
+use harness::{Input, Io, Node, Random, Spec};
 use serde::{Deserialize, Serialize};
 
 use super::sim;

@@ -65,7 +65,8 @@ fn endless_output_is_reported() {
         ("doubling traffic", "pending"),
     ] {
         let failure = assert_story(sim::<Echo>(|sim| sim.flag(flag)), "runaway", limit);
-        assert!(failure.seed.is_some() && failure.violation.what.contains(LAST_INPUT));
+        assert!(failure.seed.is_some());
+        assert!(failure.violation.what.contains(LAST_INPUT));
     }
     let result = sim::<Echo>(|sim| sim.flag("growing loopback").shrink_for(Duration::ZERO));
     assert_fails(result, "misuse", "bytes");

@@ -21,7 +21,9 @@ impl Node for Store {
 
     fn start(_: &mut Io<Self>, recovered: Vec<KvRequest>) -> Self {
         let mut map = Kv::default();
-        recovered.iter().for_each(|request| _ = map.apply(request));
+        for request in &recovered {
+            map.apply(request);
+        }
         Self { map, has_recovered: !recovered.is_empty(), batch: Vec::new() }
     }
 
@@ -53,7 +55,9 @@ impl Node for Store {
         if io.has_flag("waits for a full batch") && response == KvResponse::Written {
             self.batch.push((id, response));
             if self.batch.len() == 3 {
-                self.batch.drain(..).for_each(|(id, response)| io.reply_after_sync(id, response));
+                for (id, response) in self.batch.drain(..) {
+                    io.reply_after_sync(id, response);
+                }
             }
             return;
         }
@@ -116,7 +120,8 @@ fn verdict_lists_what_is_not_checked() {
         "clogged link",
         "different reply",
     ] {
-        assert!(lax.contains(gap) && !default.contains(gap), "{gap}\n{default}\n{lax}");
+        assert!(lax.contains(gap), "{gap}\n{default}\n{lax}");
+        assert!(!default.contains(gap), "{gap}\n{default}\n{lax}");
     }
 }
 
@@ -166,7 +171,8 @@ impl Node for Exclusion {
     }
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
-        let (peer, has_priority) = (3 - io.id(), io.has_flag("no tie-break") || io.id() == 1);
+        let peer = 3 - io.id();
+        let has_priority = io.has_flag("no tie-break") || io.id() == 1;
         match input {
             Input::Request(id, _) => {
                 self.waiting = Some(id);

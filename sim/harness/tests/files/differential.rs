@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use harness::random::Random;
+use harness::Random;
 
 use super::run_without_faults;
 

@@ -156,8 +156,10 @@ fn defaults_find_and_shrink_each_mistake() {
 fn correct_log_passes_and_lists_the_optional_faults() {
     let summary = Sim::<Server>::new().seeds(100).run().unwrap();
 
-    let crashes =
-        summary.swept.tally.count(harness::tally::Topic::Fault, "crash between file operations");
+    let crashes = summary
+        .swept
+        .tally
+        .count(harness::low_level::tally::Topic::Fault, "crash between file operations");
     assert!(crashes > 1_000, "{summary}");
     assert!(
         summary

@@ -10,7 +10,7 @@ use harness::{Model, Sim, specs::KvRequest};
 use tempfile::tempdir;
 use textbook::{BUGS, Raft};
 
-/// `docs/testing/effectiveness.md` reports this result.
+/// `docs/verification/effectiveness.md` reports this result.
 #[test]
 fn defaults_find_the_planted_bugs() {
     let is_missed = |bug: &&'static str| {
@@ -54,7 +54,8 @@ fn unanimous_commit_does_not_tolerate_a_failure() {
         let story = failure.to_string();
         println!("{story}");
         assert_eq!(failure.violation.property, "liveness");
-        assert!(story.lines().count() <= 60 && story.contains("final state"));
+        assert!(story.lines().count() <= 60);
+        assert!(story.contains("final state"));
     }
 }
 
@@ -68,5 +69,6 @@ fn aimed_faults_shrink_like_plain_ones() {
     println!("{failure}");
     let text = std::fs::read_to_string(failure.scenario.unwrap()).unwrap();
     let [faults, requests] = ["at_us:", "action:"].map(|field| text.matches(field).count());
-    assert!((1..=10).contains(&faults) && requests <= 10, "{text}");
+    assert!((1..=10).contains(&faults), "{text}");
+    assert!(requests <= 10, "{text}");
 }

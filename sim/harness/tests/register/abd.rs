@@ -6,9 +6,14 @@ use std::{
 };
 
 use harness::{
-    prelude::*,
-    run::{Run, Verdict},
-    system::ScenarioOf,
+    low_level::{
+        register::{Action, Protocol, Register},
+        system::Io,
+    },
+    low_level::{
+        run::{Run, Verdict},
+        system::ScenarioOf,
+    },
 };
 
 /// The timestamp of a put, and the node that coordinated it.
@@ -65,7 +70,9 @@ impl Node {
     fn broadcast(&mut self, ticket: u64, message: Message, io: &Io<Register<Self>>) {
         let is_write = matches!(message, Message::Write(..));
         self.responses.insert((ticket, is_write), BTreeMap::new());
-        (1..=self.nodes).for_each(|node| io.send(node, message.clone()));
+        for node in 1..=self.nodes {
+            io.send(node, message.clone());
+        }
     }
 
     /// Records a response. Returns the newest value once a majority has responded.
@@ -114,19 +121,24 @@ impl Protocol for Node {
             Message::Read(ticket) => io.send(from, Message::Found(ticket, self.stored)),
             Message::Written(ticket, value) => {
                 let written = self.count((ticket, true), from, value);
-                written.into_iter().for_each(|value| io.answer(ticket, value));
+                if let Some(value) = written {
+                    io.answer(ticket, value);
+                }
             }
             Message::Found(ticket, value) => match self.count((ticket, false), from, value) {
                 Some(newest) if flaw(io) != Some(Flaw::NoWriteBack) => {
                     self.broadcast(ticket, Message::Write(ticket, newest), io);
                 }
-                newest => newest.into_iter().for_each(|newest| io.answer(ticket, newest)),
+                Some(newest) => io.answer(ticket, newest),
+                None => {}
             },
         }
     }
 
     fn durable(&mut self, upto: u64, io: &Io<Register<Self>>) {
         let durable = self.held_back.extract_if(.., |(after, _, _)| *after <= upto);
-        durable.for_each(|(_, to, message)| io.send(to, message));
+        for (_, to, message) in durable {
+            io.send(to, message);
+        }
     }
 }

@@ -5,7 +5,7 @@ pub(crate) mod abd;
 use std::time::Duration;
 
 use abd::{Abd, Flaw, run_flawed};
-use harness::{
+use harness::low_level::{
     fault::FaultKind,
     register,
     run::{Verdict, run},
@@ -16,20 +16,20 @@ use harness::{
     search::search,
     shrink::{Budget, shrink},
     story::story,
-    sweep::{Sweep, Swept, sweep},
+    sweep::{Sweep, SweepResult, sweep},
     system::ScenarioOf,
-    tally::{Gate, Topic},
+    tally::{CoverageAssertion, Topic},
 };
 
 fn run_buggy(scenario: &ScenarioOf<Abd>, keep_text: bool) -> Verdict<Abd> {
     run_flawed(Flaw::NoWriteBack, scenario, keep_text)
 }
 
-fn swept(seeds: u64, stop_at_first: bool) -> Swept {
+fn swept(seeds: u64, stop_at_first: bool) -> SweepResult {
     sweep_with_jobs(2, 0, seeds, stop_at_first)
 }
 
-fn sweep_with_jobs(jobs: usize, from: u64, seeds: u64, stop_at_first: bool) -> Swept {
+fn sweep_with_jobs(jobs: usize, from: u64, seeds: u64, stop_at_first: bool) -> SweepResult {
     let config = Sweep { from, seeds, jobs, stop_at_first, logs: None };
     sweep(&config, |seed, _| run::<Abd>(&register::scenario(seed, 5), false), |_| {}).unwrap()
 }
@@ -64,10 +64,10 @@ fn register_bug_is_found_reported_and_replayed_exactly() {
 fn fixed_register_passes_sweep_and_coverage_assertions() {
     let swept = swept(2_000, false);
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
-    let mut gates = Gate::usual();
-    gates.push(Gate::new(Topic::Operation, "put ok"));
-    gates.push(Gate::new(Topic::Operation, "get ok"));
-    gates.push(Gate::new(Topic::Operation, "no answer"));
+    let mut gates = CoverageAssertion::usual();
+    gates.push(CoverageAssertion::new(Topic::Operation, "put ok"));
+    gates.push(CoverageAssertion::new(Topic::Operation, "get ok"));
+    gates.push(CoverageAssertion::new(Topic::Operation, "no answer"));
     assert_eq!(swept.tally.missing(&gates), Vec::<String>::new());
 }
 
@@ -82,7 +82,9 @@ fn script_controls_every_delivery() {
         .iter_mut()
         .zip([(0, 1, register::Action::Put), (1, 3, register::Action::Get)])
     {
-        (operation.client, operation.node, operation.action) = (client, node, action);
+        operation.client = client;
+        operation.node = node;
+        operation.action = action;
     }
     let value = "(1700000000000001, 1)";
     let wire = |from, to, says: String| Wire { from, to, says, after: 0 };
@@ -131,30 +133,36 @@ fn shrinking_is_minimal_and_independent_of_job_count() {
         let budget = Budget { time: Duration::from_secs(600), jobs };
         shrink::<Abd>(&scenario, budget, run_buggy, |_| {}).expect("the scenario fails")
     };
-    let (one, several) = (shrink(1), shrink(3));
-    assert!(one.is_done && several.is_done);
+    let one = shrink(1);
+    let several = shrink(3);
+    assert!(one.is_done);
+    assert!(several.is_done);
     assert_eq!(one.scenario, several.scenario);
     // The minimal case is an in-flight put, a get that observes it, and a get that does not.
     let Scenario { operations, faults, network, .. } = &one.scenario;
-    assert!(operations.len() <= 3 && faults.is_empty(), "{}", one.scenario.text());
+    assert!(operations.len() <= 3, "{}", one.scenario.text());
+    assert!(faults.is_empty(), "{}", one.scenario.text());
     assert!(network.schedule.as_ref().is_some_and(|schedule| schedule.len() <= 5), "{network:?}");
     let parsed = Scenario::parse(&one.scenario.text()).unwrap();
     let violation = run_buggy(&parsed, false).violation.unwrap();
     assert_eq!(violation.property, "NeverBack");
     // The fixed nodes pass, so there is nothing to shrink.
     let budget = Budget { time: Duration::from_secs(600), jobs: 1 };
-    assert!(harness::shrink::shrink::<Abd>(&scenario, budget, run, |_| {}).is_none());
+    assert!(harness::low_level::shrink::shrink::<Abd>(&scenario, budget, run, |_| {}).is_none());
 }
 
 #[test]
 fn silence_and_misuse_fail_with_a_message() {
     let scenario = register::scenario(0, 3);
     let silent = run_flawed(Flaw::Silent, &scenario, false).violation.unwrap();
-    assert!(silent.property == "liveness" && silent.what.contains("latency of up to"), "{silent}");
+    assert_eq!(silent.property, "liveness", "{silent}");
+    assert!(silent.what.contains("latency of up to"), "{silent}");
     let ticket = run_flawed(Flaw::UnknownTicket, &scenario, false).violation.unwrap();
-    assert!(ticket.property == "misuse" && ticket.what.contains("ticket 100"), "{ticket}");
+    assert_eq!(ticket.property, "misuse", "{ticket}");
+    assert!(ticket.what.contains("ticket 100"), "{ticket}");
     let node = run_flawed(Flaw::UnknownNode, &scenario, false).violation.unwrap();
-    assert!(node.property == "misuse" && node.what.contains("to n9"), "{node}");
+    assert_eq!(node.property, "misuse", "{node}");
+    assert!(node.what.contains("to n9"), "{node}");
     for (nodes, message) in [(0, "no nodes"), (2, "refers to n3")] {
         let mut scenario = scenario.clone();
         scenario.cluster.nodes = nodes;

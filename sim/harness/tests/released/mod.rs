@@ -24,5 +24,5 @@ fn format_2_scenario_of_c9aa626_keeps_its_verdict_and_its_event_log() {
     let _ = sim().flag("commit-old-term").main_with(arguments);
     let expected = fs::read_to_string(stored.join("commit-old-term.log")).unwrap();
     let actual = fs::read_to_string(log).unwrap();
-    assert_eq!(harness::log::first_difference(&expected, &actual), None);
+    assert_eq!(harness::low_level::log::first_difference(&expected, &actual), None);
 }

@@ -3,12 +3,14 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use harness::{
-    register, report,
-    run::{Verdict, run},
-    shard::{self, Identity, Shard, ShardError},
-    sweep::{Sweep, Swept, sweep},
-    tally::Topic,
-    violation::Violation,
+    Violation,
+    low_level::{
+        register, report,
+        run::{Verdict, run},
+        shard::{self, Identity, Shard, ShardError},
+        sweep::{Sweep, SweepResult, sweep},
+        tally::Topic,
+    },
 };
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
@@ -63,9 +65,9 @@ fn write_shards(whole: &Sweep, count: u32, runner: Runner) -> (TempDir, Vec<Path
     (dir, paths)
 }
 
-fn assert_same(merged: &Swept, single: &Swept) {
-    let untimed = |swept: &Swept| {
-        let swept = Swept { cpu: Duration::ZERO, wall: Duration::ZERO, ..swept.clone() };
+fn assert_same(merged: &SweepResult, single: &SweepResult) {
+    let untimed = |swept: &SweepResult| {
+        let swept = SweepResult { cpu: Duration::ZERO, wall: Duration::ZERO, ..swept.clone() };
         let failed: Vec<_> = swept.failed.iter().map(|f| (f.seed, f.violation.clone())).collect();
         (report::json(&swept, &[], ""), failed, swept.events, swept.novelty.alone(), swept.tally)
     };
@@ -82,7 +84,8 @@ fn four_merged_shards_equal_one_sweep_of_the_same_seeds() {
     for runner in [simulated as Runner, invented] {
         let (_dir, mut paths) = write_shards(&whole, 4, runner);
         let single = sweep(&whole, runner, |_| {}).unwrap();
-        assert!(single.novelty.pairs() > 0 && single.slowest.is_some());
+        assert!(single.novelty.pairs() > 0);
+        assert!(single.slowest.is_some());
         for _ in 0..4 {
             paths.rotate_left(1);
             let merged = shard::merge(&paths).unwrap();
@@ -108,7 +111,8 @@ fn parts_are_contiguous_balanced_and_cover_every_seed() {
         let mut next = 0;
         for index in 1..=count {
             let part = format!("{index}/{count}").parse::<Shard>().unwrap().of(&seeds(0, total));
-            assert!(part.from == next && part.seeds - total / count <= 1, "{part:?}");
+            assert_eq!(part.from, next, "{part:?}");
+            assert!(part.seeds - total / count <= 1, "{part:?}");
             next += part.seeds;
         }
         assert_eq!(next, total);
@@ -131,7 +135,8 @@ fn missing_repeated_and_absent_files_are_named() {
     assert!(error(&with_copy).starts_with(&format!("cannot read {}", copy.display())));
     fs::copy(&paths[2], &copy).unwrap();
     let text = error(&with_copy);
-    assert!(text.contains("3/4 is repeated") && text.contains("copy.json"), "{text}");
+    assert!(text.contains("3/4 is repeated"), "{text}");
+    assert!(text.contains("copy.json"), "{text}");
     assert!(matches!(shard::merge(&[]), Err(ShardError::NoFiles)));
 }
 
@@ -149,10 +154,11 @@ fn shard_of_another_build_or_sweep_is_refused() {
         ("2/2", seeds(0, 9), identity(), "the number of seeds differs (9 and 8)"),
         ("2/2", stopping, identity(), "stop-at-first differs (true and false)"),
     ] {
-        shard::write(&paths[1], part.parse().unwrap(), &whole, &identity, &Swept::default())
+        shard::write(&paths[1], part.parse().unwrap(), &whole, &identity, &SweepResult::default())
             .unwrap();
         let text = error(&paths);
-        assert!(text.contains("2.json") && text.ends_with(expected), "{text}");
+        assert!(text.contains("2.json"), "{text}");
+        assert!(text.ends_with(expected), "{text}");
     }
 }
 
@@ -166,9 +172,10 @@ fn short_shard_is_accepted_only_if_a_failure_stopped_it() {
         let whole = Sweep { stop_at_first, ..seeds(0, 20) };
         let swept = sweep(&seeds(0, ran), invented, |_| {}).unwrap();
         shard::write(&paths[0], "1/1".parse().unwrap(), &whole, &identity(), &swept).unwrap();
-        match is_accepted {
-            true => assert_eq!(shard::merge(&paths).unwrap().swept.failed.len(), 1),
-            false => assert!(error(&paths).contains("1.json is incomplete")),
+        if is_accepted {
+            assert_eq!(shard::merge(&paths).unwrap().swept.failed.len(), 1)
+        } else {
+            assert!(error(&paths).contains("1.json is incomplete"))
         }
     }
 }
@@ -176,12 +183,12 @@ fn short_shard_is_accepted_only_if_a_failure_stopped_it() {
 #[test]
 fn overflowing_counters_are_an_error_instead_of_a_panic() {
     let (_dir, paths) = write_shards(&seeds(0, 8), 2, invented);
-    let swept = Swept { seeds: 4, events: u64::MAX, ..Swept::default() };
+    let swept = SweepResult { seeds: 4, events: u64::MAX, ..SweepResult::default() };
     shard::write(&paths[1], "2/2".parse().unwrap(), &seeds(0, 8), &identity(), &swept).unwrap();
     assert!(error(&paths).ends_with("its counters overflow"));
 }
 
-fn merge_text(text: impl AsRef<[u8]>) -> Result<shard::Merged, ShardError> {
+fn merge_text(text: impl AsRef<[u8]>) -> Result<shard::MergeResult, ShardError> {
     let dir = tempdir().unwrap();
     let path = dir.path().join("1.json");
     fs::write(&path, text).unwrap();
@@ -214,7 +221,8 @@ fn edited_foreign_and_newer_files_are_refused() {
         ("[".repeat(100_000), "not a valid shard file"),
     ] {
         let text = merge_text(text).unwrap_err().to_string();
-        assert!(text.contains("1.json") && text.contains(expected), "{text}");
+        assert!(text.contains("1.json"), "{text}");
+        assert!(text.contains(expected), "{text}");
     }
 }
 

@@ -7,10 +7,12 @@ mod tools;
 use std::fs;
 
 use harness::{
-    log::Happened,
-    run::run,
-    story::timeline::{MAX_ITEMS, html},
-    violation::Violation,
+    Violation,
+    low_level::{
+        log::StoryEvent,
+        run::run,
+        story::timeline::{MAX_ITEMS, html},
+    },
 };
 use serde_json::{Value, json};
 use store::{Store, lost_write};
@@ -65,7 +67,8 @@ fn items_show_the_lost_write_and_each_message_fate() {
 
 #[test]
 fn hostile_key_adds_no_markup_to_the_page() {
-    let (plain, hostile) = (page(3, 1, "a"), page(3, 1, HOSTILE));
+    let plain = page(3, 1, "a");
+    let hostile = page(3, 1, HOSTILE);
     assert_eq!(hostile.matches('<').count(), plain.matches('<').count());
     assert_eq!(embedded(&hostile)["violation"]["key"], HOSTILE);
 }
@@ -106,8 +109,8 @@ fn client_host_has_its_operations_on_its_own_lane() {
 #[test]
 fn directives_survive_the_item_limit() {
     let mut events =
-        vec![Happened::Said("admin", "a".into()), Happened::Said("script", "b".into())];
-    events.extend((0..MAX_ITEMS).map(|_| Happened::Said("log", "noise".into())));
+        vec![StoryEvent::Said("admin", "a".into()), StoryEvent::Said("script", "b".into())];
+    events.extend((0..MAX_ITEMS).map(|_| StoryEvent::Said("log", "noise".into())));
     let verdict = roles::failed(Violation::new("lost", "by this test"), events);
 
     let run = embedded(&html(&roles::scenario(), &verdict));

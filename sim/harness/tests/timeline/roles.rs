@@ -3,23 +3,24 @@
 use std::ops::Range;
 
 use harness::{
-    annotation::Annotation,
-    fault::FaultKind,
-    history::{AUDITOR, Done, Outcome},
-    log::Happened,
-    operator::{Idle, Operated},
-    plan::PlannedFault,
-    property::Judged,
-    run::Verdict,
-    scenario::{Plain, Setup},
-    story::narrator::{self, Narrated},
-    swarm,
-    system::{DoneOf, Input, Io, ScenarioOf, System},
-    tally::Tally,
-    violation::Violation,
-    watch::Watched,
-    world::clock::ClockSpec,
-    world::{World, network::Fate},
+    Outcome, RecordedOperation, Violation,
+    low_level::{
+        annotation::Annotation,
+        fault::FaultKind,
+        history::AUDITOR,
+        invariant::HasInvariants,
+        log::StoryEvent,
+        operator::{HasOperator, Idle},
+        plan::PlannedFault,
+        property::HasProperties,
+        run::Verdict,
+        scenario::{Plain, Setup},
+        story::narrator::{self, Narrated},
+        swarm,
+        system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
+        tally::Tally,
+        world::{World, clock::ClockSpec, network::Fate},
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -84,25 +85,35 @@ impl System for Roles {
 
     fn ask(_: Option<&mut ()>, _: u64, _: &Action, (): &(), _: &mut Tally) {}
 
-    fn outcome(_: Option<&()>, _: &DoneOf<Self>, (): (), _: Option<&()>) -> Outcome<Option<u64>> {
+    fn outcome(
+        _: Option<&()>,
+        _: &RecordedOperationOf<Self>,
+        (): (),
+        _: Option<&()>,
+    ) -> Outcome<Option<u64>> {
         Outcome::Ok(None)
     }
 }
 
-impl Watched for Roles {
+impl HasInvariants for Roles {
     type Watch = ();
 }
 
-impl Operated for Roles {
+impl HasOperator for Roles {
     type Operator = Idle;
 }
 
-impl Judged for Roles {
+impl HasProperties for Roles {
     type Evidence = History;
     type Property = Promise;
     type Held = ();
 
-    fn evidence(_: &ScenarioOf<Self>, _: &World<Self>, _: &Idle, ops: &[DoneOf<Self>]) -> History {
+    fn evidence(
+        _: &ScenarioOf<Self>,
+        _: &World<Self>,
+        _: &Idle,
+        ops: &[RecordedOperationOf<Self>],
+    ) -> History {
         ops.to_vec()
     }
 }
@@ -122,7 +133,7 @@ pub(crate) fn scenario() -> ScenarioOf<Roles> {
 }
 
 /// Returns a failed run with these events, one a millisecond.
-pub(crate) fn failed(violation: Violation, events: Vec<Happened<Roles>>) -> Verdict<Roles> {
+pub(crate) fn failed(violation: Violation, events: Vec<StoryEvent<Roles>>) -> Verdict<Roles> {
     let told = (1..).map(|ms| ms * 1_000).zip(events).collect();
     Verdict { violation: Some(violation), told, ..Verdict::default() }
 }
@@ -133,9 +144,9 @@ pub(crate) fn add_operation(verdict: &mut Verdict<Roles>, client: u32, node: u32
     let invoked_us = verdict.told.last().map_or(0, |(at, _)| at + 1_000);
     let returned_us = invoked_us + 1_000;
 
-    verdict.told.push((invoked_us, Happened::Invoked(index)));
-    verdict.told.push((returned_us, Happened::Ended(index)));
-    verdict.history.push(Done {
+    verdict.told.push((invoked_us, StoryEvent::Invoked(index)));
+    verdict.told.push((returned_us, StoryEvent::Ended(index)));
+    verdict.history.push(RecordedOperation {
         client,
         node,
         action,
@@ -150,17 +161,17 @@ pub(crate) fn add_operation(verdict: &mut Verdict<Roles>, client: u32, node: u32
 /// Returns a run that mentions nodes in each kind of line, and uses "n2" as a key.
 pub(crate) fn eventful() -> Verdict<Roles> {
     let pause = FaultKind::Pause(2);
-    let mut events: Vec<_> = (1..=HOST).map(Happened::Started).collect();
+    let mut events: Vec<_> = (1..=HOST).map(StoryEvent::Started).collect();
     events.extend([
-        Happened::Said("script", "pauses n2".into()),
+        StoryEvent::Said("script", "pauses n2".into()),
         Annotation::FaultBegan(PlannedFault::new(0, OPEN_ENDED_US, pause.clone())).into_event(),
-        Happened::FaultBegan(pause.clone()),
-        Happened::FaultBegan(FaultKind::Stall(2)),
-        Happened::FaultEnded(pause),
-        Happened::Sent(0, HOST, 1, "n2".into(), Fate::Arrives(1_000)),
-        Happened::Arrived(0),
+        StoryEvent::FaultBegan(pause.clone()),
+        StoryEvent::FaultBegan(FaultKind::Stall(2)),
+        StoryEvent::FaultEnded(pause),
+        StoryEvent::Sent(0, HOST, 1, "n2".into(), Fate::Arrives(1_000)),
+        StoryEvent::Arrived(0),
         Annotation::Status { node: 3, text: "follows n2".into() }.into_event(),
-        Happened::Said("admin", "n3 is removed".into()),
+        StoryEvent::Said("admin", "n3 is removed".into()),
     ]);
 
     let mut verdict = failed(Violation::new("lost", "n3 lost \"n2\""), events);
@@ -169,7 +180,9 @@ pub(crate) fn eventful() -> Verdict<Roles> {
     add_operation(&mut verdict, AUDITOR, HOST, Action::Get("n2".into()));
 
     let state = Annotation::FinalState { node: 1, text: "waits for n2".into() };
-    verdict.told.extend([Happened::Stopped(2, 0), Happened::Stopped(3, 0)].map(|it| (30_000, it)));
+    verdict
+        .told
+        .extend([StoryEvent::Stopped(2, 0), StoryEvent::Stopped(3, 0)].map(|it| (30_000, it)));
     verdict.told.push((30_000, state.into_event()));
     verdict
 }
@@ -180,7 +193,7 @@ pub(crate) fn cyclic(size: usize, key: &str) -> Verdict<Roles> {
     let operations: Vec<usize> = (0..size).collect();
     let violation = Violation::new("G2-item", what).shown_by("", &operations);
 
-    let mut verdict = failed(violation, vec![Happened::Started(1)]);
+    let mut verdict = failed(violation, vec![StoryEvent::Started(1)]);
     for value in 0..size as u64 {
         add_operation(&mut verdict, 0, HOST, Action::Put(key.into(), value));
     }

@@ -3,23 +3,24 @@
 use std::collections::BTreeMap;
 
 use harness::{
-    annotation::Annotation,
-    fault::{Fault, FaultKind},
-    history::{Done, Outcome},
-    log::Happened,
-    operator::{Idle, Operated},
-    property::{Judged, Property},
-    run::{Verdict, run},
-    scenario::{self, Operation, Plain},
-    story::narrator::{self, Narrated, Narrator},
-    swarm,
-    system::{DoneOf, Input, Io, ScenarioOf, System},
-    tally::Tally,
-    violation::Violation,
-    watch::Watched,
-    world::{
-        World,
-        network::{Fate, Link, Network, Sent},
+    Outcome, RecordedOperation, Violation,
+    low_level::{
+        annotation::Annotation,
+        fault::{Fault, FaultKind},
+        invariant::HasInvariants,
+        log::StoryEvent,
+        operator::{HasOperator, Idle},
+        property::{HasProperties, Property},
+        run::{Verdict, run},
+        scenario::{self, Operation, Plain},
+        story::narrator::{self, Narrated, Narrator},
+        swarm,
+        system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
+        tally::Tally,
+        world::{
+            World,
+            network::{Fate, Link, Network, Sent},
+        },
     },
 };
 use serde::{Deserialize, Serialize};
@@ -103,7 +104,7 @@ impl System for Store {
 
     fn outcome(
         _: Option<&()>,
-        _: &DoneOf<Self>,
+        _: &RecordedOperationOf<Self>,
         reply: Option<u64>,
         _: Option<&Self>,
     ) -> Outcome<Option<u64>> {
@@ -111,11 +112,11 @@ impl System for Store {
     }
 }
 
-impl Watched for Store {
+impl HasInvariants for Store {
     type Watch = ();
 }
 
-impl Operated for Store {
+impl HasOperator for Store {
     type Operator = Idle;
 }
 
@@ -124,14 +125,19 @@ pub(crate) enum Promise {
     Durability,
 }
 
-pub(crate) type History = Vec<Done<Action, Option<u64>>>;
+pub(crate) type History = Vec<RecordedOperation<Action, Option<u64>>>;
 
-impl Judged for Store {
+impl HasProperties for Store {
     type Evidence = History;
     type Property = Promise;
     type Held = ();
 
-    fn evidence(_: &ScenarioOf<Self>, _: &World<Self>, _: &Idle, ops: &[DoneOf<Self>]) -> History {
+    fn evidence(
+        _: &ScenarioOf<Self>,
+        _: &World<Self>,
+        _: &Idle,
+        ops: &[RecordedOperationOf<Self>],
+    ) -> History {
         ops.to_vec()
     }
 }
@@ -198,7 +204,8 @@ pub(crate) fn lost_write(
         Sent { from: 1, to: 3, after: 2 * earlier, fate: Fate::Lost },
     ]);
     let crash = Fault { at_ms: write_ms + 10, for_ms: 200, kind: FaultKind::CrashAll };
-    (scenario.faults, scenario.cut_off) = (vec![crash], Vec::new());
+    scenario.faults = vec![crash];
+    scenario.cut_off = Vec::new();
     scenario.heal_at_ms = write_ms + 2_000;
     // A crash keeps a random part of the unsynced entries.
     let verdict = (0..100).find_map(|seed| {
@@ -207,7 +214,7 @@ pub(crate) fn lost_write(
     });
     let mut verdict = verdict.expect("some crash loses the write");
     let status = Annotation::Status { node: 1, text: "primary".into() };
-    let remarks = [status.into_event(), Happened::Said("log", format!("n2: serving {key}"))];
+    let remarks = [status.into_event(), StoryEvent::Said("log", format!("n2: serving {key}"))];
     let started = verdict.told.iter().take_while(|(at, _)| *at == 0).count();
     verdict.told.splice(started..started, remarks.map(|event| (0, event)));
     (scenario, verdict)

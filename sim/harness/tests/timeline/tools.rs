@@ -52,7 +52,8 @@ fn copy_scripts(from: &str, to: &Path) {
 
 /// Installs the packages, unless their list is unchanged since the last install.
 fn install(directory: &Path) -> Result<(), String> {
-    let (stamp, wanted) = (directory.join("installed"), include_str!("package.json"));
+    let stamp = directory.join("installed");
+    let wanted = include_str!("package.json");
     if fs::read_to_string(&stamp).is_ok_and(|stamped| stamped == wanted) {
         return Ok(());
     }

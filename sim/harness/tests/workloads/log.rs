@@ -1,8 +1,8 @@
 //! The checker of logs.
 
 use harness::{
-    history::{AUDITOR, Done},
-    random::Random,
+    Random, RecordedOperation,
+    low_level::history::AUDITOR,
     workload::{Log, LogRequest, LogResponse, OperationOf, Workload},
 };
 
@@ -84,7 +84,10 @@ fn offsets_are_stable_and_ordered() {
 fn malformed_log_histories_are_rejected() {
     assert_eq!(check([append(1, 0), append(1, 1)]), MALFORMED);
     assert_eq!(check([ok(LogRequest::Read, LogResponse::Offset(0))]), MALFORMED);
-    assert_eq!(verdict(&Log::default(), &[Done { returned: None, ..append(1, 0) }]), MALFORMED);
+    assert_eq!(
+        verdict(&Log::default(), &[RecordedOperation { returned: None, ..append(1, 0) }]),
+        MALFORMED
+    );
 }
 
 /// Returns whether an operation may have happened on a `log`, whose entries appeared at these `times` or later.

@@ -8,17 +8,22 @@ mod transactions_oracle;
 use std::{collections::BTreeMap, fmt::Debug};
 
 use harness::{
-    history::{AUDITOR, Done, Outcome},
-    random::Random,
+    Outcome, Random, RecordedOperation,
+    low_level::history::AUDITOR,
     workload::{Anomaly, OperationOf, Workload},
 };
 
 const PASS: &str = "pass";
 const MALFORMED: &str = "malformed history";
 
-fn operation<A, R>(action: A, invoked: u64, returned: u64, outcome: Outcome<R>) -> Done<A, R> {
+fn operation<A, R>(
+    action: A,
+    invoked: u64,
+    returned: u64,
+    outcome: Outcome<R>,
+) -> RecordedOperation<A, R> {
     let returned = Some(returned);
-    Done {
+    RecordedOperation {
         client: 0,
         node: 0,
         action,
@@ -30,27 +35,31 @@ fn operation<A, R>(action: A, invoked: u64, returned: u64, outcome: Outcome<R>) 
     }
 }
 
-fn ok<A, R>(action: A, response: R) -> Done<A, R> {
+fn ok<A, R>(action: A, response: R) -> RecordedOperation<A, R> {
     operation(action, 0, 1, Outcome::Ok(response))
 }
 
-fn failed<A, R>(action: A) -> Done<A, R> {
+fn failed<A, R>(action: A) -> RecordedOperation<A, R> {
     operation(action, 0, 1, Outcome::Failed("refused"))
 }
 
-fn unknown<A, R>(action: A) -> Done<A, R> {
+fn unknown<A, R>(action: A) -> RecordedOperation<A, R> {
     operation(action, 0, 1, Outcome::Unknown("timeout"))
 }
 
-fn audit<A, R>(operation: Done<A, R>) -> Done<A, R> {
-    Done { client: AUDITOR, ..operation }
+fn audit<A, R>(operation: RecordedOperation<A, R>) -> RecordedOperation<A, R> {
+    RecordedOperation { client: AUDITOR, ..operation }
 }
 
 /// Makes each operation complete before the next begins. Otherwise handwritten operations are all concurrent.
-fn sequential<A, R>(operations: impl IntoIterator<Item = Done<A, R>>) -> Vec<Done<A, R>> {
+fn sequential<A, R>(
+    operations: impl IntoIterator<Item = RecordedOperation<A, R>>,
+) -> Vec<RecordedOperation<A, R>> {
     let times = (0..).step_by(2);
     let timed = operations.into_iter().zip(times);
-    timed.map(|(op, invoked)| Done { invoked, returned: Some(invoked + 1), ..op }).collect()
+    timed
+        .map(|(op, invoked)| RecordedOperation { invoked, returned: Some(invoked + 1), ..op })
+        .collect()
 }
 
 /// Returns an operation that begins near `position`, may overlap its neighbors, and usually succeeds.
@@ -59,7 +68,7 @@ fn random_operation<A, R>(
     position: u64,
     action: A,
     response: R,
-) -> Done<A, R> {
+) -> RecordedOperation<A, R> {
     let outcome = match random.random_range(0..16_u32) {
         0 => Outcome::Failed("refused"),
         1 | 2 => Outcome::Unknown("timeout"),
@@ -70,11 +79,11 @@ fn random_operation<A, R>(
 }
 
 /// Returns whether `first` was acknowledged before `second` began.
-fn precedes<A, R>(first: &Done<A, R>, second: &Done<A, R>) -> bool {
+fn precedes<A, R>(first: &RecordedOperation<A, R>, second: &RecordedOperation<A, R>) -> bool {
     first.outcome.answer().is_some() && first.returned < Some(second.invoked)
 }
 
-fn has_failed<A, R>(operation: &Done<A, R>) -> bool {
+fn has_failed<A, R>(operation: &RecordedOperation<A, R>) -> bool {
     matches!(operation.outcome, Outcome::Failed(_))
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use harness::{
-    history::{AUDITOR, Done},
-    random::Random,
+    Random, RecordedOperation,
+    low_level::history::AUDITOR,
     workload::{OperationOf, Set, SetRequest, SetResponse},
 };
 
@@ -59,7 +59,7 @@ fn stale_reads_are_an_option() {
 #[test]
 fn concurrent_or_unobserving_remove_resolves_either_way() {
     for elements in [&[][..], &[1]] {
-        let last = || Done { invoked: 8, returned: Some(9), ..audit(read(elements)) };
+        let last = || RecordedOperation { invoked: 8, returned: Some(9), ..audit(read(elements)) };
         assert_eq!(verdict(&Set::default(), &[add(1), remove(1), last()]), PASS);
         assert_eq!(check([add(1), ok(SetRequest::Remove(1), SetResponse::Absent), last()]), PASS);
         assert_eq!(check([add(1), unknown(SetRequest::Remove(1)), last()]), PASS);
@@ -70,7 +70,7 @@ fn concurrent_or_unobserving_remove_resolves_either_way() {
 fn malformed_set_histories_are_rejected() {
     assert_eq!(check([add(1), add(1)]), MALFORMED);
     assert_eq!(check([ok(SetRequest::Read, SetResponse::Added)]), MALFORMED);
-    assert_eq!(verdict(&Set::default(), &[Done { invoked: 2, ..add(1) }]), MALFORMED);
+    assert_eq!(verdict(&Set::default(), &[RecordedOperation { invoked: 2, ..add(1) }]), MALFORMED);
 }
 
 fn has(operation: &Operation, element: u64) -> Option<bool> {

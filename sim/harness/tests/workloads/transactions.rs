@@ -1,8 +1,7 @@
 //! Handwritten histories of transactions, each checked at every level.
 
 use harness::{
-    history::Done,
-    random::Random,
+    Random, RecordedOperation,
     workload::{
         Access::{self, Append, Read},
         Isolation::{self, ReadCommitted, Serializable, SnapshotIsolation, StrictSerializable},
@@ -152,7 +151,8 @@ fn real_time_cycles_are_forbidden_only_if_strict() {
     assert_forbidden("G-single-realtime", StrictSerializable, &stale);
 
     let mut skewed = sequential([append(0, 1), read(1, &[])]);
-    skewed.push(Done { returned: Some(9), ..commit(&[Read(0), Append(1, 2)], &[&[]]) });
+    skewed
+        .push(RecordedOperation { returned: Some(9), ..commit(&[Read(0), Append(1, 2)], &[&[]]) });
     assert_forbidden("G2-item-realtime", StrictSerializable, &skewed);
 }
 
@@ -172,8 +172,8 @@ fn malformed_transactions_are_rejected() {
     for history in [
         vec![commit(&[Read(0)], &[])],
         vec![append(0, 1), append(0, 1)],
-        vec![Done { invoked: 5, ..append(0, 1) }],
-        vec![Done { returned: None, ..append(0, 1) }],
+        vec![RecordedOperation { invoked: 5, ..append(0, 1) }],
+        vec![RecordedOperation { returned: None, ..append(0, 1) }],
     ] {
         assert_forbidden(MALFORMED, ReadCommitted, &history);
     }

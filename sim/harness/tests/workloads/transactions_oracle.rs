@@ -1,7 +1,7 @@
 //! The checker of transactions against a search of all executions, which knows nothing of dependencies.
 
 use harness::{
-    random::Random,
+    Random,
     workload::{Access, Isolation, OperationOf, Transaction, Transactions},
 };
 

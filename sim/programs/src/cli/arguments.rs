@@ -160,6 +160,6 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
 
 /// Validates a shard here, so that an error shows this program's usage.
 fn shard(text: &str) -> Result<String, String> {
-    let shard = text.parse::<harness::shard::Shard>();
+    let shard = text.parse::<harness::low_level::shard::Shard>();
     shard.map(|_| text.to_owned()).map_err(|error| error.to_string())
 }

@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use harness::text::tell;
+use harness::low_level::text::tell;
 use serde_json::json;
 
 use super::arguments::Check;

@@ -3,9 +3,7 @@
 use std::path::Path;
 
 use harness::{
-    history::{AUDITOR, Done},
-    recorded::Described,
-    workload::OperationOf,
+    RecordedOperation, low_level::history::AUDITOR, recorded::Described, workload::OperationOf,
 };
 use serde_json::Value;
 
@@ -110,7 +108,7 @@ fn check<W: NamedWorkload>(workload: &W, operations: &[Operation]) -> Result<Rep
 fn describe<W: NamedWorkload>(
     operation: &OperationOf<W>,
     start: u64,
-) -> Result<Done<Described, String>, String> {
+) -> Result<RecordedOperation<Described, String>, String> {
     let call = W::call(&operation.action);
     let key = call.arguments.get("key").and_then(Value::as_str).map(str::to_owned);
     let request = Described::new(format!("{:?}", operation.action), key);

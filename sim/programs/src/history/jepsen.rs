@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::history::{AUDITOR, Done, Outcome};
+use harness::{Outcome, RecordedOperation, low_level::history::AUDITOR};
 use serde_json::{Value, json};
 
 use super::{
@@ -70,7 +70,7 @@ impl Pairing {
                 return Err(format!("process {process} already has an operation in flight"));
             }
             self.functions.insert(process, record["f"].clone());
-            self.operations.push(Done {
+            self.operations.push(RecordedOperation {
                 client: if record["final?"] == true { AUDITOR } else { process },
                 node: 0,
                 action: Invocation { call: call(self.workload, record)?, line },

@@ -1,7 +1,7 @@
 //! Jepsen's counter and mutex, whose histories lack what the harness's specifications need: an increment has no result, and a
 //! lock has no owner.
 
-use harness::{Spec, random::Random};
+use harness::{Random, Spec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

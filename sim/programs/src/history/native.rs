@@ -1,6 +1,6 @@
 //! Our format: a record for each operation, with the request and the outcome of a client program, and their times.
 
-use harness::history::{AUDITOR, Done, Outcome};
+use harness::{Outcome, RecordedOperation, low_level::history::AUDITOR};
 use serde_json::{Map, Value};
 
 use super::{
@@ -73,7 +73,7 @@ fn operation(Record { line, mut fields }: Record) -> Result<Operation, String> {
     let Some(Value::String(op)) = fields.remove("op") else {
         return Err("the record needs the name of its operation in `op`".to_owned());
     };
-    Ok(Done {
+    Ok(RecordedOperation {
         client,
         node: 0,
         action: Invocation { call: Call { op, arguments: fields }, line },

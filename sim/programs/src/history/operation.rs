@@ -1,6 +1,6 @@
 //! An operation of a recorded history, in the form that all formats share.
 
-use harness::history::{Done, Outcome};
+use harness::{Outcome, RecordedOperation};
 use serde_json::Value;
 
 use crate::operations::Call;
@@ -15,7 +15,7 @@ pub(super) struct Invocation {
     pub(super) line: usize,
 }
 
-pub(super) type Operation = Done<Invocation, Value>;
+pub(super) type Operation = RecordedOperation<Invocation, Value>;
 
 /// A flaw in a line of a history.
 #[derive(Debug)]
@@ -33,15 +33,25 @@ impl LineError {
 
 /// Returns an operation with another form of its request and its result.
 pub(super) fn converted<A, R, B, S>(
-    operation: &Done<A, R>,
+    operation: &RecordedOperation<A, R>,
     action: B,
     convert: impl FnOnce(&B, &R) -> Result<S, String>,
-) -> Result<Done<B, S>, String> {
-    let Done { client, node, invoked, invoked_us, returned, returned_us, .. } = *operation;
+) -> Result<RecordedOperation<B, S>, String> {
+    let RecordedOperation { client, node, invoked, invoked_us, returned, returned_us, .. } =
+        *operation;
     let outcome = match &operation.outcome {
         Outcome::Ok(result) => Outcome::Ok(convert(&action, result)?),
         Outcome::Failed(reason) => Outcome::Failed(reason),
         Outcome::Unknown(reason) => Outcome::Unknown(reason),
     };
-    Ok(Done { client, node, action, invoked, invoked_us, returned, returned_us, outcome })
+    Ok(RecordedOperation {
+        client,
+        node,
+        action,
+        invoked,
+        invoked_us,
+        returned,
+        returned_us,
+        outcome,
+    })
 }

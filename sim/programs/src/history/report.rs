@@ -1,9 +1,12 @@
 //! The verdict on a history, as text, JSON and a page.
 
 use harness::{
-    history::{AUDITOR, Done, Outcome},
+    Outcome, RecordedOperation,
+    low_level::{
+        history::AUDITOR,
+        text::{count, ms},
+    },
     recorded::{self, Described},
-    text::{count, ms},
     workload::Anomaly,
 };
 use serde_json::{Value, json};
@@ -14,7 +17,7 @@ use crate::text::excerpt;
 const MAX_LISTED: usize = 20;
 
 pub(crate) struct Report {
-    pub(super) history: Vec<Done<Described, String>>,
+    pub(super) history: Vec<RecordedOperation<Described, String>>,
     /// The line of each operation's invocation.
     pub(super) lines: Vec<usize>,
     pub(super) anomaly: Option<Anomaly>,

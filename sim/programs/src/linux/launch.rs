@@ -10,8 +10,8 @@ use std::{
 };
 
 use harness::{
+    Violation,
     guest::{CONFIGURATION, Network, Volume},
-    violation::Violation,
 };
 use libc::*;
 use nix::{

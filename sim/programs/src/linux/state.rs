@@ -6,9 +6,8 @@ use std::{
 };
 
 use harness::{
+    Random, Violation,
     guest::{Network, ROOT, RUNAWAY, Volume},
-    random::Random,
-    violation::Violation,
 };
 use libc::c_long;
 use nix::{errno::Errno, sys::signal::Signal};

@@ -9,7 +9,7 @@ use std::{
     panic::resume_unwind,
 };
 
-use harness::{guest::CONFIGURATION, violation::Violation};
+use harness::{Violation, guest::CONFIGURATION};
 use libc::c_long;
 pub(super) use libc::user_regs_struct as Registers;
 use nix::{

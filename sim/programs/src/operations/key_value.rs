@@ -1,8 +1,7 @@
 //! The key-value workloads.
 
 use harness::{
-    Spec,
-    random::Random,
+    Random, Spec,
     specs::{Kv, KvRequest, KvResponse},
 };
 use serde_json::Value;

@@ -1,8 +1,7 @@
 //! The lock workload.
 
 use harness::{
-    Spec,
-    random::Random,
+    Random, Spec,
     specs::{self, LockRequest},
 };
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! The set workloads.
 
 use harness::{
-    random::Random,
+    Random,
     workload::{Anomaly, OperationOf, Set, SetRequest, SetResponse, Workload},
 };
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::random::Random;
+use harness::Random;
 use serde_json::{Value, json};
 
 const CLIENTS: u64 = 4;

@@ -85,10 +85,8 @@ fn machine_that_forbids_ptrace() {
         .unwrap();
 
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        text.contains("does not allow ptrace") && text.contains("--cap-add SYS_PTRACE"),
-        "{text}"
-    );
+    assert!(text.contains("does not allow ptrace"), "{text}");
+    assert!(text.contains("--cap-add SYS_PTRACE"), "{text}");
 }
 
 #[test]

@@ -9,9 +9,9 @@ use std::{
 
 use anyhow::{Result, anyhow, ensure};
 use clap::{ArgGroup, Args, Parser, ValueEnum as _};
-use harness::{
+use harness::low_level::{
     shard::{Identity, build_id},
-    tally::{Gate, Topic},
+    tally::{CoverageAssertion, Topic},
     text,
 };
 use kv::core::quorum::Level;
@@ -89,7 +89,7 @@ impl FixedArgs {
             world.fit_tuned(scenario)
         };
 
-        if self.aimed { harness::aimed::plan(scenario) } else { scenario.into() }
+        if self.aimed { harness::low_level::aimed::plan(scenario) } else { scenario.into() }
     }
 
     fn fixed(&self) -> Fixed {
@@ -134,21 +134,23 @@ impl Settings {
     }
 
     /// Returns the coverage assertions that show that each option had its effect, even in a few seeds.
-    pub fn own_gates(&self) -> Vec<Gate> {
+    pub fn own_gates(&self) -> Vec<CoverageAssertion> {
         let FixedArgs { focused, dense, aimed, zones, .. } = self.fixed;
         let is_full = self.world() == World::Full;
-        let event = |name: &'static str| Gate::new(Topic::Event, name);
+        let event = |name: &'static str| CoverageAssertion::new(Topic::Event, name);
 
-        let mut gates =
-            vec![Gate::new(Topic::Operation, "get quorum ok"), Gate::new(Topic::Fault, "crash")];
+        let mut gates = vec![
+            CoverageAssertion::new(Topic::Operation, "get quorum ok"),
+            CoverageAssertion::new(Topic::Fault, "crash"),
+        ];
         if dense {
-            gates.push(Gate::new(Topic::Operation, "conditional ok"));
+            gates.push(CoverageAssertion::new(Topic::Operation, "conditional ok"));
         }
         if aimed {
             gates.push(event("aimed fault"));
         }
         if focused && !is_full {
-            gates.push(Gate::new(Topic::Note, "TombstonesCollected"));
+            gates.push(CoverageAssertion::new(Topic::Note, "TombstonesCollected"));
             gates.push(event(Sometimes::Joined.into()));
         }
         if zones && !is_full {
@@ -165,7 +167,7 @@ impl Settings {
             ];
             gates.extend(events.map(|it| event(it.into())));
         } else if is_full {
-            gates.push(Gate::new(Topic::Event, "a member restarted"));
+            gates.push(CoverageAssertion::new(Topic::Event, "a member restarted"));
         }
         gates
     }
@@ -279,7 +281,8 @@ impl WhichArgs {
                 + scenario.cut_off.len()
                 + usize::from(scenario.stale.is_some())
         };
-        let (all, fitted) = (parts(&scenario), world.fit_tuned((*scenario).clone()));
+        let all = parts(&scenario);
+        let fitted = world.fit_tuned((*scenario).clone());
         if self.file.is_some() && parts(&fitted) < all {
             let count = all - parts(&fitted);
             text::tell(&format!(

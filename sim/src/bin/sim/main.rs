@@ -9,7 +9,7 @@ mod sweep;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
-use harness::{hunt::Hunt, panics, shrink::Budget, text};
+use harness::low_level::{hunt::Hunt, panics, shrink::Budget, text};
 use sim::{
     commands::{hunt, shrink, traffic},
     generate,

@@ -2,9 +2,9 @@
 
 use anyhow::Result;
 use clap::Parser as _;
-use harness::{
-    sweep::{Sweep, Swept},
-    tally::{Gate, Tally, Topic},
+use harness::low_level::{
+    sweep::{Sweep, SweepResult},
+    tally::{CoverageAssertion, Tally, Topic},
 };
 use kv::core::quorum::Level;
 use sim::{
@@ -46,7 +46,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub fn of(tally: &Tally, gates: &[Gate]) -> Self {
+    pub fn of(tally: &Tally, gates: &[CoverageAssertion]) -> Self {
         Self { required: gates.len(), missing: tally.missing(gates) }
     }
 
@@ -60,14 +60,14 @@ impl Coverage {
 pub struct Part {
     pub settings: Settings,
     pub sweep: Sweep,
-    pub swept: Swept,
+    pub swept: SweepResult,
 }
 
 /// Runs the parts one after the other, each with `scale` times its seeds. `base` has the other parameters.
 pub fn run(
     base: &Sweep,
     scale: u64,
-    run_seeds: impl Fn(&Settings, &Sweep) -> Result<Swept>,
+    run_seeds: impl Fn(&Settings, &Sweep) -> Result<SweepResult>,
 ) -> Result<Vec<Part>> {
     let mut parts = Vec::new();
     for (flags, seeds) in PARTS {
@@ -95,7 +95,7 @@ pub fn run(
 /// after the last round makes the verdict "not covered".
 fn complete_coverage(
     parts: &mut [Part],
-    run_seeds: impl Fn(&Settings, &Sweep) -> Result<Swept>,
+    run_seeds: impl Fn(&Settings, &Sweep) -> Result<SweepResult>,
 ) -> Result<()> {
     for _ in 0..MAX_EXTRA_ROUNDS {
         for (index, (_, seeds)) in PARTS.into_iter().enumerate() {
@@ -136,7 +136,7 @@ pub fn max_seeds(scale: u64) -> u64 {
 }
 
 /// Adds up the results. The slowest seed is that of the first part.
-pub fn total(parts: &[Part]) -> Swept {
+pub fn total(parts: &[Part]) -> SweepResult {
     let mut total = parts[0].swept.clone();
     for Part { swept, .. } in &parts[1..] {
         add(&mut total, swept);
@@ -144,7 +144,7 @@ pub fn total(parts: &[Part]) -> Swept {
     total
 }
 
-fn add(total: &mut Swept, swept: &Swept) {
+fn add(total: &mut SweepResult, swept: &SweepResult) {
     total.seeds += swept.seeds;
     total.failed.extend(swept.failed.iter().cloned());
     total.tally.merge(&swept.tally);
@@ -194,11 +194,11 @@ fn own_coverage(Part { settings, swept, .. }: &Part) -> Coverage {
 }
 
 /// Returns the state of the pairs of features that the mix must combine in one run.
-fn pairwise_coverage(total: &Swept) -> Coverage {
+fn pairwise_coverage(total: &SweepResult) -> Coverage {
     let gates = |topic, names: &[&'static str]| {
-        Vec::from_iter(names.iter().map(|name| Gate::new(topic, *name)))
+        Vec::from_iter(names.iter().map(|name| CoverageAssertion::new(topic, *name)))
     };
-    let succeeded = |name: String| Gate::new(Topic::Operation, format!("{name} ok"));
+    let succeeded = |name: String| CoverageAssertion::new(Topic::Operation, format!("{name} ok"));
     let at_each_level = |kind| Level::EVERY.map(|level| succeeded(format!("{kind} {level}")));
     let mut commands = ["put", "delete", "get"].map(at_each_level).concat();
     commands.extend(["list quorum", "conditional"].map(|name| succeeded(name.into())));
@@ -207,8 +207,8 @@ fn pairwise_coverage(total: &Swept) -> Coverage {
     let changes = [Sometimes::Joined, Sometimes::Left, Sometimes::MemberDied, Sometimes::GivenUp];
     let changes = gates(Topic::Event, &changes.map(<&str>::from));
     // The fault budget keeps bit rot apart from other losses.
-    let is_combined = |gate: &Gate| gate.topic == Topic::Fault && gate.name() != "rot";
-    let faults = Vec::from_iter(Gate::all().into_iter().filter(is_combined));
+    let is_combined = |gate: &CoverageAssertion| gate.topic == Topic::Fault && gate.name() != "rot";
+    let faults = Vec::from_iter(CoverageAssertion::all().into_iter().filter(is_combined));
     // Only the few full-server seeds vary the storage.
     let storage = gates(Topic::Event, Storage::VARIANTS);
     let basics = [succeeded("put quorum".into()), succeeded("get quorum".into())];

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use harness::{story, tally::Topic, text};
+use harness::low_level::{story, tally::Topic, text};
 use serde_json::json;
 use sim::{
     generate,

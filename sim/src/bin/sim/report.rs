@@ -4,12 +4,12 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
-use harness::{
+use harness::low_level::{
     report,
     shard::Shard,
     shrink::Budget,
-    sweep::{Failed, Swept},
-    tally::{Gate, Topic},
+    sweep::{Failed, SweepResult},
+    tally::{CoverageAssertion, Topic},
     text,
 };
 use sim::{
@@ -58,7 +58,8 @@ pub struct Report<'a> {
 impl Report<'_> {
     /// Prints the report, and returns whether the sweep passed.
     pub fn print(&self, format: &Format) -> Result<bool> {
-        let (first, swept) = (&self.parts[0], &mix::total(self.parts));
+        let first = &self.parts[0];
+        let swept = &mix::total(self.parts);
         let world = first.settings.world();
         let Coverage { required, missing } = self.coverage();
         let checks = catalog::checks(&swept.tally);
@@ -90,7 +91,7 @@ impl Report<'_> {
     fn coverage(&self) -> Coverage {
         let [Part { settings, swept, .. }] = self.parts else { return mix::coverage(self.parts) };
         let gates = if settings.has_capacity_drills() {
-            let gate = |event| Gate::new(Topic::Event, <&str>::from(event));
+            let gate = |event| CoverageAssertion::new(Topic::Event, <&str>::from(event));
             CapacityEvent::VARIANTS.iter().map(gate).collect()
         } else {
             settings.world().gates(settings.fixed().level)
@@ -99,7 +100,11 @@ impl Report<'_> {
     }
 
     /// Returns whether the sweep passed, and the verdict. `missing` lists the coverage assertions that were not met.
-    fn verdict(&self, Swept { failed, seeds, .. }: &Swept, missing: &[String]) -> (bool, String) {
+    fn verdict(
+        &self,
+        SweepResult { failed, seeds, .. }: &SweepResult,
+        missing: &[String],
+    ) -> (bool, String) {
         if !failed.is_empty() {
             return (false, format!("{} of {seeds} seeds failed", failed.len()));
         }
@@ -114,9 +119,10 @@ impl Report<'_> {
         let requires_coverage = (is_mix || sweep.seeds >= MIN_SEEDS_FOR_COVERAGE)
             && (settings.leaves_sizes() || settings.has_capacity_drills())
             && !sweep.stop_at_first;
-        match requires_coverage && !missing.is_empty() {
-            true => (false, format!("not covered, so not tested: {}", missing.join(", "))),
-            false => (true, "all properties held".into()),
+        if requires_coverage && !missing.is_empty() {
+            (false, format!("not covered, so not tested: {}", missing.join(", ")))
+        } else {
+            (true, "all properties held".into())
         }
     }
 

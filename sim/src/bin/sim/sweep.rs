@@ -9,9 +9,9 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use harness::{
+use harness::low_level::{
     shard::{self, Shard},
-    sweep::{self, Sweep, Swept},
+    sweep::{self, Sweep, SweepResult},
     text,
 };
 use indicatif::{ProgressBar, ProgressStyle};
@@ -114,7 +114,8 @@ pub struct MergeArgs {
 
 /// Runs a sweep or one of its shards, and returns whether it passed.
 pub fn run(args: &SweepArgs) -> Result<bool> {
-    let (whole, settings) = (args.whole()?, &args.settings);
+    let whole = args.whole()?;
+    let settings = &args.settings;
     settings.check()?;
     if let Some(scale) = args.mix_scale() {
         let parts = mix::run(&whole, scale, |settings, sweep| run_seeds(args, settings, sweep))?;
@@ -138,7 +139,8 @@ pub fn run(args: &SweepArgs) -> Result<bool> {
 pub fn merge(args: &MergeArgs) -> Result<bool> {
     let merged = shard::merge(&args.files)?;
     // This executable supplies the coverage assertions, and shrinks the first failure.
-    let (theirs, ours) = (&merged.identity.build, shard::build_id());
+    let theirs = &merged.identity.build;
+    let ours = shard::build_id();
     ensure!(
         *theirs == ours,
         "{} comes from build {theirs}, but this is build {ours}; merge with the executable that ran the shards",
@@ -150,17 +152,17 @@ pub fn merge(args: &MergeArgs) -> Result<bool> {
         .print(&args.format)
 }
 
-fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Swept> {
+fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<SweepResult> {
     #[cfg(not(madsim))]
     ensure!(settings.world() == sim::runner::World::Node, sim::servers::NEEDS_MADSIM);
     let flags = settings.flags();
     // There may be more shards than seeds.
-    let Some(last_offset) = config.seeds.checked_sub(1) else { return Ok(Swept::default()) };
+    let Some(last_offset) = config.seeds.checked_sub(1) else { return Ok(SweepResult::default()) };
     let bar = if args.format.json { ProgressBar::hidden() } else { ProgressBar::new(config.seeds) };
     if !args.format.json {
         let Sweep { from, jobs, .. } = config;
-        let (last, kind) =
-            (from + last_offset, if args.mix_scale().is_some() { &*flags } else { "" });
+        let last = from + last_offset;
+        let kind = if args.mix_scale().is_some() { &*flags } else { "" };
         text::tell(&format!("simulating seeds {from} to {last}{kind}, {jobs} at a time"));
     }
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} seeds, {per_sec}, {eta} left";

@@ -1,6 +1,6 @@
 //! A healthy cluster with long timers, in which bursts of requests contend for a few keys.
 
-use harness::{random::Random, swarm::pick};
+use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
 
 use crate::{

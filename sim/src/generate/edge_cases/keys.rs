@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::random::Random;
+use harness::Random;
 
 use crate::{compat::conditional_key, scenario::TunedScenario};
 

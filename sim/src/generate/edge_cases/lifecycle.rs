@@ -2,8 +2,8 @@
 //! The seed's remainder chooses the script, so every range of seeds has all of them.
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
+    Random,
+    low_level::fault::{Fault, FaultKind},
 };
 use kv::{
     core::{quorum::Level, time::Micros},

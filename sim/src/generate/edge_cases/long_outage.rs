@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use harness::{
-    fault::{Fault, FaultKind},
-    random::Random,
-    swarm::pick,
+    Random,
+    low_level::{
+        fault::{Fault, FaultKind},
+        swarm::pick,
+    },
 };
 
 use crate::scenario::TunedScenario;

@@ -6,7 +6,7 @@ mod lifecycle;
 mod long_outage;
 pub(crate) mod lost_messages;
 
-use harness::{random::Random, swarm::pick};
+use harness::{Random, low_level::swarm::pick};
 
 use super::{fault_budget::is_fair, zones};
 use crate::scenario::{Storage, TunedScenario, World, edge_cases::GracefulStop};

@@ -62,14 +62,18 @@ impl HorizonEvidence {
                     let Some(horizon) = self.requested.get(&(from, *pass, part.slot)) else {
                         continue;
                     };
-                    part.records.iter().for_each(|(_, record)| verify(record, *horizon));
+                    for (_, record) in part.records.iter() {
+                        verify(record, *horizon);
+                    }
                 }
             }
             // Nothing is purged on a joint ring.
             body @ Body::Shard(ShardBody::SlotsAnswer { .. } | ShardBody::Delta { .. })
                 if is_joint =>
             {
-                records(body).into_iter().for_each(|(_, record)| verify(record, ANY_HORIZON));
+                for (_, record) in records(body) {
+                    verify(record, ANY_HORIZON);
+                }
             }
             _ => {}
         }

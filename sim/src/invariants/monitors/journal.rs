@@ -17,7 +17,8 @@ use super::{
 use crate::{system::SimPorts, text::messages::records};
 
 pub(super) fn check_sent(cx: Context<'_>, message: &Message) -> Checked {
-    let (own, Message { epoch, body }) = (cx.own, message);
+    let own = cx.own;
+    let Message { epoch, body } = message;
     // A node does not journal the ring on which it first starts.
     let is_adopted = own.epoch.durable(&(), own.appended).any(|it| *it == Some(*epoch));
     require!(
@@ -111,7 +112,8 @@ pub(in crate::invariants) fn check_recovery(node: &Node<SimPorts>, entries: &[En
             "lost the GC horizon of {slot:?}"
         );
     }
-    let (hints, journaled) = (node.hints().0, shadow.hints.len());
+    let hints = node.hints().0;
+    let journaled = shadow.hints.len();
     require!(
         hints == journaled,
         "bad recovery",

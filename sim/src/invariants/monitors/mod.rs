@@ -1,5 +1,5 @@
 //! Protocol monitors: each checks rules from `docs/internals` on messages and journal entries, in the step that breaks them.
-//! They use the store's types, but none of its logic. `docs/testing/monitors.md` lists the rules.
+//! They use the store's types, but none of its logic. `docs/verification/monitors.md` lists the rules.
 
 mod context;
 mod horizon;

@@ -73,7 +73,8 @@ impl Replica {
 
 /// Returns whether an answer is right for some durable state since its request, which arrived at the position `at`.
 fn is_true(cx: Context<'_>, request: &KeyRequest, at: u64, answer: &KeyAnswer) -> bool {
-    let (own, slot) = (cx.own, cx.slot_of(request.key()));
+    let own = cx.own;
+    let slot = cx.slot_of(request.key());
     let mut states = own.versions.durable_since(request.key(), at, own.durable).copied();
     match (request, answer) {
         (

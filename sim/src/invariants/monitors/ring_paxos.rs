@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use harness::monitor::Agreement;
+use harness::low_level::monitor::Agreement;
 use kv::core::{
     message::{Body, Message, Paxos, TopologyBody},
     ring::{MemberState, Ring},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use harness::monitor::Journaled;
+use harness::low_level::monitor::Journaled;
 use kv::core::{
     compat::JournalItem,
     env::Entry,
@@ -33,14 +33,18 @@ pub(in crate::invariants) struct Shadow {
 impl Shadow {
     pub(super) fn of(entries: &[Entry]) -> Self {
         let mut shadow = Self { durable: entries.len() as u64, ..Self::default() };
-        (1..).zip(entries).for_each(|(position, entry)| shadow.append(position, entry));
+        for (position, entry) in (1..).zip(entries) {
+            shadow.append(position, entry);
+        }
         shadow
     }
 
     pub(super) fn append(&mut self, position: u64, entry: &Entry) {
         self.appended = position;
         let mut remove = |keys: &[Key]| {
-            keys.iter().for_each(|key| self.versions.append(key.clone(), position, None))
+            for key in keys.iter() {
+                self.versions.append(key.clone(), position, None);
+            }
         };
         match entry.item() {
             JournalItem::Record(key, record) => {
@@ -65,7 +69,9 @@ impl Shadow {
             ),
             JournalItem::Hint(target, key, _) => _ = self.hints.insert((target, key.clone())),
             JournalItem::HintsDropped(target, keys) => {
-                keys.iter().for_each(|key| _ = self.hints.remove(&(target, key.clone())))
+                for key in keys.iter() {
+                    self.hints.remove(&(target, key.clone()));
+                }
             }
             JournalItem::Register(_) => {
                 let (slot, register) = Register::of(entry).expect("the entry is a register");

@@ -45,7 +45,9 @@ impl Transfers {
     /// Begins an incarnation, whose journal may be shorter.
     pub(super) fn restarted(&mut self, node: NodeId) {
         let own = self.0.iter_mut().filter(|((_, other), _)| *other == node);
-        own.for_each(|(_, transfer)| transfer.first_pull = None);
+        for (_, transfer) in own {
+            transfer.first_pull = None;
+        }
     }
 
     /// Discounts the pages of a slot whose leftovers are dropped, because they describe what the node held before.
@@ -56,7 +58,9 @@ impl Transfers {
         {
             transfer.pulled.retain(|(other, _)| *other != slot);
             let attempts = transfer.attempts.range_mut((slot, 0)..=(slot, u32::MAX));
-            attempts.for_each(|(_, is_outdated)| *is_outdated = true);
+            for (_, is_outdated) in attempts {
+                *is_outdated = true;
+            }
         }
     }
 
@@ -192,7 +196,8 @@ impl Transfer {
 /// Returns whether a node gains a slot, or stays in a replica set that shrinks.
 fn must_pull(ring: &Ring, slot: Slot, node: NodeId) -> bool {
     let owners = ring.owners(slot);
-    let (old, new) = (owners.old(), owners.new_set());
+    let old = owners.old();
+    let new = owners.new_set();
     let is_in = |set| owners.members(set).any(|owner| owner == node);
     is_in(new) && (!is_in(old) || new.len() < old.len())
 }
@@ -205,7 +210,8 @@ fn meets_every_majority(ring: &Ring, slot: Slot, counts: impl Fn(NodeId) -> bool
 
 /// Checks that a page has the GC horizon and the records that its source held at the position `at`.
 fn check_page(cx: Context<'_>, at: u64, page: &PulledPage) -> Checked {
-    let (own, slot) = (cx.own, page.slot);
+    let own = cx.own;
+    let slot = page.slot;
     require!(
         page.horizon >= *own.horizons.at(&slot, at),
         "incomplete page",

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use harness::{
+    Violation,
     linearizability::{Entry, Verdict, check as search},
-    violation::Violation,
 };
 use kv::core::quorum::Level;
 
@@ -72,7 +72,8 @@ fn check_version_order(key: &str, history: &[Done], indices: &[usize]) -> Result
 
 /// Returns the calls of a key, or `None` if it has a write to which the guarantee does not extend.
 fn calls_of(history: &[Done], indices: &[usize]) -> Option<Vec<Call>> {
-    let (mut calls, mut reissued) = (Vec::new(), Vec::new());
+    let mut calls = Vec::new();
+    let mut reissued = Vec::new();
     for (index, done) in indices.iter().map(|index| (*index, &history[*index])) {
         let level = done.action.level();
         let op = match (&done.action, Op::of(&done.action)) {
@@ -137,8 +138,9 @@ fn check_counter(calls: &[Call]) -> Result<(), (String, Vec<usize>)> {
     let mut sums = BTreeMap::new();
     for call in calls {
         let Some((returned, Response::Value(value))) = call.completion else { continue };
-        let (value, own, index) =
-            (value.unwrap_or(0), i64::from(call.op == Op::Increment), call.index);
+        let value = value.unwrap_or(0);
+        let own = i64::from(call.op == Op::Increment);
+        let index = call.index;
         let least = increments()
             .filter(|other| other.completion.is_some_and(|(at, _)| at < call.invoked))
             .count() as i64

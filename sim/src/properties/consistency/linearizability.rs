@@ -43,10 +43,11 @@ use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, VecDeque};
 
 use harness::{
-    history::Outcome,
-    order::overtaken,
-    tally::{Tally, Topic},
-    violation::Violation,
+    Outcome, Violation,
+    low_level::{
+        order::overtaken,
+        tally::{Tally, Topic},
+    },
 };
 use kv::core::{quorum::Level, record::Version, types::NodeId};
 
@@ -199,7 +200,8 @@ fn unknown_writes<'a>(
 fn out_of_order(history: &[Done], writes: &Writes, begun: &Begun, seen: &Seen) -> Anomaly {
     let (_, newest, before) = seen;
     let index = begun.place;
-    let (version, newest_text) = (format_version(begun.version), format_version(*newest));
+    let version = format_version(begun.version);
+    let newest_text = format_version(*newest);
     let verb = match (begun.is_write, &history[index].outcome) {
         (true, Outcome::Unknown(_)) => "wrote (according to reads)",
         (true, _) => "wrote",

@@ -1,6 +1,6 @@
 //! P4 monotonic-reads: a quorum read returns a version no older than any earlier quorum read did, across all clients.
 
-use harness::violation::Violation;
+use harness::Violation;
 
 use crate::{
     properties::{

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{run::clients::AUDITOR, violation::Violation};
+use harness::{Violation, low_level::run::clients::AUDITOR};
 use kv::core::quorum::Level;
 
 use crate::{

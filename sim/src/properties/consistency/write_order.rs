@@ -5,7 +5,7 @@
 //! learns no version, and it may have two. An acknowledged write that was reissued is checked with its last version,
 //! which is the one in its reply.
 
-use harness::{order::overtaken, violation::Violation};
+use harness::{Violation, low_level::order::overtaken};
 
 use crate::{
     properties::{
@@ -30,7 +30,8 @@ pub fn check(history: &History) -> Result<(), Violation> {
         });
         let begun = begun.collect();
         if let Some((begun, (_, newest, before))) = overtaken(seen, begun) {
-            let (later, index) = (format_version(begun.version), begun.place);
+            let later = format_version(begun.version);
+            let index = begun.place;
             let newest = format_version(newest);
             let message = format!(
                 "lost update: op {before} completed with {newest}; op {index} started later and wrote {later}, which is not newer"

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use harness::{violation::Violation, world::INVARIANT};
+use harness::{Violation, low_level::world::INVARIANT};
 use kv::{
     core::{
         canonical,
@@ -78,7 +78,8 @@ impl Compatibility {
             monitor.set_stage(Stage::Enabled);
         }
         if upgrade.is_some() || Resends::applies_to(&scenario.cluster.tuning) {
-            let (monitor, tuning) = (monitor.clone(), scenario.cluster.tuning.clone());
+            let monitor = monitor.clone();
+            let tuning = scenario.cluster.tuning.clone();
             tap_connections(move |to| {
                 (to.port() != CLIENT_PORT).then(|| monitor.taps(to.ip(), &tuning))
             });
@@ -146,7 +147,8 @@ impl Compatibility {
             resends: Resends::new(tuning),
         }));
         let tap = |on_frame: fn(&mut PeerConnection, &[u8])| -> Tap {
-            let (connection, buffer) = (connection.clone(), Mutex::new(Vec::new()));
+            let connection = connection.clone();
+            let buffer = Mutex::new(Vec::new());
             Box::new(move |bytes| {
                 let mut buffer = buffer.lock().expect("the lock is not poisoned");
                 buffer.extend_from_slice(bytes);

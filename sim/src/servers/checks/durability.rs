@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeMap, path::Path, time::Instant};
 
-use harness::{disk::Disk, violation::Violation, world::INVARIANT};
+use harness::{
+    Violation,
+    low_level::{disk::Disk, world::INVARIANT},
+};
 use kv::{
     core::{
         env::Entry,
@@ -137,7 +140,8 @@ impl Ledger {
         by: Instant,
         owners: usize,
     ) -> Result<(), Violation> {
-        let (key, needed) = (Key::trusted(&exposure.key), copies(exposure.level, owners));
+        let key = Key::trusted(&exposure.key);
+        let needed = copies(exposure.level, owners);
         let disks = self.0.values().filter(|journal| journal.had(&key, version, by)).count();
         Guarantee::Durability.count_checks(1);
         if disks >= needed {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{history::Outcome, violation::Violation};
+use harness::{Outcome, Violation};
 use kv::core::{quorum::Level, record::Version};
 
 use crate::{

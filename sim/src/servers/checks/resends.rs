@@ -37,8 +37,8 @@ impl Resends {
 
     pub fn new(tuning: &Tuning) -> Self {
         let knob = |name, default| tuning.knobs.get(name).map_or(default, |value| *value as usize);
-        let (heavy_bytes, max_window_bytes) =
-            (knob("HEAVY", 1_024), knob("MAX_WINDOW_BYTES", 8 << 20));
+        let heavy_bytes = knob("HEAVY", 1_024);
+        let max_window_bytes = knob("MAX_WINDOW_BYTES", 8 << 20);
         Self { heavy_bytes, max_window_bytes, sent: 0, unacknowledged: VecDeque::new() }
     }
 
@@ -65,7 +65,8 @@ impl Resends {
         }
         // Batches and bulk data have a window each, which one message may exceed.
         let sizes = self.unacknowledged.iter().map(|(_, message)| message.body.bytes());
-        let (total, largest) = (sizes.clone().sum::<usize>(), sizes.max().unwrap_or(0));
+        let total = sizes.clone().sum::<usize>();
+        let largest = sizes.max().unwrap_or(0);
         if total > 2 * (self.max_window_bytes + largest) {
             return Err(format!(
                 "has {total} unacknowledged bytes, with a window of {}",

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::{
         quorum::Level,
@@ -91,8 +91,9 @@ impl Run<'_> {
                 // next one.
                 let first = if tries % 2 == 0 { &*keys[0] } else { FINAL_WRITE_KEY };
                 // The order matters: values may expire meanwhile, but none is added.
-                let (before, listed, after) =
-                    (live().await, self.scan(node, first).await, live().await);
+                let before = live().await;
+                let listed = self.scan(node, first).await;
+                let after = live().await;
                 if let (Some(before), Some(listed), Some(after)) = (before, listed, after) {
                     break (before, listed, after);
                 }
@@ -127,11 +128,9 @@ impl Run<'_> {
         let slot = slot_of(key, RING_SIZE);
         let cursor = Cursor { slot, from: 0 }.number().to_string();
         let reply = connection.request(&["SCAN", &cursor, "COUNT", "1"]).await;
-        scratch
-            .take()
-            .violation
-            .into_iter()
-            .for_each(|violation| self.recorder.violated(violation));
+        for violation in scratch.take().violation {
+            self.recorder.violated(violation);
+        }
         let Reply::Array(reply) = reply? else {
             return None;
         };

@@ -3,9 +3,11 @@
 use std::{collections::BTreeMap, time::Instant};
 
 use harness::{
-    tally::{Tally, Topic},
-    violation::Violation,
-    world::INVARIANT,
+    Violation,
+    low_level::{
+        tally::{Tally, Topic},
+        world::INVARIANT,
+    },
 };
 use kv::{
     core::{
@@ -54,7 +56,8 @@ impl Run<'_> {
         let written = kv::server::written();
         let versions = Versions::of(&written, time);
         let history = |mode| History::from(versions.history(&data.history, &data.values, mode));
-        let (newest, certain) = (history(EmptyRead::Newest), history(EmptyRead::Unknown));
+        let newest = history(EmptyRead::Newest);
+        let certain = history(EmptyRead::Unknown);
         let config = &self.scenario.cluster.config;
         let audit = converged.as_ref().filter(|_| must_keep_all_writes(config, &data.tally));
         let expiry = versions.check_deadlines(&data.history, &data.values);
@@ -160,7 +163,8 @@ impl Run<'_> {
 
     /// Checks P10 for every value that a client has seen.
     fn check_exposures(&self, all: &[Exposure], written: &[Written]) -> Result<(), Violation> {
-        let (cluster, ledger) = (&self.scenario.cluster, self.cluster.ledger());
+        let cluster = &self.scenario.cluster;
+        let ledger = self.cluster.ledger();
         let owners = ledger.least_owners(cluster.replication.min(cluster.nodes as usize))?;
         let mut first_versions: BTreeMap<(&[u8], &[u8]), Version> = BTreeMap::new();
         for Written { key, record: Record { version, value }, .. } in written {

@@ -11,7 +11,7 @@
 use crate::text::as_text::AsText as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{history::Outcome, violation::Violation, world::INVARIANT};
+use harness::{Outcome, Violation, low_level::world::INVARIANT};
 use kv::{
     core::{
         record::{Record, Version},
@@ -67,8 +67,10 @@ pub struct Versions {
 impl Versions {
     /// Indexes the records in the journals.
     pub fn of(written: &[Written], time: Time) -> Self {
-        let (mut values, mut tombstones) = (BTreeMap::new(), BTreeMap::new());
-        let (mut expiring, mut expired_at) = (BTreeMap::new(), BTreeMap::new());
+        let mut values = BTreeMap::new();
+        let mut tombstones = BTreeMap::new();
+        let mut expiring = BTreeMap::new();
+        let mut expired_at = BTreeMap::new();
         for Written { at, key, record: Record { version, value } } in written {
             let key = key.as_str().to_string();
             if let Some(value) = value {

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{history::Outcome, violation::Violation};
+use harness::{Outcome, Violation};
 use kv::{
     core::{
         quorum::Level,
@@ -221,7 +221,9 @@ impl Connection {
 
     /// Sends commands outside the history, and returns their replies.
     pub async fn pipeline<'a>(&mut self, commands: &[impl AsRef<[&'a str]>]) -> Option<Vec<Reply>> {
-        commands.iter().for_each(|parts| self.queue(parts.as_ref(), Expected::Other));
+        for parts in commands.iter() {
+            self.queue(parts.as_ref(), Expected::Other);
+        }
         self.flush().await.then_some(std::mem::take(&mut self.replies))
     }
 
@@ -239,10 +241,9 @@ impl Connection {
         let ended =
             match timeout(behavior.timeout(self.client_timeout), self.exchange(behavior)).await {
                 Ok(Ok(())) => {
-                    behavior
-                        .coverage_event()
-                        .into_iter()
-                        .for_each(|event| self.recorder.sometimes(event));
+                    for event in behavior.coverage_event() {
+                        self.recorder.sometimes(event);
+                    }
                     return true;
                 }
                 Ok(Err(error)) => error,
@@ -342,7 +343,9 @@ impl Connection {
                 }
             }
             Reply::Integer(count) if (0..=all.len() as i64).contains(count) => {
-                all.iter().for_each(|(index, _)| self.recorder.answered(*index, None));
+                for (index, _) in all.iter() {
+                    self.recorder.answered(*index, None);
+                }
             }
             Reply::Simple(_) | Reply::Error(_) => {
                 for (index, action) in all {
@@ -365,9 +368,10 @@ impl Connection {
         };
         let is_listed = keys.contains(&Reply::Bulk(key.into()));
         let next_slot = next.parse::<u64>().unwrap_or_default() >> 32;
-        match is_listed || next_slot != u64::from(slot_of(key, RING_SIZE).0) {
-            true => self.recorder.answered(index, is_listed.then(|| key.to_string())),
-            false => self.recorder.failed(index, Outcome::Unknown("a part of a slot")),
+        if is_listed || next_slot != u64::from(slot_of(key, RING_SIZE).0) {
+            self.recorder.answered(index, is_listed.then(|| key.to_string()))
+        } else {
+            self.recorder.failed(index, Outcome::Unknown("a part of a slot"))
         }
     }
 

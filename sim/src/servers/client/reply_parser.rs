@@ -94,7 +94,8 @@ mod tests {
             Reply::Array(vec![word("a"), Reply::Array(vec![Reply::Integer(1), Reply::Null(3)])]),
         ];
         for cut in 0..=all.len() {
-            let (mut read, mut found) = (all[..cut].to_vec(), Vec::new());
+            let mut read = all[..cut].to_vec();
+            let mut found = Vec::new();
             while let Some(reply) = take(&mut read).unwrap() {
                 found.push(reply);
             }

@@ -29,7 +29,8 @@ impl Cluster {
         options.max_memory =
             self.setup.tuning.full_memory.map(|fault| fault.max_bytes).or(drill_limit);
         if let Some(placement) = self.setup.tuning.first_placement(node) {
-            (options.zone, options.weight) = (placement.zone, Some(placement.weight));
+            options.zone = placement.zone;
+            options.weight = Some(placement.weight);
         }
         options
     }

@@ -2,7 +2,7 @@
 
 use std::sync::MutexGuard;
 
-use harness::violation::Violation;
+use harness::Violation;
 
 use super::Cluster;
 use crate::servers::checks::durability::Ledger;
@@ -17,7 +17,9 @@ impl Cluster {
 
     /// Checks that every journal would survive a power failure now.
     pub fn audit_journals(&self) {
-        self.nodes().into_iter().for_each(|node| self.audit_journal(node));
+        for node in self.nodes() {
+            self.audit_journal(node);
+        }
     }
 
     pub(super) fn audit_journal(&self, node: u32) {

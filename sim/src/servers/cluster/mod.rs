@@ -77,7 +77,8 @@ impl Cluster {
         dir: PathBuf,
     ) -> Self {
         let first = (1..=scenario.cluster.nodes).map(peer_address);
-        let (replication, server) = (scenario.cluster.replication, scenario.cluster.tuning.server);
+        let replication = scenario.cluster.replication;
+        let server = scenario.cluster.tuning.server;
         let settings = Settings {
             client: String::new(),
             peer: String::new(),
@@ -102,8 +103,9 @@ impl Cluster {
             clock_offset_ms: 0,
         };
         let clocks = scenario.cluster.clocks.iter().map(|clock| clock.offset_us / 1_000).collect();
-        let (setup, processes, outages) =
-            (scenario.cluster.clone(), Arc::default(), Mutex::default());
+        let setup = scenario.cluster.clone();
+        let processes = Arc::default();
+        let outages = Mutex::default();
         let ring_stays = ring_stays(scenario);
         let ledger = Mutex::default();
         Self {
@@ -129,9 +131,10 @@ impl Cluster {
     /// Adds and starts a node: an initial member, or a joiner.
     pub fn add(&self, node: u32, joins: bool) {
         let (Start::Form { members, .. } | Start::Join { members }) = &self.settings.start;
-        let start = match joins {
-            true => Start::Join { members: members.clone() },
-            false => self.settings.start.clone(),
+        let start = if joins {
+            Start::Join { members: members.clone() }
+        } else {
+            self.settings.start.clone()
         };
         self.add_with(node, start);
     }
@@ -173,7 +176,8 @@ impl Cluster {
         if outages.down > 0 {
             return;
         }
-        let (mut ended, mut was_silent) = (false, false);
+        let mut ended = false;
+        let mut was_silent = false;
         let started = self.with(|processes| {
             let process = processes.get_mut(&node)?;
             if let Some(before) = &process.handle {
@@ -250,7 +254,9 @@ impl Cluster {
             let ended = processes.iter().filter(|(_, process)| has_ended(process));
             ended.map(|(node, _)| *node).collect::<Vec<_>>()
         });
-        ended.into_iter().for_each(|node| self.start(node));
+        for node in ended {
+            self.start(node);
+        }
     }
 
     /// Restarts the joiners that exited before they became members. A joiner whose seed nodes have all gone is
@@ -280,8 +286,12 @@ impl Cluster {
             }
             stranded
         });
-        stranded.iter().for_each(|node| self.kill(*node));
-        stranded.into_iter().for_each(|node| self.start(node));
+        for node in stranded.iter() {
+            self.kill(*node);
+        }
+        for node in stranded {
+            self.start(node);
+        }
     }
 
     /// Kills a node permanently. If `is_replaced`, its host returns with an empty disk.

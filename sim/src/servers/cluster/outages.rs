@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::{run::LIVENESS, violation::Violation};
+use harness::{Violation, low_level::run::LIVENESS};
 use kv::server::lose_power;
 use madsim::{
     rand::{Rng as _, thread_rng},
@@ -109,8 +109,12 @@ impl Cluster {
             }
             self.await_exits(&self.nodes(), SHUTDOWN_TIMEOUT).await;
         }
-        self.nodes().into_iter().for_each(|node| self.kill(node));
-        self.nodes().into_iter().for_each(|node| self.start(node));
+        for node in self.nodes() {
+            self.kill(node);
+        }
+        for node in self.nodes() {
+            self.start(node);
+        }
     }
 
     /// Begins or ends one fault that pauses a node.
@@ -171,9 +175,10 @@ impl Cluster {
         });
         self.outages(node, |outages| outages.is_rotten = true);
         let is_damaged = rot(&data.ok_or(NO_SHUTDOWN)?);
-        match is_damaged.expect("the files of a node can be read and written") {
-            true => Ok(()),
-            false => Err("it has no synced batch of records only"),
+        if is_damaged.expect("the files of a node can be read and written") {
+            Ok(())
+        } else {
+            Err("it has no synced batch of records only")
         }
     }
 }

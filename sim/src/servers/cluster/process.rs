@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{violation::Violation, world::INVARIANT};
+use harness::{Violation, low_level::world::INVARIANT};
 use kv::{
     core::types::NodeId,
     server::{Ended, FatalError, Options, Settings, serve_with},
@@ -80,7 +80,9 @@ pub(super) fn unexpected_exit(node: u32) -> Violation {
 pub(super) fn switch_to_empty_dir(processes: &Processes, node: u32) {
     let mut processes = processes.lock().expect("the lock is not poisoned");
     let data = processes.get_mut(&node).and_then(|one| one.settings.data.as_mut());
-    data.into_iter().for_each(|data| data.as_mut_os_string().push(".empty"));
+    for data in data {
+        data.as_mut_os_string().push(".empty");
+    }
 }
 
 /// Describes a process's exit deterministically: without a backtrace or the path of the run's directory.

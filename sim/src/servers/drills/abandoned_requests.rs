@@ -3,7 +3,7 @@
 //! Invariant: no request outlives its client's connection or deadline. One that did could still be reissued above the
 //! client's later writes.
 
-use harness::violation::Violation;
+use harness::Violation;
 use madsim::time::sleep;
 use pipes::{OUTSIDE, TcpStream};
 use tokio::io::AsyncWriteExt as _;

@@ -7,7 +7,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use harness::{random::Random, swarm::pick, violation::Violation};
+use harness::{Random, Violation, low_level::swarm::pick};
 use kv::{
     core::ring::{RING_SIZE, slot_of},
     server::Options,
@@ -54,10 +54,13 @@ fn denial(reply: &Reply) -> Option<&'static str> {
 
 /// Draws a command for a connection that has `user`, and updates that. Also returns the denial to expect.
 fn draw(user: &mut Option<&'static str>, random: &mut Random) -> (Words, Option<&'static str>) {
-    let (other, key) = (pick(&["admin", "reader", "app"], random), pick(&KEYS, random));
+    let other = pick(&["admin", "reader", "app"], random);
+    let key = pick(&KEYS, random);
     let slot = u64::from(slot_of(key, RING_SIZE).0);
-    let (is_admin, is_app) = (*user == Some("admin"), *user == Some("app"));
-    let (may_read, may_write) = (!is_app || key == KEYS[0], is_admin || is_app && key == KEYS[0]);
+    let is_admin = *user == Some("admin");
+    let is_app = *user == Some("app");
+    let may_read = !is_app || key == KEYS[0];
+    let may_write = is_admin || is_app && key == KEYS[0];
     let value = |is_allowed| if is_allowed { "allowed" } else { FORBIDDEN };
     let (line, is_allowed) = match random.random_range(0..20) {
         0..3 => {
@@ -136,11 +139,13 @@ impl Client {
 
 impl Run<'_> {
     pub(super) async fn restrict_access(&self, node: u32) -> Result<(), Violation> {
-        let (mut settings, mut options) = (self.cluster.take(node), Options::default());
+        let mut settings = self.cluster.take(node);
+        let mut options = Options::default();
         let file = settings.data.as_ref().expect("the drill needs a disk").with_extension("acl");
         fs::write(&file, USERS).expect("the temporary directory is writable");
         settings.places.clients = MAX_CLIENTS;
-        (options.require_data, options.acl_file) = (true, Some(file.clone()));
+        options.require_data = true;
+        options.acl_file = Some(file.clone());
         let operators = settings.places.operators;
         let _process = DrillProcess::start(&self.network, node, settings, options);
         self.recorder.narrate("fault", format!("n{node} restarts with --acl-file"));
@@ -153,11 +158,13 @@ impl Run<'_> {
 
     async fn check_pipelines(&self, node: u32) -> Result<(), Violation> {
         let random = &mut Random::new(self.scenario.seed, "access control");
-        let (mut client, mut user) = (Client::connect(node).await?, Some("admin"));
+        let mut client = Client::connect(node).await?;
+        let mut user = Some("admin");
         let writes = KEYS.map(|key| (words(&format!("SET {key} allowed")), None));
         client.check(&[&[(login("admin"), None)], &writes[..]].concat()).await?;
         for _ in 0..PIPELINES {
-            let (mut steps, mut users) = (Vec::new(), Vec::new());
+            let mut steps = Vec::new();
+            let mut users = Vec::new();
             for _ in 0..pick(&[1, 4, 16], random) {
                 steps.push(draw(&mut user, random));
                 users.push(user);
@@ -186,7 +193,8 @@ async fn unserved(node: u32) -> Option<String> {
 }
 
 async fn check_reload(node: u32, file: &Path) -> Result<(), Violation> {
-    let (mut admin, mut app) = (Client::connect(node).await?, Client::connect(node).await?);
+    let mut admin = Client::connect(node).await?;
+    let mut app = Client::connect(node).await?;
     admin.check(&[(login("admin"), None)]).await?;
     app.check(&[(login("app"), None)]).await?;
     let get = words(&format!("GET {}", KEYS[0]));
@@ -204,7 +212,8 @@ async fn check_reload(node: u32, file: &Path) -> Result<(), Violation> {
 }
 
 async fn check_throttle(node: u32) -> Result<(), Violation> {
-    let (mut client, start) = (Client::connect(node).await?, Instant::now());
+    let mut client = Client::connect(node).await?;
+    let start = Instant::now();
     client.check(&vec![(words("AUTH admin guess"), Some("WRONGPASS")); GUESSES.0]).await?;
     match start.elapsed() {
         took if took >= GUESSES.1 => Ok(()),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::server::{Options, Settings, Start};
 use madsim::time::sleep;
 
@@ -22,7 +22,8 @@ const KEY: &str = "written before the move";
 
 /// Returns a member's settings on another machine.
 fn on_machine(machine: u32, settings: Settings) -> Settings {
-    let (client, peer) = (client_address(machine), peer_address(machine));
+    let client = client_address(machine);
+    let peer = peer_address(machine);
     Settings {
         advertise_client: client.clone(),
         advertise_peer: peer.clone(),
@@ -61,9 +62,10 @@ impl Run<'_> {
         self.recorder.narrate("fault", format!("a copy of n{node} claims to have moved again"));
         let complaint = || format!("a copy of the running n{node} at a new address is not fenced");
         expect(async || (!copy.is_fenced()).then(complaint)).await?;
-        match original.is_running() {
-            true => self.await_addresses(&machines).await,
-            false => Err(violated(format!("n{node} exited after a copy claimed a new address"))),
+        if original.is_running() {
+            self.await_addresses(&machines).await
+        } else {
+            Err(violated(format!("n{node} exited after a copy claimed a new address")))
         }
     }
 
@@ -72,13 +74,16 @@ impl Run<'_> {
         expect(async || {
             for (id, machine) in machines {
                 let info = self.text(*machine, &["INFO", "node", "peers"]).await;
-                let line = |(other, at): (&u32, &u32)| match other == id {
-                    true => format!("\nnode:n{id}\r"),
-                    false => format!(
-                        "\npeer_n{other}:address={},client={},link=up",
-                        peer_address(*at),
-                        client_address(*at)
-                    ),
+                let line = |(other, at): (&u32, &u32)| {
+                    if other == id {
+                        format!("\nnode:n{id}\r")
+                    } else {
+                        format!(
+                            "\npeer_n{other}:address={},client={},link=up",
+                            peer_address(*at),
+                            client_address(*at)
+                        )
+                    }
                 };
                 if let Some(line) = machines.iter().map(line).find(|line| !info.contains(line)) {
                     return Some(format!("after the move, INFO of n{id} lacks {:?}", line.trim()));

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{resp::error::MAX_CLIENTS_REACHED, server::Options};
 use madsim::time::timeout;
 use pipes::TcpStream;
@@ -30,17 +30,21 @@ const LARGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Run<'_> {
     pub(super) async fn limit_clients(&self, node: u32) -> Result<(), Violation> {
-        let (mut settings, mut options) = (self.cluster.take(node), Options::default());
-        (settings.places.clients, settings.most_client_memory) = (MAX_CLIENTS, CLIENT_MEMORY);
+        let mut settings = self.cluster.take(node);
+        let mut options = Options::default();
+        settings.places.clients = MAX_CLIENTS;
+        settings.most_client_memory = CLIENT_MEMORY;
         options.require_data = true;
         let _process = DrillProcess::start(&self.network, node, settings, options);
         self.recorder
             .narrate("fault", format!("n{node} restarts with --max-clients {MAX_CLIENTS}"));
         self.await_full_mesh().await?;
         expect(async || self.limit_violation(node).await).await?;
-        let (mut flood, payload) = (Vec::new(), ".".repeat(1_000));
-        (0..4 * CLIENT_MEMORY / payload.len())
-            .for_each(|_| command(&mut flood, &["ECHO", &payload]));
+        let mut flood = Vec::new();
+        let payload = ".".repeat(1_000);
+        for _ in 0..4 * CLIENT_MEMORY / payload.len() {
+            command(&mut flood, &["ECHO", &payload]);
+        }
         // Until the node notices that the other clients have left, it replies to this one with short errors.
         let kept = async || {
             let send =
@@ -54,7 +58,8 @@ impl Run<'_> {
 
     /// Fills the node's connections, and describes the first wrong reply.
     async fn limit_violation(&self, node: u32) -> Option<String> {
-        let (scratch, mut open) = (Arc::new(Recorder::new(false)), Vec::new());
+        let scratch = Arc::new(Recorder::new(false));
+        let mut open = Vec::new();
         let oversized = ".".repeat(CLIENT_MEMORY / 4);
         let echo = (["ECHO", "admitted"], Reply::Bulk("admitted".into()));
         let beyond = [

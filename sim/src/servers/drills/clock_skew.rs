@@ -2,7 +2,7 @@
 //!
 //! Invariant: the member stops answering PONG, and no node's slot table sends clients to it.
 
-use harness::violation::Violation;
+use harness::Violation;
 
 use super::expect;
 use crate::servers::{

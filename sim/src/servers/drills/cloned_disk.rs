@@ -4,7 +4,7 @@
 
 use std::{cell::RefCell, fs, io, path::Path};
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::server::{Options, Settings};
 
 use super::{expect, process::DrillProcess, violated};
@@ -23,9 +23,10 @@ pub(super) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => copy_directory(&entry.path(), &to.join(entry.file_name()))?,
-            false => drop(fs::copy(entry.path(), to.join(entry.file_name()))?),
+        if entry.file_type()?.is_dir() {
+            copy_directory(&entry.path(), &to.join(entry.file_name()))?
+        } else {
+            drop(fs::copy(entry.path(), to.join(entry.file_name()))?)
         }
     }
     Ok(())
@@ -58,7 +59,8 @@ impl Run<'_> {
         if while_running {
             take_copy();
         }
-        let (client, peer) = (client_address(SPARE), peer_address(SPARE));
+        let client = client_address(SPARE);
+        let peer = peer_address(SPARE);
         let settings = Settings { client, peer, data: Some(copied), ..settings };
         let copy = DrillProcess::start(&self.network, SPARE, settings, Options::default());
         self.recorder
@@ -71,14 +73,16 @@ impl Run<'_> {
             }
         }
         // Only a snapshot of the latest run is as recent as the original, and it wins only at the member's address.
-        let (winner, loser, name) = match while_running && takes_address {
-            true => (&copy, &original, "original"),
-            false => (&original, &copy, "copy"),
+        let (winner, loser, name) = if while_running && takes_address {
+            (&copy, &original, "original")
+        } else {
+            (&original, &copy, "copy")
         };
         self.await_fence(node, loser, name).await?;
-        match winner.is_running() {
-            true => Ok(()),
-            false => Err(violated(format!("both processes that ran as n{node} exited"))),
+        if winner.is_running() {
+            Ok(())
+        } else {
+            Err(violated(format!("both processes that ran as n{node} exited")))
         }
     }
 

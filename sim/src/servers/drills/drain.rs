@@ -4,7 +4,7 @@
 
 use std::io;
 
-use harness::{tally::Topic, violation::Violation};
+use harness::{Violation, low_level::tally::Topic};
 use madsim::time::{sleep, timeout};
 use pipes::TcpStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

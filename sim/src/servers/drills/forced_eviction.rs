@@ -2,7 +2,7 @@
 //!
 //! Invariant: the remaining member serves alone, with the records that it holds, and also after a restart.
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::quorum::Level,
     server::{Durability, Options},
@@ -15,7 +15,8 @@ impl Run<'_> {
     pub(super) async fn force_eviction(&self, node: u32) -> Result<(), Violation> {
         let cluster = &self.scenario.cluster;
         let mut settings = self.cluster.take(node);
-        (settings.default_write, settings.durability) = (Level::All, Durability::Always);
+        settings.default_write = Level::All;
+        settings.durability = Durability::Always;
         let start =
             || DrillProcess::start(&self.network, node, settings.clone(), Options::default());
         let process = start();

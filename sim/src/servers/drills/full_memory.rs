@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::server::Options;
 use madsim::time::sleep;
 
@@ -34,7 +34,8 @@ impl Run<'_> {
         self.recorder.narrate("fault", format!("n{node} restarts with --max-memory {limit}"));
         self.await_full_mesh().await?;
 
-        let (via, value) = (node % self.scenario.cluster.nodes + 1, "v".repeat(200));
+        let via = node % self.scenario.cluster.nodes + 1;
+        let value = "v".repeat(200);
         self.expect_bulk_refused(via, &value).await?;
 
         let mut rejected = None;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{core::time::Micros, server::Options};
 
 use super::{process::DrillProcess, violated};
@@ -30,7 +30,8 @@ impl Run<'_> {
             let mut settings = self.cluster.take(id);
             // A turn lasts at most a quarter of the timeout, which must cover an attempt.
             settings.node.request_timeout = Micros::from_millis(8_000);
-            (settings.node.gc_grace, settings.node.max_in_flight) = (Micros(0), 64);
+            settings.node.gc_grace = Micros(0);
+            settings.node.max_in_flight = 64;
             DrillProcess::start(&self.network, id, settings, Options::default())
         };
         let _processes: Vec<_> = (1..=nodes).map(restart).collect();

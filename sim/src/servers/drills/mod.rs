@@ -20,7 +20,10 @@ mod restore;
 
 use std::{sync::Arc, time::Duration};
 
-use harness::{tally::Topic, violation::Violation, world::INVARIANT};
+use harness::{
+    Violation,
+    low_level::{tally::Topic, world::INVARIANT},
+};
 use madsim::time::{Instant, sleep};
 
 use super::{
@@ -94,7 +97,8 @@ impl Run<'_> {
 
     /// Opens a connection whose commands are not part of the history.
     pub(super) async fn connect(&self, node: u32, timeout: Duration) -> Option<Connection> {
-        let (server, scratch) = (client_address(node), Arc::new(Recorder::new(false)));
+        let server = client_address(node);
+        let scratch = Arc::new(Recorder::new(false));
         Connection::open((server, node), &scratch, timeout).await
     }
 

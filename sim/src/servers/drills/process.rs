@@ -22,7 +22,8 @@ pub struct DrillProcess {
 impl DrillProcess {
     /// Starts a server on the machine of `node`.
     pub fn start(network: &Arc<Network>, node: u32, settings: Settings, options: Options) -> Self {
-        let (handle, exit) = (network.start(machine(node)), Arc::<OnceLock<bool>>::default());
+        let handle = network.start(machine(node));
+        let exit = Arc::<OnceLock<bool>>::default();
         let report = exit.clone();
         drop(handle.spawn(async move {
             // The files of a process that was just killed are closed a moment later.

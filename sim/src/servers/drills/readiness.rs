@@ -4,7 +4,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::{quorum::Level, time::Micros},
     server::Options,
@@ -28,7 +28,8 @@ impl Run<'_> {
         let without_hints = |id| {
             let mut settings = self.cluster.take(id);
             let interval = if id == node { SYNC_INTERVAL } else { Micros(5 * SYNC_INTERVAL.0) };
-            (settings.node.max_hints, settings.node.sync_every) = (0, interval);
+            settings.node.max_hints = 0;
+            settings.node.sync_every = interval;
             // A write at ALL cannot succeed while the member is down.
             settings.default_write = settings.default_write.weaker(Level::Quorum);
             settings

@@ -3,7 +3,7 @@
 //! Invariant: a restored record replaces no newer write, is not from the future, and resurrects no key whose tombstone has been
 //! purged.
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::{
         quorum::Level,
@@ -27,11 +27,13 @@ impl Run<'_> {
         let restart = |id| {
             let mut settings = self.cluster.take(id);
             settings.node.gc_grace = Micros::from_millis(200);
-            (settings.default_read, settings.default_write) = (Level::Quorum, Level::Quorum);
+            settings.default_read = Level::Quorum;
+            settings.default_write = Level::Quorum;
             DrillProcess::start(&self.network, id, settings, Options::default())
         };
         let _processes: Vec<_> = nodes.clone().map(restart).collect();
-        let (key, slot) = (&in_slot(SLOT, "restored"), &SLOT.to_string());
+        let key = &in_slot(SLOT, "restored");
+        let slot = &SLOT.to_string();
         let [past, future] = [wall_us() - HOUR_US, wall_us() + HOUR_US]
             .map(|us| Timestamp::from_micros(us).0.to_string());
         let restore = |time| ["RECORDS", "RESTORE", key, time, "1", "backup"];

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use harness::{fault::FaultKind, random::Random, swarm::pick};
+use harness::{
+    Random,
+    low_level::{fault::FaultKind, swarm::pick},
+};
 use kv::core::time::Micros;
 
 use crate::{
@@ -71,7 +74,8 @@ fn moved_address(scenario: &TunedScenario) -> Option<MovedAddress> {
 }
 
 fn full_memory(scenario: &TunedScenario) -> Option<FullMemory> {
-    let (random, cluster) = (&mut Random::new(scenario.seed, "full memory"), &scenario.cluster);
+    let random = &mut Random::new(scenario.seed, "full memory");
+    let cluster = &scenario.cluster;
     let mut sizes = BTreeMap::new();
     for action in scenario.operations.iter().map(|operation| &operation.action) {
         let bytes = action.key().len() + action.written().flatten().map_or(0, str::len) + 64;

@@ -5,7 +5,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use harness::{random::Random, swarm::pick, violation::Violation};
+use harness::{Random, Violation, low_level::swarm::pick};
 use kv::core::{ring::Ring, types::NodeId};
 use madsim::time::{Instant, sleep};
 
@@ -58,7 +58,8 @@ impl Run<'_> {
         sleep(Duration::from_millis(at_ms)).await;
         self.recorder.narrate("fault", format!("a client fills the nodes' memory for {for_ms} ms"));
         let random = &mut Random::new(self.scenario.seed, "fillers");
-        let (end, value) = (Instant::now() + Duration::from_millis(for_ms), self.filler());
+        let end = Instant::now() + Duration::from_millis(for_ms);
+        let value = self.filler();
         let mut stored = 0;
         while stored < MAX_FILLERS
             && Instant::now() < end
@@ -125,7 +126,8 @@ impl Run<'_> {
         let ring = self.cluster.ledger().newest_ring().filter(|ring| !ring.is_joint())?;
         let with_node = |id: &NodeId| Some((self.cluster.node_of(id.0)?, *id));
         let members: Vec<_> = ring.members().keys().map(with_node).collect::<Option<_>>()?;
-        let (value, mut keys) = (self.filler(), Vec::<String>::new());
+        let value = self.filler();
+        let mut keys = Vec::<String>::new();
         let mut names = (0..10_000).map(|number| format!("{PROBE_PREFIX}memory {number}"));
         for (_, id) in &members {
             let held = keys.iter().filter(|key| is_replica(&ring, *id, key)).count();
@@ -164,10 +166,12 @@ impl Run<'_> {
 
     /// Kills a member, and checks that the others neither keep a hint for it nor evict it.
     async fn lose_full_node(&self, full: &FullCluster) -> Result<(), Violation> {
-        let (FullCluster { ring, max_bytes, .. }, config) = (full, &self.scenario.cluster.config);
+        let FullCluster { ring, max_bytes, .. } = full;
+        let config = &self.scenario.cluster.config;
         let [(node, id), .., (dead_node, dead)] = full.members[..] else { return Ok(()) };
         let hints = async || self.info_field(node, "everything", "hints_waiting").await;
-        let (before, bytes_before) = (hints().await, self.used_bytes(node).await);
+        let before = hints().await;
+        let bytes_before = self.used_bytes(node).await;
         self.cluster.crash(dead_node);
         // The hint of a coordinator that is not a replica holds the record.
         let is_hinted = |key: &&String| is_replica(ring, dead, key) && !is_replica(ring, id, key);

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{
+use harness::low_level::{
     fault::{Fault, FaultKind},
     tally::Topic,
 };
@@ -144,27 +144,42 @@ impl<'a> Faults<'a> {
     fn apply(&self, fault: &Fault, affected: &[u32], begins: bool) {
         let affected = affected.iter().copied();
         match &fault.kind {
-            FaultKind::Crash(_) | FaultKind::CrashAll => match begins {
-                true => affected.for_each(|node| self.cluster.crash(node)),
-                false => affected.for_each(|node| self.cluster.release(node)),
-            },
-            FaultKind::Pause(_) => affected.for_each(|node| self.cluster.pause(node, begins)),
-            FaultKind::Stall(_) => affected.for_each(|node| {
-                self.cluster.pause(node, begins);
-                if begins { self.stalls.begin(node) } else { self.stalls.end(node) }
-            }),
+            FaultKind::Crash(_) | FaultKind::CrashAll => {
+                if begins {
+                    for node in affected {
+                        self.cluster.crash(node);
+                    }
+                } else {
+                    for node in affected {
+                        self.cluster.release(node);
+                    }
+                }
+            }
+            FaultKind::Pause(_) => {
+                for node in affected {
+                    self.cluster.pause(node, begins);
+                }
+            }
+            FaultKind::Stall(_) => {
+                for node in affected {
+                    self.cluster.pause(node, begins);
+                    if begins { self.stalls.begin(node) } else { self.stalls.end(node) }
+                }
+            }
             FaultKind::Storm { .. } if begins => self.reset_connections(),
             // The process may have exited for lack of space.
             FaultKind::FullDisk(node) if !begins => self.cluster.start(*node),
             FaultKind::ClockJump(node, by_us) => {
                 self.network.move_clock(machine(*node), if begins { *by_us } else { -by_us });
             }
-            FaultKind::Rot(_) if begins => affected.for_each(|node| {
-                let lasts_ms = fault.for_ms.min(self.scenario.heal_at_ms - fault.at_ms);
-                let until = Instant::now() + Duration::from_millis(lasts_ms);
-                let task = spawn(self.cluster.clone().damage(node, until));
-                self.damaged.lock().expect("the lock is not poisoned").push(task);
-            }),
+            FaultKind::Rot(_) if begins => {
+                for node in affected {
+                    let lasts_ms = fault.for_ms.min(self.scenario.heal_at_ms - fault.at_ms);
+                    let until = Instant::now() + Duration::from_millis(lasts_ms);
+                    let task = spawn(self.cluster.clone().damage(node, until));
+                    self.damaged.lock().expect("the lock is not poisoned").push(task);
+                }
+            }
             // `update` applies these.
             FaultKind::Partition(_)
             | FaultKind::Flapping(..)

@@ -6,7 +6,7 @@
 
 use std::{net::SocketAddr, sync::atomic::Ordering, time::Duration};
 
-use harness::{random::Random, swarm::pick, violation::Violation};
+use harness::{Random, Violation, low_level::swarm::pick};
 use kv::{
     core::quorum::Level,
     server::{Options, Settings, Start},
@@ -137,7 +137,8 @@ impl Run<'_> {
         let mut counter = Counter::default();
         while upgrade.starts_disabled() && !self.recorder.is_load_over.load(Ordering::Relaxed) {
             sleep(Duration::from_millis(5 + upgrade.step_ms / 8)).await;
-            let (mut nodes, old) = (self.cluster.nodes(), self.cluster.old_nodes());
+            let mut nodes = self.cluster.nodes();
+            let old = self.cluster.old_nodes();
             nodes.retain(|node| !old.contains(node) && !self.cluster.is_down(*node));
             if nodes.is_empty() {
                 continue;
@@ -299,7 +300,8 @@ impl Run<'_> {
         let mut members = ring.iter().flat_map(|ring| ring.members().keys());
         let Some(node) = members.find_map(|id| self.cluster.node_of(id.0)) else { return Ok(()) };
         let member = self.cluster.settings_of(node).expect("the node exists");
-        let (client, peer) = (client_address(LATE_JOINER), peer_address(LATE_JOINER));
+        let client = client_address(LATE_JOINER);
+        let peer = peer_address(LATE_JOINER);
         let settings = Settings {
             start: Start::Join { members: vec![member.peer.clone()] },
             data: None,

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::{random::Random, swarm::pick, violation::Violation};
+use harness::{Random, Violation, low_level::swarm::pick};
 use kv::core::quorum::Level;
 use madsim::{
     task::{JoinHandle, spawn},
@@ -67,7 +67,8 @@ struct Appender {
 impl Oracle {
     /// Starts the appenders, on at most three nodes.
     pub(super) fn start_appenders(&mut self) -> Vec<JoinHandle<Result<(), Violation>>> {
-        let (delay, random) = (self.eventful_time(), &mut self.session_random);
+        let delay = self.eventful_time();
+        let random = &mut self.session_random;
         let nodes = [(); 3].map(|()| random.random_range(1..=self.setup.nodes));
         let script_share = pick(&[0.2, 0.5, 0.9], random);
         let start = |tokens| {
@@ -166,7 +167,8 @@ impl Appender {
 
     /// Sends commands of which the last reads the value. Returns it if none fails.
     async fn read(&mut self, steps: &[Step]) -> Result<Option<String>, Violation> {
-        let (known, replies) = (self.claims.length(), self.exchange(steps).await?);
+        let known = self.claims.length();
+        let replies = self.exchange(steps).await?;
         let last = replies.last().filter(|_| replies.iter().all(|reply| code(reply).is_none()));
         let Some(value) = last.and_then(value_of) else { return Ok(None) };
         if value.len() < known {
@@ -184,7 +186,8 @@ impl Appender {
         steps: &[Step],
         new_length: Option<usize>,
     ) -> Result<(), Violation> {
-        let (known, replies) = (self.claims.length(), self.exchange(steps).await?);
+        let known = self.claims.length();
+        let replies = self.exchange(steps).await?;
         let reply = match replies.last() {
             Some(Reply::Array(all)) if all.len() == 1 => &all[0],
             Some(reply) if Outcome::of(reply) != Outcome::Unknown => reply,
@@ -224,8 +227,8 @@ impl Appender {
         self.session.send(steps, &mut self.random).await;
         let mut replies = Vec::new();
         for step in steps {
-            let (command, reply) =
-                (step.describe(), self.session.receive(self.reply_timeout).await);
+            let command = step.describe();
+            let reply = self.session.receive(self.reply_timeout).await;
             let reply = reply.map_err(|problem| {
                 Violation::new(P15, format!("wrong reply to {command}: {problem}"))
             })?;

@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
-use harness::{run::LIVENESS, swarm::pick, violation::Violation};
+use harness::{
+    Violation,
+    low_level::{run::LIVENESS, swarm::pick},
+};
 use kv::{
     core::{quorum::Level, ring::RING_SIZE},
     resp::command::MAX_LISTED_RECORDS,
@@ -186,7 +189,8 @@ impl Oracle {
 
     /// Lists the records of all nodes, and compares them with DBSIZE. Returns the copies of each key, or a problem.
     async fn list_copies(&mut self, nodes: &[u32]) -> Result<Result<Copies, String>, Violation> {
-        let (mut copies, mut total) = (Copies::new(), 0);
+        let mut copies = Copies::new();
+        let mut total = 0;
         let is_partitioned = self.setup.tuning.server.cluster_clients;
         for node in nodes {
             let Some(records) = self.list_records(*node).await? else {
@@ -202,9 +206,9 @@ impl Oracle {
                 return Ok(Err(format!("n{node} lists {bounds:?} values, but DBSIZE is {size}")));
             }
             total += size as usize;
-            records
-                .into_iter()
-                .for_each(|(key, record)| copies.entry(key).or_default().push(record));
+            for (key, record) in records {
+                copies.entry(key).or_default().push(record);
+            }
         }
         // With `--cluster-clients`, each key counts at one node.
         let bounds = live_count(copies.values().filter_map(|all| all.iter().max()));
@@ -217,15 +221,14 @@ impl Oracle {
     }
 
     async fn backup_problem(&mut self) -> Result<Option<String>, Violation> {
-        let (nodes, began_ms) = (self.cluster.nodes(), wall_us() / 1_000);
+        let nodes = self.cluster.nodes();
+        let began_ms = wall_us() / 1_000;
         let copies = match self.list_copies(&nodes).await? {
             Ok(copies) => copies,
             Err(problem) => return Ok(Some(problem)),
         };
-        let (now, owners) = (
-            began_ms - self.skew_ms..=wall_us() / 1_000 + self.skew_ms + 1,
-            nodes.len().min(self.setup.replication),
-        );
+        let now = began_ms - self.skew_ms..=wall_us() / 1_000 + self.skew_ms + 1;
+        let owners = nodes.len().min(self.setup.replication);
         for (key, all) in &copies {
             let Some(newest @ (_, Some(_), false)) = all.iter().max() else { continue };
             let holders = all.iter().filter(|copy| *copy == newest).count();

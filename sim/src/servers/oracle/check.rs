@@ -56,7 +56,8 @@ impl Oracle {
         reply: Option<&Reply>,
         now: &Window,
     ) -> Option<String> {
-        let (mut connection, writes) = (self.session.number, self.writes(&step.expect, now));
+        let mut connection = self.session.number;
+        let writes = self.writes(&step.expect, now);
         // An exact DEL is ordered with no write whose outcome is unknown: it may miss one, and may itself run after a later
         // one. It thus counts as the only write of a connection.
         let is_exact_delete = self.is_exact_delete(step);
@@ -67,9 +68,9 @@ impl Oracle {
         let Some(reply) = reply.filter(|reply| !is_transient(reply)) else {
             let code = reply.and_then(code);
             if code.is_none_or(|code| INDETERMINATE_CODES.contains(&code)) {
-                writes
-                    .into_iter()
-                    .for_each(|(key, state)| self.model.maybe_write(&key, state, connection));
+                for (key, state) in writes {
+                    self.model.maybe_write(&key, state, connection);
+                }
             }
             let unexplained = if step.is_conditional || is_exact_delete {
                 self.unexplained_if_conditional
@@ -218,11 +219,13 @@ impl Oracle {
     }
 
     fn listing_problem(&mut self, expect: &Expect, reply: &Reply, now: &Window) -> Option<String> {
-        let (mut next, mut keys) = (None, reply);
+        let mut next = None;
+        let mut keys = reply;
         if let (Expect::Scan(..), Reply::Array(page)) = (expect, reply)
             && let [Reply::Bulk(cursor), listed] = &page[..]
         {
-            (next, keys) = (cursor.parse::<u64>().ok(), listed);
+            next = cursor.parse::<u64>().ok();
+            keys = listed;
         }
         let Some(keys) = strings(keys) else { return Some("expected a list of keys".into()) };
         let (positions, suffix, is_complete) = match (expect, next) {

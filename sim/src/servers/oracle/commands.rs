@@ -1,6 +1,6 @@
 //! Command generation from the server's command table.
 
-use harness::swarm::pick;
+use harness::low_level::swarm::pick;
 use kv::{
     core::{quorum::Level, ring::RING_SIZE, time::Timestamp},
     resp::{
@@ -94,7 +94,8 @@ impl Oracle {
 
     /// Generates a command that must be rejected, and must have no effect.
     fn invalid(&mut self, spec: &CommandSpec) -> Step {
-        let (key, limits) = (self.key(), self.setup.config.limits);
+        let key = self.key();
+        let limits = self.setup.config.limits;
         match self.random.random_range(0..7) {
             0 => Step::refused(&[
                 pick(pick(UNSUPPORTED, &mut self.random).names, &mut self.random),
@@ -145,7 +146,8 @@ impl Oracle {
         use CommandId as Id;
         let name = name(spec);
         let with = |words: &[&str], expect| Step::new(&[&name, words].concat(), expect);
-        let (ok, refused) = (Step::ok(&[]).expect, Expect::Error("ERR"));
+        let ok = Step::ok(&[]).expect;
+        let refused = Expect::Error("ERR");
         vec![match id {
             Id::Get => self.read(spec, Query::Value),
             Id::Strlen => self.read(spec, Query::Length),
@@ -200,7 +202,8 @@ impl Oracle {
     }
 
     fn set(&mut self, spec: &CommandSpec) -> Step {
-        let (key, value) = (self.key(), self.value());
+        let key = self.key();
+        let value = self.value();
         let write = |ttl| Expect::Write(vec![(key.clone(), value.clone())], ttl);
         let count = pick(&[1, 300, 1_000_000], &mut self.random);
         if let Some(Verb::Basic(CommandId::SetFor(unit))) = spec.verb() {
@@ -238,14 +241,15 @@ impl Oracle {
         let at_key = cursor_of(&self.key());
         let slot = at_key >> 32 << 32;
         let cursors = [self.cursor, self.cursor, at_key, slot, slot.saturating_sub(1 << 32)];
-        let (cursor, count) =
-            (pick(&cursors, &mut self.random), pick(&[1, 1, 10], &mut self.random));
+        let cursor = pick(&cursors, &mut self.random);
+        let count = pick(&[1, 1, 10], &mut self.random);
         self.scan(cursor, count)
     }
 
     /// Generates a restore: of a new key, under a version older than any write, or under one from the future.
     fn restore(&mut self) -> Step {
-        let (value, past_us) = (self.value(), wall_us() - 1_000 * (self.skew_ms + 1));
+        let value = self.value();
+        let past_us = wall_us() - 1_000 * (self.skew_ms + 1);
         let expiry = self.random.random_bool(0.3).then_some(FAR_FUTURE_S * 1_000);
         let stored = Stored { value: value.clone(), expiry: expiry.map(|at| at..=at) };
         let (key, micros, expect) = match self.random.random_range(0..4) {
@@ -268,7 +272,8 @@ impl Oracle {
     }
 
     fn cluster_command(&mut self, which: ClusterSubcommand, name: &[&str]) -> Step {
-        let (key, limit) = (self.key(), pick(&[1, 3, 1_000], &mut self.random));
+        let key = self.key();
+        let limit = pick(&[1, 3, 1_000], &mut self.random);
         let slot = slot_of(&key, RING_SIZE).0;
         let with = |words: &[&str], expect| Step::new(&[name, words].concat(), expect);
         match which {
@@ -288,7 +293,8 @@ impl Oracle {
 
     fn client_command(&mut self, which: ClientSubcommand, name: &[&str]) -> Vec<Step> {
         let with = |words: &[&str], expect| Step::new(&[name, words].concat(), expect);
-        let (ok, own_name) = (Step::ok(&[]).expect, self.serial.to_string());
+        let ok = Step::ok(&[]).expect;
+        let own_name = self.serial.to_string();
         match which {
             ClientSubcommand::SetName | ClientSubcommand::GetName => vec![
                 Step::ok(&["CLIENT", "SETNAME", &own_name]),
@@ -299,7 +305,8 @@ impl Oracle {
                 vec![with(&["SKIP"], ok).silent(), self.muted_step()]
             }
             ClientSubcommand::Reply => {
-                let (off, on) = (with(&["OFF"], ok.clone()).silent(), with(&["ON"], ok));
+                let off = with(&["OFF"], ok.clone()).silent();
+                let on = with(&["ON"], ok);
                 vec![off, self.muted_step(), self.muted_step(), on]
             }
             ClientSubcommand::Deadline => vec![self.deadline()],
@@ -330,7 +337,8 @@ impl Oracle {
 
     /// Generates a RESET, and selects the levels again. That would end a session, so weak levels skip it.
     fn reset(&mut self) -> Vec<Step> {
-        let (server, own) = (self.setup.tuning.server, &self.session);
+        let server = self.setup.tuning.server;
+        let own = &self.session;
         let defaults = levels(server.default_read, server.default_write);
         let steps = [Step::new(&["RESET"], Expect::Reset), defaults, own.select_levels()];
         steps.into_iter().filter(|_| own.is_strong()).collect()

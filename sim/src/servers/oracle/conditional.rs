@@ -1,7 +1,7 @@
 //! The oracle's conditional commands, transactions and scripts. Each runs on a new key outside the map, so it has one right
 //! reply. The differential workload covers keys with a history, and the contenders and appenders cover concurrency.
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::{quorum::Level, ring::RING_SIZE},
     resp::table::{
@@ -106,12 +106,13 @@ impl Oracle {
             expect: self.if_allowed(Expect::Reply(Reply::Simple("QUEUED".into()))),
             ..self.plain_step()
         };
-        let end = match self.random.random_bool(0.5) {
-            true => vec![
+        let end = if self.random.random_bool(0.5) {
+            vec![
                 Step::refused(&["NO-SUCH-COMMAND"]),
                 Step::new(&["EXEC"], Expect::Error("EXECABORT")),
-            ],
-            false => vec![Step::ok(&["DISCARD"])],
+            ]
+        } else {
+            vec![Step::ok(&["DISCARD"])]
         };
         [vec![Step::ok(&["MULTI"]), queued], end].concat()
     }

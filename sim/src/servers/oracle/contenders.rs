@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{random::Random, swarm::pick, violation::Violation};
+use harness::{Random, Violation, low_level::swarm::pick};
 use kv::core::quorum::Level;
 use madsim::{task::spawn, time::sleep};
 
@@ -60,13 +60,14 @@ pub fn contend(
     let takes_part = setup.tuning.oracle
         && setup.config.allows_conditional_writes()
         && !may_lose_writes(scenario);
-    let (calls, mut seeds) = (Calls::default(), Random::new(scenario.seed, "contenders"));
+    let calls = Calls::default();
+    let mut seeds = Random::new(scenario.seed, "contenders");
     let start = |_| {
-        let (cluster, recorder, calls) = (cluster.clone(), recorder.clone(), calls.clone());
-        let (random, load) = (
-            Random::new(seeds.random_range(0..u64::MAX), "contender"),
-            Duration::from_millis(scenario.heal_at_ms),
-        );
+        let cluster = cluster.clone();
+        let recorder = recorder.clone();
+        let calls = calls.clone();
+        let random = Random::new(seeds.random_range(0..u64::MAX), "contender");
+        let load = Duration::from_millis(scenario.heal_at_ms);
         spawn(
             Contender {
                 cluster,
@@ -120,7 +121,8 @@ impl Contender {
 
     /// Makes one call, and adds it to the history unless it certainly had no effect.
     async fn call(&mut self) -> Result<(), Violation> {
-        let ([counter, lock], invoked) = (keys(), self.recorder.at_us());
+        let [counter, lock] = keys();
+        let invoked = self.recorder.at_us();
         let holder = self.random.random_range(1..i64::MAX);
         let (op, reply) = match self.random.random_range(0..10_u32) {
             0 => (Op::Get, self.exchange(&[&["GET", &counter]]).await?),
@@ -188,7 +190,8 @@ impl Contender {
     async fn watched_increment(&mut self, key: &str) -> Result<(), Violation> {
         let replies = self.pipeline(&[&["WATCH", key], &["GET", key]]).await?;
         let Ok([Reply::Simple(_), read]) = <[Reply; 2]>::try_from(replies) else { return Ok(()) };
-        let (sum, invoked) = (number(&read).unwrap_or(0) + 1, self.recorder.at_us());
+        let sum = number(&read).unwrap_or(0) + 1;
+        let invoked = self.recorder.at_us();
         if code(&read).is_none() {
             match self.exchange(&[&["MULTI"], &["SET", key, &sum.to_string()], &["EXEC"]]).await? {
                 Some(Reply::Array(_)) => {

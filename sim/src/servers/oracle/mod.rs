@@ -27,7 +27,10 @@ use std::{
     time::Duration,
 };
 
-use harness::{random::Random, swarm::pick, tally::Topic, violation::Violation};
+use harness::{
+    Random, Violation,
+    low_level::{swarm::pick, tally::Topic},
+};
 use kv::{
     core::{
         quorum::Level,
@@ -119,7 +122,8 @@ impl Oracle {
         skew_us: u64,
     ) -> Option<Self> {
         let setup = scenario.cluster.tuning.oracle.then(|| scenario.cluster.clone())?;
-        let (slots, mut random) = (Slots::of(&setup), Random::new(scenario.seed, "oracle"));
+        let slots = Slots::of(&setup);
+        let mut random = Random::new(scenario.seed, "oracle");
         let keys = scenario.operations.iter().map(|operation| operation.action.key());
         let faults = scenario.faults.iter().map(|fault| fault.at_ms);
         let events = faults.chain(scenario.changes.iter().map(|change| change.at_ms));
@@ -196,8 +200,8 @@ impl Oracle {
             let levels = self.draw_levels();
             self.connect(levels).await?;
         }
-        let (length, is_plain) =
-            (pick(&[1, 3, 8, 16, 40], &mut self.random), self.random.random_bool(0.25));
+        let length = pick(&[1, 3, 8, 16, 40], &mut self.random);
+        let is_plain = self.random.random_bool(0.25);
         let mut steps: Vec<Step> = Vec::new();
         if !is_plain && self.random.random_bool(0.1) {
             steps.push(self.deadline());
@@ -265,9 +269,11 @@ impl Oracle {
         if self.session.stream.is_none() {
             return Ok(None);
         }
-        let (sent_ms, timeout) = (wall_us() / 1_000, REPLY_TIMEOUT + self.load.unwrap_or_default());
+        let sent_ms = wall_us() / 1_000;
+        let timeout = REPLY_TIMEOUT + self.load.unwrap_or_default();
         self.session.send(steps, &mut self.random).await;
-        let (mut last, mut silent) = (None, Vec::new());
+        let mut last = None;
+        let mut silent = Vec::new();
         for (index, step) in steps.iter().enumerate() {
             if index == max_replies {
                 self.session.stream = None;
@@ -284,7 +290,9 @@ impl Oracle {
             // A command without a reply may run until long after the connection has closed.
             let end_ms = if last.is_some() { wall_us() / 1_000 } else { u64::MAX / 4 };
             let now = sent_ms - self.skew_ms..=end_ms + self.skew_ms + 1;
-            silent.drain(..).for_each(|step| drop(self.apply(step, None, &now)));
+            for step in silent.drain(..) {
+                drop(self.apply(step, None, &now));
+            }
             self.check(step, last.as_ref(), &now)?;
             if matches!(step.expect, Expect::Quit) {
                 // The commands after QUIT must not run.
@@ -366,7 +374,8 @@ impl Oracle {
     /// Returns a new value: usually short, and sometimes empty or of the maximum length.
     fn value(&mut self) -> String {
         self.serial += 1;
-        let (value, limit) = (format!("v{}", self.serial), self.setup.config.limits.value);
+        let value = format!("v{}", self.serial);
+        let limit = self.setup.config.limits.value;
         match self.random.random_range(0..40) {
             0 => String::new(),
             1 => format!("{value}\r\n"),

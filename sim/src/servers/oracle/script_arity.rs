@@ -1,6 +1,6 @@
 //! The audit of the commands in scripts: one with a wrong number of arguments is rejected.
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::resp::table::COMMANDS;
 
 use super::{Oracle, step::Step};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::{swarm::pick, violation::Violation};
+use harness::{Violation, low_level::swarm::pick};
 use kv::core::quorum::Level;
 use madsim::time::sleep;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::random::Random;
+use harness::Random;
 use kv::core::quorum::Level;
 use madsim::time::{sleep, timeout};
 use pipes::TcpStream;
@@ -72,9 +72,10 @@ impl Session {
                 (1..=MAX_INLINE_WORD).contains(&word.len())
                     && word.bytes().all(|it| it.is_ascii_graphic())
             };
-            match words.len() < 8 && words.iter().all(is_plain) && random.random_bool(0.03) {
-                true => bytes.extend((words.join(" ") + "\r\n").bytes()),
-                false => reply_parser::command(&mut bytes, &words),
+            if words.len() < 8 && words.iter().all(is_plain) && random.random_bool(0.03) {
+                bytes.extend((words.join(" ") + "\r\n").bytes())
+            } else {
+                reply_parser::command(&mut bytes, &words)
             }
         }
         let split = if random.random_bool(0.2) { random.random_range(0..=bytes.len()) } else { 0 };

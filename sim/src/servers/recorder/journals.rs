@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::annotation::Annotation;
+use harness::low_level::annotation::Annotation;
 use kv::core::env::Entry;
 
 use crate::text::entries;
@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn fsync_covers_only_the_committed_records_of_its_file() {
-        let (mut journal, append) = (Journal::default(), || Append(Entry::Member(NodeId(1))));
+        let mut journal = Journal::default();
+        let append = || Append(Entry::Member(NodeId(1)));
         for event in [append(), Write(7), Commit, append(), Write(8)] {
             journal.apply(1, event);
         }

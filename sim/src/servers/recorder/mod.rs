@@ -16,11 +16,12 @@ use std::{
 };
 
 use harness::{
-    history::Outcome,
-    log::Told,
-    scenario::Action as _,
-    tally::{Tally, Topic},
-    violation::Violation,
+    Outcome, Violation,
+    low_level::{
+        log::StoryEvents,
+        scenario::Action as _,
+        tally::{Tally, Topic},
+    },
 };
 use kv::core::quorum::Level;
 use madsim::time::Instant;
@@ -93,7 +94,7 @@ pub struct Recording {
     /// The event log, if retained.
     pub text: Option<String>,
     /// The events for a story, if the log is retained.
-    story_events: Told<Store>,
+    story_events: StoryEvents<Store>,
     /// The pipelines, if the log is retained.
     pipelines: Vec<Pipeline>,
     /// The progress of each node's journal, if the log is retained.
@@ -115,7 +116,7 @@ impl Recording {
     }
 
     /// Takes the events for a story, with the pipelines that concern the violation.
-    pub fn take_story_events(&mut self) -> Told<Store> {
+    pub fn take_story_events(&mut self) -> StoryEvents<Store> {
         let events = std::mem::take(&mut self.story_events);
         let Some(violation) = &self.violation else { return events };
         pipelines::narrate(events, &self.pipelines, &self.history, violation)
@@ -162,7 +163,8 @@ impl Recorder {
 
     /// Appends a line to the event log.
     pub fn log(&self, line: impl AsRef<str>) {
-        let (at, line) = (self.at_us(), line.as_ref());
+        let at = self.at_us();
+        let line = line.as_ref();
         self.with(|inner| {
             inner.events += 1;
             (at, line).hash(&mut inner.hash);
@@ -216,7 +218,8 @@ impl Recorder {
             if inner.text.is_none() {
                 return;
             }
-            let (position, operations) = (inner.story_events.len(), Vec::from_iter(operations));
+            let position = inner.story_events.len();
+            let operations = Vec::from_iter(operations);
             if operations.len() > 1 {
                 inner.pipelines.push(Pipeline { position, at_us, operations });
             }
@@ -292,7 +295,8 @@ impl Recorder {
 
     /// Records the start of an operation, and returns its history index.
     pub fn invoked_op(&self, connection: u32, client: u32, node: u32, action: &Action) -> usize {
-        let (invoked, invoked_us) = (self.moment(), self.at_us());
+        let invoked = self.moment();
+        let invoked_us = self.at_us();
         let outcome = Outcome::Unknown("no answer");
         let op = Done {
             client,
@@ -347,7 +351,8 @@ impl Recorder {
     }
 
     fn ended(&self, index: usize, outcome: crate::system::Outcome, outcome_name: &'static str) {
-        let (returned, returned_us) = (self.moment(), self.at_us());
+        let returned = self.moment();
+        let returned_us = self.at_us();
         self.with(|inner| {
             let op = &mut inner.history[index];
             (op.returned, op.returned_us) = (Some(returned), Some(returned_us));

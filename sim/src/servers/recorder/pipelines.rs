@@ -1,6 +1,6 @@
 //! Pipelines: operations that a client sends on one connection without waiting for replies.
 
-use harness::{log::Told, violation::Violation};
+use harness::{Violation, low_level::log::StoryEvents};
 
 use crate::system::{Done, Happened, Store};
 
@@ -21,11 +21,11 @@ pub struct Pipeline {
 /// Adds to a story the pipelines that may explain a violation: those with a marked operation, and the latest ones
 /// before it with several operations on its key.
 pub fn narrate(
-    mut events: Told<Store>,
+    mut events: StoryEvents<Store>,
     pipelines: &[Pipeline],
     history: &[Done],
     violation: &Violation,
-) -> Told<Store> {
+) -> StoryEvents<Store> {
     let last = violation.operations.iter().max().copied().unwrap_or(usize::MAX);
     let is_of_key = |index: &&usize| {
         let key = history[**index].action.key();
@@ -41,7 +41,8 @@ pub fn narrate(
             others += 1;
         }
         let names: Vec<String> = operations.iter().map(|index| format!("op {index}")).collect();
-        let (names, node) = (names.join(", "), history[operations[0]].node);
+        let names = names.join(", ");
+        let node = history[operations[0]].node;
         let text = format!("one connection to n{node} pipelines {names}, in this order");
         events.insert(*position, (*at_us, Happened::Said("client", text)));
     }
@@ -50,7 +51,7 @@ pub fn narrate(
 
 #[cfg(test)]
 mod tests {
-    use harness::history::Outcome;
+    use harness::Outcome;
     use kv::core::quorum::Level;
 
     use super::*;

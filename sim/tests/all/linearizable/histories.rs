@@ -110,7 +110,8 @@ pub fn true_history(plans: &[Plan]) -> Vec<Done> {
             Outcome::Unknown(_) => plan.begins + 1,
             _ => plan.begins + plan.lasts.0 + plan.lasts.1,
         };
-        let (invoked, returned) = (instant(plan.begins, 0, index), instant(ends, 2, index));
+        let invoked = instant(plan.begins, 0, index);
+        let returned = instant(ends, 2, index);
         history.insert(
             index,
             Done {

@@ -9,7 +9,7 @@ mod testers;
 use sim::text::as_text::AsText as _;
 use std::{cell::Cell, collections::BTreeMap};
 
-use harness::tally::Tally;
+use harness::low_level::tally::Tally;
 use histories::{apply, change, indices_where, plan, true_history};
 use kv::core::{record::Version, time::Timestamp, types::NodeId};
 use proptest::{
@@ -45,10 +45,13 @@ fn assert_checkers_agree(
         ..Config::default()
     };
     let mut runner = TestRunner::new_with_rng(config, random);
-    let (passed, failed) = (Cell::new(0), Cell::new(0));
+    let passed = Cell::new(0);
+    let failed = Cell::new(0);
     let result = runner.run(&(plans, changes), |(plans, changes)| {
         let mut history = true_history(&plans);
-        changes.iter().for_each(|change| apply(&mut history, change));
+        for change in changes.iter() {
+            apply(&mut history, change);
+        }
         let holds = p13(&history);
         prop_assert_eq!(holds, stateright(&history), "{:#?}", history);
         prop_assert!(holds || !changes.is_empty(), "an unmodified history failed: {:#?}", history);
@@ -58,10 +61,8 @@ fn assert_checkers_agree(
     });
     result.unwrap_or_else(|error| panic!("{error}"));
     println!("{} histories passed, {} failed", passed.get(), failed.get());
-    assert!(
-        passed.get() > CASES / 10 && failed.get() > CASES / 10,
-        "too few histories passed, or too few failed"
-    );
+    assert!(passed.get() > CASES / 10, "too few histories passed, or too few failed");
+    assert!(failed.get() > CASES / 10, "too few histories passed, or too few failed");
 }
 
 /// Returns whether some order of versions satisfies P13.

@@ -107,9 +107,10 @@ pub fn versions_hold(history: &[Done]) -> bool {
     let mut tester = LinearizabilityTester::new(Versioned::default());
     for (index, is_invocation) in events(history) {
         let done = &history[index];
-        let result = match is_invocation {
-            true => tester.on_invoke(index, (done.action.clone(), NodeId(done.node))),
-            false => tester.on_return(index, done.outcome.clone()),
+        let result = if is_invocation {
+            tester.on_invoke(index, (done.action.clone(), NodeId(done.node)))
+        } else {
+            tester.on_return(index, done.outcome.clone())
         };
         result.expect("each operation has its own thread id");
     }

@@ -4,7 +4,7 @@ mod released;
 
 use std::process::Command;
 
-use harness::{
+use harness::low_level::{
     fault::{Fault, FaultKind},
     scenario::script::{ScriptStep as Step, Wire},
 };
@@ -38,7 +38,8 @@ fn unsupported_file_version_is_rejected_first() {
     let text = scenario.text();
     let other = text.replacen("version: 1,", "version: 2, unheard_of: true,", 1);
     let error = TunedScenario::parse(&other).unwrap_err().to_string();
-    assert!(error.starts_with("line 2, ") && error.contains("has version 2"), "{error}");
+    assert!(error.starts_with("line 2, "), "{error}");
+    assert!(error.contains("has version 2"), "{error}");
     assert_eq!(TunedScenario::parse(&text.replacen("version: 1,", "", 1)).unwrap(), scenario);
 }
 
@@ -60,7 +61,8 @@ fn parse_error_reports_line_and_column() {
     };
     assert_eq!(error_after_edit("seed: 0,", "seed: x,"), "line 3, column 11: Expected integer");
     let unknown = error_after_edit("seed: 0,", "sede: 0,");
-    assert!(unknown.starts_with("line 3, column 9: ") && unknown.contains("sede"), "{unknown}");
+    assert!(unknown.starts_with("line 3, column 9: "), "{unknown}");
+    assert!(unknown.contains("sede"), "{unknown}");
     let truncated = TunedScenario::parse(&good[..good.len() / 2]).unwrap_err().to_string();
     assert!(truncated.starts_with("line "), "{truncated}");
     let nodes = error_after_edit("nodes: 4", "nodes: 0");
@@ -98,7 +100,8 @@ fn out_of_range_values_are_rejected_by_name() {
     assert_eq!(text, "converge_within_ms is 0, but must be from 1000 to 3600000");
     // Running this scenario would exhaust memory.
     let text = parse_error(&|bad| {
-        (bad.heal_at_ms, bad.cluster.config.probe_every) = (3_600_000, Micros(1_000));
+        bad.heal_at_ms = 3_600_000;
+        bad.cluster.config.probe_every = Micros(1_000);
     });
     assert!(text.starts_with("timers would fire "), "{text}");
     let fault = |kind| Fault { at_ms: 0, for_ms: 1, kind };
@@ -199,7 +202,8 @@ fn replay_records_its_world_and_never_overwrites_input() {
     };
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_string();
-    let (file, log) = (path("full.ron"), path("a.log"));
+    let file = path("full.ron");
+    let log = path("a.log");
     let (code, trace, stderr) = sim(&["replay", "--seed", "1", "--world", "full", "--save", &file]);
     assert_eq!(code, Some(0), "{stderr}");
     assert!(trace.lines().next().unwrap().contains(" full server"), "{trace}");
@@ -214,10 +218,12 @@ fn replay_records_its_world_and_never_overwrites_input() {
     let before = std::fs::read(&file).unwrap();
     for args in [["replay", &file, "--log", &file], ["replay", &file, "--save", &file]] {
         let (code, _, stderr) = sim(&args);
-        assert!(code == Some(2) && stderr.contains("each need their own file"), "{stderr}");
+        assert_eq!(code, Some(2), "{stderr}");
+        assert!(stderr.contains("each need their own file"), "{stderr}");
     }
     let (code, _, stderr) = sim(&["replay", "--seed", "1", "--log", &log, "--save", &log]);
-    assert!(code == Some(2) && stderr.contains("each need their own file"), "{stderr}");
+    assert_eq!(code, Some(2), "{stderr}");
+    assert!(stderr.contains("each need their own file"), "{stderr}");
     assert_eq!(std::fs::read(&file).unwrap(), before);
 }
 
@@ -308,7 +314,8 @@ fn replay_reports_unsupported_parts_of_a_file() {
     let replay = |world: &str, edit: &dyn Fn(&mut TunedScenario)| {
         let fixed = Fixed { nodes: Some(3), operations: Some(1), ..Fixed::default() };
         let mut scenario = with_changes(generate::scenario(0, &fixed), Vec::new());
-        (scenario.faults, scenario.operations[0].node) = (Vec::new(), 1);
+        scenario.faults = Vec::new();
+        scenario.operations[0].node = 1;
         scenario.network.links.clear();
         edit(&mut scenario);
         std::fs::write(&file, scenario.text()).unwrap();
@@ -321,14 +328,13 @@ fn replay_reports_unsupported_parts_of_a_file() {
         (Action::Get("k".repeat(51), Level::All), "has 51 characters"),
     ] {
         let (code, stderr) = replay("full", &|edited| edited.operations[0].action = action.clone());
-        assert!(code == Some(2) && stderr.contains(expected), "{stderr}");
+        assert_eq!(code, Some(2), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
     }
     let long_tail = Fault { at_ms: 0, for_ms: 9, kind: FaultKind::LongTail };
     let (code, stderr) = replay("full", &|edited| edited.faults.push(long_tail.clone()));
-    assert!(
-        code == Some(0) && stderr.contains("do not support 1 of this file's faults"),
-        "{stderr}"
-    );
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stderr.contains("do not support 1 of this file's faults"), "{stderr}");
     let kill = |node| ChangeAsked { at_ms: 100, kind: ChangeKind::Kill(node) };
     let (_, stderr) = replay("node", &|edited| edited.changes = [1, 2, 3].map(kill).into());
     assert!(stderr.contains("exceeds the fault budget"), "{stderr}");
@@ -336,9 +342,10 @@ fn replay_reports_unsupported_parts_of_a_file() {
 
 #[test]
 fn saved_plan_repeats_its_aimed_run() {
-    let (world, mut aimed) = (sim::runner::World::Node, 0);
+    let world = sim::runner::World::Node;
+    let mut aimed = 0;
     for seed in 0..30 {
-        let plan = harness::aimed::plan(generate::focus::scenario(seed));
+        let plan = harness::low_level::aimed::plan(generate::focus::scenario(seed));
         let saved = sim::scenario::Plan::parse(&world.pinned(&plan).text()).unwrap();
         assert_eq!(world.run_plan(&saved, false).hash, world.run_plan(&plan, false).hash, "{seed}");
         aimed += usize::from(saved.planned_faults().len() > plan.planned_faults().len());

@@ -5,11 +5,13 @@
 use std::time::Duration;
 
 use harness::{
-    scenario::version::FileVersion,
-    shrink::{Budget, shrink},
-    story::story,
-    violation::Violation,
-    world::network::{Link, Network},
+    Violation,
+    low_level::{
+        scenario::version::FileVersion,
+        shrink::{Budget, shrink},
+        story::story,
+        world::network::{Link, Network},
+    },
 };
 use kv::{
     core::{quorum::Level, ring::RING_SIZE, types::Value},
@@ -77,7 +79,7 @@ fn cluster_literal_runs_alike_through_every_entry_point() {
     let mut batched = tuned.filter(|it| it.cluster.tuning.scheduling.batch_us > 0);
     World::Node.run_tuned(&batched.next().unwrap(), false);
     let others = [
-        harness::run::run::<Store>(&scenario, false),
+        harness::low_level::run::run::<Store>(&scenario, false),
         run_caught(&scenario, false),
         run_metered(&scenario, |_, _| {}),
         World::Node.run(&scenario, false),
@@ -147,8 +149,8 @@ fn cluster_literal_shrinks_in_the_harness() {
         let violation = writes.then(|| Violation::new("P0", "a client wrote"));
         Verdict { violation, ..run(scenario, keep_text) }
     };
-    let (scenario, budget) =
-        (write_then_read(), Budget { time: Duration::from_secs(600), jobs: 1 });
+    let scenario = write_then_read();
+    let budget = Budget { time: Duration::from_secs(600), jobs: 1 };
     let shrunk = shrink::<Store>(&scenario, budget, fail_on_write, |_| {}).unwrap();
     assert_eq!(shrunk.scenario.operations.len(), 1);
     let dir = tempfile::tempdir().unwrap();

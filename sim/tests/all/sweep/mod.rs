@@ -2,7 +2,7 @@
 
 mod shards;
 
-use harness::sweep::{Sweep, sweep};
+use harness::low_level::sweep::{Sweep, sweep};
 use kv::core::{quorum::Level, time::Micros};
 use sim::{
     coverage::gates,

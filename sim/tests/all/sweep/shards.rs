@@ -9,17 +9,19 @@ use std::{
 };
 
 use harness::{
-    shard,
-    sweep::{Failed, Sweep, Swept},
-    violation::Violation,
+    Violation,
+    low_level::{
+        shard,
+        sweep::{Failed, Sweep, SweepResult},
+    },
 };
 use serde_json::Value;
 use sim::runner::World;
 use tempfile::{TempDir, tempdir};
 
 const SIM: &str = env!("CARGO_BIN_EXE_sim");
-const PAGE: &str = include_str!("../../../../docs/testing/distributed-sweeps.md");
-const MANIFEST: &str = include_str!("../../../../docs/testing/sweep-job.yaml");
+const PAGE: &str = include_str!("../../../../docs/verification/distributed-sweeps.md");
+const MANIFEST: &str = include_str!("../../../../docs/verification/sweep-job.yaml");
 
 /// A temporary directory that stands in for the checkout, with the executable in its usual place and on the `PATH`.
 struct Checkout(TempDir);
@@ -38,7 +40,8 @@ impl Checkout {
     }
 
     fn shell(&self, script: &str) -> Output {
-        let (dir, path) = (self.path(), std::env::var("PATH").unwrap());
+        let dir = self.path();
+        let path = std::env::var("PATH").unwrap();
         let mut command = Command::new("sh");
         command.args(["-ec", script]).current_dir(dir);
         command.env("PATH", format!("{}/target/sim/release:{path}", dir.display()));
@@ -66,14 +69,15 @@ impl Checkout {
     }
 
     /// Writes `1.json` and `2.json`: the shards of a 400-seed sweep with `flags`, whose results `fill` supplies.
-    fn write_shards(&self, flags: &str, fill: impl Fn(usize, &mut Swept)) {
+    fn write_shards(&self, flags: &str, fill: impl Fn(usize, &mut SweepResult)) {
         self.exits(0, &format!("sim --seeds 1 {flags} --shard 1/1 --out real"));
         let real = shard::merge(&[self.path().join("real")]).unwrap();
         let whole = Sweep { seeds: 400, ..real.sweep };
         for index in 1..=2 {
-            let mut swept = Swept { seeds: 200, ..Swept::default() };
+            let mut swept = SweepResult { seeds: 200, ..SweepResult::default() };
             fill(index, &mut swept);
-            let (path, part) = (self.path().join(format!("{index}.json")), format!("{index}/2"));
+            let path = self.path().join(format!("{index}.json"));
+            let part = format!("{index}/2");
             shard::write(path, part.parse().unwrap(), &whole, &real.identity, &swept).unwrap();
         }
     }
@@ -102,8 +106,9 @@ fn full_server_shards_give_the_report_of_one_sweep() {
 
 #[test]
 fn merge_judges_coverage_over_all_shards_together() {
-    let (checkout, gates) = (Checkout::new(), World::Node.gates(None));
-    let cover_half = |index: usize, swept: &mut Swept| {
+    let checkout = Checkout::new();
+    let gates = World::Node.gates(None);
+    let cover_half = |index: usize, swept: &mut SweepResult| {
         for gate in gates.iter().skip(index - 1).step_by(2) {
             swept.tally.add(gate.topic, gate.any_of[0].clone());
         }
@@ -172,7 +177,8 @@ fn invalid_options_are_refused_before_any_seed_runs() {
         ("replay --seed 1 --log a --html a", "given twice"),
     ] {
         let text = checkout.exits(2, &format!("sim {arguments}"));
-        assert!(text.contains(expected) && !text.contains("simulating"), "{arguments}: {text}");
+        assert!(text.contains(expected), "{arguments}: {text}");
+        assert!(!text.contains("simulating"), "{arguments}: {text}");
     }
 }
 

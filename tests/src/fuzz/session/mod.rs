@@ -63,7 +63,8 @@ fn start_node(now_ms: Arc<AtomicI64>) -> SocketlessNode {
 async fn run(pipelines: &[Pipeline], chunks: [usize; 2]) -> io::Result<()> {
     let now_ms = Arc::new(AtomicI64::new(EPOCH_MS));
     let node = start_node(now_ms.clone());
-    let (mut streams, mut model) = ([node.connect(), node.connect()], Model::default());
+    let mut streams = [node.connect(), node.connect()];
+    let mut model = Model::default();
     for (index, pipeline) in pipelines.iter().enumerate() {
         now_ms.fetch_add(pipeline.delay_ms, Ordering::SeqCst);
         model.keyspace.set_time(now_ms.load(Ordering::SeqCst), 0);
@@ -99,7 +100,8 @@ async fn exchange(
         if is_last { writer.shutdown().await } else { Ok(()) }
     };
     let read = async {
-        let (mut replies, mut buffer) = (Replies::default(), vec![0; 16 * 1024]);
+        let mut replies = Replies::default();
+        let mut buffer = vec![0; 16 * 1024];
         while is_last || replies.complete.len() < pipeline.commands.len() {
             match reader.read(&mut buffer).await? {
                 0 => break,

@@ -50,7 +50,9 @@ fn required() -> BTreeSet<String> {
 
 /// Returns the features that an input uses without an error.
 fn reached(input: &[u8]) -> BTreeSet<String> {
-    let (mut model, mut now, mut features) = (Model::default(), EPOCH_MS, BTreeSet::new());
+    let mut model = Model::default();
+    let mut now = EPOCH_MS;
+    let mut features = BTreeSet::new();
     for pipeline in decode(input.get(2..).unwrap_or_default(), Setup::default()) {
         let keys = model.keyspace.entries.len();
         now += pipeline.delay_ms;
@@ -76,13 +78,15 @@ fn reached(input: &[u8]) -> BTreeSet<String> {
 
 /// Returns a few short inputs that reach every feature between them.
 fn covering_inputs() -> Vec<Vec<u8>> {
-    let (mut random, mut missing) = (ChaCha8Rng::seed_from_u64(0), required());
+    let mut random = ChaCha8Rng::seed_from_u64(0);
+    let mut missing = required();
     let draw = |_| {
         let mut input = vec![0; 2 + 8 * STEP_BYTES];
         random.fill_bytes(&mut input);
         (reached(&input), input)
     };
-    let (candidates, mut chosen) = (Vec::from_iter((0..1_000).map(draw)), Vec::new());
+    let candidates = Vec::from_iter((0..1_000).map(draw));
+    let mut chosen = Vec::new();
     while !missing.is_empty() {
         let best =
             candidates.iter().max_by_key(|(features, _)| features.intersection(&missing).count());
@@ -96,7 +100,9 @@ fn covering_inputs() -> Vec<Vec<u8>> {
 
 #[test]
 fn generator_and_model_cover_every_key_command_and_option() {
-    covering_inputs().iter().for_each(|input| super::session(input));
+    for input in covering_inputs().iter() {
+        super::session(input);
+    }
 }
 
 #[test]

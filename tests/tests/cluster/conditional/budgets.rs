@@ -38,13 +38,15 @@ fn batch_on_a_large_value_is_split_and_keeps_its_order() {
     let lengths = session.pipeline(&["APPEND k x"; 40].join("\n"));
     // Replies this large are not kept, so a batch whose proposer is replaced times out, and may or may not have run.
     // On a slow machine the last commands can also wait too long to start. They then have no effect.
-    let (mut length, mut unknown) = (LENGTH, 0);
+    let mut length = LENGTH;
+    let mut unknown = 0;
     for reply in &lengths {
         if reply.starts_with("TIMEOUT") {
             unknown += 1;
         } else if !is_transient(reply) {
             assert!((length + 1..=length + 1 + unknown).contains(&number(reply)), "{lengths:?}");
-            (length, unknown) = (number(reply), 0);
+            length = number(reply);
+            unknown = 0;
         }
     }
     assert!(length > LENGTH, "{lengths:?}");

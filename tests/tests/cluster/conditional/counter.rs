@@ -49,7 +49,8 @@ struct Load {
 impl Load {
     /// Increments through one entry until stopped, and returns the answers.
     fn client(&self, entry: usize) -> Vec<u64> {
-        let (mut answers, mut current) = (Vec::new(), None);
+        let mut answers = Vec::new();
+        let mut current = None;
         while !self.stop.load(SeqCst) {
             let Some(mut session) = current.take().or_else(|| self.open(entry)) else {
                 sleep(RETRY_INTERVAL);
@@ -154,7 +155,8 @@ fn increments_count_once_during_kills_pauses_a_join_and_a_leave() {
         faults.unwrap_or_else(|panic| resume_unwind(panic));
         clients.into_iter().flat_map(|client| client.join().expect("no client panics")).collect()
     });
-    let (answered, unknown) = (answers.len() as u64, load.unknown.load(SeqCst));
+    let answered = answers.len() as u64;
+    let unknown = load.unknown.load(SeqCst);
     let mut distinct = BTreeSet::new();
     let repeated: Vec<_> = answers.into_iter().filter(|answer| !distinct.insert(*answer)).collect();
     let read = || cluster.session(3).try_ask("GET counter").ok()?.parse::<u64>().ok();

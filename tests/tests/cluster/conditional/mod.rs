@@ -19,7 +19,8 @@ fn with_clients<T: Send>(
     run: impl Fn(u16, &mut Session) -> T + Sync,
 ) -> Vec<T> {
     let sessions = (0..clients).map(|number| (number, cluster.session(number % cluster.size())));
-    let (sessions, run) = (sessions.collect::<Vec<_>>(), &run);
+    let sessions = sessions.collect::<Vec<_>>();
+    let run = &run;
     thread::scope(|scope| {
         let spawn = |(number, mut session)| scope.spawn(move || run(number, &mut session));
         let clients: Vec<_> = sessions.into_iter().map(spawn).collect();

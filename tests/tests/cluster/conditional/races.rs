@@ -51,7 +51,9 @@ fn delete_at_all_reaches_every_replica_and_skips_absent_keys() {
     }
     for round in 0..200 {
         sessions[round % 3].expect(&[("SET k v", "OK"), ("DEL k absent", "1")]);
-        sessions.iter_mut().for_each(|session| session.expect(&[("GET k", "nil")]));
+        for session in sessions.iter_mut() {
+            session.expect(&[("GET k", "nil")]);
+        }
     }
     sessions[0].expect(&[("INFO", "…\nrecords:1\r…")]);
 }
@@ -88,7 +90,8 @@ fn counter_outlasts_the_steps_of_one_timestamp() {
 #[test]
 fn watch_sees_every_kind_of_write_through_another_node() {
     let cluster = Cluster::start(3, &PATIENT);
-    let (mut watcher, mut writer) = (cluster.session(0), cluster.session(1));
+    let mut watcher = cluster.session(0);
+    let mut writer = cluster.session(1);
     let script = r#"EVAL "return redis.call('INCR', KEYS[1])" 1 k"#;
     for write in ["SET k 1", "INCR k", script, "EXPIRE k 1000", "DEL k", "SETNX k 1", "UNLINK k"] {
         watcher.expect(&[("WATCH k", "OK"), ("MULTI", "OK"), ("SET k lost", "QUEUED")]);
@@ -110,7 +113,9 @@ fn watched_key_that_expires_aborts_the_block() {
         let replies = session.pipeline("UNWATCH\nSET k v PX 300\nWATCH k\nGET k");
         (replies[3] == "v").then_some(())
     });
-    (0..3).for_each(|node| cluster.session(node).wait_for("GET k", "nil"));
+    for node in 0..3 {
+        cluster.session(node).wait_for("GET k", "nil");
+    }
     session.expect(&[("MULTI", "OK"), ("SET k w", "QUEUED"), ("EXEC", "nil"), ("GET k", "nil")]);
 }
 

@@ -54,7 +54,8 @@ fn script_loaded_at_one_node_runs_at_the_others_until_a_flush() {
         session.expect(&[("CONSISTENCY WRITE all", "OK"), ("SET k 0", "OK")]);
     }
     let sha = sessions[0].ask(&format!("SCRIPT LOAD {INCREMENT}"));
-    let (call, exists) = (format!("EVALSHA {sha} 1 k"), format!("SCRIPT EXISTS {sha}"));
+    let call = format!("EVALSHA {sha} 1 k");
+    let exists = format!("SCRIPT EXISTS {sha}");
     sessions[1].expect(&[(&exists, "[0]"), (&call, "1"), (&exists, "[1]")]);
     sessions[2].expect(&[(&call, "2"), (&format!("EVALSHA {} 0", "0".repeat(40)), NOSCRIPT)]);
     sessions[1].expect(&[("SCRIPT FLUSH", "OK"), (&call, NOSCRIPT)]);

@@ -45,8 +45,14 @@ fn differing_gc_grace_refuses_conditional_commands_until_members_agree() {
         wait_until_ready(&mut cluster.nodes[2]);
     };
     restart_n3(&mut cluster, "2h");
-    (0..3).for_each(|node| assert_refused(&mut cluster.session(node)));
+    for node in 0..3 {
+        assert_refused(&mut cluster.session(node));
+    }
     restart_n3(&mut cluster, "1h");
-    (0..3).for_each(|node| wait_for_state(&mut cluster.session(node), "enabled"));
-    (0..3).for_each(|node| cluster.session(node).wait_for("INCRBY k 0", "0"));
+    for node in 0..3 {
+        wait_for_state(&mut cluster.session(node), "enabled");
+    }
+    for node in 0..3 {
+        cluster.session(node).wait_for("INCRBY k 0", "0");
+    }
 }

@@ -73,10 +73,8 @@ fn rebalance_assigns_zones_and_weights_under_load_as_its_dry_run_says() {
     let plan: Value =
         serde_json::from_str(&ask(&cluster, 0, &[&command[..], &["--dry-run", "--json"]].concat()))
             .unwrap();
-    assert!(
-        plan["survives_zone_loss"] == true && plan["bytes_moved"].as_u64() > Some(10_000),
-        "{plan}"
-    );
+    assert_eq!(plan["survives_zone_loss"], true, "{plan}");
+    assert!(plan["bytes_moved"].as_u64() > Some(10_000), "{plan}");
     assert_eq!(column(&cluster, 0, "zone"), [(); 6].map(|()| Value::Null));
     let nodes = [0, 1, 2, 3, 4, 5];
     let load = Load::new(&cluster, &nodes);
@@ -132,7 +130,8 @@ fn bad_zones_and_weights_get_an_error_and_change_nothing() {
     let mut cluster = grow("ab", &[]);
     wait_for_client_addresses(&cluster, 0);
     let epoch = || ring(0, &cluster).unwrap()["epoch"].clone();
-    let (before, long) = (epoch(), "z".repeat(64));
+    let before = epoch();
+    let long = "z".repeat(64);
     for (option, value, reason) in [
         ("--zone", " ", "the zone name is empty"),
         ("--zone", &long, "the limit is 63"),
@@ -142,7 +141,8 @@ fn bad_zones_and_weights_get_an_error_and_change_nothing() {
     ] {
         for args in [["serve", option, value], ["rebalance", option, &format!("n1={value}")]] {
             let (code, _, error) = orrery(&args);
-            assert!(code == Some(2) && error.contains(reason), "{args:?}: {error}");
+            assert_eq!(code, Some(2), "{args:?}: {error}");
+            assert!(error.contains(reason), "{args:?}: {error}");
         }
         let command = format!("RING REBALANCE {} n1 \"{value}\"", &option[2..]);
         cluster.session(0).expect(&[(&command, &format!("ERR …{reason}…"))]);
@@ -192,8 +192,11 @@ fn restart_with_a_zone_changes_nothing_until_a_rebalance() {
 #[test]
 fn members_that_are_too_small_alone_start_a_zone_together() {
     let mut cluster = grow("abab", &["--max-value", "64KiB"]);
-    let (mut session, value) = (cluster.session(0), "v".repeat(10_000));
-    (0..400).for_each(|key| session.wait_for(&format!("SET key{key} {value}"), "OK"));
+    let mut session = cluster.session(0);
+    let value = "v".repeat(10_000);
+    for key in 0..400 {
+        session.wait_for(&format!("SET key{key} {value}"), "OK");
+    }
     let small = ["--zone", "c", "--max-memory", "3500000"];
     assert_exits(start(&cluster, 4, &small), "the first member of zone c would hold about");
     for _ in 0..3 {
@@ -218,8 +221,11 @@ fn members_that_are_too_small_alone_start_a_zone_together() {
 fn removal_that_would_overfill_a_zone_is_refused_however_it_comes_about() {
     let mut cluster = grow("abca", &["--max-value", "64KiB"]);
     join(&mut cluster, &["--zone", "a", "--max-memory", "3500000"]);
-    let (mut session, value) = (cluster.session(1), "v".repeat(10_000));
-    (0..400).for_each(|key| session.wait_for(&format!("SET key{key} {value}"), "OK"));
+    let mut session = cluster.session(1);
+    let value = "v".repeat(10_000);
+    for key in 0..400 {
+        session.wait_for(&format!("SET key{key} {value}"), "OK");
+    }
     let kill = |cluster: &mut Cluster, node: usize| {
         cluster.nodes[node].kill();
         eventually("a member is down", || {
@@ -246,8 +252,10 @@ fn removal_that_would_overfill_a_zone_is_refused_however_it_comes_about() {
 fn limits_rise_for_open_connections_and_never_fall() {
     let options = [&PATIENT[..], &["--max-value", "300", "--max-client-memory", "2MiB"]].concat();
     let mut cluster = Cluster::start_with_data(3, &options);
-    let (id, mut session) = (ring(0, &cluster).unwrap()["cluster"].clone(), cluster.session(1));
-    let (key, value) = ("k".repeat(60), "v".repeat(2_000));
+    let id = ring(0, &cluster).unwrap()["cluster"].clone();
+    let mut session = cluster.session(1);
+    let key = "k".repeat(60);
+    let value = "v".repeat(2_000);
     let too_long = "ERR …; `orrery limits` raises the limit";
     session.expect(&[(&format!("SET {key} v"), too_long), (&format!("SET k {value}"), too_long)]);
     session.wait_for("SETRANGE k 400 v", too_long);

@@ -33,7 +33,9 @@ fn join(cluster: &mut Cluster, options: &[&str]) {
 fn grow(zones: &str, options: &[&str]) -> Cluster {
     let with_zone = |at: usize| [&["--zone", &zones[at..=at]], options].concat();
     let mut cluster = Cluster::start_with_data(1, &[&PATIENT[..], &with_zone(0)].concat());
-    (1..zones.len()).for_each(|at| join(&mut cluster, &with_zone(at)));
+    for at in 1..zones.len() {
+        join(&mut cluster, &with_zone(at));
+    }
     cluster
 }
 

@@ -45,9 +45,10 @@ impl Load {
     fn client(&self, mut session: Session) -> Observed {
         let mut observed = Observed::default();
         while !self.is_over.load(SeqCst) {
-            let (round, must_succeed) =
-                (self.rounds.fetch_add(1, SeqCst), self.is_detected.load(SeqCst));
-            let (key, counter) = (format!("key{round}"), round % COUNTERS);
+            let round = self.rounds.fetch_add(1, SeqCst);
+            let must_succeed = self.is_detected.load(SeqCst);
+            let key = format!("key{round}");
+            let counter = round % COUNTERS;
             let replies =
                 session.pipeline(&format!("SET {key} {key}\nGET {key}\nINCR count{counter}"));
             let count = replies[2].parse().ok();
@@ -94,8 +95,12 @@ fn outage(cluster: &mut Cluster, (lost, others): (&[u16], &[u16]), load: &Load) 
         let clients =
             Vec::from_iter(sessions.into_iter().map(|it| scope.spawn(|| load.client(it))));
         load.wait_for_rounds(100);
-        lost.iter().for_each(|node| cluster.nodes[usize::from(*node)].kill_without_waiting());
-        others.iter().for_each(|node| wait_until_down(cluster, *node, lost));
+        for node in lost.iter() {
+            cluster.nodes[usize::from(*node)].kill_without_waiting();
+        }
+        for node in others.iter() {
+            wait_until_down(cluster, *node, lost);
+        }
         load.is_detected.store(true, SeqCst);
         sleep(OUTAGE);
         load.wait_for_rounds(100);
@@ -118,8 +123,11 @@ fn outage(cluster: &mut Cluster, (lost, others): (&[u16], &[u16]), load: &Load) 
 
 /// Loses the zones of `lost_zones`, one after the other.
 fn assert_survives(zones: &str, lost_zones: &str) {
-    let (mut cluster, mut all, mut first_round) = (grow(zones, &EVICT_SOON), Vec::new(), 0);
-    let (members, epoch) = (column(&cluster, 0, "id"), ring(0, &cluster).unwrap()["epoch"].clone());
+    let mut cluster = grow(zones, &EVICT_SOON);
+    let mut all = Vec::new();
+    let mut first_round = 0;
+    let members = column(&cluster, 0, "id");
+    let epoch = ring(0, &cluster).unwrap()["epoch"].clone();
     for zone in lost_zones.bytes() {
         let (lost, others): (Vec<u16>, Vec<u16>) =
             (0..zones.len() as u16).partition(|node| zones.as_bytes()[usize::from(*node)] == zone);
@@ -131,9 +139,9 @@ fn assert_survives(zones: &str, lost_zones: &str) {
     assert_eq!(column(&cluster, 0, "id"), members, "no member is evicted after epoch {epoch}");
     let mut session = cluster.session(0);
     session.ask("CONSISTENCY READ ALL");
-    all.iter()
-        .flat_map(|it| &it.written)
-        .for_each(|key| session.wait_for(&format!("GET {key}"), key));
+    for key in all.iter().flat_map(|it| &it.written) {
+        session.wait_for(&format!("GET {key}"), key);
+    }
     let increments = || all.iter().flat_map(|it| &it.increments);
     for counter in 0..COUNTERS {
         let results = Vec::from_iter(increments().filter(|it| it.0 == counter).map(|it| it.1));
@@ -171,7 +179,8 @@ fn dead_member_is_evicted_into_its_zone_but_the_last_one_only_by_an_operator() {
     assert_eq!(column(&cluster, 0, "id").len(), 4);
     let (code, _, notes) =
         orrery(&["evict", "--zone", "C", "--connect", &cluster.address(0).to_string()]);
-    assert!(code == Some(0) && notes.contains("may NOT survive the loss of a zone"), "{notes}");
+    assert_eq!(code, Some(0), "{notes}");
+    assert!(notes.contains("may NOT survive the loss of a zone"), "{notes}");
     wait_for_members(&cluster, 0, &["n1", "n2", "n4"]);
     assert_filled(&mut cluster.connect(1), 1_000);
 }
@@ -198,16 +207,24 @@ fn read_fetches_its_value_from_the_zone_of_its_coordinator() {
     };
     // The first size travels in batches, and the second alone.
     for size in [2_000, 50_000] {
-        let (mut session, value, start) = (cluster.session(0), "v".repeat(size), sent_across());
+        let mut session = cluster.session(0);
+        let value = "v".repeat(size);
+        let start = sent_across();
         session.ask("CONSISTENCY WRITE ALL");
-        (0..KEYS).for_each(|key| session.wait_for(&format!("SET key{key} {value}"), "OK"));
+        for key in 0..KEYS {
+            session.wait_for(&format!("SET key{key} {value}"), "OK");
+        }
         eventually("the writes count", || (sent_across() - start >= 2 * KEYS * size).then_some(()));
         // On a busy machine a read may be hedged, which fetches from all replicas.
         eventually("reads that leave the values in their zone", || {
             let before = sent_across();
-            (0..KEYS).for_each(|key| assert_eq!(session.ask(&format!("GET key{key}")), value));
+            for key in 0..KEYS {
+                assert_eq!(session.ask(&format!("GET key{key}")), value);
+            }
             (sent_across() - before < KEYS * size / 4).then_some(())
         });
     }
-    cluster.nodes.iter().map(Process::log).for_each(|log| assert!(!log.contains("ERROR"), "{log}"));
+    for log in cluster.nodes.iter().map(Process::log) {
+        assert!(!log.contains("ERROR"), "{log}");
+    }
 }

@@ -50,8 +50,10 @@ impl Sample {
         let peer = |member| local(PEER_PORTS + member).to_string();
         let initial = MEMBERS.map(peer).join(",");
         let mut nodes = MEMBERS.map(|member| {
-            let (client, name) = (local(CLIENT_PORTS + member).to_string(), format!("n{member}"));
-            let (own, data) = (peer(member), self.path(&name));
+            let client = local(CLIENT_PORTS + member).to_string();
+            let name = format!("n{member}");
+            let own = peer(member);
+            let data = self.path(&name);
             let mut args = vec!["serve", "--client", &client, "--peer", &own, "--data", &data];
             args.extend(["--initial-cluster", &initial, "--gc-grace", "0", "--evict-after", "0"]);
             args.extend([&PATIENT, extra_args].concat());
@@ -139,7 +141,9 @@ fn stored_data_directories_serve_every_key_and_continue_their_counters() {
     let _lock = lock_ports(PEER_PORTS);
     let sample = Sample(unpack("format_5"));
     let _nodes = sample.start(&[]);
-    MEMBERS.into_iter().for_each(|member| assert_served(&mut session(member)));
+    for member in MEMBERS {
+        assert_served(&mut session(member));
+    }
     let mut records = sample.back_up("new-backup", &local(CLIENT_PORTS + 1).to_string());
     records.retain(|line| !line.contains(r#""last""#));
     assert_eq!(records, sample.records("backup"));
@@ -169,7 +173,9 @@ fn current_build_writes_a_sample() {
     let sample = Sample(tempfile::tempdir().unwrap());
     let mut nodes = sample.start(&[&format!("--clock-offset-ms=-{FIVE_YEARS_MS}")]);
     let mut writer = session(1);
-    WRITES.iter().flat_map(|(_, commands, ..)| *commands).for_each(|line| drop(writer.ask(line)));
+    for line in WRITES.iter().flat_map(|(_, commands, ..)| *commands) {
+        drop(writer.ask(line));
+    }
     assert_served(&mut writer);
     sample.back_up("backup", &local(CLIENT_PORTS + 1).to_string());
     assert_eq!(MEMBERS.map(|member| session(member).ask("INCR last")), ["1", "2", "3"]);

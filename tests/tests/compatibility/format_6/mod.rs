@@ -28,8 +28,10 @@ fn start(sample: &Path, extra_args: &[&str]) -> [Process; 4] {
     let peer = |member| local(PEER_PORTS + member).to_string();
     let initial = MEMBERS.map(peer).join(",");
     let mut nodes = MEMBERS.map(|member| {
-        let (client, name) = (local(CLIENT_PORTS + member).to_string(), format!("n{member}"));
-        let (own, data) = (peer(member), sample.join(&name).display().to_string());
+        let client = local(CLIENT_PORTS + member).to_string();
+        let name = format!("n{member}");
+        let own = peer(member);
+        let data = sample.join(&name).display().to_string();
         let mut args = vec!["serve", "--client", &client, "--peer", &own, "--data", &data];
         args.extend(["--initial-cluster", &initial, "--gc-grace", "0", "--evict-after", "0"]);
         args.extend([&PATIENT, extra_args].concat());
@@ -54,8 +56,8 @@ fn stored_journals_keep_their_placement() {
     let data = sample.path().join("n1");
     succeeds(&["check", data.to_str().unwrap()]);
     assert_eq!(journal_format(&data), 6);
-    let (journal, mut rings) =
-        (Directory::open_to_read(&data.join("member-0001")).unwrap(), Vec::<Ring>::new());
+    let journal = Directory::open_to_read(&data.join("member-0001")).unwrap();
+    let mut rings = Vec::<Ring>::new();
     let keep_ring = |entry| {
         if let Entry::Ring(ring) = entry {
             rings.push(Ring::clone(&ring));
@@ -74,7 +76,8 @@ fn stored_journals_keep_their_placement() {
 
 #[test]
 fn stored_data_directories_serve_every_key_from_their_zones() {
-    let (_lock, sample) = (lock_ports(PEER_PORTS), unpack("format_6"));
+    let _lock = lock_ports(PEER_PORTS);
+    let sample = unpack("format_6");
     let _nodes = start(sample.path(), &[]);
     for (member, placement) in MEMBERS.into_iter().zip([
         "a\r\nweight:1",
@@ -85,7 +88,9 @@ fn stored_data_directories_serve_every_key_from_their_zones() {
         let mut session = session(member);
         session.expect(&[("INFO node", &format!("…\nzone:{placement}\r…\nmax_value:1000\r…"))]);
         session.ask("CONSISTENCY READ ALL");
-        (0..KEYS).for_each(|key| session.wait_for(&format!("GET key{key}"), &value(key)));
+        for key in 0..KEYS {
+            session.wait_for(&format!("GET key{key}"), &value(key));
+        }
     }
 }
 
@@ -93,7 +98,8 @@ fn stored_data_directories_serve_every_key_from_their_zones() {
 #[ignore = "writes a new sample"]
 fn current_build_writes_a_sample() {
     const FIVE_YEARS_MS: u64 = 5 * 365 * 86_400_000;
-    let (_lock, sample) = (lock_ports(PEER_PORTS), tempfile::tempdir().unwrap());
+    let _lock = lock_ports(PEER_PORTS);
+    let sample = tempfile::tempdir().unwrap();
     let mut nodes = start(sample.path(), &[&format!("--clock-offset-ms=-{FIVE_YEARS_MS}")]);
     for command in [
         "rebalance --zone n1,n2=a --zone n3=b --zone n4=c --weight n2=3",
@@ -106,7 +112,9 @@ fn current_build_writes_a_sample() {
     }
     let mut writer = session(1);
     writer.ask("CONSISTENCY WRITE ALL");
-    (0..KEYS).for_each(|key| writer.wait_for(&format!("SET key{key} {}", value(key)), "OK"));
+    for key in 0..KEYS {
+        writer.wait_for(&format!("SET key{key} {}", value(key)), "OK");
+    }
     nodes.iter_mut().for_each(Process::kill);
     let mut tar = Command::new("tar");
     tar.args(["--format=ustar", "--owner=0", "--group=0", "--numeric-owner", "--mtime=@0"]);

@@ -32,7 +32,8 @@ pub struct Counters {
 impl Counters {
     pub fn start(cluster: &Cluster) -> Self {
         let start = |node| {
-            let (address, acknowledged) = (cluster.address(node), Arc::default());
+            let address = cluster.address(node);
+            let acknowledged = Arc::default();
             let weak = Arc::downgrade(&acknowledged);
             (acknowledged, thread::spawn(move || increment(address, &weak)))
         };
@@ -73,14 +74,16 @@ impl Counters {
 }
 
 fn increment(node: SocketAddr, acknowledged: &Weak<AtomicUsize>) -> Results {
-    let (mut results, mut connected) = (Results::default(), None);
+    let mut results = Results::default();
+    let mut connected = None;
     while let Some(acknowledged) = acknowledged.upgrade() {
         let Some(mut session) = connected.take().or_else(|| Session::open(node).ok()) else {
             thread::sleep(RETRY_DELAY);
             continue;
         };
         let number = acknowledged.load(Ordering::Relaxed);
-        let (counter, command) = (number % COUNTERS, COMMANDS[number / COUNTERS % COMMANDS.len()]);
+        let counter = number % COUNTERS;
+        let command = COMMANDS[number / COUNTERS % COMMANDS.len()];
         let Ok(reply) = session.try_ask(&format!("{command} count:{counter}")) else {
             results[counter].push(None);
             thread::sleep(RETRY_DELAY);

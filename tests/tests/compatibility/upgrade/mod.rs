@@ -37,7 +37,8 @@ type Expected = BTreeMap<String, Option<u64>>;
 fn write_through_each_node(cluster: &Cluster, step: usize, expected: &mut Expected) {
     for node in 0..cluster.size() {
         let number = step * MEMBERS.len() + usize::from(node);
-        let (written, deleted) = (format!("all{number}"), format!("k{number}"));
+        let written = format!("all{number}");
+        let deleted = format!("k{number}");
         let write = || -> RedisResult<()> {
             let mut connection = cluster.connect(node);
             redis::cmd("CONSISTENCY").arg("WRITE").arg("all").exec(&mut connection)?;
@@ -158,18 +159,23 @@ fn enable_conditional_writes(cluster: &mut Cluster, old: &Path, progress: &Progr
     cluster.use_program(binary());
     cluster.nodes[1] = cluster.process(1);
     wait_until_ready(&mut cluster.nodes[1]);
-    (0..3).for_each(|node| assert_disabled(&mut cluster.session(node)));
+    for node in 0..3 {
+        assert_disabled(&mut cluster.session(node));
+    }
     let (code, log) = restore_with_release(cluster, old, 3);
     assert_eq!(code, Some(0), "{log}");
     upgrade(cluster.address(0));
-    (0..3).for_each(|node| assert_enabled(&mut cluster.session(node), node + 1));
+    for node in 0..3 {
+        assert_enabled(&mut cluster.session(node), node + 1);
+    }
     progress.wait_for(WRITES_PER_STEP);
 }
 
 /// Asserts that the release can use neither the files of an upgraded cluster nor the cluster itself.
 fn assert_release_is_shut_out(cluster: &mut Cluster, old: &Path) {
     let assert_refusal = |what: &str, (code, log): (Option<i32>, String), reason: &str| {
-        assert!(code == Some(1) && log.contains(reason), "{what}: {code:?}: {log}");
+        assert_eq!(code, Some(1), "{what}: {code:?}: {log}");
+        assert!(log.contains(reason), "{what}: {code:?}: {log}");
         println!("the release's {what}: {}", log.lines().last().unwrap());
     };
     assert_refusal("restore", restore_with_release(cluster, old, 4), "version 4 of");

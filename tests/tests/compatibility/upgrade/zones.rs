@@ -36,8 +36,8 @@ fn rolling_upgrade_from_97f7b88_with_zones_and_larger_limits_loses_nothing() {
     let mut cluster = Cluster::start_program(&old, 6, &["--evict-after", "0"]);
     fill(&cluster, 0, RECORDS);
     let mut expected = Expected::from_iter((0..RECORDS).map(|n| (format!("k{n}"), Some(n as u64))));
-    let (addresses, counters) =
-        (NODES.map(|node| cluster.address(node).to_string()), Counters::start(&cluster));
+    let addresses = NODES.map(|node| cluster.address(node).to_string());
+    let counters = Counters::start(&cluster);
     let at_n1 = |command: &[&'static str]| [command, &["--connect", &addresses[0]]].concat();
     let written = with_writers(&addresses, WRITERS, u64::MAX, |progress| {
         for node in NODES {
@@ -63,7 +63,9 @@ fn rolling_upgrade_from_97f7b88_with_zones_and_larger_limits_loses_nothing() {
     cluster.session(3).wait_for(&format!("SET {} {}", "k".repeat(100), "v".repeat(8_192)), "OK");
     expected.extend(written.last.into_iter().map(|(key, value)| (key, Some(value))));
     // Two zones must have everything.
-    cluster.nodes[4..].iter_mut().for_each(|node| node.kill());
+    for node in cluster.nodes[4..].iter_mut() {
+        node.kill();
+    }
     let wrong = eventually("replies", || wrong_keys(&cluster, 0, "quorum", &expected).ok());
     assert_eq!(wrong, [""; 0]);
     println!(
@@ -76,10 +78,7 @@ fn rolling_upgrade_from_97f7b88_with_zones_and_larger_limits_loses_nothing() {
     for (mut process, reason) in
         [(cluster.process(5), "version 6"), (cluster.joiner(6, 0), "protocol")]
     {
-        assert!(
-            process.wait().code() == Some(1) && process.log().contains(reason),
-            "{}",
-            process.log()
-        );
+        assert_eq!(process.wait().code(), Some(1), "{}", process.log());
+        assert!(process.log().contains(reason), "{}", process.log());
     }
 }

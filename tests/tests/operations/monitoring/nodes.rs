@@ -22,7 +22,9 @@ pub(crate) struct Node {
 impl Node {
     /// Starts a node on a client port, with the next port for HTTP.
     fn start(port: u16, extra_args: &[&str]) -> Self {
-        let (client, http, peer) = (local(port), local(port + 1), local(port + 10_000));
+        let client = local(port);
+        let http = local(port + 1);
+        let peer = local(port + 10_000);
         let data = tempfile::tempdir().expect("a temporary directory");
         let args = format!("serve --client {client} --peer {peer} --http {http} --evict-after 0");
         let path = ["--data", data.path().to_str().expect("a UTF-8 path")];

@@ -108,7 +108,9 @@ impl Prometheus {
             let groups = self.api("rules")["groups"].take();
             let rules = list(&groups).iter().flat_map(|group| list(&group["rules"]));
             let rules: Vec<Value> = rules.cloned().collect();
-            rules.iter().for_each(|rule| assert_ne!(rule["health"], "err", "{rule}"));
+            for rule in rules.iter() {
+                assert_ne!(rule["health"], "err", "{rule}");
+            }
             (!rules.is_empty() && rules.iter().all(|rule| rule["health"] == "ok")).then_some(rules)
         })
     }
@@ -144,7 +146,8 @@ fn promtool_accepts_the_rules_and_each_passes_its_test() {
         let Some(mut promtool) = program("promtool") else { return };
         succeeds(promtool.args(check.split(' ')).current_dir(source("deploy/monitoring")));
     }
-    let (rules, tests) = (shipped("alerts.yml"), shipped("alerts.test.yml"));
+    let rules = shipped("alerts.yml");
+    let tests = shipped("alerts.test.yml");
     for name in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         assert!(tests.contains(&format!("alertname=\"{name}\"")), "{name} has no test");
     }
@@ -243,12 +246,16 @@ fn every_metric_of_the_dashboard_and_rules_exists_over_tls() {
 
     let queries = dashboard_queries();
     assert!(queries.len() > 30, "{queries:?}");
-    queries.iter().for_each(|query| prometheus.wait_for(query));
+    for query in queries.iter() {
+        prometheus.wait_for(query);
+    }
     let rules = prometheus.rules().iter().map(|rule| rule["query"].to_string()).collect::<String>();
     let used = rules + &shipped("dashboard.json");
     let scraped = prometheus.api("label/__name__/values").to_string();
-    let (used, scraped) = (metric_names(&used), metric_names(&scraped));
-    assert!(used.contains("orrery_reload_failed") && used.contains("process_cpu_seconds_total"));
+    let used = metric_names(&used);
+    let scraped = metric_names(&scraped);
+    assert!(used.contains("orrery_reload_failed"));
+    assert!(used.contains("process_cpu_seconds_total"));
     assert_eq!(
         used.difference(&scraped).collect::<Vec<_>>(),
         [&""; 0],

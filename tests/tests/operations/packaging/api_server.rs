@@ -68,7 +68,8 @@ impl ApiServer {
     pub fn set_replicas(&self, replicas: u16) {
         let metadata = json!({ "name": "orrery", "namespace": NAMESPACE });
         // The status lags behind the spec, and must not decide.
-        let (spec, status) = (json!({ "replicas": replicas }), json!({ "replicas": 3 }));
+        let spec = json!({ "replicas": replicas });
+        let status = json!({ "replicas": 3 });
         self.set_body(&json!({ "metadata": metadata, "spec": spec, "status": status }).to_string());
     }
 
@@ -85,10 +86,12 @@ fn respond(socket: TcpStream, config: Arc<ServerConfig>, body: &str) -> io::Resu
     let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
     let request = format!("GET /apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/orrery HTTP/1.1");
-    let status = match head.contains(&format!("Authorization: Bearer {TOKEN}")) {
-        true if head[0] == request || head[0] == "GET /api/v1/nodes/machine HTTP/1.1" => "200 OK",
-        true => "403 Forbidden",
-        false => "401 Unauthorized",
+    let status = if !head.contains(&format!("Authorization: Bearer {TOKEN}")) {
+        "401 Unauthorized"
+    } else if head[0] == request || head[0] == "GET /api/v1/nodes/machine HTTP/1.1" {
+        "200 OK"
+    } else {
+        "403 Forbidden"
     };
     let length = body.len();
     write!(stream, "HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}")?;

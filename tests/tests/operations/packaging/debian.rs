@@ -19,7 +19,8 @@ fn assert_serves(program: &Path, config: &Path) {
     let unit = fs::read_to_string(deploy("debian/orrery.service")).unwrap();
     let args = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/orrery "));
     let args = args.unwrap().strip_suffix(" /etc/orrery/orrery.toml").unwrap();
-    let (data, port) = (tempfile::tempdir().unwrap(), consecutive_ports(2));
+    let data = tempfile::tempdir().unwrap();
+    let port = consecutive_ports(2);
     let mut command = Command::new(program);
     command.args(args.split(' ')).arg(config).env("ORRERY_DATA", data.path());
     for (name, port) in [("CLIENT", port), ("PEER", port + 10_000), ("HTTP", port + 1)] {

@@ -19,7 +19,8 @@ fn assert_settings(variables: &[(&str, &str)], flags: &[&str], present: &[&str],
     let settings = entrypoint(variables, &[&["config", "check"], flags].concat());
     let host = run(Command::new("uname").arg("-n"));
     let contains = |text: &&str| settings.contains(&text.replace("HOST", host.trim()));
-    assert!(present.iter().all(contains) && !absent.iter().any(contains), "{flags:?}:\n{settings}");
+    assert!(present.iter().all(contains), "{flags:?}:\n{settings}");
+    assert!(!absent.iter().any(contains), "{flags:?}:\n{settings}");
 }
 
 #[test]

@@ -18,10 +18,12 @@ fn pods_serve_peers_clients_and_probes_in_either_ip_family() {
     }
     let config = fs::read_to_string(deploy("kubernetes/base/orrery.toml")).unwrap();
     for host in ["[::1]", "127.0.0.1"] {
-        let (dir, ports) = (tempfile::tempdir().unwrap(), [(); 2].map(|()| consecutive_ports(2)));
+        let dir = tempfile::tempdir().unwrap();
+        let ports = [(); 2].map(|()| consecutive_ports(2));
         let founders = ports.map(|port| format!("{host}:{}", port + 10_000)).join(",");
         let mut pods = ports.map(|client| {
-            let (peer, file) = (client + 10_000, dir.path().join(format!("{client}.toml")));
+            let peer = client + 10_000;
+            let file = dir.path().join(format!("{client}.toml"));
             let mut config = config.clone();
             for (shipped, port) in [(7001, client), (17001, peer), (8001, client + 1)] {
                 config = config.replace(&format!(":{shipped}\""), &format!(":{port}\""));

@@ -42,7 +42,8 @@ impl StatefulSet {
     pub fn base() -> Self {
         let dir = tempfile::tempdir().unwrap();
         link_binary(dir.path());
-        let (api, first_port) = (ApiServer::start(dir.path()), consecutive_ports(2 * MAX_PODS));
+        let api = ApiServer::start(dir.path());
+        let first_port = consecutive_ports(2 * MAX_PODS);
         let manifest = manifest("base");
         Self { pods: BTreeMap::new(), manifest, is_secure: false, first_port, api, dir }
     }
@@ -154,10 +155,12 @@ impl StatefulSet {
             // A member that left with records on its volume drops them and exits, and the kubelet restarts it.
             let first = self.pods.get_mut(&pod).unwrap();
             if first.line("ready ").is_none() {
-                assert!(first.wait().success() && first.log().contains("left the cluster"));
+                assert!(first.wait().success());
+                assert!(first.log().contains("left the cluster"));
                 self.start_container(pod);
             }
-            let (port, process) = (self.http_port(pod), self.pods.get_mut(&pod).unwrap());
+            let port = self.http_port(pod);
+            let process = self.pods.get_mut(&pod).unwrap();
             process.line("ready ").expect("the pod keeps running");
             eventually("a ready pod", || is_ready(port, ca.as_deref()).then_some(()));
         }

@@ -17,7 +17,8 @@ use super::{Redis, assert_copies, assert_fails, generate, load, redis_cluster, r
 /// Imports through a relay, which calls `event` while it holds back the first write.
 fn import_with(cluster: &Cluster, args: &[&str], event: impl FnOnce()) -> (Option<i32>, Value) {
     let listener = TcpListener::bind(local(0)).unwrap();
-    let (address, node) = (listener.local_addr().unwrap().to_string(), cluster.stream(0));
+    let address = listener.local_addr().unwrap().to_string();
+    let node = cluster.stream(0);
     thread::scope(|scope| {
         let import = scope.spawn(|| {
             let result = orrery(&[&["import", "--json", "--connect", &address], args].concat());
@@ -26,9 +27,11 @@ fn import_with(cluster: &Cluster, args: &[&str], event: impl FnOnce()) -> (Optio
             result
         });
         let (mut client, _) = listener.accept().unwrap();
-        let (mut from, mut to) = (&node, client.try_clone().unwrap());
+        let mut from = &node;
+        let mut to = client.try_clone().unwrap();
         scope.spawn(move || io::copy(&mut from, &mut to));
-        let (mut event, mut bytes) = (Some(event), [0; 4_096]);
+        let mut event = Some(event);
+        let mut bytes = [0; 4_096];
         while let Ok(length @ 1..) = client.read(&mut bytes) {
             if let Some(event) =
                 event.take_if(|_| bytes[..length].windows(3).any(|word| word == b"SET"))
@@ -47,7 +50,8 @@ fn import_with(cluster: &Cluster, args: &[&str], event: impl FnOnce()) -> (Optio
 #[test]
 fn slot_migration_fails_an_import_at_every_stage() {
     let Some(nodes) = redis_cluster() else { return };
-    let (cluster, url) = (Cluster::start(1, &[]), nodes[0].url());
+    let cluster = Cluster::start(1, &[]);
+    let url = nodes[0].url();
     let [mut first, mut second] = nodes.each_ref().map(Redis::connect);
     let [to, from]: [String; 2] = [&mut first, &mut second].map(|node| run(node, "CLUSTER MYID"));
     run::<()>(&mut first, "SET {b} v");
@@ -74,7 +78,9 @@ fn replaced_data_set_fails_an_import() {
     else {
         return;
     };
-    let (cluster, url, mut connection) = (Cluster::start(1, &[]), redis.url(), redis.connect());
+    let cluster = Cluster::start(1, &[]);
+    let url = redis.url();
+    let mut connection = redis.connect();
     let demote = format!("REPLICAOF 127.0.0.1 {}", primary.port);
     for (command, cause) in
         [("FLUSHALL", "FLUSHALL"), ("SWAPDB 0 1", "SWAPDB"), (&demote, "failover")]
@@ -89,7 +95,8 @@ fn replaced_data_set_fails_an_import() {
 #[test]
 fn reconnect_resumes_in_the_same_database_of_the_same_process() {
     let Some((redis, other)) = Redis::start(&[]).zip(Redis::start(&[])) else { return };
-    let (cluster, mut connection) = (Cluster::start(1, &[]), redis.connect());
+    let cluster = Cluster::start(1, &[]);
+    let mut connection = redis.connect();
     run::<()>(&mut connection, "SELECT 2");
     load(&mut connection, &generate(2_500));
     let args = [&redis.url(), "--redis-db", "2"];
@@ -108,7 +115,8 @@ fn reconnect_resumes_in_the_same_database_of_the_same_process() {
 #[test]
 fn eviction_at_the_source_fails_an_import() {
     let Some(redis) = Redis::start(&["--maxmemory-policy", "allkeys-random"]) else { return };
-    let (cluster, mut connection) = (Cluster::start(1, &[]), redis.connect());
+    let cluster = Cluster::start(1, &[]);
+    let mut connection = redis.connect();
     load(&mut connection, &generate(2_500));
     let evict = || run(&mut connection, "CONFIG SET maxmemory 1");
     assert_fails(import_with(&cluster, &[&redis.url()], evict), "evicted keys");

@@ -17,7 +17,9 @@ fn mock(info: &'static str, replies: &'static [(&str, &str)]) -> String {
     let listener = TcpListener::bind(local(0)).unwrap();
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
-        let (mut client, mut input, mut byte) = (listener.accept().unwrap().0, Vec::new(), [0]);
+        let mut client = listener.accept().unwrap().0;
+        let mut input = Vec::new();
+        let mut byte = [0];
         let info = format!("${}\r\n{info}", info.len());
         while client.read_exact(&mut byte).is_ok() {
             input.extend(byte);
@@ -104,17 +106,20 @@ openssl x509 -in bare.crt -text | grep 'Version: 1'
 #[test]
 fn openssl_certificates_are_accepted_only_from_the_ca_file() {
     let Some(redis) = Redis::start(&[]) else { return };
-    let (dir, mut connection) = (tempfile::tempdir().unwrap(), redis.connect());
+    let dir = tempfile::tempdir().unwrap();
+    let mut connection = redis.connect();
     let made = Command::new("sh").args(["-ec", CERTIFICATES]).current_dir(&dir).output().unwrap();
     if !made.status.success()
         || run::<Vec<String>>(&mut connection, "CONFIG GET tls-port").is_empty()
     {
         return tests::skip("an import over TLS needs OpenSSL 3, and redis-server with TLS");
     }
-    let (cluster, port) = (Cluster::start(1, &[]), consecutive_ports(1));
+    let cluster = Cluster::start(1, &[]);
+    let port = consecutive_ports(1);
     let files = |name| ["crt", "key"].map(|kind| format!("{}/{name}.{kind}", dir.path().display()));
-    let ([ca, _], [other, _], url) =
-        (files("ca"), files("other"), format!("rediss://{}", local(port)));
+    let [ca, _] = files("ca");
+    let [other, _] = files("other");
+    let url = format!("rediss://{}", local(port));
     let import = |ca: &str, flags: &[&str]| {
         transfer(&cluster, &[&["import", &url, "--redis-tls-ca", ca], flags].concat())
     };

@@ -38,7 +38,8 @@ fn observe(command: &str, key: &str) -> i64 {
 
 #[track_caller]
 fn assert_expires_in(key: &str, lifetime: Duration) {
-    let (left, expected) = (observe("TTL", key), lifetime.as_secs() as i64);
+    let left = observe("TTL", key);
+let expected = lifetime.as_secs() as i64;
     assert!((expected - 120..=expected + 1).contains(&left), "{left} s, expected {expected}");
 }
 
@@ -109,7 +110,8 @@ fn resource() -> String {
 }
 
 async fn lock_extend_unlock() {
-    let ([a, b, c], key) = (managers(), resource());
+    let [a, b, c] = managers();
+let key = resource();
     for (holder, rival) in [(&a, &b), (&b, &c), (&c, &a)] {
         let lock = holder.lock(key.as_bytes(), LONG).await.unwrap();
         assert_expires_in(&key, LONG);
@@ -125,7 +127,8 @@ async fn lock_extend_unlock() {
 }
 
 async fn expired_holder() {
-    let ([a, b, c], key) = (managers(), resource());
+    let [a, b, c] = managers();
+let key = resource();
     let expired = a.acquire_no_guard(key.as_bytes(), Duration::from_millis(300)).await.unwrap();
     let lock = b.acquire_no_guard(key.as_bytes(), LONG).await.unwrap();
     assert!(matches!(a.extend(&expired, LONG).await, Err(LockError::Unavailable)));
@@ -134,7 +137,8 @@ async fn expired_holder() {
 }
 
 async fn using_extends() {
-    let ([a, ..], key) = (managers(), resource());
+    let [a, ..] = managers();
+let key = resource();
     let wait_for_extension = async || {
         let first = observe("PEXPIRETIME", &key);
         while observe("PEXPIRETIME", &key) <= first {
@@ -146,10 +150,12 @@ async fn using_extends() {
 }
 
 async fn mutual_exclusion() {
-    let (total, key) = (Arc::new(AtomicU32::new(0)), resource());
+    let total = Arc::new(AtomicU32::new(0));
+let key = resource();
     let mut tasks = JoinSet::new();
     for manager in managers().into_iter().cycle().take(2 * TASKS) {
-        let (total, key) = (total.clone(), key.clone());
+        let total = total.clone();
+let key = key.clone();
         tasks.spawn(async move {
             let guard = manager.acquire(key.as_bytes(), LONG).await.unwrap();
             let before = total.load(SeqCst);

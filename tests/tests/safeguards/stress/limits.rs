@@ -41,7 +41,8 @@ pub fn prepare(run: &Run) {
 /// close. Reads at ONE cost the least, and leave the links to the writers.
 fn flood(run: &Run) {
     let mut depths = (0..200).map(|step| 1 + step * 73 % 200).cycle();
-    let (mut streams, mut buffer) = (Vec::new(), vec![0; 256 << 10]);
+    let mut streams = Vec::new();
+    let mut buffer = vec![0; 256 << 10];
     while run.is_running() {
         streams.resize_with(FLOOD_CONNECTIONS, || stream(run.address(0)));
         for (stream, depth) in streams.iter_mut().zip(&mut depths) {
@@ -91,7 +92,8 @@ fn exceed_max_memory(run: &Run) {
             }
         }
         // The flooded node would evict so large a command.
-        let (mut client, unlink) = (Client::new(run, 1), format!("UNLINK {}", keys.join(" ")));
+        let mut client = Client::new(run, 1);
+        let unlink = format!("UNLINK {}", keys.join(" "));
         eventually("the values are deleted", || {
             client.request(&unlink).reply()?.parse::<u64>().ok()
         });

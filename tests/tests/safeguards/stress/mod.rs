@@ -84,7 +84,9 @@ fn stress(mode: &str, signal: Option<Signal>, duration: Duration) {
     let summary = summary(&run, &cluster);
     verify(&run, &mut cluster, &mut writers, &counters);
     if let Some(signal) = signal {
-        cluster.nodes.iter().for_each(|node| node.signal(signal));
+        for node in cluster.nodes.iter() {
+            node.signal(signal);
+        }
         for node in &mut cluster.nodes {
             assert!(node.wait().success() || signal == Signal::KILL, "a shutdown failed");
         }
@@ -124,7 +126,8 @@ fn supervise(
     cluster: &mut Cluster,
     clients: &[ScopedJoinHandle<'_, ()>],
 ) {
-    let (mut links, mut next_report) = (operator::Links::new(run), REPORT_INTERVAL);
+    let mut links = operator::Links::new(run);
+    let mut next_report = REPORT_INTERVAL;
     let start = Instant::now();
     while start.elapsed() < duration || !run.has_reached_all() {
         assert_alive(cluster);

@@ -28,7 +28,8 @@ const COMMANDS: [(&str, &str); 14] = [
 ];
 
 pub fn administer(run: &Run, node: u16) {
-    let (mut client, mut evicted) = (Client::new(run, node), 0);
+    let mut client = Client::new(run, node);
+    let mut evicted = 0;
     for round in (0..).take_while(|_| run.is_running()) {
         if COMMANDS.iter().all(|(line, pattern)| client.expect(line, pattern)) {
             run.reach(Goal::Administration);
@@ -40,7 +41,9 @@ pub fn administer(run: &Run, node: u16) {
             run.reach(Goal::Metrics);
         }
         if let Some(total) = evicted_clients(&mut client) {
-            (evicted..total).for_each(|_| run.reach(Goal::MaxClientMemory));
+            for _ in evicted..total {
+                run.reach(Goal::MaxClientMemory);
+            }
             evicted = total;
         }
         thread::sleep(2 * TICK);

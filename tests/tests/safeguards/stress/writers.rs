@@ -55,7 +55,9 @@ impl Writer {
             self.write(run, &mut writer, value);
             while run.is_running() {
                 if self.check(&mut reader).is_some() {
-                    self.keys.iter().for_each(|_| run.reach(Goal::CheckedRead));
+                    for _ in self.keys.iter() {
+                        run.reach(Goal::CheckedRead);
+                    }
                     break;
                 }
             }
@@ -113,7 +115,8 @@ impl Counter {
     }
 
     pub fn run(&self, run: &Run, node: u16) {
-        let (mut client, key) = (Client::new(run, node), self.goal);
+        let mut client = Client::new(run, node);
+        let key = self.goal;
         let load = format!("SCRIPT LOAD \"{}\"", Self::SCRIPT);
         while run.is_running() {
             if self.goal == Goal::Incr {
@@ -156,7 +159,8 @@ impl Counter {
     }
 
     fn checked_value(&self, reply: &str, min: u64) -> u64 {
-        let (value, allowed) = (number(reply).unwrap_or(0), min..=self.possible.load(SeqCst));
+        let value = number(reply).unwrap_or(0);
+        let allowed = min..=self.possible.load(SeqCst);
         assert!(allowed.contains(&value), "{:?} is {value}, not in {allowed:?}", self.goal);
         value
     }

@@ -54,7 +54,8 @@ enum Part {
 
 pub fn run(options: &Options) -> Result<()> {
     let Options { parts, pairs, baseline, connections } = options;
-    let (program, directory) = (binary()?, tempfile::tempdir_in(".")?);
+    let program = binary()?;
+    let directory = tempfile::tempdir_in(".")?;
     let data = directory.path();
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         match (part, baseline) {
@@ -118,7 +119,8 @@ fn compare_deletes(
     keys: u32,
 ) -> Result<()> {
     pairs.compare(name, &format!(" -P {PIPELINE}"), |side| {
-        let (server, command) = (&sides[side].0, sides[side].1);
+        let server = &sides[side].0;
+        let command = sides[side].1;
         fill(server, 0..pairs.operations(keys))?;
         pairs.pipelines(server, keys, move |batch: &mut Batch, number| {
             for key in (number * u64::from(PIPELINE)..).take(PIPELINE as usize).map(load::key) {

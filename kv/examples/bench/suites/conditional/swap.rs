@@ -62,7 +62,8 @@ impl Connection {
 
     /// Tries to increment a counter. Returns whether it did, and the counter's value afterwards.
     async fn attempt(&mut self, key: &str, expected: u64) -> Result<(bool, u64)> {
-        let (old, new) = (expected.to_string(), (expected + 1).to_string());
+        let old = expected.to_string();
+        let new = (expected + 1).to_string();
         let mut batch = Batch::default();
         let found = match self {
             Self::Increment(stream) => {
@@ -102,12 +103,15 @@ async fn client(
     spread: Option<Spread>,
     end: Instant,
 ) -> Result<Vec<Duration>> {
-    let (mut latencies, mut key, mut value) = (Vec::new(), HOT_KEY.to_string(), ZERO);
+    let mut latencies = Vec::new();
+    let mut key = HOT_KEY.to_string();
+    let mut value = ZERO;
     while Instant::now() < end {
         if let Some(spread) = &spread {
             (key, value) = spread.next();
         }
-        let (begin, mut is_done) = (Instant::now(), false);
+        let begin = Instant::now();
+        let mut is_done = false;
         // A turn must be completed, or later turns would expect the wrong value.
         while !is_done && (spread.is_some() || Instant::now() < end) {
             (is_done, value) = connection.attempt(&key, value).await?;
@@ -151,7 +155,8 @@ async fn measure(
 
 /// Compares Orrery, the first server, with etcd.
 pub fn compare(pairs: &pairs::Options, servers: &[Server; 2], clients: usize) -> Result<()> {
-    let (keys, time) = (u64::from(pairs.keys()) / 2, pairs.time(Duration::from_millis(1_500)));
+    let keys = u64::from(pairs.keys()) / 2;
+    let time = pairs.time(Duration::from_millis(1_500));
     block_on(etcd::wait_for_leader(servers[1].port()))?;
     block_on(create_counters(&servers[0], Method::Swap, keys))?;
     block_on(create_counters(&servers[1], Method::Etcd, keys))?;
@@ -162,7 +167,8 @@ pub fn compare(pairs: &pairs::Options, servers: &[Server; 2], clients: usize) ->
             [("SET IFEQ / etcd", Method::Swap), ("INCR / etcd", Method::Increment)]
         {
             pairs.compare(name, workload, |side| {
-                let (server, spread) = (&servers[side], is_spread.then_some(&spreads[side]));
+                let server = &servers[side];
+                let spread = is_spread.then_some(&spreads[side]);
                 block_on(async {
                     let connections =
                         open_all(server, [method, Method::Etcd][side], clients).await?;

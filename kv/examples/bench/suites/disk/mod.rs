@@ -117,7 +117,8 @@ fn recovery(pairs: u16, records: u64) -> Result<()> {
     require("redis-server", "redis-server")?;
     let [client, peer, port] = free_ports()?;
     let directory = tempfile::tempdir_in(".")?;
-    let (orrery_dir, redis_dir) = (directory.path().join("ours"), directory.path());
+    let orrery_dir = directory.path().join("ours");
+    let redis_dir = directory.path();
     let orrery = || orrery([client, peer], &orrery_dir);
     for (name, command, port) in
         [("orrery", orrery()?, client), ("redis-server", redis(port, redis_dir), port)]
@@ -153,7 +154,8 @@ fn recovery(pairs: u16, records: u64) -> Result<()> {
 /// Returns the disk usage of a directory, in bytes.
 fn disk_usage(directory: &Path) -> Result<u64> {
     use std::os::unix::fs::MetadataExt as _;
-    let (mut bytes, mut directories): (u64, Vec<PathBuf>) = (0, vec![directory.into()]);
+    let mut bytes: u64 = 0;
+    let mut directories: Vec<PathBuf> = vec![directory.into()];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory)? {
             let (entry, blocks) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;
@@ -169,7 +171,9 @@ fn space(keys: u64, writes: u64) -> Result<()> {
     let directory = tempfile::tempdir_in(".")?;
     let server = Server::start("orrery", orrery([client, peer], directory.path())?, client)?;
     write(client, 0..keys, 0)?;
-    let (before, begin, mut peak) = (server.cpu_us()?, Instant::now(), 0);
+    let before = server.cpu_us()?;
+    let begin = Instant::now();
+    let mut peak = 0;
     for round in 1..=writes / keys {
         // Pick keys at random, so that some stay unwritten for a long time.
         let random_key = |number: u64| xxh3_64(&(round * keys + number).to_le_bytes()) % keys;
@@ -186,7 +190,8 @@ fn space(keys: u64, writes: u64) -> Result<()> {
         before == settled
     })?;
     let live = keys * (KEY + VALUE) as u64;
-    let (peak, settled) = (peak as f64 / live as f64, settled as f64 / live as f64);
+    let peak = peak as f64 / live as f64;
+    let settled = settled as f64 / live as f64;
     print_line(&format!(
         "{keys} keys, {writes} writes in {seconds:.0} s, {cpu:.2} us of CPU time each"
     ))?;

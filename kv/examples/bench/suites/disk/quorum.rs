@@ -61,7 +61,8 @@ impl Connection {
         if cluster.is_etcd {
             return Ok(Self::Etcd(etcd::Connection::open(port).await?));
         }
-        let (mut stream, mut batch) = (connect(port).await?, Batch::default());
+        let mut stream = connect(port).await?;
+        let mut batch = Batch::default();
         batch.push(&["CONSISTENCY", "READ", level, "WRITE", level], "+OK\r\n");
         batch.exchange(&mut stream).await?;
         Ok(Self::Orrery(stream))
@@ -69,7 +70,8 @@ impl Connection {
 
     /// Sends one request per key, and waits for the replies. All keys have the same value.
     async fn execute(&mut self, request: Request, keys: impl Iterator<Item = u64>) -> Result<()> {
-        let (mut batch, value) = (Batch::default(), "0".repeat(VALUE));
+        let mut batch = Batch::default();
+        let value = "0".repeat(VALUE);
         let found = format!("${VALUE}\r\n{value}\r\n");
         for key in keys.map(load::key) {
             match (&mut *self, request) {
@@ -100,7 +102,8 @@ async fn client(
     let key = |index: u64| (number * keys_per_client + index % keys_per_client) % load.keys;
     let mut latencies = Vec::new();
     while begin.elapsed() < load.time {
-        let (first, mut since) = (latencies.len() as u64 * batch_size, Instant::now());
+        let first = latencies.len() as u64 * batch_size;
+        let mut since = Instant::now();
         if let Some(rate) = load.rate {
             let due = begin + Duration::from_secs_f64((first * clients + number) as f64 / rate);
             if due > since {
@@ -117,9 +120,10 @@ async fn client(
 
 async fn measure(cluster: &Cluster, load: Load) -> Result<Measurement> {
     // At a fixed rate, requests are not batched.
-    let (clients_per_connection, batch_size) = match cluster.is_etcd || load.rate.is_some() {
-        true => (load.pipeline, 1),
-        false => (1, load.pipeline as u64),
+    let (clients_per_connection, batch_size) = if cluster.is_etcd || load.rate.is_some() {
+        (load.pipeline, 1)
+    } else {
+        (1, load.pipeline as u64)
     };
     let mut connections = Vec::new();
     for port in cluster.server.ports.iter().cycle().take(CONNECTIONS) {
@@ -132,7 +136,8 @@ async fn measure(cluster: &Cluster, load: Load) -> Result<Measurement> {
         }
         connections.push(first);
     }
-    let (clients, begin) = (connections.len() as u64, Instant::now());
+    let clients = connections.len() as u64;
+    let begin = Instant::now();
     let start =
         |(number, connection)| client(connection, (number, clients), batch_size, load, begin);
     drive(&cluster.server, batch_size, (0..).zip(connections).map(start)).await
@@ -140,7 +145,8 @@ async fn measure(cluster: &Cluster, load: Load) -> Result<Measurement> {
 
 /// Writes all keys.
 async fn fill(cluster: &Cluster, keys: u64) -> Result<()> {
-    let (mut tasks, part) = (JoinSet::new(), keys.div_ceil(200));
+    let mut tasks = JoinSet::new();
+    let part = keys.div_ceil(200);
     for first in (0..keys).step_by(part as usize) {
         let mut connection = Connection::open(cluster, cluster.server.port(), "ALL").await?;
         tasks.spawn(async move { connection.execute(Request::Put, first..first + part).await });
@@ -167,7 +173,9 @@ async fn row(clusters: &[Cluster], load: Load, pairs: u16) -> Result<f64> {
             median_of(&|round| round.get(1).map(figure)),
         )
     };
-    let (rate, cpu, p99) = (both(|m| m.rate), both(|m| m.cpu_us), both(|m| m.p99_ms));
+    let rate = both(|m| m.rate);
+    let cpu = both(|m| m.cpu_us);
+    let p99 = both(|m| m.p99_ms);
     let ratio = median_of(&|round| Some(round[0].rate / round.get(1)?.rate));
     let request = if load.request == Request::Put { "put" } else { "get" };
     let mode = load.rate.map_or(format!("{} in flight", load.pipeline), |_| "fixed rate".into());

@@ -42,7 +42,8 @@ struct Batch {
 
 impl Batch {
     fn new(protocol: Protocol, load: &Load) -> Self {
-        let (key, value) = (format!("key:{:0>DIGITS$}", 0), "x".repeat(load.value));
+        let key = format!("key:{:0>DIGITS$}", 0);
+        let value = "x".repeat(load.value);
         let mut batch = Self { bytes: Vec::new(), keys: Vec::new(), replies: Vec::new() };
         for _ in 0..load.pipeline {
             let begin = batch.bytes.len();
@@ -107,7 +108,8 @@ impl Batch {
 pub async fn fill(protocol: Protocol, port: u16, load: Load) -> Result<()> {
     const BATCH: usize = 100;
     let mut batch = Batch::new(protocol, &Load { is_get: false, pipeline: BATCH, ..load });
-    let (mut stream, mut buffer) = (connect(port).await?, Vec::new());
+    let mut stream = connect(port).await?;
+    let mut buffer = Vec::new();
     for first in (0..load.keys).step_by(BATCH) {
         for command in 0..BATCH {
             batch.set_key(command, (first + command as u32).min(load.keys - 1));
@@ -134,12 +136,14 @@ pub async fn run(
     time: Duration,
 ) -> Result<(u64, Vec<Duration>)> {
     let batch = Batch::new(protocol, &load);
-    let (end, mut tasks) = (Instant::now() + time, JoinSet::new());
+    let end = Instant::now() + time;
+    let mut tasks = JoinSet::new();
     for (seed, mut stream) in (0..).zip(streams) {
         let mut batch = batch.clone();
         tasks.spawn(async move {
             let mut random = ChaCha8Rng::seed_from_u64(seed);
-            let (mut latencies, mut buffer) = (Vec::new(), Vec::with_capacity(batch.replies.len()));
+            let mut latencies = Vec::new();
+            let mut buffer = Vec::with_capacity(batch.replies.len());
             while Instant::now() < end {
                 for command in 0..load.pipeline {
                     batch.set_key(command, random.random_range(0..load.keys));

@@ -115,9 +115,10 @@ pub fn run(options: Options) -> Result<()> {
     }
     // Each of up to 1,000 connections needs a file descriptor.
     raise_file_limit(2_000)?;
-    let (turns, time) = match options.quick {
-        true => (1, Duration::from_millis(30)),
-        false => (options.turns, Duration::from_millis(options.time)),
+    let (turns, time) = if options.quick {
+        (1, Duration::from_millis(30))
+    } else {
+        (options.turns, Duration::from_millis(options.time))
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut report = Report::new(turns, time);

@@ -123,11 +123,14 @@ impl Report {
             }
             let values = || rows().map(|row| row.value as f64);
             let points = || curves.iter().flat_map(|curve| &curve.points).map(|point| point.1);
-            let (min, max) = (points().fold(f64::MAX, f64::min), points().fold(0.0, f64::max));
-            let (from, to) = (values().fold(f64::MAX, f64::min), values().fold(1.0, f64::max));
+            let min = points().fold(f64::MAX, f64::min);
+            let max = points().fold(0.0, f64::max);
+            let from = values().fold(f64::MAX, f64::min);
+            let to = values().fold(1.0, f64::max);
             let x = Axis { name: part.into(), from, to, is_log: to >= 10.0 };
             // On a log scale, equal distances are equal ratios.
-            let (from, to) = (min.max(0.001), max.max(0.001));
+            let from = min.max(0.001);
+            let to = max.max(0.001);
             let y = Axis { name: unit.into(), from, to, is_log: true };
             Panel { title: if is_get { "GET" } else { "SET" }.into(), x, y, curves }
         };

@@ -78,7 +78,8 @@ pub struct Running {
 impl Running {
     /// Starts `members` processes, with `owners` replicas of each key.
     pub fn start(server: &Server, members: usize, owners: usize) -> Result<Self> {
-        let (mut ports, mut peers) = (Vec::new(), Vec::new());
+        let mut ports = Vec::new();
+        let mut peers = Vec::new();
         for _ in 0..members {
             let [client, peer] = free_ports()?;
             ports.push(client);
@@ -116,7 +117,8 @@ impl Running {
                 name => Process::start(name, &mut command)?,
             });
         }
-        let (name, protocol) = (server.name, server.protocol);
+        let name = server.name;
+        let protocol = server.protocol;
         let running = Self { name, protocol, processes, ports, filled: (0, 0) };
         running.wait()?;
         Ok(running)
@@ -149,7 +151,8 @@ impl Running {
             self.filled = (0, 0);
         }
         let streams = load::connect_all(&self.ports, load).await?;
-        let (before, begin) = (self.cpu_us()?, std::time::Instant::now());
+        let before = self.cpu_us()?;
+        let begin = std::time::Instant::now();
         let done = load::run(self.protocol, streams, load, time).await;
         let (count, mut latencies) = done.map_err(|error| format!("{}: {error}", self.name))?;
         let seconds = begin.elapsed().as_secs_f64();

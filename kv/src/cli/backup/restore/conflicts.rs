@@ -32,7 +32,8 @@ pub fn find(
     now: Timestamp,
     progress: &mut Progress,
 ) -> Result<BTreeMap<Key, Outcome>> {
-    let (mut reader, mut conflicts) = (ClusterReader::connect(connect, timeout)?, BTreeMap::new());
+    let mut reader = ClusterReader::connect(connect, timeout)?;
+    let mut conflicts = BTreeMap::new();
     if !reader.has_conditional_writes {
         return Ok(conflicts);
     }

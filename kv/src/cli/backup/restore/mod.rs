@@ -102,7 +102,8 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
     let limits = restore.limits()?;
     let (cluster, total) = verify_backup(args, &parts, &limits, &mut progress)?;
     let kept = restore.kept_keys(&parts, &mut progress)?;
-    let (mut window, mut bytes) = (Vec::new(), 0);
+    let mut window = Vec::new();
+    let mut bytes = 0;
     let started = now();
     let passes = BackupDir::all().flat_map(|slots| PASSES.map(move |pass| (slots.clone(), pass)));
     for (slots, pass) in passes {
@@ -128,9 +129,10 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
         bytes = 0;
     }
     progress.end();
-    match args.node.json {
-        true => print_line(&restore.report.json(&cluster, as_new_writes))?,
-        false => print_line(&restore.report.text())?,
+    if args.node.json {
+        print_line(&restore.report.json(&cluster, as_new_writes))?;
+    } else {
+        print_line(&restore.report.text())?;
     }
     Ok(restore.report.is_complete())
 }
@@ -184,7 +186,8 @@ impl SizeCheck {
 
     /// Fails if any record is too long, so that a restore that cannot complete writes nothing.
     fn ensure_all_fit(&self, limits: &Limits) -> Result<()> {
-        let (records, required) = (self.records, self.required);
+        let records = self.records;
+        let required = self.required;
         ensure!(
             records == 0,
             "{records} records exceed this cluster's limits (--max-key {}, --max-value {}); nothing was \
@@ -206,7 +209,9 @@ fn verify_backup(
     limits: &Limits,
     progress: &mut Progress,
 ) -> Result<(String, u64)> {
-    let (total_parts, mut total, mut cluster) = (BackupDir::all().count(), 0, None);
+    let total_parts = BackupDir::all().count();
+    let mut total = 0;
+    let mut cluster = None;
     let mut size_check = SizeCheck::default();
     for (index, slots) in BackupDir::all().enumerate() {
         let mut part = parts.read(&slots)?;
@@ -297,7 +302,8 @@ impl Restore<'_> {
     /// Restores a window of records, retrying until each has an outcome.
     fn write(&mut self, records: Vec<(Key, Record)>) -> Result<()> {
         let timeout = Duration::from_secs(self.args.timeout.into());
-        let (mut window, mut last_progress) = (Window::new(records), Instant::now());
+        let mut window = Window::new(records);
+        let mut last_progress = Instant::now();
         while !window.is_done() {
             let before = self.report.total();
             let result = self.attempt(&mut window);
@@ -314,14 +320,14 @@ impl Restore<'_> {
                 Err(RestoreError::Transient(error))
                     if !self.policy.has_waited && is_from_the_future(&error.to_string()) =>
                 {
-                    (self.policy.has_waited, last_progress) = (true, Instant::now());
+                    self.policy.has_waited = true;
+                    last_progress = Instant::now();
                 }
                 Err(RestoreError::Transient(error) | RestoreError::Permanent(error)) => {
-                    let advice = match self.args.anew || self.args.undelete || self.args.overwrite {
-                        true => {
-                            "running the command again may rewrite keys that clients have changed since"
-                        }
-                        false => "it is safe to run the command again",
+                    let advice = if self.args.anew || self.args.undelete || self.args.overwrite {
+                        "running the command again may rewrite keys that clients have changed since"
+                    } else {
+                        "it is safe to run the command again"
                     };
                     let restored = self.report.restored();
                     return Err(

@@ -99,7 +99,8 @@ impl Report {
     }
 
     pub fn text(&self) -> String {
-        let (records, values) = (self.restored(), sum(&self.values, &RESTORED));
+        let records = self.restored();
+        let values = sum(&self.values, &RESTORED);
         let mut lines = vec![format!("{records} records restored ({values} values)")];
         for (outcome, explanation) in EXPLANATIONS {
             let count = self.records[outcome as usize];

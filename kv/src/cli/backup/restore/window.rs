@@ -139,10 +139,10 @@ impl Window {
             }
             let error = error_message(answer);
             // A record from a clock that was ahead must not block the rest of the restore.
-            match error.starts_with("TOOLATE") || (policy.has_waited && is_from_the_future(&error))
-            {
-                true => merged.push((index, true)),
-                false => self.fail(error),
+            if error.starts_with("TOOLATE") || (policy.has_waited && is_from_the_future(&error)) {
+                merged.push((index, true))
+            } else {
+                self.fail(error)
             }
         }
         Ok(merged)
@@ -257,7 +257,9 @@ mod tests {
             Policy { undelete: true, ..none },
             Policy { overwrite: true, ..none },
         ];
-        let (deleted, newer, late) = (SupersededByDelete, SupersededByValue, RejectedAndRewritten);
+        let deleted = SupersededByDelete;
+        let newer = SupersededByValue;
+        let late = RejectedAndRewritten;
         for (is_rejected, is_live, found, expected) in [
             (false, true, Same, [Applied; 4]),
             (false, true, Absent, [deleted, deleted, Rewritten, Rewritten]),

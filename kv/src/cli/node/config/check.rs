@@ -55,7 +55,9 @@ pub fn run(args: &ConfigCheckArgs, layers: &Layers) -> Result<bool> {
             settings.advertise_peer
         ));
     }
-    layers.warnings.iter().for_each(|text| print_diagnostic(&format_args!("warning: {text}")));
+    for text in layers.warnings.iter() {
+        print_diagnostic(&format_args!("warning: {text}"));
+    }
     let rows = layers.settings.iter().map(|it| (it, effective(it, &args.serve, &settings)));
     if args.json {
         let entry = |(setting, value): (&Setting, Value)| {

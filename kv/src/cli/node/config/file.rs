@@ -34,8 +34,8 @@ fn parse(text: &str) -> Result<Vec<Entry>> {
     pairs.sort_by_key(|(key, _)| key.span().start);
     // Each key is an option, so a longer file is certain to have an unknown key among these.
     for (key, value) in pairs.into_iter().take(MAX_KEYS) {
-        let (name, line) =
-            (key.get_ref().to_lowercase().replace('_', "-"), line_at(key.span().start));
+        let name = key.get_ref().to_lowercase().replace('_', "-");
+        let line = line_at(key.span().start);
         if let Some(first) = entries.iter().find(|entry| entry.name == name) {
             bail!("line {line}: {name} is already set in line {}", first.line);
         }

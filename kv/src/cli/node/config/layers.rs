@@ -120,8 +120,8 @@ impl Layers {
             let id = setting.arg.get_id().as_str();
             if matches.value_source(id) == Some(ValueSource::CommandLine) {
                 let values: Vec<&OsStr> = matches.get_raw(id).into_iter().flatten().collect();
-                (setting.value, setting.source) =
-                    (Some(values.join(OsStr::new(","))), Source::Flag);
+                setting.value = Some(values.join(OsStr::new(",")));
+                setting.source = Source::Flag;
             }
         }
         let mut variables = Vec::new();
@@ -175,7 +175,8 @@ impl Layers {
         for (index, value, source) in layer.into_iter().filter(|(_, value, _)| !value.is_empty()) {
             let Setting { arg, .. } = &self.settings[index];
             let value = self.settings[index].check(&value).with_context(|| {
-                let (value, name) = (value.to_string_lossy(), self.settings[index].name());
+                let value = value.to_string_lossy();
+                let name = self.settings[index].name();
                 format!("{source}: invalid value \"{value:.200}\" for {name}")
             })?;
             let setting = Setting { arg: arg.clone(), value: Some(value), source };
@@ -186,7 +187,8 @@ impl Layers {
                 continue;
             }
             if let Some((_, other)) = rivals.next() {
-                let (name, source) = (setting.name(), &setting.source);
+                let name = setting.name();
+                let source = &setting.source;
                 bail!("{source}: {name} cannot be used with {} ({})", other.name(), other.source);
             }
             self.settings[index] = setting;

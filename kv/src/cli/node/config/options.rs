@@ -177,18 +177,12 @@ impl LimitArgs {
 
 /// Parses a peer address: a host and a nonzero port.
 fn peer_address(text: &str) -> Result<String, AddressError> {
-    match is_address(text) {
-        true => Ok(text.to_string()),
-        false => Err(AddressError::InvalidPeer),
-    }
+    if is_address(text) { Ok(text.to_string()) } else { Err(AddressError::InvalidPeer) }
 }
 
 /// Parses an address to advertise, which must not be a wildcard.
 fn advertised_address(text: &str) -> Result<String, AddressError> {
-    match is_wildcard(text) {
-        true => Err(AddressError::Wildcard),
-        false => peer_address(text),
-    }
+    if is_wildcard(text) { Err(AddressError::Wildcard) } else { peer_address(text) }
 }
 
 /// Returns whether the host is the unspecified address, `0.0.0.0` or `[::]`.

@@ -44,8 +44,8 @@ pub struct SecurityArgs {
 impl SecurityArgs {
     /// Copies the flags, and the password in the environment, to a server's options.
     pub fn apply(&self, options: &mut Options) -> Result<()> {
-        (options.acl_file, options.password_file) =
-            (self.acl_file.clone(), self.password_file.clone());
+        options.acl_file = self.acl_file.clone();
+        options.password_file = self.password_file.clone();
         let password = password_from_environment().filter(|_| self.password_file.is_none());
         let password = password.map(Password::new).transpose();
         options.password = password.with_context(|| format!("cannot use {PASSWORD_VARIABLE}"))?;

@@ -51,8 +51,8 @@ impl ServeArgs {
         );
         // A tombstone must outlive any write that it supersedes. The default bounds are exempt, so that any grace period
         // stays valid with them.
-        let (defaults, lifetime) =
-            (NodeConfig::default(), 2 * self.request_timeout + self.max_clock_drift);
+        let defaults = NodeConfig::default();
+        let lifetime = 2 * self.request_timeout + self.max_clock_drift;
         let is_raised = lifetime
             > 2 * defaults.request_timeout.duration() + defaults.max_clock_drift.duration();
         ensure!(
@@ -95,12 +95,16 @@ impl ServeArgs {
             clock_offset_ms: self.clock_offset_ms,
             ..defaults
         };
-        let mut options = Options::default();
-        (options.max_memory, options.require_data) = (self.max_memory, self.require_data);
-        options.non_atomic_multi = self.non_atomic_multi;
-        options.cluster_masters_only = self.cluster_masters_only;
-        (options.zone, options.interim_zone) = (self.zone.clone(), self.interim_zone.clone());
-        options.weight = self.weight;
+        let mut options = Options {
+            max_memory: self.max_memory,
+            require_data: self.require_data,
+            non_atomic_multi: self.non_atomic_multi,
+            cluster_masters_only: self.cluster_masters_only,
+            zone: self.zone.clone(),
+            interim_zone: self.interim_zone.clone(),
+            weight: self.weight,
+            ..Options::default()
+        };
         options.http.clone_from(&self.http);
         options.expected = RingSettings {
             replication: self.replication.map(usize::from),
@@ -113,9 +117,10 @@ impl ServeArgs {
 
     fn start(&self, own: &String) -> Result<Start> {
         if self.join.is_empty() || self.initial_cluster.contains(own) {
-            let members = match self.initial_cluster.is_empty() {
-                true => vec![own.clone()],
-                false => self.initial_cluster.clone(),
+            let members = if self.initial_cluster.is_empty() {
+                vec![own.clone()]
+            } else {
+                self.initial_cluster.clone()
             };
             let replication = self.replication.map_or(DEFAULT_REPLICATION, usize::from);
             return Ok(Start::Form { members, replication, name: self.cluster_name.clone() });

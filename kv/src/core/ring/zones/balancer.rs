@@ -77,13 +77,16 @@ impl Goal {
 
     /// Calls `visit` with the replicas of each gap, and returns each member's share minus its target.
     fn excess(&self, layout: &Layout, mut visit: impl FnMut(&[Pick])) -> Vec<f64> {
-        let (tokens, mut picks) = (layout.tokens(), Vec::new());
+        let tokens = layout.tokens();
+        let mut picks = Vec::new();
         let mut excess = Vec::from_iter(self.targets.iter().map(|target| -target));
         for gap in 0..tokens.len() {
             let walk = tokens[gap..].iter().chain(&tokens[..gap]);
             self.rule.select(walk.map(|token| token.member), &mut picks);
             let width = layout.gap(gap) as f64;
-            picks.iter().for_each(|pick| excess[pick.member] += width);
+            for pick in picks.iter() {
+                excess[pick.member] += width;
+            }
             visit(&picks);
         }
         excess
@@ -121,7 +124,9 @@ impl Goal {
         let mut lost = vec![0.0; excess.len()];
         for (gap, cost) in costs.iter_mut().enumerate() {
             taken.retain(|(last, ..)| *last >= gap);
-            taken.iter().for_each(|(_, loser, width)| lost[*loser] += width);
+            for (_, loser, width) in taken.iter() {
+                lost[*loser] += width;
+            }
             let gained: f64 = taken.iter().map(|(.., width)| width).sum();
             let mut added = Quadratic { constant: change(member, gained), ..Quadratic::default() };
             if let Some(Pick { member: loser, .. }) = displaced[gap] {
@@ -143,7 +148,9 @@ impl Balancer {
         let mut layout = Layout::new(size);
         for seat in seats {
             let member = layout.add_member();
-            seat.tokens.iter().for_each(|token| layout.insert(token.0.into(), member));
+            for token in seat.tokens.iter() {
+                layout.insert(token.0.into(), member);
+            }
         }
         let weights = Vec::from_iter(seats.iter().map(|it| f64::from(it.placement.weight.get())));
         let goal = |rule, importance| Goal::new(rule, &weights, size, importance);
@@ -163,7 +170,9 @@ impl Balancer {
 
     /// Returns the tokens for the last member, which has none yet. No other token moves, and none lies on `occupied`.
     pub fn join(mut self, occupied: impl Iterator<Item = Slot>) -> Vec<Slot> {
-        occupied.for_each(|slot| _ = self.layout.take(slot));
+        for slot in occupied {
+            self.layout.take(slot);
+        }
         let joiner = self.layout.members() - 1;
         self.place_first(joiner);
         // A joiner takes slots only from the members just behind its tokens, so fewer tokens would overdraw them.
@@ -172,7 +181,9 @@ impl Balancer {
         for count in [count, count * 3 / 2, count * 2].map(|it| it.min(MAX_WEIGHTED_TOKENS)) {
             let mut attempt = self.clone();
             attempt.grow(joiner, count, 0.0);
-            (0..count.min(MAX_PASSES)).for_each(|pass| attempt.move_token(joiner, pass));
+            for pass in 0..count.min(MAX_PASSES) {
+                attempt.move_token(joiner, pass);
+            }
             let deviation = attempt.max_deviation();
             if best.as_ref().is_none_or(|(lowest, _)| deviation < *lowest) {
                 best = Some((deviation, attempt.layout.tokens_of(joiner)));
@@ -193,9 +204,12 @@ impl Balancer {
     pub fn rebalance(&mut self) -> Vec<Vec<Slot>> {
         let members = 0..self.layout.members();
         for member in members.clone() {
-            let (tokens, wanted) = (self.layout.tokens_of(member), self.token_counts[member]);
+            let tokens = self.layout.tokens_of(member);
+            let wanted = self.token_counts[member];
             let surplus = if 2 * tokens.len() > 3 * wanted { tokens.len() - wanted } else { 0 };
-            (0..surplus).for_each(|turn| self.layout.remove(tokens[turn * tokens.len() / surplus]));
+            for turn in 0..surplus {
+                self.layout.remove(tokens[turn * tokens.len() / surplus]);
+            }
         }
         for member in members.clone() {
             let wanted = self.token_counts[member];
@@ -245,7 +259,9 @@ impl Balancer {
     fn place(&mut self, member: usize, fraction: f64) {
         let layout = &self.layout;
         let mut costs = vec![Quadratic::default(); layout.tokens().len()];
-        self.goals.iter().for_each(|goal| goal.add_costs(layout, (member, fraction), &mut costs));
+        for goal in self.goals.iter() {
+            goal.add_costs(layout, (member, fraction), &mut costs);
+        }
         let mean = self.goals[0].targets.iter().sum::<f64>() / layout.members() as f64;
         let evenness = 2.0 * GAPS_IMPORTANCE / (mean * mean);
         let in_gap = |(gap, mut cost): (usize, Quadratic)| {

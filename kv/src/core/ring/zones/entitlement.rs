@@ -12,7 +12,8 @@ type Claim = (f64, f64, f64);
 fn divide(total: f64, claims: &[Claim]) -> Vec<f64> {
     let parts = |unit: f64| claims.iter().map(move |(by, min, max)| (by * unit).clamp(*min, *max));
     // No weight is below 1.
-    let (mut low, mut high) = (0.0, total);
+    let mut low = 0.0;
+    let mut high = total;
     for _ in 0..BISECTIONS {
         let middle = (low + high) / 2.0;
         if parts(middle).sum::<f64>() < total { low = middle } else { high = middle }
@@ -36,7 +37,9 @@ pub fn of_members(rule: &Rule, weights: &[f64], copies: &[f64]) -> Vec<f64> {
     for (zone, copies) in copies.iter().enumerate() {
         let members = (0..weights.len()).filter(|member| rule.zone_of()[*member] == zone);
         let claims = Vec::from_iter(members.clone().map(|member| (weights[member], 0.0, 1.0)));
-        members.zip(divide(*copies, &claims)).for_each(|(member, part)| parts[member] = part);
+        for (member, part) in members.zip(divide(*copies, &claims)) {
+            parts[member] = part;
+        }
     }
     parts
 }

@@ -123,7 +123,8 @@ impl Ring {
             return Err(ReconfigurationError::WithoutZone(without_zone));
         }
         let mut balancer = Balancer::new(&seats, self.replication(), self.size());
-        let (deviation, tokens) = (balancer.max_deviation(), balancer.rebalance());
+        let deviation = balancer.max_deviation();
+        let tokens = balancer.rebalance();
         if seats == before && deviation - balancer.max_deviation() < MIN_IMPROVEMENT {
             return Ok(None);
         }
@@ -189,7 +190,9 @@ impl Ring {
     pub fn shares(&self) -> BTreeMap<NodeId, usize> {
         let mut shares = BTreeMap::from_iter(self.value.seats(Side::New).map(|seat| (seat.id, 0)));
         for (owners, slots) in self.set_sizes() {
-            owners.members(owners.new_set()).for_each(|id| *shares.entry(id).or_default() += slots);
+            for id in owners.members(owners.new_set()) {
+                *shares.entry(id).or_default() += slots;
+            }
         }
         shares
     }
@@ -197,7 +200,8 @@ impl Ring {
     /// Returns the number of slots to which each member of [`Ring::shares`] is entitled: its weight's part of what its zone
     /// holds, and at most one full copy.
     pub fn entitlements(&self) -> BTreeMap<NodeId, f64> {
-        let (shares, size) = (self.shares(), f64::from(self.size()));
+        let shares = self.shares();
+        let size = f64::from(self.size());
         let placements = self.value.seats(Side::New).map(|seat| seat.placement);
         let (rule, weights) = self.rule_and_weights(placements);
         let mut copies = vec![0.0; rule.zones()];

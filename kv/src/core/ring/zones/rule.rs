@@ -46,7 +46,9 @@ impl Rule {
     /// Like [`Rule::new`], from the index of each member's zone. The indexes have no gaps.
     pub fn of_zones(zone_of: Vec<usize>, replication: usize) -> Self {
         let mut sizes = vec![0; zone_of.iter().max().map_or(0, |last| last + 1)];
-        zone_of.iter().for_each(|zone| sizes[*zone] += 1);
+        for zone in zone_of.iter() {
+            sizes[*zone] += 1;
+        }
         let replicas = replication.min(zone_of.len());
         let below = |rank: usize| sizes.iter().map(|size| rank.min(*size)).sum::<usize>();
         let full_ranks = (0..=replicas).take_while(|rank| below(*rank) <= replicas).last();
@@ -78,7 +80,8 @@ impl Rule {
     #[inline]
     pub fn select(&self, walk: impl Iterator<Item = usize>, picks: &mut Vec<Pick>) {
         picks.clear();
-        let (mut seen, mut extra) = (NodeSet::EMPTY, self.extra);
+        let mut seen = NodeSet::EMPTY;
+        let mut extra = self.extra;
         let mut ranks = [0_u8; 1 << u8::BITS];
         for (distance, member) in walk.enumerate() {
             if !seen.insert(member) {

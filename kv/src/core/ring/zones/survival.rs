@@ -40,7 +40,8 @@ impl Ring {
     pub fn zone_losses(&self) -> Vec<ZoneLoss> {
         let sets = self.set_sizes();
         let loss = |(zone, members): (&Zone, BTreeSet<NodeId>)| {
-            let (mut slots_without_quorum, mut slots_lost) = (0, 0);
+            let mut slots_without_quorum = 0;
+            let mut slots_lost = 0;
             for (owners, slots) in &sets {
                 let others = owners.positions(|id| !members.contains(id));
                 let has_quorum = |set: NodeSet| 2 * set.and(others).len() > set.len();
@@ -52,7 +53,8 @@ impl Ring {
                 }
             }
             let others = self.states().keys().filter(|id| !members.contains(id)).collect();
-            let (zone, keeps_majority) = (zone.clone(), self.is_majority(&others));
+            let zone = zone.clone();
+            let keeps_majority = self.is_majority(&others);
             ZoneLoss { zone, members, slots_without_quorum, slots_lost, keeps_majority }
         };
         self.members_by_zone().into_iter().map(loss).collect()

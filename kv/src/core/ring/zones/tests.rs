@@ -30,7 +30,8 @@ fn then(ring: &Ring, changes: &[Change], is_synced: bool) -> Ring {
 fn rebalancing(ring: &Ring, placements: &[Placement]) -> Option<Ring> {
     let placements = ring.states().keys().zip(placements.iter().cloned()).collect();
     let joint = ring.rebalanced(&placements).unwrap()?;
-    assert!(joint.is_joint() && ring.may_be_followed_by(&joint));
+    assert!(joint.is_joint());
+    assert!(ring.may_be_followed_by(&joint));
     Some(joint)
 }
 
@@ -56,7 +57,8 @@ fn joining(ring: &Ring, placement: Placement) -> Ring {
 fn gainers_and_losers(joint: &Ring) -> [BTreeSet<NodeId>; 2] {
     [true, false].map(|gains| {
         let differ = joint.owner_sets().flat_map(|owners| {
-            let (old, new) = (owners.old(), owners.new_set());
+            let old = owners.old();
+            let new = owners.new_set();
             owners.members(if gains { new.without(old) } else { old.without(new) })
         });
         differ.collect()
@@ -188,11 +190,8 @@ fn joins_in_any_order_end_balanced_and_survive_the_loss_of_a_zone() {
         let mut zones = order.bytes().map(|zone| placement(usize::from(zone - b'0'), 1));
         let first = rebalanced(&plain(1, 3, RING_SIZE), &[zones.next().unwrap()]);
         let ring = zones.fold(first, |ring, next| then(&joining(&ring, next), &[], true));
-        assert!(
-            max_deviation(&ring) <= 0.1 && ring.survives_zone_loss(),
-            "{order}: {:?}",
-            ring.shares()
-        );
+        assert!(max_deviation(&ring) <= 0.1, "{order}: {:?}", ring.shares());
+        assert!(ring.survives_zone_loss(), "{order}: {:?}", ring.shares());
     }
 }
 
@@ -236,12 +235,16 @@ fn rebalance_keeps_the_old_replicas_until_it_completes_or_is_cancelled() {
         );
         assert_eq!(cancelled.owners(slot), ring.owners(slot));
     }
-    assert!(!cancelled.has_zones() && cancelled.is_extended() && !joint.reporters().is_empty());
+    assert!(!cancelled.has_zones());
+    assert!(cancelled.is_extended());
+    assert!(!joint.reporters().is_empty());
     let mut shortcut = done.value.clone();
     shortcut.epoch = joint.epoch();
     assert!(!ring.may_be_followed_by(&shortcut.try_into().unwrap()));
     let evicted = then(&then(&joint, &[Change::Evict(NodeId(1))], false), &[], true);
-    assert!(evicted.survives_zone_loss() && !evicted.has(NodeId(1)) && !evicted.is_joint());
+    assert!(evicted.survives_zone_loss());
+    assert!(!evicted.has(NodeId(1)));
+    assert!(!evicted.is_joint());
 }
 
 #[test]
@@ -286,9 +289,8 @@ fn zone_loss_is_computed_from_the_replica_sets() {
 
 #[test]
 fn outage_takes_most_of_a_zone_and_a_replacement_comes_from_the_same_zone() {
-    let (ring, ids) = (zoned(&[0, 0, 0, 1, 1, 2], 3), |ids: &[u32]| {
-        BTreeSet::from_iter(ids.iter().copied().map(NodeId))
-    });
+    let ring = zoned(&[0, 0, 0, 1, 1, 2], 3);
+    let ids = |ids: &[u32]| BTreeSet::from_iter(ids.iter().copied().map(NodeId));
     assert_eq!(ring.members_in_outage(&ids(&[1, 4])), ids(&[]));
     assert_eq!(ring.members_in_outage(&ids(&[1, 2, 6])), ids(&[1, 2, 3, 6]));
     assert_eq!(zoned(&[0; 4], 3).members_in_outage(&ids(&[1, 2, 3])), ids(&[]));
@@ -301,9 +303,12 @@ fn outage_takes_most_of_a_zone_and_a_replacement_comes_from_the_same_zone() {
 
 #[test]
 fn limits_only_rise_and_keep_the_cluster_id() {
-    let (ring, limits) = (plain(3, 3, 64), Limits { key: 50, value: 1_000 });
+    let ring = plain(3, 3, 64);
+    let limits = Limits { key: 50, value: 1_000 };
     let raised = ring.with_raised_limits(limits).unwrap().unwrap();
-    assert!(ring.may_be_followed_by(&raised) && raised.is_extended() && !raised.is_joint());
+    assert!(ring.may_be_followed_by(&raised));
+    assert!(raised.is_extended());
+    assert!(!raised.is_joint());
     assert_eq!(
         (raised.cluster(), raised.limits(), raised.members()),
         (ring.cluster(), limits, ring.members())

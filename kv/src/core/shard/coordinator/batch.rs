@@ -40,7 +40,8 @@ impl Shard {
         request: Request,
         env: &mut impl Env,
     ) -> Option<Request> {
-        let (me, owners) = (self.config.node, self.ring.owners(slot));
+        let me = self.config.node;
+        let owners = self.ring.owners(slot);
         let is_owner = owners.position(me).is_some();
         if self.ring.is_joint() || owners.are_only(me) {
             return Some(request);
@@ -112,7 +113,8 @@ impl Shard {
             self.batches.closed.push(closed);
         }
         let batch = open.get_or_insert_with(|| {
-            let (items, shares) = (Vec::with_capacity(capacity), Vec::new());
+            let items = Vec::with_capacity(capacity);
+            let shares = Vec::new();
             Batch {
                 is_write,
                 level,
@@ -165,7 +167,8 @@ impl Shard {
     }
 
     fn send_batch(&mut self, mut batch: Batch, env: &mut impl Env) {
-        let (first, count) = (self.next_op, batch.items.len());
+        let first = self.next_op;
+        let count = batch.items.len();
         self.next_op = first.plus(count);
         env.count_event(Event::BatchSent, 1);
         env.count_event(Event::BatchItemSent, count);
@@ -212,7 +215,8 @@ impl Shard {
                 .map(|index| &encoded[ends[index] as usize..ends[index + 1] as usize]);
             self.send(share.peer, Body::tagged_with(MessageTag::Batch, &header, items), env);
         }
-        let (last, unanswered) = (first.plus(count - 1), batch.unanswered);
+        let last = first.plus(count - 1);
+        let unanswered = batch.unanswered;
         self.batches.bytes += batch.bytes;
         self.batches.all.insert(first, batch);
         if unanswered != 0 {
@@ -253,7 +257,8 @@ impl Shard {
     ) -> u64 {
         let mut batch = self.batches.all.get_mut(&first);
         let bytes_before = batch.as_ref().map_or(0, |batch| batch.bytes);
-        let (mut agreed, mut others) = (0, Vec::new());
+        let mut agreed = 0;
+        let mut others = Vec::new();
         for (index, fetched) in responses {
             let (version, horizon) = fetched.summary();
             self.clock.observe(version.map_or(horizon, |version| version.timestamp), env);

@@ -52,7 +52,8 @@ impl Shard {
     /// Restarts a get on the current ring, discarding the responses from older epochs.
     pub(crate) fn restart_get(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
         get.phase = GetPhase::querying(self.ring.owners(get.slot).clone());
-        (get.verified_upto, get.hedges) = (Timestamp::default(), 0);
+        get.verified_upto = Timestamp::default();
+        get.hedges = 0;
         self.begin_read_round(op, get, env);
     }
 

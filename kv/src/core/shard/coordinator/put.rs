@@ -67,7 +67,8 @@ impl Shard {
         level: Level,
         env: &mut impl Env,
     ) {
-        let (op, acknowledged) = (self.issue_op(), Tally::new(self.ring.owners(slot).clone()));
+        let op = self.issue_op();
+        let acknowledged = Tally::new(self.ring.owners(slot).clone());
         let phase = PutPhase::Writing { record, acknowledged, attempt: Attempt::First };
         self.begin_writing(op, Put { request, key, slot, level, phase, hedges: 0 }, env);
     }
@@ -237,9 +238,10 @@ impl Shard {
             }
         }
         self.send_put(op, &put, env);
-        match put.is_acknowledged() {
-            true => self.complete_or_reissue(op, put, env),
-            false => self.track_pending(op, Pending::Put(put), env),
+        if put.is_acknowledged() {
+            self.complete_or_reissue(op, put, env)
+        } else {
+            self.track_pending(op, Pending::Put(put), env)
         }
     }
 
@@ -356,7 +358,8 @@ impl Shard {
                 // If this node is missing, it rejected the record, which it may later receive from the others.
                 let me = self.config.node;
                 for owner in acknowledged.missing().filter(|owner| *owner != me) {
-                    let (key, record) = (put.key.clone(), record.clone());
+                    let key = put.key.clone();
+                    let record = record.clone();
                     let sure_upto = Timestamp(0);
                     let write = KeyRequest::Write { op, again, key, record, sure_upto };
                     self.send(owner, write, env);

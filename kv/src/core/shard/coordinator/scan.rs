@@ -67,7 +67,8 @@ impl Shard {
     }
 
     fn send_scan(&self, op: OpId, scan: &Scan, owners: Vec<NodeId>, env: &mut impl Env) {
-        let (slot, from) = (scan.slot, scan.from);
+        let slot = scan.slot;
+        let from = scan.from;
         for owner in owners {
             self.send_slots_request(owner, SlotsRequest::List { op, slot, from }, env);
         }

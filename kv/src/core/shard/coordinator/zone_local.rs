@@ -56,7 +56,8 @@ impl Shard {
     ) {
         let Some(mut batch) = self.batches.all.remove(&first) else { return };
         let turn = env.uptime().0 / PEER_ROTATION.0;
-        let (mut peers, mut requests) = (Vec::new(), NodeMap::<Vec<u8>>::default());
+        let mut peers = Vec::new();
+        let mut requests = NodeMap::<Vec<u8>>::default();
         for index in indices(items & batch.unanswered) {
             env.count_event(Event::ZoneLocalRead, 1);
             let item = &batch.items[index];
@@ -72,7 +73,9 @@ impl Shard {
         }
         batch.zone_local &= !items;
         self.batches.all.insert(first, batch);
-        requests.into_iter().for_each(|(peer, items)| self.send_items(peer, first, &items, env));
+        for (peer, items) in requests {
+            self.send_items(peer, first, &items, env);
+        }
     }
 
     /// Does the same for a detached read, such as one of a value that is too large for a batch.

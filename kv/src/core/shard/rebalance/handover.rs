@@ -21,7 +21,9 @@ use crate::core::{
 impl Shard {
     /// Offers the next few slots to their replicas, and continues dropping the confirmed ones.
     pub(crate) fn handover_round(&mut self, env: &mut impl Env) {
-        self.handovers.offered.values_mut().for_each(|rounds| *rounds += 1);
+        for rounds in self.handovers.offered.values_mut() {
+            *rounds += 1;
+        }
         if !self.handovers.slots.is_empty() {
             let outstanding = &self.handovers.offered;
             let is_due = |node: &NodeId| {
@@ -38,7 +40,8 @@ impl Shard {
         let mut offers: BTreeMap<NodeId, (usize, Vec<Offer>)> = BTreeMap::new();
         // Slots that wait only for silent members go last, so that they do not starve the others.
         let slots = self.handovers.slots.iter();
-        let (first, last) = (slots.clone().filter(|entry| self.can_progress(entry)), slots);
+        let first = slots.clone().filter(|entry| self.can_progress(entry));
+        let last = slots;
         let last = last.filter(|entry| !self.can_progress(entry));
         for (slot, handover) in first.chain(last).take(self.config.bounds.slots_offered) {
             let owners = self.ring.owners(*slot);
@@ -95,7 +98,8 @@ impl Shard {
         offers: Vec<Offer>,
         env: &mut impl Env,
     ) {
-        let (mut wants, mut is_early): (Vec<Want>, bool) = (Vec::new(), false);
+        let mut wants: Vec<Want> = Vec::new();
+        let mut is_early: bool = false;
         for offer in offers {
             let slot = offer.slot();
             let is_known = slot.0 < self.ring.size();
@@ -143,7 +147,8 @@ impl Shard {
     /// Handles a replica's response to an offer.
     pub(crate) fn on_offer_response(&mut self, from: NodeId, wants: Vec<Want>, env: &mut impl Env) {
         self.handovers.offered.remove(&from);
-        let (mut has_progressed, mut bytes_left) = (false, self.max_bytes_per_response());
+        let mut has_progressed = false;
+        let mut bytes_left = self.max_bytes_per_response();
         for Want { slot, after, upto, differs, keys } in wants {
             let mut slots = std::mem::take(&mut self.handovers.slots);
             if let Some(handover) = slots.get_mut(&slot)
@@ -154,7 +159,9 @@ impl Shard {
                 if differs {
                     has_progressed |= at.is_some_and(|at| handover.differ.insert(at));
                 } else if !keys.is_empty() {
-                    keys.iter().for_each(|_| env.note(Counter::RecordHandedOver));
+                    for _ in keys.iter() {
+                        env.note(Counter::RecordHandedOver);
+                    }
                     self.send_records(from, (slot, &keys), &mut bytes_left, env);
                 } else if let Some(upto) = upto {
                     // Otherwise the page was offered before a restart, and responses to our digest would not match its
@@ -186,14 +193,13 @@ impl Shard {
     /// replicas. Otherwise they are the old and new replicas, since the ring change may be canceled, except for evicted
     /// members.
     fn recipients(&self, owners: &Owners) -> NodeSet {
-        match owners.is_old(self.config.node) {
-            true => owners.new_set(),
-            false => {
-                let members = self.ring.members();
-                let is_not_evicted = |node: &NodeId| members[node].state != MemberState::Evicted;
-                let all = owners.all().iter().enumerate();
-                all.filter(|(_, node)| is_not_evicted(node)).map(|(at, _)| at).collect()
-            }
+        if owners.is_old(self.config.node) {
+            owners.new_set()
+        } else {
+            let members = self.ring.members();
+            let is_not_evicted = |node: &NodeId| members[node].state != MemberState::Evicted;
+            let all = owners.all().iter().enumerate();
+            all.filter(|(_, node)| is_not_evicted(node)).map(|(at, _)| at).collect()
         }
     }
 

@@ -32,11 +32,15 @@ impl Shard {
     /// ones.
     pub(crate) fn pull_round(&mut self, env: &mut impl Env) {
         self.clear_leftovers(env);
-        self.pulls.requested.values_mut().for_each(|rounds| *rounds += 1);
+        for rounds in self.pulls.requested.values_mut() {
+            *rounds += 1;
+        }
         self.pulls.rounds = self.pulls.rounds.wrapping_add(1);
         if self.pulls.rounds.is_multiple_of(SILENT_ROUNDS) {
             // Some responses may have been lost.
-            self.pulls.slots.iter_mut().for_each(|(_, pull)| pull.requested = NodeSet::default());
+            for (_, pull) in self.pulls.slots.iter_mut() {
+                pull.requested = NodeSet::default();
+            }
         }
         self.send_pulls(
             (usize::MAX, usize::MAX),
@@ -96,7 +100,8 @@ impl Shard {
         let to_ask = open.map(|(slot, pull)| (*slot, sources_of(*slot, pull), pull));
         for (slot, sources, pull) in to_ask.filter(|(_, of, _)| !of.is_empty()).take(limit) {
             pull.requested = pull.requested.or(sources);
-            let (digest, begun) = (self.store.digest(slot), self.pull_attempt_id(pull));
+            let digest = self.store.digest(slot);
+            let begun = self.pull_attempt_id(pull);
             for node in self.ring.owners(slot).members(sources) {
                 let lacks = lacks.get_mut(node).expect("every due replica has a request list");
                 lacks.reserve(if lacks.is_empty() { limit } else { 0 });
@@ -191,8 +196,8 @@ impl Shard {
         if is_clear {
             self.purge_up_to(slot, horizon, Vec::new(), env);
         } else {
-            let (clears, begun) =
-                (Some(Clearing { upto: horizon, after: None }), pull.details.restarts + 1);
+            let clears = Some(Clearing { upto: horizon, after: None });
+            let begun = pull.details.restarts + 1;
             *pull = Pull::default();
             *pull.details =
                 PullDetails { clearing: clears, restarts: begun, ..PullDetails::default() };
@@ -240,8 +245,11 @@ impl Shard {
         env: &mut impl Env,
     ) {
         self.pulls.on_response(&self.ring, from, of);
-        let (before, clearing, mut has_progressed) = (self.pulls.len(), self.pulls.clearing, false);
-        let (mut slots, mut last) = (std::mem::take(&mut self.pulls.slots), 0);
+        let before = self.pulls.len();
+        let clearing = self.pulls.clearing;
+        let mut has_progressed = false;
+        let mut slots = std::mem::take(&mut self.pulls.slots);
+        let mut last = 0;
         let mut is_complete = vec![false; slots.len()];
         for &PulledPage { slot, ref after, ref records, is_last, horizon, begun } in &parts {
             let Some(index) = index_of(slot, &slots, last) else { continue };

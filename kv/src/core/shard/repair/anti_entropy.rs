@@ -70,7 +70,9 @@ impl Shard {
             is_alive
         });
         let peers: Vec<NodeId> = self.anti_entropy.passes.keys().copied().collect();
-        peers.into_iter().for_each(|peer| self.resume_pass(peer, env));
+        for peer in peers {
+            self.resume_pass(peer, env);
+        }
         self.begin_pass(|_| true, env);
     }
 
@@ -128,7 +130,8 @@ impl Shard {
 
     /// Sends our versions of the next few slots, or of a part of one.
     fn send_ranges(&self, peer: NodeId, pass: &mut Pass, env: &mut impl Env) {
-        let (mut ranges, mut budget) = (Vec::new(), self.versions_per_message());
+        let mut ranges = Vec::new();
+        let mut budget = self.versions_per_message();
         for (slot, Cursor { after, .. }) in
             pass.slots.iter().take(self.config.bounds.ranges_compared)
         {
@@ -184,7 +187,9 @@ impl Shard {
         let limit = theirs.len() + budget.records;
         let (ours, is_all) = self.store.versions(slot, after.as_ref(), limit);
         let is_in_range = |key: &Key| upto.as_ref().is_none_or(|upto| key <= upto);
-        let (mut reached, mut records, mut is_truncated) = (after.clone(), Vec::new(), !is_all);
+        let mut reached = after.clone();
+        let mut records = Vec::new();
+        let mut is_truncated = !is_all;
         for (key, version) in &ours {
             if !is_in_range(key) {
                 is_truncated = false;
@@ -297,7 +302,8 @@ impl Shard {
         is_vouched_for: bool,
         env: &mut impl Env,
     ) -> (u64, u64) {
-        let (mut merged, mut lacked) = (0, 0);
+        let mut merged = 0;
+        let mut lacked = 0;
         for (key, record) in records {
             if !is_vouched_for && self.may_be_purged(slot, &key, record.version) {
                 env.note(Counter::TooLate);
@@ -334,11 +340,12 @@ impl Shard {
         bytes_left: &mut usize,
         env: &mut impl Env,
     ) -> usize {
-        let (mut settled, mut messages) = (0, 0);
+        let mut settled = 0;
+        let mut messages = 0;
         let mut keys = keys.iter().peekable();
         while keys.peek().is_some() && messages < knob!(MAX_MESSAGES) && *bytes_left > 0 {
-            let (mut budget, mut records) =
-                (self.message_budget(self.config.bounds.records_sent), Vec::new());
+            let mut budget = self.message_budget(self.config.bounds.records_sent);
+            let mut records = Vec::new();
             while !budget.is_exhausted()
                 && let Some(key) = keys.next()
             {

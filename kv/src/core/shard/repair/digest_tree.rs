@@ -47,11 +47,10 @@ impl Shard {
         let (shard, shards) = self.part();
         let covers_our_shard =
             theirs.1 > 0 && shards % theirs.1 == 0 && shard % theirs.1 == theirs.0;
-        match covers_our_shard && self.shares_all(peer) {
-            true => *self.store.groups(),
-            false => self
-                .store
-                .groups_of(|slot| belongs_to_shard(slot, theirs) && self.shares(slot, peer)),
+        if covers_our_shard && self.shares_all(peer) {
+            *self.store.groups()
+        } else {
+            self.store.groups_of(|slot| belongs_to_shard(slot, theirs) && self.shares(slot, peer))
         }
     }
 
@@ -118,7 +117,8 @@ impl Shard {
         if root_digest(&groups) == digest {
             return self.add_differing_slots(from, theirs, BTreeMap::new(), env);
         }
-        let ((part, parts), shards) = (theirs, self.config.shards);
+        let (part, parts) = theirs;
+        let shards = self.config.shards;
         let request = SlotsRequest::Groups { shards, pass, part, parts, groups: groups.to_vec() };
         self.send_slots_request(from, request, env);
     }

@@ -80,7 +80,8 @@ impl Shard {
         while is_full(self)
             && let Some((first, batch)) = self.batches.all.first_key_value()
         {
-            let (first, answered) = (*first, batch.attached & !batch.unanswered);
+            let first = *first;
+            let answered = batch.attached & !batch.unanswered;
             for request in
                 Vec::from_iter(indices(answered).map(|index| self.request_of(batch, index)))
             {
@@ -111,11 +112,14 @@ impl Shard {
             return;
         }
         let held = self.store.version(put.key.as_bytes());
-        let hint = match held.is_some_and(|held| held >= version) {
+        let hint = if held.is_some_and(|held| held >= version) {
             // A leaving node hands over the slot, including this record, so no hint is needed.
-            true if self.is_departing() => return,
-            true => Hint::Held(version),
-            false => Hint::Kept(record.clone()),
+            if self.is_departing() {
+                return;
+            }
+            Hint::Held(version)
+        } else {
+            Hint::Kept(record.clone())
         };
         let me = self.config.node;
         for owner in acknowledged.missing().filter(|owner| *owner != me) {
@@ -165,7 +169,9 @@ impl Shard {
         let pages = if self.is_departing() { usize::MAX } else { self.config.bounds.pages };
         let owners = self.hints.owners();
         self.hints.pages = owners.iter().map(|owner| (*owner, pages)).collect();
-        owners.into_iter().for_each(|owner| self.send_hints(owner, env));
+        for owner in owners {
+            self.send_hints(owner, env);
+        }
         self.report_if_synced(env);
     }
 
@@ -176,8 +182,9 @@ impl Shard {
         };
         *pages -= 1;
         let me = self.config.node;
-        let (mut finished, mut batches, mut budget) =
-            (Vec::new(), HintBatches::new(), self.message_budget(self.config.short_page()));
+        let mut finished = Vec::new();
+        let mut batches = HintBatches::new();
+        let mut budget = self.message_budget(self.config.short_page());
         for (key, hint) in self.hints.for_owner(owner).take(self.config.bounds.hints_looked_at) {
             if budget.is_exhausted() {
                 break;
@@ -251,7 +258,8 @@ impl Shard {
     /// Drops hints that hold records, until `bytes` bytes are free or none is left. Returns the number of bytes freed.
     /// The limit on hints bounds the work.
     pub(crate) fn shed_hints(&mut self, bytes: usize, env: &mut impl Env) -> usize {
-        let (before, mut freed) = (self.hints.bytes(), 0);
+        let before = self.hints.bytes();
+        let mut freed = 0;
         for owner in self.hints.owners() {
             let mut keys = Vec::new();
             for (key, hint) in self.hints.for_owner(owner) {
@@ -273,7 +281,9 @@ impl Shard {
 
     fn drop_hints(&mut self, owner: NodeId, keys: Vec<Key>, env: &mut impl Env) {
         if !keys.is_empty() {
-            keys.iter().for_each(|key| self.hints.remove(owner, key));
+            for key in keys.iter() {
+                self.hints.remove(owner, key);
+            }
             env.persist(Entry::hints_dropped(owner, keys));
         }
     }

@@ -40,7 +40,8 @@ impl Shard {
         let mut fetched = Vec::new();
         for batch in items.chunk_by(|left, right| left.0 == right.0) {
             let (number, first, _, item) = batch[0];
-            let (from, is_write) = (messages[number].0, item.record().is_some());
+            let from = messages[number].0;
+            let is_write = item.record().is_some();
             let mut ack = BatchAck { first, items: 0, is_write, horizon: Timestamp(0) };
             for (_, _, slot, item) in batch {
                 let is_owner = self.ring.owners(*slot).position(self.config.node).is_some();

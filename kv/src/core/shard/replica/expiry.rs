@@ -68,7 +68,8 @@ impl Shard {
     /// One bounded step of the sweep. Returns whether the sweep is complete.
     fn sweep_expired(&mut self, env: &mut impl Env) -> bool {
         let mut budget = self.store.expiring().clamp(knob!(MIN_STEP_WORK), MAX_STEP_WORK);
-        let (before, mut is_complete) = (self.expired, false);
+        let before = self.expired;
+        let mut is_complete = false;
         while budget > 0 && !is_complete {
             let expired_now;
             (expired_now, is_complete) = self.store.expire(knob!(BATCH), env.now());

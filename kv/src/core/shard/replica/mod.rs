@@ -72,9 +72,10 @@ impl Shard {
         }
         // A result that builds on the record does not count as newer, or the write would be reissued over it.
         let is_newer = |held: &Version| held.origin() > record.version;
-        match self.merge(slot, key, record, env) {
-            true => Ok(None),
-            false => Ok(self.store.version(key.as_bytes()).filter(is_newer)),
+        if self.merge(slot, key, record, env) {
+            Ok(None)
+        } else {
+            Ok(self.store.version(key.as_bytes()).filter(is_newer))
         }
     }
 

@@ -61,7 +61,8 @@ impl Shard {
         let after = if fires!(ABANDON_AFTER_TICKS, is_abandoned) {
             // A replica is down, so these slots can wait for the next pass. The remaining slots may have other
             // replicas.
-            (self.gc.round, self.gc.effort) = (None, 0);
+            self.gc.round = None;
+            self.gc.effort = 0;
             if self.gc.next.is_some() { self.config.pull_every } else { self.gc_pass_interval() }
         } else if self.gc.round.is_some() || self.begin_gc_round(env) {
             if fires!(BACKLOG_DELAY, self.has_gc_backlog()) {
@@ -121,7 +122,9 @@ impl Shard {
     fn next_gc_candidates(&mut self, now: Timestamp) -> (BTreeMap<Slot, GcCandidates>, usize) {
         let base = self.config.bounds.pages.div_ceil(4) * self.config.short_page();
         let size = base << self.gc.effort;
-        let (mut slots, mut budget, mut bytes) = (BTreeMap::new(), size, 0);
+        let mut slots = BTreeMap::new();
+        let mut budget = size;
+        let mut bytes = 0;
         let (from, mut after) = self.gc.next.take().unwrap_or((Slot(0), None));
         for slot in self.store.slots_with_tombstones().into_iter().filter(|slot| *slot >= from) {
             if !self.drives_gc(slot) {
@@ -220,7 +223,9 @@ impl Shard {
             .collect();
         // Responses to earlier anti-entropy requests may contain values that those tombstones deleted.
         for pass in self.anti_entropy.passes.values_mut() {
-            slots_with_purges.iter().for_each(|slot| pass.defer(*slot));
+            for slot in slots_with_purges.iter() {
+                pass.defer(*slot);
+            }
         }
         if !slots.is_empty() {
             let answer = SlotsAnswer::Held { round, slots };
@@ -349,12 +354,11 @@ impl Shard {
         for pass in self.anti_entropy.passes.values_mut() {
             pass.defer(slot);
         }
-        let journaled_horizon = match is_last {
-            true => {
-                self.gc.unfinished.remove(&slot);
-                self.gc.horizon(slot)
-            }
-            false => *self.gc.unfinished.entry(slot).or_insert(before),
+        let journaled_horizon = if is_last {
+            self.gc.unfinished.remove(&slot);
+            self.gc.horizon(slot)
+        } else {
+            *self.gc.unfinished.entry(slot).or_insert(before)
         };
         env.persist(Entry::Collected(slot, journaled_horizon, keys));
     }

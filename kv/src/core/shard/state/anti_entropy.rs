@@ -62,10 +62,7 @@ pub(crate) struct Cursor {
 fn peers(ring: &Ring, me: NodeId) -> Vec<NodeId> {
     let is_old =
         |node: &NodeId| ring.members().get(node).is_some_and(|member| member.state.is_old());
-    match is_old(&me) {
-        true => ring.peers_of(me).into_iter().filter(is_old).collect(),
-        false => Vec::new(),
-    }
+    if is_old(&me) { ring.peers_of(me).into_iter().filter(is_old).collect() } else { Vec::new() }
 }
 
 impl AntiEntropyState {

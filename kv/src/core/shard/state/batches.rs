@@ -74,9 +74,11 @@ impl Batch {
         if self.is_write || self.attached >> index & 1 == 0 {
             return false;
         }
-        let (item, (version, horizon)) = (&mut self.items[index], fetched.summary());
+        let item = &mut self.items[index];
+        let (version, horizon) = fetched.summary();
         if std::mem::take(&mut item.needs_record) {
-            (item.record, item.horizon) = (fetched.record(), horizon);
+            item.record = fetched.record();
+            item.horizon = horizon;
             self.bytes += item.record.as_ref().map_or(0, |record| record.bytes(&item.key));
         }
         item.record.as_ref().map(|record| record.version) == version && item.horizon == horizon
@@ -114,7 +116,8 @@ impl Batches {
         let Some(batch) = self.all.get_mut(&first) else { return };
         self.attached -= (batch.attached & items).count_ones() as usize;
         self.unanswered -= (batch.unanswered & items).count_ones() as usize;
-        (batch.attached, batch.unanswered) = (batch.attached & !items, batch.unanswered & !items);
+        batch.attached &= !items;
+        batch.unanswered &= !items;
         if batch.attached == 0 {
             self.bytes -= batch.bytes;
             self.all.remove(&first);

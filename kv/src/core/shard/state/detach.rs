@@ -41,7 +41,8 @@ impl Shard {
         let Some(batch) = self.batches.all.get(&first) else { return };
         for index in indices(batch.attached & items) {
             env.count_event(Event::BatchItemDetached, 1);
-            let (op, is_answered) = (first.plus(index), batch.unanswered >> index & 1 == 0);
+            let op = first.plus(index);
+            let is_answered = batch.unanswered >> index & 1 == 0;
             match self.request_of(batch, index) {
                 Pending::Put(put) if is_answered => {
                     self.hints.trailing_bytes += put.bytes();
@@ -57,7 +58,8 @@ impl Shard {
     pub(in crate::core::shard) fn request_of(&self, batch: &Batch, index: usize) -> Pending {
         let Item { request, key, slot, record, horizon, is_restore, .. } =
             batch.items[index].clone();
-        let (level, hedges) = (batch.level, batch.hedges);
+        let level = batch.level;
+        let hedges = batch.hedges;
         let peers = batch
             .shares
             .iter()

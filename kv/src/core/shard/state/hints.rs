@@ -93,7 +93,8 @@ impl Hints {
 
     /// Checks the invariants, and panics on a violation.
     pub(crate) fn check(&self, me: NodeId) {
-        let (mut count, mut held) = (0, 0);
+        let mut count = 0;
+        let mut held = 0;
         for (owner, hints) in &self.waiting {
             assert_ne!(*owner, me, "a hint targets this node");
             count += hints.len();

@@ -216,9 +216,10 @@ impl Pull {
         let missing = (owners.pull_quorum() - self.done.and(owners.old()).len()).min(limit);
         // The old replicas come first in the replica list.
         let old = owners.old().len();
-        let (mut at, mut count) = (first_source(slot, old), 0);
-        let (mut sources, responsive) =
-            (NodeSet::EMPTY, owners.old().without(self.done).without(silent));
+        let mut at = first_source(slot, old);
+        let mut count = 0;
+        let mut sources = NodeSet::EMPTY;
+        let responsive = owners.old().without(self.done).without(silent);
         for _ in 0..old {
             if count < missing && responsive.contains(at) {
                 sources.insert(at);

@@ -277,7 +277,9 @@ pub(crate) fn suspect_horizon(
 impl Get {
     /// Builds the read-repair write for a stale replica.
     pub(crate) fn repair_request(&self, op: OpId, record: &Record) -> KeyRequest {
-        let (key, record, verified_upto) = (self.key.clone(), record.clone(), self.verified_upto);
+        let key = self.key.clone();
+        let record = record.clone();
+        let verified_upto = self.verified_upto;
         KeyRequest::Write { op, again: false, key, record, sure_upto: verified_upto }
     }
 

@@ -59,7 +59,8 @@ impl Scan {
         owners: Arc<Owners>,
         verified_upto: Timestamp,
     ) -> Self {
-        let (responses, answered) = (Vec::new(), Tally::new(owners));
+        let responses = Vec::new();
+        let answered = Tally::new(owners);
         Self { request, slot, from, answered, responses, verified_upto, next: None, hedges: 0 }
     }
 
@@ -84,7 +85,8 @@ impl Scan {
         let is_known =
             |key: &&Key| self.next.is_none_or(|next| scan_position(key.as_bytes()) < next);
         let keys = self.responses.iter().flat_map(|response| response.keys.keys()).filter(is_known);
-        let (mut live, mut recheck_horizon) = (Vec::new(), None);
+        let mut live = Vec::new();
+        let mut recheck_horizon = None;
         for key in keys.collect::<BTreeSet<&Key>>() {
             let Some(version) = self.live_version(key) else { continue };
             let upto = suspect_horizon(self.responses_for(key), version);

@@ -76,7 +76,8 @@ fn diverged_pair(keys: u64) -> World {
 #[test]
 fn delta_is_ignored_by_non_replica() {
     let mut world = World::new(4, 3);
-    let (key, slot) = (Key::trusted("k"), slot_of_k());
+    let key = Key::trusted("k");
+    let slot = slot_of_k();
     let owners = world.shards[&NodeId(1)].ring.owners(slot).all().to_vec();
     let version = Version { timestamp: Timestamp(1), node: owners[0] };
     let records = vec![(key, Record { version, value: Some(Value::trusted("v")) })];
@@ -96,7 +97,8 @@ fn node_lag_combines_shard_lags() {
         records_behind: 100 * number as u64,
     };
     let both = [NodeId(7), NodeId(8)].into();
-    assert!(Lag::default().is_caught_up() && !lag_of(1, 7).is_caught_up());
+    assert!(Lag::default().is_caught_up());
+    assert!(!lag_of(1, 7).is_caught_up());
     assert_eq!(lag_of(1, 7).combine(lag_of(2, 8)), Lag { peers_to_compare: both, ..lag_of(3, 7) });
 }
 
@@ -125,7 +127,9 @@ fn equal_replicas_exchange_only_root_digest() {
 fn group_digests_cover_only_shared_slots() {
     for (nodes, replication) in [(2, 2), (2, 3), (3, 3), (4, 3), (5, 2)] {
         let mut world = World::new(nodes, replication);
-        (0..500).for_each(|n| world.seed_record(1, &format!("key{n}"), &record(1, 1)));
+        for n in 0..500 {
+            world.seed_record(1, &format!("key{n}"), &record(1, 1));
+        }
         let shard = &world.shards[&NodeId(1)];
         let is_shared = |slot, peer| {
             let owners = shard.ring.owners(slot);
@@ -177,7 +181,9 @@ fn pass_messages_are_bounded() {
 fn lag_is_reported_until_clean_pass() {
     let mut world = World::new(2, 2);
     world.wait(10_000_000);
-    (0..100).for_each(|n| world.seed_record(1, &format!("{{tag}}{n}"), &record(1, 1)));
+    for n in 0..100 {
+        world.seed_record(1, &format!("{{tag}}{n}"), &record(1, 1));
+    }
     assert_eq!(world.to_compare(2), [1], "no pass has completed yet");
     world.tick(2);
     for name in ["compare", "digest", "groups", "differ"] {
@@ -200,7 +206,9 @@ fn lag_is_reported_until_clean_pass() {
     assert_eq!(world.to_compare(1), [2], "n1 has run no pass");
     let first = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(first.next(first.members().clone()).unwrap());
-    (1..=2).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=2 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     assert_eq!(world.to_compare(2), [1], "the ring is new");
 }
 
@@ -275,7 +283,8 @@ fn may_share_matches_slot_overlap() {
 
 #[test]
 fn shard_ignores_records_of_other_shards() {
-    let (ring, mut effects) = (ring(2, 2), Effects::default());
+    let ring = ring(2, 2);
+    let mut effects = Effects::default();
     for shard in 0..2 {
         let mut config = shard_of(1, 2, &ring).config;
         config.shard = shard;
@@ -304,7 +313,9 @@ fn clean_replica_pushes_large_difference_in_one_tick() {
     world.tick(2);
     world.deliver_all();
     assert!(world.lag(2).is_caught_up());
-    (0..1_000).for_each(|n| world.seed_record(2, &format!("{{tag}}{n}"), &record(1, 1)));
+    for n in 0..1_000 {
+        world.seed_record(2, &format!("{{tag}}{n}"), &record(1, 1));
+    }
     world.tick(2);
     world.deliver_all();
     assert_eq!(world.digests(1), world.digests(2));
@@ -316,9 +327,12 @@ fn send_records_limits_messages_per_slot() {
     let keys: Vec<Key> =
         (0..2 * MAX_MESSAGES).map(|n| Key::trusted(&format!("{{k}}{n}"))).collect();
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
-    keys.iter().for_each(|key| shard.restore(key, &record(1, 1)));
+    for key in keys.iter() {
+        shard.restore(key, &record(1, 1));
+    }
     shard.config.bounds.records_sent = 1;
-    let (of_slot, mut bytes_left) = ((slot_of_k(), &keys[..]), shard.max_bytes_per_response());
+    let of_slot = (slot_of_k(), &keys[..]);
+    let mut bytes_left = shard.max_bytes_per_response();
     shard.send_records(NodeId(2), of_slot, &mut bytes_left, &mut world.effects);
     assert_eq!(world.effects.sent.len(), MAX_MESSAGES);
 }
@@ -328,9 +342,12 @@ fn default_size_records_fill_message_by_count() {
     let mut world = World::new(2, 2);
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
     let value = Some(Value::trusted(&"v".repeat(shard.ring.limits().value)));
-    let (largest, limit) = (Record { value, ..record(1, 1) }, shard.config.bounds.records_sent);
+    let largest = Record { value, ..record(1, 1) };
+    let limit = shard.config.bounds.records_sent;
     let keys: Vec<Key> = (0..limit).map(|n| Key::trusted(&format!("{{k}}{n}"))).collect();
-    keys.iter().for_each(|key| shard.restore(key, &largest));
+    for key in keys.iter() {
+        shard.restore(key, &largest);
+    }
     let mut bytes_left = shard.max_bytes_per_response();
     shard.send_records(NodeId(2), (slot_of_k(), &keys), &mut bytes_left, &mut world.effects);
     assert_eq!(world.effects.sent.len(), 1);
@@ -341,7 +358,9 @@ fn send_records_limits_bytes_across_slots() {
     let mut world = World::new(2, 2);
     let keys: Vec<Key> = (0..3).map(|n| Key::trusted(&format!("{{k}}{n}"))).collect();
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
-    keys.iter().for_each(|key| shard.restore(key, &record(1, 1)));
+    for key in keys.iter() {
+        shard.restore(key, &record(1, 1));
+    }
     // Each record fills a message.
     shard.config.bounds.bytes_sent = 1;
     let mut bytes_left = shard.max_bytes_per_response();
@@ -374,7 +393,9 @@ fn recent_differences_are_throttled_per_tick() {
     world.tick(2);
     world.deliver_all();
     let now = world.effects.now().micros();
-    (0..1_000).for_each(|n| world.seed_record(1, &format!("{{tag}}{n}"), &record(now, 1)));
+    for n in 0..1_000 {
+        world.seed_record(1, &format!("{{tag}}{n}"), &record(now, 1));
+    }
     let mut ticks = 0;
     while world.digests(1) != world.digests(2) && ticks < 20 {
         world.tick(2);
@@ -442,9 +463,12 @@ fn pause_invalidates_passes() {
 fn passes_converge_despite_loss_duplication_and_delay() {
     for nth in [4, 10, 40] {
         let mut world = diverged_pair(200);
-        let (mut sent, mut held_back) = (0u64, Vec::new());
+        let mut sent = 0u64;
+        let mut held_back = Vec::new();
         for _ in 0..500 {
-            (1..=2).for_each(|node| world.tick(node));
+            for node in 1..=2 {
+                world.tick(node);
+            }
             while !world.waiting.is_empty() {
                 let mut waiting = Vec::new();
                 for message in std::mem::take(&mut world.waiting) {
@@ -470,9 +494,11 @@ fn passes_converge_despite_loss_duplication_and_delay() {
 #[test]
 fn slot_under_constant_writes_is_throttled() {
     let mut world = World::new(2, 2);
-    (0..2_000).for_each(|n| {
-        (1..=2).for_each(|node| world.seed_record(node, &format!("{{tag}}{n}"), &record(1, 1)));
-    });
+    for n in 0..2_000 {
+        for node in 1..=2 {
+            world.seed_record(node, &format!("{{tag}}{n}"), &record(1, 1));
+        }
+    }
     world.tick(2);
     world.deliver_all();
     // One write is in flight.
@@ -492,15 +518,18 @@ fn missing_records_are_fetched_from_one_peer_only() {
     let mut world = World::new(3, 3);
     world.wait(10_000_000);
     for number in 0..500 {
-        (1..=2)
-            .for_each(|node| world.seed_record(node, &format!("{{tag}}{number}"), &record(1, 1)));
+        for node in 1..=2 {
+            world.seed_record(node, &format!("{{tag}}{number}"), &record(1, 1));
+        }
     }
     world.tick(3);
     for _ in 0..6 {
         world.deliver(|_, _, _| true);
     }
     assert_eq!(world.shards[&NodeId(3)].counts().0, 8, "the first response arrived");
-    (1..=2).for_each(|node| world.tick(node));
+    for node in 1..=2 {
+        world.tick(node);
+    }
     let mut sent = [0; 2];
     while !world.waiting.is_empty() {
         for (from, to, message) in &world.waiting {
@@ -525,8 +554,11 @@ fn missing_records_are_fetched_from_one_peer_only() {
 #[test]
 fn pass_survives_purge_in_another_slot() {
     let mut world = World::new(2, 2);
-    let (large, small) = (|number: usize| format!("{{tag}}{number:03}"), "k");
-    (0..200).for_each(|number| world.seed_record(2, &large(number), &record(1, 2)));
+    let large = |number: usize| format!("{{tag}}{number:03}");
+    let small = "k";
+    for number in 0..200 {
+        world.seed_record(2, &large(number), &record(1, 2));
+    }
     let lacks = |world: &World| {
         let shard = &world.shards[&NodeId(1)];
         (0..200).filter(|number| shard.version(&large(*number)).is_none()).count()
@@ -557,7 +589,8 @@ impl World {
 
     /// Sends a request from n1 to n2, and returns the immediate response. Other queued messages stay queued.
     fn response_to(&mut self, request: SlotsRequest) -> Option<SlotsAnswer> {
-        let (epoch, before) = (self.shards[&NodeId(2)].ring.epoch(), self.waiting.len());
+        let epoch = self.shards[&NodeId(2)].ring.epoch();
+        let before = self.waiting.len();
         let body = ShardBody::SlotsRequest { shard: 0, request };
         self.step(2, Input::Message(NodeId(1), Message { epoch, body }));
         let sent = self.waiting.split_off(before);
@@ -602,8 +635,9 @@ fn identical_pair(keys: usize) -> World {
     let mut world = World::new(2, 2);
     world.wait(10_000_000);
     for number in 0..keys {
-        (1..=2)
-            .for_each(|node| world.seed_record(node, &format!("{{tag}}{number}"), &record(1, 1)));
+        for node in 1..=2 {
+            world.seed_record(node, &format!("{{tag}}{number}"), &record(1, 1));
+        }
     }
     world
 }
@@ -682,7 +716,9 @@ fn lost_request_is_resent_at_next_tick() {
 fn concurrent_passes_are_bounded() {
     let mut world = World::new(5, 5);
     world.shards.get_mut(&NodeId(1)).unwrap().config.bounds.passes = 2;
-    (0..4).for_each(|_| world.tick(1));
+    for _ in 0..4 {
+        world.tick(1);
+    }
     let asked: BTreeSet<NodeId> = world.waiting.iter().map(|(_, to, _)| *to).collect();
     assert_eq!(asked.len(), 2);
 }
@@ -715,8 +751,8 @@ fn purge_in_compared_slot_invalidates_pass() {
         world.add_in_flight_write();
         world.tick(2);
         world.deliver_each(&DIGEST_EXCHANGE);
-        let (shard, slot) =
-            (world.shards.get_mut(&NodeId(2)).unwrap(), slot_of(collected_in, RING_SIZE));
+        let shard = world.shards.get_mut(&NodeId(2)).unwrap();
+        let slot = slot_of(collected_in, RING_SIZE);
         shard.purge_up_to(slot, Timestamp(1), Vec::new(), &mut world.effects);
         world.deliver_each(&["versions", "newer"]);
         assert_eq!(world.to_compare(2), to_compare, "{collected_in}");
@@ -727,7 +763,9 @@ fn purge_in_compared_slot_invalidates_pass() {
 fn pass_does_not_wait_for_deferred_slot() {
     let mut world = World::new(2, 2);
     world.shards.get_mut(&NodeId(2)).unwrap().config.bounds.ranges_compared = 1;
-    ["a", "b"].into_iter().for_each(|key| world.seed_record(1, key, &record(9, 1)));
+    for key in ["a", "b"] {
+        world.seed_record(1, key, &record(9, 1));
+    }
     world.tick(2);
     world.deliver_each(&DIGEST_EXCHANGE);
     let first = slot_of("a", RING_SIZE).min(slot_of("b", RING_SIZE));
@@ -740,7 +778,9 @@ fn pass_does_not_wait_for_deferred_slot() {
 #[test]
 fn truncated_response_requests_nothing_past_its_end() {
     let mut world = World::new(2, 2);
-    (10..30).for_each(|number| world.seed_record(2, &format!("{{tag}}{number}"), &record(1, 2)));
+    for number in 10..30 {
+        world.seed_record(2, &format!("{{tag}}{number}"), &record(1, 2));
+    }
     let [early, late] = ["{tag}10x", "{tag}29x"].map(Key::trusted);
     let versions = [early.clone(), late].map(|key| (key, record(1, 1).version)).to_vec();
     let range = Range { slot: slot_of("tag", RING_SIZE), after: None, upto: None, versions };
@@ -756,14 +796,17 @@ fn truncated_response_requests_nothing_past_its_end() {
 #[test]
 fn slot_digests_cover_only_peer_shards_slots() {
     let mut world = World::new(2, 2);
-    (0..20).for_each(|number| world.seed_record(2, &format!("key{number}"), &record(1, 2)));
+    for number in 0..20 {
+        world.seed_record(2, &format!("key{number}"), &record(1, 2));
+    }
     let request =
         SlotsRequest::Groups { shards: 2, pass: 1, part: 0, parts: 1, groups: Vec::new() };
     let answer = world.response_to(request);
     let Some(SlotsAnswer::Differ { slots, .. }) = &answer else { panic!("{answer:?}") };
     let held = world.digests(2).into_iter().map(|(slot, _)| slot);
     let (even, odd): (BTreeSet<Slot>, BTreeSet<Slot>) = held.partition(|slot| slot.0 % 2 == 0);
-    assert!(!even.is_empty() && !odd.is_empty());
+    assert!(!even.is_empty());
+    assert!(!odd.is_empty());
     assert_eq!(slots.iter().map(|(slot, ..)| *slot).collect::<BTreeSet<_>>(), even);
 }
 

@@ -6,7 +6,9 @@ use crate::core::{message::batch::MAX_BATCH_ITEMS, time::Deadline, types::Limits
 /// Returns four nodes, and the one that is no replica of the key.
 fn with_outsider() -> (World, u32) {
     let mut world = World::new(4, 3);
-    world.shards.values_mut().for_each(|shard| shard.config.max_in_flight = 1_000);
+    for shard in world.shards.values_mut() {
+        shard.config.max_in_flight = 1_000;
+    }
     let owners = world.shards[&NodeId(1)].ring.owners(slot_of_k());
     let outsider = (1..=4).find(|node| owners.position(NodeId(*node)).is_none()).unwrap();
     (world, outsider)
@@ -61,7 +63,9 @@ fn fetches_take_one_round_trip_to_each_replica_of_the_level() {
             assert_eq!(asked.len(), count);
             for replica in asked {
                 assert_eq!(world.replies(), []);
-                held.iter().for_each(|record| world.merge_k(replica, record));
+                for record in held.iter() {
+                    world.merge_k(replica, record);
+                }
                 world.deliver(|_, to, _| to == replica);
                 assert_eq!(world.deliver(|from, _, _| from == replica), 1);
             }
@@ -81,7 +85,9 @@ fn fetch_repairs_the_stale_replica_before_it_replies() {
         let asked = world.read_batch(outsider, 1, Level::Quorum);
         world.merge_k(asked[stale], &text(5, "old"));
         world.merge_k(asked[1 - stale], &text(6, value));
-        asked.iter().for_each(|replica| world.round_trip(*replica));
+        for replica in asked.iter() {
+            world.round_trip(*replica);
+        }
         assert_eq!(world.replies(), []);
         world.deliver_all();
         assert_eq!(world.replies(), [Reply::Found(Some(text(6, value)))]);
@@ -125,7 +131,9 @@ fn fetch_counts_a_duplicate_response_once() {
 fn hedged_fetch_counts_responses_from_before_and_after() {
     let (mut world, outsider) = with_outsider();
     let asked = world.read_batch(outsider, 1, Level::Quorum);
-    asked.iter().for_each(|replica| world.merge_k(*replica, &text(5, "v")));
+    for replica in asked.iter() {
+        world.merge_k(*replica, &text(5, "v"));
+    }
     world.round_trip(asked[0]);
     world.step(outsider, Input::Timer(ShardTimer::Hedge));
     assert_eq!(world.waiting.extract_if(.., |it| it.2.body.name() == "read").count(), 2);
@@ -140,7 +148,9 @@ fn fetch_rereads_a_value_below_another_replicas_gc_horizon() {
         let asked = world.read_batch(outsider, 1, Level::Quorum);
         world.run(asked[purged], |shard, _| shard.restore_horizon(slot_of_k(), Timestamp(9)));
         world.merge_k(asked[1 - purged], &text(5, "deleted"));
-        asked.iter().for_each(|replica| world.round_trip(*replica));
+        for replica in asked.iter() {
+            world.round_trip(*replica);
+        }
         assert!(world.effects.notes.contains(&Counter::ReadDoubted));
     }
 }
@@ -152,7 +162,8 @@ fn batch_from_an_older_epoch_gets_no_response() {
     let ring = world.shards[&NodeId(1)].ring.clone();
     world.step(asked[0], Input::Ring(Arc::new(ring.next(ring.members().clone()).unwrap())));
     world.deliver(|_, _, name| name == "batch");
-    assert!(world.waiting.is_empty() && world.effects.notes.contains(&Counter::Fenced));
+    assert!(world.waiting.is_empty());
+    assert!(world.effects.notes.contains(&Counter::Fenced));
 }
 
 #[test]

@@ -17,7 +17,8 @@ impl World {
     /// Replaces n1 with a shard whose clock guard is enabled.
     fn enable_clock_guard(&mut self, shard: u16) {
         let mut config = shard_of(1, 2, &ring(3, 3)).config;
-        (config.max_clock_drift, config.probe_every) = (Micros(80_000), Micros(100_000));
+        config.max_clock_drift = Micros(80_000);
+        config.probe_every = Micros(100_000);
         config.shard = shard;
         let shard = Shard::new(config, ring(3, 3), Timestamp(0), Incarnation(1));
         self.shards.insert(NodeId(1), shard);
@@ -27,7 +28,8 @@ impl World {
     fn receive_probe_replies(&mut self) {
         let epoch = self.shards[&NodeId(1)].epoch();
         for peer in [2, 3] {
-            let (sent, now) = (self.effects.uptime(), self.effects.now());
+            let sent = self.effects.uptime();
+            let now = self.effects.now();
             let body = ShardBody::ProbeReply { shard: 0, sent, now };
             self.step(1, Input::Message(NodeId(peer), Message { epoch, body }));
         }

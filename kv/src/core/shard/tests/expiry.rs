@@ -90,7 +90,8 @@ fn expiry_step_grows_with_the_backlog_and_stays_bounded() {
 #[test]
 fn few_expired_values_among_many_are_found_in_one_step() {
     let (expired, delay) = expiry_step(&mut with_expired(50_000, 1_000));
-    assert!(expired == 50 && delay > NEXT_STEP, "{expired}, {delay:?}");
+    assert_eq!(expired, 50, "{expired}, {delay:?}");
+    assert!(delay > NEXT_STEP, "{expired}, {delay:?}");
 }
 
 #[test]
@@ -115,7 +116,8 @@ fn clock_jump_expires_nothing() {
         world.shards.insert(NodeId(1), shard);
         let epoch = world.shards[&NodeId(1)].epoch();
         for peer in 2..=u32::try_from(nodes).unwrap() {
-            let (sent, now) = (world.effects.uptime(), world.effects.now());
+            let sent = world.effects.uptime();
+            let now = world.effects.now();
             let body = ShardBody::ProbeReply { shard: 0, sent, now };
             world.step(1, Input::Message(NodeId(peer), Message { epoch, body }));
         }
@@ -172,7 +174,8 @@ fn expiry_timer_is_armed_after_restart() {
     let mut world = World::new(1, 1);
     world.put_with_ttl(1);
     let record = world.shards[&NodeId(1)].record("k").unwrap();
-    let (mut restarted, mut effects) = (shard_of(1, 1, &ring(1, 1)), Effects::default());
+    let mut restarted = shard_of(1, 1, &ring(1, 1));
+    let mut effects = Effects::default();
     restarted.restore(&Key::trusted("k"), &record);
     restarted.start(&mut effects);
     assert!(effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Expire));

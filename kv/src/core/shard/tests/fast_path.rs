@@ -6,14 +6,16 @@ use super::*;
 use crate::core::time::Deadline;
 
 fn local<'a>(key: &'a str, value: Option<&'a str>, level: Level) -> LocalRequest<'a> {
-    let (slot, value) = (slot_of(key, RING_SIZE), value.map(str::as_bytes));
+    let slot = slot_of(key, RING_SIZE);
+    let value = value.map(str::as_bytes);
     LocalRequest { slot, key: key.as_bytes(), value, level }
 }
 
 /// Returns whether a node serves a request for key "k" on the fast path. If not, asserts that no record changed.
 fn serves_locally(world: &mut World, node: u32, value: Option<&str>, level: Level) -> bool {
     let shard = world.shards.get_mut(&NodeId(node)).unwrap();
-    let (before, mut effects) = (shard.records(), Effects::default());
+    let before = shard.records();
+    let mut effects = Effects::default();
     effects.now = world.effects.now;
     let is_done = shard.local(&local("k", value, level), &mut effects).is_some();
     let has_written = effects.entries.iter().any(|entry| matches!(entry, Entry::Record(..)));

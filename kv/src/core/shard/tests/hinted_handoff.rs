@@ -6,7 +6,9 @@ use crate::core::record::Hint;
 /// Creates a cluster of `nodes` shards that each store up to `max_hints` hints.
 fn world(nodes: usize, max_hints: usize) -> World {
     let mut world = World::new(nodes, 3);
-    world.shards.values_mut().for_each(|shard| shard.config.max_hints = max_hints);
+    for shard in world.shards.values_mut() {
+        shard.config.max_hints = max_hints;
+    }
     world
 }
 
@@ -81,7 +83,9 @@ fn hint_repairs_returning_replica_without_anti_entropy() {
 #[test]
 fn trailing_puts_are_bounded_by_in_flight_limit() {
     let mut world = world(3, 8);
-    (0..3).for_each(|_| world.put(1, "v", Level::One));
+    for _ in 0..3 {
+        world.put(1, "v", Level::One);
+    }
     assert_eq!(hints(&world, 1), (2, world.shards[&NodeId(1)].config.max_in_flight));
 }
 
@@ -91,7 +95,9 @@ fn a_hint_is_written_once() {
     world.put(1, "v", Level::One);
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
     let put = shard.hints.trailing.values().next().unwrap().clone();
-    (0..3).for_each(|_| shard.hint(&put, &mut world.effects));
+    for _ in 0..3 {
+        shard.hint(&put, &mut world.effects);
+    }
     assert_eq!(count_notes(&world, Counter::HintKept), 2, "one for each of the other owners");
 }
 
@@ -144,7 +150,9 @@ fn hint_for_former_replica_goes_to_current_replicas() {
     world.step(outsider, Input::Ring(joint));
     assert_eq!(hints(&world, outsider), (1, 0), "the target is a replica until the ring is final");
     world.waiting.clear();
-    (1..=5).for_each(|node| world.step(node, Input::Ring(last.clone())));
+    for node in 1..=5 {
+        world.step(node, Input::Ring(last.clone()));
+    }
     world.waiting.clear();
     world.step(outsider, Input::Timer(ShardTimer::Hint));
     world.deliver_all();
@@ -159,7 +167,9 @@ fn hint_for_former_replica_goes_to_current_replicas() {
 fn leave_waits_for_hint_delivery() {
     let (outsider, mut world) = undelivered_put(4, |_| true);
     let (joint, _) = without(&ring(4, 3), NodeId(outsider));
-    (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=4 {
+        world.step(node, Input::Ring(joint.clone()));
+    }
     world.effects.synced.clear();
     world.step(outsider, Input::Timer(ShardTimer::Pull));
     assert!(!world.shards[&NodeId(outsider)].has_handed_over());
@@ -183,7 +193,9 @@ fn hint_beyond_limit_is_left_to_anti_entropy() {
     world.step(1, Input::Timer(ShardTimer::Timeout));
     assert_eq!(hints(&world, 1), (1, 0));
     assert_eq!(count_notes(&world, Counter::HintRefused), 1);
-    (1..=3).for_each(|node| world.step(node, Input::Timer(ShardTimer::Sync)));
+    for node in 1..=3 {
+        world.step(node, Input::Timer(ShardTimer::Sync));
+    }
     world.deliver_all();
     assert_eq!([2, 3].map(|node| world.held(node)), [Some("v".into()), Some("v".into())]);
 }
@@ -239,7 +251,9 @@ fn leaving_node_sends_all_hints_at_once() {
         shard.restore_hint(NodeId(2), &Key::trusted(&number.to_string()), &hint);
     }
     shard.arm_hint_timer(&mut world.effects);
-    (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=4 {
+        world.step(node, Input::Ring(joint.clone()));
+    }
     world.deliver_all();
     assert_eq!(hints(&world, 1).0, 0);
 }
@@ -259,7 +273,8 @@ fn large_value() -> String {
 
 #[test]
 fn trailing_puts_become_hints_at_byte_limit() {
-    let (mut world, value) = (world(3, 8), large_value());
+    let mut world = world(3, 8);
+    let value = large_value();
     world.shards.get_mut(&NodeId(1)).unwrap().config.max_in_flight = 100;
     let awaited = [(); 6].map(|()| {
         world.put(1, &value, Level::One);
@@ -274,13 +289,16 @@ fn finished_trailing_puts_release_their_bytes() {
     let ends: [fn(&mut World); 2] =
         [World::deliver_all, |world| world.step(1, Input::Timer(ShardTimer::Timeout))];
     for end in ends {
-        let (mut world, value) = (world(3, 8), large_value());
+        let mut world = world(3, 8);
+        let value = large_value();
         for _ in 0..2 {
             world.put(1, &value, Level::One);
             end(&mut world);
             assert_eq!(hints(&world, 1).1, 0);
         }
-        (0..2).for_each(|_| world.put(1, "v", Level::One));
+        for _ in 0..2 {
+            world.put(1, "v", Level::One);
+        }
         assert_eq!(hints(&world, 1).1, 2);
     }
 }
@@ -299,7 +317,8 @@ fn hint_records_count_as_memory_until_delivered() {
 fn shedding_drops_only_as_many_hints_as_needed() {
     let (node, mut world) = undelivered_put(4, |_| true);
     let shard = world.shards.get_mut(&NodeId(node)).unwrap();
-    let (each, effects) = (shard.hint_bytes() / 3, &mut Effects::default());
+    let each = shard.hint_bytes() / 3;
+    let effects = &mut Effects::default();
     assert_eq!(shard.shed_hints(0, effects), 0);
     assert_eq!(shard.shed_hints(each + 1, effects), 2 * each);
     assert_eq!((shard.hints(), effects.entries.len()), ((1, 0), 2));

@@ -49,14 +49,18 @@ fn linearizable_put_requeries_on_new_ring_until_versioned() {
     let first = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(first.next(first.members().clone()).unwrap());
     world.put(1, "v", Level::Linearizable);
-    (1..=3).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=3 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     // The queries from the earlier epoch are fenced, and the restarted ones are answered.
     world.deliver(|_, _, name| name == "read");
     assert_eq!(world.deliver(|_, _, name| name == "fenced"), 2);
     assert_eq!(world.deliver(|_, _, name| name == "found"), 2);
     let version = world.shards[&NodeId(1)].version("k");
     let last = Arc::new(next.next(next.members().clone()).unwrap());
-    (1..=3).for_each(|node| world.step(node, Input::Ring(last.clone())));
+    for node in 1..=3 {
+        world.step(node, Input::Ring(last.clone()));
+    }
     world.deliver_all();
     assert_eq!(world.replies(), [Reply::Written(version.unwrap())], "the version stays");
 }

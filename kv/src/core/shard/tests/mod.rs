@@ -150,7 +150,9 @@ impl World {
         let mut members = ring.members().clone();
         members.get_mut(&NodeId(2)).unwrap().state = MemberState::Joining;
         let joint = Arc::new(ring.next(members).unwrap());
-        (1..=2).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+        for node in 1..=2 {
+            world.step(node, Input::Ring(joint.clone()));
+        }
         world.waiting.clear();
         world
     }
@@ -170,7 +172,8 @@ impl World {
     }
 
     fn put(&mut self, node: u32, value: &str, level: Level) {
-        let (key, value) = (Key::trusted("k"), Some(Value::trusted(value)));
+        let key = Key::trusted("k");
+        let value = Some(Value::trusted(value));
         self.step(
             node,
             Input::Request(RequestId(1), slot_of_k(), Request::Put { key, value, level }),
@@ -183,7 +186,8 @@ impl World {
     }
 
     fn get_at_least(&mut self, node: u32, at_least: Option<Version>) {
-        let (key, level) = (Key::trusted("k"), Level::Session);
+        let key = Key::trusted("k");
+        let level = Level::Session;
         self.step(
             node,
             Input::Request(RequestId(2), slot_of_k(), Request::Get { key, level, at_least }),
@@ -283,7 +287,9 @@ fn message_size_counts_record_bytes() {
     };
     for (value, write, found) in [(Some("value"), 6, 5), (None, 1, 0)] {
         let mut world = World::new(3, 3);
-        let (key, value, level) = (Key::trusted("k"), value.map(Value::trusted), Level::All);
+        let key = Key::trusted("k");
+        let value = value.map(Value::trusted);
+        let level = Level::All;
         let put = Request::Put { key, value, level };
         assert_eq!(put.level(), Level::All);
         world.step(1, Input::Request(RequestId(1), slot_of_k(), put));
@@ -317,8 +323,10 @@ fn message_carries_its_operation_id() {
 
 #[test]
 fn only_unapplied_failures_are_definite() {
-    assert!(Failure::Busy.is_definite() && Failure::Stale.is_definite());
-    assert!(!Failure::Timeout.is_definite() && !Failure::TooLate.is_definite());
+    assert!(Failure::Busy.is_definite());
+    assert!(Failure::Stale.is_definite());
+    assert!(!Failure::Timeout.is_definite());
+    assert!(!Failure::TooLate.is_definite());
 }
 
 #[test]
@@ -374,7 +382,9 @@ fn joint_ring_put_needs_both_majorities() {
     members.get_mut(&NodeId(3)).unwrap().state = MemberState::Leaving;
     members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
     let joint = Arc::new(first.next(members).unwrap());
-    (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=4 {
+        world.step(node, Input::Ring(joint.clone()));
+    }
     world.put(1, "v", Level::Quorum);
     world.deliver(|_, to, _| to == 3);
     world.deliver(|from, _, _| from == 3);
@@ -387,7 +397,9 @@ fn joint_ring_put_needs_both_majorities() {
 #[test]
 fn request_beyond_in_flight_limit_fails_busy() {
     let mut world = World::new(3, 3);
-    (0..3).for_each(|_| world.get(1, Level::All));
+    for _ in 0..3 {
+        world.get(1, Level::All);
+    }
     assert_eq!(world.replies(), [Reply::Failed(Failure::Busy)]);
     assert_eq!(world.shards[&NodeId(1)].in_flight(), 2);
 }
@@ -527,6 +539,7 @@ fn hedge_delay_is_four_round_trips_within_bounds() {
         assert_eq!(hedge_delay(round_trips), after, "{round_trips:?}");
     }
     let mut shard = shard_of(1, 1, &ring(3, 3));
-    (shard.config.request_timeout, shard.round_trip) = (Micros(10_000), 9_000);
+    shard.config.request_timeout = Micros(10_000);
+    shard.round_trip = 9_000;
     assert_eq!(shard.hedge_after(), Micros(1_000), "ten times the default");
 }

@@ -8,7 +8,8 @@ const AHEAD: u64 = 5_000_000;
 /// Creates a cluster in which n2 and `writer` hold "ahead", written with a fast clock, and n1 has not seen it.
 fn ahead(nodes: usize, writer: u32) -> (World, Version) {
     let mut world = World::new(nodes, nodes);
-    (world.effects.now, world.effects.replies) = (AHEAD, Vec::new());
+    world.effects.now = AHEAD;
+    world.effects.replies = Vec::new();
     world.put(writer, "ahead", Level::One);
     world.deliver(|_, to, name| name == "write" && to == 2);
     world.waiting.clear();
@@ -42,7 +43,8 @@ fn written(replies: &[Reply]) -> Version {
 fn quorum_put_with_slow_clock_supersedes_earlier_write() {
     let (mut world, ahead) = ahead(3, 3);
     world.put(1, "v", Level::Quorum);
-    assert!(world.held(1) == Some("v".into()) && !reissued(&world));
+    assert_eq!(world.held(1), Some("v".into()));
+    assert!(!reissued(&world));
     world.deliver(|_, to, _| to == 2);
     world.deliver(|from, _, _| from == 2);
     assert!(reissued(&world), "n2 reports a newer version");
@@ -103,11 +105,14 @@ fn reissue_happens_once_despite_concurrent_newer_write() {
     world.put(3, "later", Level::One);
     world.deliver(|_, to, name| name == "write" && to == 2);
     let later = world.shards[&NodeId(2)].version("k").unwrap();
-    (world.waiting, world.effects.replies) = (waiting, Vec::new());
+    world.waiting = waiting;
+    world.effects.replies = Vec::new();
     world.deliver(|_, to, _| to == 2);
     world.deliver(|from, _, _| from == 2);
     let version = written(&world.replies());
-    assert!(first < version && version < later && reissued(&world));
+    assert!(first < version);
+    assert!(version < later);
+    assert!(reissued(&world));
 }
 
 #[test]
@@ -117,7 +122,9 @@ fn newer_version_reported_on_older_ring_still_causes_reissue() {
     world.deliver(|_, to, _| to == 2);
     world.deliver(|from, _, _| from == 2);
     let next = next_ring(&world);
-    (1..=5).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=5 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     // Neither n4 nor n5 holds a newer version.
     world.deliver(|_, to, name| name == "write" && (to == 4 || to == 5));
     world.deliver(|from, _, name| name == "written" && (from == 4 || from == 5));
@@ -135,7 +142,9 @@ fn coordinators_own_newer_version_causes_reissue_after_ring_change() {
     let body = ShardBody::Delta { slot: slot_of_k(), records: vec![(Key::trusted("k"), record)] };
     world.step(1, Input::Message(NodeId(2), Message { epoch: Epoch(1), body }));
     let next = next_ring(&world);
-    (1..=3).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=3 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     world.deliver(|_, to, name| name == "write" && to == 3);
     world.deliver(|from, _, name| name == "written" && from == 3);
     assert!(reissued(&world), "n3 holds nothing newer, but n1 does");
@@ -150,9 +159,12 @@ fn reissued_write_keeps_its_version_across_ring_change() {
     world.deliver(|_, to, _| to == 2);
     world.deliver(|from, _, _| from == 2);
     let second = world.shards[&NodeId(1)].version("k").unwrap();
-    assert!(reissued(&world) && second > ahead);
+    assert!(reissued(&world));
+    assert!(second > ahead);
     let next = next_ring(&world);
-    (1..=3).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=3 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     world.deliver_all();
     assert_eq!(written(&world.replies()), second);
     assert!(reissued(&world));
@@ -177,7 +189,9 @@ fn version_responses_from_older_ring_do_not_count() {
     world.deliver(|_, to, name| name == "read" && to == 2);
     world.deliver(|from, _, name| name == "found" && from == 2);
     let next = next_ring(&world);
-    (1..=5).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=5 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     world.deliver(|_, to, name| name == "read" && to == 3);
     world.deliver(|from, _, name| name == "found" && from == 3);
     assert_eq!(world.held(1), None, "n1 and n3 are not a majority");
@@ -200,10 +214,12 @@ fn one_and_linearizable_puts_are_never_reissued() {
     let waiting = std::mem::take(&mut world.waiting);
     world.put(3, "ahead", Level::One);
     world.deliver(|_, to, name| name == "write" && to == 2);
-    (world.waiting, world.effects.replies) = (waiting, Vec::new());
+    world.waiting = waiting;
+    world.effects.replies = Vec::new();
     world.deliver_all();
     let version = written(&world.replies());
-    assert!(version < world.shards[&NodeId(2)].version("k").unwrap() && !reissued(&world));
+    assert!(version < world.shards[&NodeId(2)].version("k").unwrap());
+    assert!(!reissued(&world));
 }
 
 #[test]
@@ -229,7 +245,8 @@ fn pause_prevents_reissue() {
         "the write may have taken effect"
     );
     world.deliver_all();
-    assert!(!reissued(&world) && world.replies().is_empty());
+    assert!(!reissued(&world));
+    assert!(world.replies().is_empty());
     // A put that already has its second version completes.
     let (mut world, ahead) = self::ahead(3, 3);
     world.put(1, "v", Level::Quorum);
@@ -255,7 +272,8 @@ fn abandoned_put_gets_no_new_version() {
         "the write may have taken effect"
     );
     world.deliver_all();
-    assert!(!reissued(&world) && world.replies().is_empty());
+    assert!(!reissued(&world));
+    assert!(world.replies().is_empty());
     assert_eq!(world.shards[&NodeId(2)].version("k"), Some(ahead));
     // A put without a version is not written.
     world.put(1, "given up", Level::Linearizable);
@@ -271,7 +289,9 @@ fn two_writes_while_a_slot_moves() -> (World, u32, Arc<Ring>) {
     let mut world = World::new(2, 1);
     let owner = *world.owners().first().unwrap();
     let joint = super::rebalance::leaving(&world.shards[&NodeId(owner)], owner);
-    (1..=2).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=2 {
+        world.step(node, Input::Ring(joint.clone()));
+    }
     world.waiting.clear();
     world.put(owner, "first", Level::Quorum);
     world.put(owner, "second", Level::Quorum);
@@ -298,7 +318,9 @@ fn sole_replica_keeps_write_order_after_handover_completes() {
     let mut members = joint.members().clone();
     members.remove(&NodeId(owner));
     let last = Arc::new(joint.next(members).unwrap());
-    (1..=2).for_each(|node| world.step(node, Input::Ring(last.clone())));
+    for node in 1..=2 {
+        world.step(node, Input::Ring(last.clone()));
+    }
     assert_eq!(
         world.replies(),
         [Reply::Failed(Failure::Timeout)],
@@ -319,7 +341,9 @@ fn former_sole_replica_reissues_above_new_replicas_write() {
     let mut members = joint.members().clone();
     members.remove(&NodeId(owner));
     let last = Arc::new(joint.next(members).unwrap());
-    (1..=2).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=2 {
+        world.step(node, Input::Ring(joint.clone()));
+    }
     world.deliver_all();
     world.step(next_owner, Input::Ring(last.clone()));
     world.effects.now = AHEAD;

@@ -33,7 +33,8 @@ fn read_repair_reaches_majority_before_reply() {
 #[test]
 fn repeated_read_restarts_hedge_backoff() {
     let mut world = World::new(3, 3);
-    let (key, value) = (Key::trusted("k"), Some(Value::trusted("v")));
+    let key = Key::trusted("k");
+    let value = Some(Value::trusted("v"));
     let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
     for (node, shard) in &mut world.shards {
         match node.0 {

@@ -33,12 +33,16 @@ impl Change {
         state(&mut members, 4, MemberState::Active);
         let last = Arc::new(joint.next(members).unwrap());
         for number in 0..KEYS {
-            (1..=3).for_each(|node| world.hold(node, &key(number)));
+            for node in 1..=3 {
+                world.hold(node, &key(number));
+            }
         }
         if let Some(key) = only_on_n3 {
             world.hold(3, key);
         }
-        (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+        for node in 1..=4 {
+            world.step(node, Input::Ring(joint.clone()));
+        }
         Self { world, last }
     }
 
@@ -51,7 +55,9 @@ impl Change {
             {
                 return;
             }
-            (2..=4).for_each(|node| self.world.step(node, Input::Timer(ShardTimer::Pull)));
+            for node in 2..=4 {
+                self.world.step(node, Input::Timer(ShardTimer::Pull));
+            }
             while !self.world.waiting.is_empty() {
                 self.world.waiting.retain(|(_, _, message)| {
                     sent += 1;
@@ -163,7 +169,9 @@ fn handover_to_equal_replica_sends_only_digest() {
 #[test]
 fn offers_are_bounded_and_resent_after_silence() {
     let mut world = World::new(4, 3);
-    (0..9).for_each(|number| world.hold(3, &number.to_string()));
+    for number in 0..9 {
+        world.hold(3, &number.to_string());
+    }
     let shard = world.shards.get_mut(&NodeId(3)).unwrap();
     shard.config.bounds.versions_offered = 2;
     let joint = leaving(shard, 3);
@@ -186,13 +194,19 @@ fn offers_are_bounded_and_resent_after_silence() {
 fn handover_to_silent_replica_does_not_starve_other_slots() {
     const SLOTS: usize = 9;
     let mut world = World::new(4, 3);
-    (0..SLOTS).for_each(|number| world.hold(3, &number.to_string()));
+    for number in 0..SLOTS {
+        world.hold(3, &number.to_string());
+    }
     let shard = world.shards.get_mut(&NodeId(3)).unwrap();
     shard.config.bounds.slots_offered = 2;
     let joint = leaving(shard, 3);
-    (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=4 {
+        world.step(node, Input::Ring(joint.clone()));
+    }
     for _ in 0..50 * SLOTS {
-        (1..=3).for_each(|node| world.step(node, Input::Timer(ShardTimer::Pull)));
+        for node in 1..=3 {
+            world.step(node, Input::Timer(ShardTimer::Pull));
+        }
         while world.deliver(|from, to, _| from != 4 && to != 4) > 0 {}
         world.waiting.clear();
     }
@@ -240,7 +254,9 @@ fn offer_batches_several_versions() {
     change.world.waiting.clear();
     let gives = &mut change.world.shards.get_mut(&NodeId(3)).unwrap().handovers;
     gives.offered.clear();
-    gives.slots.values_mut().for_each(|give| give.differ = (0..4).collect());
+    for give in gives.slots.values_mut() {
+        give.differ = (0..4).collect();
+    }
     change.world.step(3, Input::Timer(ShardTimer::Pull));
     let versions = |offer: &Offer| match offer {
         Offer::Whole(..) => 0,
@@ -265,11 +281,13 @@ fn pull_request_size_follows_previous_response() {
     let requested_after = |answered: usize, shards: u16| {
         let mut change = Change::start(None);
         let shard = &change.world.shards[&NodeId(4)];
-        let (epoch, records) = (shard.epoch(), change.world.shards[&NodeId(1)].records());
+        let epoch = shard.epoch();
+        let records = change.world.shards[&NodeId(1)].records();
         let of_n1 =
             change.world.pull_requests().into_iter().filter(|((to, _), _)| *to == NodeId(1));
         let part = |((_, slot), attempt)| {
-            let (records, horizon) = (records.clone(), Timestamp(0));
+            let records = records.clone();
+            let horizon = Timestamp(0);
             PulledPage { slot, after: None, records, is_last: true, horizon, begun: attempt }
         };
         let answer = SlotsAnswer::Pulled {
@@ -298,7 +316,9 @@ fn pulled_records_are_not_also_handed_over() {
 fn slot_is_dropped_only_after_all_replicas_confirm() {
     let mut change = Change::start(None);
     change.rounds(1_000, true);
-    (1..=4).for_each(|node| change.world.step(node, Input::Ring(change.last.clone())));
+    for node in 1..=4 {
+        change.world.step(node, Input::Ring(change.last.clone()));
+    }
     for _ in 0..100 {
         change.world.step(3, Input::Timer(ShardTimer::Pull));
         while change.world.deliver(|from, to, _| (from, to) != (3, 4)) > 0 {}
@@ -316,16 +336,21 @@ fn handover_completes_before_slot_is_dropped() {
     change.rounds(1_000, true);
     let many = 100 * change.world.shards[&NodeId(3)].config.page;
     for number in KEYS..many {
-        (1..=4).for_each(|node| change.world.hold(node, &key(number)));
+        for node in 1..=4 {
+            change.world.hold(node, &key(number));
+        }
     }
-    (1..=4).for_each(|node| change.world.step(node, Input::Ring(change.last.clone())));
+    for node in 1..=4 {
+        change.world.step(node, Input::Ring(change.last.clone()));
+    }
     assert!(!change.world.shards[&NodeId(3)].has_handed_over(), "n4 has not confirmed yet");
     while change.world.deliver(|_, _, _| true) > 0 {}
     assert!(change.world.shards[&NodeId(3)].has_handed_over());
     change.world.step(3, Input::Timer(ShardTimer::Pull));
     assert_eq!(change.pending_transfers(3), (0, 1), "the slot is dropped in batches");
     let held = change.world.shards[&NodeId(3)].counts().0;
-    assert!(0 < held && held < many, "{held} of {many}");
+    assert!(0 < held, "{held} of {many}");
+    assert!(held < many, "{held} of {many}");
 }
 
 #[test]
@@ -334,7 +359,9 @@ fn handover_on_joint_ring_includes_old_replicas() {
     change.rounds(1_000, true);
     let joint = change.next_ring_with_n1(MemberState::Leaving);
     // n3 learns that it has left only after the next change has begun.
-    (1..=4).for_each(|node| change.world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=4 {
+        change.world.step(node, Input::Ring(joint.clone()));
+    }
     for _ in 0..100 {
         change.world.step(3, Input::Timer(ShardTimer::Pull));
         while change.world.deliver(|from, to, _| (from, to) != (3, 1)) > 0 {}
@@ -350,7 +377,9 @@ fn handover_does_not_wait_for_evicted_replica() {
     let mut change = Change::start(None);
     change.rounds(1_000, true);
     let joint = change.next_ring_with_n1(MemberState::Evicted);
-    (2..=4).for_each(|node| change.world.step(node, Input::Ring(joint.clone())));
+    for node in 2..=4 {
+        change.world.step(node, Input::Ring(joint.clone()));
+    }
     change.world.waiting.retain(|(_, to, _)| *to != NodeId(1));
     change.rounds(1_000, true);
     assert_eq!(change.missing_keys(3).len(), KEYS);
@@ -391,7 +420,9 @@ fn pull_requests_slot_once_from_multi_shard_replica() {
         let of_first_shard =
             asked.iter().filter(|((node, slot), _)| node == owner && slot.0 % 2 == 0);
         let parts = of_first_shard.map(|((_, slot), attempt)| {
-            let (after, records, horizon) = (None, Vec::new(), Timestamp(0));
+            let after = None;
+            let records = Vec::new();
+            let horizon = Timestamp(0);
             PulledPage { slot: *slot, after, records, is_last: true, horizon, begun: *attempt }
         });
         let answer = SlotsAnswer::Pulled { of: (0, 2), parts: parts.collect() };
@@ -429,14 +460,17 @@ fn leftovers_of_several_slots_are_cleared_in_turn() {
     let asked: BTreeSet<Slot> = world.pull_requests().into_keys().map(|(_, slot)| slot).collect();
     let tags = (0..).map(|tag| format!("{{{tag}}}"));
     for tag in tags.filter(|tag| asked.contains(&slot_of(tag, RING_SIZE))).take(2) {
-        (0..3).for_each(|number| world.hold(4, &format!("{tag}{number}")));
+        for number in 0..3 {
+            world.hold(4, &format!("{tag}{number}"));
+        }
         for node in 1..=3 {
             let owner = world.shards.get_mut(&NodeId(node)).unwrap();
             owner.restore_horizon(slot_of(&tag, RING_SIZE), Timestamp(5));
         }
     }
     let config = &mut world.shards.get_mut(&NodeId(4)).unwrap().config;
-    (config.page, config.bounds.pages) = (1, 1);
+    config.page = 1;
+    config.bounds.pages = 1;
     for _ in 0..6 {
         world.deliver_all();
         world.step(4, Input::Timer(ShardTimer::Pull));

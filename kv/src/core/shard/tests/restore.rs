@@ -8,7 +8,8 @@ fn record(micros: u64, value: Option<&str>) -> Record {
 }
 
 fn restore(world: &mut World, record: &Record, level: Level) -> Vec<Reply> {
-    let (key, record) = (Key::trusted("k"), record.clone());
+    let key = Key::trusted("k");
+    let record = record.clone();
     let request = Request::Restore { key, record, level };
     world.step(1, Input::Request(RequestId(3), slot_of_k(), request));
     world.deliver_all();
@@ -48,7 +49,8 @@ fn a_record_from_the_future_is_refused() {
     shard.guard = ClockGuard::new(Micros(80_000));
     // The clock reads 1,000,000, and a record may be ahead by half the skew bound.
     for (micros, is_taken) in [(1_040_000, true), (1_040_001, false), (u64::MAX >> 10, false)] {
-        let (key, record) = (Key::trusted("k"), record(micros, Some("v")));
+        let key = Key::trusted("k");
+        let record = record(micros, Some("v"));
         let request = Request::Restore { key, record: record.clone(), level: Level::One };
         shard.handle(Input::Request(RequestId(4), slot_of_k(), request), &mut effects);
         let (_, reply) = effects.replies.pop().unwrap();
@@ -90,7 +92,9 @@ fn restore_survives_rejection_by_minority() {
         assert_eq!(world.held(2).as_deref(), Some("new"));
     }
     let mut world = World::new(3, 3);
-    [2, 3].into_iter().for_each(|node| set_horizon(&mut world, node));
+    for node in [2, 3] {
+        set_horizon(&mut world, node);
+    }
     let too_late = [Reply::Failed(Failure::TooLate)];
     assert_eq!(restore(&mut world, &old, Level::Quorum), too_late, "a majority rejects it");
 }
@@ -129,7 +133,8 @@ fn restore_survives_rejection_by_incoming_replica() {
 fn restore_retries_locally_after_pull() {
     let mut world = joining_without_value();
     let old = record(1_000, Some("old"));
-    let (key, level) = (Key::trusted("k"), Level::Quorum);
+    let key = Key::trusted("k");
+    let level = Level::Quorum;
     let request = Request::Restore { key, record: old.clone(), level };
     world.step(2, Input::Request(RequestId(3), slot_of_k(), request));
     world.deliver_all();

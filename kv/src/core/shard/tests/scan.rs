@@ -49,7 +49,9 @@ fn scan_restarts_on_new_ring() {
     world.waiting.clear();
     let ring = &world.shards[&NodeId(1)].ring;
     let next = Arc::new(ring.next(ring.members().clone()).unwrap());
-    (1..=3).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=3 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     world.deliver_all();
     assert!(matches!(&world.replies()[..], [Reply::Listed(keys, None)] if keys.len() == 1));
 }
@@ -107,16 +109,22 @@ fn scan_returns_key_exactly_at_horizon() {
 fn scan_pages_return_each_key_once() {
     let mut world = World::new(3, 3);
     let keys: BTreeSet<String> = (0..700).map(|n| format!("{{k}}{n}")).collect();
-    keys.iter().for_each(|key| world.put_key(key, Some("v"), |_| true));
-    let (mut found, mut next, mut pages) = (BTreeSet::new(), Some(0), 0);
+    for key in keys.iter() {
+        world.put_key(key, Some("v"), |_| true);
+    }
+    let mut found = BTreeSet::new();
+    let mut next = Some(0);
+    let mut pages = 0;
     while let Some(from) = next {
         // Use a different coordinator for each page.
         let (page, more) = world.scan(1 + pages % 3, from);
-        assert!(page.len() <= 256 && more.is_none_or(|more| more > from));
+        assert!(page.len() <= 256);
+        assert!(more.is_none_or(|more| more > from));
         for key in page {
             assert!(found.insert(key), "a key was returned twice");
         }
-        (next, pages) = (more, pages + 1);
+        next = more;
+        pages += 1;
     }
     assert_eq!((found, pages), (keys, 3));
 }
@@ -133,7 +141,8 @@ fn scan_page_ends_at_shortest_response() {
         Scan::new((RequestId(1), slot, 0), ring(3, 3).owners(slot).clone(), Timestamp(0));
     let left_out = scan_position(keys[1].as_bytes());
     scan.add_response(NodeId(1), Listed { keys: live_entries(&keys), ..Listed::default() });
-    let (keys_of_2, next) = (live_entries(&keys[..1]), Some(left_out));
+    let keys_of_2 = live_entries(&keys[..1]);
+    let next = Some(left_out);
     scan.add_response(NodeId(2), Listed { keys: keys_of_2, next, ..Listed::default() });
     let reply = Reply::Listed(vec![keys[0].clone()], Some(left_out));
     assert_eq!(scan.outcome(), Some(Outcome::Reply(reply)));
@@ -170,7 +179,8 @@ fn scan_of_out_of_range_slot_is_ignored() {
     let op = OpId { shard: 0, sequence: 1 };
     for (slot, answers) in [(RING_SIZE - 1, 1), (RING_SIZE, 0), (u16::MAX, 0)] {
         let request = SlotsRequest::List { op, slot: Slot(slot), from: 0 };
-        let (epoch, body) = (Epoch(1), ShardBody::SlotsRequest { shard: 0, request });
+        let epoch = Epoch(1);
+        let body = ShardBody::SlotsRequest { shard: 0, request };
         world.step(1, Input::Message(NodeId(2), Message { epoch, body }));
         assert_eq!(std::mem::take(&mut world.waiting).len(), answers, "{slot}");
     }

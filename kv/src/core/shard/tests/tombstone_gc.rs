@@ -62,7 +62,8 @@ impl World {
     }
 
     fn write(&mut self, to: u32, record: Record) {
-        let (op, key) = (OpId { shard: 0, sequence: 1 }, Key::trusted("k"));
+        let op = OpId { shard: 0, sequence: 1 };
+        let key = Key::trusted("k");
         self.send_from(
             1,
             to,
@@ -105,7 +106,8 @@ fn gc_purges_old_tombstone_held_by_all_replicas() {
 #[test]
 fn zero_grace_period_disables_gc() {
     let collects = |grace| {
-        let (mut shard, mut effects) = (shard_of(1, 1, &ring(1, 1)), Effects::default());
+        let mut shard = shard_of(1, 1, &ring(1, 1));
+        let mut effects = Effects::default();
         shard.config.gc_grace = Micros(grace);
         shard.start(&mut effects);
         effects.timers.iter().any(|(timer, _)| *timer == ShardTimer::Collect)
@@ -208,7 +210,9 @@ fn gc_round_accepts_slow_response() {
     let mut world = deleted();
     let first = world.owners()[0];
     world.step(first, Input::Timer(ShardTimer::Collect));
-    (0..=ABANDON_AFTER_TICKS).for_each(|_| world.step(first, Input::Timer(ShardTimer::Collect)));
+    for _ in 0..=ABANDON_AFTER_TICKS {
+        world.step(first, Input::Timer(ShardTimer::Collect));
+    }
     world.deliver_all();
     assert!(world.holds_nothing());
 }
@@ -230,7 +234,8 @@ fn gc_horizon_rejects_delayed_write() {
 fn anti_entropy_response_from_before_purge_resurrects_nothing() {
     let mut world = World::new(3, 3);
     let owners = world.owners();
-    let (first, last) = (owners[0], owners[2]);
+    let first = owners[0];
+    let last = owners[2];
     let restore = |world: &mut World, node: u32, record: Record| {
         world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted("k"), &record);
     };
@@ -380,7 +385,8 @@ fn session_read_finds_nothing_after_purge() {
 fn restore_below_horizon_is_rejected() {
     let mut world = purged();
     world.replies();
-    let (key, record) = (Key::trusted("k"), record_at(0, Some("v")));
+    let key = Key::trusted("k");
+    let record = record_at(0, Some("v"));
     let restore = Request::Restore { key, record, level: Level::Quorum };
     world.step(1, Input::Request(RequestId(3), slot(), restore));
     world.deliver_all();
@@ -423,16 +429,17 @@ pub(super) fn joining_with_leftovers(leftovers: &[Record]) -> World {
     let mut three = first.members().clone();
     three.remove(&NodeId(4));
     let three = Arc::new(first.next(three).unwrap());
-    (1..=4).for_each(|node| world.step(node, Input::Ring(three.clone())));
+    for node in 1..=4 {
+        world.step(node, Input::Ring(three.clone()));
+    }
     for node in 1..=4 {
         let shard = world.shards.get_mut(&NodeId(node)).unwrap();
         if node < 4 {
             shard.restore(&Key::trusted("k"), &record_at(1, None));
         }
-        leftovers
-            .iter()
-            .filter(|_| node == 4)
-            .for_each(|leftovers| shard.restore(&Key::trusted("k"), leftovers));
+        for leftovers in leftovers.iter().filter(|_| node == 4) {
+            shard.restore(&Key::trusted("k"), leftovers);
+        }
         let other = record_at(LONG, Some("of n4 alone, and younger"));
         shard.restore(&Key::trusted("{k}other"), &other);
     }
@@ -443,7 +450,9 @@ pub(super) fn joining_with_leftovers(leftovers: &[Record]) -> World {
     let joiner = Member { state: MemberState::Joining, ..first.members()[&NodeId(4)].clone() };
     joint.insert(NodeId(4), joiner);
     let joint = Arc::new(three.next(joint).unwrap());
-    (1..=4).for_each(|node| world.step(node, Input::Ring(joint.clone())));
+    for node in 1..=4 {
+        world.step(node, Input::Ring(joint.clone()));
+    }
     world.waiting.clear();
     world
 }
@@ -509,7 +518,9 @@ fn leftovers_are_cleared_in_batches() {
     // Nor must a newer ring.
     let ring = world.shards[&NodeId(1)].ring.clone();
     let next = Arc::new(ring.next(ring.members().clone()).unwrap());
-    (1..=4).for_each(|node| world.step(node, Input::Ring(next.clone())));
+    for node in 1..=4 {
+        world.step(node, Input::Ring(next.clone()));
+    }
     world.pull();
     assert_eq!(held(&world), 1, "one record is above the horizon");
     let Some(Entry::Collected(_, horizon, _)) = world.effects.entries.last() else { panic!() };
@@ -540,9 +551,9 @@ fn incoming_replicas_record_counts_only_above_horizon() {
 fn gc_is_suspended_on_joint_ring() {
     let mut world = World::new(3, 2);
     let tombstone = record_at(1, None);
-    (1..=3).for_each(|node| {
+    for node in 1..=3 {
         world.shards.get_mut(&NodeId(node)).unwrap().restore(&Key::trusted("k"), &tombstone);
-    });
+    }
     let ring = world.shards[&NodeId(1)].ring.clone();
     let owners = ring.owners(slot()).all().to_vec();
     let other = ring.members().keys().find(|node| !owners.contains(node)).copied().unwrap();
@@ -582,8 +593,11 @@ fn pull_drops_leftovers_deleted_since() {
 #[test]
 fn pull_ignores_response_from_before_clearing() {
     let mut world = joining_with_leftovers(&[]);
-    let (live, record) = (Key::trusted("{k}live"), record_at(0, Some("old, and not deleted")));
-    world.shards.values_mut().for_each(|shard| shard.restore(&live, &record));
+    let live = Key::trusted("{k}live");
+    let record = record_at(0, Some("old, and not deleted"));
+    for shard in world.shards.values_mut() {
+        shard.restore(&live, &record);
+    }
     let requests_slot = |(_, _, message): &(NodeId, NodeId, Message)| match &message.body {
         Body::Shard(ShardBody::SlotsRequest { request: SlotsRequest::Pull { lacks }, .. }) => {
             lacks.iter().any(|lack| lack.slot == slot())
@@ -627,7 +641,9 @@ fn pull_clears_old_record_that_arrived_after_request() {
 #[test]
 fn only_first_replica_drives_gc() {
     let mut world = deleted();
-    (1..=3).for_each(|node| world.step(node, Input::Timer(ShardTimer::Collect)));
+    for node in 1..=3 {
+        world.step(node, Input::Timer(ShardTimer::Collect));
+    }
     let senders: BTreeSet<u32> = world.waiting.iter().map(|(from, ..)| from.0).collect();
     assert_eq!(senders, [world.owners()[0]].into());
 }
@@ -636,8 +652,11 @@ fn only_first_replica_drives_gc() {
 fn gc_round_reads_quarter_of_page_limit() {
     let mut world = World::new(1, 1);
     let shard = world.shards.get_mut(&NodeId(1)).unwrap();
-    (shard.config.bounds.pages, shard.config.page) = (12, 5);
-    (0..40).for_each(|n| shard.restore(&Key::trusted(&format!("{{k}}{n}")), &record_at(0, None)));
+    shard.config.bounds.pages = 12;
+    shard.config.page = 5;
+    for n in 0..40 {
+        shard.restore(&Key::trusted(&format!("{{k}}{n}")), &record_at(0, None));
+    }
     world.wait(LONG);
     world.run_gc();
     assert_eq!(world.shards[&NodeId(1)].records().len(), 40 - 3 * 5);
@@ -699,7 +718,8 @@ fn gc_keeps_its_base_pace_while_few_records_are_due() {
     let steps: Vec<_> = (0..50).map(|_| gc_step(&mut world)).collect();
     let hurried = steps.iter().filter(|(_, delay)| *delay == BACKLOG_DELAY).count();
     let purged: usize = steps.iter().map(|(purged, _)| purged).sum();
-    assert!(purged <= 5 && hurried <= purged, "{steps:?}");
+    assert!(purged <= 5, "{steps:?}");
+    assert!(hurried <= purged, "{steps:?}");
 }
 
 #[test]

@@ -81,7 +81,9 @@ fn stale_join_request_does_not_displace_current_joiner() {
 #[test]
 fn pending_join_limit_does_not_block_operator_changes() {
     let mut topology = World::new(1, &ring(3, 2)).nodes.remove(0);
-    (0..200).for_each(|n| topology.request_change(join(&format!("x{n}:1"), n + 1)));
+    for n in 0..200 {
+        topology.request_change(join(&format!("x{n}:1"), n + 1));
+    }
     assert_eq!(topology.pending.len(), MAX_PENDING_JOINS);
     topology.request_change(Change::Leave(NodeId(2)));
     assert!(topology.pending.contains_key(&Change::Leave(NodeId(2))));
@@ -91,7 +93,9 @@ fn pending_join_limit_does_not_block_operator_changes() {
 fn pending_join_limit_exempts_one_replacement_per_member() {
     let joint = after(&ring(3, 2), &[join("node4:1", 4)]);
     let mut topology = World::new(1, &joint).nodes.remove(0);
-    (100..300).for_each(|n| topology.request_change(join(&format!("x{n}:1"), n)));
+    for n in 100..300 {
+        topology.request_change(join(&format!("x{n}:1"), n));
+    }
     // A restarted joiner, and an active member that lost its disk.
     for replacement in [join("node4:1", 5), join("node2:1", 6)] {
         topology.request_change(replacement.clone());
@@ -139,7 +143,9 @@ fn dead_member_blocking_change_is_evicted_if_joiner_replaces_it() {
 #[test]
 fn proposer_admits_one_of_several_joiners_at_replication_three() {
     let mut world = World::new(3, &ring(3, 3));
-    (1..=3).for_each(|n| world.nodes[0].request_change(join(&format!("x{n}:1"), n)));
+    for n in 1..=3 {
+        world.nodes[0].request_change(join(&format!("x{n}:1"), n));
+    }
     world.step(1, TopologyInput::Gone(BTreeSet::new()));
     world.settle(&[1, 2, 3]);
     assert_eq!(world.nodes[2].ring().members().len(), 4);
@@ -154,7 +160,8 @@ fn joiner_that_withdraws_is_dropped_and_the_leave_goes_on() {
     world.step(5, TopologyInput::Withdraw(join("x:1", 9)));
     world.settle(&[1, 2, 3, 4, 5]);
     let ring = world.nodes[0].ring();
-    assert!(ring.is_join_cancelled(9) && joint.may_be_followed_by(ring));
+    assert!(ring.is_join_cancelled(9));
+    assert!(joint.may_be_followed_by(ring));
     assert_eq!(ring.members()[&NodeId(4)].state, MemberState::Leaving);
 }
 

@@ -181,7 +181,8 @@ fn sender_with_older_epoch_is_sent_current_ring() {
 #[test]
 fn final_ring_has_no_progress_reports() {
     let world = World::new(3, &ring(3, 2));
-    assert!(!world.nodes[0].has_synced(NodeId(2)) && !world.nodes[0].is_synced());
+    assert!(!world.nodes[0].has_synced(NodeId(2)));
+    assert!(!world.nodes[0].is_synced());
 }
 
 #[test]
@@ -219,7 +220,8 @@ fn departed_node_is_released_once_majority_has_its_ring() {
     let mut world = World::new(3, &joint);
     world.step(3, TopologyInput::Install(last));
     world.in_flight.clear();
-    assert!(!world.nodes[2].is_member() && !world.nodes[2].is_released());
+    assert!(!world.nodes[2].is_member());
+    assert!(!world.nodes[2].is_released());
     for _ in 0..3 {
         world.fire(3, TopologyTimer::Report);
         world.settle(&[1, 3]);
@@ -333,7 +335,8 @@ fn duplicate_join_request_adds_one_member() {
     let joint = after(&ring(3, 1), &[join]);
     assert_eq!(joint.after(&twice, false), None);
     let done = joint.after(&twice, true).unwrap();
-    assert!(!done.is_joint() && done.members().contains_key(&NodeId(4)));
+    assert!(!done.is_joint());
+    assert!(done.members().contains_key(&NodeId(4)));
     assert_eq!(done.after(&twice, false), None, "the joiner is already a member");
 }
 
@@ -409,7 +412,8 @@ fn pending_change_is_dropped_once_disallowed() {
     if world.armed[1].contains(&TopologyTimer::Propose) {
         world.fire(2, TopologyTimer::Propose);
     }
-    assert!(world.in_flight.is_empty() && world.nodes[1].ballot().is_none());
+    assert!(world.in_flight.is_empty());
+    assert!(world.nodes[1].ballot().is_none());
 }
 
 #[test]
@@ -441,7 +445,8 @@ fn ring_with_different_size_replication_or_limits_is_ignored() {
         let other = Ring::form(&addresses, replication, size).unwrap();
         let other = other.with_limits(limits).unwrap();
         let mut other = serde_json::to_value(other).unwrap();
-        (other["epoch"], other["cluster"]) = (2.into(), value["cluster"].clone());
+        other["epoch"] = 2.into();
+        other["cluster"] = value["cluster"].clone();
         let other: Ring = serde_json::from_value(other).unwrap();
         let body = TopologyBody::Ring(Arc::new(other));
         world.step(1, TopologyInput::Message(NodeId(2), Message { epoch: Epoch(2), body }));
@@ -511,7 +516,9 @@ fn departed_node_polls_members_round_robin() {
     let mut world = World::new(10, &joint);
     world.step(10, TopologyInput::Install(last));
     world.in_flight.clear();
-    (0..3).for_each(|_| world.fire(10, TopologyTimer::Report));
+    for _ in 0..3 {
+        world.fire(10, TopologyTimer::Report);
+    }
     let mut asked: Vec<u32> = world.in_flight.iter().map(|(_, to, _)| to.0).collect();
     asked.sort_unstable();
     assert_eq!(asked, Vec::from_iter(1..=9));

@@ -20,10 +20,8 @@ fn confirmation_needs_majority_and_ignores_earlier_eras() {
     world.settle(&[1, 2, 3]);
     assert_eq!(world.confirmed, [(1, 8, Epoch(1))]);
     world.step(1, TopologyInput::Timer(TopologyTimer::Confirm));
-    assert!(
-        world.in_flight.is_empty() && world.confirmed.len() == 1,
-        "the confirmation is complete"
-    );
+    assert!(world.in_flight.is_empty(), "the confirmation is complete");
+    assert_eq!(world.confirmed.len(), 1, "the confirmation is complete");
 }
 
 #[test]
@@ -31,7 +29,9 @@ fn confirmation_restarts_on_ring_learned_after_pause() {
     let ring = ring(3, 3);
     let mut world = World::new(4, &ring);
     let next = after(&ring, &[Change::Join(Joiner::new("node4:1", 4))]);
-    (2..=4).for_each(|node| world.step(node, TopologyInput::Install(next.clone())));
+    for node in 2..=4 {
+        world.step(node, TopologyInput::Install(next.clone()));
+    }
     world.in_flight.clear();
     world.step(1, TopologyInput::Paused(7));
     world.settle(&[1, 2, 3, 4]);
@@ -45,7 +45,9 @@ fn confirmation_fails_when_evicted_and_is_immediate_when_alone() {
     let mut world = World::new(3, &three);
     let joint = after(&three, &[Change::Evict(NodeId(1))]);
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
-    [2, 3].into_iter().for_each(|node| world.step(node, TopologyInput::Install(last.clone())));
+    for node in [2, 3] {
+        world.step(node, TopologyInput::Install(last.clone()));
+    }
     world.in_flight.clear();
     world.step(1, TopologyInput::Paused(7));
     world.settle(&[1, 2, 3]);

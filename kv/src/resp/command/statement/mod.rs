@@ -120,9 +120,9 @@ impl KeyOperation {
                 reply::bulk(out, value.as_bytes())
             }
             (Form::Integer, _, Some(value)) => {
-                [b":", value.as_bytes(), b"\r\n"]
-                    .iter()
-                    .for_each(|part| out.extend_from_slice(part));
+                for part in [b":", value.as_bytes(), b"\r\n"].iter() {
+                    out.extend_from_slice(part);
+                }
             }
             (Form::Query(query), _, value) => query.encode(out, value, dialect),
             (Form::Status | Form::Previous | Form::Text | Form::Integer, ..) => {

@@ -109,7 +109,8 @@ impl Parser<'_> {
     }
 
     fn set(&self) -> Result<(Operation, Form)> {
-        let (mut condition, mut form) = (Condition::Always, Form::Status);
+        let mut condition = Condition::Always;
+        let mut form = Form::Status;
         let ttl = self.options(3, ("KEEPTTL", Ttl::Keep), |word, following| {
             condition = match (&condition, word) {
                 (_, word) if is(word, "GET") => {
@@ -147,7 +148,8 @@ impl Parser<'_> {
         keyword: (&str, Ttl),
         mut other: impl FnMut(&[u8], &mut dyn Iterator<Item = &[u8]>) -> Result<()>,
     ) -> Result<Option<Ttl>> {
-        let (mut words, mut chosen) = (self.args.from(first), None::<(&[u8], Option<&[u8]>)>);
+        let mut words = self.args.from(first);
+        let mut chosen = None::<(&[u8], Option<&[u8]>)>;
         while let Some(word) = words.next() {
             let time = match Expiry::option(word, None) {
                 Some(_) => Some(words.next().ok_or(CommandError::Syntax)?),

@@ -53,9 +53,10 @@ impl Blocker {
         }
         let are_joiners = members.iter().all(|id| ring.members()[id].state == MemberState::Joining);
         let cause = if are_joiners { Cause::JoinerDown } else { Cause::MemberDown };
-        let command = match members.iter().all(|id| ring.allows(&Change::Evict(*id)).is_ok()) {
-            true => format!("orrery evict {}", names(&members)),
-            false => "orrery cancel".into(),
+        let command = if members.iter().all(|id| ring.allows(&Change::Evict(*id)).is_ok()) {
+            format!("orrery evict {}", names(&members))
+        } else {
+            "orrery cancel".into()
         };
         Some(Self { cause, members, command })
     }
@@ -68,7 +69,8 @@ impl Blocker {
     }
 
     fn message(&self) -> String {
-        let (down, command) = (names(&self.members), &self.command);
+        let down = names(&self.members);
+        let command = &self.command;
         match self.cause {
             Cause::NoMajority => format!(
                 "no membership change can be decided without a majority of the members. Down: {down}. Restart them, or, if \

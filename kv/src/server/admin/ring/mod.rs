@@ -187,13 +187,12 @@ pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, Ri
 /// Checks that this node is a member, because only members can propose changes.
 fn check_is_member(server: &Server, ring: &Ring) -> Result<(), RingError> {
     let me = server.node.id();
-    match ring.members().contains_key(&me) {
-        true => Ok(()),
-        false => {
-            let members = ring.members().values();
-            let other = members.map(|m| m.client.as_str()).find(|client| !client.is_empty());
-            Err(RingError::NotMember { me, other: other.map(str::to_string) })
-        }
+    if ring.members().contains_key(&me) {
+        Ok(())
+    } else {
+        let members = ring.members().values();
+        let other = members.map(|m| m.client.as_str()).find(|client| !client.is_empty());
+        Err(RingError::NotMember { me, other: other.map(str::to_string) })
     }
 }
 
@@ -420,7 +419,8 @@ fn join(server: &Server, member: &str) -> Result<String, RingError> {
 ///
 /// Its ring has other members, or it holds records.
 pub fn check_can_join(server: &Server) -> Result<(), WouldLose> {
-    let (me, ring) = (server.node.id(), server.node.ring());
+    let me = server.node.id();
+    let ring = server.node.ring();
     let others = ring.members().keys().filter(|id| **id != me).count();
     if others > 0 {
         return Err(WouldLose::Others { me, others });

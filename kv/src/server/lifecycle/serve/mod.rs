@@ -78,7 +78,8 @@ pub async fn serve_with(
     mut ready: impl FnMut(SocketAddr, NodeId),
 ) -> Result<Ended> {
     let mut stop = std::pin::pin!(stop);
-    let (task_options, task_settings) = (options.clone(), settings.clone());
+    let task_options = options.clone();
+    let task_settings = settings.clone();
     let security = blocking(move || Security::load(&task_options, &task_settings)).await?;
     let formed = tokio::select! {
         biased;
@@ -96,7 +97,8 @@ pub async fn serve_with(
     raise_backlog(&client_listener)?;
     let addresses = [client_listener.local_addr()?, peer_listener.local_addr()?];
     // After the ports: a second start of a running node fails there, and does not move on to another directory.
-    let (mut settings, task_options) = (settings, options.clone());
+    let mut settings = settings;
+    let task_options = options.clone();
     let take = move || data_dir::lock(&mut settings, &task_options).map(|dir| (dir, settings));
     let (dir, settings) = blocking(take).await?;
     let peer_listener = Arc::new(peer_listener);
@@ -107,7 +109,8 @@ pub async fn serve_with(
     tokio::spawn(info::sample_ops_per_sec(Arc::downgrade(&process)));
     tokio::spawn(watchdog::run(Arc::downgrade(&process)));
     let ended = async {
-        let (task_process, task_dir) = (process.clone(), dir.clone());
+        let task_process = process.clone();
+        let task_dir = dir.clone();
         let plan =
             move || plan_startup(&task_process, task_dir.as_ref(), options.require_data, formed);
         let plan = blocking(plan).await?;
@@ -135,7 +138,8 @@ pub(crate) fn check_files(settings: &Settings, options: &Options) -> Result<()> 
 /// The ring that the flags describe, if they describe one. A former member goes by its journal instead, so for it an error
 /// in that ring is kept until the ring is needed.
 async fn first_ring(settings: &Settings, options: &Options) -> Result<Option<Result<Identity>>> {
-    let (data, options) = (settings.data.clone(), options.clone());
+    let data = settings.data.clone();
+    let options = options.clone();
     let was_member = blocking(move || data_dir::has_journal(data.as_deref(), &options)).await?;
     let Start::Form { members, replication, name } = &settings.start else { return Ok(None) };
     let formed = bootstrap::form(settings, members, *replication, name);
@@ -155,7 +159,8 @@ async fn run_memberships(
     stop: impl Future<Output = ()>,
     ready: &mut impl FnMut(SocketAddr, NodeId),
 ) -> Result<Ended> {
-    let (settings, dir) = (&process.settings, dir.as_ref());
+    let settings = &process.settings;
+    let dir = dir.as_ref();
     let mut stop = std::pin::pin!(stop_or_loss(stop, dir));
     // A process without records of that cluster may join any other.
     let mut cluster = salvaged.cluster.filter(|_| salvaged.records.counts().0 > 0);
@@ -169,7 +174,8 @@ async fn run_memberships(
     }
     let mut placement = Placement::default();
     loop {
-        let (is_restart, records) = (open_journal.is_some(), std::mem::take(&mut salvaged));
+        let is_restart = open_journal.is_some();
+        let records = std::mem::take(&mut salvaged);
         let (identity, open_journal) = match next.take() {
             Some(identity) => {
                 if let (Some(dir), None) = (dir, &open_journal) {
@@ -192,7 +198,8 @@ async fn run_memberships(
                 joined
             }
         };
-        let (me, process) = (identity.me, process.clone());
+        let me = identity.me;
+        let process = process.clone();
         cluster = Some(identity.ring.cluster());
         let (server, timers, events) =
             blocking(|| Server::new(process, identity, open_journal)).await?;
@@ -352,7 +359,8 @@ fn check_may_rejoin(me: NodeId, records: usize) -> Result<()> {
 /// addresses known before. A node that was alone in its first ring knows the cluster only from the peers that rejected
 /// it.
 fn join_addresses(server: &Server, before: Vec<String>) -> Vec<String> {
-    let (ring, peers) = (server.node.ring(), server.node.ports().directory().peers());
+    let ring = server.node.ring();
+    let peers = server.node.ports().directory().peers();
     // A member may have moved without this ring recording it.
     let members = ring.members().iter().map(|(id, it)| server.links.address_of(*id, &it.address));
     let met = peers.values().map(|peer| peer.address.clone());

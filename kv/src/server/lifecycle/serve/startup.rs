@@ -83,7 +83,8 @@ impl RecordOrigin {
     ///
     /// They belong to another cluster.
     pub fn check(&self, ring: &Ring) -> Result<()> {
-        let (records, ours) = (self.records, ring.cluster());
+        let records = self.records;
+        let ours = ring.cluster();
         if let Some(theirs) = self.cluster.filter(|theirs| *theirs != ours && records > 0) {
             bail!(
                 "cannot join cluster {ours}: the data directory holds {records} records of cluster {theirs}; \
@@ -125,7 +126,8 @@ pub fn plan_startup(
             zones::check_restart(&identity.ring, identity.me, profile)?;
             check_member(settings, &identity, &journal)?;
             warn_about_ignored_settings(settings, &identity.ring);
-            (plan.next, plan.open_journal) = (Some(identity), Some(*journal));
+            plan.next = Some(identity);
+            plan.open_journal = Some(*journal);
         }
         Some(LastMember::Corrupt(salvage)) => {
             let forms_alone = formed_alone(settings);
@@ -167,7 +169,8 @@ fn warn_about_ignored_settings(settings: &Settings, ring: &Ring) {
             "ignoring --replication; it is fixed when a cluster is formed"
         );
     }
-    let (configured, agreed) = (settings.node.limits, ring.limits());
+    let configured = settings.node.limits;
+    let agreed = ring.limits();
     let may_be_raised =
         ring.is_extended() && configured.key <= agreed.key && configured.value <= agreed.value;
     if configured != agreed && configured != Limits::default() && !may_be_raised {
@@ -193,7 +196,8 @@ fn check_member(
     open_journal: &OpenJournal,
 ) -> Result<()> {
     let Some(member) = ring.members().get(me) else {
-        let (records, was_evicted) = (open_journal.recovered.counts().0, open_journal.was_evicted);
+        let records = open_journal.recovered.counts().0;
+        let was_evicted = open_journal.was_evicted;
         ensure!(records > 0 || was_evicted, FatalError::LeftCluster(*me));
         let then = if was_evicted { "rejoin" } else { "exit" };
         info!(node = %me, records, then, "restarting as a former member; handing over its records");

@@ -89,8 +89,10 @@ impl Session {
         };
         self.connection.with_info(|info| info.user = Some(user.name().into()));
         let auth = &mut self.auth;
-        (auth.user, auth.generation) = (Some(user.clone()), generation);
-        (auth.is_anonymous, auth.deadline) = (false, None);
+        auth.user = Some(user.clone());
+        auth.generation = generation;
+        auth.is_anonymous = false;
+        auth.deadline = None;
         self.leave_lobby();
         true
     }
@@ -137,7 +139,9 @@ impl Session {
                 let entries = security.denials.latest(*count);
                 self.reply_with(|out, dialect| {
                     reply::array(out, entries.len());
-                    entries.iter().for_each(|entry| encode_denial(out, dialect, entry));
+                    for entry in entries.iter() {
+                        encode_denial(out, dialect, entry);
+                    }
                 });
             }
             AclCommand::ResetLog => {

@@ -118,7 +118,9 @@ impl Session {
             Denial::Command(name) => (Reason::Command, name.into()),
             Denial::Key(key) => (Reason::Key, excerpt(key)),
         };
-        command.iter().for_each(|command| self.connection.record_command(command.name));
+        for command in command.iter() {
+            self.connection.record_command(command.name);
+        }
         self.record_denial(reason, object, user.name());
         self.refuse_denied(command, &denial);
         true

@@ -36,7 +36,8 @@ impl Session {
                 && handle.server.check_conditional_writes().is_ok()
         })?;
         let operations: Arc<[Operation]> = [INCREMENT].into();
-        let (mut commands, mut offsets) = (Vec::with_capacity(MAX_BATCH), [*used; MAX_BATCH + 1]);
+        let mut commands = Vec::with_capacity(MAX_BATCH);
+        let mut offsets = [*used; MAX_BATCH + 1];
         while commands.len() < knob!(MAX_BATCH)
             && let Some((key, size)) = parser.increment(&input[offsets[commands.len()]..])
             && let Ok(key) = Key::new(key, &handle.limits)
@@ -46,7 +47,8 @@ impl Session {
             commands
                 .push((slot, Command { key, operations: operations.clone(), mode: Mode::Value }));
         }
-        let (output, mut count) = (&mut self.output, 0);
+        let output = &mut self.output;
+        let mut count = 0;
         // An increment that fails changes no value, so the general path can run it again and report the error.
         let encode = |reply| {
             let Reply::Found(record) = reply else { return false };
@@ -54,7 +56,9 @@ impl Session {
             let (Ok(_), Some(sum)) = (INCREMENT.apply(&mut value, &handle.limits), value) else {
                 return false;
             };
-            [b":", sum.as_bytes(), b"\r\n"].iter().for_each(|part| output.extend_from_slice(part));
+            for part in [b":", sum.as_bytes(), b"\r\n"].iter() {
+                output.extend_from_slice(part);
+            }
             count += 1;
             true
         };

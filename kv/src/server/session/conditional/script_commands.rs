@@ -55,7 +55,9 @@ impl Session {
                 reply::array(out, args.len() - 2);
                 let is_cached =
                     |hex| ScriptId::parse(hex).and_then(|id| server.scripts.get(id)).is_some();
-                args.from(2).for_each(|hex| reply::integer(out, is_cached(hex).into()));
+                for hex in args.from(2) {
+                    reply::integer(out, is_cached(hex).into());
+                }
             }),
             Flush => {
                 let is_mode = |word: &[u8]| {
@@ -87,8 +89,8 @@ impl Session {
         } else {
             server.scripts.insert(&source_of(args.get(1))?)
         };
-        let (cached, args) =
-            (server.scripts.get(id), OwnedArgs::new(args.from(3 + usize::from(key.is_some()))));
+        let cached = server.scripts.get(id);
+        let args = OwnedArgs::new(args.from(3 + usize::from(key.is_some())));
         // A connection fetches one script at a time.
         self.is_exclusive |= cached.is_none();
         let caller = self.begin_script(
@@ -97,7 +99,8 @@ impl Session {
         );
         let (address, _) = self.connection.address_and_name();
         let user = self.auth.shared_user().expect("only a user may run a script");
-        let (dialect, is_read_only) = (self.dialect, matches!(verb, EvalRo | EvalShaRo));
+        let dialect = self.dialect;
+        let is_read_only = matches!(verb, EvalRo | EvalShaRo);
         server.clone().spawn(async move {
             let source = match cached {
                 Some(source) => Some(source),
@@ -121,7 +124,8 @@ impl Session {
 
     /// Adds a command whose encoded reply a task will supply, and which holds `bytes` until then.
     fn begin_script(&mut self, key: Option<&Key>, bytes: usize) -> Caller {
-        let (received, bytes) = (Instant::now(), Arc::new(bytes));
+        let received = Instant::now();
+        let bytes = Arc::new(bytes);
         let charge = Arc::downgrade(&bytes);
         let sequence = self.pipeline.begin_conditional(ReplyKind::Encoded(bytes), 1);
         match key {

@@ -164,7 +164,8 @@ pub(super) async fn submit(server: &Arc<Server>, key: Option<Key>, call: ScriptC
     let Some(key) = key else {
         let is_wanted = || keeps_waiting(server, &call.caller);
         let Some(permit) = wait_for_thread(server, is_wanted).await else { return };
-        let (request, owner) = (call.caller.request, server.clone());
+        let request = call.caller.request;
+        let owner = server.clone();
         let outcome =
             on_thread(permit, move || run(&owner, &call, None, &mut Draft::default())).await;
         return answer(server, request, outcome.flatten(), NO_VERSION);
@@ -218,19 +219,23 @@ async fn run_group(mut handle: NodeHandle, key: &Key, mut calls: Vec<ScriptCall>
             request(&mut handle, |batch, id| server.node.command(batch, id, command)).await
         };
         if let Reply::Written(version) = reply {
-            return calls.iter().zip(outcomes).for_each(|(call, outcome)| {
-                answer(&server, call.caller.request, outcome, version)
-            });
+            for (call, outcome) in calls.iter().zip(outcomes) {
+                answer(&server, call.caller.request, outcome, version);
+            }
+            return;
         }
     }
     let failure = if let Reply::Failed(failure) = reply { failure } else { Failure::Timeout };
-    calls.iter().for_each(|call| fail(&server, &call.caller, failure));
+    for call in calls.iter() {
+        fail(&server, &call.caller, failure);
+    }
 }
 
 /// Drops the calls that may no longer run, from a group and from the queue behind it. No queued call joins the group,
 /// because it may have arrived after the group's read.
 fn drop_overdue(server: &Server, key: &Key, group: &mut Vec<ScriptCall>) {
-    let (waiting, size) = (&server.scripts.waiting, group.len());
+    let waiting = &server.scripts.waiting;
+    let size = group.len();
     // Taking from an empty queue would end this task's role as the key's worker.
     if size == 0 {
         return;
@@ -269,8 +274,10 @@ async fn run_all(
     let values = value.map(|value| (key.clone(), value)).into_iter().collect();
     let first = Draft { values, is_written: false };
     let shared = Arc::new(std::mem::take(calls));
-    let (owner, own_key, all, mut draft) =
-        (server.clone(), key.clone(), shared.clone(), first.clone());
+    let owner = server.clone();
+    let own_key = key.clone();
+    let all = shared.clone();
+    let mut draft = first.clone();
     let work = move || {
         let until = script_clock() + owner.settings.node.request_timeout.duration();
         let due =
@@ -290,7 +297,8 @@ async fn run_all(
 /// Runs a script. One that does not return leaves the draft as it was.
 fn run(server: &Server, call: &ScriptCall, key: Option<&Key>, draft: &mut Draft) -> Outcome {
     // As in Redis, the clock is frozen during a script.
-    let (limits, now) = (server.node.ring().limits(), server.node.ports().now());
+    let limits = server.node.ring().limits();
+    let now = server.node.ports().now();
     let mut changed = Draft { values: draft.values.clone(), is_written: false };
     let mut command = |args: &OwnedArgs| {
         let parse = |spec, args| {
@@ -363,7 +371,8 @@ fn check_command(
             Denial::Command(name) => (Reason::Command, name.into()),
             Denial::Key(key) => (Reason::Key, excerpt(key)),
         };
-        let (user, client) = (call.user.name().into(), format!("addr={}", call.address));
+        let user = call.user.name().into();
+        let client = format!("addr={}", call.address);
         server.process.security.denials.record_from(Origin::Lua, reason, object, user, client);
         denial.to_string()
     })?;

@@ -60,7 +60,8 @@ impl Session {
                 return self.ok();
             }
             (Transaction::Discard | Transaction::Unwatch, _) => {
-                (self.multi, self.watch) = (None, None);
+                self.multi = None;
+                self.watch = None;
                 return self.ok();
             }
             (Transaction::Exec | Transaction::Watch, _) => {
@@ -72,7 +73,8 @@ impl Session {
 
     /// Rejects an EXEC. As in Redis, that ends its block.
     pub(in crate::server::session) fn refuse_exec(&mut self, reason: &dyn Display) {
-        (self.multi, self.watch) = (None, None);
+        self.multi = None;
+        self.watch = None;
         self.refuse_next(&format_args!("EXECABORT Transaction discarded because of: {reason}"));
     }
 
@@ -125,10 +127,11 @@ impl Session {
     }
 
     pub(super) fn queue(&mut self, spec: &'static CommandDef, args: Args<'_>) -> Started {
-        let (statement, limits) = (self.parse_queued(spec, args)?, self.limits());
+        let statement = self.parse_queued(spec, args)?;
+        let limits = self.limits();
         self.check_memory(&statement)?;
-        let (max_bytes, args) =
-            (self.process.memory.max_command_bytes(), OwnedArgs::new(args.from(0)));
+        let max_bytes = self.process.memory.max_command_bytes();
+        let args = OwnedArgs::new(args.from(0));
         let largest_value = self.largest_value();
         let multi = self.multi.as_mut().expect("the caller is in a block");
         if !multi.is_aborted {

@@ -130,7 +130,8 @@ impl Entry {
     /// Drops results that exceed the size limit. Returns the number of bytes freed.
     pub(crate) fn drop_results(&mut self) -> usize {
         let held_bytes = self.held_bytes();
-        (self.results.bulk, self.results.is_too_large) = (None, true);
+        self.results.bulk = None;
+        self.results.is_too_large = true;
         held_bytes - self.held_bytes()
     }
 
@@ -185,14 +186,14 @@ impl Entry {
         dialect: Dialect,
         newest: &Limits,
     ) -> Option<Vec<Option<Value>>> {
-        let (mut results, kind) = (self.results, self.kind);
+        let mut results = self.results;
+        let kind = self.kind;
         match kind {
             ReplyKind::Literal(bytes) => out.extend_from_slice(&bytes),
             _ if results.failure.is_some() => {
-                results
-                    .failure
-                    .iter()
-                    .for_each(|failure| reply::error(out, &results.error_message(failure)));
+                for failure in results.failure.iter() {
+                    reply::error(out, &results.error_message(failure));
+                }
             }
             ReplyKind::Get => bulk_or_null(out, results.value.as_ref(), dialect),
             ReplyKind::Query(query) => query.encode(out, results.value.as_ref(), dialect),
@@ -214,12 +215,16 @@ impl Entry {
             ReplyKind::Update(update) => update.0.run(&mut results.value, &update.1, out, dialect),
             ReplyKind::Block(block) => block.encode(results, out, dialect, newest),
             ReplyKind::Encoded(_) => {
-                results.value.iter().for_each(|value| out.extend_from_slice(value.as_bytes()))
+                for value in results.value.iter() {
+                    out.extend_from_slice(value.as_bytes());
+                }
             }
             ReplyKind::Keys(_) => {
                 let keys = &results.bulk().keys;
                 reply::array(out, keys.len());
-                keys.iter().for_each(|key| reply::bulk(out, key.as_bytes()));
+                for key in keys.iter() {
+                    reply::bulk(out, key.as_bytes());
+                }
             }
             ReplyKind::Scan(scan) => encode_scan(out, &scan, &results.bulk().slots),
             ReplyKind::Mget => {

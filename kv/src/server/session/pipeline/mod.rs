@@ -271,7 +271,8 @@ impl Pipeline {
                 entry.results.record_failure(Failure::Timeout);
                 self.deletes.retain(|(_, delete)| *delete != first);
                 // Later commands on the same keys need not wait for the node's replies.
-                let (first, count) = (entry.first, entry.count);
+                let first = entry.first;
+                let count = entry.count;
                 let is_other = |(_, of): &(u64, u32)| of.wrapping_sub(first) >= count;
                 for requests in
                     [&mut self.reads, &mut self.writes, &mut self.updates, &mut self.exclusive]
@@ -342,7 +343,8 @@ impl Pipeline {
             let mut bytes = Vec::new();
             reply::error(&mut bytes, error);
             self.held_bytes += bytes.len();
-            (entry.kind, entry.pending) = (ReplyKind::Literal(bytes), 0);
+            entry.kind = ReplyKind::Literal(bytes);
+            entry.pending = 0;
         }
         entry.tombstones()
     }
@@ -478,7 +480,8 @@ mod tests {
             command::statement::Statement,
             table::{CommandDef, Search},
         };
-        let (old, new) = (Limits { key: 9, value: 4 }, Limits { key: 9, value: 8 });
+        let old = Limits { key: 9, value: 4 };
+        let new = Limits { key: 9, value: 8 };
         let words = OwnedArgs::new(["APPEND", "k", "cd"]);
         let Search::Found(spec) = CommandDef::search(b"APPEND", std::iter::empty()) else {
             panic!()
@@ -520,7 +523,8 @@ mod tests {
         assert_eq!(drained(&mut pipeline), "");
         pipeline.on_reply(get, found("1"));
         assert_eq!(drained(&mut pipeline), "$1\r\n1\r\n+PONG\r\n*2\r\n$-1\r\n$1\r\n2\r\n");
-        assert!(pipeline.is_empty() && pipeline.in_flight() == 0);
+        assert!(pipeline.is_empty());
+        assert_eq!(pipeline.in_flight(), 0);
     }
 
     /// FLUSHALL must fail with an error before its key list exceeds the client memory budget and closes the connection.
@@ -582,7 +586,8 @@ mod tests {
         let expired = begin(&mut pipeline, ReplyKind::Written, &["a"], Access::Write);
         assert!(must_wait(&pipeline, "a"));
         assert_eq!(pipeline.expire_overdue(), [(expired, 1)]);
-        assert!(!must_wait(&pipeline, "a") && must_wait(&pipeline, "b"));
+        assert!(!must_wait(&pipeline, "a"));
+        assert!(must_wait(&pipeline, "b"));
         assert_eq!(
             (pipeline.in_flight(), pipeline.expected()),
             (2, 1),
@@ -599,7 +604,9 @@ mod tests {
     fn failed_listing_sends_no_further_requests() {
         let mut pipeline = Pipeline::new(MAX_BYTES);
         let first = pipeline.begin(all_keys(), 10);
-        (0..4).for_each(|_| pipeline.sent_keyless());
+        for _ in 0..4 {
+            pipeline.sent_keyless();
+        }
         assert!(!pipeline.cancel_unsent(6));
         pipeline.on_reply(first, Reply::Failed(Failure::Timeout));
         assert!(pipeline.cancel_unsent(6), "the unsent requests are dropped");
@@ -618,9 +625,12 @@ mod tests {
             (ReplyKind::Flush, listed()),
             (ReplyKind::Mget, found(&"v".repeat(99))),
         ] {
-            let (mut pipeline, lists) = (Pipeline::new(10), !matches!(kind, ReplyKind::Mget));
+            let mut pipeline = Pipeline::new(10);
+            let lists = !matches!(kind, ReplyKind::Mget);
             let first = pipeline.begin(kind, 10);
-            (0..2).for_each(|_| pipeline.sent_keyless());
+            for _ in 0..2 {
+                pipeline.sent_keyless();
+            }
             let queued_page = pipeline.on_reply(first, reply.clone());
             assert_eq!(queued_page.is_some(), lists);
             assert!(pipeline.cancel_unsent(8 + usize::from(lists)));
@@ -636,11 +646,14 @@ mod tests {
         let keys: Vec<Key> = (0..10).map(|number| Key::trusted(&number.to_string())).collect();
         for (is_del, in_flight) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
             let mut pipeline = Pipeline::new(MAX_BYTES);
-            let first = match is_del {
-                true => pipeline.begin(ReplyKind::Del(keys.clone()), 20),
-                false => pipeline.begin(ReplyKind::Written, 10),
+            let first = if is_del {
+                pipeline.begin(ReplyKind::Del(keys.clone()), 20)
+            } else {
+                pipeline.begin(ReplyKind::Written, 10)
             };
-            (0..=in_flight).for_each(|_| pipeline.sent_keyless());
+            for _ in 0..=in_flight {
+                pipeline.sent_keyless();
+            }
             pipeline.on_reply(first, Reply::Failed(Failure::Timeout));
             assert!(pipeline.cancel_unsent(9 - in_flight));
             if in_flight == 1 {
@@ -659,7 +672,8 @@ mod tests {
         let list = pipeline.begin(all_keys(), 1);
         pipeline.sent_keyless();
         let must_wait = |p: &Pipeline, access| p.must_wait(&Key::trusted("a"), access, || true);
-        assert!(must_wait(&pipeline, Access::Write) && !must_wait(&pipeline, Access::Read));
+        assert!(must_wait(&pipeline, Access::Write));
+        assert!(!must_wait(&pipeline, Access::Read));
         pipeline.on_reply(list, Reply::Listed(Vec::new(), None));
         assert_eq!(drained(&mut pipeline), "*0\r\n");
         assert!(!must_wait(&pipeline, Access::Write));
@@ -670,7 +684,9 @@ mod tests {
         let mut pipeline = Pipeline::new(MAX_BYTES);
         let keys = vec![Key::trusted("a"), Key::trusted("b")];
         let del = pipeline.begin(ReplyKind::Del(keys.clone()), 4);
-        keys.iter().zip(del..).for_each(|(k, at)| pipeline.sent(at, k, Access::Read));
+        for (k, at) in keys.iter().zip(del..) {
+            pipeline.sent(at, k, Access::Read);
+        }
         assert_eq!(pipeline.on_reply(del, found("x")), None);
         for access in [Access::Read, Access::Write] {
             assert!(
@@ -680,7 +696,9 @@ mod tests {
         }
         let tombstones = pipeline.on_reply(del + 1, Reply::Found(None)).unwrap();
         assert_eq!(tombstones, FollowUp::Tombstones { first: del + 2, keys: keys.clone() });
-        keys.iter().zip(del + 2..).for_each(|(k, at)| pipeline.sent(at, k, Access::Write));
+        for (k, at) in keys.iter().zip(del + 2..) {
+            pipeline.sent(at, k, Access::Write);
+        }
         pipeline.on_reply(del + 3, written());
         assert_eq!(drained(&mut pipeline), "");
         pipeline.on_reply(del + 2, written());
@@ -705,12 +723,17 @@ mod tests {
             [[written(), Reply::Failed(Failure::Busy)], [Reply::Failed(Failure::Busy), written()]]
         {
             let set = begin(&mut pipeline, ReplyKind::Written, &["a", "b"], Access::Write);
-            (set..).zip(replies).for_each(|(part, reply)| drop(pipeline.on_reply(part, reply)));
+            for (part, reply) in (set..).zip(replies) {
+                drop(pipeline.on_reply(part, reply));
+            }
             let output = drained(&mut pipeline);
-            assert!(output.starts_with("-PARTIAL ") && output.ends_with("(BUSY)\r\n"), "{output}");
+            assert!(output.starts_with("-PARTIAL "), "{output}");
+            assert!(output.ends_with("(BUSY)\r\n"), "{output}");
         }
         let set = begin(&mut pipeline, ReplyKind::Written, &["a", "b"], Access::Write);
-        (set..set + 2).for_each(|part| drop(pipeline.on_reply(part, Reply::Failed(Failure::Busy))));
+        for part in set..set + 2 {
+            drop(pipeline.on_reply(part, Reply::Failed(Failure::Busy)));
+        }
         assert!(drained(&mut pipeline).starts_with("-BUSY "));
     }
 

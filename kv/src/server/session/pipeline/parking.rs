@@ -42,7 +42,8 @@ impl Pipeline {
             reply::error(&mut bytes, error);
             self.held_bytes += bytes.len();
             let entry = &mut self.entries[index];
-            (entry.kind, entry.pending) = (ReplyKind::Literal(bytes), 0);
+            entry.kind = ReplyKind::Literal(bytes);
+            entry.pending = 0;
         }
     }
 }

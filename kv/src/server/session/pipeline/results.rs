@@ -129,7 +129,9 @@ pub fn encode_scan(out: &mut Vec<u8>, scan: &Scan, slots: &[(Vec<Key>, Option<u3
     reply::array(out, 2);
     reply::bulk(out, next.number().to_string().as_bytes());
     reply::array(out, keys.len());
-    keys.iter().for_each(|key| reply::bulk(out, key.as_bytes()));
+    for key in keys.iter() {
+        reply::bulk(out, key.as_bytes());
+    }
 }
 
 /// Encodes a value, or null.

@@ -111,15 +111,18 @@ mod tests {
 
     #[test]
     fn many_small_arguments_need_no_share() {
-        let (small, large) = ([0; 1_000], [0; 2_000]);
+        let small = [0; 1_000];
+        let large = [0; 2_000];
         assert_eq!(large_arguments([&small[..]; 50].into_iter()), (0, 0));
         assert_eq!(large_arguments([&large[..], &small, &large].into_iter()), (4_000, 2_000));
     }
 
     #[tokio::test]
     async fn write_waits_for_the_budget_until_its_timeout() {
-        let (budget, long) = (Arc::new(Semaphore::new(100)), Duration::from_secs(60));
-        let (mut first, mut second) = (Throttle::default(), Throttle::default());
+        let budget = Arc::new(Semaphore::new(100));
+        let long = Duration::from_secs(60);
+        let mut first = Throttle::default();
+        let mut second = Throttle::default();
         assert_eq!(first.request(&budget, 80, long), Permission::Granted);
         first.hold(5..5);
         assert_eq!(first.request(&budget, 80, long), Permission::Granted);

@@ -75,7 +75,8 @@ impl Connections {
     /// Registers a connection. The caller must call [`Self::unregister`] when it closes. It has its share already,
     /// because it can be killed as soon as it is listed.
     pub fn register(&self, share: &MemoryShare, address: Option<SocketAddr>) -> Arc<Connection> {
-        let (id, since) = (share.id(), Instant::now());
+        let id = share.id();
+        let since = Instant::now();
         let (name, user, library, dialect, buffers) = Default::default();
         let last = ("NULL", since);
         let info = OrderedMutex::new(ClientInfo {
@@ -160,7 +161,8 @@ impl Connection {
     /// Records the session's buffers.
     pub fn set_buffers(&self, buffers: Buffers) {
         let mut info = self.info.lock();
-        (info.buffers, info.output_peak) = (buffers, info.output_peak.max(buffers.output));
+        info.buffers = buffers;
+        info.output_peak = info.output_peak.max(buffers.output);
     }
 
     /// Formats the connection's CLIENT LIST line, as Redis does. `held` is its memory usage in bytes.
@@ -181,7 +183,8 @@ impl Connection {
             Some(address) => write!(list_line, "{address}"),
             None => Ok(()),
         };
-        let (age, idle) = (self.since.elapsed(), at.elapsed());
+        let age = self.since.elapsed();
+        let idle = at.elapsed();
         let [age, idle] = [age, idle].map(|time: Duration| time.as_secs());
         let resp = if dialect == Dialect::Resp3 { 3 } else { 2 };
         let Buffers { input, input_free, arguments, output, output_capacity, .. } = buffers;

@@ -306,24 +306,28 @@ mod tests {
         for (share, granules) in shares.iter_mut().zip([30, 10, 28, 32]) {
             share.set_usage(granules * GRANULE);
         }
-        assert!(!shares[0].is_over_limit() && !has_to_wait(&mut shares[0]));
+        assert!(!shares[0].is_over_limit());
+        assert!(!has_to_wait(&mut shares[0]));
         shares[1].set_sending(true);
         shares[2].set_sending(true);
         shares[1].set_usage(11 * GRANULE);
         let closing: Vec<bool> = shares.iter().map(MemoryShare::must_close).collect();
         assert_eq!(closing, [false, false, true, false]);
-        assert!(shares[0].is_over_limit() && has_to_wait(&mut shares[0]));
+        assert!(shares[0].is_over_limit());
+        assert!(has_to_wait(&mut shares[0]));
         assert!(!has_to_wait(&mut shares[2]), "an evicted connection does not wait");
         // The evicted connection still counts in the total, but no other is closed because of it.
         shares[3].set_usage(33 * GRANULE);
         assert_eq!(memory.closed(), 1);
         drop(shares.remove(2));
-        assert!(!shares[0].is_over_limit() && !has_to_wait(&mut shares[0]));
+        assert!(!shares[0].is_over_limit());
+        assert!(!has_to_wait(&mut shares[0]));
         assert_eq!(memory.held().0, 74 * GRANULE);
         // With no stuck connection, the largest is closed, even if it is the one that grew.
         shares[1].set_sending(false);
         shares[2].set_usage(60 * GRANULE);
-        assert!(shares[2].must_close() && memory.closed() == 2);
+        assert!(shares[2].must_close());
+        assert_eq!(memory.closed(), 2);
         drop(shares);
         assert_eq!(memory.held().0, 0);
     }
@@ -335,7 +339,8 @@ mod tests {
         shares[0].set_sending(true);
         shares[0].set_usage(GRANULE);
         shares[1].set_usage(10 * GRANULE);
-        assert!(!shares[0].must_close() && shares[1].must_close());
+        assert!(!shares[0].must_close());
+        assert!(shares[1].must_close());
     }
 
     #[test]
@@ -358,6 +363,7 @@ mod tests {
             let wait = std::pin::pin!(share.wait_for_capacity_or_close(false));
             wait.poll(&mut Context::from_waker(Waker::noop())).is_ready()
         };
-        assert!(is_ready() && is_ready());
+        assert!(is_ready());
+        assert!(is_ready());
     }
 }

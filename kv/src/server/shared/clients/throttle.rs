@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn address_waits_after_a_burst_of_failures_and_others_do_not() {
-        let (throttle, now) = (Throttle::default(), Instant::now());
+        let throttle = Throttle::default();
+        let now = Instant::now();
         let [guesser, neighbor, other] =
             ["2001:db8::1", "2001:db8::2", "192.0.2.1"].map(|text| text.parse().ok());
         for _ in 0..FAILURE_BURST {

@@ -79,10 +79,7 @@ impl Claimants {
     /// Checks that a process may act as the member.
     pub fn check(&self, process: &Lineage) -> Result<(), Fenced> {
         let is_outdated = self.current.as_ref().is_some_and(|current| process.lacks(current));
-        match is_outdated || self.superseded.contains(&process.boot()) {
-            true => Err(Fenced),
-            false => Ok(()),
-        }
+        if is_outdated || self.superseded.contains(&process.boot()) { Err(Fenced) } else { Ok(()) }
     }
 }
 
@@ -138,7 +135,8 @@ mod tests {
     #[test]
     fn outdated_copy_is_fenced_even_at_the_members_address() {
         let stopped = Lineage::first();
-        let (original, copy) = (stopped.next(), stopped.next());
+        let original = stopped.next();
+        let copy = stopped.next();
         let mut claimants = linked_to(&original);
         assert_eq!(claimants.claim(&copy), Err(Fenced));
         assert_eq!(dial(&mut claimants, &copy), Err(Fenced));
@@ -164,7 +162,8 @@ mod tests {
     #[test]
     fn late_answer_of_a_dead_process_does_not_fence_its_successor() {
         let dead = Lineage::first();
-        let (restarted, mut claimants) = (dead.next(), linked_to(&dead));
+        let restarted = dead.next();
+        let mut claimants = linked_to(&dead);
         let before = claimants.claims();
         claimants.claim(&restarted).unwrap();
         claimants.answered(Some(&dead), before).unwrap();

@@ -129,9 +129,10 @@ impl Links {
 
     /// Checks that `cluster` is this node's cluster.
     pub fn check_cluster(&self, cluster: ClusterId) -> Result<(), Refusal> {
-        match cluster == self.hello.cluster {
-            true => Ok(()),
-            false => Err(Refusal::Cluster(self.hello.cluster)),
+        if cluster == self.hello.cluster {
+            Ok(())
+        } else {
+            Err(Refusal::Cluster(self.hello.cluster))
         }
     }
 
@@ -162,10 +163,7 @@ impl Links {
 
     /// Returns the state of a link, as INFO shows it.
     pub fn state(&self, peer: NodeId) -> &'static str {
-        match self.is_up(peer) {
-            true => "up",
-            false => "down",
-        }
+        if self.is_up(peer) { "up" } else { "down" }
     }
 
     /// Returns the number of reachable voters for the next ring, including this node, and the number of all voters.
@@ -192,7 +190,8 @@ impl Links {
     pub fn connected(&self, peer: NodeId, version: u16, status: Status) {
         self.update(|inner| {
             inner.stopped.remove(&peer);
-            let (vitals, profile) = (None, None);
+            let vitals = None;
+            let profile = None;
             let link = Connected { version, status, vitals, has_other_gc_grace: false, profile };
             inner.connected.insert(peer, link);
         });
@@ -213,8 +212,9 @@ impl Links {
     ) {
         self.update(|inner| {
             if let Some(link) = inner.connected.get_mut(&peer) {
-                (link.status, link.vitals, link.has_other_gc_grace) =
-                    (status, vitals, has_other_gc_grace);
+                link.status = status;
+                link.vitals = vitals;
+                link.has_other_gc_grace = has_other_gc_grace;
             }
         });
     }
@@ -448,7 +448,9 @@ impl Links {
     pub fn save_instances(&self, save: impl Fn(NodeId, u64)) {
         let _saving = self.saving.lock();
         let unsaved = self.inner.lock().unsaved.clone();
-        unsaved.iter().for_each(|(peer, instance)| save(*peer, *instance));
+        for (peer, instance) in unsaved.iter() {
+            save(*peer, *instance);
+        }
         self.inner.lock().unsaved.drain(..unsaved.len());
     }
 

@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn move_applies_once_followed_and_until_the_ring_changes() {
-        let (mut moves, member) = (Moves::default(), NodeId(1));
+        let mut moves = Moves::default();
+        let member = NodeId(1);
         moves.claim(member, "b:1");
         assert_eq!(moves.address(member, "a:1"), "a:1");
         assert_eq!(moves.follow_claim(member, "a:1").as_deref(), Some("b:1"));

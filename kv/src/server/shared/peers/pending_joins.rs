@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn cancellation_applies_to_waiting_joins_and_expires() {
-        let (waiting, now) = (PendingJoins::default(), Instant::now());
+        let waiting = PendingJoins::default();
+        let now = Instant::now();
         waiting.begin(1, "h1:1");
         waiting.begin(1, "h1:1");
         waiting.begin(2, "h2:1");
@@ -104,7 +105,8 @@ mod tests {
 
     #[test]
     fn cancellations_are_bounded() {
-        let (waiting, now) = (PendingJoins::default(), Instant::now());
+        let waiting = PendingJoins::default();
+        let now = Instant::now();
         let count = MAX_CANCELLED as u64 + 1;
         for instance in 0..count {
             waiting.begin(instance, "h:1");

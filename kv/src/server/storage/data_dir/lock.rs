@@ -73,7 +73,8 @@ impl DirLock {
         if !path.join(LOCK).exists() && removed_lock_is_held(path) {
             return Err(ErrorKind::WouldBlock.into());
         }
-        let (file, loss) = (OrderedMutex::new(lock_file(path)?), watch::Sender::new(None));
+        let file = OrderedMutex::new(lock_file(path)?);
+        let loss = watch::Sender::new(None);
         Ok(Self { path: path.to_path_buf(), _directory: directory, file, loss })
     }
 
@@ -177,9 +178,11 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let lock = DirLock::acquire(path).unwrap();
-        assert!(is_busy(path) && lock_file_only(path).is_none());
+        assert!(is_busy(path));
+        assert!(lock_file_only(path).is_none());
         fs::remove_file(path.join(LOCK)).unwrap();
-        assert!(is_busy(path) && is_in_use(path));
+        assert!(is_busy(path));
+        assert!(is_in_use(path));
         assert!(lock.renew());
         assert!(lock_file_only(path).is_none());
         drop(lock);
@@ -192,7 +195,8 @@ mod tests {
         let path = directory.path();
         fs::create_dir(path.join("member-0001")).unwrap();
         let earlier = lock_file_only(path).unwrap();
-        assert!(is_busy(path) && is_in_use(path));
+        assert!(is_busy(path));
+        assert!(is_in_use(path));
         fs::remove_file(path.join(LOCK)).unwrap();
         assert!(is_busy(path));
         drop(earlier);

@@ -290,7 +290,8 @@ impl DataDir {
             File::open(&path)?.sync_all()?;
             let mut log =
                 Log::open(Directory::open(&path)?, platform::journal_settings(), instance, |_| {})?;
-            let (mut pending, mut written) = (Pending::default(), Ok(()));
+            let mut pending = Pending::default();
+            let mut written = Ok(());
             salvaged.salvaged_entries(|entry| {
                 // After an error, do not accumulate the remaining entries in memory.
                 if written.is_ok() {
@@ -328,7 +329,9 @@ impl DataDir {
             // Write the identity twice. Until the first compaction, one corrupt page then cannot hide whose journal
             // this is.
             for _ in 0..2 {
-                identity_entries.iter().for_each(|entry| pending.push(entry));
+                for entry in identity_entries.iter() {
+                    pending.push(entry);
+                }
                 log.write(&mut pending)?;
             }
             log.sync()?;
@@ -341,7 +344,9 @@ impl DataDir {
         finished.inspect_err(|_| drop(remove_unused(&path)))?;
         let member = identity.ring.members().get(&identity.me);
         member.inspect(|member| record_owner(&path, &member.address));
-        identity_entries.into_iter().for_each(|entry| recovered.take(entry));
+        for entry in identity_entries {
+            recovered.take(entry);
+        }
         let number = self.current.fetch_add(1, Ordering::Relaxed) + 1;
         self.remove_others(number);
         let lock = self.lock.clone();
@@ -426,7 +431,8 @@ fn replay(
 ) -> (Result<Log<Directory>, journal::Error>, (Recovered, RingHistory), u64) {
     const CHUNK_ENTRIES: usize = 512;
     const CHUNK_BYTES: usize = 1 << 20;
-    let (mut recovered, mut rings) = (Recovered::of_server(config), RingHistory::default());
+    let mut recovered = Recovered::of_server(config);
+    let mut rings = RingHistory::default();
     let apply = |chunk: Vec<Entry>| {
         for entry in chunk {
             rings.record(&entry);
@@ -434,7 +440,9 @@ fn replay(
         }
     };
     let replay = |send: &mut dyn FnMut(Vec<Entry>)| {
-        let (mut entries, mut bytes, mut logged_at) = (0_u64, 0, Instant::now());
+        let mut entries = 0_u64;
+        let mut bytes = 0;
+        let mut logged_at = Instant::now();
         let mut chunk = Vec::with_capacity(CHUNK_ENTRIES);
         let mut hand_over = |chunk: &mut Vec<Entry>| {
             send(std::mem::replace(chunk, Vec::with_capacity(CHUNK_ENTRIES)))
@@ -481,7 +489,9 @@ mod tests {
         let me = NodeId(2);
         let evicted = |seen: &[&Arc<Ring>]| {
             let mut rings = RingHistory::default();
-            seen.iter().for_each(|ring| rings.record(&Entry::Ring((*ring).clone())));
+            for ring in seen.iter() {
+                rings.record(&Entry::Ring((*ring).clone()));
+            }
             rings.evicted(me)
         };
         let first = &Arc::new(first.clone());

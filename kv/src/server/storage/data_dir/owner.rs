@@ -32,7 +32,8 @@ fn cached(member_dir: &Path) -> Option<String> {
 
 fn from_journal(member_dir: &Path) -> Option<String> {
     let mut scan = scan(&Directory::open_to_read(member_dir).ok()?).ok()?;
-    let (mut me, mut addresses) = (None, BTreeMap::new());
+    let mut me = None;
+    let mut addresses = BTreeMap::new();
     // If the member is running, segments may change under the scan. The entries read until then still count.
     let _ = scan.entries(|entry| match entry {
         Entry::Member(id) => me = Some(id),

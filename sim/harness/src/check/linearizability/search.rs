@@ -116,8 +116,9 @@ impl<'a, S: StateMachine> Search<'a, S> {
     pub(super) fn new(entries: &'a [Operation<'a, S>], budget: u64) -> Self {
         let mut invocations: Vec<usize> = (0..entries.len()).collect();
         invocations.sort_by_key(|&entry| entries[entry].invoked);
-        let (mut completed, mut unknown, mut latest) =
-            (Vec::new(), Vec::new(), FxHashMap::default());
+        let mut completed = Vec::new();
+        let mut unknown = Vec::new();
+        let mut latest = FxHashMap::default();
         for entry in invocations {
             let Operation { request, completion, .. } = entries[entry];
             if completion.is_some() {
@@ -204,7 +205,8 @@ impl<'a, S: StateMachine> Search<'a, S> {
     /// Extends a configuration with each open operation whose response fits.
     fn place_completed(&mut self, id: usize) {
         let Configuration { frontier, state, .. } = &self.configurations[id];
-        let (frontier, state) = (Rc::clone(frontier), Rc::clone(state));
+        let frontier = Rc::clone(frontier);
+        let state = Rc::clone(state);
         let mut fitting = Vec::new();
         let mut forced = false;
         // A read leaves its copy of the state unchanged, so the next operation can use that copy.
@@ -248,7 +250,9 @@ impl<'a, S: StateMachine> Search<'a, S> {
     /// Extends a configuration with each unknown operation that changes its state.
     fn place_unknown(&mut self, id: usize) {
         let Configuration { frontier, state, used, .. } = &self.configurations[id];
-        let (frontier, state, used) = (Rc::clone(frontier), Rc::clone(state), used.clone());
+        let frontier = Rc::clone(frontier);
+        let state = Rc::clone(state);
+        let used = used.clone();
         let deadline = self.deadline(&frontier);
         for index in 0..self.unknown.len() {
             let Unknown { entry, twin } = self.unknown[index];

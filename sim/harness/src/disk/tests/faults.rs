@@ -3,10 +3,10 @@
 use std::io::ErrorKind;
 
 use super::*;
-use crate::disk::{Damage, Place};
+use crate::disk::{Damage, Extent};
 
-fn place(file: &str, at: u64, length: u64) -> Place {
-    Place { file: file.to_string(), at, length }
+fn place(file: &str, at: u64, length: u64) -> Extent {
+    Extent { file: file.to_string(), at, length }
 }
 
 /// Returns a copy of a fully synced disk after a power failure.
@@ -60,8 +60,10 @@ fn corruption_lasts_until_durably_overwritten() {
     file.write_at(100, &[1; 100]).unwrap();
     file.sync().unwrap();
     assert_eq!(disk.damaged(), [place("a", 10, 1)], "an adjacent write repairs nothing");
-    assert!(disk.is_damaged("a", &(0..11)) && disk.is_damaged("a", &(10..200)));
-    assert!(!disk.is_damaged("a", &(0..10)) && !disk.is_damaged("a", &(11..200)));
+    assert!(disk.is_damaged("a", &(0..11)));
+    assert!(disk.is_damaged("a", &(10..200)));
+    assert!(!disk.is_damaged("a", &(0..10)));
+    assert!(!disk.is_damaged("a", &(11..200)));
     assert!(!disk.is_damaged("b", &(0..200)));
     disk.rename("a", "b").unwrap();
     assert_eq!(disk.damaged(), [place("b", 10, 1)], "corruption follows a rename");
@@ -82,7 +84,7 @@ fn sector_swap_exchanges_two_sectors_at_rest() {
         let Some(Damage::Swapped(one, other)) = disk.swap_sectors(&mut random(seed)) else {
             panic!("some sectors differ");
         };
-        let bytes = |from: &std::collections::BTreeMap<String, Vec<u8>>, place: &Place| {
+        let bytes = |from: &std::collections::BTreeMap<String, Vec<u8>>, place: &Extent| {
             let at = usize::try_from(place.at).unwrap();
             from[&place.file][at..at + 512].to_vec()
         };
@@ -101,7 +103,8 @@ fn sector_swap_exchanges_two_sectors_at_rest() {
 
 #[test]
 fn misdirected_write_misses_its_target_and_overwrites_another() {
-    let (mut same_file, mut other_file) = (0, 0);
+    let mut same_file = 0;
+    let mut other_file = 0;
     for seed in 0..100 {
         let disk = Disk::default();
         let file = durable_file(&disk, "a", &sectors(4));
@@ -120,14 +123,16 @@ fn misdirected_write_misses_its_target_and_overwrites_another() {
         let at = usize::try_from(hit.at).unwrap();
         let end = at + usize::try_from(hit.length).unwrap();
         assert!(after.seen()[&hit.file][at..end].iter().all(|byte| *byte == 77));
-        assert!(hit.at % 512 == 0 && hit != meant);
+        assert_eq!(hit.at % 512, 0);
+        assert_ne!(hit, meant);
         for place in [meant, hit] {
             assert!(after.is_damaged(&place.file, &(place.at..place.at + place.length)));
         }
         same_file += u32::from(hit.file == "a");
         other_file += u32::from(hit.file == "b");
     }
-    assert!(same_file > 10 && other_file > 10, "{same_file} {other_file}");
+    assert!(same_file > 10, "{same_file} {other_file}");
+    assert!(other_file > 10, "{same_file} {other_file}");
 }
 
 #[test]
@@ -189,7 +194,8 @@ fn full_disk_writes_the_part_that_fits() {
     let full = |result: std::io::Result<()>| result.unwrap_err().kind() == ErrorKind::StorageFull;
     assert!(full(file.write_at(100, &[2; 2_000])));
     assert_eq!(disk.seen()["a"], [vec![1; 100], vec![2; 924]].concat());
-    assert!(full(disk.create("b").map(drop)) && !disk.seen().contains_key("b"));
+    assert!(full(disk.create("b").map(drop)));
+    assert!(!disk.seen().contains_key("b"));
     file.write_at(0, &[3; 1_024]).expect("an overwrite needs no space");
     assert!(full(file.write_at(5_000, b"x")));
     assert_eq!((file.length().unwrap(), disk.counts().refused), (1_024, 3));

@@ -64,14 +64,16 @@ fn tear_hits_one_sector_and_preserves_unchanged_bytes() {
     // The first byte of each sector stays the same.
     file.write_at(1, &[2; 511]).unwrap();
     file.write_at(513, &[2; 511]).unwrap();
-    let (mut begins_new, mut begins_old) = (0, 0);
+    let mut begins_new = 0;
+    let mut begins_old = 0;
     for (seed, _) in power_failures(&disk) {
         let copy = disk.copy();
         let loss = copy.power_off(&mut random(seed));
         let bytes = &copy.seen()["a"];
         let is_torn = |sector: &&[u8]| sector[1..].contains(&1) && sector[1..].contains(&2);
         let torn: Vec<&[u8]> = bytes.chunks(512).filter(is_torn).collect();
-        assert!(torn.len() == loss.torn.len() && torn.len() <= 1, "seed {seed}");
+        assert_eq!(torn.len(), loss.torn.len(), "seed {seed}");
+        assert!(torn.len() <= 1, "seed {seed}");
         assert!(bytes.chunks(512).all(|sector| sector[0] == 1), "seed {seed}");
         for sector in torn {
             begins_new += u32::from(sector[1] == 2);
@@ -80,7 +82,8 @@ fn tear_hits_one_sector_and_preserves_unchanged_bytes() {
             assert_eq!(turns, 1, "one part is new, and one is old");
         }
     }
-    assert!(begins_new > 20 && begins_old > 20, "{begins_new} {begins_old}");
+    assert!(begins_new > 20, "{begins_new} {begins_old}");
+    assert!(begins_old > 20, "{begins_new} {begins_old}");
 }
 
 #[test]
@@ -90,7 +93,8 @@ fn unsynced_growth_is_truncated_or_zero_filled() {
     file.write_at(100, &[2; 1_900]).unwrap();
     let found = surviving_contents(&disk, "a");
     let has = |predicate: &dyn Fn(&Vec<u8>) -> bool| found.iter().any(predicate);
-    assert!(has(&|bytes| bytes.len() == 100) && has(&|bytes| bytes.len() == 2_000));
+    assert!(has(&|bytes| bytes.len() == 100));
+    assert!(has(&|bytes| bytes.len() == 2_000));
     assert!(has(&|bytes| (101..2_000).contains(&bytes.len())));
     assert!(has(&|bytes| bytes.len() > 600 && bytes[512..600] == [0; 88]), "a hole");
     assert!(has(&|bytes| bytes.len() == 2_000 && bytes[100..] == [2; 1_900]), "all of it");
@@ -131,7 +135,8 @@ fn rename_without_file_fsync_may_leave_an_empty_file() {
     disk.rename("a.new", "a").unwrap();
     disk.sync_names().unwrap();
     let found = surviving_contents(&disk, "a");
-    assert!(found.contains(&b""[..]) && found.contains(&b"\0\0\0"[..]), "{found:?}");
+    assert!(found.contains(&b""[..]), "{found:?}");
+    assert!(found.contains(&b"\0\0\0"[..]), "{found:?}");
     assert!(!found.contains(&b"old"[..]), "the old one is gone");
 }
 

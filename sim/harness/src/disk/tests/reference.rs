@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::*;
-use crate::disk::Place;
+use crate::disk::Extent;
 
 #[derive(Clone, Debug)]
 enum Operation {
@@ -88,9 +88,8 @@ impl ModelFile {
 
     /// Adopts the contents that survived a power failure. Corrupt bytes keep all their possible values.
     fn take(&mut self, survived: &[u8], damaged: impl Fn(usize) -> bool) {
-        let resolve_byte = |(at, byte): (usize, &u8)| match damaged(at) {
-            true => self.possible[at].clone(),
-            false => [*byte].into(),
+        let resolve_byte = |(at, byte): (usize, &u8)| {
+            if damaged(at) { self.possible[at].clone() } else { [*byte].into() }
         };
         self.bytes = survived.iter().enumerate().map(resolve_byte).collect();
         self.sync();
@@ -111,7 +110,7 @@ type Names = BTreeMap<&'static str, usize>;
 
 /// Returns the file and offset of each corrupt byte.
 fn damaged(disk: &Disk) -> BTreeSet<(String, usize)> {
-    let bytes = |place: Place| {
+    let bytes = |place: Extent| {
         let bytes = place.at..place.at + place.length;
         bytes.map(move |at| (place.file.clone(), usize::try_from(at).unwrap()))
     };
@@ -148,10 +147,12 @@ impl Model {
 
     /// Returns whether reads match the model, except for corrupt bytes.
     fn sees(&self, disk: &Disk) -> bool {
-        let (seen, damaged) = (disk.seen(), damaged(disk));
+        let seen = disk.seen();
+        let damaged = damaged(disk);
         seen.keys().eq(self.now().keys())
             && self.now().iter().all(|(name, id)| {
-                let (expected, found) = (&self.files[*id].bytes, &seen[*name]);
+                let expected = &self.files[*id].bytes;
+                let found = &seen[*name];
                 let is_right = |at: usize| {
                     expected[at].contains(&found[at]) || damaged.contains(&(name.to_string(), at))
                 };
@@ -161,7 +162,8 @@ impl Model {
 
     /// Adopts the disk's state after a power failure, and returns whether the model allows it.
     fn take_power_loss(&mut self, disk: &Disk) -> bool {
-        let (survived, damaged) = (disk.seen(), damaged(disk));
+        let survived = disk.seen();
+        let damaged = damaged(disk);
         let fits = |names: &&Names| {
             names.len() == survived.len()
                 && names.iter().all(|(name, id)| {
@@ -176,7 +178,9 @@ impl Model {
             // Corruption can hide which of the files with this name has survived.
             for other in fitting.iter().map(|names| &before[names[name]]) {
                 let values = self.files[*id].possible.iter_mut().zip(&other.possible);
-                values.for_each(|(ours, theirs)| ours.extend(theirs));
+                for (ours, theirs) in values {
+                    ours.extend(theirs);
+                }
             }
             let damaged = |at: usize| damaged.contains(&(name.to_string(), at));
             self.files[*id].take(&survived[*name], damaged);
@@ -189,7 +193,8 @@ impl Model {
     fn apply(&mut self, disk: &Disk, operation: Operation) -> bool {
         match operation {
             Operation::Create(name) => {
-                let (name, id) = (NAMES[name], self.files.len());
+                let name = NAMES[name];
+                let id = self.files.len();
                 let is_free = !self.now().contains_key(name);
                 if is_free {
                     self.files.push(ModelFile::default());
@@ -213,7 +218,8 @@ impl Model {
                 true
             }
             Operation::Rename(from, to) => {
-                let (from, to) = (NAMES[from], NAMES[to]);
+                let from = NAMES[from];
+                let to = NAMES[to];
                 let is_there = self.now().contains_key(from);
                 if is_there {
                     self.change(|names| {
@@ -275,7 +281,8 @@ impl Model {
 #[test]
 fn swap_may_restore_bytes_of_a_file_that_looked_like_its_replacement() {
     use Operation::{Create, PowerOff, Remove, Sync, Write};
-    let (disk, mut model) = (Disk::with_sectors(8), Model::new());
+    let disk = Disk::with_sectors(8);
+    let mut model = Model::new();
     for operation in [
         Operation::Fault(Fault::Misdirect, 0),
         Create(2),
@@ -293,7 +300,8 @@ fn swap_may_restore_bytes_of_a_file_that_looked_like_its_replacement() {
         PowerOff(8_430_191_419_042_644_216),
         Operation::Fault(Fault::Swap, 308_700_805_020_065_598),
     ] {
-        assert!(model.apply(&disk, operation.clone()) && model.sees(&disk), "{operation:?}");
+        assert!(model.apply(&disk, operation.clone()), "{operation:?}");
+        assert!(model.sees(&disk), "{operation:?}");
     }
 }
 

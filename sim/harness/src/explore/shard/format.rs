@@ -18,7 +18,7 @@ use crate::{
     check::violation::Violation,
     explore::{
         novelty::{Novelty, Snapshot},
-        sweep::{Failed, Sweep, Swept},
+        sweep::{Failed, Sweep, SweepResult},
     },
     record::tally::{Tally, Topic},
 };
@@ -79,7 +79,8 @@ impl Header {
         if let Some(((name, ours), (_, theirs))) = pairs.find(|(ours, theirs)| ours != theirs) {
             return Some(format!("{name} differs ({ours} and {theirs})"));
         }
-        let (ours, theirs) = (&self.identity.settings, &other.identity.settings);
+        let ours = &self.identity.settings;
+        let theirs = &other.identity.settings;
         let name =
             ours.keys().chain(theirs.keys()).find(|name| ours.get(*name) != theirs.get(*name))?;
         let [ours, theirs] =
@@ -122,7 +123,7 @@ pub(super) struct Contents {
 type Counts = BTreeMap<String, u64>;
 
 impl Contents {
-    pub(super) fn new(header: Header, swept: &Swept) -> Self {
+    pub(super) fn new(header: Header, swept: &SweepResult) -> Self {
         let owned = |(name, count): (&str, u64)| (name.to_string(), count);
         let topic =
             |(name, topic): (&str, _)| (name.into(), swept.tally.of(topic).map(owned).collect());
@@ -151,9 +152,12 @@ impl Contents {
 
     pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ShardError> {
         let damaged = |reason| ShardError::Damaged { path: path.into(), reason };
-        let invalid = |error: serde_json::Error| match error.is_eof() {
-            true => ShardError::Truncated { path: path.into() },
-            false => damaged(error.to_string()),
+        let invalid = |error: serde_json::Error| {
+            if error.is_eof() {
+                ShardError::Truncated { path: path.into() }
+            } else {
+                damaged(error.to_string())
+            }
         };
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
         let Version { shard_format: version } = serde_json::from_slice(bytes).map_err(invalid)?;
@@ -179,15 +183,19 @@ impl Contents {
         counts.chain(totals).map(u128::from).sum()
     }
 
-    pub(super) fn into_swept(self) -> Result<Swept, &'static str> {
+    pub(super) fn into_swept(self) -> Result<SweepResult, &'static str> {
         let mut tally = Tally::default();
         for (topic, counts) in self.counters {
             let known = TOPICS.iter().find(|(name, _)| *name == topic);
             let (_, topic) = known.ok_or("it has an unknown kind of counter")?;
-            counts.into_iter().for_each(|(name, count)| tally.add_many(*topic, name, count));
+            for (name, count) in counts {
+                tally.add_many(*topic, name, count);
+            }
         }
-        self.checks.into_iter().for_each(|(name, count)| tally.add_checks(name, count));
-        Ok(Swept {
+        for (name, count) in self.checks {
+            tally.add_checks(name, count);
+        }
+        Ok(SweepResult {
             seeds: self.seeds_run,
             failed: self.failed.into_iter().map(Failure::into_failed).collect(),
             tally,
@@ -221,7 +229,8 @@ impl Failure {
 
     fn into_failed(self) -> Failed {
         let Self { seed, property, what, key, operations, also } = self;
-        let (property, also) = (intern(property), also.into_iter().map(intern).collect());
+        let property = intern(property);
+        let also = also.into_iter().map(intern).collect();
         Failed { seed, violation: Violation { property, what, key, operations, also } }
     }
 }

@@ -28,14 +28,14 @@ pub use self::{
     format::Identity,
     part::{MAX_SHARDS, Shard},
 };
-use super::sweep::{Sweep, Swept};
+use super::sweep::{Sweep, SweepResult};
 
 /// The result of merging all shards of a sweep.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Merged {
+pub struct MergeResult {
     /// The combined result. `cpu` is the sum over the shards, and `wall` is that of the slowest shard.
-    pub swept: Swept,
+    pub swept: SweepResult,
     /// The entire sweep. Files do not record `jobs` and `logs`, which are 1 and `None`.
     pub sweep: Sweep,
     /// The build and the settings that all shards share.
@@ -59,7 +59,8 @@ pub fn build_id() -> String {
 fn hash_executable() -> io::Result<String> {
     // On Linux, this link opens the running code even after a rebuild has replaced the file.
     let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-    let (mut reader, mut hasher) = (BufReader::with_capacity(1 << 16, file), Xxh3::new());
+    let mut reader = BufReader::with_capacity(1 << 16, file);
+    let mut hasher = Xxh3::new();
     loop {
         let bytes = reader.fill_buf()?;
         let length = bytes.len();
@@ -82,7 +83,7 @@ pub fn write(
     shard: Shard,
     whole: &Sweep,
     identity: &Identity,
-    swept: &Swept,
+    swept: &SweepResult,
 ) -> Result<(), ShardError> {
     let contents = Contents::new(Header::new(shard, whole, identity), swept);
     file::write(path.as_ref(), &contents.encode())
@@ -96,16 +97,18 @@ pub fn write(
 ///
 /// A shard is missing, repeated, unreadable, truncated, damaged or incomplete, or comes from another build or has other
 /// settings than the first file.
-pub fn merge(paths: &[PathBuf]) -> Result<Merged, ShardError> {
+pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
     let mut first: Option<(&PathBuf, Header)> = None;
     let mut seen: BTreeMap<u32, &PathBuf> = BTreeMap::new();
-    let (mut total, mut magnitude) = (Swept::default(), 0);
+    let mut total = SweepResult::default();
+    let mut magnitude = 0;
     for path in paths {
         let contents = Contents::decode(path, &file::read(path)?)?;
         let header = contents.header.clone();
         let (first_path, expected) = first.get_or_insert_with(|| (path, header.clone()));
         if let Some(difference) = header.difference(expected) {
-            let (path, other) = (path.clone(), first_path.clone());
+            let path = path.clone();
+            let other = first_path.clone();
             return Err(ShardError::Mismatch { path, other, difference });
         }
         let shard = header.shard;
@@ -129,10 +132,10 @@ pub fn merge(paths: &[PathBuf]) -> Result<Merged, ShardError> {
         return Err(ShardError::Missing { path: path.clone(), missing, count });
     }
     total.failed.sort_by_key(|failed| failed.seed);
-    Ok(Merged { swept: total, sweep: header.sweep(), identity: header.identity })
+    Ok(MergeResult { swept: total, sweep: header.sweep(), identity: header.identity })
 }
 
-fn check_complete(path: &Path, header: &Header, swept: &Swept) -> Result<(), ShardError> {
+fn check_complete(path: &Path, header: &Header, swept: &SweepResult) -> Result<(), ShardError> {
     let part = header.shard.of(&header.sweep());
     let stopped_early = part.stop_at_first && !swept.failed.is_empty() && swept.seeds < part.seeds;
     if swept.seeds == part.seeds || stopped_early {
@@ -141,9 +144,19 @@ fn check_complete(path: &Path, header: &Header, swept: &Swept) -> Result<(), Sha
     Err(ShardError::Incomplete { path: path.into(), ran: swept.seeds, expected: part.seeds })
 }
 
-fn add(total: &mut Swept, part: Swept) {
-    let Swept { seeds, failed, tally, novelty, events, hash, simulated_us, slowest, cpu, wall } =
-        part;
+fn add(total: &mut SweepResult, part: SweepResult) {
+    let SweepResult {
+        seeds,
+        failed,
+        tally,
+        novelty,
+        events,
+        hash,
+        simulated_us,
+        slowest,
+        cpu,
+        wall,
+    } = part;
     total.seeds += seeds;
     total.failed.extend(failed);
     total.tally.merge(&tally);
@@ -157,3 +170,5 @@ fn add(total: &mut Swept, part: Swept) {
     total.cpu += cpu;
     total.wall = total.wall.max(wall);
 }
+
+released_names!(shard);

@@ -35,7 +35,8 @@ impl Shard {
             let offset = u128::from(sweep.seeds) * u128::from(index) / u128::from(self.count);
             u64::try_from(offset).expect("the index is at most the count")
         };
-        let (start, end) = (boundary(self.index - 1), boundary(self.index));
+        let start = boundary(self.index - 1);
+        let end = boundary(self.index);
         Sweep { from: sweep.from.wrapping_add(start), seeds: end - start, ..sweep.clone() }
     }
 }

@@ -94,8 +94,16 @@ pub(super) fn simpler<S: Simpler, C: Setup>(
     add_variant(&|s| s.extension.cut_off_is_down &= !s.cut_off.is_empty());
     add_variant(&|s| s.extension.pipeline_after_us = None);
     add_variant(&|s| s.network.links.clear());
-    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us = 0));
-    add_variant(&|s| s.operations.iter_mut().for_each(|operation| operation.after_us /= 2));
+    add_variant(&|s| {
+        for operation in s.operations.iter_mut() {
+            operation.after_us = 0;
+        }
+    });
+    add_variant(&|s| {
+        for operation in s.operations.iter_mut() {
+            operation.after_us /= 2;
+        }
+    });
     for index in 0..scenario.faults.len() {
         add_variant(&|s| s.faults[index].at_ms = 0);
         add_variant(&|s| s.faults[index].at_ms /= 2);

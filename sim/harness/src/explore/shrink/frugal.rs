@@ -1,24 +1,26 @@
 //! Shrinking for runs that are slow. Its budget is a number of runs, and it tries the cuts that gain the most for one run first.
 
-use super::{Budget, Shrinker, Shrunk, Simpler, candidates::TunedPlan, to_independent_operation};
+use super::{
+    Budget, ShrinkResult, Shrinker, Simpler, candidates::TunedPlan, to_independent_operation,
+};
 use crate::{
     explore::sweep::caught,
     input::scenario::{Action as _, Setup},
     interface::system::PlanOf,
-    run::{Verdict, property::Judged},
+    run::{Verdict, property::HasProperties},
 };
 
 /// The number of seeds that a candidate gets once no cut succeeds with one. A cut shifts the random choices of a run.
 const LATE_SEEDS: u64 = 3;
 
 /// Like [`shrink_plan`](super::shrink_plan), within about `max_runs` runs.
-pub(crate) fn shrink_frugally<S: Judged + Simpler>(
+pub(crate) fn shrink_frugally<S: HasProperties + Simpler>(
     plan: &PlanOf<S>,
     budget: Budget,
     max_runs: usize,
     run: impl Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
-    progress: impl Fn(&Shrunk<PlanOf<S>>) + Sync,
-) -> Option<Shrunk<PlanOf<S>>>
+    progress: impl Fn(&ShrinkResult<PlanOf<S>>) + Sync,
+) -> Option<ShrinkResult<PlanOf<S>>>
 where
     PlanOf<S>: Sync + Send,
 {
@@ -47,15 +49,15 @@ where
     Some(shrinker.best)
 }
 
-impl<S: Judged + Simpler, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Simpler, C: Setup, R, P> Shrinker<'_, S, C, R, P>
 where
     TunedPlan<S, C>: Sync + Send,
     R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&Shrunk<TunedPlan<S, C>>) + Sync,
+    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
 {
     /// Keeps only the operations that the violation points to. Each has its index in the history as its client.
     fn keep_suspects(&mut self) {
-        let Shrunk { scenario: plan, violation, .. } = &self.best;
+        let ShrinkResult { scenario: plan, violation, .. } = &self.best;
         let last = violation.operations.iter().max().copied().unwrap_or(usize::MAX);
 
         let mut of_key = plan.clone();

@@ -29,8 +29,8 @@ use crate::{
         plan::Plan,
         scenario::{Action as _, Operation, Setup},
     },
-    interface::system::{DoneOf, PlanOf, ScenarioOf, System},
-    run::{Verdict, clients::AUDITOR, property::Judged},
+    interface::system::{PlanOf, RecordedOperationOf, ScenarioOf, System},
+    run::{Verdict, clients::AUDITOR, property::HasProperties},
     util::panics::panic_location,
     world::INVARIANT,
 };
@@ -49,7 +49,7 @@ pub struct Budget {
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
-pub struct Shrunk<S> {
+pub struct ShrinkResult<S> {
     /// The smallest failing scenario so far.
     pub scenario: S,
     /// The scenario's violation.
@@ -83,12 +83,12 @@ fn seeds_to_try<C, A, W>(scenario: &Plan<C, A, W>) -> u64 {
     }
 }
 
-struct Shrinker<'a, S: Judged, C, R, P> {
+struct Shrinker<'a, S: HasProperties, C, R, P> {
     is_fair: fn(&TunedPlan<S, C>) -> bool,
     simpler_clusters: fn(&C, u32) -> Vec<C>,
     run: &'a R,
     progress: &'a P,
-    best: Shrunk<TunedPlan<S, C>>,
+    best: ShrinkResult<TunedPlan<S, C>>,
     deadline: Instant,
     jobs: usize,
     /// The current limit on the number of seeds per candidate.
@@ -98,30 +98,30 @@ struct Shrinker<'a, S: Judged, C, R, P> {
 
 /// Shrinks a failing scenario. `run` runs a scenario; its second argument is `keep_text`. `progress` receives each
 /// improvement. Returns `None` if the scenario does not fail.
-pub fn shrink<S: Judged + Simpler>(
+pub fn shrink<S: HasProperties + Simpler>(
     scenario: &ScenarioOf<S>,
     budget: Budget,
     run: impl Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
-    progress: impl Fn(&Shrunk<ScenarioOf<S>>) + Sync,
-) -> Option<Shrunk<ScenarioOf<S>>>
+    progress: impl Fn(&ShrinkResult<ScenarioOf<S>>) + Sync,
+) -> Option<ShrinkResult<ScenarioOf<S>>>
 where
     ScenarioOf<S>: Sync + Send,
 {
-    let unwrapped = |Shrunk { scenario: plan, violation, runs, is_done }: Shrunk<PlanOf<S>>| {
-        Shrunk { scenario: plan.scenario, violation, runs, is_done }
-    };
+    let unwrapped = |ShrinkResult { scenario: plan, violation, runs, is_done }: ShrinkResult<
+        PlanOf<S>,
+    >| { ShrinkResult { scenario: plan.scenario, violation, runs, is_done } };
     let run = |plan: &PlanOf<S>, keep_text| run(plan, keep_text);
-    let progress = |shrunk: &Shrunk<_>| progress(&unwrapped(shrunk.clone()));
+    let progress = |shrunk: &ShrinkResult<_>| progress(&unwrapped(shrunk.clone()));
     shrink_plan(&scenario.clone().into(), budget, run, progress).map(unwrapped)
 }
 
 /// Like [`shrink`], for a plan. If it aims faults, first call [`pinned`](crate::run::pinned).
-pub fn shrink_plan<S: Judged + Simpler>(
+pub fn shrink_plan<S: HasProperties + Simpler>(
     scenario: &PlanOf<S>,
     budget: Budget,
     run: impl Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
-    progress: impl Fn(&Shrunk<PlanOf<S>>) + Sync,
-) -> Option<Shrunk<PlanOf<S>>>
+    progress: impl Fn(&ShrinkResult<PlanOf<S>>) + Sync,
+) -> Option<ShrinkResult<PlanOf<S>>>
 where
     PlanOf<S>: Sync + Send,
 {
@@ -130,14 +130,14 @@ where
 
 /// Like [`shrink_plan`], for a cluster that has [further settings](crate::run::Run::tune) beside the system's setup.
 /// `is_fair` and `simpler_clusters` replace the methods of [`Simpler`].
-pub fn shrink_tuned<S: Judged + Simpler, C: Setup>(
+pub fn shrink_tuned<S: HasProperties + Simpler, C: Setup>(
     scenario: &TunedPlan<S, C>,
     budget: Budget,
     is_fair: fn(&TunedPlan<S, C>) -> bool,
     simpler_clusters: fn(&C, u32) -> Vec<C>,
     run: impl Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    progress: impl Fn(&Shrunk<TunedPlan<S, C>>) + Sync,
-) -> Option<Shrunk<TunedPlan<S, C>>>
+    progress: impl Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+) -> Option<ShrinkResult<TunedPlan<S, C>>>
 where
     TunedPlan<S, C>: Sync + Send,
 {
@@ -184,9 +184,10 @@ where
 
 /// Converts an operation into an independent one, with its own client and its original start time.
 fn to_independent_operation<S: System>(
-    (index, done): (usize, &DoneOf<S>),
+    (index, done): (usize, &RecordedOperationOf<S>),
 ) -> Option<Operation<S::Action>> {
-    let (after_us, client) = (done.invoked_us, u32::try_from(index).ok()?);
+    let after_us = done.invoked_us;
+    let client = u32::try_from(index).ok()?;
     (done.client != AUDITOR).then(|| Operation {
         client,
         after_us,
@@ -195,11 +196,11 @@ fn to_independent_operation<S: System>(
     })
 }
 
-impl<'a, S: Judged + Simpler, C: Setup, R, P> Shrinker<'a, S, C, R, P>
+impl<'a, S: HasProperties + Simpler, C: Setup, R, P> Shrinker<'a, S, C, R, P>
 where
     TunedPlan<S, C>: Sync + Send,
     R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&Shrunk<TunedPlan<S, C>>) + Sync,
+    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
 {
     fn new(
         scenario: &TunedPlan<S, C>,
@@ -213,7 +214,7 @@ where
             simpler_clusters: |_, _| Vec::new(),
             run,
             progress,
-            best: Shrunk { scenario: scenario.clone(), violation, runs: 1, is_done: false },
+            best: ShrinkResult { scenario: scenario.clone(), violation, runs: 1, is_done: false },
             deadline: Instant::now() + budget.time,
             jobs: budget.jobs.max(1),
             max_seeds: u64::MAX,
@@ -338,18 +339,17 @@ where
             return;
         }
         let mut faults_only = self.best.scenario.clone();
-        faults_only.network.schedule.iter_mut().for_each(|schedule| {
+        for schedule in faults_only.network.schedule.iter_mut() {
             schedule.retain(|sent| !matches!(sent.fate, Fate::Arrives(_)));
-        });
+        }
         self.try_candidates(vec![faults_only]);
         self.remove_chunks(
             &ListAccess {
                 count: |s| s.network.schedule.as_ref().map_or(0, Vec::len),
                 take: |s, range| {
-                    s.network
-                        .schedule
-                        .iter_mut()
-                        .for_each(|schedule| drop(schedule.drain(range.clone())));
+                    for schedule in s.network.schedule.iter_mut() {
+                        drop(schedule.drain(range.clone()));
+                    }
                 },
             },
             pieces,
@@ -387,7 +387,8 @@ where
     /// Runs candidates in parallel. The first one that still violates the property becomes the best scenario; returns
     /// its index.
     fn try_candidates(&mut self, scenarios: Vec<TunedPlan<S, C>>) -> Option<usize> {
-        let (next, runs) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let next = AtomicUsize::new(0);
+        let runs = AtomicUsize::new(0);
         let found = Mutex::new(None::<Found<TunedPlan<S, C>>>);
         let worker = || {
             loop {
@@ -405,7 +406,9 @@ where
             }
         };
         std::thread::scope(|scope| {
-            (0..self.jobs.min(scenarios.len())).for_each(|_| drop(scope.spawn(worker)));
+            for _ in 0..self.jobs.min(scenarios.len()) {
+                drop(scope.spawn(worker));
+            }
         });
         self.best.runs += runs.into_inner();
         let Found { index, scenario, violation } =
@@ -418,7 +421,8 @@ where
             let what = format!("violated after {}: {}", violation.property, violation.what);
             Violation { property, what, ..violation }
         };
-        (self.best.scenario, self.best.violation) = (scenario, violation);
+        self.best.scenario = scenario;
+        self.best.violation = violation;
         (self.progress)(&self.best);
         Some(index)
     }
@@ -468,3 +472,5 @@ pub(crate) fn is_same_failure(first: &Violation, other: &Violation) -> bool {
         first.property != INVARIANT && other.also.contains(&first.property)
     }
 }
+
+released_names!(shrink);

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     input::{
         fault::FaultKind,
-        scenario::sense::{MAX_US, Sense, within},
+        scenario::validation::{MAX_US, Validation, within},
     },
     util::text::{count, length, nodes},
 };
@@ -37,7 +37,7 @@ impl PlannedFault {
         }
     }
 
-    pub(super) fn check(&self) -> Sense {
+    pub(super) fn check(&self) -> Validation {
         within("a fault's at_us", self.at_us, 0..=MAX_US)?;
         within("a fault's for_us", self.for_us, 0..=MAX_US)?;
         if let PlannedKind::LateDuplicate { sent_us, .. } = self.kind {

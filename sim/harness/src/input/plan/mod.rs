@@ -12,8 +12,9 @@ use super::{
     fault::FaultName,
     network::Sent,
     scenario::{
-        Action, Scenario, ScenarioError, Setup, Wish, check_each, location, parse_checked,
-        sense::{MAX_US, Sense, no_sense_of, within},
+        Action, AdminOperation, Scenario, ScenarioError, Setup, check_each, location,
+        parse_checked,
+        validation::{MAX_US, Validation, invalid_field, within},
     },
 };
 
@@ -168,7 +169,7 @@ impl<C, A, W> Plan<C, A, W> {
     }
 }
 
-impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Plan<C, A, W> {
+impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Plan<C, A, W> {
     /// Parses and validates a scenario file of format 1 or 2.
     ///
     /// # Errors
@@ -199,7 +200,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Plan<C, A, W> 
     /// # Errors
     ///
     /// Returns a description of the first invalid value.
-    pub fn check(&self) -> Sense {
+    pub fn check(&self) -> Validation {
         check_version(self.version)?;
         self.scenario.check().map_err(|error| error.in_field("scenario"))?;
         within(
@@ -218,12 +219,12 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Plan<C, A, W> 
     }
 }
 
-fn check_version(version: u32) -> Sense {
+fn check_version(version: u32) -> Validation {
     if version == VERSION {
         return Ok(());
     }
     let message = format!(
         "the file has version {version}, but this program reads versions 1 to {VERSION}: replay it with the program that wrote it"
     );
-    no_sense_of("version", message)
+    invalid_field("version", message)
 }

@@ -40,7 +40,9 @@ fn offset(text: &str, path: &[Step]) -> Option<usize> {
 
 /// Returns the start offsets of the children of the value at offset `from`.
 fn children(text: &str, from: usize) -> Vec<usize> {
-    let (mut children, mut depth, mut expects_child) = (Vec::new(), 0_usize, false);
+    let mut children = Vec::new();
+    let mut depth = 0_usize;
+    let mut expects_child = false;
     let mut at = from;
     while let Some(ch) = text[at..].chars().next() {
         let (size, is_blank) = token(&text[at..]);

@@ -2,7 +2,7 @@
 
 pub mod location;
 pub mod script;
-pub mod sense;
+pub mod validation;
 pub mod version;
 
 use std::{
@@ -15,7 +15,10 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::{
     script::ScriptStep,
-    sense::{MAX_MS, MAX_US, NoSense, Sense, no_sense, no_sense_of, range_us, thousandths, within},
+    validation::{
+        MAX_MS, MAX_US, Validation, ValidationError, invalid, invalid_field, range_us, thousandths,
+        within,
+    },
     version::FileVersion,
 };
 use crate::input::{
@@ -51,7 +54,7 @@ pub struct Scenario<C, A, W> {
     pub network: Network,
     /// The administrative operations.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
-    pub changes: Vec<Wanted<W>>,
+    pub changes: Vec<ScheduledAdminOperation<W>>,
     /// A node that is kept stale until the faults heal. [`crate::system::System::is_news`] selects the messages
     /// withheld from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -102,7 +105,7 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
     /// # Errors
     ///
     /// Returns a description of the invalid setting.
-    fn check(&self, changes: usize) -> Sense {
+    fn check(&self, changes: usize) -> Validation {
         let _ = changes;
         Ok(())
     }
@@ -179,19 +182,19 @@ impl Setup for Plain {
 }
 
 /// An administrative operation.
-pub trait Wish {
+pub trait AdminOperation {
     /// Returns the node that the operation refers to, if any.
     fn node(&self) -> Option<u32> {
         None
     }
 }
 
-impl Wish for () {}
+impl AdminOperation for () {}
 
 /// An administrative operation with its scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Wanted<W> {
+#[serde(rename = "Wanted", deny_unknown_fields)]
+pub struct ScheduledAdminOperation<W> {
     /// The time of the first attempt, in milliseconds.
     pub at_ms: u64,
     /// The operation.
@@ -242,10 +245,10 @@ pub enum ScenarioError {
     },
     /// A validation error without a position.
     #[error(transparent)]
-    Sense(#[from] NoSense),
+    Sense(#[from] ValidationError),
 }
 
-impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A, W> {
+impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scenario<C, A, W> {
     /// Parses and validates a scenario in RON.
     ///
     /// # Errors
@@ -266,14 +269,14 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     /// # Errors
     ///
     /// Returns a description of the first invalid value.
-    pub fn check(&self) -> Sense {
+    pub fn check(&self) -> Validation {
         let nodes = self.cluster.nodes();
         within("cluster.nodes", nodes, 1..=MAX_NODES)?;
         self.cluster.check(self.changes.len())?;
         let clocks = self.cluster.clocks();
         if clocks.len() > nodes as usize {
             let what = format!("cluster.clocks has {} clocks, but nodes is {nodes}", clocks.len());
-            return no_sense_of("cluster.clocks", what);
+            return invalid_field("cluster.clocks", what);
         }
         check_each("cluster.clocks", clocks, check_clock)?;
         range_us("cluster.sync_us", self.cluster.sync_us())?;
@@ -297,22 +300,23 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
     }
 
     /// Bounds the number of timer firings, so that the run terminates and fits in memory.
-    fn check_firings(&self) -> Sense {
+    fn check_firings(&self) -> Validation {
         let firings = self.cluster.firings_per_second().saturating_mul(self.heal_at_ms) / 1_000;
-        match firings <= MAX_FIRINGS {
-            true => Ok(()),
-            false => no_sense_of(
+        if firings <= MAX_FIRINGS {
+            Ok(())
+        } else {
+            invalid_field(
                 "heal_at_ms",
                 format!(
                     "timers would fire {firings} times before heal_at_ms, but the limit is {MAX_FIRINGS}; lower \
                      heal_at_ms or lengthen the timer intervals"
                 ),
-            ),
+            )
         }
     }
 
     /// Checks that a node exists. Each administrative operation may add one node.
-    pub(crate) fn check_node_exists(&self, node: u32, what: &str) -> Sense {
+    pub(crate) fn check_node_exists(&self, node: u32, what: &str) -> Validation {
         let changes = u32::try_from(self.changes.len()).unwrap_or(u32::MAX);
         let first = self.cluster.nodes();
         let nodes = first.saturating_add(changes);
@@ -323,11 +327,11 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
             0 => String::new(),
             _ => format!(", those beyond {first} only if they join"),
         };
-        no_sense(format!("{what} refers to node {node}; valid nodes are 1 to {nodes}{joined}"))
+        invalid(format!("{what} refers to node {node}; valid nodes are 1 to {nodes}{joined}"))
     }
 
     /// Checks that written values are unique per key, so that a read identifies its write.
-    fn check_values(&self) -> Sense {
+    fn check_values(&self) -> Validation {
         let mut written = BTreeMap::new();
         for (index, operation) in self.operations.iter().enumerate() {
             let key = operation.action.key();
@@ -337,13 +341,13 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
                     "operations {before} and {index} both write {value:?} to {key:?}; values must be unique \
                      per key, so that a read identifies its write"
                 );
-                return no_sense(what).map_err(|error| error.in_item("operations", index));
+                return invalid(what).map_err(|error| error.in_item("operations", index));
             }
         }
         Ok(())
     }
 
-    fn check_nodes(&self) -> Sense {
+    fn check_nodes(&self) -> Validation {
         check_each("faults", &self.faults, |fault| {
             for node in fault.kind.nodes() {
                 self.check_node_exists(node, "a fault")?;
@@ -367,15 +371,15 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
             .map_err(|error| error.in_field("changes"))
     }
 
-    fn check_script(&self) -> Sense {
+    fn check_script(&self) -> Validation {
         let mut invoked = BTreeSet::new();
         check_each("script", &self.script, |step| match step {
             ScriptStep::Ask(index) if *index >= self.operations.len() => {
-                no_sense(format!("the script invokes operation {index}, which does not exist"))
+                invalid(format!("the script invokes operation {index}, which does not exist"))
             }
             // A value identifies its write, so no operation may run twice.
             ScriptStep::Ask(index) if !invoked.insert(index) => {
-                no_sense(format!("the script invokes operation {index} twice"))
+                invalid(format!("the script invokes operation {index} twice"))
             }
             ScriptStep::Ask(_) => Ok(()),
             ScriptStep::Deliver(wire) | ScriptStep::Lose(wire) | ScriptStep::Double(wire) => {
@@ -392,7 +396,7 @@ impl<C: Setup, A: Action, W: Wish + Serialize + DeserializeOwned> Scenario<C, A,
 /// Parses RON and validates the result. An error has its position, if that is known.
 pub(super) fn parse_checked<T: DeserializeOwned>(
     text: &str,
-    check: fn(&T) -> Sense,
+    check: fn(&T) -> Validation,
 ) -> Result<T, ScenarioError> {
     let text = text.trim_start_matches('\u{feff}');
     let value = ron::from_str(text).map_err(|error| ScenarioError::Text {
@@ -413,20 +417,20 @@ pub(super) fn parse_checked<T: DeserializeOwned>(
 pub(super) fn check_each<'a, T>(
     list: &str,
     items: &'a [T],
-    mut check: impl FnMut(&'a T) -> Sense,
-) -> Sense {
+    mut check: impl FnMut(&'a T) -> Validation,
+) -> Validation {
     let mut items = items.iter().enumerate();
     items.try_for_each(|(at, item)| check(item).map_err(|error| error.in_item(list, at)))
 }
 
-fn check_clock(clock: &ClockSpec) -> Sense {
+fn check_clock(clock: &ClockSpec) -> Validation {
     let max_us = i64::try_from(MAX_US).expect("one hour fits in i64");
     within("a clock's tick_us", clock.tick_us, 1..=1_000_000)?;
     within("a clock's offset_us", clock.offset_us, -max_us..=max_us)?;
     within("a clock's drift_ppm", clock.drift_ppm, -100_000..=100_000)
 }
 
-fn check_link(link: &Link) -> Sense {
+fn check_link(link: &Link) -> Validation {
     range_us("a link's latency_us", link.latency_us)?;
     thousandths("a link's", link.loss, link.duplicate, link.reorder)
 }

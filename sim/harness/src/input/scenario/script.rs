@@ -68,7 +68,7 @@ impl fmt::Display for Wire {
 
 /// An error for a script step that cannot be executed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unfit {
+pub enum ScriptError {
     /// No pending message matches the step.
     #[error("no such message is pending: {wanted:?}; pending messages: {there:?}")]
     Message {
@@ -89,3 +89,5 @@ pub enum Unfit {
     #[error("the script has ended")]
     Over,
 }
+
+released_names!(scenario::script);

@@ -12,12 +12,12 @@ pub const MAX_US: u64 = MAX_MS * 1_000;
 /// A validation error: a message, and the path to the invalid value in the scenario.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
-pub struct NoSense {
+pub struct ValidationError {
     pub(super) what: String,
     pub(super) path: Vec<Step>,
 }
 
-impl NoSense {
+impl ValidationError {
     /// Prefixes the error's path with the field `name`.
     #[must_use]
     pub fn in_field(mut self, name: &str) -> Self {
@@ -36,23 +36,24 @@ impl NoSense {
 /// Parses a dotted field name into a path. A descriptive name, such as "a link's loss", yields an empty path.
 fn fields(name: &str) -> Vec<Step> {
     let is_field = |ch: char| ch.is_ascii_lowercase() || ch == '_' || ch == '.';
-    match name.chars().all(is_field) {
-        true => name.split('.').map(|field| Step::Field(field.into())).collect(),
-        false => Vec::new(),
+    if name.chars().all(is_field) {
+        name.split('.').map(|field| Step::Field(field.into())).collect()
+    } else {
+        Vec::new()
     }
 }
 
 /// The result of a validation.
-pub type Sense = Result<(), NoSense>;
+pub type Validation = Result<(), ValidationError>;
 
 /// Returns a validation error with the message `what`.
-pub fn no_sense(what: impl Into<String>) -> Sense {
-    Err(NoSense { what: what.into(), path: Vec::new() })
+pub fn invalid(what: impl Into<String>) -> Validation {
+    Err(ValidationError { what: what.into(), path: Vec::new() })
 }
 
 /// Returns a validation error for the field `name`.
-pub fn no_sense_of(name: &str, what: impl Into<String>) -> Sense {
-    Err(NoSense { what: what.into(), path: fields(name) })
+pub fn invalid_field(name: &str, what: impl Into<String>) -> Validation {
+    Err(ValidationError { what: what.into(), path: fields(name) })
 }
 
 /// Checks that `number` is in `range`. The error gives the name, the value and the range.
@@ -60,31 +61,34 @@ pub fn within<T: PartialOrd + Display>(
     name: &str,
     number: T,
     range: std::ops::RangeInclusive<T>,
-) -> Sense {
-    match range.contains(&number) {
-        true => Ok(()),
-        false => {
-            let (min, max) = (range.start(), range.end());
-            no_sense_of(name, format!("{name} is {number}, but must be from {min} to {max}"))
-        }
+) -> Validation {
+    if range.contains(&number) {
+        Ok(())
+    } else {
+        let min = range.start();
+        let max = range.end();
+        invalid_field(name, format!("{name} is {number}, but must be from {min} to {max}"))
     }
 }
 
 /// Checks that `(from, to)` is an ordered range of microseconds that ends at or before [`MAX_US`].
-pub fn range_us(name: &str, (from, to): (u64, u64)) -> Sense {
-    match from <= to && to <= MAX_US {
-        true => Ok(()),
-        false => no_sense_of(
+pub fn range_us(name: &str, (from, to): (u64, u64)) -> Validation {
+    if from <= to && to <= MAX_US {
+        Ok(())
+    } else {
+        invalid_field(
             name,
             format!("{name}: ({from}, {to}) is not a range of microseconds up to {MAX_US}"),
-        ),
+        )
     }
 }
 
 /// Checks that the loss, duplication and reordering rates are at most 1,000 thousandths.
-pub(crate) fn thousandths(owner: &str, loss: u32, duplicate: u32, reorder: u32) -> Sense {
+pub(crate) fn thousandths(owner: &str, loss: u32, duplicate: u32, reorder: u32) -> Validation {
     for (name, number) in [("loss", loss), ("duplicate", duplicate), ("reorder", reorder)] {
         within(&format!("{owner} {name}"), number, 0..=1_000)?;
     }
     Ok(())
 }
+
+released_names!(scenario::validation);

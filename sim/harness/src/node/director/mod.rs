@@ -24,8 +24,8 @@ use super::{
 };
 use crate::{
     check::violation::Violation,
-    events::log::Happened,
-    input::{fault::FaultKind, plan::PlannedKind, scenario::Wanted},
+    events::log::StoryEvent,
+    input::{fault::FaultKind, plan::PlannedKind, scenario::ScheduledAdminOperation},
     record::{history::Outcome, tally::Topic},
     run::{RUNAWAY, Run},
     util::text::one_line,
@@ -69,7 +69,7 @@ pub(super) struct Director<'a> {
     layout: Layout<'a>,
     shared: Rc<Shared>,
     /// The administrative steps that have yet to begin, in time order.
-    steps: VecDeque<Wanted<AdminStep>>,
+    steps: VecDeque<ScheduledAdminOperation<AdminStep>>,
     current_step: Option<CurrentStep>,
     waits: Vec<Wait>,
     requests: Vec<ScriptRequest>,
@@ -103,7 +103,7 @@ impl<'a> Director<'a> {
             world.hold_back(spare);
         }
         for text in &shared.drawn_configs {
-            world.log.tell(0, || Happened::Said("config", one_line(text)));
+            world.log.tell(0, || StoryEvent::Said("config", one_line(text)));
         }
 
         let mut steps = plan.changes.clone();
@@ -323,5 +323,5 @@ fn tell(run: &mut NodeRun<'_>, label: &'static str, text: String) {
     let world = run.world_mut();
     let at = world.at();
     world.log.record_line(at, &text);
-    world.log.tell(at, || Happened::Said(label, text));
+    world.log.tell(at, || StoryEvent::Said(label, text));
 }

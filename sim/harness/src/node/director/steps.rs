@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, SCRIPT, tell, wake};
 use crate::{
     check::violation::Violation,
-    input::scenario::{Wanted, Wish as _},
+    input::scenario::{AdminOperation as _, ScheduledAdminOperation},
     node::{link::AdminTask, membership::AdminStep, role::Purpose, site::ConfigValue},
     world::MISUSE,
 };
@@ -37,7 +37,7 @@ impl Director<'_> {
         }
         while self.current_step.is_none()
             && run.control_mut().held_clients.is_none()
-            && let Some(Wanted { kind: step, .. }) =
+            && let Some(ScheduledAdminOperation { kind: step, .. }) =
                 self.steps.pop_front_if(|it| it.at_ms * 1_000 <= run.world().at())
         {
             if !self.shared.membership.borrow().allows(&step) {

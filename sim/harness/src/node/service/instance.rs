@@ -196,7 +196,8 @@ impl<S: Service> Instance<S> {
         }
 
         let (env, mut state) = (&dispatcher.env, dispatcher.env.lock());
-        (state.is_stepping, state.weight) = (false, 0);
+        state.is_stepping = false;
+        state.weight = 0;
         if state.is_used_outside {
             let message = format!(
                 "the `Env` of n{} was used outside its runtime. The likely cause is a real thread, or a `static` that \
@@ -228,11 +229,13 @@ impl<S: Service> Dispatcher<S> {
         env.sockets.update(|table, wakers| table.advance(uptime, wakers));
         match event {
             Event::Start(recovered) => {
-                let (env, service) = (env.clone(), self.service.clone());
+                let env = env.clone();
+                let service = self.service.clone();
                 spawn(Box::pin(async move { drop(service.set(S::start(env, recovered).await)) }));
             }
             Event::Request(id, request) => {
-                let (env, service) = (env.clone(), self.service.clone());
+                let env = env.clone();
+                let service = self.service.clone();
                 spawn(Box::pin(async move {
                     match service.wait().await.request(request).await {
                         Ok(response) => env.emit(Effect::Reply(id, Some(response))),
@@ -255,7 +258,9 @@ impl<S: Service> Dispatcher<S> {
                 let durable: Vec<_> =
                     state.syncs.extract_if(.., |(needed, _)| *needed <= position).collect();
                 drop(state);
-                durable.into_iter().for_each(|(_, task)| _ = task.send(()));
+                for (_, task) in durable {
+                    let _ = task.send(());
+                }
             }
             Event::Disconnected(peer) => {
                 env.sockets.update(|table, wakers| table.disconnect(peer, wakers));
@@ -277,7 +282,8 @@ impl<S: Service> Dispatcher<S> {
                 spawn(Box::pin(async move { drop(service.wait().await.serve(from, call).await) }));
             }
             Payload::Call(id, call) if self.served.insert(from, id) => {
-                let (env, service) = (self.env.clone(), self.service.clone());
+                let env = self.env.clone();
+                let service = self.service.clone();
                 spawn(Box::pin(async move {
                     if let Some(answer) = service.wait().await.serve(from, call).await {
                         env.emit(Effect::Send(from, Payload::Answer(id, answer)));

@@ -156,7 +156,9 @@ where
         let is_rpc = matches!(event, Event::Message(_, Payload::Call(..) | Payload::Answer(..)));
         let history = (has_run_tasks || !is_rpc).then(|| {
             let timer_delay = deadline.map(|deadline| deadline.saturating_sub(replay.uptime));
-            let (parent, boot, status) = (parent.cloned(), boot.clone(), replay.instance.status());
+            let parent = parent.cloned();
+            let boot = boot.clone();
+            let status = replay.instance.status();
             Arc::new(History { parent, boot, event, hash, effects, timer_delay, status })
         });
         lock().insert(hash, history.clone());
@@ -181,7 +183,8 @@ where
         let instance = Instance::new(boot.clone(), recovered.len());
         let mut replay = Replay { instance, uptime: Duration::ZERO, deadline: None };
         for history in past.into_iter().rev() {
-            let (first, second) = (&history.effects, replay.step(&history.event).effects);
+            let first = &history.effects;
+            let second = replay.step(&history.event).effects;
             if *first != second {
                 let id = boot.id;
                 fail(
@@ -206,7 +209,9 @@ where
     }
 
     fn apply(&mut self, io: &mut Io<Self>) {
-        self.history.effects.iter().for_each(|effect| effect.clone().apply(io));
+        for effect in self.history.effects.iter() {
+            effect.clone().apply(io);
+        }
         if let Some(delay) = self.history.timer_delay.filter(|_| !self.is_timer_set) {
             self.is_timer_set = true;
             io.set_timer(0, delay);

@@ -242,8 +242,10 @@ impl Connection {
             }
             Body::Reset(cause) => return self.fail(StreamError::Reset(cause), wakers),
             Body::Accept if self.phase == Phase::Connecting => {
-                (self.phase, self.server) = (Phase::Accepted, server);
-                (self.heard_at, self.asked_at) = (now, None);
+                self.phase = Phase::Accepted;
+                self.server = server;
+                self.heard_at = now;
+                self.asked_at = None;
                 return wakers.extend(self.reader.take());
             }
             Body::Connect | Body::Accept => return,
@@ -261,7 +263,8 @@ impl Connection {
                 ack
             }
         };
-        (self.phase, self.heard_at) = (Phase::Established, now);
+        self.phase = Phase::Established;
+        self.heard_at = now;
         self.unacknowledged.retain(|(offset, _)| *offset >= ack.received);
         if ack.read > self.peer_read {
             self.peer_read = ack.read;
@@ -314,17 +317,21 @@ impl Connection {
         if self.phase != Phase::Connecting {
             self.segment(fragments);
         }
-        let (ack, has_data) = (self.progress, self.unacknowledged.len() > first);
+        let ack = self.progress;
+        let has_data = self.unacknowledged.len() > first;
         if has_data {
             let segments = self.unacknowledged.iter().skip(first);
-            segments.for_each(|(offset, bytes)| send(Body::Data(ack, *offset, bytes.clone())));
+            for (offset, bytes) in segments {
+                send(Body::Data(ack, *offset, bytes.clone()));
+            }
         } else if is_due {
             send(if self.phase == Phase::Connecting { Body::Connect } else { Body::Probe(ack) });
         } else if self.owes_ack {
             send(Body::Ack(ack));
         }
         if has_data || is_due || self.owes_ack {
-            (self.advertised, self.owes_ack) = (ack.read, false);
+            self.advertised = ack.read;
+            self.owes_ack = false;
         }
         if is_due || (has_data && first == 0) {
             self.asked_at = Some(now);

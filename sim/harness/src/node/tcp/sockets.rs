@@ -252,8 +252,8 @@ impl SocketTable {
 
     pub(crate) fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
         let Segment { stream, to, port, server, body } = segment;
-        let (key, incarnation) =
-            (StreamKey { peer, id: stream, side: to }, self.last_id.incarnation);
+        let key = StreamKey { peer, id: stream, side: to };
+        let incarnation = self.last_id.incarnation;
         let owner = if to == Side::Client { stream.incarnation } else { server };
         let is_open = self.connections.get(&key).map(|connection| connection.error.is_none());
         let listener = self.listeners.get_mut(&port).filter(|it| peer == self.node || !it.is_local);
@@ -288,11 +288,15 @@ impl SocketTable {
         &mut self,
         send: &mut dyn FnMut(NodeId, Segment),
     ) -> Result<Option<Duration>, Violation> {
-        self.responses.drain(..).for_each(|(peer, segment)| send(peer, segment));
+        for (peer, segment) in self.responses.drain(..) {
+            send(peer, segment);
+        }
         let mut next = None::<Duration>;
         self.connections.retain(|key, connection| {
-            let (stream, to) = (key.id, key.side.opposite());
-            let (port, server) = (connection.port, connection.server);
+            let stream = key.id;
+            let to = key.side.opposite();
+            let port = connection.port;
+            let server = connection.server;
             let fragments = self.is_fragmenting.then_some(&mut self.fragments);
             let due = connection.transmit(self.now, fragments, |body| {
                 send(key.peer, Segment { stream, to, port, server, body })

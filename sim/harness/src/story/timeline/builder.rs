@@ -7,7 +7,7 @@ use std::{
 
 use super::item::{Item, Kind, Point, Relevance, State, clipped};
 use crate::{
-    events::{annotation::Annotation, log::Happened},
+    events::{annotation::Annotation, log::StoryEvent},
     input::{
         network::Fate,
         plan::PlannedKind,
@@ -129,16 +129,19 @@ impl<'a, S: Narrated> Builder<'a, S> {
         self.items[item].state = state;
     }
 
-    fn add_event(&mut self, event: &'a Happened<S>) {
+    fn add_event(&mut self, event: &'a StoryEvent<S>) {
         if let Some(annotation) = Annotation::of(event) {
             return self.annotate(annotation);
         }
         match event {
-            Happened::Invoked(index) => self.invoke(*index),
-            Happened::Ended(index) => self.complete(*index),
-            Happened::Sent(id, from, to, message, fate) => {
+            StoryEvent::Invoked(index) => self.invoke(*index),
+            StoryEvent::Ended(index) => self.complete(*index),
+            StoryEvent::Sent(id, from, to, message, fate) => {
                 self.narrator.sent(self.verdict, self.now.1, *from, message);
-                let (from, to, fate, sent) = (*from, *to, *fate, self.point(""));
+                let from = *from;
+                let to = *to;
+                let fate = *fate;
+                let sent = self.point("");
                 self.flights.insert(*id, Flight { from, to, message, fate, sent, copies: vec![] });
                 match fate {
                     Fate::Lost => self.deliver(*id, State::Lost, "DROPPED (random loss)"),
@@ -146,23 +149,23 @@ impl<'a, S: Narrated> Builder<'a, S> {
                     Fate::Arrives(_) | Fate::Twice(..) | Fate::HeldBack(_) | Fate::Waits => {}
                 }
             }
-            Happened::Arrived(id) => self.deliver(*id, State::Ok, ""),
-            Happened::ArrivedNowhere(id) => {
+            StoryEvent::Arrived(id) => self.deliver(*id, State::Ok, ""),
+            StoryEvent::ArrivedNowhere(id) => {
                 self.deliver(*id, State::Lost, "DROPPED (receiver down)")
             }
-            Happened::LostByScript(id) => self.deliver(*id, State::Lost, "DROPPED (by script)"),
-            Happened::FaultBegan(kind) => self.fault_begins(kind.clone().into()),
-            Happened::FaultEnded(kind) => self.fault_ends(&kind.clone().into()),
-            Happened::Stopped(node, lost) => self.stop(*node, *lost),
-            Happened::Started(node) => self.start(*node),
-            Happened::Asked(node, change) => {
+            StoryEvent::LostByScript(id) => self.deliver(*id, State::Lost, "DROPPED (by script)"),
+            StoryEvent::FaultBegan(kind) => self.fault_begins(kind.clone().into()),
+            StoryEvent::FaultEnded(kind) => self.fault_ends(&kind.clone().into()),
+            StoryEvent::Stopped(node, lost) => self.stop(*node, *lost),
+            StoryEvent::Started(node) => self.start(*node),
+            StoryEvent::Asked(node, change) => {
                 // The operator retries a change until it takes effect, so show only the first attempt.
                 if self.changes.insert(format!("{change:?}")) {
                     let (label, text) = self.narrator.change(*node, change);
                     self.begin(Kind::Note, &[*node], label, &text);
                 }
             }
-            Happened::Said(label, text) => {
+            StoryEvent::Said(label, text) => {
                 let node = first_node(text);
                 let rest = node.and(text.split_once(' ')).map_or(text.as_str(), |(_, rest)| rest);
                 let item =
@@ -170,14 +173,14 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 self.items[item].is_directive = DIRECTIVES.contains(label);
                 self.said.entry(label).or_default().push(item);
             }
-            Happened::Script(_, step) => {
+            StoryEvent::Script(_, step) => {
                 self.is_scripted = true;
                 if let ScriptStep::Fire(node, timer) = step {
                     let text = format!("the {timer} timer of n{node} fires");
                     self.begin(Kind::Note, &[*node], &format!("timer {timer}"), &text);
                 }
             }
-            Happened::Phase(name) => self.phase(name),
+            StoryEvent::Phase(name) => self.phase(name),
         }
     }
 
@@ -200,7 +203,8 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 let (text, relevance) = self.entry(text);
                 let line = format!("n{node} appends #{position}: {text}");
                 let item = self.begin(Kind::Write, &[node], &format!("#{position} {text}"), &line);
-                (self.items[item].state, self.items[item].relevance) = (State::Unknown, relevance);
+                self.items[item].state = State::Unknown;
+                self.items[item].relevance = relevance;
                 self.unsynced.push((node, position, item));
             }
             Annotation::Fsync { node, upto } => {
@@ -338,7 +342,8 @@ impl<'a, S: Narrated> Builder<'a, S> {
     fn deliver(&mut self, id: u64, state: State, why: &str) {
         let Some(flight) = self.flights.get(&id) else { return };
         let Flight { from, to, message, fate, .. } = *flight;
-        let (sent, first) = (flight.sent.clone(), flight.copies.first().copied());
+        let sent = flight.sent.clone();
+        let first = flight.copies.first().copied();
         let arrives = state == State::Ok;
         let seen = Message { from, to, message, arrives, is_scripted: self.is_scripted };
         let told = self.narrator.message(self.verdict, &seen);
@@ -350,7 +355,8 @@ impl<'a, S: Narrated> Builder<'a, S> {
         };
         // A narrator may describe only the first copy.
         if let Some(first) = first.filter(|_| relevance == Relevance::Unrelated) {
-            (label, relevance) = (self.items[first].label.clone(), self.items[first].relevance);
+            label = self.items[first].label.clone();
+            relevance = self.items[first].relevance;
         }
         let took = length(self.now.1.saturating_sub(sent.at));
         let (state, mut remark) = match (arrives, first, fate) {
@@ -370,7 +376,8 @@ impl<'a, S: Narrated> Builder<'a, S> {
         let index = self.begin(Kind::Message, &[from, to], &label, "");
         self.end(index, state, &format!("n{from} → n{to}  {remark}{label}"));
         let item = &mut self.items[index];
-        (item.start, item.relevance) = (sent, relevance);
+        item.start = sent;
+        item.relevance = relevance;
         if full != label {
             item.detail = clipped(&full);
         }

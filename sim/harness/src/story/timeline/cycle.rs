@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::item::clipped;
 use crate::{
-    events::{annotation::Annotation, log::Happened},
+    events::{annotation::Annotation, log::StoryEvent},
     run::Verdict,
     story::{
         narrator::{Narrated, Narrator as _},
@@ -51,7 +51,8 @@ pub(super) fn cycle<S: Narrated>(
     let shown = |text: String| clipped(&with_node_names(&text, node_names));
     let vertex = |index: usize| {
         let op = verdict.history.get(index);
-        let invokes = |event: &Happened<S>| matches!(event, Happened::Invoked(it) if *it == index);
+        let invokes =
+            |event: &StoryEvent<S>| matches!(event, StoryEvent::Invoked(it) if *it == index);
         Vertex {
             index,
             order: verdict.told.iter().position(|(_, event)| invokes(event)),

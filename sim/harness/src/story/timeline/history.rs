@@ -7,7 +7,7 @@ use super::{
     item::{self, Item, Kind, Point, Relevance, State, clipped},
 };
 use crate::{
-    record::history::{AUDITOR, Done, Outcome},
+    record::history::{AUDITOR, Outcome, RecordedOperation},
     util::text::length,
     workload::Anomaly,
 };
@@ -29,7 +29,7 @@ impl Described {
     }
 }
 
-type Operation = Done<Described, String>;
+type Operation = RecordedOperation<Described, String>;
 
 /// Formats an anomaly that a check has found in `history` as an HTML page. The first line of `story` describes the history.
 pub fn html(history: &[Operation], anomaly: &Anomaly, story: &str) -> String {

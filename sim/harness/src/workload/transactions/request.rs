@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::history::Done;
+use crate::record::history::RecordedOperation;
 
 /// A step of a [`Transaction`]. The enum is exhaustive, because a node must serve every variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -18,4 +18,4 @@ pub enum Access {
 pub struct Transaction(pub Vec<Access>);
 
 /// A transaction in a history, with the lists that it has read.
-pub(super) type Operation = Done<Transaction, Vec<Vec<u64>>>;
+pub(super) type Operation = RecordedOperation<Transaction, Vec<Vec<u64>>>;

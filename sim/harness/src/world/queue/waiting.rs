@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use derive_where::derive_where;
 
 use crate::{
-    input::scenario::script::{Unfit, Wire},
+    input::scenario::script::{ScriptError, Wire},
     interface::system::System,
 };
 
@@ -42,7 +42,7 @@ impl<S: System> Pending<S> {
             .retain(|(_, from, to, _)| ![(one, other), (other, one)].contains(&(*from, *to)));
     }
 
-    pub(crate) fn take(&mut self, wire: &Wire) -> Result<InFlight<S>, Unfit> {
+    pub(crate) fn take(&mut self, wire: &Wire) -> Result<InFlight<S>, ScriptError> {
         let is_match = |(_, from, to, message): &InFlight<S>| {
             (*from, *to) == (wire.from, wire.to) && S::message_name(message) == wire.says
         };
@@ -52,16 +52,16 @@ impl<S: System> Pending<S> {
             let pending = self.messages.iter().map(|(_, from, to, message)| {
                 format!("n{from} -> n{to} {}", S::message_name(message))
             });
-            Unfit::Message { wanted: wire.clone(), there: pending.collect() }
+            ScriptError::Message { wanted: wire.clone(), there: pending.collect() }
         })?;
         Ok(self.messages.remove(at))
     }
 
-    pub(crate) fn take_timer(&mut self, node: u32, name: &str) -> Result<S::Timer, Unfit> {
+    pub(crate) fn take_timer(&mut self, node: u32, name: &str) -> Result<S::Timer, ScriptError> {
         let mut all = self.timers.iter();
         let found =
             all.find(|(owner, armed)| *owner == node && S::timer_name(armed) == name).cloned();
-        let found = found.ok_or_else(|| Unfit::Timer { node, timer: name.to_string() })?;
+        let found = found.ok_or_else(|| ScriptError::Timer { node, timer: name.to_string() })?;
         self.timers.remove(&found);
         Ok(found.1)
     }

@@ -80,7 +80,9 @@ impl<T> Wheel<T> {
         self.order += 1;
         let prev = self.link(SortKey { at, order: self.order, index });
         let queued = &mut self.items[index as usize];
-        (queued.at, queued.order, queued.prev) = (at, self.order, prev);
+        queued.at = at;
+        queued.order = self.order;
+        queued.prev = prev;
         &mut queued.item
     }
 
@@ -186,7 +188,9 @@ mod tests {
         let delays = [0, 1, TICK_US, 63 * TICK_US, TURN_US - TICK_US, TURN_US, 3 * TURN_US];
         for seed in 0..50 {
             let random = &mut Random::new(seed, "wheel");
-            let (mut wheel, mut sorted, mut now) = (Wheel::default(), BTreeSet::new(), 0);
+            let mut wheel = Wheel::default();
+            let mut sorted = BTreeSet::new();
+            let mut now = 0;
             let share = pick(&[0.4, 0.5, 0.7], random);
             for number in 0..2_000 {
                 if random.random_bool(share) {

@@ -32,7 +32,8 @@ impl Raft {
         self.role = Role::Candidate { votes: BTreeSet::new() };
         self.set_term_and_vote(self.term + 1, Some(io.id()), io);
         self.reset_election_timer(io);
-        let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
+        let last_index = self.log.last_index();
+        let last_term = self.log.last_term();
         for peer in peers(io) {
             io.send_after_sync(
                 peer,

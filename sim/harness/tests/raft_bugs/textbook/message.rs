@@ -50,7 +50,8 @@ impl Message {
             Self::Vote { is_granted: true, .. } => "Vote granted".to_owned(),
             Self::Vote { is_granted: false, .. } => "Vote denied".to_owned(),
             Self::AppendEntries(AppendEntries { prev_index, entries, commit_index, .. }) => {
-                let (first, last) = (prev_index + 1, prev_index + entries.len());
+                let first = prev_index + 1;
+                let last = prev_index + entries.len();
                 format!("AppendEntries {first}..={last}, commit {commit_index}")
             }
             Self::Accepted { match_index, .. } => format!("Accepted up to {match_index}"),

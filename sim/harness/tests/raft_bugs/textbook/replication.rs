@@ -42,7 +42,8 @@ impl Raft {
 
     /// Counts the leader's own log toward the quorum, once it is durable.
     fn acknowledge_own_log(&self, io: &mut Io<Self>) {
-        let (term, match_index) = (self.term, self.log.last_index());
+        let term = self.term;
+        let match_index = self.log.last_index();
         io.send_after_sync(io.id(), Message::Accepted { term, match_index, is_heartbeat: false });
     }
 

@@ -31,7 +31,8 @@ impl Acceptors {
             );
             return Ok(());
         }
-        let (before, after) = ((old.promised, old.round()), (new.promised, new.round()));
+        let before = (old.promised, old.round());
+        let after = (new.promised, new.round());
         let ballot = new.round().map(|round| round.ballot);
         let is_ascending = new.promised >= old.promised.max(ballot) && new.round() >= old.round();
         require!(

@@ -4,7 +4,7 @@ mod acceptor;
 mod contents;
 mod proposer;
 
-use harness::monitor::{Agreement, Monotonic};
+use harness::low_level::monitor::{Agreement, Monotonic};
 use kv::core::{
     compat::JournalItem,
     conditional::Command,

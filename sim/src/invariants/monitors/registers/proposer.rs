@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::monitor::Agreement;
+use harness::low_level::monitor::Agreement;
 use kv::core::{
     env::Reply,
     record::{Record, Version},
@@ -45,9 +45,9 @@ pub(super) struct Proposers {
 impl Proposers {
     pub(super) fn restarted(&mut self, node: NodeId) {
         self.batches.retain(|(proposer, ..), _| *proposer != node);
-        self.processes
-            .iter_mut()
-            .for_each(|(process, is_running)| *is_running &= process.0 != node);
+        for (process, is_running) in self.processes.iter_mut() {
+            *is_running &= process.0 != node;
+        }
     }
 
     /// Returns the result with this version, if a round has chosen it.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::core::{
     ring::{RING_SIZE, Ring, slot_of},
     types::{NodeId, Slot},

@@ -8,7 +8,7 @@ mod steps;
 
 use std::collections::BTreeMap;
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::{
         ring::Ring,

@@ -1,6 +1,6 @@
 //! The steps of the capacity drill. Each is skipped if the cluster is not in a state for it.
 
-use harness::violation::Violation;
+use harness::Violation;
 use kv::{
     core::{
         ring::{Weight, Zone},

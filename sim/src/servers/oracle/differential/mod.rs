@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{random::Random, swarm::pick, violation::Violation};
+use harness::{Random, Violation, low_level::swarm::pick};
 use kv::core::{quorum::Level, ring::RING_SIZE};
 use madsim::{
     task::{JoinHandle, spawn},
@@ -87,7 +87,8 @@ impl Oracle {
     /// Starts the workload's tasks for the load.
     pub(super) fn start_differential(&mut self) -> Vec<JoinHandle<Result<(), Violation>>> {
         let start = |_| {
-            let (delay, (pair, plan)) = (self.eventful_time(), self.pair(&[], None));
+            let delay = self.eventful_time();
+            let (pair, plan) = self.pair(&[], None);
             spawn(async move {
                 sleep(delay).await;
                 pair.run(plan, true).await.map(drop)
@@ -149,7 +150,8 @@ impl Oracle {
         unexplained: &'static [&'static str],
         lag_plan: Option<(u32, LagPlan)>,
     ) -> (Pair, Vec<Action>) {
-        let (server, nodes) = (self.setup.tuning.server, self.setup.nodes as usize);
+        let server = self.setup.tuning.server;
+        let nodes = self.setup.nodes as usize;
         let settings = Settings {
             default_levels: (server.default_read, server.default_write),
             max_value: self.setup.config.limits.value,
@@ -214,7 +216,8 @@ impl Pair {
     }
 
     async fn connect(&mut self, turn: usize) {
-        let (nodes, session) = (self.cluster.nodes(), &mut self.sessions[turn]);
+        let nodes = self.cluster.nodes();
+        let session = &mut self.sessions[turn];
         if let (0, Some(node)) = (turn, self.reader) {
             session.node = node;
         } else if !nodes.is_empty() {
@@ -240,7 +243,8 @@ impl Pair {
 
     /// Sends a pipeline, and checks its replies. Returns whether the model can go on.
     async fn exchange(&mut self, steps: &[Step]) -> Result<bool, Violation> {
-        let (turn, sent_ms) = (self.model.turn, now_ms());
+        let turn = self.model.turn;
+        let sent_ms = now_ms();
         self.sessions[turn].send(steps, &mut self.random).await;
         let mut is_decidable = true;
         for step in steps {
@@ -277,7 +281,8 @@ impl Pair {
         if is_failure && !may_fail && code(reply).is_some_and(|it| self.unexplained.contains(&it)) {
             return Err(self.violation(P15, "nothing has failed"));
         }
-        let (event, was_settled) = (self.event(&words, reply), self.model.is_settled());
+        let event = self.event(&words, reply);
+        let was_settled = self.model.is_settled();
         let now = Time { min: sent_ms - self.skew_ms, max: now_ms() + self.skew_ms + 1 };
         match self.model.apply(&words, reply, now) {
             Ok(()) => {}
@@ -315,7 +320,9 @@ impl Pair {
 
     fn violation(&self, property: &'static str, problem: &str) -> Violation {
         let shown = &self.transcript[self.transcript.len().saturating_sub(SHOWN_COMMANDS)..];
-        shown.iter().for_each(|line| self.recorder.narrate("client", line.clone()));
+        for line in shown.iter() {
+            self.recorder.narrate("client", line.clone());
+        }
         let last = shown.last().map_or("", String::as_str);
         Violation::new(
             property,

@@ -234,11 +234,13 @@ impl Model {
     }
 
     fn connection_command(&mut self, words: &[&str]) -> Option<Pattern> {
-        let (replicas, connection) = (self.settings.replicas, self.connection());
+        let replicas = self.settings.replicas;
+        let connection = self.connection();
         Some(match *words {
             ["CONSISTENCY", "READ", read, "WRITE", write] => {
                 connection.is_current &= connection.read == level_named(read);
-                (connection.read, connection.write) = (level_named(read), level_named(write));
+                connection.read = level_named(read);
+                connection.write = level_named(write);
                 Pattern::status("OK")
             }
             ["HELLO", "3"] => {
@@ -288,7 +290,8 @@ impl Model {
 
     fn end_transaction(&mut self) {
         let connection = self.connection();
-        (connection.block, connection.watch) = (None, Watch::Off);
+        connection.block = None;
+        connection.watch = Watch::Off;
         for mut state in std::mem::take(&mut self.states) {
             state.guards[self.turn] = None;
             self.states.insert(state);
@@ -315,8 +318,8 @@ impl Model {
     }
 
     fn queue(&mut self, words: &[&str], reply: &Reply) -> Result<Pattern, Stop> {
-        let (failure, names_key) =
-            (self.empty_cell().run(words).err(), words.contains(&&*self.key));
+        let failure = self.empty_cell().run(words).err();
+        let names_key = words.contains(&&*self.key);
         // An edit also counts a share of the value, by an estimate of its size.
         let overhead = MAX_COMMAND_OVERHEAD_BYTES + self.settings.max_value / 16;
         let Connection { watch, block, .. } = self.connection();
@@ -387,7 +390,8 @@ impl Model {
         if !self.is_ordered(access) || self.states.len() > MAX_STATES {
             return Err(Stop::Undecidable);
         }
-        let (empty, mut successors) = (self.empty_cell(), Vec::new());
+        let empty = self.empty_cell();
+        let mut successors = Vec::new();
         for state in &self.states {
             successors
                 .extend(state.successors(self.turn, access, &empty).ok_or(Stop::Undecidable)?);
@@ -404,7 +408,9 @@ impl Model {
         if matches!(access, Access::Read(_) | Access::Write(["DEL" | "UNLINK", ..]))
             && !self.sees_latest()
         {
-            successors.iter_mut().for_each(|(pattern, _)| *pattern = Pattern::Success);
+            for (pattern, _) in successors.iter_mut() {
+                *pattern = Pattern::Success;
+            }
         }
         let resp = self.connection().resp;
         let (fitting, others): (Vec<_>, Vec<_>) =

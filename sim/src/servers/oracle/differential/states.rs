@@ -61,7 +61,8 @@ impl State {
         access: Access<'_>,
         empty: &Cell,
     ) -> Option<Vec<(Pattern, Self)>> {
-        let (mut views, mut successors) = (Vec::new(), Vec::new());
+        let mut views = Vec::new();
+        let mut successors = Vec::new();
         let expiry = self.entry.as_ref().and_then(|entry| entry.expiry);
         if self.entry.is_some() && expiry.is_none_or(|at| !at.is_surely_before(empty.now)) {
             views.push(self.entry.clone());
@@ -71,7 +72,8 @@ impl State {
         }
 
         for view in views {
-            let (mut next, is_live) = (self.clone(), view.is_some());
+            let mut next = self.clone();
+            let is_live = view.is_some();
             if let (Access::Exec(_), Some(guard)) = (access, self.guards[connection]) {
                 let change = if guard.was_live == is_live { guard.change } else { Change::Certain };
                 if change >= Change::Possible {
@@ -137,7 +139,8 @@ impl Access<'_> {
 impl Script<'_> {
     /// Runs the script. One that raises an error writes nothing, and one that returns an error keeps its writes.
     fn run(self, cell: &mut Cell) -> Option<Pattern> {
-        let (mut draft, mut last) = (cell.clone(), None);
+        let mut draft = cell.clone();
+        let mut last = None;
         for line in self.source.split('\n') {
             let words =
                 line.split(' ').map(|word| if word == "ARG" { self.argument } else { word });

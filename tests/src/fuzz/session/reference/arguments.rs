@@ -81,7 +81,9 @@ impl<'a> Source<'a> {
         let variant = self.below(32);
         let name = if variant % 4 == 1 { spec.name.into() } else { spec.name.to_uppercase() };
         let mut words: Vec<String> = name.split('|').map(String::from).collect();
-        spec.arguments.iter().for_each(|argument| self.occurrences(argument, &mut words));
+        for argument in spec.arguments.iter() {
+            self.occurrences(argument, &mut words);
+        }
         match variant {
             26..30 => {
                 for option in spec.arguments.iter().filter(|argument| argument.is_optional) {

@@ -155,7 +155,9 @@ impl Generator<'_> {
 
     fn block(&mut self) {
         self.send(&["MULTI"]);
-        (0..self.source.below(4)).for_each(|_| self.command());
+        for _ in 0..self.source.below(4) {
+            self.command();
+        }
         self.send(&["EXEC"]);
     }
 
@@ -183,7 +185,8 @@ impl Generator<'_> {
             "EVAL_RO",
             "EVALSHA_RO",
         ]);
-        let (variant, unknown) = (self.source.below(16), "0".repeat(DIGEST.len()));
+        let variant = self.source.below(16);
+        let unknown = "0".repeat(DIGEST.len());
         let script = if !name.contains("SHA") {
             SOURCE
         } else if variant == 15 || self.is_in_block[self.turn] {
@@ -203,7 +206,8 @@ impl Generator<'_> {
         words.extend((0..keys).map(|_| self.source.key()));
         words.push(self.source.pick(&["all", "all", "all", "last", "refuse", "raise"]).into());
         for _ in 0..=self.source.below(3) {
-            let (function, command) = (self.source.pick(&["pcall", "call"]), self.draw_command());
+            let function = self.source.pick(&["pcall", "call"]);
+            let command = self.draw_command();
             words.extend([function.into(), command.len().to_string()]);
             words.extend(command);
         }
@@ -214,8 +218,10 @@ impl Generator<'_> {
     fn many_keys(&mut self) {
         self.bulk_steps += 1;
         let name = self.source.pick(&["MSET", "MGET", "DEL", "UNLINK", "EXISTS"]);
-        let (first, count) = (self.source.below(256), 60 * (1 + self.source.below(15)));
-        let (mut words, value) = (vec![name.into()], (name == "MSET").then(|| self.source.value()));
+        let first = self.source.below(256);
+        let count = 60 * (1 + self.source.below(15));
+        let mut words = vec![name.into()];
+        let value = (name == "MSET").then(|| self.source.value());
         for number in first..first + count {
             words.push(self.source.key_numbered(number));
             words.extend(value.clone());
@@ -226,11 +232,14 @@ impl Generator<'_> {
     /// Repeats a few commands often enough to fill a batch.
     fn many_commands(&mut self) {
         self.bulk_steps += 1;
-        let (repeats, commands) = (self.source.pick(&[5, 20, 70, 300]), 1 + self.source.below(2));
+        let repeats = self.source.pick(&[5, 20, 70, 300]);
+        let commands = 1 + self.source.below(2);
         let bytes = self.source.input.peek_bytes(self.source.input.len()).unwrap_or_default();
         for _ in 0..repeats {
             self.source.input = Unstructured::new(bytes);
-            (0..commands).for_each(|_| self.command());
+            for _ in 0..commands {
+                self.command();
+            }
         }
     }
 

@@ -35,13 +35,15 @@ impl Model {
             let is_null = matches!(&found[..], b"*-1\r\n" | b"_\r\n");
             let expected = self.run(pipeline.connection, words, is_null);
             if expected.strip(found, self.connections[pipeline.connection].is_resp3) != Some(&[]) {
-                let (name, found) = (&words[0], found.escape_ascii());
+                let name = &words[0];
+                let found = found.escape_ascii();
                 return Err(format!(
                     "command {index} of the last pipeline, {name}, got {found} instead of {expected:?}"
                 ));
             }
         }
-        let (sent, received) = (pipeline.commands.len(), replies.complete.len());
+        let sent = pipeline.commands.len();
+        let received = replies.complete.len();
         if sent != received || !replies.partial.is_empty() {
             return Err(format!(
                 "{sent} commands got {received} replies and {} more bytes",
@@ -53,7 +55,8 @@ impl Model {
 
     /// Runs a command. `prefers_conflict` decides an EXEC that may either run or fail.
     pub fn run(&mut self, connection: usize, words: &[String], prefers_conflict: bool) -> Reply {
-        let (connection, keyspace) = (&mut self.connections[connection], &mut self.keyspace);
+        let connection = &mut self.connections[connection];
+        let keyspace = &mut self.keyspace;
         let command = match Command::parse(words) {
             Ok(command) => command,
             Err(failure) => return connection.reject(failure.reply()),

@@ -39,7 +39,9 @@ struct Script<'a> {
 impl Script<'_> {
     /// Returns the script's result, or the error that it raises.
     fn run(&mut self, arguments: &[&str]) -> Result<Reply, Reply> {
-        let (mut rest, mut replies, writes) = (&arguments[1..], Vec::new(), self.draft.writes);
+        let mut rest = &arguments[1..];
+        let mut replies = Vec::new();
+        let writes = self.draft.writes;
         while let [function, count, tail @ ..] = rest {
             let words;
             (words, rest) = tail.split_at(count.parse().expect("a count"));

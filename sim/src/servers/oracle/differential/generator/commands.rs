@@ -1,6 +1,6 @@
 //! The generation of single commands, with arguments at their boundaries.
 
-use harness::swarm::pick;
+use harness::low_level::swarm::pick;
 
 use super::{Domain, Generator};
 use crate::servers::oracle::differential::{model::LONG_TTL_MS, strings::READS};
@@ -92,8 +92,8 @@ impl Generator<'_> {
     }
 
     fn set(&mut self) -> String {
-        let (same, other) =
-            (format!(" IFEQ {}", self.last_value), format!(" ifeq {}", self.operand()));
+        let same = format!(" IFEQ {}", self.last_value);
+        let other = format!(" ifeq {}", self.operand());
         let mut options = [
             self.any(&["", "", " NX", " nx", " XX", &same, &other]),
             self.any(&["", "", " GET"]),
@@ -104,7 +104,8 @@ impl Generator<'_> {
     }
 
     fn edit(&mut self) -> String {
-        let (operand, max) = (self.operand(), self.settings.max_value);
+        let operand = self.operand();
+        let max = self.settings.max_value;
         match (self.domain, self.below(6)) {
             (_, 0) | (Domain::Integers, 1) => self.any(&["INCR KEY", "INCR KEY", "DECR KEY"]),
             (Domain::Integers, _) => format!("{} KEY {operand}", self.any(&["INCRBY", "DECRBY"])),

@@ -4,7 +4,7 @@ mod commands;
 
 use std::time::Duration;
 
-use harness::{random::Random, swarm::pick};
+use harness::{Random, low_level::swarm::pick};
 use kv::core::{quorum::Level, ring::RING_SIZE};
 
 use super::{
@@ -198,7 +198,9 @@ impl<'a> Generator<'a> {
     }
 
     fn send_all(&mut self, lines: &[&str]) {
-        lines.iter().for_each(|line| self.send(line));
+        for line in lines.iter() {
+            self.send(line);
+        }
     }
 
     fn send_any(&mut self, lines: &[&str]) {
@@ -345,7 +347,8 @@ impl<'a> Generator<'a> {
 
     /// Lets a value expire, often while it is watched, and uses the key around or after that time.
     fn expiry(&mut self) {
-        let (ttl_ms, value) = (pick(&[1, 40, 100], self.random), self.value());
+        let ttl_ms = pick(&[1, 40, 100], self.random);
+        let value = self.value();
         let option = self.any(&["", " GET"]);
         self.send_ordered(&format!("SET KEY {value} PX {ttl_ms}{option}"));
         let is_watched = self.random.random_bool(0.5);
@@ -395,7 +398,8 @@ impl<'a> Generator<'a> {
 
     /// Runs a script that is likely to time out, and must then leave the next write alone.
     fn script_with_deadline(&mut self) {
-        let (ms, value) = (pick(&[1, 2, 5, 20], self.random), self.value());
+        let ms = pick(&[1, 2, 5, 20], self.random);
+        let value = self.value();
         // Two batches of another slot hold the reply back, so that only the deadline can cancel the script.
         if self.random.random_bool(0.5) {
             let slow = format!("GETEX {}", in_slot(RING_SIZE - 1 - self.below(1_000) as u16, "~"));
