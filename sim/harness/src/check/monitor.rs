@@ -4,7 +4,7 @@
 //! the history. Keep these types outside the nodes, where a crash does not erase them.
 //!
 //! ```
-//! use harness::monitor::{Agreement, Journaled, Monotonic};
+//! use harness::low_level::monitor::{Agreement, Journaled, Monotonic};
 //!
 //! // A node's term never goes back, not even across a restart.
 //! let mut terms = Monotonic::default();
@@ -101,7 +101,8 @@ impl<K: Ord, V: Clone + PartialEq> Journaled<K, V> {
 
     /// Returns a key's value as of a position.
     pub fn at(&self, key: &K, position: u64) -> &V {
-        &self.since(key, position)[0].1
+        let (_, value) = &self.since(key, position)[0];
+        value
     }
 
     /// Iterates over a key's values up to and including a durable position, the newest first.
@@ -129,6 +130,7 @@ impl<K: Ord, V: Clone + PartialEq> Journaled<K, V> {
         self.histories.keys()
     }
 
+    /// Returns a key's history from the value that it had at `position` on. The initial value makes it non-empty.
     fn since(&self, key: &K, position: u64) -> &[(u64, V)] {
         let history = self.histories.get(key).map_or(&self.initial[..], Vec::as_slice);
         &history[history.partition_point(|(at, _)| *at <= position) - 1..]
@@ -145,6 +147,7 @@ mod tests {
         for (position, value) in [(2, 10), (4, 20), (5, 20), (6, 30)] {
             journaled.append((), position, value);
         }
+
         let allowed =
             |from, upto| Vec::from_iter(journaled.durable_since(&(), from, upto).copied());
         assert_eq!(allowed(1, 4), [20, 10, 0]);

@@ -20,27 +20,30 @@ pub struct StartedOperation<V> {
 ///
 /// Sorts both lists by time, and sweeps them while tracking the newest version so far. O(n log n).
 pub fn overtaken<V: Ord + Clone>(
-    mut seen: Vec<CompletedVersion<V>>,
-    mut begun: Vec<StartedOperation<V>>,
+    mut completed: Vec<CompletedVersion<V>>,
+    mut started: Vec<StartedOperation<V>>,
 ) -> Option<(StartedOperation<V>, CompletedVersion<V>)> {
-    seen.sort_unstable();
-    begun.sort_unstable_by_key(|begun| (begun.at, begun.place));
-    let mut seen = seen.into_iter().peekable();
+    completed.sort_unstable();
+    started.sort_unstable_by_key(|operation| (operation.at, operation.place));
+
+    let mut completed = completed.into_iter().peekable();
     let mut newest: Option<CompletedVersion<V>> = None;
-    for begun in begun {
-        while let Some(next) = seen.next_if(|(at, _, _)| *at < begun.at) {
-            if newest.as_ref().is_none_or(|(_, version, _)| next.1 > *version) {
-                newest = Some(next);
+    for operation in started {
+        // A completion at the time of the invocation is concurrent with it, and does not count.
+        while let Some((at, version, index)) = completed.next_if(|(at, _, _)| *at < operation.at) {
+            if newest.as_ref().is_none_or(|(_, newest_version, _)| version > *newest_version) {
+                newest = Some((at, version, index));
             }
         }
-        let Some(newest) = &newest else { continue };
-        let is_older = if begun.is_write {
-            begun.version.as_ref() <= Some(&newest.1)
+
+        let Some(observation @ (_, newest_version, _)) = &newest else { continue };
+        let is_stale = if operation.is_write {
+            operation.version.as_ref() <= Some(newest_version)
         } else {
-            begun.version.as_ref() < Some(&newest.1)
+            operation.version.as_ref() < Some(newest_version)
         };
-        if is_older {
-            return Some((begun, newest.clone()));
+        if is_stale {
+            return Some((operation, observation.clone()));
         }
     }
     None
@@ -52,20 +55,21 @@ released_names!(order);
 mod tests {
     use super::*;
 
-    fn begun(at: u64, version: Option<u32>, is_write: bool) -> StartedOperation<u32> {
+    fn started(at: u64, version: Option<u32>, is_write: bool) -> StartedOperation<u32> {
         StartedOperation { at, version, place: 9, is_write }
     }
 
     #[test]
     fn overtaken_finds_later_operations_with_older_versions() {
-        let seen = || vec![(5, 2, 0), (3, 1, 1)];
-        let is_stale = |begun| overtaken(seen(), vec![begun]).is_some();
-        assert!(is_stale(begun(6, Some(1), false)));
-        assert!(is_stale(begun(6, None, false)), "an absent value is older than any version");
-        assert!(!is_stale(begun(6, Some(2), false)), "a read may return an equal version");
-        assert!(is_stale(begun(6, Some(2), true)), "a write must have a newer version");
-        assert!(!is_stale(begun(5, Some(1), false)), "the operations are concurrent");
-        assert!(!is_stale(begun(4, Some(1), false)));
-        assert!(is_stale(begun(4, Some(0), false)));
+        let completed = || vec![(5, 2, 0), (3, 1, 1)];
+        let is_stale = |started| overtaken(completed(), vec![started]).is_some();
+
+        assert!(is_stale(started(6, Some(1), false)));
+        assert!(is_stale(started(6, None, false)), "an absent value is older than any version");
+        assert!(!is_stale(started(6, Some(2), false)), "a read may return an equal version");
+        assert!(is_stale(started(6, Some(2), true)), "a write must have a newer version");
+        assert!(!is_stale(started(5, Some(1), false)), "the operations are concurrent");
+        assert!(!is_stale(started(4, Some(1), false)));
+        assert!(is_stale(started(4, Some(0), false)));
     }
 }

@@ -11,6 +11,54 @@ use crate::util::random::Random;
 /// The harness generates the clients' requests from it, and checks that the replicated system is linearizable with
 /// respect to it. A system that replicates a log can also use it as its state machine. [`crate::specs`] has ready-made
 /// ones.
+///
+/// # Example
+///
+/// A stack, and a history in which one element is popped twice:
+///
+/// ```
+/// use harness::{
+///     Random, Spec,
+///     linearizability::{DEFAULT_BUDGET, Entry, Verdict, check},
+/// };
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+/// struct Stack(Vec<u64>);
+///
+/// #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+/// enum Request {
+///     Push(u64),
+///     Pop,
+/// }
+///
+/// impl Spec for Stack {
+///     type Request = Request;
+///     type Response = Option<u64>;
+///
+///     fn apply(&mut self, request: &Request) -> Option<u64> {
+///         match request {
+///             Request::Push(value) => {
+///                 self.0.push(*value);
+///                 None
+///             }
+///             Request::Pop => self.0.pop(),
+///         }
+///     }
+///
+///     fn generate(random: &mut Random, unique: u64) -> Request {
+///         if random.random_bool(0.5) { Request::Push(unique) } else { Request::Pop }
+///     }
+/// }
+///
+/// let history = [
+///     Entry::<Stack> { request: &Request::Push(7), invoked: 1, completion: Some((2, &None)) },
+///     Entry { request: &Request::Pop, invoked: 3, completion: Some((4, &Some(7))) },
+///     Entry { request: &Request::Pop, invoked: 5, completion: Some((6, &Some(7))) },
+/// ];
+/// assert_eq!(check(&history[..2], DEFAULT_BUDGET), Verdict::Linearizable);
+/// assert!(matches!(check(&history, DEFAULT_BUDGET), Verdict::Violation { .. }));
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a sequential specification",
     note = "implement `harness::Spec`, choose one from `harness::specs`, or use `()` for a system without clients"

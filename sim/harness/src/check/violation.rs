@@ -52,12 +52,9 @@ impl fmt::Display for Violation {
         if self.also.is_empty() {
             return Ok(());
         }
+
         let is_sentence = self.key.is_none() && self.what.ends_with('.');
-        write!(
-            f,
-            "{} violated: {}",
-            if is_sentence { " Also" } else { "; also" },
-            self.also.join(", ")
-        )
+        let also = if is_sentence { " Also" } else { "; also" };
+        write!(f, "{also} violated: {}", self.also.join(", "))
     }
 }

@@ -4,6 +4,10 @@
 //! [`Spec`] gives every recorded response (Herlihy and Wing, 1990). The problem is NP-complete, so [`check`] searches
 //! each key separately and within a budget.
 //!
+//! # Example
+//!
+//! A write times out, so it may or may not take effect. One read sees it, and then a later read does not:
+//!
 //! ```
 //! use harness::linearizability::{DEFAULT_BUDGET, Entry, Verdict, check};
 //! use harness::specs::{Register, RegisterRequest::{Read, Write}};
@@ -16,6 +20,13 @@
 //! let Verdict::Violation { window, .. } = check(&history, DEFAULT_BUDGET) else { panic!("the last read is stale") };
 //! assert_eq!(window, [0, 1, 2]);
 //! ```
+//!
+//! # Method
+//!
+//! 1. The history is split by [key](Spec::key). It is linearizable if the operations of each key are.
+//! 2. A depth-first search builds an order for each key, one operation at a time. It backtracks when no operation that
+//!    could come next gets its recorded response, and it never explores the same situation twice.
+//! 3. If a key has no legal order, further searches reduce its operations to a few that contradict each other.
 
 mod entry;
 mod search;
@@ -102,10 +113,12 @@ pub(crate) fn check_from<S: StateMachine>(
                 queue.push_back((partition, search));
             }
             Some(Outcome::Legal(_)) => {}
+            // Another key may still have a violation, which takes precedence.
             Some(Outcome::Exhausted) => {
                 undecided.insert(partition.key);
             }
             Some(Outcome::Illegal { stuck }) => {
+                // The explanation runs searches of its own, so free the memory of these first.
                 let steps = search.steps;
                 drop(search);
                 drop(queue);

@@ -1,8 +1,15 @@
 //! The search for a legal order of one key's operations.
 //!
 //! It is the backtracking search of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), with Lowe's
-//! memoization of visited configurations ("Testing for Linearizability", 2017). An operation with an unknown outcome
-//! stays concurrent with all later ones, and would double the search. Four rules prevent that, and lose no legal order:
+//! memoization of visited configurations ("Testing for Linearizability", 2017).
+//!
+//! The search builds an order from its start, and *places* one operation at a time. A *configuration* is all that
+//! matters about the order so far: which operations it has placed, and the state that they leave. An operation can come
+//! next if no unplaced one completed before it was invoked, and if the state gives its recorded response. The history
+//! is linearizable if some configuration has placed every completed operation.
+//!
+//! An operation with an unknown outcome stays concurrent with all later ones, and would double the search. Four rules
+//! prevent that, and lose no legal order:
 //!
 //! - A read-only operation with an unknown outcome is ignored.
 //! - A completed read-only operation is placed as soon as its response fits, and no alternative is tried.
@@ -17,7 +24,7 @@ use rustc_hash::FxHashMap;
 use super::entry::{Operation, StateMachine};
 
 /// The steps without progress after which the search first tries unknown operations.
-const PATIENCE: u64 = 64;
+const MAX_STALLED_STEPS: u64 = 64;
 
 /// The steps spent on completed operations for each step spent on unknown ones, while both kinds remain.
 const COMPLETED_SHARE: u64 = 16;
@@ -67,9 +74,19 @@ impl Used {
 struct Configuration<S> {
     frontier: Rc<Frontier>,
     state: Rc<S>,
+    /// The unknown operations that have been placed.
     used: Used,
-    /// The previous configuration, and the operation that was placed after it.
-    parent: Option<(usize, usize)>,
+    /// How the search got here. `None` for the initial configuration.
+    origin: Option<Origin>,
+}
+
+/// The last step on the way to a configuration.
+#[derive(Clone, Copy)]
+struct Origin {
+    /// The previous configuration.
+    parent: usize,
+    /// The operation that was placed after it.
+    entry: usize,
 }
 
 /// An operation with an unknown outcome.
@@ -89,6 +106,7 @@ pub(super) struct Search<'a, S: StateMachine> {
     completed: Vec<usize>,
     /// The unknown operations that may change the state, in the order of their invocation.
     unknown: Vec<Unknown>,
+    /// Every configuration so far. The other fields refer to them by index.
     configurations: Vec<Configuration<S>>,
     /// For each frontier and state, the configurations whose used sets are minimal.
     visited: FxHashMap<(Rc<Frontier>, usize), Vec<usize>>,
@@ -116,17 +134,20 @@ impl<'a, S: StateMachine> Search<'a, S> {
     pub(super) fn new(entries: &'a [Operation<'a, S>], budget: u64) -> Self {
         let mut invocations: Vec<usize> = (0..entries.len()).collect();
         invocations.sort_by_key(|&entry| entries[entry].invoked);
+
         let mut completed = Vec::new();
         let mut unknown = Vec::new();
-        let mut latest = FxHashMap::default();
+        let mut latest_by_request = FxHashMap::default();
         for entry in invocations {
             let Operation { request, completion, .. } = entries[entry];
             if completion.is_some() {
                 completed.push(entry);
             } else if !S::is_read_only(request) {
-                unknown.push(Unknown { entry, twin: latest.insert(request, unknown.len()) });
+                let twin = latest_by_request.insert(request, unknown.len());
+                unknown.push(Unknown { entry, twin });
             }
         }
+
         Self {
             entries,
             completed,
@@ -137,7 +158,7 @@ impl<'a, S: StateMachine> Search<'a, S> {
             stack: Vec::new(),
             deferred: BinaryHeap::new(),
             stuck: 0,
-            next_unknown: PATIENCE,
+            next_unknown: MAX_STALLED_STEPS,
             budget,
             steps: 0,
             probe: None,
@@ -150,7 +171,8 @@ impl<'a, S: StateMachine> Search<'a, S> {
         self.run_until(initial, self.budget).unwrap_or(Outcome::Exhausted)
     }
 
-    /// Starts or resumes the search, and pauses it after step `pause`. Pauses do not change the outcome.
+    /// Starts or resumes the search, and returns `None` if it pauses after step `pause`. Pauses do not change the
+    /// outcome.
     pub(super) fn run_until(&mut self, initial: &S, pause: u64) -> Option<Outcome> {
         if self.configurations.is_empty() {
             let start = self.admit(Frontier::default());
@@ -162,6 +184,8 @@ impl<'a, S: StateMachine> Search<'a, S> {
                 return None;
             }
 
+            // Try unknown operations when the completed ones lead nowhere, or when their turn has come. The next turn
+            // waits in proportion to the cost of this one.
             if (self.stack.is_empty() || self.steps >= self.next_unknown)
                 && let Some((_, Reverse(id))) = self.deferred.pop()
             {
@@ -171,23 +195,30 @@ impl<'a, S: StateMachine> Search<'a, S> {
                 continue;
             }
 
+            // An empty stack means that nothing is deferred either, so every order has been tried.
             let Some(id) = self.stack.pop() else {
                 return Some(Outcome::Illegal { stuck: self.stuck });
             };
             let Some(&first) = self.configurations[id].frontier.open.first() else {
                 return Some(Outcome::Legal(self.order(id)));
             };
+
+            // While the search gets further than ever before, the completed operations suffice, and the unknown ones
+            // wait.
             if first > self.stuck {
                 self.stuck = first;
-                self.next_unknown = self.steps + PATIENCE;
+                self.next_unknown = self.steps + MAX_STALLED_STEPS;
             }
             self.place_completed(id);
         }
+
         Some(Outcome::Exhausted)
     }
 
     /// Opens every operation that no unplaced operation precedes.
     fn admit(&self, mut frontier: Frontier) -> Rc<Frontier> {
+        // The candidates come in the order of their invocation, so all that follow one that is too late are too late.
+        // `open` stays sorted by index, which is the order of completion.
         while let Some(&entry) = self.completed.get(frontier.next)
             && self.entries[entry].invoked <= self.deadline(&frontier)
         {
@@ -207,8 +238,10 @@ impl<'a, S: StateMachine> Search<'a, S> {
         let Configuration { frontier, state, .. } = &self.configurations[id];
         let frontier = Rc::clone(frontier);
         let state = Rc::clone(state);
+
+        // Apply each open operation to a copy of the state, and keep those that give their recorded response.
         let mut fitting = Vec::new();
-        let mut forced = false;
+        let mut is_forced = false;
         // A read leaves its copy of the state unchanged, so the next operation can use that copy.
         let mut spare = None;
         for &entry in &frontier.open {
@@ -216,9 +249,12 @@ impl<'a, S: StateMachine> Search<'a, S> {
             let mut after = spare.take().unwrap_or_else(|| S::clone(&state));
             let fits = after.apply_and_compare(request, completion.map(|(_, recorded)| recorded));
             self.steps += 1;
+
             if fits {
-                forced = S::is_read_only(request);
-                if forced {
+                // A read that fits is the only choice worth trying. It changes nothing and no unplaced operation
+                // precedes it, so it can move to this point in any legal order.
+                is_forced = S::is_read_only(request);
+                if is_forced {
                     fitting = vec![(entry, after)];
                     break;
                 }
@@ -231,9 +267,12 @@ impl<'a, S: StateMachine> Search<'a, S> {
             }
             spare = S::is_read_only(request).then_some(after);
         }
-        if !forced && !self.unknown.is_empty() {
+
+        // An unknown operation could come next as well. Most histories need few of them, so that is tried later.
+        if !is_forced && !self.unknown.is_empty() {
             self.deferred.push((frontier.open[0], Reverse(id)));
         }
+
         // The likeliest operation goes on top of the stack: one that changes nothing, such as a failed compare-and-set, or
         // else the one that completed first.
         fitting.sort_by_key(|(_, after)| *after != *state);
@@ -241,9 +280,11 @@ impl<'a, S: StateMachine> Search<'a, S> {
             if self.steps > self.budget {
                 return;
             }
+
             let open = frontier.open.iter().copied().filter(|&open| open != entry).collect();
             let rest = self.admit(Frontier { open, next: frontier.next });
-            self.visit(rest, after, self.configurations[id].used.clone(), Some((id, entry)));
+            let used = self.configurations[id].used.clone();
+            self.visit(rest, after, used, Some(Origin { parent: id, entry }));
         }
     }
 
@@ -254,54 +295,59 @@ impl<'a, S: StateMachine> Search<'a, S> {
         let state = Rc::clone(state);
         let used = used.clone();
         let deadline = self.deadline(&frontier);
+
         for index in 0..self.unknown.len() {
             let Unknown { entry, twin } = self.unknown[index];
+            // An operation that was invoked after an open one completed cannot come next, nor can any later one.
             if self.entries[entry].invoked > deadline || self.steps > self.budget {
                 return;
             }
+            // Of equal requests, only the earliest unused one is tried: it can go wherever a later one can.
             if used.contains(index) || twin.is_some_and(|twin| !used.contains(twin)) {
                 continue;
             }
+
+            // No response constrains the operation, so only its effect matters. If it has none, it is better left
+            // unused. The frontier holds only completed operations, and stays as it is.
             let mut after = S::clone(&state);
             after.advance(self.entries[entry].request);
             self.steps += 1;
             if after != *state {
-                self.visit(Rc::clone(&frontier), after, used.with(index), Some((id, entry)));
+                let origin = Origin { parent: id, entry };
+                self.visit(Rc::clone(&frontier), after, used.with(index), Some(origin));
             }
         }
     }
 
     /// Schedules a configuration, unless an earlier one can do all that it can.
-    fn visit(
-        &mut self,
-        frontier: Rc<Frontier>,
-        state: S,
-        used: Used,
-        parent: Option<(usize, usize)>,
-    ) {
+    fn visit(&mut self, frontier: Rc<Frontier>, state: S, used: Used, origin: Option<Origin>) {
         let fresh = self.states.len();
         let shared = self.states.entry(Rc::new(state));
         let state = Rc::clone(shared.key());
         let number = *shared.or_insert(fresh);
 
+        // Rivals have the same frontier and state, so they differ only in the unknown operations that they have used.
         let rivals = self.visited.entry((Rc::clone(&frontier), number)).or_default();
         // Long lists cost steps too, or the budget would bound neither time nor memory.
-        self.steps +=
-            ((rivals.len() + frontier.open.len() + used.0.len() + self.unknown.len() / 64) / 16)
-                as u64;
+        let length = rivals.len() + frontier.open.len() + used.0.len() + self.unknown.len() / 64;
+        self.steps += (length / 16) as u64;
+
+        // Of two rivals, one that has used a subset of the other's unknown operations can continue in every way that
+        // the other can. Without unknown operations, this is plain memoization.
         if rivals.iter().any(|&rival| self.configurations[rival].used.is_subset(&used)) {
             return;
         }
         rivals.retain(|&rival| !used.is_subset(&self.configurations[rival].used));
+
         rivals.push(self.configurations.len());
         self.stack.push(self.configurations.len());
-        self.configurations.push(Configuration { frontier, state, used, parent });
+        self.configurations.push(Configuration { frontier, state, used, origin });
     }
 
     /// Returns the operations that led to a configuration, in order.
     fn order(&self, mut id: usize) -> Vec<usize> {
         let mut order = Vec::new();
-        while let Some((parent, entry)) = self.configurations[id].parent {
+        while let Some(Origin { parent, entry }) = self.configurations[id].origin {
             order.push(entry);
             id = parent;
         }

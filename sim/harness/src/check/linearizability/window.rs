@@ -3,6 +3,8 @@
 //! Deleting operations would be unsound: without its write, any read is a violation. This module instead *forgets* their
 //! responses, which makes their outcomes unknown. Forgetting only adds legal orders, so the responses that remain in an
 //! illegal history contradict each other whatever the other operations did.
+//!
+//! Each step of [`explain`] is a series of searches, on variants of the history that have forgotten some responses.
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -37,20 +39,28 @@ pub(super) fn explain<S: StateMachine>(
     steps: u64,
     budget: u64,
 ) -> (Vec<usize>, String) {
+    // Find the culprit: the first response that contradicts those that completed before it. The search has placed all
+    // operations before `stuck`, so it is none of those. If the budget runs out, the window is the entire history.
     let mut trials = Trials { initial, entries, budget, max_steps: budget };
     let completed = entries.partition_point(|entry| entry.completion.is_some());
     let Some((culprit, candidates)) = trials.first_illegal_response(stuck..completed) else {
         return ((0..entries.len()).collect(), sentence(&entries[stuck], &[], false));
     };
+
+    // Find what the culprit could have returned instead.
     trials.budget = budget;
     let (allowed, complete) = trials.allowed_responses(culprit, &candidates);
     // The remainder is for the causes, which are cheap to find and must not be starved by the minimization.
     let remainder = std::mem::replace(&mut trials.budget, budget);
-    // Where the state records the order of its writes, as a list does, forgetting the reads leaves a factorial number of
-    // states. No budget suffices for that, so a trial that is far costlier than the verdict ends the minimization.
+
+    // Forget every response that the contradiction does not need. Where the state records the order of its writes, as a
+    // list does, forgetting the reads leaves a factorial number of states. No budget suffices for that, so a trial that
+    // is far costlier than the verdict ends the minimization.
     trials.max_steps = MIN_TRIAL_STEPS.max(steps.saturating_mul(2));
     let mut window = trials.minimize(culprit);
 
+    // Add the operations whose effects the remaining ones saw. Without them, a read would show a value that nothing in
+    // the window wrote.
     trials.max_steps = budget;
     trials.budget = remainder;
     window.extend(trials.causes(&window, culprit));
@@ -77,6 +87,8 @@ impl<'a, S: StateMachine> Trials<'a, S> {
         let mut search = Search::new(variant, self.budget.min(self.max_steps));
         search.probe = probe;
         let outcome = search.run(self.initial);
+
+        // A search also pays for building its variant. One that is undecided spends the budget, which ends the series.
         self.budget = self.budget.saturating_sub(search.steps + variant.len() as u64 / 16);
         if matches!(outcome, Outcome::Exhausted) {
             self.budget = 0;
@@ -108,11 +120,15 @@ impl<'a, S: StateMachine> Trials<'a, S> {
         let mut seen = FxHashSet::default();
         let mut allowed = Vec::new();
         for candidate in candidates.iter().filter(|&candidate| seen.insert(candidate)) {
+            // A candidate arose on some path of the search, which may be a dead end. Record it as the culprit's
+            // response, and see whether that history is legal.
             let mut variant = self.keeping(0..culprit);
             let entry = self.entries[culprit];
             variant[culprit] =
                 Operation { completion: Some((entry.deadline(), candidate)), ..entry };
-            match self.search(&variant, None).0 {
+
+            let (outcome, _) = self.search(&variant, None);
+            match outcome {
                 Outcome::Illegal { .. } => {}
                 Outcome::Legal(_) if allowed.len() < MAX_RESPONSES => allowed.push(candidate),
                 Outcome::Legal(_) | Outcome::Exhausted => return (allowed, false),
@@ -126,6 +142,7 @@ impl<'a, S: StateMachine> Trials<'a, S> {
         let mut kept: BTreeSet<usize> = (0..=culprit).collect();
         let (reads, writes): (Vec<_>, Vec<_>) =
             (0..culprit).partition(|&index| S::is_read_only(self.entries[index].request));
+
         // Reads go first, so that the window shows a write rather than a read of it.
         for group in [reads, writes] {
             // The contradiction is usually recent, and searches with few responses are the cheapest. So keep the last
@@ -134,6 +151,8 @@ impl<'a, S: StateMachine> Trials<'a, S> {
             while split > 0 && !self.forget(&mut kept, &group[..split]) {
                 split = split.saturating_sub(group.len() - split + 1);
             }
+
+            // Forget each chunk entirely if that is possible, and otherwise try its halves, the older one first.
             let mut chunks = vec![&group[split..]];
             while let Some(chunk) = chunks.pop() {
                 if !self.forget(&mut kept, chunk) && chunk.len() > 1 {
@@ -142,6 +161,7 @@ impl<'a, S: StateMachine> Trials<'a, S> {
                 }
             }
         }
+
         kept.into_iter().collect()
     }
 
@@ -150,11 +170,10 @@ impl<'a, S: StateMachine> Trials<'a, S> {
         if self.budget == 0 || chunk.is_empty() {
             return false;
         }
+
         let rest = &*kept - &chunk.iter().copied().collect();
-        let is_illegal = matches!(
-            self.search(&self.keeping(rest.iter().copied()), None).0,
-            Outcome::Illegal { .. }
-        );
+        let (outcome, _) = self.search(&self.keeping(rest.iter().copied()), None);
+        let is_illegal = matches!(outcome, Outcome::Illegal { .. });
         if is_illegal {
             *kept = rest;
         }
@@ -166,6 +185,7 @@ impl<'a, S: StateMachine> Trials<'a, S> {
     fn causes(&mut self, window: &[usize], culprit: usize) -> Vec<usize> {
         let variant = self.keeping(window.iter().copied().filter(|&index| index != culprit));
         let (Outcome::Legal(order), _) = self.search(&variant, None) else { return Vec::new() };
+
         let is_kept = |index: usize| variant[index].completion.is_some();
         order
             .windows(2)
@@ -185,6 +205,7 @@ fn sentence<S: StateMachine>(
         culprit.completion.map(|(_, response)| format!("{response:?}")).unwrap_or_default();
     let mut allowed: Vec<String> = allowed.iter().map(|response| format!("{response:?}")).collect();
     allowed.sort_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+
     let reason = match (allowed.join(" or "), complete) {
         (list, _) if list.is_empty() => {
             "no legal order of the operations gives that response".to_owned()
@@ -194,5 +215,6 @@ fn sentence<S: StateMachine>(
             format!("the specification allows only other responses there, such as {list}")
         }
     };
+
     format!("{:?} returned {response}, but {reason}.", culprit.request)
 }
