@@ -27,19 +27,21 @@ pub fn breed<S: Bred>(
         for _ in 0..random.random_range(1..4_u32) {
             change::<S>(&mut child, other, random);
         }
-        let numbered = child.operations.iter_mut().enumerate();
-        for (number, operation) in numbered {
+
+        for (number, operation) in child.operations.iter_mut().enumerate() {
             S::make_unique(&mut operation.action, number);
         }
         if child.check().is_ok() && S::is_fair(&child) {
             return child;
         }
     }
+
     let mut child = one.clone();
     child.seed = random.random_range(0..u64::MAX);
     child
 }
 
+/// Applies one random mutation.
 fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mut Random) {
     match random.random_range(0..10_u32) {
         // Change only the seed, which mostly changes the order of messages.
@@ -51,13 +53,14 @@ fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mu
         6 => child.cluster = other.cluster.clone(),
         7 | 8 => align_fault::<S>(child, random),
         _ => {
-            let factor = [1, 2, 6, 8][random.random_range(0..4_usize)];
-            let operations = child.operations.iter_mut();
-            for operation in operations {
-                operation.after_us = operation.after_us * factor / 4;
+            // Speed the workload up, or slow it down.
+            let quarters = [1, 2, 6, 8][random.random_range(0..4_usize)];
+            for operation in &mut child.operations {
+                operation.after_us = operation.after_us * quarters / 4;
             }
         }
     }
+
     child.changes.sort_by_key(|change| change.at_ms);
 }
 
@@ -80,6 +83,7 @@ fn splice_operations<S: Bred>(
 ) {
     let kept = random.random_range(0..=child.operations.len());
     child.operations.truncate(kept);
+
     let from = random.random_range(0..=other.operations.len());
     let nodes = child.operations.iter().map(|operation| operation.node).max().unwrap_or(1);
     let later = other.operations[from..].iter();
@@ -96,6 +100,7 @@ fn align_fault<S: Bred>(child: &mut ScenarioOf<S>, random: &mut Random) {
     if child.faults.is_empty() {
         return;
     }
+
     let at = moments[random.random_range(0..moments.len())] + random.random_range(0..100);
     let index = random.random_range(0..child.faults.len());
     child.faults[index].at_ms = at.min(child.heal_at_ms.saturating_sub(1));

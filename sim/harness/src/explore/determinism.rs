@@ -31,6 +31,15 @@ pub fn is_nondeterministic(violation: &Violation) -> bool {
     violation.property == DETERMINISM || violation.also.contains(&DETERMINISM)
 }
 
+/// The parts of a repeated run's verdict that are compared.
+#[derive(Default)]
+struct Rerun {
+    hash: u64,
+    /// The property that the run violated, if any.
+    property: Option<&'static str>,
+    text: Option<String>,
+}
+
 /// Repeats a run that had the log hash `hash` and ended with `violation`, and returns the violation to report. `rerun`
 /// takes `keep_text`. If the runs differ, the result keeps the original violation, and adds where they diverge.
 /// `first_text` is the detailed log of the first run, if it was kept.
@@ -45,22 +54,28 @@ pub(crate) fn recheck<S: HasProperties>(
         let essentials = || {
             detail_this_thread();
             let verdict = rerun(keep_text);
-            (verdict.hash, verdict.violation.map(|violation| violation.property), verdict.text)
+            let property = verdict.violation.map(|violation| violation.property);
+            Rerun { hash: verdict.hash, property, text: verdict.text }
         };
         std::thread::scope(|scope| scope.spawn(essentials).join()).unwrap_or_default()
     };
-    let (second_hash, second_property, _) = fresh(false);
+
+    // Comparing hashes is cheap, and settles nearly every case.
+    let Rerun { hash: second_hash, property: second_property, .. } = fresh(false);
     let first_property = violation.as_ref().map(|violation| violation.property);
     if (second_hash, second_property) == (hash, first_property) {
         return violation;
     }
 
-    let one = first_text.or_else(|| fresh(true).2);
+    // Finding the first differing event needs two texts. Two runs may agree by chance, so there are several attempts.
+    let one = first_text.or_else(|| fresh(true).text);
     let difference = (0..ATTEMPTS).find_map(|_| {
         let one = one.as_ref()?;
-        let other = fresh(true).2?;
+        let other = fresh(true).text?;
         Some((first_difference(one, &other)?, likely_cause(one, &other)))
     });
+
+    // If all those runs agree, only the hashes and the verdicts show the difference.
     let (difference, cause) = difference.unwrap_or_else(|| {
         if first_property == second_property {
             return (
@@ -73,6 +88,7 @@ pub(crate) fn recheck<S: HasProperties>(
         });
         (format!("the first {first}, and the second {second}"), Some(OUTLIVING_STATE))
     });
+
     let cause = cause.map(|cause| format!("The likely cause is {cause}. ")).unwrap_or_default();
     let explanation =
         format!("two runs of the same scenario differ: {difference}\n{cause}{CAUSES}");
@@ -96,11 +112,13 @@ fn likely_cause(one: &str, other: &str) -> Option<&'static str> {
     let mut right = words_of_instant(other, at);
     let is_clock = left.contains(&"tv_sec") || left.contains(&"tv_nsec");
     let (&first, &second) = left.iter().zip(&right).find(|(left, right)| left != right)?;
+
     left.sort_unstable();
     right.sort_unstable();
     let unit = first.trim_start_matches(|it: char| it.is_ascii_digit());
     let is_timestamp = first.len() >= 10 && first.get(..6) == second.get(..6);
     let is_long_number = |word: &str| word.len() >= 5 && word.contains(char::is_numeric);
+
     if left == right {
         Some("the iteration order of a HashMap or HashSet, because only the order differs")
     } else if is_clock || is_timestamp || ["ns", "µs", "ms", "s"].contains(&unit) {

@@ -102,11 +102,13 @@ impl Arbitrary<'_> for Edit {
 pub fn decode<G: Generator>(generator: &G, input: &[u8]) -> Generated<G> {
     let mut input = Unstructured::new(input);
     let mut plan = generator.plan(input.arbitrary().unwrap_or_default());
+
     for number in 1..=MAX_EDITS {
         if input.is_empty() {
             break;
         }
         let Ok(edit) = input.arbitrary::<Edit>() else { break };
+
         let mut edited = plan.clone();
         let is_applied = edit.apply(generator, number, &mut edited).is_some();
         if is_applied && edited.check().is_ok() && generator.is_within_budget(&edited) {
@@ -124,6 +126,7 @@ impl Edit {
         number: u32,
         plan: &mut Generated<G>,
     ) -> Option<()> {
+        // Scale the edit's bytes to this plan, so that any value means something. Each kind uses only some of these.
         let random = &mut Random::new(self.seed.into(), "edit");
         let nodes = plan.cluster.nodes();
         let [node, peer] = [self.node, self.choice].map(|byte| 1 + u32::from(byte) % nodes);
@@ -136,6 +139,7 @@ impl Edit {
         let (min_us, max_us) = plan.network.usual.latency_us;
         let delay_us = min_us + self.scaled(10 * max_us);
         let sent = |fate| Sent { from: node, to: peer, after: (self.position % 256).into(), fate };
+
         match self.kind {
             EditKind::AddRequest => {
                 let neighbor = plan.operations.get(request)?;
@@ -152,13 +156,11 @@ impl Edit {
             EditKind::AddFault => {
                 let name =
                     FaultName::VARIANTS[usize::from(self.choice) % FaultName::VARIANTS.len()];
-                plan.faults.push(Fault {
-                    at_ms,
-                    for_ms,
-                    kind: swarm::fault(name, nodes, node, random),
-                });
+                let kind = swarm::fault(name, nodes, node, random);
+                plan.faults.push(Fault { at_ms, for_ms, kind });
             }
             EditKind::AddGrayFailure => {
+                // A load of one millisecond has exactly one gray failure, whose times the edit replaces.
                 let mut added = gray_failures(nodes, 1, random).pop()?;
                 added.at_us = at_ms * 1_000;
                 added.for_us = for_ms * 1_000;
@@ -166,9 +168,10 @@ impl Edit {
             }
             EditKind::MoveFault => plan.faults[fault?].at_ms = at_ms,
             EditKind::RemoveFault => _ = plan.faults.remove(fault?),
-            EditKind::AddChange => plan
-                .changes
-                .push(ScheduledAdminOperation { at_ms, kind: generator.change(node, random)? }),
+            EditKind::AddChange => {
+                let kind = generator.change(node, random)?;
+                plan.changes.push(ScheduledAdminOperation { at_ms, kind });
+            }
             EditKind::DropMessage => plan.extension.fates.push(sent(Fate::Lost)),
             EditKind::DuplicateMessage => {
                 plan.extension.fates.push(sent(Fate::Twice(min_us, delay_us)))
@@ -194,7 +197,7 @@ impl Edit {
 /// bypasses the panic hook, in which libFuzzer aborts.
 ///
 /// Each failing input, each of at most one byte, and one in 16 of the others run twice. If the two logs differ, the violation is
-/// [nondeterministic](crate::sweep::is_nondeterministic).
+/// [nondeterministic](crate::low_level::sweep::is_nondeterministic).
 pub fn check<S: HasProperties>(
     input: &[u8],
     run: impl Fn(bool) -> Verdict<S> + Sync,
@@ -203,6 +206,7 @@ pub fn check<S: HasProperties>(
         quiet_this_thread();
         caught(|| run(keep_text))
     };
+
     let first = || {
         let mut verdict = run(false);
         if let Some(violation) = &mut verdict.violation {
@@ -210,9 +214,11 @@ pub fn check<S: HasProperties>(
         }
         (verdict.hash, verdict.violation)
     };
+
     // A fresh thread, so that the run does not depend on earlier ones.
     let ran = std::thread::scope(|scope| scope.spawn(first).join());
     let (hash, violation) = ran.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+
     let is_sampled =
         input.len() <= 1 || xxhash_rust::xxh3::xxh3_64(input).is_multiple_of(RECHECK_ONE_IN);
     if is_sampled || violation.is_some() { recheck(hash, violation, None, run) } else { None }
@@ -296,6 +302,7 @@ mod tests {
     fn changed_byte_changes_only_its_edit() {
         let mut input = input(&[EditKind::AddFault, EditKind::AddRequest, EditKind::DropMessage]);
         let mut expected = decode(&OneFault, &input);
+
         input[11] = 128;
         expected.faults[0].at_ms = expected.heal_at_ms / 2;
         assert_eq!(decode(&OneFault, &input), expected);

@@ -92,26 +92,30 @@ pub fn hunt_inputs<S: HasProperties, I: Sync>(
 ) -> HuntResult<I> {
     let mut random = Random::new(config.seed, "hunt");
     let before = thread_cpu();
-    let mut hunted =
+    let mut total =
         HuntResult { runs: 0, failed: None, kept: Corpus::default(), cpu: Duration::ZERO };
-    while hunted.runs < config.runs && hunted.failed.is_none() {
-        let remaining = usize::try_from(config.runs - hunted.runs).unwrap_or(BATCH);
+
+    while total.runs < config.runs && total.failed.is_none() {
+        let remaining = usize::try_from(config.runs - total.runs).unwrap_or(BATCH);
         let batch: Vec<I> =
             (0..BATCH.min(remaining)).map(|_| fresh(random.random_range(0..u64::MAX))).collect();
-        let result = run_all(&batch, config.jobs, &run);
-        for (scenario, result) in batch.into_iter().zip(result) {
-            hunted.cpu += result.cpu;
-            if hunted.failed.is_some() {
+        let results = run_all(&batch, config.jobs, &run);
+
+        // How many runs follow a failure depends on the number of jobs, so only their CPU time counts.
+        for (scenario, result) in batch.into_iter().zip(results) {
+            total.cpu += result.cpu;
+            if total.failed.is_some() {
                 continue;
             }
-            hunted.runs += 1;
-            hunted.kept.seen.extend(result.tally.names());
-            hunted.failed = result.violation.map(|violation| (scenario, hunted.runs, violation));
+            total.runs += 1;
+            total.kept.seen.extend(result.tally.names());
+            total.failed = result.violation.map(|violation| (scenario, total.runs, violation));
         }
-        progress(hunted.runs, hunted.kept.seen.len());
+        progress(total.runs, total.kept.seen.len());
     }
-    hunted.cpu += thread_cpu().saturating_sub(before);
-    hunted
+
+    total.cpu += thread_cpu().saturating_sub(before);
+    total
 }
 
 /// The parts of a verdict that the search needs.
@@ -121,39 +125,45 @@ struct RunResult {
     cpu: Duration,
 }
 
-/// Runs scenarios in parallel, each on a fresh thread. No scenario starts after one has failed.
+/// Runs scenarios in parallel, each on a fresh thread. No scenario starts after one has failed, so the results are
+/// those of a prefix of `all`, in its order.
 fn run_all<S: HasProperties, I: Sync>(
     all: &[I],
     jobs: usize,
     run: &(impl Fn(&I, bool) -> Verdict<S> + Sync),
 ) -> Vec<RunResult> {
-    let next = AtomicUsize::new(0);
-    let one = |scenario: &I| -> RunResult {
+    let run_one = |scenario: &I| -> RunResult {
         let before = thread_cpu();
         let Verdict { violation, tally, cpu_beside, .. } = caught(|| run(scenario, false));
         RunResult { violation, tally, cpu: thread_cpu().saturating_sub(before) + cpu_beside }
     };
+
+    let next = AtomicUsize::new(0);
     let work = || {
-        let mut done = Vec::new();
+        let mut results = Vec::new();
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
-            let Some(scenario) = all.get(index) else { return done };
-            let result = std::thread::scope(|scope| scope.spawn(|| one(scenario)).join());
+            let Some(scenario) = all.get(index) else { return results };
+
+            let result = std::thread::scope(|scope| scope.spawn(|| run_one(scenario)).join());
             let result = result.expect("a run's panic is a violation");
             if result.violation.is_some() {
+                // Moving the shared index past the end stops every worker.
                 next.fetch_max(all.len(), Ordering::Relaxed);
             }
-            done.push((index, result));
+            results.push((index, result));
         }
     };
-    let mut result = std::thread::scope(|scope| {
+
+    let mut results: Vec<(usize, RunResult)> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
-        let done =
-            workers.into_iter().flat_map(|worker| worker.join().expect("workers do not panic"));
-        done.collect::<Vec<(usize, RunResult)>>()
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().expect("workers do not panic"))
+            .collect()
     });
-    result.sort_by_key(|(index, _)| *index);
-    result.into_iter().map(|(_, result)| result).collect()
+    results.sort_by_key(|(index, _)| *index);
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 released_names!(hunt);

@@ -28,6 +28,8 @@ impl Novelty {
         self.runs += 1;
         let mut indices: Vec<u32> = tally.names().map(|name| self.index(name)).collect();
         indices.sort_unstable();
+
+        // Each counter also pairs with itself, so that a new counter counts even if it occurs alone.
         let mut new = 0;
         for (at, one) in indices.iter().enumerate() {
             for other in &indices[at..] {
@@ -36,7 +38,10 @@ impl Novelty {
                         entry.insert((seed, true));
                         new += 1;
                     }
-                    Entry::Occupied(mut entry) => entry.get_mut().1 = false,
+                    Entry::Occupied(entry) => {
+                        let (_, is_alone) = entry.into_mut();
+                        *is_alone = false;
+                    }
                 }
             }
         }
@@ -49,8 +54,8 @@ impl Novelty {
         left: &[CoverageAssertion],
         right: &[CoverageAssertion],
     ) -> Vec<String> {
-        let indices = |gate: &CoverageAssertion| -> Vec<u32> {
-            let names = gate.any_of.iter().map(|name| format!("{:?} {name}", gate.topic));
+        let indices = |assertion: &CoverageAssertion| -> Vec<u32> {
+            let names = assertion.any_of.iter().map(|name| format!("{:?} {name}", assertion.topic));
             names.filter_map(|name| self.names.get(&name).copied()).collect()
         };
         let is_met = |one: &CoverageAssertion, other: &CoverageAssertion| {
@@ -59,6 +64,7 @@ impl Novelty {
                 .into_iter()
                 .any(|a| others.iter().any(|b| self.pairs.contains_key(&(a.min(*b), a.max(*b)))))
         };
+
         let pairs = left.iter().flat_map(|one| right.iter().map(move |other| (one, other)));
         pairs
             .filter(|(one, other)| !is_met(one, other))
@@ -82,8 +88,10 @@ impl Novelty {
     /// Adds the coverage of `other`, whose runs must be distinct from these.
     pub fn merge(&mut self, other: &Self) {
         self.runs += other.runs;
+        // Each side has numbered the names in the order in which it met them.
         let indices: FxHashMap<u32, u32> =
             other.names.iter().map(|(name, index)| (*index, self.index(name.clone()))).collect();
+
         for ((first, second), hit) in &other.pairs {
             let first = indices[first];
             let second = indices[second];
@@ -94,6 +102,7 @@ impl Novelty {
 
     /// Returns the coverage in a form that does not depend on the order of the runs.
     pub(crate) fn snapshot(&self) -> Snapshot {
+        // Replace each name's index with its rank in sorted order.
         let ranks: FxHashMap<u32, u32> = self.names.values().copied().zip(0..).collect();
         let ranked = |((first, second), (seed, is_alone)): (&(u32, u32), &(u64, bool))| {
             let first = ranks[first];
@@ -109,6 +118,7 @@ impl Novelty {
     pub(crate) fn restore(snapshot: Snapshot) -> Option<Self> {
         let count = snapshot.names.len();
         let names: BTreeMap<String, u32> = snapshot.names.into_iter().zip(0..).collect();
+
         let pair = |(first, second, seed): (u32, u32, Option<u64>)| {
             let is_valid = first <= second && (second as usize) < count;
             is_valid.then_some(((first, second), (seed.unwrap_or(0), seed.is_some())))
@@ -156,15 +166,17 @@ mod tests {
         // Each name is half as likely as the one before it.
         let mut next = || -> Tally {
             let is_in =
-                |(place, _): &(usize, &&'static str)| random.random_range(0..1_u32 << place) == 0;
+                |(index, _): &(usize, &&'static str)| random.random_range(0..1_u32 << index) == 0;
             let selected: Vec<&str> =
                 NAMES.iter().enumerate().filter(is_in).map(|(_, n)| *n).collect();
             Tally::of_events(&selected)
         };
+
         let mut novelty = Novelty::default();
         for seed in 0..300 {
             novelty.add(seed, &next());
         }
+
         let (runs, alone) = novelty.alone();
         let share = alone as f64 / runs as f64;
         let new = (0..2_000).filter(|_| novelty.clone().add(999, &next()) > 0).count();
@@ -182,8 +194,12 @@ mod tests {
             }
             novelty.add(seed, &tally);
         }
-        let gates = ["a", "b", "c", "d"]
+
+        let assertions = ["a", "b", "c", "d"]
             .map(|name| CoverageAssertion::new(crate::record::tally::Topic::Event, name));
-        assert_eq!(novelty.missing_pairs(&gates[..1], &gates[1..]), ["a with c", "a with d"]);
+        assert_eq!(
+            novelty.missing_pairs(&assertions[..1], &assertions[1..]),
+            ["a with c", "a with d"]
+        );
     }
 }

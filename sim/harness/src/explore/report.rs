@@ -33,6 +33,8 @@ pub fn table(swept: &SweepResult, missing: &[String], width: usize) -> String {
     let text_width = width.saturating_sub(names + FRAME);
     let counters = |topic| counters(&swept.tally, topic, text_width);
     let wrapped = |line: &str| text::wrapped(line, text_width, 2).trim_end().to_string();
+
+    // One text for each of `ROW_NAMES`, in that order.
     let mut texts = vec![
         format!("{} run, {} failed", swept.seeds, swept.failed.len()),
         counters(Topic::Operation),
@@ -49,6 +51,7 @@ pub fn table(swept: &SweepResult, missing: &[String], width: usize) -> String {
         None => "-".into(),
     });
     texts.push(format!("{:.0} s", simulated_s(swept)));
+
     // The full-server simulation does not count messages.
     let messages = match swept.tally.count(Topic::Message, "delivered") {
         0 => String::new(),
@@ -61,8 +64,10 @@ pub fn table(swept: &SweepResult, missing: &[String], width: usize) -> String {
         swept.wall.as_secs_f64(),
     );
     texts.push(wrapped(&speed));
+
     texts.push(if missing.is_empty() { "-".into() } else { text::listed(missing, text_width) });
     texts.push(wrapped(&new_coverage(swept)));
+
     let mut table = Table::new();
     table.load_style(UTF8_BORDERS_ONLY);
     for (name, text) in ROW_NAMES.iter().zip(texts).filter(|(_, text)| text != EMPTY_ROW) {
@@ -121,6 +126,8 @@ pub fn json(swept: &SweepResult, missing: &[String], verdict: &str) -> Value {
             })
         })
         .collect();
+    let (_, seeds_with_own_pair) = swept.novelty.alone();
+
     json!({
         "verdict": verdict,
         "seeds": swept.seeds,
@@ -133,7 +140,7 @@ pub fn json(swept: &SweepResult, missing: &[String], verdict: &str) -> Value {
         "checks": swept.tally.checks().collect::<Value>(),
         "never_happened": missing,
         "pairs": swept.novelty.pairs(),
-        "seeds_with_a_pair_of_their_own": swept.novelty.alone().1,
+        "seeds_with_a_pair_of_their_own": seeds_with_own_pair,
         "simulated_seconds": simulated_s(swept),
         "log_hash": format!("{:016x}", swept.hash),
         "slowest_convergence": swept.slowest.map(|(seed, micros)| {
@@ -160,10 +167,12 @@ mod tests {
             swept.tally.add_many(Topic::Event, name.clone(), 12_345);
         }
         swept.slowest = Some((7, 1_500_000));
+
         for width in [60, 80, 120] {
             let table = table(&swept, &names, width);
             let widest = table.lines().map(|line| line.chars().count()).max();
             assert!(widest.is_some_and(|widest| widest <= width), "{width}: {widest:?}\n{table}");
+
             // A name that is longer than a line wraps between its words.
             let longest = width - 14 - FRAME;
             let counted = " 12345,".len();

@@ -25,14 +25,16 @@ pub fn search<S: Narrated>(
     let from = seeds.start;
     let count = seeds.end.saturating_sub(seeds.start);
     let config = Sweep { from, seeds: count, jobs, stop_at_first: true, logs: None };
-    let swept = sweep(&config, |seed, keep_text| run::<S>(&scenario(seed), keep_text), |_| {})?;
-    let ms = swept.wall.as_millis();
-    let Some(failed) = swept.failed.first() else {
-        print(&format!("{} seeds passed in {ms} ms", swept.seeds))?;
+    let result = sweep(&config, |seed, keep_text| run::<S>(&scenario(seed), keep_text), |_| {})?;
+
+    let ms = result.wall.as_millis();
+    let Some(failed) = result.failed.first() else {
+        print(&format!("{} seeds passed in {ms} ms", result.seeds))?;
         return Ok(true);
     };
-    let scenario = scenario(failed.seed);
+
     // The story needs another run, which must not replace the finding if it turns out differently.
+    let scenario = scenario(failed.seed);
     let verdict = caught(|| run(&scenario, true));
     let is_same =
         verdict.violation.as_ref().is_some_and(|again| again.property == failed.violation.property);
@@ -41,7 +43,8 @@ pub fn search<S: Narrated>(
     } else {
         print(&format!("seed {} FAILED {}", failed.seed, failed.violation))?;
     }
-    print(&format!("{} seeds run in {ms} ms; to replay:", swept.seeds))?;
+
+    print(&format!("{} seeds run in {ms} ms; to replay:", result.seeds))?;
     print(&format!("  {replay} {}", failed.seed))?;
     Ok(false)
 }

@@ -32,7 +32,7 @@ pub fn subset<T: Clone>(items: &[T], random: &mut Random) -> Vec<T> {
 
 /// Draws the features of a run, in their order. Some runs get few, so that no feature masks another's bug, and some get many,
 /// so that they interact. The list may be empty. Give each feature a counter, and
-/// [`Novelty::missing_pairs`](crate::novelty::Novelty::missing_pairs) names the pairs that never met.
+/// [`Novelty::missing_pairs`](crate::low_level::novelty::Novelty::missing_pairs) names the pairs that never met.
 pub fn features<T: Clone>(all: &[T], random: &mut Random) -> Vec<T> {
     let share = pick(&[0.2, 0.35, 0.5], random);
     all.iter().filter(|_| random.random_bool(share)).cloned().collect()
@@ -42,6 +42,7 @@ fn link(random: &mut Random) -> Link {
     let latencies = [(50, 200), (500, 5_000), (1_000, 20_000), (100, 60_000), (100, 100_000)];
     let latency_us = pick(&latencies, random);
     let max_loss = pick(&[100, 400], random);
+
     let mut per_mille =
         |max: u32| if random.random_bool(0.5) { random.random_range(0..max) } else { 0 };
     Link {
@@ -55,6 +56,7 @@ fn link(random: &mut Random) -> Link {
 /// Generates a network for `nodes` nodes. In some seeds, some links differ from the default.
 pub fn network(nodes: u32, random: &mut Random) -> Network {
     let usual = link(random);
+
     let mut links = Vec::new();
     if random.random_bool(0.3) {
         for from in 1..=nodes {
@@ -65,6 +67,7 @@ pub fn network(nodes: u32, random: &mut Random) -> Network {
             }
         }
     }
+
     if links.is_empty() && nodes > 2 && random.random_bool(0.25) {
         links = between_zones(nodes, random);
     }
@@ -75,6 +78,7 @@ pub fn network(nodes: u32, random: &mut Random) -> Network {
 fn between_zones(nodes: u32, random: &mut Random) -> Vec<(u32, u32, Link)> {
     let count = random.random_range(2..=3_u32);
     let zones: Vec<u32> = (0..nodes).map(|_| random.random_range(0..count)).collect();
+
     let far =
         Link { latency_us: pick(&[(5_000, 10_000), (40_000, 90_000)], random), ..link(random) };
     let zone = |node: u32| zones[node as usize - 1];
@@ -89,6 +93,7 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
     if random.random_bool(0.1) {
         return Vec::new();
     }
+
     let kinds = FaultName::VARIANTS.iter().copied().filter(|name| {
         // Some kinds have their own generators. A single node gets no clock faults, because it has no peer to compare
         // with.
@@ -112,18 +117,22 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
         !has_own_generator && (nodes > 1 || *name != FaultName::ClockJump)
     });
     let names = subset(&kinds.collect::<Vec<_>>(), random);
+
     // Only one clock per cluster may be arbitrarily wrong.
     let wrong_clock = random.random_range(1..=first);
+
     let count = random.random_range(1..=6);
-    (0..count)
-        .map(|_| {
-            let kind = fault(pick(&names, random), nodes, wrong_clock, random);
-            let at_ms = random.random_range(0..load_ms);
-            Fault { at_ms, for_ms: random.random_range(50..=load_ms / 2), kind }
-        })
-        .collect()
+    let mut faults = Vec::new();
+    for _ in 0..count {
+        let kind = fault(pick(&names, random), nodes, wrong_clock, random);
+        let at_ms = random.random_range(0..load_ms);
+        let for_ms = random.random_range(50..=load_ms / 2);
+        faults.push(Fault { at_ms, for_ms, kind });
+    }
+    faults
 }
 
+/// Draws the parameters of a fault of the kind `name`. Only the node `wrong_clock` gets clock jumps.
 pub(super) fn fault(
     name: FaultName,
     nodes: u32,
@@ -135,6 +144,7 @@ pub(super) fn fault(
         let chosen: Vec<u32> = (1..=nodes).filter(|_| random.random_bool(share)).collect();
         if chosen.is_empty() { vec![node] } else { chosen }
     };
+
     match name {
         FaultName::Crash => FaultKind::Crash(side(0.25)),
         FaultName::CrashAll => FaultKind::CrashAll,
@@ -156,15 +166,12 @@ pub(super) fn fault(
             let side = side(0.4);
             FaultKind::Flapping(side, random.random_range(20..500))
         }
-        FaultName::ClockJump => FaultKind::ClockJump(
-            // A single node has no peer to compare its clock with.
-            wrong_clock,
-            if nodes == 1 {
-                0
-            } else {
-                pick(&[-1, 1], random) * random.random_range(1..100_000_000)
-            },
-        ),
+        // A single node has no peer to compare its clock with.
+        FaultName::ClockJump if nodes == 1 => FaultKind::ClockJump(wrong_clock, 0),
+        FaultName::ClockJump => {
+            let by_us = pick(&[-1, 1], random) * random.random_range(1..100_000_000);
+            FaultKind::ClockJump(wrong_clock, by_us)
+        }
         FaultName::Storm => FaultKind::Storm {
             loss: random.random_range(0..300),
             duplicate: random.random_range(0..300),
@@ -185,9 +192,10 @@ pub fn scenario<A: Clone, W>(
     clients: u32,
     actions: &[A],
 ) -> Scenario<Plain, A, W> {
-    assert!(nodes > 0, "a scenario needs at least one node, client and action");
-    assert!(clients > 0, "a scenario needs at least one node, client and action");
-    assert!(!actions.is_empty(), "a scenario needs at least one node, client and action");
+    let has_workload = nodes > 0 && clients > 0 && !actions.is_empty();
+    assert!(has_workload, "a scenario needs at least one node, client and action");
+
+    // Each part draws from a stream of its own, so that a change to one leaves the others of a seed as they are.
     let load_ms = 2_000;
     let mut random = Random::new(seed, "operations");
     let operations = (0..100).map(|_| Operation {
@@ -196,10 +204,12 @@ pub fn scenario<A: Clone, W>(
         node: random.random_range(1..=nodes),
         action: pick(actions, &mut random),
     });
+
     let mut faults = faults(1, nodes, load_ms, &mut Random::new(seed, "faults"));
     faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
     faults.extend(crash_of_all(load_ms, &mut Random::new(seed, "crash of all")));
     faults.extend(crash_point_and_long_tail(nodes, load_ms, &mut Random::new(seed, "crash point")));
+
     Scenario {
         version: FileVersion,
         seed,
@@ -216,11 +226,12 @@ pub fn scenario<A: Clone, W>(
     }
 }
 
-/// In some seeds, picks up to `most` nodes that stay partitioned after all other faults heal.
+/// In some seeds, picks up to `max_count` nodes that stay partitioned after all other faults heal.
 pub fn cut_off(nodes: u32, max_count: u32, random: &mut Random) -> Vec<u32> {
     if max_count == 0 || !random.random_bool(0.25) {
         return Vec::new();
     }
+
     let mut nodes: Vec<u32> = (1..=nodes).collect();
     let count = random.random_range(1..=max_count);
     (0..count).map(|_| nodes.swap_remove(random.random_range(0..nodes.len()))).collect()
@@ -232,6 +243,7 @@ pub fn stall(nodes: u32, load_ms: u64, timeout_us: u64, random: &mut Random) -> 
     if !random.random_bool(0.35) {
         return None;
     }
+
     let kind = FaultKind::Stall(random.random_range(1..=nodes));
     let at_ms = random.random_range(0..load_ms);
     let timeouts = random.random_range(1..=10);
@@ -244,6 +256,7 @@ pub fn crash_of_all(load_ms: u64, random: &mut Random) -> Option<Fault> {
     if !random.random_bool(0.25) {
         return None;
     }
+
     let at_ms = random.random_range(0..load_ms);
     let for_ms = random.random_range(20..=load_ms / 4);
     Some(Fault { at_ms, for_ms, kind: FaultKind::CrashAll })
@@ -255,16 +268,16 @@ pub fn restarts(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
     if !random.random_bool(0.25) {
         return Vec::new();
     }
+
     let kind = FaultKind::Crash(vec![random.random_range(1..=nodes)]);
     let mut at_ms = random.random_range(0..load_ms);
-    (0..random.random_range(2..=5))
-        .map(|_| {
-            let for_ms = random.random_range(1..=10);
-            let fault = Fault { at_ms: at_ms.min(load_ms - 1), for_ms, kind: kind.clone() };
-            at_ms += for_ms + random.random_range(1..=100);
-            fault
-        })
-        .collect()
+    let mut faults = Vec::new();
+    for _ in 0..random.random_range(2..=5) {
+        let for_ms = random.random_range(1..=10);
+        faults.push(Fault { at_ms: at_ms.min(load_ms - 1), for_ms, kind: kind.clone() });
+        at_ms += for_ms + random.random_range(1..=100);
+    }
+    faults
 }
 
 /// In some seeds, generates corruption of one node's disk. The caller decides whether the system supports it.
@@ -272,6 +285,7 @@ pub fn rot(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
     if !random.random_bool(0.4) {
         return None;
     }
+
     let kind = FaultKind::Rot(random.random_range(1..=nodes));
     let at_ms = random.random_range(0..load_ms);
     let for_ms = random.random_range(20..=load_ms / 4);

@@ -1,6 +1,7 @@
 //! Sweeps: run many seeds in parallel, each on a fresh thread.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     fmt::Arguments,
     io::Write as _,
@@ -123,14 +124,18 @@ pub(crate) fn abandonable_sweep<S: HasProperties>(
     if let Some(dir) = &config.logs {
         std::fs::create_dir_all(dir)?;
     }
+
     let started = Instant::now();
     let next = AtomicU64::new(0);
     let stop = AtomicBool::new(false);
     let total = Mutex::new(SweepResult::default());
     let failure: Mutex<Option<std::io::Error>> = Mutex::new(None);
     let watchdog = Watchdog::default();
+
     std::thread::scope(|scope| {
         let watcher = scope.spawn(|| watchdog.watch(is_abandoned));
+
+        // Each worker takes the next seed, until there is none or something stops the sweep.
         let mut workers = Vec::new();
         for _ in 0..config.jobs.max(1) {
             workers.push(scope.spawn(|| {
@@ -141,14 +146,16 @@ pub(crate) fn abandonable_sweep<S: HasProperties>(
                     if offset >= config.seeds || is_late {
                         return;
                     }
+
                     let seed = config.from.wrapping_add(offset);
                     // Use a fresh thread, so that a run cannot depend on the runs before it.
                     watchdog.begin(seed);
                     let fresh =
                         std::thread::scope(|s| s.spawn(|| run_seed(config, seed, &run)).join());
                     watchdog.end(seed);
-                    let (verdict, cpu) = match fresh {
-                        Ok(Ok(done)) => done,
+
+                    let (summary, cpu) = match fresh {
+                        Ok(Ok(finished)) => finished,
                         Ok(Err(error)) => {
                             *failure.lock().expect("lock is not poisoned") = Some(error);
                             stop.store(true, Ordering::Relaxed);
@@ -157,29 +164,34 @@ pub(crate) fn abandonable_sweep<S: HasProperties>(
                         // The panic happened outside the run, for example while dropping its verdict.
                         Err(panic) => (RunSummary::of(panicked::<S>(&*panic)), Duration::ZERO),
                     };
-                    if verdict.violation.is_some() && config.stop_at_first {
+
+                    if summary.violation.is_some() && config.stop_at_first {
                         stop.store(true, Ordering::Relaxed);
                     }
+
                     let mut total = total.lock().expect("lock is not poisoned");
-                    add(&mut total, seed, verdict, cpu);
+                    add(&mut total, seed, summary, cpu);
                     progress(total.seeds);
                 }
             }));
         }
+
+        // Stop the watchdog before passing on a worker's panic, or the scope would wait for it forever.
         let ended: Vec<_> = workers.into_iter().map(ScopedJoinHandle::join).collect();
-        watchdog.is_over.store(true, Ordering::Relaxed);
+        watchdog.is_finished.store(true, Ordering::Relaxed);
         watcher.thread().unpark();
         if let Some(panic) = ended.into_iter().find_map(Result::err) {
             resume_unwind(panic);
         }
     });
+
     if let Some(error) = failure.into_inner().expect("lock is not poisoned") {
         return Err(error);
     }
-    let mut swept = total.into_inner().expect("lock is not poisoned");
-    swept.failed.sort_by_key(|failed| failed.seed);
-    swept.wall = started.elapsed();
-    Ok(swept)
+    let mut result = total.into_inner().expect("lock is not poisoned");
+    result.failed.sort_by_key(|failed| failed.seed);
+    result.wall = started.elapsed();
+    Ok(result)
 }
 
 /// A seed normally takes a few seconds. One that runs this long is reported as slow.
@@ -191,7 +203,7 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(900);
 #[derive(Default)]
 struct Watchdog {
     seeds: Mutex<BTreeMap<u64, Instant>>,
-    is_over: AtomicBool,
+    is_finished: AtomicBool,
 }
 
 impl Watchdog {
@@ -206,7 +218,7 @@ impl Watchdog {
     /// Reports slow seeds. An infinite loop cannot be interrupted, so a hung seed makes the process exit.
     fn watch(&self, is_abandoned: &AtomicBool) {
         let mut reported = BTreeSet::new();
-        while !self.is_over.load(Ordering::Relaxed) && !is_abandoned.load(Ordering::Relaxed) {
+        while !self.is_finished.load(Ordering::Relaxed) && !is_abandoned.load(Ordering::Relaxed) {
             std::thread::park_timeout(Duration::from_secs(5));
             for (seed, since) in self.seeds.lock().expect("lock is not poisoned").iter() {
                 let took = since.elapsed();
@@ -253,6 +265,8 @@ impl RunSummary {
 pub(crate) const FIRST_RERUNS: u64 = 3;
 const RERUN_INTERVAL: u64 = 100;
 
+/// Runs a seed, saves its log if the sweep keeps logs, and may check its determinism. Also returns the CPU time of the
+/// first run.
 fn run_seed<S: HasProperties>(
     config: &Sweep,
     seed: u64,
@@ -261,39 +275,45 @@ fn run_seed<S: HasProperties>(
     let before = thread_cpu();
     let mut verdict = caught(|| run(seed, config.logs.is_some()));
     let cpu = thread_cpu().saturating_sub(before) + verdict.cpu_beside;
+
     if let (Some(dir), Some(text)) = (&config.logs, &verdict.text) {
         std::fs::write(dir.join(format!("seed-{seed}.log")), text)?;
     }
+
+    // Only a detailed log can be compared with that of a rerun.
     let text = verdict.text.take().filter(|_| is_detailed());
     let mut summary = RunSummary::of(verdict);
+
     let offset = seed.wrapping_sub(config.from);
-    if summary.violation.is_some() || offset < FIRST_RERUNS || offset.is_multiple_of(RERUN_INTERVAL)
-    {
+    let is_sampled = offset < FIRST_RERUNS || offset.is_multiple_of(RERUN_INTERVAL);
+    if summary.violation.is_some() || is_sampled {
         let rerun = |keep_text| caught(|| run(seed, keep_text));
         summary.violation = recheck(summary.hash, summary.violation.take(), text, rerun);
     }
     Ok((summary, cpu))
 }
 
-fn add(total: &mut SweepResult, seed: u64, verdict: RunSummary, cpu: Duration) {
+/// Adds a run to the result of its sweep.
+fn add(total: &mut SweepResult, seed: u64, summary: RunSummary, cpu: Duration) {
     total.seeds += 1;
-    total.events += verdict.events;
+    total.events += summary.events;
     // Addition makes the hash independent of the order in which seeds finish.
-    total.hash = total.hash.wrapping_add(xxh3_64_with_seed(&verdict.hash.to_le_bytes(), seed));
-    total.simulated_us += verdict.simulated_us;
+    total.hash = total.hash.wrapping_add(xxh3_64_with_seed(&summary.hash.to_le_bytes(), seed));
+    total.simulated_us += summary.simulated_us;
     total.cpu += cpu;
-    total.tally.merge(&verdict.tally);
-    total.novelty.add(seed, &verdict.tally);
-    if let Some(took) = verdict.converged_us {
+    total.tally.merge(&summary.tally);
+    total.novelty.add(seed, &summary.tally);
+
+    if let Some(took) = summary.converged_us {
         // Break ties by the lower seed, regardless of which finished first.
-        let is_slower = |slowest: (u64, u64)| {
-            (took, std::cmp::Reverse(seed)) > (slowest.1, std::cmp::Reverse(slowest.0))
-        };
+        let is_slower =
+            |(other_seed, other_took)| (took, Reverse(seed)) > (other_took, Reverse(other_seed));
         if total.slowest.is_none_or(is_slower) {
             total.slowest = Some((seed, took));
         }
     }
-    if let Some(violation) = verdict.violation {
+
+    if let Some(violation) = summary.violation {
         total.failed.push(Failed { seed, violation });
     }
 }

@@ -68,6 +68,7 @@ fn create_temporary(path: &Path) -> io::Result<(PathBuf, File)> {
     let (name, dir) =
         name.zip(path.parent()).ok_or_else(|| io::Error::other("it is not a regular file"))?;
     fs::create_dir_all(dir)?;
+
     // Containers that share a volume may have equal process ids, so only exclusive creation makes a name unique.
     for attempt in 0..MAX_ATTEMPTS {
         let temporary = dir.join(format!(".{}.{attempt}.tmp", name.display()));

@@ -79,6 +79,7 @@ impl Header {
         if let Some(((name, ours), (_, theirs))) = pairs.find(|(ours, theirs)| ours != theirs) {
             return Some(format!("{name} differs ({ours} and {theirs})"));
         }
+
         let ours = &self.identity.settings;
         let theirs = &other.identity.settings;
         let name =
@@ -128,6 +129,7 @@ impl Contents {
         let topic =
             |(name, topic): (&str, _)| (name.into(), swept.tally.of(topic).map(owned).collect());
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+
         Self {
             header,
             seeds_run: swept.seeds,
@@ -159,11 +161,14 @@ impl Contents {
                 damaged(error.to_string())
             }
         };
+
+        // Skip a byte order mark, and read the version alone: the rest may have another form in another version.
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
         let Version { shard_format: version } = serde_json::from_slice(bytes).map_err(invalid)?;
         if version != VERSION {
             return Err(ShardError::Version { path: path.into(), version });
         }
+
         let envelope: Envelope<Self> = serde_json::from_slice(bytes).map_err(invalid)?;
         if envelope.checksum != envelope.contents.checksum() {
             return Err(damaged("its checksum does not match, so it was changed".into()));
@@ -195,6 +200,7 @@ impl Contents {
         for (name, count) in self.checks {
             tally.add_checks(name, count);
         }
+
         Ok(SweepResult {
             seeds: self.seeds_run,
             failed: self.failed.into_iter().map(Failure::into_failed).collect(),

@@ -61,6 +61,7 @@ fn hash_executable() -> io::Result<String> {
     let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
     let mut reader = BufReader::with_capacity(1 << 16, file);
     let mut hasher = Xxh3::new();
+
     loop {
         let bytes = reader.fill_buf()?;
         let length = bytes.len();
@@ -102,9 +103,12 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
     let mut seen: BTreeMap<u32, &PathBuf> = BTreeMap::new();
     let mut total = SweepResult::default();
     let mut magnitude = 0;
+
     for path in paths {
         let contents = Contents::decode(path, &file::read(path)?)?;
         let header = contents.header.clone();
+
+        // Every file must describe the same sweep as the first, and another shard of it.
         let (first_path, expected) = first.get_or_insert_with(|| (path, header.clone()));
         if let Some(difference) = header.difference(expected) {
             let path = path.clone();
@@ -115,22 +119,28 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
         if let Some(other) = seen.insert(shard.index(), path) {
             return Err(ShardError::Repeated { path: path.clone(), other: other.clone(), shard });
         }
+
+        // A file may hold any numbers. If the sum of all of them fits, so does each total.
         let damaged =
             |reason: &str| ShardError::Damaged { path: path.clone(), reason: reason.into() };
         magnitude += contents.magnitude();
         if magnitude > u128::from(u64::MAX) {
             return Err(damaged("its counters overflow"));
         }
+
         let swept = contents.into_swept().map_err(damaged)?;
         check_complete(path, &header, &swept)?;
         add(&mut total, swept);
     }
+
+    // A missing shard could hide a failure.
     let (path, header) = first.ok_or(ShardError::NoFiles)?;
     let count = header.shard.count();
     let missing: Vec<u32> = (1..=count).filter(|index| !seen.contains_key(index)).collect();
     if !missing.is_empty() {
         return Err(ShardError::Missing { path: path.clone(), missing, count });
     }
+
     total.failed.sort_by_key(|failed| failed.seed);
     Ok(MergeResult { swept: total, sweep: header.sweep(), identity: header.identity })
 }
@@ -157,6 +167,7 @@ fn add(total: &mut SweepResult, part: SweepResult) {
         cpu,
         wall,
     } = part;
+
     total.seeds += seeds;
     total.failed.extend(failed);
     total.tally.merge(&tally);
@@ -164,6 +175,7 @@ fn add(total: &mut SweepResult, part: SweepResult) {
     total.events += events;
     total.hash = total.hash.wrapping_add(hash);
     total.simulated_us += simulated_us;
+
     // As in a sweep, the lower seed wins a tie.
     let candidates = total.slowest.into_iter().chain(slowest);
     total.slowest = candidates.max_by_key(|&(seed, took)| (took, Reverse(seed)));

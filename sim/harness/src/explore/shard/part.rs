@@ -49,6 +49,7 @@ impl FromStr for Shard {
         let numbers = text.split_once('/').and_then(|(i, n)| number(i).zip(number(n)));
         let (index, count) =
             numbers.ok_or("expected I/N, such as 1/4 for the first of 4 shards")?;
+
         if !(1..=MAX_SHARDS).contains(&count) {
             return Err(format!("the number of shards must be from 1 to {MAX_SHARDS}"));
         }

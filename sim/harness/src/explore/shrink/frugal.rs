@@ -1,7 +1,8 @@
 //! Shrinking for runs that are slow. Its budget is a number of runs, and it tries the cuts that gain the most for one run first.
 
 use super::{
-    Budget, ShrinkResult, Shrinker, Simpler, candidates::TunedPlan, to_independent_operation,
+    candidates::{Simpler, TunedPlan, independent_operations},
+    shrinker::{Budget, ShrinkResult, Shrinker},
 };
 use crate::{
     explore::sweep::caught,
@@ -32,18 +33,19 @@ where
 
     // An operation that starts at a fixed time stays where it is when others are removed.
     let mut independent = plan.clone();
-    independent.operations =
-        first.history.iter().enumerate().filter_map(to_independent_operation::<S>).collect();
+    independent.operations = independent_operations::<S>(&first.history);
     if shrinker.try_candidates(vec![independent]).is_some() {
         shrinker.keep_suspects();
     }
 
+    // Cut with one seed for each candidate, and spend more only on what is left.
     for seeds in [1, LATE_SEEDS] {
         shrinker.max_seeds = seeds;
         shrinker.cut_until_stable();
     }
     shrinker.best.is_done = !shrinker.is_exhausted();
 
+    // The rest only makes the story easier to read, so the result is complete without it.
     shrinker.max_seeds = 1;
     shrinker.simplify_platform();
     Some(shrinker.best)
@@ -60,11 +62,14 @@ where
         let ShrinkResult { scenario: plan, violation, .. } = &self.best;
         let last = violation.operations.iter().max().copied().unwrap_or(usize::MAX);
 
+        // The second choice keeps all operations on the key, up to the last one that shows the violation.
         let mut of_key = plan.clone();
         of_key.operations.retain(|operation| {
             let is_of_key = violation.key.as_ref().is_none_or(|key| operation.action.key() == key);
             is_of_key && operation.client as usize <= last
         });
+
+        // The first choice keeps only those that show it.
         let mut marked = of_key.clone();
         marked
             .operations
@@ -73,6 +78,7 @@ where
         self.try_candidates(vec![marked, of_key]);
     }
 
+    /// Cuts faults and then operations, down to single items, until nothing changes.
     fn cut_until_stable(&mut self) {
         loop {
             let before = self.best.scenario.clone();
