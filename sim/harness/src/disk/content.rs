@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use super::{
+    image::Image,
     lengths::{Lengths, Truncation},
-    sector::{Tear, put, sector},
+    sector::{Tear, consecutive_runs, put, sector},
 };
 use crate::util::random::Random;
 
@@ -29,31 +30,6 @@ enum Fate {
     Faulty(WriteFault),
     /// An fsync failed, and the kernel considers the sector clean.
     Dropped,
-}
-
-/// The two copies of a file's bytes. The platter is never longer than the cache.
-#[derive(Clone, Debug, Default)]
-struct Image {
-    /// The bytes that reads see.
-    cache: Vec<u8>,
-    /// The bytes that survive a power failure if no dirty sector is written back.
-    platter: Vec<u8>,
-}
-
-impl Image {
-    /// Copies a range from the cache to the platter, which must already be long enough.
-    fn persist(&mut self, range: Range<usize>) {
-        self.platter[range.clone()].copy_from_slice(&self.cache[range]);
-    }
-
-    /// Copies a range from the cache to the platter, extending the platter if needed.
-    fn persist_and_grow(&mut self, range: Range<usize>) {
-        let length = self.platter.len().max(range.start);
-        self.platter.resize(length, 0);
-        let beyond = length.min(range.end);
-        self.persist(range.start..beyond);
-        self.platter.extend_from_slice(&self.cache[beyond..range.end]);
-    }
 }
 
 /// One version of a sector's contents.
@@ -161,6 +137,7 @@ impl Content {
         }
         self.pending.split_off(&at.div_ceil(self.sector_bytes));
 
+        // The sector at the cut stays dirty, but none of its versions may bring the discarded bytes back.
         let last = self.pending.get_mut(&(at / self.sector_bytes));
         for Version { real, ideal } in last.into_iter().flat_map(|pending| &mut pending.versions) {
             for bytes in std::iter::once(real).chain(ideal) {
@@ -182,9 +159,11 @@ impl Content {
         if let Some(lengths) = &mut self.lengths {
             lengths.write_up_to(end);
         }
+
         for index in at / self.sector_bytes..end.div_ceil(self.sector_bytes) {
             self.touch(index, fault);
         }
+
         for image in self.images() {
             let length = image.cache.len().max(at);
             image.cache.resize(length, 0);
@@ -200,6 +179,8 @@ impl Content {
         if self.pending.last_key_value().is_some_and(|(last, _)| *last >= index) {
             self.keep_version(index);
         }
+
+        // A write fault sticks to the sector until the next fsync. A dropped sector becomes dirty again.
         let fresh = Pending { versions: Vec::new(), fate: Fate::Written };
         let pending = self.pending.entry(index).or_insert(fresh);
         pending.fate = match (fault, pending.fate) {
@@ -212,6 +193,7 @@ impl Content {
     fn keep_version(&mut self, index: usize) {
         let pending = self.pending.get_mut(&index);
         let Some(pending) = pending.filter(|pending| pending.fate != Fate::Dropped) else { return };
+
         if pending.versions.len() == MAX_VERSIONS {
             pending.versions.remove(0);
         }
@@ -224,6 +206,8 @@ impl Content {
     /// Fsyncs the file. Returns the sectors that a write fault kept from becoming durable.
     pub(super) fn sync(&mut self) -> Vec<FaultySector> {
         self.settle_length(self.file_length());
+
+        // Without faults, every dirty sector reaches the platter, and adjacent ones are copied together.
         if self.pending.values().all(|pending| pending.fate == Fate::Written) {
             for (first, count) in consecutive_runs(std::mem::take(&mut self.pending).into_keys()) {
                 let range = self.range(first).start..self.range(first + count - 1).end;
@@ -234,6 +218,8 @@ impl Content {
             self.grow_platters(self.length());
             return Vec::new();
         }
+
+        // Otherwise only the fault-free image gets them all, and the difference is the corruption.
         self.grow_platters(self.length());
         self.fork_ideal();
         let mut faulty = Vec::new();
@@ -267,6 +253,7 @@ impl Content {
         if dirty.is_empty() {
             return Vec::new();
         }
+
         let certain = dirty[random.random_range(0..dirty.len())];
         let mut dropped = Vec::new();
         for index in dirty {
@@ -324,6 +311,7 @@ impl Content {
             self.keep_version(index);
         }
 
+        // Draw the file's length. Its metadata reaches the disk independently of its sectors.
         let stored = self.real.platter.len();
         let durable = self.lengths.as_ref().map_or(stored, |lengths| lengths.durable);
         let file_length = match (&undone, &self.lengths) {
@@ -334,6 +322,7 @@ impl Content {
         let length = file_length.min(self.length());
         self.grow_platters(length);
 
+        // Draw how much the kernel had written back, and the sector that it was writing, if any.
         let share = SURVIVAL_RATES[random.random_range(0..SURVIVAL_RATES.len())];
         let dirty: Vec<usize> =
             self.dirty().filter(|index| index * self.sector_bytes < length).collect();
@@ -341,6 +330,7 @@ impl Content {
         let torn = tears.then(|| dirty[random.random_range(0..dirty.len())]);
         let is_ordered = has_ordered_appends && length > durable;
 
+        // Decide the fate of each sector that was written since the last fsync.
         let mut loss = Loss::default();
         for (index, pending) in std::mem::take(&mut self.pending) {
             if is_ordered && index >= durable / self.sector_bytes && pending.fate == Fate::Written {
@@ -352,6 +342,7 @@ impl Content {
             }
         }
 
+        // After the reboot, reads see only the platter.
         self.settle_length(file_length);
         if let Some(truncation) = undone {
             self.restore(&truncation);
@@ -396,12 +387,14 @@ impl Content {
         let (Fate::Written, Some(new)) = (pending.fate, pending.versions.last()) else {
             return false;
         };
+
         let old = sector(&self.real.platter, index, self.sector_bytes);
         // Bytes beyond the end of the file are not visible.
         let within = (self.real.platter.len() - index * self.sector_bytes).min(self.sector_bytes);
         let Some(tear) = Tear::draw(&old[..within], &new.real[..within], random) else {
             return false;
         };
+
         put(&mut self.real.platter, index, &tear.apply(&old, &new.real));
         if let (Some(ideal), Some(new)) = (&mut self.ideal, &new.ideal) {
             let old = sector(&ideal.platter, index, self.sector_bytes);
@@ -421,6 +414,7 @@ impl Content {
         if pending.fate != Fate::Written || !random.random_bool(share) {
             return false;
         }
+
         let which = random.random_range(0..pending.versions.len());
         put(&mut self.real.platter, index, &pending.versions[which].real);
         if let (Some(ideal), Some(version)) = (&mut self.ideal, &pending.versions[which].ideal) {
@@ -471,16 +465,4 @@ impl Content {
         let pairs = self.real.platter.iter().zip(&ideal.platter).enumerate();
         consecutive_runs(pairs.filter(|(_, (real, ideal))| real != ideal).map(|(at, _)| at))
     }
-}
-
-/// Groups ascending numbers into consecutive runs, and returns the start and length of each.
-pub(super) fn consecutive_runs(numbers: impl IntoIterator<Item = usize>) -> Vec<(usize, usize)> {
-    let mut found: Vec<(usize, usize)> = Vec::new();
-    for number in numbers {
-        match found.last_mut() {
-            Some((first, count)) if *first + *count == number => *count += 1,
-            Some(_) | None => found.push((number, 1)),
-        }
-    }
-    found
 }

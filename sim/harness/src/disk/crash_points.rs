@@ -112,6 +112,7 @@ impl CrashPoints {
         let aim = self.aim.as_mut().filter(|aim| at_us >= aim.from_us)?;
         let FileAiming { hit_percent, kill_percent, interval_us, max_crashes } = aim.aiming;
 
+        // Count the points of this kind. Without its digits, each numbered segment of a log has the same name.
         let mut hasher = FxHasher::default();
         let is_recovering = self.recovery_us == Some(at_us);
         (operation.bit(), self.previous, self.unsynced, is_recovering).hash(&mut hasher);
@@ -121,6 +122,7 @@ impl CrashPoints {
         let count = aim.kinds.entry(hasher.finish()).or_default();
         *count += 1;
 
+        // Beyond a first burst, the node earns one crash for each interval, so that it also makes progress.
         let is_affordable = aim.strikes < BURST + (at_us - aim.from_us) / interval_us
             && max_crashes.is_none_or(|max| aim.strikes < max);
         let chance = f64::from(hit_percent) / 100.0 / f64::from(*count);

@@ -3,15 +3,20 @@
 use std::{io, ops::Range};
 
 use super::{
-    content::{FaultySector, WriteFault, consecutive_runs},
+    content::{FaultySector, WriteFault},
     damage::{Damage, Extent, PowerLoss},
     names::FileId,
+    sector::consecutive_runs,
     state::State,
 };
 use crate::util::random::Random;
 
 /// A sector of a file.
-type Sector = (FileId, usize);
+#[derive(Clone, Copy, PartialEq)]
+struct Sector {
+    file: FileId,
+    index: usize,
+}
 
 /// Returns the error of a failed fsync.
 fn fsync_error() -> io::Error {
@@ -20,7 +25,7 @@ fn fsync_error() -> io::Error {
 
 impl State {
     /// Returns the extent of `count` sectors of a file, clamped to its length.
-    fn place(&mut self, id: FileId, first: usize, count: usize) -> Extent {
+    fn extent(&mut self, id: FileId, first: usize, count: usize) -> Extent {
         let content = self.content(id);
         let length: usize = (first..first + count).map(|sector| content.bytes_of(sector)).sum();
         let at = (first * self.sector_bytes) as u64;
@@ -29,30 +34,30 @@ impl State {
 
     fn extents(&mut self, id: FileId, sectors: Vec<usize>) -> Vec<Extent> {
         let found = consecutive_runs(sectors).into_iter();
-        found.map(|(first, count)| self.place(id, first, count)).collect()
+        found.map(|(first, count)| self.extent(id, first, count)).collect()
     }
 
     /// Simulates a power failure and the reboot after it.
     pub(super) fn power_off(&mut self, random: &mut Random) -> PowerLoss {
         let ids: Vec<FileId> = self.files.keys().copied().collect();
-        let mut done = PowerLoss::default();
+        let mut report = PowerLoss::default();
         for id in ids {
             // Work on a copy, so that extents are reported with the names and lengths from before the failure.
             let mut after = self.content(id).clone();
             let loss = after.power_off(self.has_ordered_appends, random);
-            let lost = loss.lost.len();
-            let torn = loss.torn.iter().count();
-            self.counts.lost_sectors += lost as u64;
-            self.counts.torn_sectors += torn as u64;
-            done.lost.extend(self.extents(id, loss.lost));
-            done.torn.extend(self.extents(id, loss.torn.into_iter().collect()));
+
+            self.counts.lost_sectors += loss.lost.len() as u64;
+            self.counts.torn_sectors += u64::from(loss.torn.is_some());
+            report.lost.extend(self.extents(id, loss.lost));
+            report.torn.extend(self.extents(id, loss.torn.into_iter().collect()));
             *self.content(id) = after;
         }
-        done.names = self.names.power_off(random);
-        self.counts.lost_names += done.names as u64;
+
+        report.names = self.names.power_off(random);
+        self.counts.lost_names += report.names as u64;
         self.counts.power_losses += 1;
         self.invalidate_handles();
-        done
+        report
     }
 
     pub(super) fn sync(&mut self, id: FileId) -> io::Result<()> {
@@ -63,11 +68,14 @@ impl State {
             self.counts.failed_syncs += 1;
             return Err(fsync_error());
         }
+
+        // The fsync reports success even for the sectors of a lost or misdirected write. Adjacent ones with the same
+        // fault count as one write.
         self.counts.syncs += 1;
-        let mut strays = self.content(id).sync().into_iter().peekable();
-        while let Some(first) = strays.next() {
+        let mut faulty = self.content(id).sync().into_iter().peekable();
+        while let Some(first) = faulty.next() {
             let mut run = vec![first];
-            while let Some(next) = strays.next_if(|next| follows(&run, next)) {
+            while let Some(next) = faulty.next_if(|next| follows(&run, next)) {
                 run.push(next);
             }
             self.apply_write_fault(id, &run);
@@ -101,7 +109,7 @@ impl State {
     /// Applies and records the write fault of adjacent sectors that an fsync reported as durable.
     fn apply_write_fault(&mut self, id: FileId, run: &[FaultySector]) {
         let Some(first) = run.first() else { return };
-        let meant = self.place(id, first.sector, run.len());
+        let meant = self.extent(id, first.sector, run.len());
         let damage = match first.fault {
             WriteFault::Lost => Damage::Lost(meant),
             WriteFault::Misdirected(seed) => {
@@ -121,34 +129,36 @@ impl State {
         seed: u64,
     ) -> Option<Extent> {
         let mut others = self.at_rest();
-        others.retain(|(file_id, sector)| *file_id != id || !own.contains(sector));
+        others.retain(|sector| sector.file != id || !own.contains(&sector.index));
         if others.is_empty() {
             return None;
         }
+
         let mut random = Random::new(seed, "misdirected write");
         let first = random.random_range(0..others.len());
-        let (victim, start) = others[first];
+        let Sector { file: victim, index: start } = others[first];
+
         let mut count = 0;
         for faulty in run {
             // Stop at the end of the file, or at a sector that is not at rest.
-            if others.get(first + count) != Some(&(victim, start + count)) {
+            let target = Sector { file: victim, index: start + count };
+            if others.get(first + count) != Some(&target) {
                 break;
             }
             self.content(victim).damage(start + count, &faulty.bytes);
             count += 1;
         }
-        Some(self.place(victim, start, count))
+        Some(self.extent(victim, start, count))
     }
 
     /// Returns all sectors at rest of the linked files, in name order.
     fn at_rest(&mut self) -> Vec<Sector> {
-        let ids: Vec<FileId> = self.names.current().values().copied().collect();
-        let sectors = |id: FileId| {
-            let found: Vec<Sector> =
-                self.content(id).at_rest().map(|sector| (id, sector)).collect();
-            found
-        };
-        ids.into_iter().flat_map(sectors).collect()
+        let files: Vec<FileId> = self.names.current().values().copied().collect();
+        let mut sectors = Vec::new();
+        for file in files {
+            sectors.extend(self.content(file).at_rest().map(|index| Sector { file, index }));
+        }
+        sectors
     }
 
     pub(super) fn flip_bit(&mut self, random: &mut Random) -> Option<Damage> {
@@ -156,17 +166,19 @@ impl State {
         if all.is_empty() {
             return None;
         }
-        let (id, sector) = all[random.random_range(0..all.len())];
-        let first = sector * self.sector_bytes;
-        let end = self.content(id).platter().len().min(first + self.sector_bytes);
+
+        let Sector { file, index } = all[random.random_range(0..all.len())];
+        let first = index * self.sector_bytes;
+        let end = self.content(file).platter().len().min(first + self.sector_bytes);
         let at = random.random_range(first..end);
-        Some(self.flip(id, at, random.random_range(0..8)))
+        Some(self.flip(file, at, random.random_range(0..8)))
     }
 
     pub(super) fn flip_bit_at(&mut self, name: &str, at: u64, bit: u32) -> io::Result<Damage> {
         let id = self.names.get(name)?;
         let at = usize::try_from(at).map_err(|_| io::ErrorKind::InvalidInput)?;
         let sector = at / self.sector_bytes;
+
         let content = self.content(id);
         let is_at_rest =
             at < content.platter().len() && content.at_rest().any(|other| other == sector);
@@ -184,6 +196,7 @@ impl State {
         let mut bytes = content.sector(sector);
         bytes[within] ^= 1 << bit;
         content.damage(sector, &bytes);
+
         let place = Extent { file: self.names.name(id), at: at as u64, length: 1 };
         let damage = Damage::Flipped { place, bit };
         self.damage.push(damage.clone());
@@ -195,14 +208,17 @@ impl State {
         if all.is_empty() {
             return None;
         }
-        let (one, first) = all[random.random_range(0..all.len())];
-        let bytes = self.content(one).sector(first);
-        all.retain(|(id, sector)| self.content(*id).sector(*sector) != bytes);
+        let one = all[random.random_range(0..all.len())];
+
+        // Swapping equal sectors would corrupt nothing.
+        let bytes = self.content(one.file).sector(one.index);
+        all.retain(|other| self.content(other.file).sector(other.index) != bytes);
         if all.is_empty() {
             return None;
         }
+
         let other = all[random.random_range(0..all.len())];
-        Some(self.swap((one, first), other))
+        Some(self.swap(one, other))
     }
 
     pub(super) fn swap_sectors_at(
@@ -224,17 +240,25 @@ impl State {
         let id = self.names.get(name)?;
         let size = self.sector_bytes;
         let at = usize::try_from(at).unwrap_or(usize::MAX);
+
         let content = self.content(id);
         let is_complete = at % size == 0 && at.saturating_add(size) <= content.platter().len();
         let is_at_rest = is_complete && content.at_rest().any(|sector| sector == at / size);
-        if is_at_rest { Ok((id, at / size)) } else { Err(io::ErrorKind::InvalidInput.into()) }
+        if !is_at_rest {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        Ok(Sector { file: id, index: at / size })
     }
 
     fn swap(&mut self, one: Sector, other: Sector) -> Damage {
-        let bytes = [one, other].map(|(id, sector)| self.content(id).sector(sector));
-        self.content(one.0).damage(one.1, &bytes[1]);
-        self.content(other.0).damage(other.1, &bytes[0]);
-        let damage = Damage::Swapped(self.place(one.0, one.1, 1), self.place(other.0, other.1, 1));
+        let one_bytes = self.content(one.file).sector(one.index);
+        let other_bytes = self.content(other.file).sector(other.index);
+        self.content(one.file).damage(one.index, &other_bytes);
+        self.content(other.file).damage(other.index, &one_bytes);
+
+        let one = self.extent(one.file, one.index, 1);
+        let other = self.extent(other.file, other.index, 1);
+        let damage = Damage::Swapped(one, other);
         self.damage.push(damage.clone());
         damage
     }
@@ -246,9 +270,7 @@ impl State {
         let mut found = Vec::new();
         for (file, id) in files {
             for (at, length) in self.content(id).damaged() {
-                let at = at as u64;
-                let length = length as u64;
-                found.push(Extent { file: file.clone(), at, length });
+                found.push(Extent { file: file.clone(), at: at as u64, length: length as u64 });
             }
         }
         found

@@ -331,8 +331,8 @@ impl Disk {
 
     /// Returns whether any byte in this range of a file is corrupt now.
     pub fn is_damaged(&self, file: &str, bytes: &Range<u64>) -> bool {
-        let overlaps = |place: Extent| {
-            place.file == file && place.at < bytes.end && bytes.start < place.at + place.length
+        let overlaps = |extent: Extent| {
+            extent.file == file && extent.at < bytes.end && bytes.start < extent.at + extent.length
         };
         self.damaged().into_iter().any(overlaps)
     }

@@ -48,6 +48,8 @@ impl Volume {
         let state = &mut *self.lock();
         self.0.has_activity.store(true, Relaxed);
 
+        // At a crash point, keep a copy of the files for the crash to return to. The operation still runs, on the
+        // original.
         if state.at_crash.is_none()
             && let Some(mut strike) =
                 state.crash_points.pass(operation, self.0.now_us.load(Relaxed))
@@ -73,6 +75,8 @@ impl Volume {
         if tree.disk.names.unsynced() > MAX_UNSYNCED_NAMES {
             tree.reclaim();
         }
+
+        // An operation after the crash point never happened, so the log leaves it out.
         if state.at_crash.is_none() {
             state.activity.record(operation, result.as_ref().err(), options.keeps_text);
         }
@@ -122,6 +126,7 @@ impl Volume {
                     tree.create(&path[..end], InodeKind::Directory, self.wall_us())?;
                 }
             }
+
             if !path.ends_with('/') {
                 let id = tree.create(path, InodeKind::File, self.wall_us())?;
                 tree.write(id, 0, bytes)?;

@@ -52,6 +52,8 @@ impl Lengths {
             return;
         }
 
+        // A power failure may undo the truncation, so keep the durable bytes that it removes, followed by those that an
+        // earlier unsynced truncation has removed.
         if length < self.durable {
             let mut bytes = platter.get(length..).unwrap_or_default().to_vec();
             let mut old_length = self.durable;

@@ -11,7 +11,7 @@
 //! A program writes a file without fsync. After a power failure, the contents are missing in some runs:
 //!
 //! ```
-//! use harness::{disk::Disk, random::Random};
+//! use harness::{Random, low_level::disk::Disk};
 //!
 //! fn write_greeting(disk: &Disk, fsync: bool) -> std::io::Result<()> {
 //!     let file = disk.create("greeting")?;
@@ -84,6 +84,7 @@ pub(crate) mod crash_points;
 mod damage;
 mod faults;
 mod handle;
+mod image;
 pub(crate) mod inode;
 mod lengths;
 mod names;

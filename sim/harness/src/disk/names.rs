@@ -132,10 +132,14 @@ impl Names {
 
     pub(super) fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         self.get(from)?;
-        match self.check_available(to) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            Ok(()) | Err(_) => {}
+
+        // A rename may replace its target, so only an invalid name is an error.
+        if let Err(error) = self.check_available(to)
+            && error.kind() != io::ErrorKind::AlreadyExists
+        {
+            return Err(error);
         }
+
         if from != to {
             self.move_entry(from, to);
         }

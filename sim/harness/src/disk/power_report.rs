@@ -44,11 +44,11 @@ pub(super) fn power_off(tree: &mut Tree, random: &mut Random) -> Vec<String> {
         if length != file.length {
             fates.push(format!("leaves a length of {length} instead of {}", file.length));
         }
-        for (fate, places) in [("loses", &loss.lost), ("tears", &loss.torn)] {
+        for (fate, extents) in [("loses", &loss.lost), ("tears", &loss.torn)] {
             let is_visible =
-                |place: &&Extent| place.file == file.reported_name && place.at < length as u64;
-            let range = |place: &Extent| format!("{}..{}", place.at, place.at + place.length);
-            let ranges: Vec<String> = places.iter().filter(is_visible).map(range).collect();
+                |extent: &&Extent| extent.file == file.reported_name && extent.at < length as u64;
+            let range = |extent: &Extent| format!("{}..{}", extent.at, extent.at + extent.length);
+            let ranges: Vec<String> = extents.iter().filter(is_visible).map(range).collect();
             if !ranges.is_empty() {
                 fates.push(format!("{fate} writes to {}", listed(&ranges)));
             }

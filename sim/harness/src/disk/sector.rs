@@ -1,4 +1,4 @@
-//! The bytes of one sector, and the ways in which it is torn.
+//! The bytes of one sector, the ways in which it is torn, and runs of adjacent sectors.
 
 use crate::util::random::Random;
 
@@ -40,4 +40,16 @@ pub(super) fn put(into: &mut [u8], index: usize, sector: &[u8]) {
     let from = (index * sector.len()).min(into.len());
     let count = sector.len().min(into.len() - from);
     into[from..from + count].copy_from_slice(&sector[..count]);
+}
+
+/// Groups ascending numbers into consecutive runs, and returns the start and length of each.
+pub(super) fn consecutive_runs(numbers: impl IntoIterator<Item = usize>) -> Vec<(usize, usize)> {
+    let mut found: Vec<(usize, usize)> = Vec::new();
+    for number in numbers {
+        match found.last_mut() {
+            Some((first, count)) if *first + *count == number => *count += 1,
+            Some(_) | None => found.push((number, 1)),
+        }
+    }
+    found
 }

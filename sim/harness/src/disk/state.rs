@@ -146,6 +146,7 @@ impl State {
             self.counts.refused += 1;
             return Err(io::ErrorKind::StorageFull.into());
         }
+
         let id = FileId(self.next);
         self.next += 1;
         let content = Content::new(self.sector_bytes);
@@ -159,12 +160,15 @@ impl State {
         let offset = at.checked_add(bytes.len() as u64).filter(|end| *end <= MAX_FILE_BYTES);
         let offset = offset.and_then(|_| usize::try_from(at).ok());
         let offset = offset.ok_or(io::ErrorKind::FileTooLarge)?;
+
+        // The file can fill the sectors that it has, and all free ones.
         let length = self.content(id).length() as u64;
         let allocated = length.div_ceil(self.sector_bytes as u64);
         let max_length =
             allocated.saturating_add(self.free_sectors()).saturating_mul(self.sector_bytes as u64);
         let available = usize::try_from(max_length.saturating_sub(at)).unwrap_or(usize::MAX);
         let fits = &bytes[..bytes.len().min(available)];
+
         if !fits.is_empty() {
             let fault = self.next_write.take();
             self.content(id).write(offset, fits, fault);

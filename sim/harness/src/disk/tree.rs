@@ -231,6 +231,7 @@ impl Tree {
         self.check_parent(from)?;
         self.check_parent(to)?;
         let id = self.find(from)?;
+
         if from.is_empty() || to.is_empty() {
             return Err(ErrorKind::ResourceBusy.into());
         } else if is_within(to, from) {
@@ -251,10 +252,9 @@ impl Tree {
 
         self.disk.names.move_entry(from, to);
         for (path, id) in self.disk.names.current() {
-            if let Some(moved) =
-                self.attributes.get_mut(id).filter(|_| path == to || is_within(path, to))
-            {
-                moved.name.clone_from(path);
+            let has_moved = path == to || is_within(path, to);
+            if has_moved && let Some(attributes) = self.attributes.get_mut(id) {
+                attributes.name.clone_from(path);
             }
         }
         Ok(())

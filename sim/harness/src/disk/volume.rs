@@ -200,6 +200,8 @@ impl Volume {
         state.locks.clear();
         state.has_mappings = false;
         state.crash_points.crashed();
+
+        // Whatever the step did after its crash point never happened.
         if let Some(at_crash) = state.at_crash.take() {
             state.tree = Some(at_crash);
         }

@@ -160,10 +160,14 @@ pub fn first_difference(one: &str, other: &str) -> Option<String> {
     let mut other = other.split_inclusive('\n');
     let mut number = 1;
     let mut before = "(the start)";
+
     loop {
         match (one.next(), other.next()) {
             (None, None) => return None,
-            (Some(line), Some(same)) if line == same => (number, before) = (number + 1, line),
+            (Some(line), Some(same)) if line == same => {
+                number += 1;
+                before = line;
+            }
             (one, other) => {
                 let [before, one, other] =
                     [Some(before), one, other].map(|line| line.map_or("(the end)", str::trim));
@@ -243,7 +247,7 @@ impl<S: System> Log<S> {
         if let Event::Sent(id, _, _, message, _) = event {
             self.write_detail(at, &format_args!("#{id} is {message:?}"));
         }
-        self.story_events.extend(StoryEvent::of(event).map(|happened| (at, happened)));
+        self.story_events.extend(StoryEvent::of(event).map(|event| (at, event)));
     }
 
     /// Adds a line to the text if it is [detailed](detail_this_thread). The hash does not cover it.
@@ -261,9 +265,9 @@ impl<S: System> Log<S> {
     }
 
     /// Records an event for the story only. It affects neither the hash nor the text.
-    pub fn tell(&mut self, at: u64, happened: impl FnOnce() -> StoryEvent<S>) {
+    pub fn tell(&mut self, at: u64, event: impl FnOnce() -> StoryEvent<S>) {
         if self.text.is_some() {
-            self.story_events.push((at, happened()));
+            self.story_events.push((at, event()));
         }
     }
 

@@ -92,9 +92,11 @@ mod tests {
     fn jump_moves_the_wall_clock_but_not_the_monotonic_clock() {
         let mut clock = NodeClock::new(ClockSpec { offset_us: 5, drift_ppm: 100, tick_us: 1 });
         assert_eq!(clock.wall_us(1_000_000), START_US + 1_000_105);
+
         clock.jump(-2_000_000);
         assert!(clock.wall_us(1_000_000) < clock.wall_us(0) + 2_000_000);
         assert_eq!(clock.uptime_us(1_000_000), 1_000_100);
+
         clock.boot(1_000_000);
         assert_eq!(clock.uptime_us(1_000_000), 0);
     }

@@ -1,6 +1,6 @@
 //! Faults that a scenario can inject.
 //!
-//! These types cannot grow. A new kind of fault is a variant of [`PlannedKind`](crate::plan::PlannedKind).
+//! These types cannot grow. A new kind of fault is a variant of [`PlannedKind`](crate::low_level::plan::PlannedKind).
 
 use serde::{Deserialize, Serialize};
 use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};

@@ -1,4 +1,4 @@
-//! Counters, and coverage assertions (*gates*) on them.
+//! Counters, and coverage assertions on them.
 //!
 //! If a fault, message outcome or rare path stops occurring, the harness silently stops testing it. A sweep therefore
 //! asserts that each occurred at least once.
@@ -20,7 +20,7 @@ pub enum Topic {
     Fault,
     /// Messages, by outcome.
     Message,
-    /// Rare code paths that nodes report with [`crate::system::Io::note`].
+    /// Rare code paths that nodes report with [`Io::note`](crate::low_level::system::Io::note).
     Note,
     /// All other coverage events.
     Event,
@@ -67,8 +67,9 @@ impl CoverageAssertion {
         Self { topic, any_of: vec![name.into()] }
     }
 
-    /// Returns the coverage assertions that a sweep of [`crate::swarm::scenario`] meets, for a system that uses its journal:
-    /// those of [`CoverageAssertion::all`] that need no clock faults, stalls, simulated disks, stale node or operator.
+    /// Returns the coverage assertions that a sweep of [`swarm::scenario`](crate::low_level::swarm::scenario) meets,
+    /// for a system that uses its journal: those of [`CoverageAssertion::all`] that need no clock faults, stalls,
+    /// simulated disks, stale node or operator.
     pub fn usual() -> Vec<Self> {
         use FaultName::{ClockJump, FullDisk, Rot, SlowDisk, Stall};
         let faults = [ClockJump, Stall, Rot, FullDisk, SlowDisk]
@@ -77,9 +78,10 @@ impl CoverageAssertion {
             Self::new(Topic::Message, MessageCounter::Withheld.name()),
             Self::new(Topic::Event, <&str>::from(Sometimes::DidWithout)),
         ];
+
         Self::all()
             .into_iter()
-            .filter(|gate| !faults.contains(gate) && !others.contains(gate))
+            .filter(|assertion| !faults.contains(assertion) && !others.contains(assertion))
             .collect()
     }
 
@@ -126,10 +128,11 @@ impl Tally {
 
     /// Adds all counters of `other` to this tally.
     pub fn merge(&mut self, other: &Tally) {
-        for ((topic, name), count) in &other.0 {
+        let Tally(counters, checks) = other;
+        for ((topic, name), count) in counters {
             self.add_many(*topic, name.clone(), *count);
         }
-        for (name, count) in &other.1 {
+        for (name, count) in checks {
             self.add_checks(name.clone(), *count);
         }
     }
@@ -137,12 +140,14 @@ impl Tally {
     /// Records that the property or assertion `name` was checked `count` more times. Checks belong to no [`Topic`], and do
     /// not count as coverage.
     pub fn add_checks(&mut self, name: impl Into<Cow<'static, str>>, count: u64) {
-        *self.1.entry(name.into()).or_default() += count;
+        let Self(_, checks) = self;
+        *checks.entry(name.into()).or_default() += count;
     }
 
     /// Returns how often each property or assertion was checked, in the order of their names.
     pub fn checks(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.1.iter().map(|(name, count)| (&**name, *count))
+        let Self(_, checks) = self;
+        checks.iter().map(|(name, count)| (&**name, *count))
     }
 
     /// Returns the value of a counter.
@@ -166,11 +171,15 @@ impl Tally {
     }
 
     /// Returns the names of the assertions that are not met.
-    pub fn missing(&self, gates: &[CoverageAssertion]) -> Vec<String> {
-        let is_passed = |gate: &&CoverageAssertion| {
-            gate.any_of.iter().any(|name| self.count(gate.topic, name) > 0)
+    pub fn missing(&self, assertions: &[CoverageAssertion]) -> Vec<String> {
+        let is_met = |assertion: &&CoverageAssertion| {
+            assertion.any_of.iter().any(|name| self.count(assertion.topic, name) > 0)
         };
-        gates.iter().filter(|gate| !is_passed(gate)).map(CoverageAssertion::name).collect()
+        assertions
+            .iter()
+            .filter(|assertion| !is_met(assertion))
+            .map(CoverageAssertion::name)
+            .collect()
     }
 }
 
@@ -199,7 +208,7 @@ impl Tally {
     /// Creates a tally that counts each of these events once.
     pub(crate) fn of_events(names: &[&'static str]) -> Self {
         let mut tally = Self::default();
-        for name in names.iter() {
+        for name in names {
             tally.add(Topic::Event, *name);
         }
         tally
@@ -215,15 +224,17 @@ mod tests {
     #[test]
     fn coverage_assertion_is_met_by_any_of_its_counters() {
         let mut tally = Tally::default();
-        let gate = |names: &[&'static str]| CoverageAssertion {
+        let assertion = |names: &[&'static str]| CoverageAssertion {
             topic: Topic::Operation,
             any_of: names.iter().map(|name| Cow::Borrowed(*name)).collect(),
         };
-        let gates = [gate(&["put timeout", "delete timeout"]), gate(&["get timeout"])];
-        assert_eq!(tally.missing(&gates), ["put timeout or delete timeout", "get timeout"]);
+        let assertions =
+            [assertion(&["put timeout", "delete timeout"]), assertion(&["get timeout"])];
+        assert_eq!(tally.missing(&assertions), ["put timeout or delete timeout", "get timeout"]);
+
         tally.add(Topic::Operation, "delete timeout");
         tally.add(Topic::Event, "get timeout");
-        assert_eq!(tally.missing(&gates), ["get timeout"]);
+        assert_eq!(tally.missing(&assertions), ["get timeout"]);
         assert_eq!(tally.total(Topic::Operation), 1);
     }
 

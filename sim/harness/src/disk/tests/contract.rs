@@ -14,6 +14,7 @@ fn file_names_are_validated_and_listed_in_order() {
     for name in ["", ".", "..", "a/b", "a\0", &"n".repeat(256)] {
         assert_eq!(kind(disk.create(name)), ErrorKind::InvalidFilename, "{name:?}");
     }
+
     durable_file(&disk, "b", b"first");
     durable_file(&disk, "a", b"second");
     assert_eq!(disk.names().unwrap(), ["a", "b"]);
@@ -22,6 +23,7 @@ fn file_names_are_validated_and_listed_in_order() {
     assert_eq!(kind(disk.rename("c", "d")), ErrorKind::NotFound);
     assert_eq!(kind(disk.rename("a", "c/d")), ErrorKind::InvalidFilename);
     assert_eq!(kind(disk.remove("c")), ErrorKind::NotFound);
+
     disk.rename("a", "a").unwrap();
     disk.rename("b", "a").unwrap();
     assert_eq!(disk.seen(), [("a".to_string(), b"first".to_vec())].into());
@@ -34,12 +36,14 @@ fn open_file_survives_unlink() {
     disk.remove("a").unwrap();
     disk.sync_names().unwrap();
     let next = disk.create("a").unwrap();
+
     file.write_at(3, b"er").unwrap();
     let mut bytes = [7; 9];
     assert_eq!(file.read_at(0, &mut bytes).unwrap(), 5);
     assert_eq!(&bytes, b"older\x07\x07\x07\x07");
     assert_eq!(file.read_at(u64::MAX, &mut bytes).unwrap(), 0);
     assert_eq!((file.length().unwrap(), next.length().unwrap()), (5, 0));
+
     let with_both = disk.used_bytes();
     drop(file);
     assert!(disk.used_bytes() < with_both, "the unreachable file is freed");
@@ -60,12 +64,14 @@ fn kill_keeps_cached_writes_and_invalidates_handles() {
     let disk = Disk::default();
     let file = disk.create("a").unwrap();
     file.write_at(0, b"text").unwrap();
+
     disk.kill();
     assert_eq!(disk.seen()["a"], b"text");
     assert_eq!(disk.safe().len(), 0, "a kill makes nothing durable");
     for result in [file.sync(), file.write_at(0, b"x"), file.length().map(drop)] {
         assert_eq!(kind(result), ErrorKind::Other);
     }
+
     let again = disk.open("a").unwrap();
     again.sync().unwrap();
     disk.sync_names().unwrap();
@@ -78,10 +84,12 @@ fn copy_is_independent_and_includes_unsynced_state() {
     let file = durable_file(&disk, "a", &sectors(20));
     file.write_at(0, &[99; 20 * 512]).unwrap();
     disk.create("b").unwrap();
+
     let copy = disk.copy();
     assert_eq!((copy.seen(), copy.safe()), (disk.seen(), disk.safe()));
     assert_eq!(copy.power_off(&mut random(5)), disk.power_off(&mut random(5)));
     assert_eq!(copy.seen(), disk.seen());
+
     copy.remove("a").unwrap();
     assert!(disk.seen().contains_key("a"));
 }
@@ -92,8 +100,10 @@ fn counters_track_writes_fsyncs_and_power_failures() {
     let file = durable_file(&disk, "a", b"four");
     file.write_at(0, &sectors(4)).unwrap();
     disk.create("b").unwrap();
+
     let counts = disk.counts();
     assert_eq!((counts.written_bytes, counts.syncs, counts.name_syncs), (4 + 2_048, 1, 1));
+
     let lost = disk.power_off(&mut random(1));
     let counts = disk.counts();
     assert_eq!((counts.power_losses, counts.lost_names), (1, lost.names as u64));

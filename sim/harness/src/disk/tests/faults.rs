@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use super::*;
 use crate::disk::{Damage, Extent};
 
-fn place(file: &str, at: u64, length: u64) -> Extent {
+fn extent(file: &str, at: u64, length: u64) -> Extent {
     Extent { file: file.to_string(), at, length }
 }
 
@@ -23,9 +23,11 @@ fn bit_flip_corrupts_data_at_rest_and_is_reported() {
         durable_file(&disk, "a", &sectors(3));
         durable_file(&disk, "b", &[9; 100]).write_at(0, b"x").unwrap();
         let before = disk.seen();
+
         let Some(Damage::Flipped { place, bit }) = disk.flip_bit(&mut random(seed)) else {
             panic!("something is at rest");
         };
+
         assert_eq!(place.file, "a", "the sector of b is dirty");
         let at = usize::try_from(place.at).unwrap();
         let mut expected = before.clone();
@@ -34,6 +36,7 @@ fn bit_flip_corrupts_data_at_rest_and_is_reported() {
         assert_eq!(disk.damaged(), std::slice::from_ref(&place));
         assert_eq!(disk.damage(), [Damage::Flipped { place, bit }]);
     }
+
     assert_eq!(Disk::default().flip_bit(&mut random(0)), None);
 }
 
@@ -46,6 +49,7 @@ fn flip_bit_at_rejects_data_not_at_rest() {
     for (at, bit) in [(1_024, 0), (u64::MAX, 0), (0, 8)] {
         assert_eq!(flip("a", at, bit), Err(ErrorKind::InvalidInput));
     }
+
     file.write_at(0, b"x").unwrap();
     assert_eq!(flip("a", 9, 0), Err(ErrorKind::InvalidInput), "the sector is dirty");
     assert_eq!(flip("a", 600, 7).unwrap().to_string(), "bit 7 of 1 byte at 600 of a flips");
@@ -57,16 +61,19 @@ fn corruption_lasts_until_durably_overwritten() {
     let disk = Disk::default();
     let file = durable_file(&disk, "a", &[1; 100]);
     disk.flip_bit_at("a", 10, 0).unwrap();
+
     file.write_at(100, &[1; 100]).unwrap();
     file.sync().unwrap();
-    assert_eq!(disk.damaged(), [place("a", 10, 1)], "an adjacent write repairs nothing");
+    assert_eq!(disk.damaged(), [extent("a", 10, 1)], "an adjacent write repairs nothing");
     assert!(disk.is_damaged("a", &(0..11)));
     assert!(disk.is_damaged("a", &(10..200)));
     assert!(!disk.is_damaged("a", &(0..10)));
     assert!(!disk.is_damaged("a", &(11..200)));
     assert!(!disk.is_damaged("b", &(0..200)));
+
     disk.rename("a", "b").unwrap();
-    assert_eq!(disk.damaged(), [place("b", 10, 1)], "corruption follows a rename");
+    assert_eq!(disk.damaged(), [extent("b", 10, 1)], "corruption follows a rename");
+
     file.write_at(10, &[1]).unwrap();
     assert!(disk.is_damaged("b", &(0..200)), "the repair is not durable yet");
     file.sync().unwrap();
@@ -81,9 +88,11 @@ fn sector_swap_exchanges_two_sectors_at_rest() {
         durable_file(&disk, "a", &sectors(3));
         durable_file(&disk, "b", &[9; 1_024]);
         let before = disk.seen();
+
         let Some(Damage::Swapped(one, other)) = disk.swap_sectors(&mut random(seed)) else {
             panic!("some sectors differ");
         };
+
         let bytes = |from: &std::collections::BTreeMap<String, Vec<u8>>, place: &Extent| {
             let at = usize::try_from(place.at).unwrap();
             from[&place.file][at..at + 512].to_vec()
@@ -95,6 +104,7 @@ fn sector_swap_exchanges_two_sectors_at_rest() {
         assert_eq!(disk.damaged().iter().map(|place| place.length).sum::<u64>(), 1_024);
         between_files += u32::from(one.file != other.file);
     }
+
     assert!((10..90).contains(&between_files));
     let disk = Disk::default();
     durable_file(&disk, "a", &[1; 1_024]);
@@ -109,15 +119,18 @@ fn misdirected_write_misses_its_target_and_overwrites_another() {
         let disk = Disk::default();
         let file = durable_file(&disk, "a", &sectors(4));
         durable_file(&disk, "b", &[9; 700]);
+
         disk.misdirect_next_write(&mut random(seed));
         file.write_at(512, &[77; 512]).unwrap();
         assert_eq!(disk.damage(), [], "no fsync has succeeded yet");
         file.sync().unwrap();
+
         let [Damage::Misdirected { meant, hit: Some(hit) }] = &disk.damage()[..] else {
             panic!("{:?}", disk.damage());
         };
-        assert_eq!(*meant, place("a", 512, 512));
+        assert_eq!(*meant, extent("a", 512, 512));
         assert_eq!(disk.seen()["a"][512..1_024], [77; 512], "the cache has it");
+
         let after = after_power_loss(&disk);
         assert_eq!(after.seen()["a"][512..1_024], [2; 512]);
         let at = usize::try_from(hit.at).unwrap();
@@ -128,9 +141,11 @@ fn misdirected_write_misses_its_target_and_overwrites_another() {
         for place in [meant, hit] {
             assert!(after.is_damaged(&place.file, &(place.at..place.at + place.length)));
         }
+
         same_file += u32::from(hit.file == "a");
         other_file += u32::from(hit.file == "b");
     }
+
     assert!(same_file > 10, "{same_file} {other_file}");
     assert!(other_file > 10, "{same_file} {other_file}");
 }
@@ -142,25 +157,28 @@ fn misdirected_write_without_another_sector_is_only_lost() {
     disk.misdirect_next_write(&mut random(1));
     file.write_at(0, b"text").unwrap();
     file.sync().unwrap();
-    assert_eq!(disk.damage(), [Damage::Misdirected { meant: place("a", 0, 4), hit: None }]);
-    assert_eq!(disk.damaged(), [place("a", 0, 4)]);
+    assert_eq!(disk.damage(), [Damage::Misdirected { meant: extent("a", 0, 4), hit: None }]);
+    assert_eq!(disk.damaged(), [extent("a", 0, 4)]);
 }
 
 #[test]
 fn lost_write_is_reported_durable_but_not_persisted() {
     let disk = Disk::default();
     let file = durable_file(&disk, "a", &sectors(3));
+
     disk.lose_next_write();
     file.write_at(512, &[7; 512]).unwrap();
     file.write_at(1_024, &[8; 512]).unwrap();
     file.sync().unwrap();
-    assert_eq!(disk.damage(), [Damage::Lost(place("a", 512, 512))]);
+
+    assert_eq!(disk.damage(), [Damage::Lost(extent("a", 512, 512))]);
     assert_eq!(disk.seen()["a"], [[1; 512], [7; 512], [8; 512]].concat());
     let expected = [[1; 512], [2; 512], [8; 512]].concat();
     assert_eq!(after_power_loss(&disk).seen()["a"], expected);
+
     disk.drop_cache();
     assert_eq!(disk.seen()["a"], expected, "dropping the cache exposes the loss");
-    assert_eq!(disk.damaged(), [place("a", 512, 512)]);
+    assert_eq!(disk.damaged(), [extent("a", 512, 512)]);
 }
 
 #[test]
@@ -192,14 +210,17 @@ fn full_disk_writes_the_part_that_fits() {
     assert_eq!(disk.used_bytes(), 1_024, "one sector for the file, and one for its bytes");
     disk.set_capacity(Some(1_024 + 512));
     let full = |result: std::io::Result<()>| result.unwrap_err().kind() == ErrorKind::StorageFull;
+
     assert!(full(file.write_at(100, &[2; 2_000])));
     assert_eq!(disk.seen()["a"], [vec![1; 100], vec![2; 924]].concat());
     assert!(full(disk.create("b").map(drop)));
     assert!(!disk.seen().contains_key("b"));
+
     file.write_at(0, &[3; 1_024]).expect("an overwrite needs no space");
     assert!(full(file.write_at(5_000, b"x")));
     assert_eq!((file.length().unwrap(), disk.counts().refused), (1_024, 3));
     file.sync().expect("fsync succeeds on a full disk");
+
     disk.set_capacity(None);
     file.write_at(1_024, &[2; 2_000]).unwrap();
     disk.create("b").unwrap();
@@ -223,10 +244,12 @@ fn retried_fsync_succeeds_without_persisting_dropped_sectors() {
     for seed in 0..50 {
         let disk = Disk::default();
         let file = durable_file(&disk, "a", &sectors(3));
+
         disk.fail_next_sync(&mut random(seed));
         file.write_at(0, &[7; 1_536]).unwrap();
         assert_eq!(file.sync().unwrap_err().kind(), ErrorKind::Other);
         assert_eq!(disk.damaged(), [], "no fsync has succeeded yet");
+
         file.sync().expect("the second one succeeds");
         assert_eq!(disk.seen()["a"], [7; 1_536], "reads still show it");
         let after = after_power_loss(&disk).seen().remove("a").unwrap();
@@ -235,11 +258,13 @@ fn retried_fsync_succeeds_without_persisting_dropped_sectors() {
         assert_eq!(disk.damaged().iter().map(|place| place.length).sum::<u64>(), missing as u64);
         assert!(matches!(disk.damage()[..], [Damage::Dropped(_), ..]));
         partly += u32::from(missing < 1_536);
+
         file.write_at(0, &[7; 1_536]).unwrap();
         file.sync().unwrap();
         assert_eq!(after_power_loss(&disk).seen()["a"], [7; 1_536], "it was written again");
         assert_eq!((disk.damaged(), disk.counts().failed_syncs), (vec![], 1));
     }
+
     assert!((10..50).contains(&partly), "some sectors persist: {partly}");
 }
 
@@ -248,10 +273,12 @@ fn power_failure_after_failed_fsync_tears_no_sector() {
     for seed in 0..50 {
         let disk = Disk::default();
         let file = durable_file(&disk, "a", &sectors(1));
+
         disk.fail_next_sync(&mut random(seed));
         file.write_at(0, &[7; 600]).unwrap();
         file.sync().unwrap_err();
         disk.power_off(&mut random(seed));
+
         let bytes = &disk.seen()["a"];
         let is_untorn =
             |sector: &[u8]| [1, 7, 0].iter().any(|fill| sector.iter().all(|b| b == fill));
@@ -279,6 +306,7 @@ fn healing_clears_capacity_latency_and_armed_faults() {
     disk.lose_next_write();
     disk.fail_next_sync(&mut random(1));
     assert_eq!(disk.latency_us(), 90);
+
     disk.heal();
     durable_file(&disk, "a", b"text");
     assert_eq!((disk.latency_us(), disk.damage(), disk.damaged()), (0, vec![], vec![]));

@@ -41,6 +41,7 @@ fn unsynced_sectors_survive_independently() {
     let file = durable_file(&disk, "a", &sectors(2));
     file.write_at(0, &[7; 512]).unwrap();
     file.write_at(512, &[7; 512]).unwrap();
+
     let patterns: BTreeSet<Vec<bool>> =
         surviving_contents(&disk, "a").iter().map(|bytes| changed(&sectors(2), bytes)).collect();
     assert_eq!(patterns.len(), 4, "expected neither, either and both: {patterns:?}");
@@ -53,6 +54,7 @@ fn sector_keeps_any_of_its_last_four_versions() {
     for text in ["1", "2", "3", "4", "5"] {
         file.write_at(0, text.as_bytes()).unwrap();
     }
+
     let found: Vec<Vec<u8>> = surviving_contents(&disk, "a").into_iter().collect();
     assert_eq!(found, [b"0", b"2", b"3", b"4", b"5"], "the last four versions can survive");
 }
@@ -64,17 +66,20 @@ fn tear_hits_one_sector_and_preserves_unchanged_bytes() {
     // The first byte of each sector stays the same.
     file.write_at(1, &[2; 511]).unwrap();
     file.write_at(513, &[2; 511]).unwrap();
+
     let mut begins_new = 0;
     let mut begins_old = 0;
     for (seed, _) in power_failures(&disk) {
         let copy = disk.copy();
         let loss = copy.power_off(&mut random(seed));
         let bytes = &copy.seen()["a"];
+
         let is_torn = |sector: &&[u8]| sector[1..].contains(&1) && sector[1..].contains(&2);
         let torn: Vec<&[u8]> = bytes.chunks(512).filter(is_torn).collect();
         assert_eq!(torn.len(), loss.torn.len(), "seed {seed}");
         assert!(torn.len() <= 1, "seed {seed}");
         assert!(bytes.chunks(512).all(|sector| sector[0] == 1), "seed {seed}");
+
         for sector in torn {
             begins_new += u32::from(sector[1] == 2);
             begins_old += u32::from(sector[1] == 1);
@@ -82,6 +87,7 @@ fn tear_hits_one_sector_and_preserves_unchanged_bytes() {
             assert_eq!(turns, 1, "one part is new, and one is old");
         }
     }
+
     assert!(begins_new > 20, "{begins_new} {begins_old}");
     assert!(begins_old > 20, "{begins_new} {begins_old}");
 }
@@ -91,6 +97,7 @@ fn unsynced_growth_is_truncated_or_zero_filled() {
     let disk = Disk::default();
     let file = durable_file(&disk, "a", &[1; 100]);
     file.write_at(100, &[2; 1_900]).unwrap();
+
     let found = surviving_contents(&disk, "a");
     let has = |predicate: &dyn Fn(&Vec<u8>) -> bool| found.iter().any(predicate);
     assert!(has(&|bytes| bytes.len() == 100));
@@ -108,6 +115,7 @@ fn synced_file_may_vanish_without_directory_fsync() {
     let file = disk.create("a").unwrap();
     file.write_at(0, b"text").unwrap();
     file.sync().unwrap();
+
     let found: BTreeSet<Option<Vec<u8>>> =
         power_failures(&disk).map(|(_, disk)| disk.seen().remove("a")).collect();
     assert_eq!(found, [None, Some(b"text".to_vec())].into());
@@ -121,6 +129,7 @@ fn directory_operations_survive_as_a_prefix() {
     disk.rename("old", "older").unwrap();
     disk.remove("new").unwrap();
     disk.create("last").unwrap();
+
     let found: BTreeSet<String> =
         power_failures(&disk).map(|(_, disk)| disk.names().unwrap().join(" ")).collect();
     let expected = ["old", "new old", "new older", "older", "last older"];
@@ -134,6 +143,7 @@ fn rename_without_file_fsync_may_leave_an_empty_file() {
     disk.create("a.new").unwrap().write_at(0, b"new").unwrap();
     disk.rename("a.new", "a").unwrap();
     disk.sync_names().unwrap();
+
     let found = surviving_contents(&disk, "a");
     assert!(found.contains(&b""[..]), "{found:?}");
     assert!(found.contains(&b"\0\0\0"[..]), "{found:?}");
@@ -158,17 +168,20 @@ fn faults_are_deterministic_per_seed() {
         let file = durable_file(&disk, "a", &sectors(30));
         file.write_at(700, &[7; 9_000]).unwrap();
         durable_file(&disk, "b", &sectors(3)).write_at(0, &[8; 5_000]).unwrap();
+
         disk.fail_next_sync(&mut random);
         file.sync().unwrap_err();
         disk.misdirect_next_write(&mut random);
         file.write_at(9_000, &[9; 600]).unwrap();
         file.sync().unwrap();
         file.write_at(0, &[10; 4_000]).unwrap();
+
         let loss = disk.power_off(&mut random);
         disk.flip_bit(&mut random).unwrap();
         disk.swap_sectors(&mut random).unwrap();
         (loss, disk.seen(), disk.damage(), disk.damaged(), disk.counts())
     };
+
     for seed in 0..50 {
         assert_eq!(after(seed), after(seed), "seed {seed}");
     }

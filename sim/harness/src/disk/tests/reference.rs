@@ -110,9 +110,9 @@ type Names = BTreeMap<&'static str, usize>;
 
 /// Returns the file and offset of each corrupt byte.
 fn damaged(disk: &Disk) -> BTreeSet<(String, usize)> {
-    let bytes = |place: Extent| {
-        let bytes = place.at..place.at + place.length;
-        bytes.map(move |at| (place.file.clone(), usize::try_from(at).unwrap()))
+    let bytes = |extent: Extent| {
+        let bytes = extent.at..extent.at + extent.length;
+        bytes.map(move |at| (extent.file.clone(), usize::try_from(at).unwrap()))
     };
     disk.damaged().into_iter().flat_map(bytes).collect()
 }
@@ -164,6 +164,8 @@ impl Model {
     fn take_power_loss(&mut self, disk: &Disk) -> bool {
         let survived = disk.seen();
         let damaged = damaged(disk);
+
+        // Some state of the directory since its last fsync must explain all surviving files.
         let fits = |names: &&Names| {
             names.len() == survived.len()
                 && names.iter().all(|(name, id)| {
@@ -173,6 +175,8 @@ impl Model {
         };
         let fitting: Vec<Names> = self.names.iter().filter(fits).cloned().collect();
         let Some(names) = fitting.last().cloned() else { return false };
+
+        // Continue from the latest such state.
         let before = self.files.clone();
         for (name, id) in &names {
             // Corruption can hide which of the files with this name has survived.
@@ -185,6 +189,7 @@ impl Model {
             let damaged = |at: usize| damaged.contains(&(name.to_string(), at));
             self.files[*id].take(&survived[*name], damaged);
         }
+
         self.names = vec![names];
         true
     }
@@ -283,6 +288,7 @@ fn swap_may_restore_bytes_of_a_file_that_looked_like_its_replacement() {
     use Operation::{Create, PowerOff, Remove, Sync, Write};
     let disk = Disk::with_sectors(8);
     let mut model = Model::new();
+
     for operation in [
         Operation::Fault(Fault::Misdirect, 0),
         Create(2),

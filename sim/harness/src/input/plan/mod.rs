@@ -146,7 +146,7 @@ impl<C, A, W> Plan<C, A, W> {
     }
 
     /// Makes links deliver in order and at most once. A message is then lost only with its connection, which both ends
-    /// learn through [`System::disconnected`](crate::system::System::disconnected).
+    /// learn through [`System::disconnected`](crate::low_level::system::System::disconnected).
     #[must_use]
     pub fn with_ordered_links(mut self) -> Self {
         self.extension.ordered_links = true;
@@ -186,7 +186,7 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Plan
     }
 
     /// Serializes the plan, in format 1 if its scenario is all there is. To include the faults that a run aims, first
-    /// call [`pinned`](crate::run::pinned).
+    /// call [`pinned`](crate::low_level::run::pinned).
     pub fn text(&self) -> String {
         if !self.is_extended() {
             return self.scenario.text();
@@ -203,12 +203,11 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Plan
     pub fn check(&self) -> Validation {
         check_version(self.version)?;
         self.scenario.check().map_err(|error| error.in_field("scenario"))?;
-        within(
-            "extension.pipeline_after_us",
-            self.extension.pipeline_after_us.unwrap_or(1),
-            1..=MAX_US,
-        )?;
+
+        let pipeline_after_us = self.extension.pipeline_after_us.unwrap_or(1);
+        within("extension.pipeline_after_us", pipeline_after_us, 1..=MAX_US)?;
         check_each("extension.fates", &self.extension.fates, |sent| sent.fate.check())?;
+
         within("the number of faults", self.extension.faults.len(), 0..=MAX_FAULTS)?;
         check_each("extension.faults", &self.extension.faults, |fault| {
             for node in fault.kind.nodes() {

@@ -29,6 +29,7 @@ fn offset(text: &str, path: &[Step]) -> Option<usize> {
         let children = children(text, at);
         at = match step {
             Step::Item(number) => *children.get(*number)?,
+            // A field's value starts after its name and a colon.
             Step::Field(name) => children.into_iter().find_map(|part| {
                 let rest = text[part..].strip_prefix(name.as_str())?.trim_start();
                 rest.strip_prefix(':').map(|value| text.len() - value.trim_start().len())
@@ -44,14 +45,17 @@ fn children(text: &str, from: usize) -> Vec<usize> {
     let mut depth = 0_usize;
     let mut expects_child = false;
     let mut at = from;
+
     while let Some(ch) = text[at..].chars().next() {
         let (size, is_blank) = token(&text[at..]);
         let ends = matches!(ch, ')' | ']' | '}');
         if !is_blank {
+            // A child starts at the first token after the value's opening bracket, or after one of its own commas.
             if depth == 1 && expects_child && !ends && ch != ',' {
                 children.push(at);
                 expects_child = false;
             }
+
             match ch {
                 '(' | '[' | '{' => {
                     depth += 1;
@@ -61,6 +65,7 @@ fn children(text: &str, from: usize) -> Vec<usize> {
                 ',' => expects_child |= depth == 1,
                 _ => {}
             }
+
             // The value has ended, or has no children.
             if depth == 0 && (ends || ch == ',') {
                 break;
@@ -80,10 +85,13 @@ fn token(text: &str) -> (usize, bool) {
     if text.starts_with("/*") {
         return (upto("*/"), true);
     }
+
     let ch = text.chars().next().unwrap_or_default();
     if ch != '"' {
         return (ch.len_utf8(), ch.is_whitespace());
     }
+
+    // A string ends at the next quote that no backslash escapes.
     let mut is_escaped = false;
     let end = text[1..].find(|ch| {
         let ends = ch == '"' && !is_escaped;

@@ -55,8 +55,8 @@ pub struct Scenario<C, A, W> {
     /// The administrative operations.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<ScheduledAdminOperation<W>>,
-    /// A node that is kept stale until the faults heal. [`crate::system::System::is_news`] selects the messages
-    /// withheld from it.
+    /// A node that is kept stale until the faults heal. [`System::is_news`](crate::low_level::system::System::is_news)
+    /// selects the messages withheld from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stale: Option<u32>,
     /// Nodes that stay partitioned for a while after all other faults heal. The rest of the cluster must converge and
@@ -273,6 +273,7 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scen
         let nodes = self.cluster.nodes();
         within("cluster.nodes", nodes, 1..=MAX_NODES)?;
         self.cluster.check(self.changes.len())?;
+
         let clocks = self.cluster.clocks();
         if clocks.len() > nodes as usize {
             let what = format!("cluster.clocks has {} clocks, but nodes is {nodes}", clocks.len());
@@ -280,15 +281,18 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scen
         }
         check_each("cluster.clocks", clocks, check_clock)?;
         range_us("cluster.sync_us", self.cluster.sync_us())?;
+
         check_each("network.links", &self.network.links, |(from, to, link)| {
             self.check_node_exists(*from, "a link")?;
             self.check_node_exists(*to, "a link")?;
             check_link(link)
         })?;
         check_link(&self.network.usual).map_err(|error| error.in_field("network.usual"))?;
+
         within("heal_at_ms", self.heal_at_ms, 0..=MAX_MS)?;
         within("converge_within_ms", self.converge_within_ms, 1_000..=MAX_MS)?;
         self.check_firings()?;
+
         check_each("operations", &self.operations, |operation| {
             within("an operation's client", operation.client, 0..=MAX_CLIENTS)?;
             within("an operation's after_us", operation.after_us, 0..=MAX_US)?;
@@ -303,16 +307,14 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scen
     fn check_firings(&self) -> Validation {
         let firings = self.cluster.firings_per_second().saturating_mul(self.heal_at_ms) / 1_000;
         if firings <= MAX_FIRINGS {
-            Ok(())
-        } else {
-            invalid_field(
-                "heal_at_ms",
-                format!(
-                    "timers would fire {firings} times before heal_at_ms, but the limit is {MAX_FIRINGS}; lower \
-                     heal_at_ms or lengthen the timer intervals"
-                ),
-            )
+            return Ok(());
         }
+
+        let what = format!(
+            "timers would fire {firings} times before heal_at_ms, but the limit is {MAX_FIRINGS}; lower \
+             heal_at_ms or lengthen the timer intervals"
+        );
+        invalid_field("heal_at_ms", what)
     }
 
     /// Checks that a node exists. Each administrative operation may add one node.
@@ -323,6 +325,7 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scen
         if (1..=nodes).contains(&node) {
             return Ok(());
         }
+
         let joined = match changes {
             0 => String::new(),
             _ => format!(", those beyond {first} only if they join"),
@@ -356,13 +359,16 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scen
             within("a fault's for_ms", fault.for_ms, 0..=MAX_MS)?;
             fault.kind.check()
         })?;
+
         check_each("changes", &self.changes, |change| {
             within("a change's at_ms", change.at_ms, 0..=MAX_MS)?;
             change.kind.node().map_or(Ok(()), |node| self.check_node_exists(node, "a change"))
         })?;
+
         for sent in self.network.schedule.iter().flatten() {
             sent.fate.check().map_err(|error| error.in_field("network.schedule"))?;
         }
+
         if let Some(node) = self.stale {
             self.check_node_exists(node, "stale").map_err(|error| error.in_field("stale"))?;
         }
@@ -404,6 +410,7 @@ pub(super) fn parse_checked<T: DeserializeOwned>(
         column: error.span.end.col,
         why: error.code.to_string(),
     })?;
+
     check(&value).map_err(|invalid| match location::place(text, &invalid.path) {
         Some((line, column)) if !invalid.path.is_empty() => {
             ScenarioError::Text { line, column, why: invalid.what }
@@ -419,8 +426,10 @@ pub(super) fn check_each<'a, T>(
     items: &'a [T],
     mut check: impl FnMut(&'a T) -> Validation,
 ) -> Validation {
-    let mut items = items.iter().enumerate();
-    items.try_for_each(|(at, item)| check(item).map_err(|error| error.in_item(list, at)))
+    for (index, item) in items.iter().enumerate() {
+        check(item).map_err(|error| error.in_item(list, index))?;
+    }
+    Ok(())
 }
 
 fn check_clock(clock: &ClockSpec) -> Validation {

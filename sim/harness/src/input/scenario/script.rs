@@ -44,7 +44,7 @@ pub struct Wire {
     pub from: u32,
     /// The receiver.
     pub to: u32,
-    /// The message's name, as [`crate::system::System::message_name`] returns it.
+    /// The message's name, as [`System::message_name`](crate::low_level::system::System::message_name) returns it.
     pub says: String,
     /// The number of identical pending messages to skip, oldest first. A duplicate counts as sent when it was
     /// duplicated.

@@ -25,10 +25,10 @@ impl ValidationError {
         self
     }
 
-    /// Prefixes the error's path with item `place` of the field `list`.
+    /// Prefixes the error's path with item `index` of the field `list`.
     #[must_use]
-    pub fn in_item(mut self, list: &str, place: usize) -> Self {
-        self.path.insert(0, Step::Item(place));
+    pub fn in_item(mut self, list: &str, index: usize) -> Self {
+        self.path.insert(0, Step::Item(index));
         self.in_field(list)
     }
 }
@@ -63,24 +63,22 @@ pub fn within<T: PartialOrd + Display>(
     range: std::ops::RangeInclusive<T>,
 ) -> Validation {
     if range.contains(&number) {
-        Ok(())
-    } else {
-        let min = range.start();
-        let max = range.end();
-        invalid_field(name, format!("{name} is {number}, but must be from {min} to {max}"))
+        return Ok(());
     }
+
+    let min = range.start();
+    let max = range.end();
+    invalid_field(name, format!("{name} is {number}, but must be from {min} to {max}"))
 }
 
 /// Checks that `(from, to)` is an ordered range of microseconds that ends at or before [`MAX_US`].
 pub fn range_us(name: &str, (from, to): (u64, u64)) -> Validation {
     if from <= to && to <= MAX_US {
-        Ok(())
-    } else {
-        invalid_field(
-            name,
-            format!("{name}: ({from}, {to}) is not a range of microseconds up to {MAX_US}"),
-        )
+        return Ok(());
     }
+
+    let what = format!("{name}: ({from}, {to}) is not a range of microseconds up to {MAX_US}");
+    invalid_field(name, what)
 }
 
 /// Checks that the loss, duplication and reordering rates are at most 1,000 thousandths.
