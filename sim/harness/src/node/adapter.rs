@@ -159,6 +159,7 @@ impl Host {
         if self.process().is_none() {
             return;
         }
+
         self.prepare(world);
         let _entered = self.link.enter();
         let result = self.node.step(input);
@@ -204,12 +205,15 @@ impl Host {
         let Outputs { outgoing, records } = &mut self.outputs;
         let Effects { timers, notes, assertions, hints, conflicts, mut guest, .. } =
             std::mem::take(&mut self.node.context_mut().effects);
+
         if let Some(guest) = &mut guest {
             world.0.borrow_mut().marks = std::mem::take(&mut guest.marks);
         }
         if self.link.has_exited.take() {
             world.0.borrow_mut().has_exited = true;
         }
+
+        // The observer runs after the step, and takes what it needs from this report.
         let escapes = if self.has_hooks { ambient::end_step() } else { Vec::new() };
         *self.report.get_mut() =
             StepReport { notes, assertions, conflicts, violation: result.err(), escapes, guest };
@@ -217,6 +221,7 @@ impl Host {
             world.note(hint);
         }
 
+        // In a counterexample the records wait for a timer, so that the script decides when they become durable.
         if self.is_counterexample && !records.is_empty() {
             world.set_timer(Timer::Fsync, 1);
             self.unsynced.append(records);
@@ -285,6 +290,7 @@ impl System for Adapter {
         let role = &setup.checks.roles[site.role];
         let mut context = setup.checks.context(id, setup.nodes, site);
         shared.seed_process(setup, world.now_us(), &mut context);
+
         let started_us = if setup.counterexample { 0 } else { world.0.borrow().started_us };
         context.platform = Platform {
             revision: setup.revision,
@@ -313,6 +319,7 @@ impl System for Adapter {
             report: RefCell::default(),
             keeps_notes: Cell::new(true),
         };
+
         host.prepare(&world);
         let _entered = host.link.enter();
 
@@ -418,14 +425,17 @@ impl Simpler for Adapter {
         let nodes = setup.nodes - 1;
         let fewer = (nodes >= named.max(setup.checks.min_nodes) && setup.roles.is_empty())
             .then(|| Cluster { nodes, ..setup.clone() });
+
         let (min, max) = setup.sync_us;
         let steady_disks = [min, max].map(|us| Cluster { sync_us: (us, us), ..setup.clone() });
         let perfect_clocks = Cluster { clocks: Vec::new(), ..setup.clone() };
+
         let fewer_fault_points = (0..setup.fault_points.len()).map(|index| {
             let mut cluster = setup.clone();
             cluster.fault_points.remove(index);
             cluster
         });
+
         fewer
             .into_iter()
             .chain(fewer_fault_points)

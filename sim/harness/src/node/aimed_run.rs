@@ -96,6 +96,8 @@ impl Settings {
         if checks.is_async() {
             add_stream_resets(&mut plan);
         }
+
+        // The generators above add faults of any kind, so this comes after all of them.
         plan.extension.faults.retain(|fault| self.allows(fault.kind.name()));
         plan.extension.aimed.faults.retain(|fault| self.allows(fault.name()));
         plan.extension.aimed.has_hot_spots &= self.allows(PlannedKind::HOT_SPOT);
@@ -173,7 +175,8 @@ impl Settings {
         let mut plan = Plan::from(self.scenario(seed, checks));
         plan.faults.clear();
         self.speed_up(&mut plan, random);
-        plan.network.usual.latency_us.1 = self.max_latency_us.min(1_000);
+        let (_, max_latency_us) = &mut plan.network.usual.latency_us;
+        *max_latency_us = self.max_latency_us.min(1_000);
         plan.cluster.sync_us = SYNC_US[1];
 
         plan.extension.aimed = Aiming {
@@ -210,11 +213,8 @@ impl Settings {
         }
 
         let at_us = random.random_range(0..self.load_ms * 1_000);
-        Some(plan.with_fault(PlannedFault::new(
-            at_us,
-            outage_ms * 1_000,
-            pick(&kinds, &mut random),
-        )))
+        let kind = pick(&kinds, &mut random);
+        Some(plan.with_fault(PlannedFault::new(at_us, outage_ms * 1_000, kind)))
     }
 
     /// Makes the cluster quick enough to get from one rare step to the next.
@@ -264,6 +264,7 @@ fn add_stream_resets(plan: &mut Plan) {
     for _ in 0..random.random_range(1..=max_resets) {
         let at_us = random.random_range(0..plan.heal_at_ms * 1_000);
         let node = random.random_range(1..=nodes);
+        // The offset is below `nodes - 1`, so the peer is another node.
         let peer = (node + random.random_range(0..nodes - 1)) % nodes + 1;
 
         let ends = [(node, peer), (peer, node)];

@@ -37,6 +37,30 @@ pub(crate) const FILES: &str = "a node used files";
 /// The interval at which a run with a story polls the goals under faults, in microseconds.
 const STORY_POLL_US: u64 = 50_000;
 
+/// The writes among the final requests.
+#[derive(Default)]
+struct FinalWrites {
+    /// Those for the rest of the cluster, while some nodes are cut off.
+    while_cut_off: Vec<BoxedRequest>,
+    /// Those for the entire cluster.
+    when_healed: Vec<BoxedRequest>,
+}
+
+impl FinalWrites {
+    fn contains(&self, request: &BoxedRequest) -> bool {
+        self.while_cut_off.contains(request) || self.when_healed.contains(request)
+    }
+}
+
+/// The number of messages that the nodes have sent.
+#[derive(Default)]
+struct Traffic {
+    messages: u64,
+    /// The time of the poll that first saw this number.
+    since_us: u64,
+}
+
+/// The operator of one run.
 pub(crate) struct Auditor {
     seed: u64,
     pub(super) shared: Rc<Shared>,
@@ -52,8 +76,7 @@ pub(crate) struct Auditor {
     unmet_since: Option<u64>,
     cluster: Cluster,
     operations: u64,
-    /// The final writes while nodes are cut off, and those for the entire cluster.
-    writes: [Vec<BoxedRequest>; 2],
+    writes: FinalWrites,
     /// Whether the final writes have yet to be read back. Linearizability makes that needless, and a clock jump unsound.
     reads_back: bool,
     /// The index of the first operation of the entire cluster's audit.
@@ -63,8 +86,7 @@ pub(crate) struct Auditor {
     /// The goal that was last found unmet.
     last_unmet: String,
     has_relapsed: bool,
-    /// The number of messages sent, and the time of the poll that first saw it.
-    traffic: (u64, u64),
+    traffic: Traffic,
 }
 
 impl HasOperator for Adapter {
@@ -102,11 +124,15 @@ impl Auditor {
         if !checks.every_node_serves {
             nodes.truncate(1);
         }
+
         let reads = final_reads(checks.spec(), self.seed, self.operations, &checks.rejected);
         let reads =
             nodes.iter().flat_map(|node| reads.iter().map(|read| (*node, Call(read.clone()))));
         let mut requests: Vec<_> = reads.collect();
-        for write in &self.writes[usize::from(cut_off.is_empty())] {
+
+        let writes =
+            if cut_off.is_empty() { &self.writes.when_healed } else { &self.writes.while_cut_off };
+        for write in writes {
             // The run may have reached a state that the sample has not, such as a full queue.
             let earlier = history
                 .iter()
@@ -128,20 +154,24 @@ impl Operator<Adapter> for Auditor {
     fn new(scenario: &ScenarioOf<Adapter>) -> Self {
         let seed = scenario.seed;
         let cluster = scenario.cluster.clone();
-        let used = cluster.final_writes_above.filter(|_| cluster.checks.is_audited());
         let checks = &cluster.checks;
+
+        let used = cluster.final_writes_above.filter(|_| checks.is_audited());
         let writes = used.map(|used| {
             let first = final_writes(checks.spec(), seed, used.into(), &checks.rejected);
             if scenario.cut_off.is_empty() {
-                return [Vec::new(), first];
+                return FinalWrites { while_cut_off: Vec::new(), when_healed: first };
             }
-            [first, final_writes(checks.spec(), seed, u64::from(used) + 1, &checks.rejected)]
+            let second = final_writes(checks.spec(), seed, u64::from(used) + 1, &checks.rejected);
+            FinalWrites { while_cut_off: first, when_healed: second }
         });
+
         let reads_back = used.is_some()
             && !checks.checks_history()
             && checks.compares_replicas()
             && !cluster.counterexample
             && !scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::ClockJump(..)));
+
         let mut auditor = Self {
             seed,
             shared: Shared::new(scenario),
@@ -159,8 +189,9 @@ impl Operator<Adapter> for Auditor {
             met_since: None,
             last_unmet: String::new(),
             has_relapsed: false,
-            traffic: (0, 0),
+            traffic: Traffic::default(),
         };
+
         for fault in &scenario.faults {
             auditor.record_outage(&fault.kind, fault.at_ms * 1_000, fault.for_ms * 1_000);
         }
@@ -223,10 +254,13 @@ impl Operator<Adapter> for Auditor {
         if self.shared.is_admin_busy.get() {
             return Some("an administrative step has not ended".into());
         }
-        if self.traffic.0 != world.sent_by_nodes {
-            self.traffic = (world.sent_by_nodes, world.at());
+
+        if self.traffic.messages != world.sent_by_nodes {
+            self.traffic = Traffic { messages: world.sent_by_nodes, since_us: world.at() };
         }
-        let missed = self.cluster.checks.quiet_us.filter(|us| world.at() - self.traffic.1 < *us);
+        let is_too_soon = |period_us: &u64| world.at() - self.traffic.since_us < *period_us;
+        let missed = self.cluster.checks.quiet_us.filter(is_too_soon);
+
         self.unsettled_without(world, &[]).or_else(|| missed.map(not_quiet))
     }
 
@@ -234,6 +268,8 @@ impl Operator<Adapter> for Auditor {
         if self.cluster.checks.goals.is_empty() {
             return None;
         }
+
+        // Goals may hold for a moment by chance, so they must hold at every poll for `STABLE_US`.
         if let Some(unmet) = self.poll_goals(world, cut_off) {
             self.has_relapsed |= self.met_since.take().is_some();
             self.last_unmet = unmet;
@@ -280,6 +316,8 @@ impl Operator<Adapter> for Auditor {
         let Some(last) = history.last().filter(|_| std::mem::take(&mut self.reads_back)) else {
             return Vec::new();
         };
+
+        // The reads of one node are repeated, at the node that has served the last final request.
         let mut requests = self.requests(history, &[]);
         let first = requests.first().map(|(node, _)| *node);
         requests.retain(|(node, call)| Some(*node) == first && !self.repeats(call));
@@ -291,12 +329,11 @@ impl Operator<Adapter> for Auditor {
     }
 
     fn may_redirect(&self, Call(request): &Call) -> bool {
-        !self.cluster.checks.every_node_serves
-            || self.writes.iter().any(|writes| writes.contains(request))
+        !self.cluster.checks.every_node_serves || self.writes.contains(request)
     }
 
     fn repeats(&self, Call(request): &Call) -> bool {
-        self.writes.iter().any(|writes| writes.contains(request))
+        self.writes.contains(request)
     }
 
     fn over(&mut self, world: &mut World<Adapter>, _: &[&FaultKind]) {
@@ -305,17 +342,19 @@ impl Operator<Adapter> for Auditor {
         for name in checks.goals.iter().map(|(name, _)| *name).chain(quiet) {
             world.tally.add_checks(format!("eventually {name}"), 1);
         }
+
         if world.hosts.nodes().any(|id| world.hosts.node(id).is_some_and(|host| host.has_timers)) {
             world.tally.sometimes(TIMERS);
         }
         if world.hosts.nodes().any(|id| world.volume(id).is_some_and(|volume| volume.is_used())) {
             world.tally.sometimes(FILES);
         }
+
         if let Some(directory) = &checks.files_to {
             export_files(world, &self.cluster, directory);
         }
-        stats::count_outage(self.longest_outage_us, &mut world.tally);
 
+        stats::count_outage(self.longest_outage_us, &mut world.tally);
         self.shared.link.fault_points.borrow().add_to(&mut world.tally);
 
         let at = world.at();

@@ -327,6 +327,7 @@ pub(crate) fn agreement<N: Node, V: PartialEq + Debug>(
             running.iter().filter_map(|it| Some((it.id, view(it.node.downcast_ref()?))));
         let (first_id, first) = views.next()?;
         let (other_id, other) = views.find(|(_, other)| *other != first)?;
+
         Some(format!(
             "the replicas differ: n{first_id} has {}, and n{other_id} has {}",
             abridged(&first, 200),

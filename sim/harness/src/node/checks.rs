@@ -237,6 +237,7 @@ impl Checks {
             within(name, us.unwrap_or(0) / 1_000, 0..=3_600_000)
                 .map_err(|error| error.to_string())?;
         }
+
         for role in self.roles.iter() {
             (role.node_type.check_build)()?;
         }
@@ -245,26 +246,42 @@ impl Checks {
             return Err(NO_HOOKS.into());
         }
 
+        if self.quiet_us == Some(0) {
+            return Err("goes_quiet needs a period above zero".into());
+        }
+        if self.keeps_writes.is_some() && self.goals.is_empty() {
+            return Err(
+                "keeps_writes needs `converges` or `eventually`, which decide when it is checked"
+                    .into(),
+            );
+        }
+        self.validate_tolerance(nodes, has_partitions)
+    }
+
+    /// Checks that the nodes that remain under `tolerates` can make progress, and that something requires it.
+    fn validate_tolerance(&self, nodes: u32, has_partitions: bool) -> Result<(), String> {
         let cluster = count(nodes, "node");
         let tolerated = self.tolerated;
+        if tolerated >= nodes && self.is_plain() {
+            return Err(format!("tolerates({tolerated}) leaves no node in a cluster of {cluster}"));
+        }
+
+        // Under partitions, a linearizable system can serve on only one side, so the rest must be a majority.
         let needs_majority =
             has_partitions && self.is_audited() && self.checks_linearizability() && self.is_plain();
-        Err(if self.quiet_us == Some(0) {
-            "goes_quiet needs a period above zero".into()
-        } else if self.keeps_writes.is_some() && self.goals.is_empty() {
-            "keeps_writes needs `converges` or `eventually`, which decide when it is checked".into()
-        } else if tolerated >= nodes && self.is_plain() {
-            format!("tolerates({tolerated}) leaves no node in a cluster of {cluster}")
-        } else if needs_majority && 2 * tolerated >= nodes {
-            format!(
+        if needs_majority && 2 * tolerated >= nodes {
+            return Err(format!(
                 "tolerates({tolerated}) leaves no majority in a cluster of {cluster}; a linearizable system needs {}",
                 2 * tolerated + 1
-            )
-        } else if tolerated > 0 && !self.is_audited() && self.goals.is_empty() {
-            "tolerates has nothing to check; it needs clients and `liveness`, or `eventually` or `converges`".into()
-        } else {
-            return Ok(());
-        })
+            ));
+        }
+
+        if tolerated > 0 && !self.is_audited() && self.goals.is_empty() {
+            return Err(
+                "tolerates has nothing to check; it needs clients and `liveness`, or `eventually` or `converges`".into(),
+            );
+        }
+        Ok(())
     }
 
     fn validate_workload(&self) -> Result<(), String> {
@@ -310,8 +327,8 @@ impl Checks {
 
     /// Describes the checks, so that the shards of a sweep can be compared.
     pub(crate) fn identity(&self) -> String {
-        let predicates = self.always.iter().chain(&self.sometimes).map(|it| it.0);
-        let names: Vec<_> = predicates.chain(self.goals.iter().map(|it| it.0)).collect();
+        let predicates = self.always.iter().chain(&self.sometimes).map(|(name, _)| *name);
+        let names: Vec<_> = predicates.chain(self.goals.iter().map(|(name, _)| *name)).collect();
         let limits = [self.linearizability, self.liveness_us, self.quiet_us];
         let switches = [
             self.every_node_serves,
@@ -320,6 +337,7 @@ impl Checks {
             self.has_hooks,
         ];
         let roles: Vec<_> = self.roles.iter().map(RoleOptions::identity).collect();
+
         format!(
             "{:?}",
             (names, limits, switches, self.tolerated, &self.rejected, roles, self.spec.name)
@@ -328,10 +346,10 @@ impl Checks {
 
     /// Fails if a flag has not been read, which catches a misspelling.
     pub(crate) fn check_flags(&self, is_read: impl Fn(&str) -> bool) -> Result<(), String> {
-        let unread = self.flags.iter().find(|flag| !is_read(flag));
-        unread.map_or(Ok(()), |flag| {
-            Err(format!("the flag {flag:?} is set, but no node has read it"))
-        })
+        match self.flags.iter().find(|flag| !is_read(flag)) {
+            Some(flag) => Err(format!("the flag {flag:?} is set, but no node has read it")),
+            None => Ok(()),
+        }
     }
 
     /// Checks the invariants of the running nodes, after a step of `node`.
@@ -343,6 +361,7 @@ impl Checks {
         if self.always.is_empty() {
             return Ok(());
         }
+
         let violated = run_check(node, || self.always.iter().find(|(_, holds)| !holds(nodes)))?;
         let Some((name, _)) = violated else { return Ok(()) };
         Err(Violation::new(*name, format!("the invariant is false after a step of n{node}")))
@@ -359,6 +378,7 @@ impl Checks {
         else {
             return Ok(());
         };
+
         match linearizability::check_from(&initial_state(), history, budget) {
             Verdict::Linearizable => Ok(()),
             Verdict::Violation { key, window, explanation } => {

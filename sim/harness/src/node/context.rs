@@ -267,13 +267,14 @@ impl Context {
         if is_first {
             self.answers.insert(request, reply.clone());
         } else if self.answers.get(&request).is_some_and(|first| first != reply) {
+            // Without its first answer, a request is reported only once.
             self.answers.remove(&request);
             self.effects.conflicts.push(request);
         }
         Ok(is_first)
     }
 
-    /// Tells the watchdog that a step begins. Fails if the step is known not to return.
+    /// Reports to the watchdog that a step begins. Fails if the step is known not to return.
     pub(super) fn begin_step(&self) -> Result<(), Violation> {
         self.progress.count();
         if let Some(step) = self.progress.reached() {

@@ -40,6 +40,7 @@ impl FaultPoints {
 
     /// Returns whether a point fires at this call. Each has a stream of its own, so disabling one leaves the others alone.
     pub(crate) fn fires(&mut self, name: &'static str) -> bool {
+        // Draw 0 decides whether the point is enabled, draw 1 its chance, and the later draws one call each.
         let draw = |index| derive_seed([self.seed, xxh3_64(name.as_bytes()), index]);
         let is_enabled = match &self.enabled {
             Some(names) => names.iter().any(|enabled| enabled == name),

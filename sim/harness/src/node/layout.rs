@@ -28,7 +28,11 @@ impl Layout<'_> {
             let roles = self.roles.iter().zip(&self.topology.0);
             roles.filter(|(role, _)| is_counted(role.purpose)).map(|(_, size)| size.hosts()).sum()
         };
-        1 + count(&|other| other < purpose)..1 + count(&|other| other <= purpose)
+
+        // Roles are sorted by purpose, so these hosts follow those of all earlier purposes.
+        let start = 1 + count(&|other| other < purpose);
+        let end = 1 + count(&|other| other <= purpose);
+        start..end
     }
 
     pub(crate) fn servers(&self) -> u32 {

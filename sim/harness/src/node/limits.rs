@@ -33,21 +33,28 @@ impl<M: Debug> Debug for Hashed<M> {
     }
 }
 
+/// A writer that hashes its text, and counts the bytes.
+struct HashingWriter<'a, H> {
+    hasher: &'a mut H,
+    bytes: usize,
+}
+
+impl<H: Hasher> fmt::Write for HashingWriter<'_, H> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.hasher.write(text.as_bytes());
+        self.bytes += text.len();
+        Ok(())
+    }
+}
+
 impl<M: Debug> Hash for Hashed<M> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        struct Sink<'a, H>(&'a mut H, usize);
-        impl<H: Hasher> fmt::Write for Sink<'_, H> {
-            fn write_str(&mut self, text: &str) -> fmt::Result {
-                self.0.write(text.as_bytes());
-                self.1 += text.len();
-                Ok(())
-            }
-        }
-        let mut sink = Sink(hasher, 0);
-        let _ = write!(sink, "{:?}", self.0);
-        let largest = LARGEST_MESSAGE.replace(LARGEST_MESSAGE.get().max(sink.1));
-        let bytes = if sink.1 > largest { sink.1 } else { sink.1 / STEADY_DIVISOR };
-        count_traffic(bytes);
+        let mut writer = HashingWriter { hasher, bytes: 0 };
+        let _ = write!(writer, "{:?}", self.0);
+        let bytes = writer.bytes;
+
+        let earlier_max = LARGEST_MESSAGE.replace(LARGEST_MESSAGE.get().max(bytes));
+        count_traffic(if bytes > earlier_max { bytes } else { bytes / STEADY_DIVISOR });
     }
 }
 

@@ -167,6 +167,7 @@ impl Membership {
                 break;
             }
 
+            // A group is picked first, so that a kind of step is no more likely for having many nodes.
             let kind = pick(&pick(&groups, random), random);
             self.apply(&kind);
             steps.push(ScheduledAdminOperation { at_ms, kind });

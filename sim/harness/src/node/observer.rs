@@ -41,20 +41,19 @@ pub(crate) struct Observer {
 #[derive(Default)]
 struct Restart {
     first_us: Option<u64>,
-    /// A node that recovers no record cannot tell that it has restarted.
+    /// A node that recovers no record cannot detect that it has restarted.
     with_records_us: Option<u64>,
 }
 
 impl Observer {
     /// Returns the time by which every node had restarted, with records if it has any.
     pub(super) fn restarted_us(&self, has_records: impl Fn(u32) -> bool) -> Option<u64> {
-        self.restarts.iter().try_fold(0, |latest, (node, restart)| {
-            Some(latest.max(if has_records(*node) {
-                restart.with_records_us?
-            } else {
-                restart.first_us?
-            }))
-        })
+        let mut latest_us = 0;
+        for (node, restart) in &self.restarts {
+            let at_us = if has_records(*node) { restart.with_records_us } else { restart.first_us };
+            latest_us = latest_us.max(at_us?);
+        }
+        Some(latest_us)
     }
 }
 
@@ -67,59 +66,65 @@ impl Invariant<Adapter> for Observer {
         (Self::default(), None)
     }
 
-    fn started(
-        &mut self,
-        scene: &mut StepContext<'_, Adapter>,
-        node: u32,
-    ) -> Result<(), Violation> {
+    fn started(&mut self, step: &mut StepContext<'_, Adapter>, node: u32) -> Result<(), Violation> {
         self.statuses.remove(&node);
+
+        // The first start only creates the entry.
         let record = |restart: &mut Restart| {
-            restart.first_us.get_or_insert(scene.at_us);
-            if scene.hosts.node(node).is_some_and(|host| host.context().synced > 0) {
-                restart.with_records_us.get_or_insert(scene.at_us);
+            restart.first_us.get_or_insert(step.at_us);
+            if step.hosts.node(node).is_some_and(|host| host.context().synced > 0) {
+                restart.with_records_us.get_or_insert(step.at_us);
             }
         };
         self.restarts.entry(node).and_modify(record).or_default();
-        self.stepped(scene, node, 0)
+
+        self.stepped(step, node, 0)
     }
 
     fn stepped(
         &mut self,
-        scene: &mut StepContext<'_, Adapter>,
+        step: &mut StepContext<'_, Adapter>,
         node: u32,
         _: usize,
     ) -> Result<(), Violation> {
-        let hosts = scene.hosts;
-        let checks = &scene.setup.checks;
+        let hosts = step.hosts;
+        let checks = &step.setup.checks;
         let Some(host) = hosts.node(node) else { return Ok(()) };
         let StepReport { notes, mut assertions, conflicts, violation, escapes, guest } =
             host.report.take();
-        host.keeps_notes.set(scene.log.keeps_text());
+        host.keeps_notes.set(step.log.keeps_text());
+
+        // The step's output is recorded before any check, so that the story of a failing step is complete.
         for (flag, _) in host.context().flags.iter().filter(|(_, is_read)| is_read.take()) {
-            scene.tally.add_checks(format!("{FLAG}{flag}"), 1);
+            step.tally.add_checks(format!("{FLAG}{flag}"), 1);
         }
         if let Some(guest) = guest {
             if let Some(digest) = guest.digest {
-                scene.log.record_digest(scene.at_us, node, digest, &guest.lines);
+                step.log.record_digest(step.at_us, node, digest, &guest.lines);
             }
             for gap in guest.gaps {
-                scene.tally.add_checks(format!("{}{gap}", escapes::NOT_CHECKED), 1);
+                step.tally.add_checks(format!("{}{gap}", escapes::NOT_CHECKED), 1);
             }
         }
         for text in notes {
-            scene.log.annotate(scene.at_us, || Annotation::Note { node, text });
+            step.log.annotate(step.at_us, || Annotation::Note { node, text });
         }
+
         // With hooks, each hash map that `status` creates changes the order of later ones, so every run must call it.
-        if (scene.log.keeps_text() || checks.has_hooks)
+        if (step.log.keeps_text() || checks.has_hooks)
             && !host.link.volume.has_struck()
             && let Some(text) = host.process().and_then(status_of)
             && self.statuses.insert(node, text.clone()).as_ref() != Some(&text)
         {
-            scene.log.annotate(scene.at_us, || Annotation::Status { node, text });
+            step.log.annotate(step.at_us, || Annotation::Status { node, text });
         }
-        escapes::check(node, &escapes, checks.allows_real_io, scene.tally)?;
-        violation.map_or(Ok(()), Err)?;
-        check_replies(scene, node, &conflicts)?;
+
+        escapes::check(node, &escapes, checks.allows_real_io, step.tally)?;
+        if let Some(violation) = violation {
+            return Err(violation);
+        }
+        check_replies(step, node, &conflicts)?;
+
         self.steps += 1;
         if self.steps > checks.max_steps {
             let message = format!(
@@ -128,19 +133,21 @@ impl Invariant<Adapter> for Observer {
             );
             return Err(Violation::new(STEP_LIMIT, message));
         }
+
         if !(checks.always.is_empty() && checks.sometimes.is_empty()) {
-            let nodes = running_nodes(hosts, scene.at_us, |_| true);
+            let nodes = running_nodes(hosts, step.at_us, |_| true);
             checks.check_invariants(&nodes, node)?;
             let conditions = checks.sometimes.iter().map(|(name, holds)| (*name, holds(&nodes)));
             run_check(node, || assertions.extend(conditions))?;
 
             for (name, _) in &checks.always {
-                scene.tally.add_checks(*name, 1);
+                step.tally.add_checks(*name, 1);
             }
         }
+
         for (name, is_true) in assertions {
-            scene.tally.add_checks(format!("{SOMETIMES}{name}"), 1);
-            scene.tally.add_many(Topic::Event, name, u64::from(is_true));
+            step.tally.add_checks(format!("{SOMETIMES}{name}"), 1);
+            step.tally.add_many(Topic::Event, name, u64::from(is_true));
         }
         Ok(())
     }
@@ -152,13 +159,13 @@ pub(super) fn status_of(process: &dyn ProcessView) -> Option<String> {
 }
 
 fn check_replies(
-    scene: &mut StepContext<'_, Adapter>,
+    step: &mut StepContext<'_, Adapter>,
     node: u32,
     conflicts: &[RequestId],
 ) -> Result<(), Violation> {
     let Some(request) = conflicts.first() else { return Ok(()) };
-    scene.tally.add_many(Topic::Event, CONFLICTING_REPLY, conflicts.len() as u64);
-    if scene.setup.checks.consistent_replies {
+    step.tally.add_many(Topic::Event, CONFLICTING_REPLY, conflicts.len() as u64);
+    if step.setup.checks.consistent_replies {
         let message = format!("n{node} gave operation {request} a second, different reply");
         return Err(Violation::new(CONFLICTING_REPLY, message));
     }

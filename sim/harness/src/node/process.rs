@@ -264,6 +264,7 @@ impl<N: Node> Process<N> {
         let mut leaving = take(&mut io.spare);
         let mut loopback = VecDeque::new();
 
+        // Each round routes the outputs of one call of the node, and then delivers one of its messages to itself.
         for count in 0.. {
             self.ledger.appended = io.context.appended;
             if !io.held.is_empty() {
@@ -297,13 +298,15 @@ impl<N: Node> Process<N> {
 
 /// Checks the limits on a node's message to itself, which follows `earlier` ones in its step.
 fn check_loopback(id: NodeId, earlier: usize, message: &dyn Debug) -> Result<(), Violation> {
+    if earlier >= MAX_LOOPBACK {
+        let error = format!("n{id} sent more than {MAX_LOOPBACK} messages to itself in one step");
+        return Err(Violation::new(MISUSE, error));
+    }
+
     let max_bytes = MAX_TRAFFIC as usize;
-    let error = if earlier >= MAX_LOOPBACK {
-        format!("n{id} sent more than {MAX_LOOPBACK} messages to itself in one step")
-    } else if earlier > UNMEASURED_LOOPBACK && abridged(message, max_bytes).len() > max_bytes {
-        format!("n{id} sent itself a message of more than {max_bytes} bytes")
-    } else {
-        return Ok(());
-    };
-    Err(Violation::new(MISUSE, error))
+    if earlier > UNMEASURED_LOOPBACK && abridged(message, max_bytes).len() > max_bytes {
+        let error = format!("n{id} sent itself a message of more than {max_bytes} bytes");
+        return Err(Violation::new(MISUSE, error));
+    }
+    Ok(())
 }

@@ -66,6 +66,7 @@ impl Settings {
         aiming.max_faults = Some(MAX_AIMED);
         aiming.files.max_crashes =
             Some(if plan.scenario.cluster.nodes == 1 { 4 } else { MAX_FILE_CRASHES });
+
         let outages = if aiming.is_active() { 1 } else { random.random_range(1..=MAX_OUTAGES) };
         for _ in 0..outages {
             self.add_outage(plan, &mut random);
@@ -73,6 +74,7 @@ impl Settings {
         self.add_upgrades(plan, &mut random);
     }
 
+    /// Gives the plan a fast network with at most a little loss, and fast disks.
     fn calm_the_platform(&self, plan: &mut Plan, random: &mut Random) {
         let is_lossy = random.random_bool(LOSSY_SHARE);
         let usual = &mut plan.network.usual;
@@ -87,6 +89,7 @@ impl Settings {
         plan.cluster.sync_us = pick(&SYNC_US[..2], random);
     }
 
+    /// Takes one server, or all of them, out of service for a part of the load.
     fn add_outage(&self, plan: &mut Plan, random: &mut Random) {
         let layout = plan.cluster.layout();
         let servers: Vec<u32> = layout.hosts_for(Purpose::Server).collect();
@@ -99,6 +102,7 @@ impl Settings {
         if roles.is_empty() {
             return;
         }
+
         let role = pick(&roles, random);
         let node = random.random_range(layout.topology.initial(role));
 
@@ -130,9 +134,9 @@ impl Settings {
             }
             Outage::PowerFailure | Outage::Isolation => vec![crash],
         };
-        plan.extension
-            .faults
-            .extend(faults.into_iter().filter(|fault| self.allows(fault.kind.name())));
+
+        let allowed = faults.into_iter().filter(|fault| self.allows(fault.kind.name()));
+        plan.extension.faults.extend(allowed);
     }
 
     /// Upgrades the nodes of the roles that have a newer program, one after another.
@@ -177,8 +181,7 @@ fn thin_out_faults(plan: &mut Plan, random: &mut Random) {
     let mut sampled: Vec<_> = plan.extension.faults.extract_if(.., is_sampled).collect();
     thin_out(&mut sampled, MAX_OTHER_FAULTS, random);
     for fault in sampled {
-        plan.extension
-            .faults
-            .push(PlannedFault { for_us: fault.for_us.min(max_ms * 1_000), ..fault });
+        let for_us = fault.for_us.min(max_ms * 1_000);
+        plan.extension.faults.push(PlannedFault { for_us, ..fault });
     }
 }

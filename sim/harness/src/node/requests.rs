@@ -61,9 +61,11 @@ pub(crate) fn final_writes(
     let mut sample = Vec::new();
     for index in 0..SAMPLES {
         sample.push((spec.generate)(&mut random, 1 + index % used.max(1)));
+        // The sample reuses the values of the run. A candidate takes one beyond them, so that it writes a new one.
         let request = (spec.generate)(&mut random, used + 2 + kinds.len() as u64);
         kinds.entry(kind(&request)).or_insert(request);
     }
+
     kinds.retain(|kind, write| {
         !rejected.contains(&kind.as_str()) && always_changes(spec, write, sample.iter())
     });

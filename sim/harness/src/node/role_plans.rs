@@ -99,6 +99,7 @@ pub(super) fn cut_off_nodes(layout: &Layout<'_>, random: &mut Random) -> Vec<u32
     let mut cut_off = Vec::new();
     for (index, role) in layout.roles.iter().enumerate().filter(|(_, role)| role.tolerated > 0) {
         let mut nodes: Vec<u32> = layout.topology.initial(index).collect();
+        // The largest number is the hardest case, so it gets more than half of the runs.
         let count = random.random_range(1..=2 * role.tolerated).min(role.tolerated);
         while nodes.len() > count as usize {
             nodes.remove(random.random_range(0..nodes.len()));
@@ -121,6 +122,7 @@ pub(crate) fn fit_to_roles(plan: &mut Plan) {
     for operation in operations {
         operation.node = layout.route(operation.node);
     }
+
     let restrict = |fault: Fault| Some(Fault { kind: layout.restrict_basic(fault.kind)?, ..fault });
     *faults = faults.drain(..).filter_map(restrict).collect();
     extension.faults.retain_mut(|fault| {

@@ -37,10 +37,14 @@ use crate::{
     workload::Dependency,
 };
 
-/// The plan of a run, and the seed that generated it, if any.
-type Origin = (Plan, Option<u64>);
+/// What is needed to repeat a run that hangs.
+pub(crate) struct Origin {
+    plan: Plan,
+    /// The seed that generated the plan, if any.
+    seed: Option<u64>,
+}
 
-/// The means to run plans while a watchdog looks for a step that does not return.
+/// The means to run plans while a watchdog polls for a step that does not return.
 pub(crate) struct Runner {
     pub(crate) watchdog: Arc<Watchdog<Origin>>,
     /// The step before which every run stops, because it does not return.
@@ -81,17 +85,18 @@ impl Runner {
     /// Repeats a run up to the step that does not return, and reports it.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn report_hung(checks: &Checks, output: &Output, hung: Hung<Origin>) -> Box<Failure> {
-        let Hung { input, step, .. } = hung;
-        let seed = input.1;
+        let Hung { input: origin, step, .. } = hung;
+        let seed = origin.seed;
         let mut violation = step.violation();
-        violation.what = with_node_names(&violation.what, &input.0.cluster.node_names());
+        violation.what = with_node_names(&violation.what, &origin.plan.cluster.node_names());
         if step.activity == Activity::Callback {
             // A story needs the callbacks too.
             let replay = seed.map(|seed| output.seed_command(seed));
             return Box::new(Failure { seed, replay, ..*Box::<Failure>::from(violation) });
         }
-        let output = output.clone();
 
+        // The rerun fails just before the step, so that it has a story. It skips destructors, which may hang too.
+        let output = output.clone();
         let rerun = Watchdog::guard(checks.step_timeout, move |watchdog| {
             let violation = step.violation();
             let runner = Self {
@@ -100,8 +105,9 @@ impl Runner {
                 skips_destructors: true,
                 warm_up: OnceLock::new(),
             };
-            let plan = runner.pinned(&input.0);
-            runner.replay(&plan, &output.save(&plan, &violation, &output.scratch())?, &output)
+            let plan = runner.pinned(&origin.plan);
+            let path = output.save(&plan, &violation, &output.scratch())?;
+            runner.replay(&plan, &path, &output)
         });
 
         // The rerun of a nondeterministic node may pass, or hang elsewhere.
@@ -142,6 +148,7 @@ impl Runner {
         let progress = Progress::new(keep_text, self.fatal_step.clone(), self.skips_destructors);
         progress.attach();
         plan.cluster.checks.progress = progress.clone();
+
         // The limit belongs to the test, which may have gained goals since the scenario was saved.
         if let Some(limit_us) = plan.cluster.checks.convergence_us() {
             plan.converge_within_ms = (limit_us + plan.cluster.client_timeout_us) / 1_000;
@@ -153,33 +160,24 @@ impl Runner {
         }
         fit_to_roles(&mut plan);
 
-        let origin = Arc::new((plan, seed));
+        let origin = Arc::new(Origin { plan, seed });
         self.watchdog.watch(&progress, &origin);
-        let mut verdict = caught(|| run_limited(&origin.0, keep_text));
+        let mut verdict = caught(|| run_limited(&origin.plan, keep_text));
+
         if let Some(violation) = &mut verdict.violation
             && [RUNAWAY, STEP_LIMIT].contains(&violation.property)
         {
-            if !origin.0.cluster.checks.has_programs() {
+            if !origin.plan.cluster.checks.has_programs() {
                 progress.explain(violation);
             }
             omit_late_messages(&mut verdict.told);
         }
-        if let Some((violation, last)) = verdict.violation.as_mut().zip(verdict.history.last())
-            && violation.property == LIVENESS
-            && verdict
-                .history
-                .iter()
-                .filter(|op| op.client == AUDITOR && op.action == last.action)
-                .all(|op| matches!(op.outcome, Outcome::Failed(_)))
-            && last.client == AUDITOR
-        {
-            violation.what += ". If the rejection is intended, see `expects_rejection`";
-        }
+        explain_rejection(&mut verdict);
 
         if let Some(violation) = &mut verdict.violation {
-            violation.what = with_node_names(&violation.what, &origin.0.cluster.node_names());
+            violation.what = with_node_names(&violation.what, &origin.plan.cluster.node_names());
             if keep_text {
-                annotate_cycle(&origin.0, &mut verdict);
+                annotate_cycle(&origin.plan, &mut verdict);
             }
         }
         verdict
@@ -244,6 +242,22 @@ pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String,
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
 }
 
+/// Adds advice to a failure of liveness if every attempt at the last final request has failed, and none has timed out.
+#[cfg_attr(feature = "lazy-engine", inline)]
+fn explain_rejection(verdict: &mut Verdict<Adapter>) {
+    let Some(violation) = &mut verdict.violation else { return };
+    let Some(last) = verdict.history.last() else { return };
+    if violation.property != LIVENESS || last.client != AUDITOR {
+        return;
+    }
+
+    let mut attempts =
+        verdict.history.iter().filter(|op| op.client == AUDITOR && op.action == last.action);
+    if attempts.all(|op| matches!(op.outcome, Outcome::Failed(_))) {
+        violation.what += ". If the rejection is intended, see `expects_rejection`";
+    }
+}
+
 /// Adds the cycle of dependencies to the story of a run, if its workload has found one.
 #[cfg_attr(feature = "lazy-engine", inline)]
 fn annotate_cycle(plan: &Plan, verdict: &mut Verdict<Adapter>) {
@@ -259,23 +273,25 @@ fn annotate_cycle(plan: &Plan, verdict: &mut Verdict<Adapter>) {
 }
 
 /// Keeps only the first messages of a storm, because its story and report would otherwise take longer than its run.
-fn omit_late_messages(told: &mut StoryEvents<Adapter>) {
+fn omit_late_messages(events: &mut StoryEvents<Adapter>) {
     const MAX_EVENTS: usize = 10_000;
-    let Some((at, _)) = told.get(MAX_EVENTS) else { return };
+    let Some((at, _)) = events.get(MAX_EVENTS) else { return };
     let remark = (*at, StoryEvent::Said("phase", "later messages are omitted".into()));
-    let mut late = told.split_off(MAX_EVENTS);
+
+    let mut late = events.split_off(MAX_EVENTS);
     late.retain(|(_, event)| !matches!(event, StoryEvent::Sent(..) | StoryEvent::Arrived(..)));
-    told.extend([remark].into_iter().chain(late));
+    events.extend([remark].into_iter().chain(late));
 }
 
+/// Runs a plan, and fails it if its traffic or its pending events exceed their limits.
 #[cfg_attr(feature = "lazy-engine", inline)]
 fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let checks = &plan.cluster.checks;
     let nodes = u64::from(plan.cluster.nodes);
     let max_pending = checks.scaled(MAX_EFFECTS + 100 * nodes * nodes);
     let max_traffic = checks.scaled(MAX_TRAFFIC * nodes);
+
     let mut run = Run::of_plan(plan, keep_text);
-    let mut second = 0;
     run.world_mut().attach_volumes(plan.seed, &plan.extension.aimed);
     let mut director = Director::new(plan, &mut run);
     TRAFFIC.set(0);
@@ -285,10 +301,14 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     run.next_at();
     director.direct(&mut run);
 
+    let mut second = 0;
     while let Some(at) = run.next_at() {
-        if std::mem::replace(&mut second, at / 1_000_000) != second {
+        // The limit on traffic applies to each simulated second.
+        if at / 1_000_000 != second {
+            second = at / 1_000_000;
             TRAFFIC.set(0);
         }
+
         director.prepare(&run, at);
         run.advance(at);
         director.direct(&mut run);

@@ -196,13 +196,8 @@ impl Cluster {
     /// Checks that the roles are those of the test.
     fn check_roles(&self) -> Validation {
         let in_file: Vec<_> = self.roles.iter().map(|role| &role.name).collect();
-        let in_test: Vec<_> = self
-            .checks
-            .roles
-            .iter()
-            .filter(|_| !self.checks.is_plain())
-            .map(|role| &role.name)
-            .collect();
+        let named_roles = if self.checks.is_plain() { &[] } else { &self.checks.roles[..] };
+        let in_test: Vec<_> = named_roles.iter().map(|role| &role.name).collect();
         if in_file != in_test {
             return invalid_field(
                 "cluster.roles",
@@ -214,6 +209,7 @@ impl Cluster {
             within("a role's nodes", role.nodes, 1..=MAX_HOSTS)?;
             within("a role's spares", role.spares, 0..=MAX_HOSTS)?;
         }
+
         let hosts: u32 = self.roles.iter().map(RoleSize::hosts).sum();
         if !self.roles.is_empty() && hosts != self.nodes {
             return invalid_field(

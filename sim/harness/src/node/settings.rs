@@ -127,6 +127,7 @@ impl Settings {
     /// Adds the settings that all runs share.
     fn with_platform(&self, mut plan: Plan) -> Plan {
         plan.cluster.without_keepalive = !self.keepalive;
+
         if self.drift_ppm > 0 {
             let mut random = Random::new(plan.seed, "drift");
             let max = i64::from(self.drift_ppm);
@@ -136,10 +137,11 @@ impl Settings {
             };
             plan.cluster.clocks = (0..plan.cluster.nodes).map(clock).collect();
         }
+
         plan.extension.ordered_links = self.ordered_links;
         plan.cluster.draws_fault_points = true;
-
         plan.cluster.ordered_disks = !self.strict_disks;
+
         if plan.cluster.checks.has_programs() {
             self.fit_to_programs(&mut plan);
         }
@@ -154,31 +156,32 @@ impl Settings {
 
     /// Returns whether a kind of fault is on. A test that turns off a delay assumes a bound, which similar faults would break.
     pub(crate) fn allows(&self, name: &str) -> bool {
+        if self.disabled_faults.iter().any(|disabled| disabled.eq_ignore_ascii_case(name)) {
+            return false;
+        }
+
         let is_on = |fault: FaultName| self.allows(fault.name());
-        !self.disabled_faults.iter().any(|disabled| disabled.eq_ignore_ascii_case(name))
-            && match name {
-                PlannedKind::CLOG => is_on(FaultName::Slow) && is_on(FaultName::LongTail),
-                PlannedKind::STALLED_FSYNC => is_on(FaultName::SlowDisk),
-                PlannedKind::TASK_REORDERING => is_on(FaultName::Pause),
-                PlannedKind::LATE_DUPLICATE => {
-                    self.message_duplication
-                        && !self.ordered_links
-                        && self.allows(PlannedKind::CLOG)
-                }
-                PlannedKind::TORN_LOG | PlannedKind::PROCESS_CRASH | PlannedKind::GRACEFUL_STOP => {
-                    [FaultName::Crash, FaultName::CrashAll, FaultName::CrashPoint]
-                        .into_iter()
-                        .any(is_on)
-                }
-                PlannedKind::FILE_CRASH_POINT => {
-                    is_on(FaultName::Crash) && is_on(FaultName::CrashPoint)
-                }
-                _ if optional_faults().contains(&name) => {
-                    self.enabled_faults.iter().any(|enabled| enabled.eq_ignore_ascii_case(name))
-                }
-                _ if name == FaultName::SlowDisk.name() => is_on(FaultName::Pause),
-                _ => self.clock_jumps || name != FaultName::ClockJump.name(),
+        match name {
+            PlannedKind::CLOG => is_on(FaultName::Slow) && is_on(FaultName::LongTail),
+            PlannedKind::STALLED_FSYNC => is_on(FaultName::SlowDisk),
+            PlannedKind::TASK_REORDERING => is_on(FaultName::Pause),
+            PlannedKind::LATE_DUPLICATE => {
+                self.message_duplication && !self.ordered_links && self.allows(PlannedKind::CLOG)
             }
+            PlannedKind::TORN_LOG | PlannedKind::PROCESS_CRASH | PlannedKind::GRACEFUL_STOP => {
+                [FaultName::Crash, FaultName::CrashAll, FaultName::CrashPoint]
+                    .into_iter()
+                    .any(is_on)
+            }
+            PlannedKind::FILE_CRASH_POINT => {
+                is_on(FaultName::Crash) && is_on(FaultName::CrashPoint)
+            }
+            _ if optional_faults().contains(&name) => {
+                self.enabled_faults.iter().any(|enabled| enabled.eq_ignore_ascii_case(name))
+            }
+            _ if name == FaultName::SlowDisk.name() => is_on(FaultName::Pause),
+            _ => self.clock_jumps || name != FaultName::ClockJump.name(),
+        }
     }
 
     /// Draws the nodes and the disks of a seed.
@@ -193,6 +196,7 @@ impl Settings {
         Cluster { roles, ..Cluster::new(nodes, sync_us, self.client_timeout_us, checks) }
     }
 
+    /// Generates a seed's scenario, whose faults come at random times.
     pub(super) fn scenario(&self, seed: u64, checks: &Checks) -> Scenario {
         let cluster = self.cluster(seed, checks);
         let nodes = cluster.nodes;
@@ -208,6 +212,7 @@ impl Settings {
             node: random.random_range(1..=nodes),
             action: Call((checks.spec().generate)(&mut random, u64::from(unique))),
         });
+
         let mut scenario = Scenario {
             version: FileVersion,
             seed,
@@ -237,8 +242,8 @@ impl Settings {
             let (min, max) = link.latency_us;
             link.latency_us = (min.min(self.max_latency_us), max.min(self.max_latency_us));
             // On an ordered link, each loss takes all messages in flight with it.
-            link.loss =
-                link.loss * u32::from(self.message_loss) / if self.ordered_links { 10 } else { 1 };
+            let divisor = if self.ordered_links { 10 } else { 1 };
+            link.loss = link.loss * u32::from(self.message_loss) / divisor;
             link.duplicate *= u32::from(self.message_duplication);
         }
         network
@@ -254,6 +259,7 @@ impl Settings {
         faults.extend(swarm::stall(nodes, load_ms, self.client_timeout_us, &mut random("stall")));
         faults.extend(swarm::crash_point_and_long_tail(nodes, load_ms, &mut random("crash point")));
         faults.retain(|fault| self.allows(fault.kind.name()));
+
         for fault in &mut faults {
             if let FaultKind::Storm { loss, duplicate, .. } = &mut fault.kind {
                 *loss *= u32::from(self.message_loss);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    boxed_spec::{BoxedValue, SpecType},
+    boxed_spec::{BoxedState, BoxedValue, SpecType},
     kernel::Usage,
     requests::{SAMPLES, changes, kinds},
     scenario::Call,
@@ -61,50 +61,69 @@ pub(super) fn count(
     let _ = catch_unwind(AssertUnwindSafe(|| count_cases(spec, history, restarted_us, tally)));
 }
 
+/// Counts which cases a run has tried, and which of them it has shown.
 fn count_cases(
     spec: &SpecType,
     history: &[RecordedOperation<Call, BoxedValue>],
     restarted_us: Option<u64>,
     tally: &mut Tally,
 ) {
-    let mut cases = BTreeMap::<_, bool>::new();
+    // The state that the requests so far would leave if they ran one by one, in the order of their starts.
     let mut state = spec.initial_state.map(|create| create());
     let kinds = kinds(history.iter().map(|op| &op.action.0));
-    let mut ignored = BTreeMap::<_, bool>::new();
     let all = || history.iter().zip(kinds.iter().map(|kind| &**kind));
+
+    // Whether each kind has succeeded, under faults and after the restarts, and got a reply where it had no effect.
+    let mut successes = BTreeMap::<_, bool>::new();
+    let mut without_effect = BTreeMap::<_, bool>::new();
     for (op, kind) in all().filter(|(op, _)| op.outcome != Outcome::Failed("node down")) {
         let request = &op.action.0;
+        let response = op.outcome.answer();
+
         // By then a kind may be rightly refused for good, like the write of a write-once register.
-        let mut similar = all().filter(|other| other.1 == kind).take(SAMPLES as usize);
+        let kind_can_change = |state: &BoxedState| {
+            let similar = all().filter(|(_, other_kind)| *other_kind == kind);
+            similar.take(SAMPLES as usize).any(|(other, _)| changes(state, &other.action.0))
+        };
         let is_after_restart = restarted_us.is_some_and(|at| at < op.invoked_us)
-            && (op.outcome.answer().is_some()
+            && (response.is_some()
                 || request.is_read_only()
-                || state.as_ref().is_some_and(|state| {
-                    similar.any(|(other, _)| changes(state, &other.action.0))
-                }));
+                || state.as_ref().is_some_and(kind_can_change));
+
         if let Some(state) = state.as_mut().filter(|_| !matches!(op.outcome, Outcome::Failed(_))) {
-            let before = (!request.is_read_only() && !ignored.get(kind).is_some_and(|it| *it))
-                .then(|| state.clone());
-            let is_expected = state.apply_and_compare(request, op.outcome.answer());
+            // The state is copied only until the kind has shown this case.
+            let is_shown = without_effect.get(kind) == Some(&true);
+            let before = (!request.is_read_only() && !is_shown).then(|| state.clone());
+            let is_expected = state.apply_and_compare(request, response);
             if before.is_some_and(|before| before == *state) {
-                ignored.insert(kind, is_expected);
+                without_effect.insert(kind, is_expected);
             }
         }
+
         // A system that serves only once the faults have healed has not been tested under them.
-        let is_under_faults = op.client != AUDITOR;
-        let phases = [is_under_faults.then_some(false), is_after_restart.then_some(true)];
-        for phase in phases.into_iter().flatten() {
-            *cases.entry((kind, phase)).or_default() |= op.outcome.answer().is_some();
+        if op.client != AUDITOR {
+            *successes.entry((kind, false)).or_default() |= response.is_some();
+        }
+        if is_after_restart {
+            *successes.entry((kind, true)).or_default() |= response.is_some();
         }
     }
-    let cases = cases.iter().map(|((kind, phase), is_shown)| (success(kind, *phase), *is_shown));
-    let cases = cases.chain(
-        ignored.iter().map(|(kind, is_shown)| (format!("{kind}{WITHOUT_EFFECT}"), *is_shown)),
-    );
+
+    // This may panic, so it precedes the counting: a run counts all of its cases or none.
     let observed = observes_write(spec, history);
-    for (case, is_shown) in cases.chain(observed.map(|it| (OBSERVED_WRITE.into(), it))) {
+
+    let mut count_case = |case: &str, is_shown: bool| {
         tally.add_checks(format!("{TRIED}{case}"), 1);
         tally.add_checks(format!("{SHOWN}{case}"), u64::from(is_shown));
+    };
+    for ((kind, is_after_restart), is_shown) in successes {
+        count_case(&success(kind, is_after_restart), is_shown);
+    }
+    for (kind, is_shown) in without_effect {
+        count_case(&format!("{kind}{WITHOUT_EFFECT}"), is_shown);
+    }
+    if let Some(is_shown) = observed {
+        count_case(OBSERVED_WRITE, is_shown);
     }
 }
 
@@ -116,14 +135,21 @@ fn observes_write(
     let initial = spec.initial_state?();
     let mut sequential = initial.clone();
     let mut result = None;
+
     for op in history {
         let Some(response) = op.outcome.answer() else { continue };
         let mut state = initial.clone();
         let first = state.apply(&op.action.0);
         let expected = sequential.apply(&op.action.0);
-        if state == initial && *response != first {
+
+        // Only a read counts: a request that leaves the initial state as it is.
+        if state != initial {
+            continue;
+        }
+        if *response != first {
             return Some(true);
-        } else if state == initial && expected != first {
+        }
+        if expected != first {
             result = Some(false);
         }
     }
@@ -135,9 +161,11 @@ pub(crate) fn cases(tally: &Tally) -> BTreeMap<&str, (u64, u64)> {
     let mut cases = BTreeMap::<_, (u64, u64)>::new();
     for (name, count) in tally.checks() {
         if let Some(case) = name.strip_prefix(TRIED) {
-            cases.entry(case).or_default().0 = count;
+            let (tried, _) = cases.entry(case).or_default();
+            *tried = count;
         } else if let Some(case) = name.strip_prefix(SHOWN) {
-            cases.entry(case).or_default().1 = count;
+            let (_, shown) = cases.entry(case).or_default();
+            *shown = count;
         }
     }
     cases

@@ -67,6 +67,7 @@ impl Settings {
             let at_us = random.random_range(0..plan.heal_at_ms * 1_000);
             let mut kinds = vec![FaultKind::Crash(vec![1]).into()];
             if random.random_bool(0.3) {
+                // A crash that begins while this fault is active kills only the process.
                 kinds.insert(0, PlannedKind::ProcessCrash(1));
             }
             for kind in kinds.into_iter().filter(|kind| self.allows(kind.name())) {

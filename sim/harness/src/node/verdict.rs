@@ -61,8 +61,10 @@ fn check_read_back(
     if reads.is_empty() || audit.iter().any(|op| matches!(op.outcome, Outcome::Unknown(_))) {
         return Ok(());
     }
+
     let mut state = initial_state();
-    let mut first = vec![None; reads.len()];
+    // For each final read, its first response and the one that a sequential run would have given.
+    let mut first_results = vec![None; reads.len()];
     for (index, op) in history.iter().enumerate() {
         let Some(response) = op.outcome.answer() else { continue };
         let expected = state.apply(&op.action.0);
@@ -70,8 +72,12 @@ fn check_read_back(
         else {
             continue;
         };
-        let before = first[read].get_or_insert_with(|| (response, expected.clone()));
-        if before.0 == response && before.1 != expected && *response != expected {
+
+        // The system need not be linearizable, so a response may differ from the expected one. But if the expected one
+        // has changed since the first read, the response must change too, unless it is already that value.
+        let (first_response, first_expected) =
+            first_results[read].get_or_insert_with(|| (response, expected.clone()));
+        if *first_response == response && *first_expected != expected && *response != expected {
             let message = format!(
                 "{:?} still returns {response:?} after a write to the healed and converged cluster",
                 op.action
@@ -109,19 +115,56 @@ pub(super) fn check_workload(
     let result = run_callback(|| check(&operations)).unwrap_or_else(|panic| {
         Err(Anomaly::new(INVARIANT, format!("the check of the history panicked: {panic}")))
     });
-    Some(result.map_err(|anomaly| {
-        match anomaly.operations.iter().find(|index| **index >= history.len()) {
-            Some(index) => Anomaly::new(
-                MISUSE,
-                format!(
-                    "the anomaly {:?} names operation {index}, but the history has {}",
-                    anomaly.name,
-                    history.len()
-                ),
-            ),
-            None => anomaly,
-        }
-    }))
+    Some(result.map_err(|anomaly| validated(anomaly, history.len())))
+}
+
+/// Returns an anomaly, or a misuse if it names an operation beyond a history of this length.
+fn validated(anomaly: Anomaly, length: usize) -> Anomaly {
+    let Some(index) = anomaly.operations.iter().find(|index| **index >= length) else {
+        return anomaly;
+    };
+    let message = format!(
+        "the anomaly {:?} names operation {index}, but the history has {length}",
+        anomaly.name
+    );
+    Anomaly::new(MISUSE, message)
+}
+
+/// Checks that a history is linearizable, if the test asks for that.
+#[cfg_attr(feature = "lazy-engine", inline)]
+fn check_linearizability(
+    cluster: &Cluster,
+    history: &[RecordedOperationOf<Adapter>],
+    tally: &mut Tally,
+) -> Result<(), Violation> {
+    // A failed operation took no effect. One with an unknown outcome may have, so it stays, without a completion.
+    let possible =
+        history.iter().enumerate().filter(|(_, op)| !matches!(op.outcome, Outcome::Failed(_)));
+    let (numbers, entries): (Vec<usize>, Vec<_>) = possible
+        .map(|(number, op)| {
+            let completion = op.returned.zip(op.outcome.answer());
+            (number, Operation { request: &op.action.0, invoked: op.invoked, completion })
+        })
+        .unzip();
+
+    let mut checks = cluster.checks.clone();
+    let is_aimed = cluster.final_writes_above.is_some();
+    if is_aimed {
+        checks.linearizability = checks.linearizability.map(|steps| steps / AIMED_BUDGET_DIVISOR);
+    }
+    let result = checks.check_history(&entries, &numbers);
+
+    // Aimed faults leave more outcomes unknown than the test has budgeted for. The summary counts these runs.
+    if is_aimed && result.as_ref().is_err_and(|it| it.property == UNDECIDED) {
+        tally.add(Topic::Event, UNDECIDED);
+        return Ok(());
+    }
+
+    if cluster.checks.linearizability.is_some() && cluster.checks.has_clients() {
+        let completed = entries.iter().filter(|entry| entry.completion.is_some());
+        tally.add_checks(LINEARIZABILITY, completed.count() as u64);
+    }
+    result
 }
 
 fn violation_of(Anomaly { name, explanation, operations, .. }: Anomaly) -> Violation {
@@ -177,6 +220,7 @@ impl HasProperties for Adapter {
             |node| world.hosts.node(node).is_some_and(|host| host.context().synced > 0);
         let audit_from = auditor.audit_from.get();
         let restarted_us = world.watch.restarted_us(has_records);
+
         let lost_at = scenario.cluster.checks.keeps_writes.as_ref().and_then(|reflects| {
             let succeeded = history.iter().filter(|op| op.outcome.answer().is_some());
             let requests: Vec<_> = succeeded.map(|op| &op.action.0).collect();
@@ -186,6 +230,7 @@ impl HasProperties for Adapter {
             run_callback(|| world.hosts.nodes().find(has_lost))
                 .unwrap_or_else(|panic| resume_unwind(Box::new(panic)))
         });
+
         Evidence {
             history: history.to_vec(),
             cluster: scenario.cluster.clone(),
@@ -208,6 +253,7 @@ impl Property<Evidence> for HistoryProperty {
         if let Some(number) = unanswered.filter(|_| cluster.requires_answers) {
             return Err(deadlock(number, history[number].node, &history[number].action));
         }
+
         if let Some(node) = lost_at {
             return Err(Violation::new(
                 LOST_WRITE,
@@ -217,14 +263,19 @@ impl Property<Evidence> for HistoryProperty {
         if cluster.checks.keeps_writes.is_some() {
             tally.add_checks("acknowledged writes survive", 1);
         }
+
+        // The check of linearizability would find a lost final write by itself.
         if cluster.checks.linearizability.is_none()
             && cluster.checks.compares_replicas()
             && !cluster.counterexample
         {
             check_read_back(cluster.checks.spec(), history, *audit_from)?;
         }
+
         stats::count(cluster.checks.spec(), history, *restarted_us, tally);
         stats::count_usage(*usage, tally);
+
+        // A workload with a check of its own has no sequential specification.
         if let Some(result) = check_workload(cluster, history) {
             let name = cluster.checks.spec().name;
             let completed = history.iter().filter(|op| op.outcome.answer().is_some()).count();
@@ -234,47 +285,32 @@ impl Property<Evidence> for HistoryProperty {
             );
             return result.map_err(violation_of);
         }
-
-        let possible =
-            history.iter().enumerate().filter(|(_, op)| !matches!(op.outcome, Outcome::Failed(_)));
-        let (numbers, entries): (Vec<usize>, Vec<_>) = possible
-            .map(|(number, op)| {
-                let completion = op.returned.zip(op.outcome.answer());
-                (number, Operation { request: &op.action.0, invoked: op.invoked, completion })
-            })
-            .unzip();
-        let mut checks = cluster.checks.clone();
-        let is_aimed = cluster.final_writes_above.is_some();
-        if is_aimed {
-            checks.linearizability =
-                checks.linearizability.map(|steps| steps / AIMED_BUDGET_DIVISOR);
-        }
-        let result = checks.check_history(&entries, &numbers);
-        // Aimed faults leave more outcomes unknown than the test has budgeted for. The summary counts these runs.
-        if is_aimed && result.as_ref().is_err_and(|it| it.property == UNDECIDED) {
-            tally.add(Topic::Event, UNDECIDED);
-            return Ok(());
-        }
-        if cluster.checks.linearizability.is_some() && cluster.checks.has_clients() {
-            let completed = entries.iter().filter(|entry| entry.completion.is_some());
-            tally.add_checks(LINEARIZABILITY, completed.count() as u64);
-        }
-        result
+        check_linearizability(cluster, history, tally)
     }
+}
+
+/// A segment of a stream that a story has shown.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ShownSegment {
+    from: u32,
+    to: u32,
+    id: u64,
+    /// Whether that copy of it arrived.
+    arrives: bool,
 }
 
 /// The narrator, which describes messages in the node's own words.
 #[derive(Default)]
 pub(crate) struct NodeNarrator {
-    /// The segments that have been shown: sender, receiver, id, and whether that copy arrived.
-    segments: BTreeSet<(u32, u32, u64, bool)>,
+    segments: BTreeSet<ShownSegment>,
 }
 
 impl NodeNarrator {
     /// Returns whether a segment repeats one that the reader has seen arrive, or be lost in the same way.
     fn is_retransmission(&mut self, message: &narrator::Message<'_, Hashed<BoxedMessage>>) -> bool {
         let Some(segment) = message.message.0.summarize() else { return false };
-        let key = |arrives| (message.from, message.to, segment.id, arrives);
+        let key =
+            |arrives| ShownSegment { from: message.from, to: message.to, id: segment.id, arrives };
         self.segments.contains(&key(true)) || !self.segments.insert(key(message.arrives))
     }
 }

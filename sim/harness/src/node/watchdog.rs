@@ -203,12 +203,15 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
         job: impl FnOnce(&Arc<Self>) -> R + Send + 'static,
     ) -> Result<R, Hung<T>> {
         let watchdog = Arc::<Self>::default();
+
+        // Nothing is sent on the channel. It closes when the job ends, even by a panic, and so ends the wait at once.
         let (sender, ended) = mpsc::channel::<()>();
         let shared = watchdog.clone();
         let thread = std::thread::spawn(move || {
             let _sender = sender;
             job(&shared)
         });
+
         while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             if let Some(hung) = watchdog.poll(timeout) {
                 watchdog.is_abandoned.store(true, Ordering::Relaxed);
@@ -229,6 +232,7 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
     fn poll(&self, timeout: Duration) -> Option<Hung<T>> {
         let mut runs = self.runs.lock().expect("lock is not poisoned");
         runs.retain(|run| run.input.strong_count() > 0);
+
         runs.iter_mut().find_map(|run| {
             let progress = run.progress.upgrade()?;
             let panic = progress.abort_trap.fatal_panic.get().cloned();
@@ -236,6 +240,7 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
             let callbacks = progress.callbacks.load(Ordering::Relaxed);
             let counters = [counter, callbacks];
 
+            // A counter is odd while the test's code runs. If neither has changed, it is still the same call.
             let is_stuck = std::mem::replace(&mut run.counters, counters) == counters
                 && counters.iter().any(|counter| counter % 2 == 1);
             run.unchanged = if is_stuck { run.unchanged + POLL_INTERVAL } else { Duration::ZERO };

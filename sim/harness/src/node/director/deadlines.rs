@@ -15,6 +15,7 @@ impl Director<'_> {
         self.current_step.as_ref().and(run.healed_at()).map(|at| at + self.checks.time_limit_us())
     }
 
+    /// Fails if a client's operation, the current administrative step or the script has run past its deadline.
     pub(super) fn check_deadlines(&self, run: &NodeRun<'_>) -> Result<(), Violation> {
         let is_past = |deadline_us: u64| run.world().at() >= deadline_us;
         let limit = || length(self.checks.time_limit_us());
@@ -24,13 +25,10 @@ impl Director<'_> {
             let node = operation.node;
             let action = &operation.action;
             let is_unread = run.world().hosts.node(node).is_some_and(|host| {
-                host.link
-                    .inbox
-                    .borrow()
-                    .operations
-                    .iter()
-                    .any(|(request, _)| *request == index as u64)
+                let inbox = host.link.inbox.borrow();
+                inbox.operations.iter().any(|(request, _)| *request == index as u64)
             });
+
             let cause = match self.ended_sessions.get(&node) {
                 _ if !is_unread => "has not completed it; look for an await without a timeout, or for retries that never succeed".into(),
                 Some(Err(error)) => format!("has returned before taking it, with the error: {error}"),

@@ -138,7 +138,9 @@ impl<'a> Director<'a> {
     /// Does what the latest instant of the run calls for.
     #[inline]
     pub(super) fn direct(&mut self, run: &mut NodeRun<'_>) {
-        if self.plan.cluster.roles.is_empty() && self.checks.readiness.is_none() || run.is_over() {
+        // A cluster without roles has no clients, scripts or administrative steps of the test's own.
+        let is_idle = self.plan.cluster.roles.is_empty() && self.checks.readiness.is_none();
+        if is_idle || run.is_over() {
             return;
         }
 
@@ -168,11 +170,13 @@ impl<'a> Director<'a> {
         Ok(())
     }
 
+    /// Counts a command, and fails beyond [`MAX_COMMANDS`].
     fn count(&mut self, host: NodeId, command: &Command) -> Result<(), Violation> {
         self.commands += u64::from(matches!(
             command,
             Command::Acknowledge(_) | Command::Wait(..) | Command::Request(..)
         ));
+
         let limit = self.checks.scaled(MAX_COMMANDS);
         if self.commands <= limit {
             return Ok(());
@@ -268,9 +272,13 @@ impl<'a> Director<'a> {
     /// Polls the conditions for which the load and the scripts wait.
     fn poll_conditions(&mut self, run: &mut NodeRun<'_>) -> Result<(), Violation> {
         let is_held = run.control_mut().held_clients.is_some();
+        if !is_held && self.waits.is_empty() {
+            return Ok(());
+        }
+
         // A run with a story has further instants, without events. They must not change its course.
         let events = run.world().log.events();
-        if !is_held && self.waits.is_empty() || self.polled_events.replace(events) == Some(events) {
+        if self.polled_events.replace(events) == Some(events) {
             return Ok(());
         }
 
@@ -283,7 +291,7 @@ impl<'a> Director<'a> {
         })?;
 
         if is_ready {
-            tell(run, "phase", "the cluster is ready".into());
+            log_line(run, "phase", "the cluster is ready".into());
             let is_in_time = run.healed_at().is_none();
             run.world_mut().tally.add_many(Topic::Event, READY, u64::from(is_in_time));
             run.release_load();
@@ -294,6 +302,7 @@ impl<'a> Director<'a> {
         Ok(())
     }
 
+    /// Hands the outcomes of the operations that have ended to the scripts that wait for them.
     fn return_outcomes(&mut self, run: &mut NodeRun<'_>) {
         for request in std::mem::take(&mut self.requests) {
             let operation = &run.history()[request.index];
@@ -319,7 +328,7 @@ fn wake(run: &mut NodeRun<'_>, host: NodeId) {
 }
 
 /// Adds a line to the log and the story.
-fn tell(run: &mut NodeRun<'_>, label: &'static str, text: String) {
+fn log_line(run: &mut NodeRun<'_>, label: &'static str, text: String) {
     let world = run.world_mut();
     let at = world.at();
     world.log.record_line(at, &text);

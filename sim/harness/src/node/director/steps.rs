@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, SCRIPT, tell, wake};
+use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, SCRIPT, log_line, wake};
 use crate::{
     check::violation::Violation,
     input::scenario::{AdminOperation as _, ScheduledAdminOperation},
@@ -15,7 +15,7 @@ const STEP_TIMEOUTS: u64 = 4;
 
 impl Director<'_> {
     pub(super) fn change_by_script(&self, run: &mut NodeRun<'_>, step: &AdminStep) {
-        tell(run, SCRIPT, step.to_string());
+        log_line(run, SCRIPT, step.to_string());
         self.change_hosts(run, step);
     }
 
@@ -35,24 +35,24 @@ impl Director<'_> {
         if run.healed_at().is_some() {
             self.steps.clear();
         }
+
         while self.current_step.is_none()
             && run.control_mut().held_clients.is_none()
             && let Some(ScheduledAdminOperation { kind: step, .. }) =
                 self.steps.pop_front_if(|it| it.at_ms * 1_000 <= run.world().at())
         {
             if !self.shared.membership.borrow().allows(&step) {
-                tell(
-                    run,
-                    "admin",
-                    format!("skipped, because the roles do not allow it now: {step}"),
-                );
+                let text = format!("skipped, because the roles do not allow it now: {step}");
+                log_line(run, "admin", text);
                 continue;
             }
+
             let task = self.task_of(&step)?;
-            tell(run, "admin", step.to_string());
+            log_line(run, "admin", step.to_string());
             self.change_hosts(run, &step);
             self.current_step = Some(CurrentStep { step, last_error: None });
 
+            // The step ends when the test's code reports success, or at once if the test has none for it.
             let admin = self.layout.hosts_for(Purpose::Admin).start;
             if let Some((task, host)) = task.zip(run.world().hosts.node(admin)) {
                 host.link.inbox.borrow_mut().admin_task = Some(task);
@@ -83,10 +83,11 @@ impl Director<'_> {
             AdminStep::Wipe(node) => (role.and_then(|role| role.on_wipe.as_ref()), *node),
             AdminStep::Custom(name, choice) => {
                 let known = self.checks.admin_steps.iter().find(|(known, _)| known == name);
-                let unknown = || {
-                    Violation::new(MISUSE, format!("the test has no `admin_step` named {name:?}"))
+                let Some((_, handler)) = known else {
+                    let message = format!("the test has no `admin_step` named {name:?}");
+                    return Err(Violation::new(MISUSE, message));
                 };
-                (Some(&known.ok_or_else(unknown)?.1), *choice)
+                (Some(handler), *choice)
             }
         };
         Ok(handler.map(|handler| task(handler, argument)))
@@ -95,8 +96,9 @@ impl Director<'_> {
     pub(super) fn end_step(&mut self, run: &mut NodeRun<'_>) {
         let Some(CurrentStep { step, .. }) = self.current_step.take() else { return };
         if self.shared.is_admin_busy.replace(false) {
-            tell(run, "admin", format!("done: {step}"));
+            log_line(run, "admin", format!("done: {step}"));
         }
+
         run.world_mut().tally.add_checks(format!("{ADMIN_STEP}{}", step.name()), 1);
         if let AdminStep::Remove(node) = step {
             run.stop_for_good(node);

@@ -19,7 +19,7 @@ pub fn metadata(path: impl AsRef<Path>) -> io::Result<Metadata> {
     current_volume()?.status(&resolve(path.as_ref())?).map(Metadata)
 }
 
-/// Returns whether a path exists. `Path::exists` would look at the real file system.
+/// Returns whether a path exists. `Path::exists` would query the real file system.
 pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
     match metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),

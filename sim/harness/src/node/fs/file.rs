@@ -113,6 +113,7 @@ impl OpenOptions {
             }
             opened => opened?,
         };
+
         if self.is_writable() && inode.status()?.kind == InodeKind::Directory {
             return Err(ErrorKind::IsADirectory.into());
         }
@@ -221,8 +222,11 @@ impl File {
     }
 
     fn try_lock_as(&self, is_exclusive: bool) -> Result<(), TryLockError> {
-        let is_locked = self.inode.relock(&self.lock_owner, Some(is_exclusive));
-        is_locked.map_err(TryLockError::Error)?.then_some(()).ok_or(TryLockError::WouldBlock)
+        match self.inode.relock(&self.lock_owner, Some(is_exclusive)) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(TryLockError::WouldBlock),
+            Err(error) => Err(TryLockError::Error(error)),
+        }
     }
 
     fn read_from(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {

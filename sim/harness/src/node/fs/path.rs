@@ -68,10 +68,12 @@ pub(super) fn resolve(path: &Path) -> io::Result<String> {
     }
 
     let resolved = within_root(&names).ok_or_else(outside)?;
-    if has_trailing_slash(path) {
-        require_directory(&resolved).or_else(|error| {
-            if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) }
-        })?;
+    // A trailing slash rules out a file, but not a directory that has yet to be created.
+    if has_trailing_slash(path)
+        && let Err(error) = require_directory(&resolved)
+        && error.kind() != ErrorKind::NotFound
+    {
+        return Err(error);
     }
     Ok(resolved)
 }
