@@ -27,12 +27,58 @@ pub(crate) const CONFIGURATION: &str = "configuration";
 /// The maximum size of a scenario file, in bytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// A failed check. `Display` prints the story, the files and the replay command.
+/// A failed check, with all that is needed to understand and replay it.
+///
+/// [`Sim::run`](crate::Sim::run) returns it, and [`Sim::check`](crate::Sim::check) panics with it. When a seed fails,
+/// the harness shrinks its run to the requests and faults that the failure needs, and saves them as a *scenario* file,
+/// which later sweeps replay first. `Display` prints the *story*, a readable trace of that run, and then the files and
+/// the replay command.
+///
+/// # Examples
+///
+/// This counter persists nothing, so a crash loses increments that it has acknowledged.
+///
+/// ```
+/// use harness::{
+///     Failure, Input, Io, NoMessage, Node, Sim, Spec,
+///     specs::Counter,
+/// };
+///
+/// struct Forgetful(Counter);
+///
+/// impl Node for Forgetful {
+///     type Message = NoMessage;
+///     type Record = ();
+///     type Spec = Counter;
+///
+///     fn start(_: &mut Io<Self>, _: Vec<()>) -> Self {
+///         Self(Counter::default())
+///     }
+///
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         if let Input::Request(id, request) = input {
+///             io.reply(id, self.0.apply(&request));
+///         }
+///     }
+/// }
+///
+/// // By default the scenario is saved in the package, under `tests/regressions`.
+/// let directory = tempfile::tempdir().unwrap();
+/// let sim = Sim::<Forgetful>::new().seeds(20).directory(directory.path());
+///
+/// let failure: Box<Failure> = sim.run().unwrap_err();
+/// assert_eq!(failure.violation.property, "linearizability");
+///
+/// // The saved scenario fails in the same way.
+/// let replayed = sim.replay(failure.scenario.as_ref().unwrap()).unwrap_err();
+/// assert_eq!(replayed.violation, failure.violation);
+/// ```
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Failure {
-    /// The violated property. It is `linearizability`, `liveness`, `determinism`, `invariant` (a panic), `misuse`,
-    /// `convergence`, `vacuity`, `coverage`, `runaway`, `configuration`, a limit that was exceeded, or the name of one of your invariants.
+    /// What went wrong. Its property is `linearizability`, `liveness`, `determinism`, `invariant` (a panic), `misuse`,
+    /// `convergence`, `vacuity`, `coverage`, `runaway`, `configuration`, a limit that was exceeded, or the name of one
+    /// of your invariants.
     pub violation: Violation,
     /// The seed that failed, if a sweep found the failure. The story is that of its shrunk scenario.
     pub seed: Option<u64>,
@@ -56,11 +102,18 @@ impl Failure {
 
     /// Writes the seed, the files and the replay command.
     fn write_origin(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.seed.iter().try_for_each(|seed| write!(f, "\nfound at  seed {seed}"))?;
-        for (label, path) in [("scenario", &self.scenario), ("report", &self.report)] {
-            path.iter().try_for_each(|path| write!(f, "\n{label:<9} {}", path.display()))?;
+        if let Some(seed) = self.seed {
+            write!(f, "\nfound at  seed {seed}")?;
         }
-        self.replay.iter().try_for_each(|command| write!(f, "\nreplay    {command}"))
+        for (label, path) in [("scenario", &self.scenario), ("report", &self.report)] {
+            if let Some(path) = path {
+                write!(f, "\n{label:<9} {}", path.display())?;
+            }
+        }
+        if let Some(command) = &self.replay {
+            write!(f, "\nreplay    {command}")?;
+        }
+        Ok(())
     }
 }
 
@@ -166,11 +219,13 @@ impl Output {
         let package =
             env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}")).unwrap_or_default();
         let value = quoted(value);
+
         if let Some((command, flags)) =
             self.replay_command.as_ref().zip(arguments.strip_prefix("replay"))
         {
             return format!("{command}{flags} {value}");
         }
+
         match (&self.test, self.is_command_line) {
             _ if self.is_fuzzer => format!("{variable}={value} cargo test"),
             (_, true) => format!("{program} {arguments} {value}"),
@@ -204,10 +259,8 @@ impl Output {
 
         let text = scenario.text();
         let property = violation.property.replace(|c: char| !c.is_alphanumeric(), "-");
-        let path = directory.join(format!(
-            "{property}-{:08x}.ron",
-            xxhash_rust::xxh3::xxh3_64(text.as_bytes()) as u32
-        ));
+        let hash = xxhash_rust::xxh3::xxh3_64(text.as_bytes()) as u32;
+        let path = directory.join(format!("{property}-{hash:08x}.ron"));
         write(&path, &text).map_err(|error| unsaved(&error.violation.what))?;
         Ok(path)
     }
@@ -222,10 +275,11 @@ impl Output {
     ) -> Result<String, Box<Failure>> {
         let story = story_of(scenario, verdict, Some(path));
         let Some(violation) = verdict.violation.clone() else { return Ok(story) };
-        let report =
-            self.scratch().join(path.file_name().unwrap_or_default()).with_extension("html");
-        let report =
-            write(&report, &timeline::html::<Adapter>(scenario, verdict)).is_ok().then_some(report);
+
+        // A report that cannot be written is left out, so that it does not hide the failure.
+        let html = self.scratch().join(path.file_name().unwrap_or_default()).with_extension("html");
+        let is_written = write(&html, &timeline::html::<Adapter>(scenario, verdict)).is_ok();
+
         let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
         let replay = self.command(SCENARIO_VARIABLE, &path.to_string_lossy(), "replay");
         Err(Box::new(Failure {
@@ -233,7 +287,7 @@ impl Output {
             seed: None,
             story: Some(story),
             scenario: Some(path),
-            report,
+            report: is_written.then_some(html),
             replay: Some(replay),
             others: Vec::new(),
         }))
@@ -249,9 +303,8 @@ pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option
     };
 
     let cluster = &scenario.cluster;
-    for (role, _) in
-        cluster.checks.fingerprints().iter().filter(|it| !cluster.programs.contains(it))
-    {
+    let fingerprints = cluster.checks.fingerprints();
+    for (role, _) in fingerprints.iter().filter(|it| !cluster.programs.contains(it)) {
         let remark = format!(
             "The program of {role}, its command or its files differ from those that the scenario was saved with, so the run may too."
         );
@@ -284,11 +337,13 @@ pub(crate) fn read(path: &Path, checks: &Checks) -> Result<Plan, Box<Failure>> {
     let invalid = |error: &dyn fmt::Display| {
         Failure::new(CONFIGURATION, format!("{}: {error}", path.display()))
     };
+
     let mut text = String::new();
     let file = fs::File::open(path).map_err(|error| invalid(&error))?;
     file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| invalid(&error))?;
     if text.len() as u64 > MAX_FILE_BYTES {
         return Err(invalid(&format_args!("a scenario file has at most {MAX_FILE_BYTES} bytes")));
     }
+
     scenario::parse(text.trim_start_matches('\u{feff}'), checks).map_err(|error| invalid(&error))
 }

@@ -24,9 +24,73 @@ pub type Response<N> = <<N as Node>::Spec as Spec>::Response;
 
 /// One node of the system under test: a state machine that takes one input at a time.
 ///
+/// The harness [starts](Self::start) each node of a cluster, and then calls [`step`](Self::step) with every request,
+/// message, timer and completed fsync. A crash drops the node, and starts a new one with the records that survived in
+/// its log. The harness checks the responses that clients got against the node's [`Spec`](Self::Spec).
+///
 /// A node must act only through its [`Io`] and the files of [`fs`](crate::fs). Threads make runs irreproducible, which
 /// [`Sim`](crate::Sim) reports as a failure. Without [hooks](crate::Sim::hooks), so do the system clock, `thread_rng` and the
 /// iteration order of std's `HashMap`. A panic is a failure too, so assertions inside the node are checked.
+///
+/// # Examples
+///
+/// A counter on a primary and a backup. The primary orders the requests, and answers once both have the count on disk.
+///
+/// ```
+/// use harness::{
+///     Input, Io, Node, NodeId, RequestId, Sim,
+///     specs::{Counter, CounterRequest},
+/// };
+///
+/// const PRIMARY: NodeId = 1;
+/// const BACKUP: NodeId = 2;
+///
+/// #[derive(Clone, Debug)]
+/// enum Message {
+///     Store { request: RequestId, count: u64 },
+///     Stored { request: RequestId, count: u64 },
+/// }
+///
+/// struct Replica {
+///     count: u64,
+/// }
+///
+/// impl Node for Replica {
+///     type Message = Message;
+///     type Record = u64;
+///     type Spec = Counter;
+///
+///     fn start(_: &mut Io<Self>, recovered: Vec<u64>) -> Self {
+///         Self { count: recovered.last().copied().unwrap_or(0) }
+///     }
+///
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         match input {
+///             Input::Request(request, _) if io.id() != PRIMARY => io.reject(request),
+///             Input::Request(request, kind) => {
+///                 if kind == CounterRequest::Increment {
+///                     self.count += 1;
+///                     io.append(self.count);
+///                 }
+///                 io.send_after_sync(BACKUP, Message::Store { request, count: self.count });
+///             }
+///             Input::Message(_, Message::Store { request, count }) => {
+///                 // The network reorders and duplicates messages, so this count may be an old one.
+///                 if count > self.count {
+///                     self.count = count;
+///                     io.append(count);
+///                 }
+///                 io.send_after_sync(PRIMARY, Message::Stored { request, count });
+///             }
+///             Input::Message(_, Message::Stored { request, count }) => io.reply(request, count),
+///             Input::Timer(_) | Input::Synced(_) => {}
+///         }
+///     }
+/// }
+///
+/// // This panics unless every run is linearizable, and the cluster serves again once its faults have healed.
+/// Sim::<Replica>::new().nodes(2..=2).seeds(20).check();
+/// ```
 ///
 /// The compiler rejects a type that lacks a trait where the node names it:
 ///
@@ -126,7 +190,56 @@ pub struct Kernel<N: Node> {
     pub(super) leak: fn(N),
 }
 
-/// An input to a node.
+/// An event that a node handles in one [`step`](Node::step).
+///
+/// Requests come from the simulated clients, and messages from nodes. Timers and fsyncs follow from the node's own
+/// calls of [`Io::set_timer`] and [`Io::append`]. A node may ignore any input.
+///
+/// # Examples
+///
+/// This counter logs a record for each increment, so its value is a position in the log. It takes an increment in one
+/// step and answers it in a later one, as [`Io::reply_after_sync`] would.
+///
+/// ```
+/// use harness::{
+///     Input, Io, NoMessage, Node, RequestId, Sim,
+///     specs::{Counter, CounterRequest},
+/// };
+///
+/// struct Server {
+///     /// The increments that are not yet durable, each with its response.
+///     waiting: Vec<(RequestId, u64)>,
+/// }
+///
+/// impl Node for Server {
+/// #   type Message = NoMessage;
+/// #   type Record = ();
+/// #   type Spec = Counter;
+/// #
+/// #   fn start(_: &mut Io<Self>, _: Vec<()>) -> Self {
+/// #       Self { waiting: Vec::new() }
+/// #   }
+/// #
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         match input {
+///             Input::Request(id, CounterRequest::Increment) => {
+///                 let count = io.append(());
+///                 self.waiting.push((id, count));
+///             }
+///             // A read sees only the increments that no crash can undo.
+///             Input::Request(id, CounterRequest::Read) => io.reply(id, io.synced()),
+///             Input::Synced(position) => {
+///                 for (id, count) in self.waiting.extract_if(.., |(_, count)| *count <= position) {
+///                     io.reply(id, count);
+///                 }
+///             }
+///             Input::Message(..) | Input::Timer(_) => {}
+///         }
+///     }
+/// }
+///
+/// Sim::<Server>::new().seeds(20).check();
+/// ```
 #[derive_where(Clone, Debug)]
 pub enum Input<N: Node> {
     /// A client request. Answer it, now or in a later step, with [`Io::reply`] or [`Io::reject`]. If the node does neither,
@@ -141,6 +254,70 @@ pub enum Input<N: Node> {
 }
 
 /// A node's access to its environment: the network, clients, its log, clocks, timers and random numbers.
+///
+/// No call blocks. Messages and replies leave when the step ends, and timers and fsyncs return as a later [`Input`].
+///
+/// | To | Call |
+/// | --- | --- |
+/// | Find the other nodes | [`id`](Self::id), [`nodes`](Self::nodes), [`majority`](Self::majority), [`nodes_of`](Self::nodes_of) |
+/// | Send messages | [`send`](Self::send), [`broadcast`](Self::broadcast), [`send_after_sync`](Self::send_after_sync) |
+/// | Answer clients | [`reply`](Self::reply), [`reject`](Self::reject), [`reply_after_sync`](Self::reply_after_sync) |
+/// | Survive a crash | [`append`](Self::append), [`synced`](Self::synced) |
+/// | Use time and chance | [`set_timer`](Self::set_timer), [`now`](Self::now), [`uptime`](Self::uptime), [`random`](Self::random) |
+/// | Read the test's settings | [`config`](Self::config), [`has_flag`](Self::has_flag) |
+/// | Explain and steer a run | [`note`](Self::note), [`hint`](Self::hint), [`sometimes`](Self::sometimes) |
+///
+/// # Examples
+///
+/// These nodes discover each other by heartbeats, and remember their peers across crashes.
+///
+/// ```
+/// use std::{collections::BTreeSet, time::Duration};
+///
+/// use harness::{Input, Io, Node, NodeId, Sim};
+///
+/// #[derive(Clone, Debug)]
+/// struct Heartbeat;
+///
+/// struct Member {
+///     known: BTreeSet<NodeId>,
+/// }
+///
+/// impl Node for Member {
+///     type Message = Heartbeat;
+///     type Record = NodeId;
+///     type Spec = ();
+///
+///     fn start(io: &mut Io<Self>, recovered: Vec<NodeId>) -> Self {
+///         io.set_timer(0, Duration::from_millis(100));
+///         Self { known: recovered.into_iter().collect() }
+///     }
+///
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         match input {
+///             // Any message may be lost, so the node keeps sending.
+///             Input::Timer(tag) => {
+///                 io.broadcast(Heartbeat);
+///                 let delay_ms: u64 = io.random().random_range(200..400);
+///                 io.set_timer(tag, Duration::from_millis(delay_ms));
+///             }
+///             Input::Message(from, Heartbeat) => {
+///                 if self.known.insert(from) {
+///                     io.append(from);
+///                     io.note(format_args!("discovers n{from}"));
+///                 }
+///             }
+///             Input::Request(..) | Input::Synced(_) => {}
+///         }
+///     }
+/// }
+///
+/// Sim::<Member>::new()
+///     .nodes(3..=3)
+///     .eventually("all know each other", |nodes| nodes.iter().all(|node| node.known.len() == 3))
+///     .seeds(10)
+///     .check();
+/// ```
 pub struct Io<N: Node> {
     pub(crate) context: Context,
     pub(super) outgoing: Vec<Outgoing<N::Message>>,

@@ -45,16 +45,58 @@ pub fn exit() {
     }
 }
 
-/// Returns whether the code under test should take a rare but legal path here: return an error that can occur, wait longer, or
-/// use a tiny buffer. This is `BUGGIFY` of FoundationDB.
+/// Returns whether the code under test should take a rare but legal path here.
 ///
-/// Each run enables half of the names, and an enabled one is true in 5 to 50% of its calls until the faults heal. Shrinking
-/// disables the names that a failure does not need, and a pass lists those that never fired. Outside the step of a simulated
-/// node, and under `Model`, it is false.
+/// Such a path may return an error that can occur, wait longer, or use a tiny buffer. The call is a *fault point*, and
+/// `name` identifies it. This is `BUGGIFY` of FoundationDB.
+///
+/// Each run enables about half of the names, and an enabled one is true in 5 to 50% of its calls until the faults heal.
+/// Shrinking disables the names that a failure does not need, and a pass lists those that never fired. Outside the step
+/// of a simulated node, and under `Model`, it is false.
+///
+/// # Examples
+///
+/// This counter sheds load. No simulated client would overload it, so a fault point makes the path run.
 ///
 /// ```
-/// let batch_size = if harness::buggify("tiny batch") { 1 } else { 100 };
-/// # assert_eq!(batch_size, 100);
+/// use harness::{
+///     Input, Io, NoMessage, Node, Sim, buggify,
+///     specs::{Counter, CounterRequest},
+/// };
+///
+/// # struct Server {
+/// #     count: u64,
+/// # }
+/// #
+/// impl Node for Server {
+/// #   type Message = NoMessage;
+/// #   type Record = ();
+/// #   type Spec = Counter;
+/// #
+/// #   fn start(_: &mut Io<Self>, recovered: Vec<()>) -> Self {
+/// #       Self { count: recovered.len() as u64 }
+/// #   }
+/// #
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         let Input::Request(id, request) = input else { return };
+///         if buggify("overloaded") {
+///             io.sometimes("a request is shed", true);
+///             return io.reject(id);
+///         }
+///
+///         if request == CounterRequest::Increment {
+///             self.count += 1;
+///             io.append(());
+///         }
+///         io.reply_after_sync(id, self.count);
+///     }
+/// }
+///
+/// // The sweep fails unless some run takes the rare path.
+/// Sim::<Server>::new().reaches("a request is shed").seeds(20).check();
+///
+/// // Outside a simulation, no point fires.
+/// assert!(!buggify("overloaded"));
 /// ```
 pub fn buggify(name: &'static str) -> bool {
     let Some(process) = ProcessLink::current() else { return false };
@@ -201,6 +243,7 @@ impl ProcessLink {
             if let Some(value) = take() {
                 return Poll::Ready(value);
             }
+
             let mut waiters = self.waiters.borrow_mut();
             if !waiters.iter().any(|waiter| waiter.will_wake(context.waker())) {
                 waiters.push(context.waker().clone());

@@ -1,7 +1,23 @@
-//! The short way to test a system: implement [`Node`], and run it under [`Sim`] or, exhaustively, under `Model`.
+//! The interface that your system implements, and the types that it meets there.
 //!
-//! Both engines drive the same implementation. They are adapters over [`crate::system::System`], which remains available
-//! for systems that need monitors of their protocol, or a journal on a simulated disk.
+//! A system under test is a cluster of state machines. Each implements [`Node`]: it takes one [`Input`] at a time, and
+//! acts only through its [`Io`]. So the harness decides every delay, loss and crash, and can repeat a run exactly. One
+//! implementation runs under [`Sim`](crate::Sim), which samples runs from seeds, and under `Model`, which explores
+//! every order of events in a small cluster.
+//!
+//! | To | See |
+//! | --- | --- |
+//! | Write a node | [`Node`], which has a replicated example |
+//! | Handle requests, messages, timers and fsyncs | [`Input`] |
+//! | Send, reply, append to the log and set timers | [`Io`] |
+//! | Name the types of a node's specification | [`Request`] and [`Response`] |
+//! | Keep data in files instead of the log | [`fs`] |
+//! | Test async code on tokio | the module `service`, with the feature `async` |
+//! | State an invariant across several kinds of node | [`Nodes`] |
+//! | Understand and replay a failed run | [`Failure`] |
+//!
+//! A system that needs monitors of its protocol, or its own journal on a simulated disk, implements the
+//! [`System`](crate::low_level::system::System) of the low level instead.
 
 // Code that is generic over a node is compiled again in each test, after each edit. Only `interface`, `process` and the
 // two `boxed` modules are; everything else here works on their boxes.
