@@ -13,6 +13,10 @@ fn argument(argument: &Argument) -> String {
     let parts: Vec<String> = argument.parts.iter().map(self::argument).collect();
     let mut text = match (parts.is_empty(), argument.kind) {
         (true, "pure-token") => String::new(),
+        // Redis publishes this choice as one word.
+        (true, _) if argument.name == "normal_master_replica_pubsub" => {
+            "NORMAL | MASTER | REPLICA | PUBSUB".to_string()
+        }
         (true, _) => argument.name.to_string(),
         (false, "oneof") => parts.join(" | "),
         (false, _) => parts.join(" "),

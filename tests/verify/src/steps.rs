@@ -271,6 +271,7 @@ fn long_tier(sim: &str) -> Vec<Step> {
         // The other steps give each package the features that its neighbors enable.
         Step::new("standalone", Last, "check --quiet -p kv")
             .then("check --quiet -p harness --tests --examples"),
+        Step::new("package", Last, "package --quiet --allow-dirty -p harness -p hooks -p programs"),
         ignored("deb", "operations", "packaging::debian::"),
         ignored("manifests", "operations", "packaging::lints::manifests_"),
         ignored("upgrade", "compatibility", "upgrade::"),
