@@ -35,6 +35,7 @@ impl Binding {
             return Some(binding);
         }
 
+        // Among equally used cores the present one wins, which saves a migration.
         let allowed = sched_getaffinity(THIS_THREAD).ok()?;
         let present = sched_getcpu().ok()?;
         let mut runs = RUNS.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,10 +1,14 @@
 //! The table of system calls. One that is not in it fails with `ENOSYS`, and is reported.
+//!
+//! Each subject has a table of its own, which returns `None` for the calls of the others. The tables name the six raw
+//! arguments `a` to `f`, in the kernel's order, and pass them to handlers that give them their meaning.
 
 use libc::*;
 use nix::errno::Errno;
 
 use super::{
     call_names::name_of,
+    files::PathArgument,
     memory::{Buffer, Unit},
     object::Object,
     state::{OK, Outcome, Supervisor, value},
@@ -16,6 +20,7 @@ fn milliseconds(timeout: u64) -> Option<u64> {
 }
 
 impl Supervisor {
+    /// Makes one attempt at the current thread's call.
     pub(super) fn dispatch(&mut self, number: c_long, arguments: [u64; 6]) -> Outcome {
         let tables = [
             Self::transfer_call,
@@ -119,6 +124,7 @@ impl Supervisor {
             }
             SYS_select => self.select(fd, [b, c, d], e, Unit::Microseconds),
             SYS_pselect6 => {
+                // The last argument points to the address of the mask, because a call has no seventh for its size.
                 let mask = if f == 0 { Ok(0) } else { self.load_word(f) };
                 let masked = mask.and_then(|mask| self.set_wait_mask(mask));
                 masked.and_then(|()| self.select(fd, [b, c, d], e, Unit::Nanoseconds))
@@ -172,10 +178,12 @@ impl Supervisor {
             SYS_fcntl => self.fcntl(fd, b as c_int, c),
             SYS_ioctl => self.ioctl(fd, u64::from(b as u32), c),
             SYS_flock => self.flock(fd, b as c_int),
+
             SYS_pipe => self.pipe(a, 0),
             SYS_pipe2 => self.pipe(a, b as c_int),
             SYS_eventfd => self.eventfd(a as u32, 0),
             SYS_eventfd2 => self.eventfd(a as u32, b as c_int),
+
             SYS_epoll_create => self.epoll_create(0),
             SYS_epoll_create1 => self.epoll_create(a as c_int),
             SYS_epoll_ctl => self.epoll_control(fd, b as c_int, c as c_int, d),
@@ -189,6 +197,8 @@ impl Supervisor {
 
     fn file_call(&mut self, number: c_long, [a, b, c, d, e, _]: [u64; 6]) -> Option<Outcome> {
         let fd = a as c_int;
+        let path = |directory, address| PathArgument { directory, address };
+
         Some(match number {
             SYS_open => self.open(AT_FDCWD, a, b as c_int, c as u32),
             SYS_creat => self.open(AT_FDCWD, a, O_CREAT | O_WRONLY | O_TRUNC, b as u32),
@@ -199,11 +209,11 @@ impl Supervisor {
             SYS_unlink => self.remove(AT_FDCWD, a, 0),
             SYS_rmdir => self.remove(AT_FDCWD, a, AT_REMOVEDIR),
             SYS_unlinkat => self.remove(fd, b, c as c_int),
-            SYS_rename => self.rename([(AT_FDCWD, a), (AT_FDCWD, b)], 0),
-            SYS_renameat => self.rename([(fd, b), (c as c_int, d)], 0),
-            SYS_renameat2 => self.rename([(fd, b), (c as c_int, d)], e as u32),
-            SYS_link => self.link([(AT_FDCWD, a), (AT_FDCWD, b)]),
-            SYS_linkat => self.link([(fd, b), (c as c_int, d)]),
+            SYS_rename => self.rename(path(AT_FDCWD, a), path(AT_FDCWD, b), 0),
+            SYS_renameat => self.rename(path(fd, b), path(c as c_int, d), 0),
+            SYS_renameat2 => self.rename(path(fd, b), path(c as c_int, d), e as u32),
+            SYS_link => self.link(path(AT_FDCWD, a), path(AT_FDCWD, b)),
+            SYS_linkat => self.link(path(fd, b), path(c as c_int, d)),
             SYS_symlink => self.symlink(a, AT_FDCWD, b),
             SYS_symlinkat => self.symlink(a, b as c_int, c),
             SYS_chmod => self.change_mode(AT_FDCWD, a, b as u32),

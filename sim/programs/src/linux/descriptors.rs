@@ -20,6 +20,7 @@ const KEPT_FLAGS: c_int = CHANGEABLE_FLAGS | O_ACCMODE | O_SYNC;
 const PIPE_BYTES: i64 = 64 << 10;
 
 impl Supervisor {
+    /// Creates the description of an object, which has no descriptor yet.
     pub(super) fn describe(&mut self, object: Object, flags: c_int) -> Rc<Description> {
         Rc::new(Description {
             number: self.next_number(),
@@ -37,6 +38,7 @@ impl Supervisor {
         closes_on_exec: bool,
         least: c_int,
     ) -> Result<c_int, Errno> {
+        // The descriptors are sorted, so the first that differs from a count from `least` follows a gap.
         let descriptors = &mut self.process().descriptors;
         let used = descriptors
             .range(least..)
@@ -58,6 +60,7 @@ impl Supervisor {
         self.attach(description, flags & O_CLOEXEC != 0, 0)
     }
 
+    /// Opens an object, and ends the call with its descriptor.
     pub(super) fn create(&mut self, object: Object, flags: c_int) -> Outcome {
         value(self.open_object(object, flags)?)
     }
@@ -81,9 +84,13 @@ impl Supervisor {
 
     pub(super) fn close(&mut self, fd: c_int) -> Outcome {
         let descriptor = self.process().descriptors.remove(&fd).ok_or(Errno::EBADF)?;
+
+        // POSIX releases a process's ranges in a file when it closes any descriptor of that file.
         if let Some(file) = descriptor.description.own_file() {
             self.release_locks_of(self.process_id(), Some(file.key));
         }
+
+        // If this was the last descriptor, the other end of a pipe or a waiter for a lock can go on.
         self.notify();
         OK
     }
@@ -141,20 +148,24 @@ impl Supervisor {
     pub(super) fn fcntl(&mut self, fd: c_int, command: c_int, argument: u64) -> Outcome {
         let description = self.description(fd)?;
         let flags = &description.flags;
+
         match command {
             F_DUPFD | F_DUPFD_CLOEXEC => {
                 self.duplicate(fd, argument as c_int, command == F_DUPFD_CLOEXEC)
             }
+
             F_GETFD => value(self.descriptor(fd)?.closes_on_exec),
             F_SETFD => {
                 self.descriptor(fd)?.closes_on_exec = argument as c_int & FD_CLOEXEC != 0;
                 OK
             }
+
             F_GETFL => value(flags.get()),
             F_SETFL => {
                 flags.set(flags.get() & !CHANGEABLE_FLAGS | argument as c_int & CHANGEABLE_FLAGS);
                 OK
             }
+
             F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => {
                 self.lock_range(&description, command, argument)
             }
@@ -166,6 +177,7 @@ impl Supervisor {
 
     pub(super) fn ioctl(&mut self, fd: c_int, request: c_ulong, argument: u64) -> Outcome {
         let description = self.description(fd)?;
+
         match request {
             FIONBIO => {
                 let flag = if self.load_int(argument)? == 0 { 0 } else { O_NONBLOCK };
@@ -173,23 +185,26 @@ impl Supervisor {
                 OK
             }
             FIOCLEX | FIONCLEX => self.fcntl(fd, F_SETFD, u64::from(request == FIOCLEX)),
+
             FIONREAD => {
                 let unread = match &*description.object.borrow() {
                     Object::Pipe(endpoint) => endpoint.unread(),
                     Object::Socket(socket) => socket.unread(),
-                    _ => self
-                        .status_of(&description)?
-                        .length
-                        .saturating_sub(description.offset.get()) as usize,
+                    _ => {
+                        let length = self.status_of(&description)?.length;
+                        length.saturating_sub(description.offset.get()) as usize
+                    }
                 };
                 self.store(argument, &(unread as u32).to_le_bytes())
             }
+
             TIOCOUTQ => self.store(argument, &[0; 4]),
             FIOASYNC => {
                 self.report("was refused SIGIO for its descriptors");
                 OK
             }
             FICLONE => Err(Errno::ENOTSUP),
+
             // Nothing is a terminal.
             TCGETS | TCGETS2 | TIOCGWINSZ | TIOCGPGRP => Err(Errno::ENOTTY),
             SIOCGIFNAME..=SIOCGIFINDEX => self.describe_interface(request, argument),

@@ -13,17 +13,22 @@ use super::{
     system_files::SystemFile,
 };
 
-/// How often a thread looks whether a stalled disk has recovered.
+/// How often a thread polls whether a stalled disk has recovered.
 const STALL_POLL_NS: u64 = 10_000_000;
 
 /// A path in the program's memory, with the descriptor of the directory to which it is relative.
-type PathArgument = (c_int, u64);
+pub(super) struct PathArgument {
+    pub(super) directory: c_int,
+    pub(super) address: u64,
+}
 
 impl Supervisor {
     pub(super) fn open(&mut self, directory: c_int, path: u64, flags: c_int, mode: u32) -> Outcome {
         if flags & O_TMPFILE == O_TMPFILE {
             return Err(Errno::ENOTSUP);
         }
+
+        // An exclusive creation does not follow a link, so even one that dangles makes it fail.
         let is_exclusive = flags & (O_CREAT | O_EXCL) == O_CREAT | O_EXCL;
         let location = self.locate(directory, path, flags & O_NOFOLLOW == 0 && !is_exclusive)?;
 
@@ -34,6 +39,7 @@ impl Supervisor {
             }
             status => status?.kind(),
         };
+
         let writes = flags & O_ACCMODE != O_RDONLY;
         match kind {
             _ if is_exclusive => Err(Errno::EEXIST),
@@ -51,6 +57,7 @@ impl Supervisor {
         }
     }
 
+    /// Opens anything but a directory.
     fn open_existing(&mut self, location: Location, kind: mode_t, flags: c_int) -> Outcome {
         let writes = flags & O_ACCMODE != O_RDONLY;
         let system_file =
@@ -71,6 +78,7 @@ impl Supervisor {
             }
             _ if kind != S_IFREG => return Err(Errno::ENXIO),
             (_, location) => {
+                // Opening a file of the host or a made-up one for writing also comes here, and is refused.
                 let file = self.own(location)?.open()?;
                 if writes && flags & O_TRUNC != 0 {
                     self.set_length(&file, 0)?;
@@ -90,17 +98,20 @@ impl Supervisor {
         if self.status_at(&location).is_ok() {
             return Err(Errno::EEXIST);
         }
+
         let own = self.own(location)?;
         let inode = self.changed(own.volume.create(&own.path, kind))?;
         inode.set_mode(mode & 0o7777 & !self.process().umask).map_err(errno_of)?;
         own.open()
     }
 
+    /// Handles `memfd_create`, with a temporary file whose name is removed at once.
     pub(super) fn create_memory_file(&mut self, flags: u32) -> Outcome {
         let path = format!("/dev/shm/memfd:{}", self.next_number());
-        let location = self.namespace.place(&path);
+        let location = self.namespace.location_of(&path);
         let file = self.create_inode(location, InodeKind::File, 0o600)?;
         file.inode.volume().remove_file(&path[1..]).map_err(errno_of)?;
+
         self.create(
             Object::File(file),
             if flags & MFD_CLOEXEC == 0 { O_RDWR } else { O_RDWR | O_CLOEXEC },
@@ -136,25 +147,27 @@ impl Supervisor {
     }
 
     /// Resolves the old and the new name of a rename or a link.
-    fn two_paths(&mut self, [old, new]: [PathArgument; 2]) -> Result<[OwnPath; 2], Errno> {
-        let old = self.existing(old.0, old.1, false)?;
-        let new = self.locate(new.0, new.1, false).and_then(|location| self.own(location))?;
+    fn two_paths(&mut self, old: PathArgument, new: PathArgument) -> Result<[OwnPath; 2], Errno> {
+        let old = self.existing(old.directory, old.address, false)?;
+        let new = self.locate(new.directory, new.address, false)?;
+        let new = self.own(new)?;
         if old.mount == new.mount { Ok([old, new]) } else { Err(Errno::EXDEV) }
     }
 
-    pub(super) fn rename(&mut self, paths: [PathArgument; 2], flags: u32) -> Outcome {
-        let [old, new] = self.two_paths(paths)?;
+    pub(super) fn rename(&mut self, old: PathArgument, new: PathArgument, flags: u32) -> Outcome {
+        let [old, new] = self.two_paths(old, new)?;
         if flags & !RENAME_NOREPLACE != 0 {
             return self.refuse("a rename that exchanges two files", Errno::EINVAL);
         }
         if flags == RENAME_NOREPLACE && new.volume.status(&new.path).is_ok() {
             return Err(Errno::EEXIST);
         }
+
         self.changed(old.volume.rename(&old.path, &new.path)).and(OK)
     }
 
-    pub(super) fn link(&mut self, paths: [PathArgument; 2]) -> Outcome {
-        let [old, new] = self.two_paths(paths)?;
+    pub(super) fn link(&mut self, old: PathArgument, new: PathArgument) -> Outcome {
+        let [old, new] = self.two_paths(old, new)?;
         self.changed(old.volume.link(&old.path, &new.path)).and(OK)
     }
 
@@ -175,11 +188,13 @@ impl Supervisor {
         length: usize,
     ) -> Result<Vec<u8>, Errno> {
         let mut bytes = vec![0; length];
-        match self.mapped.get(&file.key) {
+
+        // The memory of a writable mapping may be newer than the inode.
+        let read = match self.mapped.get(&file.key) {
             Some(mapped) if mapped.is_writable => mapped.memory.read_exact_at(&mut bytes, at),
             _ => file.inode.read_at(at, &mut bytes).map(drop),
-        }
-        .map_err(errno_of)?;
+        };
+        read.map_err(errno_of)?;
         Ok(bytes)
     }
 
@@ -199,6 +214,7 @@ impl Supervisor {
             return Err(Errno::EINVAL);
         }
 
+        // The file's mappings must show the write too, even if it has failed halfway.
         let written = file.inode.write_at(at, bytes);
         if let Some(mapped) = self.mapped.get(&file.key) {
             // On a full disk only a part has been written.
@@ -218,12 +234,12 @@ impl Supervisor {
         if length > i64::MAX as u64 {
             return Err(Errno::EINVAL);
         }
+
         self.changed(file.inode.set_len(length))?;
-        self.mapped
-            .get(&file.key)
-            .map_or(Ok(()), |mapped| mapped.memory.set_len(length))
-            .map_err(errno_of)
-            .and(OK)
+        if let Some(mapped) = self.mapped.get(&file.key) {
+            mapped.memory.set_len(length).map_err(errno_of)?;
+        }
+        OK
     }
 
     fn writable_file(&mut self, fd: c_int) -> Result<OwnFile, Errno> {
@@ -244,10 +260,10 @@ impl Supervisor {
     pub(super) fn allocate(&mut self, fd: c_int, mode: c_int, at: u64, length: u64) -> Outcome {
         let file = self.writable_file(fd)?;
         match mode {
-            0 => self.set_length(
-                &file,
-                at.saturating_add(length).max(file.inode.length().map_err(errno_of)?),
-            ),
+            0 => {
+                let present = file.inode.length().map_err(errno_of)?;
+                self.set_length(&file, at.saturating_add(length).max(present))
+            }
             FALLOC_FL_KEEP_SIZE => OK,
             _ => self.refuse("holes in files", Errno::ENOTSUP),
         }
@@ -255,17 +271,13 @@ impl Supervisor {
 
     pub(super) fn fsync(&mut self, fd: c_int) -> Outcome {
         let description = self.description(fd)?;
-        match description.own_file() {
-            Some(file) => self.sync_file(&file, 0),
-            None if matches!(
-                *description.object.borrow(),
-                Object::HostFile { .. } | Object::Directory(_)
-            ) =>
-            {
-                OK
-            }
-            None => Err(Errno::EINVAL),
+        if let Some(file) = description.own_file() {
+            return self.sync_file(&file, 0);
         }
+
+        let is_read_only =
+            matches!(*description.object.borrow(), Object::HostFile { .. } | Object::Directory(_));
+        if is_read_only { OK } else { Err(Errno::EINVAL) }
     }
 
     /// Waits for the disk, while other threads run, and returns `result`. `sync` takes effect at the start or at the end of the
@@ -275,18 +287,22 @@ impl Supervisor {
         result: usize,
         sync: impl FnOnce(&mut Self) -> Result<(), Errno>,
     ) -> Outcome {
+        // The first attempt always parks. A later one comes after the latency, and ends the call unless the disk is
+        // stalled.
         let volume = self.namespace.data.clone();
         let is_waiting = self.thread().progress.parked.is_some();
-        let is_over = is_waiting && !volume.is_stalled();
+        let is_complete = is_waiting && !volume.is_stalled();
 
-        let is_due = is_over || !is_waiting && volume.fsync_takes_effect_early();
+        // The seed chooses between the first attempt and the last, and `is_synced` keeps it from being both.
+        let is_due = is_complete || !is_waiting && volume.fsync_takes_effect_early();
         if is_due && !std::mem::replace(&mut self.thread().progress.is_synced, true) {
             sync(self)?;
         }
-        if is_over {
+        if is_complete {
             return value(result);
         }
 
+        // Each wait needs a new deadline, and a timeout above zero. Otherwise `wait` would end the call at once.
         let latency =
             if is_waiting { STALL_POLL_NS } else { volume.fsync_latency().as_nanos() as u64 };
         self.thread().progress.deadline = None;
@@ -298,6 +314,8 @@ impl Supervisor {
         self.changed(file.inode.sync())
     }
 
+    /// Makes a file durable, and ends the call with `result`. A temporary file does not survive a restart, so it needs
+    /// no wait.
     pub(super) fn sync_file(&mut self, file: &OwnFile, result: usize) -> Outcome {
         if file.key.mount == Mount::Temporary {
             return value(result);
@@ -314,9 +332,9 @@ impl Supervisor {
                 let prefix = if path.is_empty() { "" } else { "/" };
                 let entries = volume.list(&path).unwrap_or_default();
                 paths.extend(entries.into_iter().map(|(name, _)| format!("{path}{prefix}{name}")));
-                supervisor.make_durable(
-                    &OwnPath { mount: Mount::Data, volume: volume.clone(), path }.open()?,
-                )?;
+
+                let file = OwnPath { mount: Mount::Data, volume: volume.clone(), path }.open()?;
+                supervisor.make_durable(&file)?;
             }
             Ok(())
         })
@@ -329,6 +347,7 @@ impl Supervisor {
             return Err(Errno::ESPIPE);
         }
 
+        // No file has holes, so its data begins anywhere and its only hole is at its end.
         let offset = match whence {
             SEEK_SET => u64::try_from(distance).ok(),
             SEEK_CUR => description.offset.get().checked_add_signed(distance),
@@ -350,7 +369,7 @@ impl Supervisor {
 
     pub(super) fn enter_directory(&mut self, fd: c_int) -> Outcome {
         let path = self.path_of(fd)?.ok_or(Errno::ENOTDIR)?;
-        self.enter(&self.namespace.place(&path))
+        self.enter(&self.namespace.location_of(&path))
     }
 
     fn enter(&mut self, location: &Location) -> Outcome {

@@ -17,6 +17,11 @@ const MAX_RANDOM_BYTES: u64 = 1 << 20;
 /// The result of `getpriority` for the default niceness.
 const DEFAULT_PRIORITY: i64 = 20;
 
+/// Returns whether an argument of `setresuid` or `setresgid` changes nothing: it is the present id, or -1.
+fn keeps_user(id: u64) -> bool {
+    [USER_ID as u32, u32::MAX].contains(&(id as u32))
+}
+
 impl Supervisor {
     pub(super) fn identity_call(
         &mut self,
@@ -45,13 +50,7 @@ impl Supervisor {
             }
             SYS_getgroups => OK,
             SYS_setuid | SYS_setgid if a == USER_ID => OK,
-            SYS_setresuid | SYS_setresgid
-                if [a, b, c]
-                    .iter()
-                    .all(|id| [USER_ID as u32, u32::MAX].contains(&(*id as u32))) =>
-            {
-                OK
-            }
+            SYS_setresuid | SYS_setresgid if [a, b, c].into_iter().all(keeps_user) => OK,
             SYS_setuid | SYS_setgid | SYS_setresuid | SYS_setresgid | SYS_setgroups => {
                 Err(Errno::EPERM)
             }
@@ -70,6 +69,7 @@ impl Supervisor {
                 &words(&[1, 0, 0, 0, MEMORY_BYTES, MEMORY_BYTES / 2, 0, 0, 0, 0, 1, 0, 0, 1]),
             ),
             SYS_uname => {
+                // Each field of a `utsname` has 65 bytes.
                 let fields = ["Linux", self.hosts.own_name(), "6.1.0", "#1", "x86_64", ""];
                 let bytes = fields.map(|field| format!("{field:\0<65}")).concat();
                 self.store(a, bytes.as_bytes())

@@ -33,11 +33,14 @@ fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
         match (leaf, subleaf) {
             (1, _) => [eax, ebx & !APIC_ID, ecx & !RDRAND, edx],
             (7, 0) => [eax, ebx & !HLE_RTM_RDSEED, ecx & !WAITPKG_RDPID, edx],
+            // These leaves of the topology have the core's id in `edx`.
             (0xb | 0x1f | 0x8000_0026, _) => [eax, ebx, ecx, 0],
+            // These describe the kind and the position of the core.
             (0x1a | 0x8000_001e, _) => [0; 4],
             _ => [eax, ebx, ecx, edx],
         }
     };
+
     *ANSWERS
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
@@ -48,6 +51,7 @@ fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
 impl Supervisor {
     /// Takes control of a program that the kernel has just loaded, before its first instruction.
     pub(super) fn prepare_image(&mut self) -> Result<(), Errno> {
+        // The thread has stopped within `execve`, and must leave it before it can make a call for us.
         let tracee = self.tracee();
         tracee.advance();
         let registers = Registers { orig_rax: NO_CALL, ..tracee.registers() };
@@ -56,6 +60,7 @@ impl Supervisor {
         thread.is_dirty = true;
         thread.state = State::Resuming;
 
+        // `execve` has discarded our region, and has turned the trap of CPUID off.
         tracee.map_region(&registers)?;
         tracee.write(REGION, &vdso::image())?;
         self.rewrite_auxiliary_vector(registers.rsp)?;
@@ -71,6 +76,7 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Replaces what the kernel passes to a new program: the address of the vDSO, the user, and 16 random bytes.
     fn rewrite_auxiliary_vector(&mut self, stack: u64) -> Result<(), Errno> {
         // The stack holds the number of arguments, their list, that of the environment, and the auxiliary vector.
         let tracee = self.tracee();
@@ -99,11 +105,14 @@ impl Supervisor {
     pub(super) fn emulate_instruction(&mut self, registers: &mut Registers) -> Option<bool> {
         let counter = self.now;
         let (length, reads_clock) = match self.tracee().read(registers.rip, 3).ok()?[..] {
+            // RDTSC.
             [0x0f, 0x31, _] => (2, true),
+            // RDTSCP, which also returns the number of the core.
             [0x0f, 0x01, 0xf9] => {
                 registers.rcx = 0;
                 (3, true)
             }
+            // CPUID.
             [0x0f, 0xa2, _] => {
                 let answer = cpuid(registers.rax as u32, registers.rcx as u32);
                 [registers.rax, registers.rbx, registers.rcx, registers.rdx] =
@@ -113,6 +122,7 @@ impl Supervisor {
             _ => return None,
         };
 
+        // The counter ticks once in each simulated nanosecond.
         if reads_clock {
             registers.rax = counter & 0xffff_ffff;
             registers.rdx = counter >> 32;

@@ -113,6 +113,7 @@ impl Supervisor {
 
     /// Answers a request for a table. All but those of links and addresses are empty.
     pub(super) fn answer_netlink(&self, request: &[u8]) -> Result<VecDeque<Vec<u8>>, Errno> {
+        // The request's header has its type at byte 4, and at byte 8 a sequence number that each answer repeats.
         let family = c_int::from(*request.get(size_of::<nlmsghdr>()).ok_or(Errno::EINVAL)?);
         let message = |kind: u16, body: Vec<u8>| {
             let length = (size_of::<nlmsghdr>() + body.len()) as u32;
@@ -145,29 +146,36 @@ impl Supervisor {
             }
             _ => {}
         }
+
         messages.push_back(message(NLMSG_DONE as u16, vec![0; 4]));
         Ok(messages)
     }
 
+    /// Handles the `ioctl` requests on interfaces.
     pub(super) fn describe_interface(&mut self, request: c_ulong, address: u64) -> Outcome {
         let interfaces = self.interfaces();
         if request == SIOCGIFCONF {
+            // An `ifconf` has a capacity and a buffer. Without a buffer, the call only returns the length that it
+            // needs.
             let list = self.load_bytes(address, 16)?;
+            let capacity = i32_at(&list, 0) as usize;
+            let buffer = u64_at(&list, 8);
+
             let mut entries = interfaces.map(|it| it.request(&socket_address(it.address))).concat();
-            if u64_at(&list, 8) != 0 {
-                entries
-                    .truncate(i32_at(&list, 0) as usize / size_of::<ifreq>() * size_of::<ifreq>());
+            if buffer != 0 {
+                entries.truncate(capacity / size_of::<ifreq>() * size_of::<ifreq>());
             }
-            self.store(u64_at(&list, 8), &entries)?;
+            self.store(buffer, &entries)?;
             return self.store(address, &(entries.len() as u32).to_le_bytes());
         }
 
-        let asked = self.load_bytes(address, 20)?;
+        // An `ifreq` selects an interface by its name, or by the index that follows the name.
+        let query = self.load_bytes(address, 20)?;
         let is_meant = |it: &Interface| {
             if request == SIOCGIFNAME {
-                it.index == i32_at(&asked, 16) as u32
+                it.index == i32_at(&query, 16) as u32
             } else {
-                asked.starts_with(&c_string(it.name))
+                query.starts_with(&c_string(it.name))
             }
         };
         let interface = interfaces.into_iter().find(is_meant).ok_or(Errno::ENODEV)?;

@@ -60,6 +60,7 @@ fn filter() -> Vec<u8> {
     const FOURTH_ARGUMENT: u32 = 40;
     const X86_64: u32 = 0xc000_003e;
 
+    // Classic BPF has one accumulator, and a jump skips a number of instructions.
     let instruction = |code: u32, if_true: u8, if_false: u8, value: u32| {
         [&(code as u16).to_le_bytes()[..], &[if_true, if_false], &value.to_le_bytes()].concat()
     };
@@ -68,8 +69,11 @@ fn filter() -> Vec<u8> {
     let skip_if = |value, count| instruction(BPF_JMP | BPF_JEQ | BPF_K, count, 0, value);
     let end = |action| instruction(BPF_RET | BPF_K, 0, 0, action);
 
+    // The calls of another architecture have other numbers, which the tables would misread.
     let mut code =
         vec![load(ARCHITECTURE), skip_if(X86_64, 1), end(SECCOMP_RET_ERRNO | ENOSYS as u32)];
+
+    // The stub's first call is known by its address, which is compared in two halves.
     code.extend([load(ADDRESS), skip_unless(STUB_RETURN as u32, 3)]);
     code.extend([load(ADDRESS + 4), skip_unless(0, 1), end(SECCOMP_RET_ALLOW)]);
 
@@ -78,9 +82,11 @@ fn filter() -> Vec<u8> {
         code.extend([skip_unless(call as u32, 1), end(SECCOMP_RET_ALLOW)]);
     }
 
+    // What `MADV_FREE` leaves in memory depends on the host, so it is trapped.
     code.extend([skip_unless(SYS_madvise as u32, 4), load(THIRD_ARGUMENT)]);
     code.extend([skip_if(MADV_FREE as u32, 1), end(SECCOMP_RET_ALLOW), end(SECCOMP_RET_TRACE)]);
 
+    // A mapping of a file or of shared memory is trapped. The last instruction also traps every remaining call.
     let kind = instruction(BPF_ALU | BPF_AND | BPF_K, 0, 0, (MAP_ANONYMOUS | MAP_SHARED) as u32);
     code.extend([skip_unless(SYS_mmap as u32, 4), load(FOURTH_ARGUMENT), kind]);
     code.extend([
@@ -88,6 +94,7 @@ fn filter() -> Vec<u8> {
         end(SECCOMP_RET_ALLOW),
         end(SECCOMP_RET_TRACE),
     ]);
+
     code.concat()
 }
 
@@ -112,11 +119,13 @@ fn attach_to_shell() -> Result<(Tracee, Option<ChildStdin>), Violation> {
         )
     })?;
 
+    // The shell cannot exit meanwhile, because its input stays open.
     let tracee = Tracee(Pid::from_raw(shell.id() as i32));
     if let Err(error) = ptrace::attach(tracee.0) {
         let _ = shell.kill().and_then(|()| shell.wait());
         return Err(forbidden("ptrace", error));
     }
+
     tracee.wait();
     Ok((tracee, shell.stdin.take()))
 }
@@ -129,6 +138,7 @@ impl Supervisor {
         network: Network,
     ) -> Result<Self, Violation> {
         let mut supervisor = Self::new(launch, volume, network);
+        // The shell's input stays open until the program has replaced it.
         let (tracee, _input) = attach_to_shell()?;
         supervisor.add_first_process(tracee);
 
@@ -142,16 +152,21 @@ impl Supervisor {
     fn confine(&mut self) -> Result<(), Violation> {
         let tracee = self.tracee();
         let base = self.thread().registers;
+
+        // New threads and processes are traced from their start, and the kernel kills them all if the supervisor ends.
         let events = Options::PTRACE_O_TRACESECCOMP
             | Options::PTRACE_O_TRACECLONE
             | Options::PTRACE_O_TRACEFORK
             | Options::PTRACE_O_TRACEEXEC;
         let options = events | Options::PTRACE_O_TRACESYSGOOD | Options::PTRACE_O_EXITKILL;
         ptrace::setoptions(tracee.0, options).map_err(|error| forbidden("ptrace", error))?;
+
         tracee
             .map_region(&base)
             .map_err(|error| forbidden("access to the memory of a child", error))?;
 
+        // A `sock_fprog` has the number of instructions and their address. Without root, a filter needs `NO_NEW_PRIVS`.
+        // The stub stops only under the filter, so these two calls are made in place.
         let filter = filter();
         let program = [words(&[filter.len() as u64 / 8, SCRATCH + 16]), filter].concat();
         let installed = tracee
@@ -169,9 +184,11 @@ impl Supervisor {
         let fixed_addresses = self.real_call(SYS_personality, &[ADDR_NO_RANDOMIZE as u64]);
         fixed_addresses
             .map_err(|error| forbidden("a process without address randomization", error))?;
+
         self.reset_process().map_err(|error| forbidden("the limits of a simulated process", error))
     }
 
+    /// Gives the process the same limits, signals and descriptors on every host.
     fn reset_process(&mut self) -> Result<(), Errno> {
         let tracee = self.tracee();
         for (resource, limit) in
@@ -191,6 +208,8 @@ impl Supervisor {
         self.real_call(SYS_rt_sigprocmask, &[SIG_SETMASK as u64, SCRATCH, 0, 8])?;
 
         self.real_call(SYS_close_range, &[REAL_DESCRIPTOR, u32::MAX.into(), 0])?;
+
+        // RDTSC faults from here on, so that it can be emulated.
         self.real_call(SYS_prctl, &[PR_SET_TSC as u64, PR_TSC_SIGSEGV as u64])?;
         spin::start_ticks(tracee, &self.thread().registers)
     }
@@ -228,6 +247,7 @@ impl Supervisor {
         let mapping = [0, pointer_bytes + text_bytes, access as u64, flags as u64, u64::MAX, 0];
         let start = self.real_call(SYS_mmap, &mapping)? as u64;
 
+        // Both lists of pointers come first, each ending with null, and the strings follow.
         let mut pointers = Vec::new();
         let mut texts = Vec::new();
         for list in lists {
@@ -237,6 +257,7 @@ impl Supervisor {
             }
             pointers.push(0);
         }
+
         self.tracee().write(start, &[words(&pointers), texts].concat())?;
         Ok((start, start + 8 * (launch.arguments.len() as u64 + 1)))
     }
@@ -257,12 +278,14 @@ impl Supervisor {
         );
         self.thread().is_dirty = true;
 
+        // A successful `execve` does not return to the stub.
         match tracee.resume_past_signals() {
             Stop::Exec => self.prepare_image(),
             stop => tracee.stub_result(stop).map(drop),
         }
     }
 
+    /// Opens the descriptors 0 to 2. Output goes to the log, except that a client program has pipes to the driver.
     fn open_standard_streams(&mut self, has_pipes: bool) {
         let mut input = Object::Device(Device::Null);
         let mut output = Object::Device(Device::Log);

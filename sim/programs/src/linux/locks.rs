@@ -13,6 +13,7 @@ use super::{
 };
 
 impl Lock {
+    /// Returns false for the lock of a description that has been closed. Such a lock is dropped at the next search.
     fn is_held(&self) -> bool {
         !matches!(&self.owner, LockOwner::Description(description) if description.strong_count() == 0)
     }
@@ -51,6 +52,8 @@ impl Supervisor {
             .locks
             .extract_if(.., |lock| lock.overlaps(wanted) && lock.has_owner_of(wanted))
             .collect();
+
+        // The parts of an old range before and after the new one stay locked.
         for lock in replaced {
             let Some((old, new)) = lock.range.clone().zip(wanted.range.clone()) else { continue };
             let rests = [old.start..new.start, new.end..old.end]
@@ -58,6 +61,7 @@ impl Supervisor {
                 .filter(|rest| !rest.is_empty());
             self.locks.extend(rests.map(|rest| Lock { range: Some(rest), ..lock.clone() }));
         }
+
         self.notify();
         OK
     }
@@ -66,6 +70,8 @@ impl Supervisor {
         if self.conflict_with(&wanted).is_some() {
             return self.wait(Wait::Change, (!waits).then_some(0), Err(Errno::EAGAIN));
         }
+
+        // The new lock replaces its owner's earlier ones, which is how a lock changes its kind.
         self.unlock(&wanted)?;
         self.locks.push(wanted);
         OK
@@ -92,6 +98,7 @@ impl Supervisor {
         command: c_int,
         address: u64,
     ) -> Outcome {
+        // A `flock` has the kind at byte 0, the origin at 2, the start at 8 and the length at 16.
         let request = self.load_bytes(address, 24)?;
         let kind = c_int::from(u16_at(&request, 0));
         let is_query = matches!(command, F_GETLK | F_OFD_GETLK);
@@ -106,11 +113,13 @@ impl Supervisor {
             _ => 0,
         };
         let start = origin.checked_add_signed(u64_at(&request, 8) as i64).ok_or(Errno::EINVAL)?;
+        // A length of zero covers the rest of the file, however it grows. A negative one ends at the start.
         let range = match u64_at(&request, 16) as i64 {
             0 => start..u64::MAX,
             length @ ..0 => start.checked_add_signed(length).ok_or(Errno::EINVAL)?..start,
             length => start..start.saturating_add_signed(length),
         };
+
         let owner = match command {
             F_GETLK | F_SETLK | F_SETLKW => LockOwner::Process(self.process_id()),
             _ => LockOwner::Description(Rc::downgrade(description)),

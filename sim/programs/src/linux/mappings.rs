@@ -34,6 +34,7 @@ impl Supervisor {
         &mut self,
         [address, length, access, flags, fd, offset]: [u64; 6],
     ) -> Outcome {
+        // A mapping of `/dev/zero` is an anonymous one.
         let is_shared = flags as c_int & MAP_SHARED != 0;
         let description = if flags as c_int & MAP_ANONYMOUS == 0 {
             Some(self.description(fd as c_int)?)
@@ -44,6 +45,7 @@ impl Supervisor {
             description.filter(|it| !matches!(*it.object.borrow(), Object::Device(Device::Zero)));
 
         let mut flags = flags & !((MAP_LOCKED | MAP_POPULATE) as u64);
+
         let backing = if let Some(description) = file {
             let backing =
                 self.open_for_mapping(&description, is_shared && access as c_int != PROT_READ)?;
@@ -59,9 +61,12 @@ impl Supervisor {
             Some(Backing::Anonymous(self.next_number()))
         };
 
+        // An anonymous mapping ignores the descriptor.
         let start = self
             .real_call(SYS_mmap, &[address, length, access, flags, REAL_DESCRIPTOR, offset])?
             as u64;
+
+        // The new mapping replaces the shared ranges that it covers entirely.
         let addresses = start..start + length;
         let shared = &mut self.process().shared;
         shared.retain(|range| {
@@ -75,7 +80,8 @@ impl Supervisor {
         Ok(Reply::Value(start as i64))
     }
 
-    /// Makes a file the process's [`REAL_DESCRIPTOR`]. Returns its identity if it is one of the node's own.
+    /// Makes a file the process's [`REAL_DESCRIPTOR`]. Returns its identity if it is one of the node's own, whose copy
+    /// the process opens through our descriptor in `/proc`.
     fn open_for_mapping(
         &mut self,
         description: &Description,
@@ -84,6 +90,7 @@ impl Supervisor {
         if !description.is_readable() || writes && !description.is_writable() {
             return Err(Errno::EACCES);
         }
+
         let mut backing = None;
         let path = match &*description.object.borrow() {
             Object::HostFile { path, .. } => path.clone(),
@@ -96,6 +103,8 @@ impl Supervisor {
             _ => return Err(Errno::ENODEV),
         };
 
+        // The loader maps one library several times in a row, so the file stays open. After the close, the real
+        // descriptor is the lowest that is free, and `open` returns it.
         if self.process().real_file.take().is_none_or(|open| open != path) {
             let _ = self.real_call(SYS_close, &[REAL_DESCRIPTOR]);
             self.tracee().write(SCRATCH, &c_string(&path))?;
@@ -108,17 +117,19 @@ impl Supervisor {
     /// Returns our descriptor of the memory that holds a file.
     fn mirror(&mut self, file: &OwnFile, writes: bool) -> Result<c_int, Errno> {
         if !self.mapped.contains_key(&file.key) {
-            self.forget_removed_files();
+            self.drop_removed_files();
             if self.mapped.len() >= MAX_MAPPED_FILES {
                 return self
                     .exceed(format!("has mapped more than {MAX_MAPPED_FILES} of its files"));
             }
+
             let memory = copy_to_memory(file).map_err(errno_of)?;
             self.mapped.insert(
                 file.key,
                 MappedFile { memory, inode: file.inode.clone(), is_writable: false },
             );
         }
+
         if writes {
             file.inode.volume().expect_mapped_writes();
         }
@@ -129,7 +140,7 @@ impl Supervisor {
     }
 
     /// Drops the copies of the files that have no name and no descriptor. Their mappings keep the memory.
-    fn forget_removed_files(&mut self) {
+    fn drop_removed_files(&mut self) {
         let descriptors = self.processes.values().flat_map(|process| process.descriptors.values());
         let open: Vec<FileKey> =
             descriptors.filter_map(|it| Some(it.description.own_file()?.key)).collect();
@@ -157,6 +168,7 @@ impl Supervisor {
         }
     }
 
+    /// Handles `msync`. It flushes the entire file, and waits for the disk only with `MS_SYNC`.
     pub(super) fn sync_mapping(&mut self, address: u64, flags: c_int) -> Outcome {
         let range =
             self.process().shared.iter().rev().find(|range| range.addresses.contains(&address));
@@ -183,18 +195,15 @@ impl Supervisor {
     }
 
     pub(super) fn attach_segment(&mut self, id: u64) -> Outcome {
+        // A length of zero marks a segment that has been attached.
         let length = std::mem::take(self.segments.get_mut(&id).ok_or(Errno::EINVAL)?);
         if length == 0 {
             return self.refuse("a second attachment of a System V segment", Errno::EINVAL);
         }
-        self.map([
-            0,
-            length,
-            (PROT_READ | PROT_WRITE) as u64,
-            (MAP_SHARED | MAP_ANONYMOUS) as u64,
-            0,
-            0,
-        ])
+
+        let access = PROT_READ | PROT_WRITE;
+        let flags = MAP_SHARED | MAP_ANONYMOUS;
+        self.map([0, length, access as u64, flags as u64, 0, 0])
     }
 
     pub(super) fn control_segment(&mut self, id: u64, command: c_int, address: u64) -> Outcome {
@@ -213,6 +222,7 @@ fn copy_to_memory(file: &OwnFile) -> std::io::Result<File> {
     let length = file.inode.length()?;
     memory.set_len(length)?;
 
+    // Chunks of zeros stay holes, which take no real memory.
     let zeros = vec![0; CHUNK_BYTES];
     let mut chunk = zeros.clone();
     for at in (0..length).step_by(CHUNK_BYTES) {
@@ -224,6 +234,8 @@ fn copy_to_memory(file: &OwnFile) -> std::io::Result<File> {
     Ok(memory)
 }
 
+/// Writes the pages in which the memory differs from the inode. A program's stores cause no trap, so only a comparison
+/// finds them.
 fn write_changed_pages(mapped: &MappedFile) -> std::io::Result<()> {
     let mut stored = vec![0; CHUNK_BYTES];
     let mut present = vec![0; CHUNK_BYTES];
@@ -233,10 +245,10 @@ fn write_changed_pages(mapped: &MappedFile) -> std::io::Result<()> {
 
         let page = PAGE_BYTES as usize;
         let pages = present[..count].chunks(page).zip(stored[..count].chunks(page));
-        for (at, (new, _)) in
-            (start..).step_by(page).zip(pages).filter(|(_, (new, old))| new != old)
-        {
-            mapped.inode.write_mapped(at, new)?;
+        for (at, (new, old)) in (start..).step_by(page).zip(pages) {
+            if new != old {
+                mapped.inode.write_mapped(at, new)?;
+            }
         }
     }
     Ok(())

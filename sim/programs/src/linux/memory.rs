@@ -40,6 +40,7 @@ impl Supervisor {
         if length > MAX_TRANSFER_BYTES {
             return Err(Errno::EINVAL);
         }
+
         let bytes = self.tracee().read(address, length)?;
         self.hash(&bytes);
         Ok(bytes)
@@ -71,6 +72,7 @@ impl Supervisor {
         if address == 0 {
             return Ok(None);
         }
+
         let bytes = self.load_bytes(address, 16)?;
         let seconds = u64_at(&bytes, 0);
         let fraction = u64_at(&bytes, 8);
@@ -154,6 +156,7 @@ impl Supervisor {
         if address == 0 || length_address == 0 {
             return OK;
         }
+
         let capacity =
             usize::try_from(self.load_int(length_address)?).map_err(|_| Errno::EINVAL)?;
         self.store(address, &bytes[..bytes.len().min(capacity)])?;

@@ -29,7 +29,7 @@ const TRANSFERRED: usize = 56;
 
 /// The result of an attempt to receive.
 enum Receipt {
-    /// The call waits, or has given up.
+    /// The call waits, or ends without further data.
     Blocked(Reply),
     /// The call's result, the sender as a `sockaddr`, and the descriptors that have come along.
     Received { length: usize, from: Vec<u8>, passed: Vec<Rc<dyn Any>>, is_truncated: bool },
@@ -67,26 +67,30 @@ impl Supervisor {
             _ if socket.kind == SOCK_DGRAM => Err(Errno::EAGAIN),
             _ => Err(Errno::ENOTCONN),
         };
+
+        // After a shutdown for reading, an empty socket is at its end.
         if socket.has_stopped_reading && matches!(taken, Err(Errno::EAGAIN)) {
-            Ok(Default::default())
-        } else {
-            taken
+            return Ok(Default::default());
         }
+        taken
     }
 
     fn receive(&mut self, fd: c_int, buffers: &[Buffer], flags: c_int) -> Result<Receipt, Errno> {
+        // No socket has urgent data or queued errors.
         if flags & (MSG_OOB | MSG_ERRQUEUE) != 0 {
             return Err(Errno::EAGAIN);
         }
+
         let capacity = total_length(buffers);
         let peeks = flags & MSG_PEEK != 0;
         let is_stream = self.with_socket(fd, |_, socket| Ok(socket.kind == SOCK_STREAM))?;
 
         loop {
             let done = self.thread().progress.transferred;
-            let (Chunk { bytes, passed }, from) = match self
-                .with_socket(fd, |it, socket| it.take_chunk(socket, capacity - done, peeks))
-            {
+            let taken = self.with_socket(fd, |supervisor, socket| {
+                supervisor.take_chunk(socket, capacity - done, peeks)
+            });
+            let (Chunk { bytes, passed }, from) = match taken {
                 Err(Errno::EAGAIN) => {
                     let description = self.description(fd)?;
                     return self.block(&description, flags, SO_RCVTIMEO).map(Receipt::Blocked);
@@ -95,16 +99,15 @@ impl Supervisor {
             };
             self.scatter(buffers, done, &bytes)?;
 
+            // `MSG_WAITALL` goes on until the buffers are full or the stream ends, over several attempts if it must.
             let total = done + bytes.len();
-            if is_stream
-                && !peeks
-                && flags & MSG_WAITALL != 0
-                && !bytes.is_empty()
-                && total < capacity
-            {
+            let waits_for_all = is_stream && !peeks && flags & MSG_WAITALL != 0;
+            if waits_for_all && !bytes.is_empty() && total < capacity {
                 self.thread().progress.transferred = total;
                 continue;
             }
+
+            // A datagram may be longer than the buffers. Its rest is lost, and `MSG_TRUNC` asks for its full length.
             let length = if flags & MSG_TRUNC == 0 { total.min(capacity) } else { total };
             return Ok(Receipt::Received { length, from, passed, is_truncated: total > capacity });
         }
@@ -134,15 +137,17 @@ impl Supervisor {
         match self.receive(fd, &buffers, flags)? {
             Receipt::Blocked(reply) => Ok(reply),
             Receipt::Received { length, from, mut passed, is_truncated } => {
-                let room = (u64_at(&header, CONTROL_LENGTH) as usize)
-                    .saturating_sub(size_of::<cmsghdr>())
-                    / 4;
-                let lost = if passed.len() > room { MSG_CTRUNC } else { 0 };
-                passed.truncate(room);
+                // Descriptions that do not fit in the control buffer are dropped.
+                let control_bytes = u64_at(&header, CONTROL_LENGTH) as usize;
+                let max_passed = control_bytes.saturating_sub(size_of::<cmsghdr>()) / 4;
+                let lost = if passed.len() > max_passed { MSG_CTRUNC } else { 0 };
+                passed.truncate(max_passed);
                 let control = self.accept_descriptors(passed, flags & MSG_CMSG_CLOEXEC != 0)?;
 
                 self.store_sized(u64_at(&header, NAME), field(NAME_LENGTH), &from)?;
                 self.store(u64_at(&header, CONTROL), &control)?;
+
+                // The flags follow the length of the control data, so one write stores both.
                 let flags = lost | if is_truncated { MSG_TRUNC } else { 0 };
                 self.store(
                     field(CONTROL_LENGTH),
@@ -162,6 +167,7 @@ impl Supervisor {
         if passed.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut control = words(&[(size_of::<cmsghdr>() + 4 * passed.len()) as u64]);
         control.extend([SOL_SOCKET, SCM_RIGHTS].map(c_int::to_le_bytes).concat());
         for description in passed.into_iter().flat_map(Rc::downcast) {
@@ -202,7 +208,8 @@ impl Supervisor {
         if length > MAX_DATAGRAM_BYTES {
             return Err(Errno::EMSGSIZE);
         }
-        // So a query for an unknown host name fails at once.
+
+        // A connected socket learns at once that its own node has no such port, so a query for an unknown host fails.
         if socket.peer.is_some()
             && node == self.hosts.own
             && !self.ports.udp.numbers().any(|port| port == target.port())
@@ -232,6 +239,8 @@ impl Supervisor {
             Ok(name.address != 0 && socket.kind == SOCK_DGRAM && socket.family != AF_NETLINK)
         })?;
         let to = if has_name { Some(self.load_address(name.address, name.length)?) } else { None };
+
+        // Descriptions travel with the first chunk, which an earlier attempt may have sent.
         if self.thread().progress.transferred > 0 {
             passed.clear();
         }
@@ -264,6 +273,7 @@ impl Supervisor {
             u64_at(&header, CONTROL_LENGTH).min(MAX_CONTROL_BYTES) as usize,
         )?;
 
+        // Each control message has its length, a level and a type. Only those that pass descriptors have an effect.
         let mut passed: Vec<Rc<dyn Any>> = Vec::new();
         let mut rest = &control[..];
         while rest.len() >= size_of::<cmsghdr>() {

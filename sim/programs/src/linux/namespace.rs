@@ -10,7 +10,6 @@
 use std::io::{self, ErrorKind};
 
 use harness::guest::{Inode, ROOT, Volume};
-
 use nix::errno::Errno;
 
 use crate::supervision::TEMPORARY_DIRECTORIES;
@@ -152,11 +151,13 @@ impl Namespace {
         Self { data, temporary, host_paths: host_paths.to_vec() }
     }
 
-    /// Returns the place of an absolute path that is already resolved.
-    pub(super) fn place(&self, path: &str) -> Location {
+    /// Returns the location of an absolute path that is already resolved.
+    pub(super) fn location_of(&self, path: &str) -> Location {
         let own = |mount, volume: &Volume, path: &str| {
             Location::Own(OwnPath { mount, volume: volume.clone(), path: path.into() })
         };
+
+        // These are within the temporary directories, which would otherwise hide them.
         if self.host_paths.iter().any(|shown| within(path, shown).is_some()) {
             return Location::Host(path.into());
         }

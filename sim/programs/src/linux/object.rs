@@ -80,6 +80,7 @@ pub(super) enum Object {
         set: u64,
         taken: u64,
     },
+    /// An epoll, with its members by their descriptors and the numbers of their descriptions.
     Epoll(BTreeMap<(c_int, u64), Interest>),
     /// An inotify instance with the number of its watches. It has no events.
     Watcher(c_int),
@@ -107,6 +108,7 @@ pub(super) struct Interest {
     /// The wanted events and the flags, or `None` once a one-shot has fired.
     pub(super) events: Option<c_int>,
     pub(super) data: u64,
+    /// The readiness at its last report, with which an edge-triggered wait compares.
     pub(super) reported: Readiness,
 }
 
@@ -136,6 +138,7 @@ impl Interval {
         else {
             return 0;
         };
+        // A timer without a period has fired for the last time.
         let Some(overruns) = (now - deadline).checked_div(period) else { return 1 };
 
         *timer = Some(Self { deadline: deadline + (overruns + 1) * period, period });

@@ -58,6 +58,8 @@ impl Supervisor {
             Vec::from_iter(path.rsplit('/').filter(|name| !name.is_empty()).map(str::to_owned))
         };
 
+        // `resolved` has no links, so `..` may simply drop its last name. `remaining` is a stack, with the next name on
+        // top.
         let mut resolved = start.trim_end_matches('/').to_owned();
         let mut remaining = components(path);
         let mut links = 0;
@@ -66,7 +68,8 @@ impl Supervisor {
             match name.as_str() {
                 "." => continue,
                 ".." if !resolved.is_empty()
-                    && self.status_at(&self.namespace.place(&resolved))?.kind() != S_IFDIR =>
+                    && self.status_at(&self.namespace.location_of(&resolved))?.kind()
+                        != S_IFDIR =>
                 {
                     return Err(Errno::ENOTDIR);
                 }
@@ -76,11 +79,15 @@ impl Supervisor {
                 }
                 _ => resolved.extend(["/", &name]),
             }
+
+            // A trailing slash follows even the last link.
             if remaining.is_empty() && !follows && !path.ends_with('/') {
                 break;
             }
 
-            let Some(target) = self.link_target(&self.namespace.place(&resolved)) else { continue };
+            // A link's target takes the place of its name, and is resolved in turn.
+            let location = self.namespace.location_of(&resolved);
+            let Some(target) = self.link_target(&location) else { continue };
             links += 1;
             if links > MAX_LINKS {
                 return Err(Errno::ELOOP);
@@ -89,7 +96,9 @@ impl Supervisor {
             remaining.extend(components(&target));
         }
 
-        let location = self.namespace.place(if resolved.is_empty() { "/" } else { &resolved });
+        // A trailing slash also demands a directory.
+        let location =
+            self.namespace.location_of(if resolved.is_empty() { "/" } else { &resolved });
         if path.ends_with('/')
             && self.status_at(&location).is_ok_and(|status| status.kind() != S_IFDIR)
         {

@@ -23,9 +23,12 @@ pub(super) struct Chunk {
 struct Channel {
     chunks: VecDeque<Chunk>,
     capacity: usize,
+    /// The number of bytes in `chunks`.
     unread: usize,
+    /// The number of writes so far, each of which is an edge for the reader.
     writes: u64,
     keeps_boundaries: bool,
+    /// Whether the writer has shut down, and whether the reader is gone.
     has_ended: bool,
     is_abandoned: bool,
 }
@@ -52,6 +55,7 @@ impl Endpoint {
         ]
     }
 
+    /// Returns the two ends of a new Unix connection.
     pub(super) fn pair(keeps_boundaries: bool) -> [Self; 2] {
         let forth = Some(channel(SOCKET_BYTES, keeps_boundaries));
         let back = Some(channel(SOCKET_BYTES, keeps_boundaries));
@@ -75,6 +79,7 @@ impl Endpoint {
                 Err(Errno::EAGAIN)
             };
         }
+
         let limit = if channel.keeps_boundaries { channel.chunks[0].bytes.len() } else { limit };
         if peeks {
             let bytes =
@@ -82,6 +87,7 @@ impl Endpoint {
             return Ok(Chunk { bytes, passed: Vec::new() });
         }
 
+        // A read joins chunks, but stops after one that has passed descriptions.
         let mut taken = Chunk::default();
         while let Some(chunk) = channel.chunks.front_mut() {
             let count = chunk.bytes.len().min(limit - taken.bytes.len());
@@ -102,6 +108,7 @@ impl Endpoint {
         if channel.is_abandoned || channel.has_ended {
             return Err(Errno::EPIPE);
         }
+
         let length = chunk.bytes.len();
         if channel.keeps_boundaries && length > channel.capacity {
             return Err(Errno::EMSGSIZE);
@@ -134,21 +141,18 @@ impl Endpoint {
         let outgoing = self.outgoing.as_deref().map(RefCell::borrow);
         let has_ended = incoming.as_ref().is_some_and(|channel| channel.has_ended);
         let is_abandoned = outgoing.as_ref().is_some_and(|channel| channel.is_abandoned);
+        let has_space =
+            outgoing.as_ref().is_some_and(|channel| channel.capacity - channel.unread >= PIPE_BUF);
+        let cannot_write =
+            outgoing.as_ref().is_none_or(|channel| channel.has_ended || is_abandoned);
 
+        // The end of a socket's input makes it readable, whereas that of a pipe is only a hang-up. The writer of a pipe
+        // without a reader has an error.
         Readiness::new(incoming.as_ref().map_or(0, |channel| channel.writes))
             .with(EPOLLIN, self.unread() > 0)
             .with(EPOLLIN | EPOLLRDHUP, has_ended && outgoing.is_some())
-            .with(
-                EPOLLOUT,
-                outgoing
-                    .as_ref()
-                    .is_some_and(|channel| channel.capacity - channel.unread >= PIPE_BUF),
-            )
-            .with(
-                EPOLLHUP,
-                has_ended
-                    && outgoing.as_ref().is_none_or(|channel| channel.has_ended || is_abandoned),
-            )
+            .with(EPOLLOUT, has_space)
+            .with(EPOLLHUP, has_ended && cannot_write)
             .with(EPOLLERR, is_abandoned && incoming.is_none())
     }
 }
@@ -158,6 +162,7 @@ impl Drop for Endpoint {
         self.shut_down();
         let Some(channel) = &self.incoming else { return };
         channel.borrow_mut().is_abandoned = true;
+
         // The chunks may hold the other end, whose destructor borrows the channel.
         let chunks = std::mem::take(&mut channel.borrow_mut().chunks);
         drop(chunks);

@@ -23,12 +23,15 @@ impl Interest {
     fn events_in(&self, readiness: Readiness) -> c_int {
         let Some(wanted) = self.events else { return 0 };
         let events = readiness.events & (wanted | ALWAYS_REPORTED);
+
+        // An edge is new activity, or an event that was not present at the last report.
         let is_edge = readiness.edges != self.reported.edges || events & !self.reported.events != 0;
         if wanted & EPOLLET == 0 || is_edge { events } else { 0 }
     }
 }
 
 impl Supervisor {
+    /// Returns the events of a description at this moment. They are computed on demand, so nothing needs to post them.
     fn readiness(&self, description: &Description) -> Readiness {
         // An epoll that contains itself is already borrowed.
         let Ok(object) = description.object.try_borrow_mut() else { return Readiness::default() };
@@ -54,14 +57,16 @@ impl Supervisor {
             .with(EPOLLWRNORM, readiness.events & EPOLLOUT != 0)
     }
 
+    /// Returns the readiness of a member of an epoll. One that has been closed has no events.
+    fn readiness_of_member(&self, interest: &Interest) -> Readiness {
+        interest.description.upgrade().map(|member| self.readiness(&member)).unwrap_or_default()
+    }
+
+    /// Returns the readiness of an epoll itself, which is readable if a wait on it would report something.
     fn readiness_of_epoll(&self, interests: &BTreeMap<(c_int, u64), Interest>) -> Readiness {
         let mut all = Readiness::default();
         for interest in interests.values() {
-            let readiness = interest
-                .description
-                .upgrade()
-                .map(|member| self.readiness(&member))
-                .unwrap_or_default();
+            let readiness = self.readiness_of_member(interest);
             all.edges += readiness.edges;
             all = all.with(EPOLLIN, interest.events_in(readiness) != 0);
         }
@@ -81,6 +86,8 @@ impl Supervisor {
     ) -> Outcome {
         let epoll = self.description(epoll)?;
         let member = self.description(fd)?;
+
+        // What is always ready cannot be a member.
         if matches!(
             *member.object.borrow(),
             Object::File(_)
@@ -113,6 +120,8 @@ impl Supervisor {
             reported: Readiness::default(),
         };
         interests.insert(key, interest);
+
+        // Another thread may already wait on this epoll.
         self.notify();
         OK
     }
@@ -132,14 +141,12 @@ impl Supervisor {
             return Err(Errno::EINVAL);
         }
 
+        // A member leaves the set when its last descriptor is closed.
         interests.retain(|_, interest| interest.description.strong_count() > 0);
         let mut ready = Vec::new();
         for interest in interests.values_mut() {
-            let readiness = interest
-                .description
-                .upgrade()
-                .map(|member| self.readiness(&member))
-                .unwrap_or_default();
+            // An event that has ceased is an edge when it comes back.
+            let readiness = self.readiness_of_member(interest);
             interest.reported.events &= readiness.events;
             if interest.events_in(readiness) != 0 {
                 ready.push((interest, readiness));
@@ -154,6 +161,7 @@ impl Supervisor {
         ready.rotate_left(first);
         ready.truncate(capacity as usize);
 
+        // Only the events that fit count as reported. The others stay due for the next wait.
         let mut bytes = Vec::new();
         for (interest, readiness) in &mut ready {
             bytes.extend(interest.events_in(*readiness).to_le_bytes());
@@ -170,13 +178,15 @@ impl Supervisor {
         }
         let mut entries = self.load_bytes(address, count as usize * size_of::<pollfd>())?;
 
+        // A `pollfd` has the descriptor, the wanted events at byte 4, and the result at byte 6. The events of `poll`
+        // have the same values as those of epoll.
         let mut ready = 0;
         for entry in entries.chunks_mut(size_of::<pollfd>()) {
             let fd = i32_at(entry, 0);
             let events = match self.description(fd) {
                 Ok(description) => {
-                    self.readiness(&description).events
-                        & (c_int::from(u16_at(entry, 4)) | ALWAYS_REPORTED)
+                    let wanted = c_int::from(u16_at(entry, 4)) | ALWAYS_REPORTED;
+                    self.readiness(&description).events & wanted
                 }
                 Err(_) if fd < 0 => 0,
                 Err(_) => POLLNVAL.into(),
@@ -185,6 +195,7 @@ impl Supervisor {
             ready += usize::from(events != 0);
         }
 
+        // After a timeout the call goes on, because it must still clear the results.
         if ready == 0
             && let Reply::Park(wait) = self.wait(Wait::Change, timeout, OK)?
         {
@@ -203,6 +214,7 @@ impl Supervisor {
         let count = usize::try_from(count.min(MAX_DESCRIPTORS)).map_err(|_| Errno::EINVAL)?;
         let timeout = self.load_time(timeout_address, unit)?;
 
+        // The results replace the sets, which a later attempt reads again. So they are stored only when the call ends.
         let mut results = Vec::new();
         let mut ready = 0;
         for (address, wanted) in sets.into_iter().zip(SELECTED).filter(|(address, _)| *address != 0)
@@ -218,12 +230,14 @@ impl Supervisor {
             }
             results.push((address, result));
         }
+
         if ready == 0
             && let Reply::Park(wait) = self.wait(Wait::Change, timeout, OK)?
         {
             return Ok(Reply::Park(wait));
         }
 
+        // Linux replaces the timeout with the time that is left.
         if let Some(deadline) = self.thread().progress.deadline {
             // Programs whose timeout is constant keep it in read-only memory.
             let _ =

@@ -55,15 +55,15 @@ impl Supervisor {
         if has(UNSUPPORTED_FLAGS) {
             return self.refuse("a process with namespaces or a pidfd", Errno::EINVAL);
         }
-        if self.threads.len() >= MAX_THREADS
-            || !has(CLONE_THREAD) && self.processes.len() >= MAX_PROCESSES
+        let is_thread = has(CLONE_THREAD);
+        if self.threads.len() >= MAX_THREADS || !is_thread && self.processes.len() >= MAX_PROCESSES
         {
             return self.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads; look for a fork without end"));
         }
 
         // Every real process is the supervisor's own child, so that none is left as another's zombie. The wait of a vfork and
         // the ids are ours.
-        let parent_flag = if has(CLONE_THREAD) { 0 } else { CLONE_PARENT };
+        let parent_flag = if is_thread { 0 } else { CLONE_PARENT };
         let emulated =
             CLONE_VFORK | CLONE_PARENT_SETTID | CLONE_CHILD_SETTID | CLONE_CHILD_CLEARTID;
         let real_flags = flags & !(emulated as u64) | parent_flag as u64;
@@ -71,11 +71,13 @@ impl Supervisor {
 
         self.last_id += 1;
         let id = self.last_id;
-        let process = if has(CLONE_THREAD) { self.process_id() } else { id };
+        let process = if is_thread { self.process_id() } else { id };
         let mut thread = Thread::new(child, process, registers, self.draw_priority());
         thread.exit_futex = if has(CLONE_CHILD_CLEARTID) { child_id } else { 0 };
         self.threads.insert(id, thread);
-        if !has(CLONE_THREAD) {
+
+        // A new process does not inherit the timer that finds spins.
+        if !is_thread {
             self.busy_calls += CALLS_PER_PROCESS;
             self.add_child_process(id, child);
             spin::start_ticks(child, &registers)?;
@@ -87,6 +89,8 @@ impl Supervisor {
         if has(CLONE_CHILD_SETTID) {
             child.write(child_id, &id.to_le_bytes())?;
         }
+
+        // The child's `execve` or its end finishes a vfork, in `release_parent`.
         if has(CLONE_VFORK) { Ok(Reply::Park(Wait::Vfork(id))) } else { value(id) }
     }
 
@@ -96,6 +100,7 @@ impl Supervisor {
         let Thread { tracee, registers: call, .. } = *thread;
         thread.is_dirty = true;
 
+        // The parent stops once for the new thread, and again at the end of the stub. The child begins stopped.
         tracee.prepare_call(&call, SYS_clone, &arguments);
         let child = match tracee.resume_past_signals() {
             Stop::Spawned(child) => child,
@@ -104,6 +109,7 @@ impl Supervisor {
         child.wait();
         tracee.stub_result(tracee.resume_past_signals())?;
 
+        // The real child is in the stub. It must continue after the program's own call, on its new stack and storage.
         let Registers { rsp, fs_base, .. } = child.registers();
         Ok((child, Registers { rax: 0, orig_rax: NO_CALL, rsp, fs_base, ..call }))
     }
@@ -133,6 +139,7 @@ impl Supervisor {
         }
     }
 
+    /// Handles `execve`.
     pub(super) fn execute(&mut self, path: u64, arguments: u64, environment: u64) -> Outcome {
         let location = self.locate(AT_FDCWD, path, true)?;
         self.status_at(&location)?;
@@ -142,11 +149,13 @@ impl Supervisor {
                 Errno::EACCES,
             );
         };
+
         let id = self.process_id();
         if self.current != id {
             return self.refuse("execve outside the main thread", Errno::ENOSYS);
         }
 
+        // A successful call does not return, so it is recorded here. `replace_image` needs a process with one thread.
         self.record_call(id, 0);
         let others =
             self.threads.iter().filter(|(other, thread)| thread.process == id && **other != id);
@@ -155,11 +164,13 @@ impl Supervisor {
         }
         self.replace_image(&path, arguments, environment)?;
 
+        // Handlers and mappings have gone with the old program, but an ignored signal stays ignored.
         let process = self.process();
         process.dispositions.retain(|_, disposition| *disposition == Disposition::Ignored);
         process.shared.clear();
         self.close_where(|_, descriptor| descriptor.closes_on_exec);
         self.thread().exit_futex = 0;
+
         self.release_parent(id);
         Ok(Reply::Never)
     }
@@ -180,6 +191,9 @@ impl Supervisor {
         }
 
         self.record_call(self.current, 0);
+
+        // `pthread_join` waits on this futex. The thread's memory is written while it still exists, and the waiter is
+        // woken once it has gone.
         let futex = self.thread().exit_futex;
         let is_cleared = futex != 0 && self.store(futex, &[0; 4]).is_ok();
         self.end_real_thread(self.current);
@@ -203,6 +217,7 @@ impl Supervisor {
         process.alarm = None;
         process.descriptors.clear();
         let parent = process.parent;
+
         self.release_locks_of(id, None);
         self.release_parent(id);
         self.notify();
@@ -213,12 +228,15 @@ impl Supervisor {
             child.parent = 1;
             orphans.extend((child.death_signal != 0).then_some((*child_id, child.death_signal)));
         }
+
+        // The process stays as a zombie until its parent waits for it, unless that ignores SIGCHLD or is init.
         let is_ignored =
             |parent: &Process| parent.dispositions.get(&SIGCHLD) == Some(&Disposition::Ignored);
         if self.processes.get(&parent).is_some_and(is_ignored) {
             self.processes.remove(&id);
         }
         self.processes.retain(|_, process| process.parent != 1 || process.status.is_none());
+
         self.signal_process(parent, child_signal(id, status));
         for (orphan, number) in orphans {
             self.signal_process(
@@ -247,6 +265,7 @@ impl Supervisor {
                 }
         };
 
+        // Without such a child the call fails, rather than waiting forever.
         let mut children = self.processes.iter().filter(is_wanted).peekable();
         children.peek().ok_or(Errno::ECHILD)?;
         Ok(children.find_map(|(id, child)| Some((*id, child.status?))))
@@ -276,6 +295,7 @@ impl Supervisor {
             P_PGID => id.wrapping_neg(),
             _ => return Err(Errno::EINVAL),
         };
+
         let Some((child, status)) = self.ended_child(wanted)? else {
             self.store(info, &[0; size_of::<siginfo_t>()])?;
             return self.wait(Wait::Change, (flags & WNOHANG != 0).then_some(0), OK);

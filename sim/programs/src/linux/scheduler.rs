@@ -3,8 +3,17 @@
 //! The runnable thread with the highest priority runs. Priorities are random, and a thread draws a new one at some of its calls,
 //! as in PCT (Burckhardt et al., "A Randomized Scheduler with Probabilistic Guarantees of Finding Bugs", 2010). So a switch can
 //! come before and after each call, and nowhere else.
+//!
+//! | State of a thread | In its turn | Next state |
+//! | --- | --- | --- |
+//! | `Resuming` | Its own code runs, up to the next trap | `Calling`, or `Parked` if it spins |
+//! | `Calling` | The supervisor attempts its call | `Resuming` with a result, or `Parked` |
+//! | `Parked` | It gets no turn | `Calling` to try again, or `Resuming` if its wait is decided |
+//!
+//! Computing takes no simulated time, because its real duration differs between runs. Only traps and waits move the
+//! clock.
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
 use libc::*;
 use nix::{errno::Errno, sys::signal::Signal};
@@ -13,7 +22,7 @@ use super::{
     bytes::words,
     call_names::name_of,
     spin::{self, STEPPING_FLAGS, TICK, TICK_US},
-    state::{Id, Outcome, Progress, Reply, State, Supervisor, Wait},
+    state::{Id, Outcome, Progress, PublishedTime, Reply, State, Supervisor, Wait},
     tracee::{NO_CALL, Registers, Stop, arguments, lost_control},
     vdso,
 };
@@ -41,11 +50,13 @@ const MAX_SPINS: u32 = 15;
 impl Supervisor {
     /// Sets the clocks, and runs threads until all wait or the quantum is used up.
     pub(crate) fn run(&mut self, uptime: Duration, wall: Duration, traces: bool) -> Step {
+        // The node's clock may be ahead of the simulation's, by the calls of its last step. It never goes back.
         let start = uptime.as_nanos() as u64;
         self.now = self.now.max(start);
         self.epoch = wall.saturating_sub(uptime).as_nanos() as u64;
         self.traces = traces;
-        let digest = self.digest;
+        let digest_before = self.digest;
+
         // The network may have changed any socket.
         self.notify();
 
@@ -53,17 +64,24 @@ impl Supervisor {
             if self.now >= self.next_deadline {
                 self.expire();
             }
+
+            // A failure, an exit or a crash point ends this start of the program, so it needs no further step.
             if self.step.failure.is_some()
                 || self.step.exit.is_some()
                 || self.namespace.data.has_struck()
             {
                 break None;
             }
+
+            // If all threads wait, the node sleeps until the earliest timer or timeout. `next_deadline` is only a lower
+            // bound of that, which `expire` makes exact.
             let Some(next) = self.choose() else {
                 self.busy_calls = 0;
                 self.expire();
                 break Some(self.next_deadline).filter(|at| *at != u64::MAX);
             };
+
+            // A busy node hands control back, so that the simulation and the other nodes catch up with its clock.
             if self.now > start + QUANTUM_NS {
                 break Some(self.now);
             }
@@ -73,10 +91,11 @@ impl Supervisor {
         };
 
         self.step.deadline = deadline.map(Duration::from_nanos);
-        self.step.digest = Some(self.digest).filter(|new| *new != digest);
+        self.step.digest = Some(self.digest).filter(|digest| *digest != digest_before);
         std::mem::take(&mut self.step)
     }
 
+    /// Returns the runnable thread with the highest priority.
     fn choose(&self) -> Option<Id> {
         let runnable =
             self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Parked(_)));
@@ -86,11 +105,15 @@ impl Supervisor {
     /// Fires the timers that are due, and wakes the threads whose deadlines have passed.
     fn expire(&mut self) {
         self.next_deadline = self.fire_timers();
+
         for thread in self.threads.values_mut() {
             let (State::Parked(wait), Some(deadline)) = (thread.state, thread.progress.deadline)
             else {
                 continue;
             };
+
+            // A preempted thread has no call to return to. Any other repeats its call, in which `wait` finds that the
+            // deadline has passed.
             if deadline > self.now {
                 self.next_deadline = self.next_deadline.min(deadline);
             } else if wait == Wait::Preempted {
@@ -125,6 +148,7 @@ impl Supervisor {
             return on_timeout;
         }
 
+        // Only the first attempt sets the deadline, so a wake-up that changes nothing does not extend the timeout.
         let deadline = progress
             .deadline
             .or(timeout.map(|timeout| timeout.saturating_add(now + TIMER_SLACK_NS)));
@@ -133,7 +157,7 @@ impl Supervisor {
         Ok(Reply::Park(wait))
     }
 
-    /// Tries the current thread's call.
+    /// Tries the current thread's call, unless a signal comes first.
     fn attempt(&mut self) {
         if self.interrupt_call() {
             return;
@@ -142,6 +166,7 @@ impl Supervisor {
         let id = self.current;
         let registers = self.thread().registers;
         let outcome = self.dispatch(registers.orig_rax as c_long, arguments(&registers));
+
         match outcome {
             Ok(Reply::Value(value)) => self.finish(id, value),
             Err(error) => self.finish(id, -(error as i64)),
@@ -155,11 +180,13 @@ impl Supervisor {
                 }
             }
             Ok(Reply::Pass) => {
+                // The kernel runs the call as soon as the thread continues, and the supervisor does not see its result.
                 self.record_call(id, 0);
                 self.run_own_code(None);
             }
             Ok(Reply::Never) => {}
         }
+
         self.traced_path = None;
     }
 
@@ -168,16 +195,21 @@ impl Supervisor {
         if !self.threads.contains_key(&id) {
             return;
         }
+
         self.record_call(id, result);
+
+        // This is the chance of a switch after the call. `count_trap` has given the one before it.
         let redraws = self.choices.random_range(0..self.calls_per_priority) == 0;
         let priority = redraws.then(|| self.draw_priority());
 
+        // A long series of idle calls is a busy wait, which `count_trap` speeds up.
         let thread = self.threads.get_mut(&id).expect("the thread exists");
         let has_waited = std::mem::take(&mut thread.progress).parked.is_some();
         let is_idle = !has_waited && is_idle(thread.registers.orig_rax as c_long, result);
         thread.idle_calls = if is_idle { thread.idle_calls + 1 } else { 0 };
         thread.priority = priority.unwrap_or(thread.priority);
 
+        // The real thread gets these registers when it resumes. `NO_CALL` makes the kernel skip the trapped call.
         thread.state = State::Resuming;
         thread.registers = Registers { orig_rax: NO_CALL, rax: result as u64, ..thread.registers };
         thread.is_dirty = true;
@@ -187,10 +219,9 @@ impl Supervisor {
     pub(super) fn record_call(&mut self, id: Id, result: i64) {
         let call = self.threads[&id].registers;
         let values = arguments(&call);
-        let place = [id.into(), self.now, call.rip, call.rsp, call.orig_rax, result as u64];
-        self.hash(
-            [place, values].map(|part| part.map(u64::to_le_bytes)).as_flattened().as_flattened(),
-        );
+        let context = [id.into(), self.now, call.rip, call.rsp, call.orig_rax, result as u64];
+        let bytes = [context, values].map(|part| part.map(u64::to_le_bytes));
+        self.hash(bytes.as_flattened().as_flattened());
         if !self.traces {
             return;
         }
@@ -209,16 +240,20 @@ impl Supervisor {
 
     /// Runs the current thread's own code, or the handler of a signal, up to its next trap.
     fn resume(&mut self) {
+        // `interrupt_call` may have accepted a signal already. One that is accepted here may end the process.
         if self.thread().delivery.is_none() {
             self.accept_signal(None);
         }
         if !self.threads.contains_key(&self.current) {
             return;
         }
+
         let signal = self.raise_accepted_signal();
         self.run_own_code(signal);
     }
 
+    /// Lets the real thread run until its turn ends: at a call, a read of the counter, a preemption or a fatal fault.
+    /// It takes `signal` first.
     fn run_own_code(&mut self, mut signal: Option<Signal>) {
         self.publish_time();
         let thread = self.thread();
@@ -230,6 +265,8 @@ impl Supervisor {
         let mut ticks = 0;
         loop {
             let mut stop = tracee.resume(signal.take());
+
+            // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
             if stop == Stop::Signal(TICK) {
                 ticks += 1;
                 match self.tick(ticks) {
@@ -241,54 +278,68 @@ impl Supervisor {
 
             match stop {
                 Stop::Call => return self.begin_call(tracee.registers()),
-                Stop::Signal(fault) => {
-                    let Some(next) = self.handle_real_signal(fault) else { return };
-                    signal = next;
-                }
+                Stop::Signal(real) => match self.handle_real_signal(real) {
+                    ControlFlow::Continue(next) => signal = next,
+                    ControlFlow::Break(()) => return,
+                },
                 other => lost_control(format_args!("it has stopped with {other:?}")),
             }
         }
     }
 
-    /// Handles a real signal of the running thread. Returns `None` if that ends its turn, or else the signal that it takes.
-    fn handle_real_signal(&mut self, signal: Signal) -> Option<Option<Signal>> {
+    /// Handles a real signal of the running thread. Breaks if that ends its turn, or else continues with the signal
+    /// that it takes, if any.
+    fn handle_real_signal(&mut self, signal: Signal) -> ControlFlow<(), Option<Signal>> {
         let tracee = self.tracee();
         let mut registers = tracee.registers();
+
+        // The kernel reports a trapped RDTSC or CPUID as a segmentation fault.
         if signal == Signal::SIGSEGV
             && let Some(reads_clock) = self.emulate_instruction(&mut registers)
         {
             tracee.set_registers(registers);
             if !reads_clock {
-                return Some(None);
+                return ControlFlow::Continue(None);
             }
+
+            // A read of the counter counts as an idle call, so that a loop which waits for the counter moves it.
             let thread = self.thread();
             thread.registers = registers;
             thread.state = State::Resuming;
             thread.idle_calls += 1;
             self.count_trap();
-            return None;
+            return ControlFlow::Break(());
         }
 
+        // Only a fault of the thread's own instruction belongs to the run, and the kernel gives that a positive code.
+        // Any other real signal comes at a real time, and is discarded.
         let faults =
             [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
         if !faults.contains(&signal) || tracee.signal_code() <= 0 {
-            return Some(None);
+            return ControlFlow::Continue(None);
         }
 
         // The kernel has already removed the handler of a fault that is blocked.
         self.hash(&words(&[signal as u64, registers.rip]));
-        if tracee.signal_set("SigCgt") >> (signal as u32 - 1) & 1 == 0 {
+        let has_handler = tracee.signal_set("SigCgt") >> (signal as u32 - 1) & 1 == 1;
+        if !has_handler {
             self.end_process(self.process_id(), signal as i32);
-            return None;
+            return ControlFlow::Break(());
         }
+
+        // The handler runs with another mask.
         self.thread().blocked = None;
-        Some(Some(signal))
+        ControlFlow::Continue(Some(signal))
     }
 
+    /// Notes that the current thread has stopped at a call. The attempt is a turn of its own, so another thread may run
+    /// first.
     fn begin_call(&mut self, registers: Registers) {
+        // Whether the thread was being stepped depends on real time, so it must not find those flags in r11.
         let thread = self.thread();
         thread.registers = Registers { r11: registers.r11 & !STEPPING_FLAGS, ..registers };
         thread.is_dirty |= registers.r11 & STEPPING_FLAGS != 0;
+
         thread.state = State::Calling;
         thread.spins = 0;
         self.count_trap();
@@ -298,6 +349,7 @@ impl Supervisor {
     fn count_trap(&mut self) {
         let doublings = self.thread().idle_calls / IDLE_CALLS_PER_DOUBLING;
         self.now += (CALL_NS << doublings.min(10)).min(QUANTUM_NS);
+
         // A thread that polls must not starve the one for which it waits.
         if self.choices.random_range(0..self.calls_per_priority) == 0 || doublings > 0 {
             self.thread().priority = self.draw_priority();
@@ -314,13 +366,16 @@ impl Supervisor {
     /// Handles the current thread's nth tick since it resumed, and returns whether it was preempted.
     fn tick(&mut self, ticks: u32) -> Result<bool, Stop> {
         let tracee = self.tracee();
+
+        // The search for a cycle is slow, so it runs only at the ticks 2, 4, 8 and so on.
         let is_computing = ticks == MAX_TICKS;
-        if !is_computing
-            && (ticks == 1 || !ticks.is_power_of_two() || !spin::settle_in_cycle(tracee)?)
-        {
+        let is_search_due = ticks > 1 && ticks.is_power_of_two();
+        let is_preempted = is_computing || is_search_due && spin::settle_in_cycle(tracee)?;
+        if !is_preempted {
             return Ok(false);
         }
 
+        // The address joins the hash, so a preemption that does not repeat fails the check of determinism.
         let thread = self.thread();
         thread.registers = Registers { orig_rax: NO_CALL, ..tracee.registers() };
         thread.spins += 1;
@@ -332,7 +387,10 @@ impl Supervisor {
         if is_computing {
             self.report(format!("a thread has computed for {seconds} s without a system call, and was preempted at a random instruction"));
         }
-        if spins >= if is_computing { MAX_COMPUTING_SPINS } else { MAX_SPINS } {
+
+        // Other threads could run between the preemptions, and none of them has ended the loop.
+        let max_spins = if is_computing { MAX_COMPUTING_SPINS } else { MAX_SPINS };
+        if spins >= max_spins {
             let _ = self.exceed::<()>("spins: a thread loops without a system call. It must sleep, yield or wait in such a loop");
         }
 
@@ -348,11 +406,13 @@ impl Supervisor {
     /// Updates the clocks in the current process's vDSO, if they are stale.
     fn publish_time(&mut self) {
         let Self { now, epoch, .. } = *self;
-        let is_fresh = |(at, published_epoch)| now < at + MAX_LAG_NS && epoch == published_epoch;
+        let is_fresh = |published: PublishedTime| {
+            now < published.uptime + MAX_LAG_NS && epoch == published.epoch
+        };
         if self.process().published.is_some_and(is_fresh) {
             return;
         }
-        self.process().published = Some((now, epoch));
+        self.process().published = Some(PublishedTime { uptime: now, epoch });
 
         // The count of reads begins at one, so that no read repeats the result of a system call.
         let data: Vec<u64> =

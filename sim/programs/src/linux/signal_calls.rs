@@ -25,6 +25,7 @@ impl Supervisor {
                 self.thread().blocked = None;
                 self.real_call(number, &[a, b, c, d]).map(Reply::Value)
             }
+            // The masks are the real kernel's, so these calls only invalidate our copy.
             SYS_rt_sigprocmask | SYS_rt_sigreturn => {
                 self.thread().blocked = None;
                 Ok(Reply::Pass)
@@ -48,10 +49,10 @@ impl Supervisor {
 
     /// Notes a new disposition. The real kernel then stores the handler, and returns the previous one.
     fn set_disposition(&mut self, number: c_int, action: u64) -> Outcome {
-        if action != 0
-            && (1..=MAX_SIGNAL).contains(&number)
-            && ![SIGKILL, SIGSTOP].contains(&number)
-        {
+        let is_catchable =
+            (1..=MAX_SIGNAL).contains(&number) && ![SIGKILL, SIGSTOP].contains(&number);
+        if action != 0 && is_catchable {
+            // The kernel's `sigaction` begins with the handler and the flags.
             let bytes = self.load_bytes(action, 16)?;
             let dispositions = &mut self.process().dispositions;
             match u64_at(&bytes, 0) as sighandler_t {
@@ -101,8 +102,10 @@ impl Supervisor {
             return Err(Errno::ESRCH);
         }
 
-        for (id, info) in targets.into_iter().filter_map(|id| Some((id, info?))) {
-            self.signal_process(id, info);
+        if let Some(info) = info {
+            for id in targets {
+                self.signal_process(id, info);
+            }
         }
         OK
     }
@@ -134,6 +137,7 @@ impl Supervisor {
         value(info.number)
     }
 
+    /// Creates a signalfd if `fd` is -1, or else replaces the set of that one.
     fn signalfd(&mut self, fd: c_int, set: u64, flags: c_int) -> Outcome {
         let set = self.load_word(set)?;
         if fd == -1 {

@@ -2,6 +2,13 @@
 //!
 //! Pending signals and dispositions are the supervisor's. Only the masks and the handlers' frames are the real kernel's: it is
 //! sent a signal at the moment at which a stopped thread is to run the handler.
+//!
+//! 1. *Sending* adds the signal to those that are pending, and wakes a thread that does not block it.
+//! 2. A thread *accepts* it in its next turn, by its disposition: it is ignored, ends the process, or becomes the
+//!    thread's `delivery`. If the thread is in a call, `interrupt_call` ends that or arranges its restart.
+//! 3. When the thread resumes, the real signal is *raised*, and the kernel builds the handler's frame.
+//!
+//! So a handler starts only where a thread has stopped anyway: at a trap, or at a preemption.
 
 use libc::*;
 use nix::sys::signal::Signal;
@@ -77,11 +84,13 @@ impl Supervisor {
             .unwrap_or_else(|| *thread.blocked.get_or_insert_with(|| tracee.signal_set("SigBlk")))
     }
 
-    /// Lets a thread that waits look at its signals, if it does not block this one. Returns whether it will.
+    /// Wakes a thread that waits, so that it accepts a signal. Returns false, and does nothing, if the thread blocks
+    /// it.
     fn wake_for(&mut self, id: Id, number: c_int) -> bool {
         if self.mask_of(id) & bit_of(number) != 0 {
             return false;
         }
+
         let thread = self.threads.get_mut(&id).expect("the thread exists");
         if matches!(thread.state, State::Parked(Wait::Futex { .. } | Wait::Sleep | Wait::Change)) {
             thread.state = State::Calling;
@@ -89,6 +98,7 @@ impl Supervisor {
         true
     }
 
+    /// Sends a signal that any thread of a process may accept.
     pub(super) fn signal_process(&mut self, id: Id, info: SignalInfo) {
         let Some(process) = self.processes.get_mut(&id).filter(|process| process.status.is_none())
         else {
@@ -99,16 +109,19 @@ impl Supervisor {
         }
         add_pending(&mut process.pending, info);
 
+        // One thread that does not block it is enough.
         let threads = self.threads.iter().filter(|(_, thread)| thread.process == id);
         for thread in Vec::from_iter(threads.map(|(id, _)| *id)) {
             if self.wake_for(thread, info.number) {
                 break;
             }
         }
+
         // A thread may wait for it in `sigtimedwait`, or on a signalfd.
         self.notify();
     }
 
+    /// Sends a signal that only this thread may accept.
     pub(super) fn signal_thread(&mut self, id: Id, info: SignalInfo) {
         let Some(thread) = self.threads.get_mut(&id) else { return };
         if info.number == SIGKILL {
@@ -164,11 +177,13 @@ impl Supervisor {
         None
     }
 
+    /// Makes a signal the current thread's delivery.
     fn prepare_handler(&mut self, info: SignalInfo, flags: c_int, wait_mask: Option<u64>) {
         let Ok(signal) = Signal::try_from(info.number) else {
             return self
                 .report("a real-time signal interrupts a call, but its handler does not run");
         };
+
         if flags & SA_RESETHAND != 0 {
             self.process().dispositions.remove(&info.number);
         }
@@ -185,6 +200,8 @@ impl Supervisor {
         if parked == Some(Wait::Disk) {
             return false;
         }
+
+        // Without a handler to run, the call goes ahead, unless a signal has ended the process.
         let Some(flags) = self.accept_signal(wait_mask) else {
             return !self.threads.contains_key(&id);
         };
@@ -198,14 +215,16 @@ impl Supervisor {
             && !NEVER_RESTARTED.contains(&number);
 
         if thread.progress.transferred > 0 {
+            // A transfer that has moved some bytes returns their number, as on Linux.
             let count = thread.progress.transferred;
             self.finish(id, count as i64);
         } else if parked.is_some() && !restarts {
+            // Only a call that has waited can be interrupted. One that has not yet done so comes after the handler.
             let remaining = thread.progress.deadline.unwrap_or(0).saturating_sub(now);
             self.store_remaining_sleep(&call, remaining);
             self.finish(id, -i64::from(EINTR));
         } else {
-            // The thread makes its call again after the handler.
+            // The thread goes back to its `syscall` instruction, and so makes its call again after the handler.
             let rip = call.rip - SYSCALL.len() as u64;
             thread.registers = Registers { rip, rax: call.orig_rax, orig_rax: NO_CALL, ..call };
             thread.is_dirty = true;
@@ -215,6 +234,7 @@ impl Supervisor {
         true
     }
 
+    /// Writes the rest of an interrupted relative sleep to the address that its call has passed for that.
     fn store_remaining_sleep(&mut self, call: &Registers, remaining: u64) {
         let [_, second, _, fourth, ..] = arguments(call);
         let address = match call.orig_rax as c_long {
@@ -238,6 +258,9 @@ impl Supervisor {
             &info.bytes(),
             wait_mask.unwrap_or(0),
         );
+
+        // `raise` has overwritten the real registers, from which the kernel builds the frame. The handler changes the
+        // mask.
         thread.is_dirty = true;
         thread.blocked = None;
         Some(signal)

@@ -45,8 +45,8 @@ impl<T> Port<T> {
 }
 
 impl<T> Share<T> {
-    /// Returns whether this is the socket of its port that hears from a peer: the first that the peer can reach, and one of
-    /// IPv4 before others.
+    /// Returns whether this is the socket of its port that receives from a peer: the first that the peer can reach, and
+    /// one of IPv4 before others.
     fn serves(&self, peer: NodeId) -> bool {
         let reachable = self
             .port
@@ -60,6 +60,7 @@ impl<T> Share<T> {
 }
 
 impl Share<Listener> {
+    /// Returns the number of connections that wait, if the first is for this socket.
     pub(super) fn pending(&self) -> usize {
         match self.port.inner.pending() {
             (count, Some(peer)) if self.serves(peer) => count,
@@ -69,6 +70,7 @@ impl Share<Listener> {
 }
 
 impl Share<UdpSocket> {
+    /// Returns the number of datagrams that wait, if the first is for this socket.
     pub(super) fn pending(&self) -> usize {
         let socket = &self.port.inner;
         let is_served = || socket.receive(true).is_some_and(|datagram| self.serves(datagram.from));
@@ -99,6 +101,7 @@ impl<T> PortTable<T> {
         }
     }
 
+    /// Joins the port of an address. If no socket has that port, `open` creates it in the harness.
     pub(super) fn share(
         &mut self,
         address: SocketAddr,
@@ -138,6 +141,7 @@ impl Ports {
     }
 }
 
+/// What a socket is connected to, or listens on.
 pub(super) enum Link {
     None,
     Listener(Share<Listener>),
@@ -157,6 +161,7 @@ pub(super) struct Socket {
     /// The name under which a Unix socket is bound.
     pub(super) name: Option<Vec<u8>>,
     pub(super) link: Link,
+    /// The values that the program has set, by level and name.
     pub(super) options: BTreeMap<(c_int, c_int), Vec<u8>>,
     /// The number of connections or datagrams that it has taken.
     pub(super) taken: u64,
@@ -217,8 +222,10 @@ impl Socket {
     }
 
     pub(super) fn readiness(&self) -> Readiness {
+        // Taken and waiting items add up to all arrivals, so each arrival is an edge, and taking one is not.
         let waiting =
             |count: usize| Readiness::new(self.taken + count as u64).with(EPOLLIN, count > 0);
+
         let readiness = match &self.link {
             Link::None => {
                 Readiness::default().with(EPOLLOUT, true).with(EPOLLHUP, self.kind == SOCK_STREAM)
@@ -230,18 +237,19 @@ impl Socket {
             Link::Unix(endpoint) => endpoint.readiness(),
             Link::Stream(stream) => {
                 let state = stream.state();
+                // A write that would fail does not block either.
+                let is_writable = state.has_failed
+                    || !state.is_connecting && (state.has_window || state.is_shut_down);
+
                 Readiness::new(state.received)
                     .with(EPOLLIN, state.unread > 0)
                     .with(EPOLLIN | EPOLLRDHUP, state.has_ended || state.has_failed)
-                    .with(
-                        EPOLLOUT,
-                        state.has_failed
-                            || !state.is_connecting && (state.has_window || state.is_shut_down),
-                    )
+                    .with(EPOLLOUT, is_writable)
                     .with(EPOLLHUP, state.has_failed || state.has_ended && state.is_shut_down)
                     .with(EPOLLERR, state.has_error)
             }
         };
+
         readiness.with(EPOLLIN | EPOLLRDHUP, self.has_stopped_reading)
     }
 }

@@ -25,6 +25,7 @@ fn default_of(socket: &Socket, option: (c_int, c_int), process: u32) -> Vec<u8> 
         (IPPROTO_IP, IP_OPTIONS) => return Vec::new(),
         // The first field is the state, and 1 is ESTABLISHED.
         (IPPROTO_TCP, TCP_INFO) => return [&[1][..], &[0; 231]].concat(),
+
         (SOL_SOCKET, SO_TYPE) => socket.kind,
         (SOL_SOCKET, SO_DOMAIN) => socket.family,
         (SOL_SOCKET, SO_SNDBUF | SO_RCVBUF) => BUFFER_BYTES,
@@ -57,6 +58,7 @@ impl Supervisor {
                 .cloned()
                 .unwrap_or_else(|| default_of(socket, option, process)))
         })?;
+
         value.truncate(usize::try_from(self.load_int(length_address)?).map_err(|_| Errno::EINVAL)?);
         self.store_sized(address, length_address, &value)
     }

@@ -21,7 +21,13 @@ use super::{
 
 const SOCKET_FLAGS: c_int = SOCK_NONBLOCK | SOCK_CLOEXEC;
 
+/// Returns whether the name of a Unix socket is a path, rather than abstract or empty.
+fn is_path(name: &[u8]) -> bool {
+    name.first().is_some_and(|first| *first != 0)
+}
+
 impl Supervisor {
+    /// Runs `action` on a descriptor's socket, which is borrowed meanwhile.
     pub(super) fn with_socket<T>(
         &mut self,
         fd: c_int,
@@ -57,6 +63,7 @@ impl Supervisor {
                 return self.refuse(what, Errno::EAFNOSUPPORT);
             }
         };
+
         self.create(
             Object::Socket(Socket::new(family, kind & !SOCKET_FLAGS, link)),
             kind & SOCKET_FLAGS | O_RDWR,
@@ -67,6 +74,7 @@ impl Supervisor {
         if family != AF_UNIX {
             return Err(Errno::ENOTSUP);
         }
+
         let flags = kind & SOCKET_FLAGS | O_RDWR;
         let kind = kind & !SOCKET_FLAGS;
         let ends = Endpoint::pair(kind != SOCK_STREAM)
@@ -82,6 +90,7 @@ impl Supervisor {
             if socket.local != Address::unspecified(socket.family) {
                 return Err(Errno::EINVAL);
             }
+
             match supervisor.load_address(address, length)? {
                 Address::Internet(address) if socket.family != AF_UNIX => {
                     supervisor.bind_port(socket, address).and(OK)
@@ -103,6 +112,7 @@ impl Supervisor {
         if self.hosts.node_at(address.ip()) != Some(own) {
             return Err(Errno::EADDRNOTAVAIL);
         }
+
         let ports = &mut self.ports;
         if address.port() == 0 {
             address.set_port(ports.network.free_port().ok_or(Errno::EADDRINUSE)?);
@@ -110,11 +120,13 @@ impl Supervisor {
 
         if !socket.has_option(SOL_SOCKET, SO_REUSEPORT) {
             if socket.kind == SOCK_DGRAM {
-                ports.udp.check_free(address)
+                ports.udp.check_free(address)?;
             } else {
-                ports.tcp.check_free(address)
-            }?;
+                ports.tcp.check_free(address)?;
+            }
         }
+
+        // A UDP socket receives from here on. A TCP socket takes its port only in `listen`.
         if socket.kind == SOCK_DGRAM {
             let share = ports.udp.share(address, own, |port| ports.network.bind_udp(port));
             share.port.inner.set_local(share.port.is_local());
@@ -128,14 +140,16 @@ impl Supervisor {
         if socket.kind == SOCK_DGRAM {
             self.report("has bound a Unix socket for datagrams, to which nothing can send");
         }
-        socket.name = Some(if name.first().is_none_or(|first| *first == 0) {
-            name.clone()
-        } else {
+
+        // A path stands for its inode, so that a client finds the socket by any path that leads there.
+        socket.name = Some(if is_path(&name) {
             let location = self.resolve(AT_FDCWD, &String::from_utf8_lossy(&name), false)?;
             let created = self.create_inode(location, InodeKind::Socket, 0o777);
             let file = created
                 .map_err(|error| if error == Errno::EEXIST { Errno::EADDRINUSE } else { error })?;
             format!("{:?}", file.key).into_bytes()
+        } else {
+            name.clone()
         });
         socket.local = Address::Unix(name);
         OK
@@ -149,19 +163,20 @@ impl Supervisor {
                 Link::None => {}
                 _ => return Err(Errno::EINVAL),
             }
+
             if socket.family == AF_UNIX {
+                let name = socket.name.clone().ok_or(Errno::EINVAL)?;
                 let backlog = Rc::default();
-                supervisor
-                    .ports
-                    .unix
-                    .insert(socket.name.clone().ok_or(Errno::EINVAL)?, Rc::downgrade(&backlog));
+                supervisor.ports.unix.insert(name, Rc::downgrade(&backlog));
                 socket.link = Link::UnixListener(backlog);
                 return OK;
             }
 
+            // A socket that is not bound gets a free port.
             if socket.local.internet()?.port() == 0 {
                 supervisor.bind_port(socket, socket.local.internet()?)?;
             }
+
             let ports = &mut supervisor.ports;
             let share = ports.tcp.share(socket.local.internet()?, supervisor.hosts.own, |port| {
                 ports.network.listen(port)
@@ -190,10 +205,13 @@ impl Supervisor {
 
     pub(super) fn connect(&mut self, fd: c_int, address: u64, length: u64) -> Outcome {
         let description = self.description(fd)?;
+
+        // Only the first attempt starts a connection. A later one, or a second call, finds it in progress.
         let is_first_attempt = self.with_socket(fd, |supervisor, socket| {
             if !matches!(socket.link, Link::None | Link::Udp(_)) {
                 return if socket.is_connecting { Ok(false) } else { Err(Errno::EISCONN) };
             }
+
             match supervisor.load_address(address, length) {
                 // This dissolves the association of a UDP socket.
                 Err(Errno::EAFNOSUPPORT) if socket.kind == SOCK_DGRAM => socket.disconnect(),
@@ -205,6 +223,7 @@ impl Supervisor {
             Ok(true)
         })?;
 
+        // Only TCP takes time. After an error the socket can connect again.
         let is_pending = self.with_socket(fd, |_, socket| {
             let Link::Stream(stream) = &socket.link else { return Ok(false) };
             let state = stream.state();
@@ -222,6 +241,7 @@ impl Supervisor {
             return OK;
         }
 
+        // A call that cannot wait, or times out, leaves the connection in progress.
         let is_repeated = !is_first_attempt && description.has_flag(O_NONBLOCK);
         self.block(&description, 0, SO_SNDTIMEO)
             .map_err(|_| if is_repeated { Errno::EALREADY } else { Errno::EINPROGRESS })
@@ -237,6 +257,7 @@ impl Supervisor {
         {
             target.set_ip(ip.to_ipv6_mapped().into());
         }
+
         let node = self.route(target)?;
         let bound = socket.local.internet()?;
         if socket.kind == SOCK_STREAM {
@@ -246,13 +267,17 @@ impl Supervisor {
         }
 
         let port = match &socket.link {
-            Link::Stream(stream) => stream.ports().0,
+            Link::Stream(stream) => {
+                let (own_port, _) = stream.ports();
+                own_port
+            }
             _ => socket.local.internet()?.port(),
         };
         if let Link::Udp(share) = &socket.link {
             share.port.inner.set_peer(Some((node, target.port())));
         }
 
+        // The source is the loopback address if the target is, and otherwise the node's own.
         let ip = target.ip().to_canonical();
         let source = Some(self.hosts.own).filter(|_| !ip.is_loopback() && !ip.is_unspecified());
         socket.local = Address::Internet((address_like(target.ip(), source), port).into());
@@ -261,12 +286,13 @@ impl Supervisor {
     }
 
     fn connect_to_name(&mut self, socket: &mut Socket, name: Vec<u8>) -> Result<(), Errno> {
-        let key = if name.first().is_none_or(|first| *first == 0) {
-            name.clone()
-        } else {
+        // The key is the one that `bind_name` has given the listener.
+        let key = if is_path(&name) {
             let location = self.resolve(AT_FDCWD, &String::from_utf8_lossy(&name), true)?;
             self.status_at(&location)?;
             format!("{:?}", self.own(location)?.open()?.key).into_bytes()
+        } else {
+            name.clone()
         };
         let backlog =
             self.ports.unix.get(&key).and_then(Weak::upgrade).ok_or(Errno::ECONNREFUSED)?;
@@ -285,6 +311,7 @@ impl Supervisor {
         socket: &Socket,
         peer: NodeId,
     ) -> Result<[IpAddr; 2], Errno> {
+        // A dual-stack socket sees its peers as IPv4 addresses in the form of IPv6.
         let bound = socket.local.internet()?.ip();
         let is_dual = bound.is_ipv6()
             && bound.is_unspecified()
@@ -319,8 +346,9 @@ impl Supervisor {
             socket.local = listener.local.clone();
             if let Link::Stream(stream) = &socket.link {
                 let [own, peer] = supervisor.addresses_with(listener, stream.peer())?;
-                socket.local = Address::Internet((own, stream.ports().0).into());
-                socket.peer = Some(Address::Internet((peer, stream.ports().1).into()));
+                let (own_port, peer_port) = stream.ports();
+                socket.local = Address::Internet((own, own_port).into());
+                socket.peer = Some(Address::Internet((peer, peer_port).into()));
             }
             Ok(Some(socket))
         })?;
@@ -331,15 +359,14 @@ impl Supervisor {
 
         // The next connection may be for another socket of the port.
         self.notify();
-        self.store_sized(
-            address,
-            length_address,
-            &socket.peer.as_ref().map(Address::bytes).unwrap_or_default(),
-        )?;
+
+        let peer = socket.peer.as_ref().map(Address::bytes).unwrap_or_default();
+        self.store_sized(address, length_address, &peer)?;
         self.create(Object::Socket(socket), flags | O_RDWR)
     }
 
     pub(super) fn shutdown(&mut self, fd: c_int, how: c_int) -> Outcome {
+        // Waiters only try again after this call, so they can be woken first.
         self.notify();
         self.with_socket(fd, |_, socket| {
             match &socket.link {

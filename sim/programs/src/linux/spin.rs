@@ -35,11 +35,13 @@ fn step(tracee: Tracee) -> Result<Registers, Stop> {
     loop {
         match tracee.step() {
             Stop::Signal(Signal::SIGTRAP) => break,
+            // The timer keeps running while the thread is stepped.
             Stop::Signal(TICK) => {}
             other => return Err(other),
         }
     }
 
+    // An untrapped call has copied the flags to r11.
     let mut registers = tracee.registers();
     let has_made_call = registers.orig_rax != NO_CALL;
     if has_made_call {
@@ -73,6 +75,7 @@ fn state_of(registers: Registers) -> [u64; 18] {
         eflags,
         ..
     } = registers;
+
     [
         !rsp,
         rip,
@@ -137,6 +140,7 @@ fn digest_of(tracee: Tracee) -> u64 {
 /// Steps the thread until its general registers and the top of its stack repeat, and returns the states of that cycle.
 fn find_cycle(tracee: Tracee) -> Result<Option<Vec<[u64; 18]>>, Stop> {
     let first = tracee.registers();
+    // The 128 bytes below the stack pointer are the red zone, in which a leaf function keeps its variables.
     let stack = || tracee.read(first.rsp - 128, 512);
     let first_stack = stack();
 
@@ -151,7 +155,8 @@ fn find_cycle(tracee: Tracee) -> Result<Option<Vec<[u64; 18]>>, Stop> {
     Ok(None)
 }
 
-/// Returns whether the thread's state repeats, and if so moves it to the least of its states.
+/// Returns whether the thread's state repeats, and if so moves it to the least of its states. The error is a stop that
+/// has ended the search, such as a call.
 pub(super) fn settle_in_cycle(tracee: Tracee) -> Result<bool, Stop> {
     let Some(states) = find_cycle(tracee)? else { return Ok(false) };
 
@@ -164,6 +169,7 @@ pub(super) fn settle_in_cycle(tracee: Tracee) -> Result<bool, Stop> {
         return Ok(false);
     }
 
+    // The tick has found the thread anywhere in the cycle, but the least state is the same in every run.
     let least = (0..states.len()).min_by_key(|index| states[*index]).unwrap_or(0);
     for _ in 0..least {
         step(tracee)?;

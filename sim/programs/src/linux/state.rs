@@ -42,12 +42,14 @@ const MAX_START_DELAY_NS: u64 = 900_000;
 /// The maximum number of distinct refusals that one start reports.
 const MAX_GAPS: usize = 64;
 
+/// What a thread does in its next turn.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum State {
     /// Its own code is next.
     Resuming,
     /// Its call is yet to be tried, or tried again.
     Calling,
+    /// It gets no turn until something wakes it.
     Parked(Wait),
 }
 
@@ -58,12 +60,11 @@ pub(super) enum FutexKey {
     Shared(Backing, u64),
 }
 
+/// What a parked thread waits for.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Wait {
-    Futex {
-        key: FutexKey,
-        bits: u32,
-    },
+    /// For a wake-up of a futex, with a mask that shares one of `bits`.
+    Futex { key: FutexKey, bits: u32 },
     /// For its deadline, or a signal.
     Sleep,
     /// For any change of a descriptor, a lock, a child or the pending signals.
@@ -78,7 +79,9 @@ pub(super) enum Wait {
 
 /// The way in which an attempt at a call ends, unless it fails.
 pub(super) enum Reply {
+    /// The call returns this result.
     Value(i64),
+    /// The thread waits, and its call is not finished.
     Park(Wait),
     /// The real kernel makes the call.
     Pass,
@@ -86,9 +89,11 @@ pub(super) enum Reply {
     Never,
 }
 
+/// The result of one attempt at a call.
 pub(super) type Outcome = Result<Reply, Errno>;
 pub(super) const OK: Outcome = Ok(Reply::Value(0));
 
+/// Returns the outcome of a call that succeeds with a number.
 pub(super) fn value(number: impl TryInto<i64>) -> Outcome {
     number.try_into().map(Reply::Value).map_err(|_| Errno::EOVERFLOW)
 }
@@ -96,7 +101,9 @@ pub(super) fn value(number: impl TryInto<i64>) -> Outcome {
 /// What a call keeps between its attempts.
 #[derive(Default)]
 pub(super) struct Progress {
+    /// The wait in which it was last parked. A first attempt has none.
     pub(super) parked: Option<Wait>,
+    /// The uptime at which it times out, in nanoseconds.
     pub(super) deadline: Option<u64>,
     /// The bytes that a blocking transfer has moved.
     pub(super) transferred: usize,
@@ -130,11 +137,13 @@ pub(super) struct Thread {
     /// The registers at its call, or those with which it resumes. They are dirty if the real ones differ.
     pub(super) registers: Registers,
     pub(super) is_dirty: bool,
+    /// The runnable thread with the highest priority runs.
     pub(super) priority: u32,
     pub(super) progress: Progress,
+    /// The signals that were sent to this thread, rather than to its process.
     pub(super) pending: Vec<SignalInfo>,
     pub(super) delivery: Option<Delivery>,
-    /// The signals that it blocks, if they are known.
+    /// The signals that it blocks. This caches the real kernel's mask, and is cleared whenever that may change.
     pub(super) blocked: Option<u64>,
     /// The futex that is cleared when it ends.
     pub(super) exit_futex: u64,
@@ -179,11 +188,19 @@ pub(super) enum Backing {
     File(FileKey),
 }
 
+/// A shared mapping in a process, by which an address leads to a futex or a file.
 #[derive(Clone)]
 pub(super) struct SharedRange {
     pub(super) addresses: std::ops::Range<u64>,
     pub(super) backing: Backing,
     pub(super) offset: u64,
+}
+
+/// The time that a process's vDSO shows, in nanoseconds.
+#[derive(Clone, Copy)]
+pub(super) struct PublishedTime {
+    pub(super) uptime: u64,
+    pub(super) epoch: u64,
 }
 
 #[derive(Clone)]
@@ -207,8 +224,8 @@ pub(super) struct Process {
     pub(super) shared: Vec<SharedRange>,
     /// The real file that is open in it for `mmap`.
     pub(super) real_file: Option<String>,
-    /// The uptime and the epoch that its vDSO shows.
-    pub(super) published: Option<(u64, u64)>,
+    /// The time in its vDSO, or `None` if that must be written before it runs again.
+    pub(super) published: Option<PublishedTime>,
 }
 
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
@@ -228,6 +245,7 @@ pub(crate) struct Supervisor {
 
     pub(super) threads: BTreeMap<Id, Thread>,
     pub(super) processes: BTreeMap<Id, Process>,
+    /// The thread whose turn it is. Handlers act on it and on its process.
     pub(super) current: Id,
     pub(super) last_id: Id,
     /// The last number that was given to a description or a mapping.
@@ -254,6 +272,7 @@ pub(crate) struct Supervisor {
     pub(super) traced_path: Option<String>,
     pub(super) log_bytes: usize,
     gaps: BTreeSet<String>,
+    /// What `run` returns next.
     pub(super) step: Step,
     _binding: Option<Rc<Binding>>,
 }
@@ -262,6 +281,7 @@ impl Supervisor {
     pub(super) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
         let mut choices = Random::new(launch.seed, "scheduler");
         Self {
+            // Starts differ in how often their threads switch: from one call in 2 to one in 128.
             calls_per_priority: 2 << choices.random_range(0..7_u32),
             // Programs seed their generators from the clock. Nodes that start at one instant would draw the same timeouts.
             now: choices.random_range(0..MAX_START_DELAY_NS),
@@ -359,11 +379,12 @@ impl Supervisor {
         bytes
     }
 
+    /// Adds bytes to the digest.
     pub(super) fn hash(&mut self, bytes: &[u8]) {
         self.digest = xxh3_64_with_seed(bytes, self.digest);
     }
 
-    /// Makes a call of the real kernel in the current thread.
+    /// Makes a call of the real kernel in the current thread. That overwrites its real registers, until it resumes.
     pub(super) fn real_call(&mut self, number: c_long, values: &[u64]) -> Result<i64, Errno> {
         let thread = self.thread();
         thread.is_dirty = true;

@@ -35,6 +35,7 @@ pub(super) struct Status {
     pub(super) modified_ns: u64,
 }
 
+/// Returns an inode number that depends only on the path, because the host's own differ between machines.
 fn number_of(path: &str) -> u64 {
     xxh3_64(path.as_bytes()) >> 16
 }
@@ -94,6 +95,7 @@ impl Status {
         self.mode & S_IFMT
     }
 
+    /// Formats it as a `stat`, whose three times are all that of the last modification.
     fn bytes(self) -> Vec<u8> {
         let identity = [
             self.device,
@@ -114,6 +116,7 @@ impl Status {
     }
 
     fn entry(self, name: String) -> Entry {
+        // The type of an entry is the top four bits of the mode.
         Entry { name, number: self.number, kind: (self.kind() >> 12) as u8 }
     }
 }
@@ -123,10 +126,8 @@ impl Supervisor {
     pub(super) fn status_at(&mut self, location: &Location) -> Result<Status, Errno> {
         let path = match location {
             Location::Own(own) => {
-                return Ok(Status::own(
-                    own.mount,
-                    &own.volume.status(&own.path).map_err(errno_of)?,
-                ));
+                let status = own.volume.status(&own.path).map_err(errno_of)?;
+                return Ok(Status::own(own.mount, &status));
             }
             Location::Host(path) => {
                 return Ok(Status::host(path, &std::fs::symlink_metadata(path).map_err(errno_of)?));
@@ -181,7 +182,6 @@ impl Supervisor {
 
         let location = self.resolve(directory, &path, flags & AT_SYMLINK_NOFOLLOW == 0)?;
         let status = self.status_at(&location)?;
-
         self.store(address, &status.bytes())
     }
 
@@ -256,19 +256,21 @@ impl Supervisor {
         let directory = location.absolute();
         for name in names {
             let child =
-                self.namespace.place(&format!("{}/{name}", directory.trim_end_matches('/')));
+                self.namespace.location_of(&format!("{}/{name}", directory.trim_end_matches('/')));
             let status = self.status_at(&child).unwrap_or(Status::made_up(1, 0, 0));
             entries.push(status.entry(name));
         }
         Ok(entries)
     }
 
+    /// Handles `getdents64`. The description's offset is the index of the next entry.
     pub(super) fn list(&mut self, fd: c_int, address: u64, capacity: usize) -> Outcome {
         let description = self.description(fd)?;
         let path = self.path_of(fd)?.ok_or(Errno::ENOTDIR)?;
-        // A listing of `/proc/self/fd` looks at this descriptor too, so it must not be borrowed yet.
+
+        // A listing of `/proc/self/fd` reads this descriptor too, so it must not be borrowed yet.
         let entries = (description.offset.get() == 0)
-            .then(|| self.entries_of(&self.namespace.place(&path)))
+            .then(|| self.entries_of(&self.namespace.location_of(&path)))
             .transpose()?;
         let Object::Directory(directory) = &mut *description.object.borrow_mut() else {
             return Err(Errno::ENOTDIR);
@@ -279,26 +281,22 @@ impl Supervisor {
 
         let mut bytes = Vec::new();
         for entry in directory.entries.iter().skip(description.offset.get() as usize) {
-            let next = description.offset.get() + 1;
+            // A record has 19 bytes of fields, the name with a zero byte, and padding.
             let length = (19 + entry.name.len() + 1).next_multiple_of(8);
             let end = bytes.len() + length;
             if end > capacity {
-                return if bytes.is_empty() {
-                    Err(Errno::EINVAL)
-                } else {
-                    self.store(address, &bytes).and(value(bytes.len()))
-                };
+                // An empty result would mean the end of the directory.
+                if bytes.is_empty() {
+                    return Err(Errno::EINVAL);
+                }
+                break;
             }
 
-            bytes.extend(
-                [
-                    &words(&[entry.number, next])[..],
-                    &(length as u16).to_le_bytes(),
-                    &[entry.kind],
-                    entry.name.as_bytes(),
-                ]
-                .concat(),
-            );
+            let next = description.offset.get() + 1;
+            bytes.extend(words(&[entry.number, next]));
+            bytes.extend((length as u16).to_le_bytes());
+            bytes.push(entry.kind);
+            bytes.extend(entry.name.as_bytes());
             bytes.resize(end, 0);
             description.offset.set(next);
         }

@@ -90,6 +90,7 @@ fn fixed_file(path: &str) -> Option<SystemFile> {
 }
 
 impl Supervisor {
+    /// Returns the made-up file at a resolved path, if there is one.
     pub(super) fn system_file(&mut self, path: &str) -> Option<SystemFile> {
         let text = |text| Some(SystemFile::Text(text));
         match path {
@@ -115,6 +116,7 @@ impl Supervisor {
 
     /// Returns a file of a process's directory in `/proc`.
     fn process_file(&mut self, id: Id, name: &str) -> Option<SystemFile> {
+        // A descriptor with a path is a link to that, so opening it opens the file again.
         if let Some(fd) = name.strip_prefix("fd/").filter(|_| id == self.process_id()) {
             let fd = fd.parse().ok()?;
             return Some(

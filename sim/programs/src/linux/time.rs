@@ -18,6 +18,8 @@ const BOOT_NS: u64 = 1_000 * SECOND_NS;
 const TICKS_PER_SECOND: u64 = 100;
 
 impl Supervisor {
+    /// Returns the reading of a clock in nanoseconds. All but the wall clocks are the monotonic one, even those of CPU
+    /// time.
     pub(super) fn clock(&self, clock: clockid_t) -> u64 {
         match clock {
             CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => self.epoch + self.now,
@@ -101,7 +103,8 @@ impl Supervisor {
     /// Reads the period and the first expiry of an `itimerval` or an `itimerspec`.
     fn load_interval(&mut self, address: u64, unit: Unit) -> Result<(u64, u64), Errno> {
         let period = self.load_time(address, unit)?.ok_or(Errno::EFAULT)?;
-        Ok((period, self.load_time(address + 16, unit)?.unwrap_or(0)))
+        let delay = self.load_time(address + 16, unit)?.unwrap_or(0);
+        Ok((period, delay))
     }
 
     fn store_interval(&mut self, address: u64, interval: Option<Interval>, unit: Unit) -> Outcome {
@@ -112,6 +115,7 @@ impl Supervisor {
 
     fn set_interval_timer(&mut self, which: c_int, new: u64, old: u64) -> Outcome {
         let (period, delay) = self.load_interval(new, Unit::Microseconds)?;
+        // Computing takes no simulated time, and the real timer on CPU time is the one that finds spins.
         if which != ITIMER_REAL && delay > 0 {
             return self.refuse("an interval timer on CPU time", Errno::EINVAL);
         }
@@ -135,6 +139,7 @@ impl Supervisor {
 
         let (period, mut delay) = self.load_interval(new, Unit::Nanoseconds)?;
         if flags & TFD_TIMER_ABSTIME != 0 && delay > 0 {
+            // A time that has passed must fire, whereas a delay of zero would disarm the timer.
             delay = delay.saturating_sub(self.clock(timer.clock)).max(1);
         }
 
@@ -152,6 +157,7 @@ impl Supervisor {
     /// Fires the alarms and the timers that are due, and returns the time of the next.
     pub(super) fn fire_timers(&mut self) -> u64 {
         let mut next = u64::MAX;
+
         let mut alarmed = Vec::new();
         for (id, process) in &mut self.processes {
             if Interval::fire(&mut process.alarm, self.now) > 0 {
@@ -166,6 +172,7 @@ impl Supervisor {
             );
         }
 
+        // A timerfd only counts its expiries, which a reader or a poll then finds.
         let mut has_fired = false;
         self.timers.retain(|timer| timer.strong_count() > 0);
         for description in self.timers.iter().filter_map(std::rc::Weak::upgrade) {
@@ -179,6 +186,7 @@ impl Supervisor {
         if has_fired {
             self.notify();
         }
+
         next
     }
 }

@@ -36,7 +36,8 @@ pub(super) const STUB_RETURN: u64 = STUB + SYSCALL.len() as u64;
 pub(super) const SCRATCH: u64 = STUB + 0x100;
 
 pub(super) const SYSCALL: [u8; 2] = [0x0f, 0x05];
-/// `syscall; mov rbx, rax; mov eax, SYS_getpid; syscall`.
+/// `syscall; mov rbx, rax; mov eax, SYS_getpid; syscall`. The second call only stops the thread, and `rbx` keeps the
+/// result of the first.
 const STUB_CODE: [u8; 12] = [0x0f, 0x05, 0x48, 0x89, 0xc3, 0xb8, 39, 0, 0, 0, 0x0f, 0x05];
 /// The number of a call that the kernel skips.
 pub(super) const NO_CALL: u64 = u64::MAX;
@@ -56,6 +57,7 @@ pub(super) enum Stop {
     Gone,
 }
 
+/// A real thread, by the id that the host gives it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Tracee(pub(super) Pid);
 
@@ -71,6 +73,7 @@ fn required<T>(result: nix::Result<T>, request: &str) -> T {
     result.unwrap_or_else(|error| lost_control(format_args!("{request} failed with {error}")))
 }
 
+/// Returns the arguments of the call at which a thread has stopped.
 pub(super) fn arguments(registers: &Registers) -> [u64; 6] {
     [registers.rdi, registers.rsi, registers.rdx, registers.r10, registers.r8, registers.r9]
 }
@@ -80,6 +83,7 @@ fn calling(base: &Registers, code: u64, number: c_long, values: &[u64]) -> Regis
     let mut all = [0; 6];
     all[..values.len()].copy_from_slice(values);
     let [rdi, rsi, rdx, r10, r8, r9] = all;
+
     Registers {
         rip: code,
         rax: number as u64,
@@ -94,6 +98,7 @@ fn calling(base: &Registers, code: u64, number: c_long, values: &[u64]) -> Regis
     }
 }
 
+/// Decodes the result of a call. The kernel returns an error as a small negative number.
 fn result_of(raw: u64) -> Result<i64, Errno> {
     match raw as i64 {
         error @ -4_095..0 => Err(Errno::from_raw(-error as i32)),
@@ -102,6 +107,7 @@ fn result_of(raw: u64) -> Result<i64, Errno> {
 }
 
 impl Tracee {
+    /// Waits for the thread's next stop.
     pub(super) fn wait(self) -> Stop {
         let status = loop {
             match waitpid(self.0, Some(WaitPidFlag::__WALL)) {
@@ -110,9 +116,11 @@ impl Tracee {
                 status => break required(status, "waitpid"),
             }
         };
+
         match status {
             WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_SECCOMP) => Stop::Call,
             WaitStatus::PtraceEvent(_, _, libc::PTRACE_EVENT_EXEC) => Stop::Exec,
+            // The only other events that are traced are a clone and a fork.
             WaitStatus::PtraceEvent(..) => {
                 let child = required(ptrace::getevent(self.0), "PTRACE_GETEVENTMSG");
                 Stop::Spawned(Self(Pid::from_raw(child as i32)))
@@ -151,6 +159,7 @@ impl Tracee {
         }
     }
 
+    /// Runs the thread for one instruction.
     pub(super) fn step(self) -> Stop {
         required(ptrace::step(self.0, None), "PTRACE_SINGLESTEP");
         self.wait()
@@ -212,11 +221,13 @@ impl Tracee {
         number: c_long,
         values: &[u64],
     ) -> Result<i64, Errno> {
+        // The thread's next instruction becomes a `syscall` for the moment.
         let address = base.rip as AddressType;
         let original = required(ptrace::read(self.0, address), "PTRACE_PEEKDATA");
         let patched = original & !0xffff | i64::from(u16::from_le_bytes(SYSCALL));
         required(ptrace::write(self.0, address, patched), "PTRACE_POKEDATA");
 
+        // The thread stops once at the start of the call, and once at its end.
         self.set_registers(calling(base, base.rip, number, values));
         self.advance();
         self.advance();
@@ -247,6 +258,7 @@ impl Tracee {
         info: &[u8],
         wait_mask: u64,
     ) {
+        // The thread queues the signal for itself, because that call lets the sender choose the `siginfo_t`.
         required(self.write(SCRATCH, &[&words(&[wait_mask]), info].concat()), "a write to memory");
         let target = [leader.0.as_raw() as u64, self.0.as_raw() as u64, signal as u64, SCRATCH + 8];
         self.prepare_call(base, libc::SYS_rt_tgsigqueueinfo, &target);
@@ -255,12 +267,14 @@ impl Tracee {
             match self.resume(None) {
                 Stop::Signal(taken) if taken == signal => return,
                 Stop::Signal(_) => {}
+                // The stub has run to its end, so the signal is blocked.
                 Stop::Call => self.prepare_call(base, libc::SYS_rt_sigsuspend, &[SCRATCH, 8]),
                 stop => lost_control(format_args!("a signal has ended with {stop:?}")),
             }
         }
     }
 
+    /// Reads the thread's memory. Unlike the supervisor's `load_bytes`, it adds nothing to the hash.
     pub(super) fn read(self, address: u64, length: usize) -> Result<Vec<u8>, Errno> {
         let mut bytes = vec![0; length];
         if length > 0 {
@@ -282,6 +296,7 @@ impl Tracee {
             // The next page may be unmapped.
             let next = address.wrapping_add(text.len() as u64);
             let chunk = self.read(next, (PAGE_BYTES - next % PAGE_BYTES).min(256) as usize)?;
+
             text.extend(chunk.iter().take_while(|byte| **byte != 0));
             if chunk.contains(&0) {
                 return Ok(text);

@@ -27,19 +27,21 @@ impl Supervisor {
         flags: c_int,
         option: c_int,
     ) -> Outcome {
+        // A call that cannot wait, or times out, still reports the bytes that it has moved.
         let transferred = self.thread().progress.transferred;
-        let gives_up = if transferred > 0 { value(transferred) } else { Err(Errno::EAGAIN) };
+        let unfinished = if transferred > 0 { value(transferred) } else { Err(Errno::EAGAIN) };
         if description.has_flag(O_NONBLOCK) || flags & MSG_DONTWAIT != 0 {
-            return gives_up;
+            return unfinished;
         }
 
         let timeout = match &*description.object.borrow() {
             Object::Socket(socket) => socket.timeout(option),
             _ => None,
         };
-        self.wait(Wait::Change, timeout, gives_up)
+        self.wait(Wait::Change, timeout, unfinished)
     }
 
+    /// Handles all forms of `read`. Without an `offset` the description's own applies, and moves.
     pub(super) fn read(&mut self, fd: c_int, buffers: &[Buffer], offset: Option<u64>) -> Outcome {
         let description = self.description(fd)?;
         if matches!(*description.object.borrow(), Object::Socket(_)) && offset.is_none() {
@@ -69,6 +71,7 @@ impl Supervisor {
         if offset.is_some_and(|offset| offset > i64::MAX as u64) {
             return Err(Errno::EINVAL);
         }
+
         let at = offset.unwrap_or(description.offset.get());
         let available = |length: u64| limit.min(length.saturating_sub(at) as usize);
 
@@ -124,6 +127,7 @@ impl Supervisor {
         Ok(bytes)
     }
 
+    /// Handles all forms of `write`. Without an `offset` the description's own applies, and moves.
     pub(super) fn write(&mut self, fd: c_int, buffers: &[Buffer], offset: Option<u64>) -> Outcome {
         let description = self.description(fd)?;
         if !description.is_writable() {
@@ -135,6 +139,7 @@ impl Supervisor {
         if offset.is_some() && !matches!(*description.object.borrow(), Object::Device(_)) {
             return Err(Errno::ESPIPE);
         }
+
         self.write_stream(&description, buffers, 0, |supervisor, bytes| {
             supervisor.put_bytes(&description, bytes)
         })
@@ -147,6 +152,7 @@ impl Supervisor {
         buffers: &[Buffer],
         offset: Option<u64>,
     ) -> Outcome {
+        // Only the first attempt writes. A later one continues the wait for the disk.
         let length = total_length(buffers);
         if self.thread().progress.parked.is_none() {
             let bytes = self.gather(buffers, 0, length)?;
@@ -168,9 +174,12 @@ impl Supervisor {
         mut put: impl FnMut(&mut Self, Vec<u8>) -> Result<usize, Errno>,
     ) -> Outcome {
         let length = total_length(buffers);
+
         loop {
+            // An earlier attempt may have written a part, which must not be sent twice.
             let done = self.thread().progress.transferred;
             let bytes = self.gather(buffers, done, (length - done).min(MAX_CHUNK_BYTES))?;
+
             match put(self, bytes) {
                 Ok(count) if done + count == length => return value(length),
                 Ok(count) => self.thread().progress.transferred += count,
@@ -178,6 +187,7 @@ impl Supervisor {
                     description.short_writes.update(|count| count + 1);
                     return self.block(description, flags, SO_SNDTIMEO);
                 }
+                // The bytes that were written count, and the next call meets the error.
                 Err(_) if done > 0 => return value(done),
                 Err(error) => {
                     if error == Errno::EPIPE && flags & MSG_NOSIGNAL == 0 {
@@ -209,6 +219,7 @@ impl Supervisor {
             }
             _ => return Err(Errno::EINVAL),
         };
+
         self.notify();
         Ok(count)
     }
@@ -237,6 +248,8 @@ impl Supervisor {
         if !target.is_writable() {
             return Err(Errno::EBADF);
         }
+
+        // The source is read at an explicit offset, so that it moves only by what the target takes.
         let at =
             if offset_address == 0 { source.offset.get() } else { self.load_word(offset_address)? };
         let bytes = self
@@ -249,6 +262,7 @@ impl Supervisor {
         } else {
             self.put_bytes(&target, bytes)
         };
+
         if sent != Ok(length) {
             target.short_writes.update(|count| count + 1);
         }

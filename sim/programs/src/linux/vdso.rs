@@ -32,6 +32,7 @@ fn function(call: c_long, guard: &[u8], body: &[&[u8]]) -> Vec<u8> {
         &[0xc3], // ret
     ]
     .concat();
+
     [
         &[0x41, 0xb8][..], // mov r8d, DATA
         &(DATA as u32).to_le_bytes(),
@@ -66,6 +67,8 @@ fn functions() -> [(&'static str, Vec<u8>); 3] {
             &succeed,
         ],
     );
+
+    // The guards leave the rare forms to the system call: a request for the time zone, and `time` with an address.
     let gettimeofday = function(
         SYS_gettimeofday,
         &[0x48, 0x83, 0xfe, 0x01], // cmp rsi, 1
@@ -93,20 +96,20 @@ pub(super) fn image() -> Vec<u8> {
     let mut put =
         |at: u64, bytes: &[u8]| image[at as usize..][..bytes.len()].copy_from_slice(bytes);
 
-    // The header of a shared object for x86-64, with a loadable and a dynamic segment.
-    put(
+    // The header of a shared object for x86-64.
+    let header = [
+        0x0001_0102_464c_457f, // the magic number, 64 bits, little-endian, version 1
         0,
-        &words(&[
-            0x0001_0102_464c_457f,
-            0,
-            3 | 62 << 16 | 1 << 32,
-            0,
-            64,
-            0,
-            64 << 32 | 56 << 48,
-            2,
-        ]),
-    );
+        3 | 62 << 16 | 1 << 32, // ET_DYN, EM_X86_64, version 1
+        0,
+        64, // the offset of the program headers
+        0,
+        64 << 32 | 56 << 48, // the sizes of this header and of a program header
+        2,                   // the number of program headers
+    ];
+    put(0, &words(&header));
+
+    // One segment is the entire page, readable and executable. The other is the dynamic section.
     put(64, &words(&[1 | 5 << 32, 0, 0, 0, 0x1000, 0x1000, 0x1000]));
     put(120, &words(&[2 | 4 << 32, DYNAMIC, DYNAMIC, DYNAMIC, 0x80, 0x80, 8]));
 
@@ -120,8 +123,10 @@ pub(super) fn image() -> Vec<u8> {
         [0x6fff_fffd, 1],
     ];
     put(DYNAMIC, &words(tags.as_flattened()));
+
     // One bucket, whose chain has the symbols 1 to 3.
     put(HASH_TABLE, [1_u32, 4, 1, 0, 2, 3, 0].map(u32::to_le_bytes).as_flattened());
+
     // All symbols have version 2, which is LINUX_2.6, with its hash.
     put(VERSIONS, &[0, 0, 2, 0, 2, 0, 2, 0]);
     put(
@@ -133,6 +138,7 @@ pub(super) fn image() -> Vec<u8> {
     for (index, (name, code)) in (0..).zip(functions()) {
         let address = CODE + index * FUNCTION_BYTES;
         put(address, &code);
+
         // A global function in section 1.
         put(
             SYMBOLS + 24 * (index + 1),
