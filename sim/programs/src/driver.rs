@@ -62,10 +62,13 @@ pub(crate) enum Route {
 pub(crate) struct Call<S: Spec> {
     id: RequestId,
     request: S::Request,
+    /// Whether it is the first on its connection.
     is_first: bool,
     unsent: Vec<u8>,
+    /// Whether any byte has been sent. Until then the request cannot have taken effect.
     has_sent: bool,
     reply: Vec<u8>,
+    /// The uptime at which it got its connection.
     since: Duration,
 }
 
@@ -73,6 +76,7 @@ pub(crate) struct Call<S: Spec> {
 struct Connection<S: Spec> {
     stream: Option<Stream>,
     call: Option<Call<S>>,
+    /// Whether it has carried a request, so that the next needs no handshake.
     is_used: bool,
     is_broken: bool,
 }
@@ -116,6 +120,7 @@ pub(crate) struct Driver<S: Spec> {
     route: Route,
     waiting: VecDeque<(RequestId, S::Request)>,
     connections: VecDeque<Connection<S>>,
+    /// The outcomes for the harness. `None` rejects a request, which has had no effect.
     pub(crate) replies: VecDeque<(RequestId, Option<S::Response>)>,
 }
 
@@ -147,6 +152,7 @@ impl<S: Spec> Driver<S> {
         machine: &mut Machine<'_>,
         supervisor: &mut Supervisor,
     ) -> Result<bool, String> {
+        // Replies come first, because they free connections for the requests that wait.
         let mut has_moved = self.serve(machine, supervisor)?;
         if self.assign(machine) {
             has_moved |= self.serve(machine, supervisor)?;
@@ -168,6 +174,7 @@ impl<S: Spec> Driver<S> {
         self.connections.retain(Connection::is_usable);
 
         while let Some((id, request)) = self.waiting.pop_front() {
+            // A client program has one connection, so a request waits for it. A server gets another, if it listens.
             let idle = self.connections.iter().position(|connection| connection.call.is_none());
             let index = match (idle, self.route) {
                 (Some(index), _) => index,
@@ -190,6 +197,7 @@ impl<S: Spec> Driver<S> {
                 self.replies.push_back((id, None));
                 continue;
             };
+
             connection.is_used = true;
             connection.call = Some(Call {
                 id,
@@ -223,10 +231,12 @@ impl<S: Spec> Driver<S> {
     ) -> Result<bool, String> {
         let mut has_moved = false;
         for connection in &mut self.connections {
+            // Each round takes what has arrived, until nothing has or the call ends.
             while let Some(unsent) = connection.call.as_ref().map(|call| call.unsent.len()) {
                 let arrived = connection.transfer(supervisor);
                 let Some(call) = &mut connection.call else { break };
                 has_moved |= call.unsent.len() < unsent;
+
                 if arrived.as_ref().is_some_and(Vec::is_empty) {
                     break;
                 }
@@ -241,6 +251,8 @@ impl<S: Spec> Driver<S> {
                     ));
                 }
 
+                // An outcome that is unknown is abandoned, never rejected. The server may still answer it, so its TCP
+                // connection is not used again.
                 match self.codec.decode(call, has_ended) {
                     _ if has_ended && !call.has_sent => self.replies.push_back((call.id, None)),
                     Decoded::Incomplete if !has_ended => continue,

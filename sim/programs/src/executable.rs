@@ -27,6 +27,7 @@ fn locate(name: &Path) -> Result<PathBuf, String> {
         return std::path::absolute(name)
             .map_err(|error| format!("the path {} is invalid: {error}", name.display()));
     }
+
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = std::env::split_paths(&path)
         .filter(|directory| directory.is_absolute())
@@ -41,6 +42,7 @@ impl Executable {
     pub(crate) fn find(name: &Path) -> Result<Self, String> {
         let path = locate(name)?.into_os_string().into_string();
         let path = path.map_err(|path| format!("the path {} is not UTF-8", path.display()))?;
+
         let unreadable = |error| {
             format!(
                 "failed to read the program {path}: {error}; build or install it, or correct its path"

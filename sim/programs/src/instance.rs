@@ -44,6 +44,7 @@ pub struct Instance<S: Spec> {
     refusals: Vec<String>,
 
     is_ready: bool,
+    /// The number of the node's graceful stops before this start. A further one is meant for this instance.
     stop_requests: u32,
     /// The uptime at which the node restarts, after a SIGTERM or an allowed exit.
     restart_at: Option<Duration>,
@@ -79,18 +80,24 @@ impl<S: Spec> Instance<S> {
         }
         for gap in step.gaps {
             machine.not_checked(&gap);
-            self.refusals.extend(gap.starts_with("was refused").then_some(gap));
+            if gap.starts_with("was refused") {
+                self.refusals.push(gap);
+            }
         }
+
         // What follows a crash point has not happened.
         if machine.volume().has_struck() {
             return Ok(None);
         }
 
-        for line in self.log.extend(&step.log, step.exit.is_some() || step.failure.is_some()) {
+        // The shape of each line becomes part of the step's kind, so that faults can be aimed at a rare message.
+        let has_ended = step.exit.is_some() || step.failure.is_some();
+        for line in self.log.extend(&step.log, has_ended) {
             self.is_ready |= matches!(&self.setup.recipe.readiness, Some(Readiness::Logged(text)) if line.contains(text));
             machine.mark(shape_of(&line));
             machine.note(format_args!("| {line}"));
         }
+
         if let Some(failure) = step.failure {
             return Err(self.violation(failure.property, failure.what));
         }
@@ -100,6 +107,7 @@ impl<S: Spec> Instance<S> {
         Ok(step.deadline)
     }
 
+    /// Fails the run for an exit that is neither requested nor allowed, or else schedules the restart.
     fn handle_exit(&mut self, exit: Exit, machine: &mut Machine<'_>) -> Result<(), Violation> {
         let is_requested =
             self.restart_at.is_some() && matches!(exit, Exit::Code(_) | Exit::Signal("SIGTERM"));
@@ -119,8 +127,8 @@ impl<S: Spec> Instance<S> {
         machine.note(exit);
         self.kill();
         self.supervisor = None;
-        self.restart_at =
-            Some(machine.uptime() + if is_requested { Duration::ZERO } else { RESTART_DELAY });
+        let delay = if is_requested { Duration::ZERO } else { RESTART_DELAY };
+        self.restart_at = Some(machine.uptime() + delay);
         Ok(())
     }
 
@@ -180,13 +188,11 @@ impl<S: Spec> Guest for Instance<S> {
             .launch(view, machine.process_seed(), machine.is_upgraded())
             .map_err(mistake)?;
         launch.has_pipes = matches!(setup.requests, Some((_, Route::Pipes)));
+        let supervisor =
+            Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())?;
 
         Ok(Self {
-            supervisor: Some(Supervisor::start(
-                &launch,
-                machine.volume().clone(),
-                machine.network().clone(),
-            )?),
+            supervisor: Some(supervisor),
             driver: setup.requests.clone().map(|(codec, route)| Driver::new(codec, route)),
             setup,
             name,
@@ -210,18 +216,22 @@ impl<S: Spec> Guest for Instance<S> {
         let uptime = machine.uptime();
         let mut deadline = None;
         if let Some(supervisor) = &mut self.supervisor {
+            // A graceful stop sends SIGTERM once. The restart kills a program that is still running by then.
             if machine.stop_requests() > self.stop_requests && self.restart_at.is_none() {
                 supervisor.terminate();
                 self.restart_at = Some(uptime + GRACE_PERIOD);
             }
+
             let step = supervisor.run(uptime, machine.now(), machine.keeps_text());
             deadline = self.report(step, machine)?;
         }
+
         if self.restart_at.is_some_and(|at| at <= uptime) {
             harness::exit();
             return Ok(None);
         }
 
+        // The node runs again at the earliest time at which any of its parts needs to.
         let must_run_again = self.exchange(machine)?;
         let deadlines = [
             deadline,

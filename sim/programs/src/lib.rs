@@ -1,9 +1,47 @@
 //! Runs unmodified Linux programs under the simulation harness.
 //!
-//! A [`Program`] becomes a role of a [`cluster`]. Its threads, clocks, randomness, sockets and files are then the simulation's,
-//! so a seed repeats exactly, and the harness's faults, checkers and shrinking apply. The manual is `docs/testing/programs.md`.
+//! Use it to test a server that is not written for the harness, in any language. A [`Program`] becomes a role of a
+//! [`cluster`]. Its threads, clocks, randomness, sockets and files are then the simulation's, so a seed repeats
+//! exactly, and the harness's faults, checkers and shrinking apply.
 //!
-//! It runs on Linux for x86-64, and is not a sandbox for hostile programs.
+//! # A first test
+//!
+//! This test sends reads and writes to Redis while its machine crashes, and checks that the replies are linearizable:
+//!
+//! ```no_run
+//! use programs::{Program, operations::KeyValue, protocol::RespBuilder};
+//!
+//! // How each operation of the workload is sent, and which error means that it had no effect.
+//! let protocol = RespBuilder::new()
+//!     .command("get", ["GET", "{key}"])
+//!     .command("put", ["SET", "{key}", "{value}"])
+//!     .not_applied("LOADING")
+//!     .build::<KeyValue>()?;
+//!
+//! // One node, which takes requests on port 6379. With `everysec`, a power failure loses a write, and the test fails.
+//! let redis = Program::new("redis-server").args(["--appendonly", "yes", "--appendfsync", "always"]);
+//! programs::cluster().role(redis.serving("redis", 1..=1, 6379, protocol)).check();
+//! # Ok::<(), programs::protocol::TemplateError>(())
+//! ```
+//!
+//! # Next steps
+//!
+//! | To | Use |
+//! | --- | --- |
+//! | Set a program's arguments, environment and initial files | [`Program`] |
+//! | Choose the requests and their checker | A workload of [`operations`] |
+//! | Send them to a server | [`Program::serving`], with RESP, HTTP or a [`protocol`] of your own |
+//! | Send them through a real client library | [`Program::client`] |
+//! | Add a server that only other nodes reach | [`Program::role`] |
+//! | Set seeds, faults and limits | The [`Sim`](harness::Sim) that [`cluster`] returns |
+//! | Describe the test in TOML, without Rust | The command `orrery-sim`, which this crate builds |
+//!
+//! The manual is `docs/testing/programs.md`.
+//!
+//! # Limits
+//!
+//! It runs on Linux for x86-64 with glibc, and [`unsupported`] lets a test skip elsewhere. Threads switch at system
+//! calls, so a race that needs a switch between two calls is not explored. It is not a sandbox for hostile programs.
 
 #[doc(hidden)]
 pub mod cli;

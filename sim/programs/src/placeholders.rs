@@ -43,6 +43,8 @@ impl View<'_> {
         let mut expanded = String::new();
         while let Some((before, after)) = text.split_once('{') {
             expanded += before;
+
+            // `${name}` is a variable of the shell, and stays as it is.
             let word = after.bytes().take_while(u8::is_ascii_lowercase).count();
             let is_placeholder =
                 word > 0 && after[word..].starts_with(['}', ':']) && !before.ends_with('$');
@@ -57,6 +59,7 @@ impl View<'_> {
                 expanded.push('{');
                 text = after.strip_prefix('{').unwrap_or(after);
             }
+
             if expanded.len() > MAX_BYTES {
                 return Err(format!(
                     "a text is longer than {} MiB with its placeholders replaced",
@@ -69,7 +72,8 @@ impl View<'_> {
 
     fn own_role(self) -> Range<NodeId> {
         let role = self.roles.iter().find(|(_, nodes)| nodes.contains(&self.node));
-        role.expect("a node has a role").1.clone()
+        let (_, nodes) = role.expect("a node has a role");
+        nodes.clone()
     }
 
     fn role(self, name: &str) -> Option<Range<NodeId>> {
@@ -84,6 +88,7 @@ impl View<'_> {
             .zip(self.hosts)
             .find(|(_, host)| host.eq_ignore_ascii_case(name))
             .map(|(node, _)| node);
+
         // A role's only node also has the number 1, so that a test works with any size of the role.
         let first = || self.role(name.strip_suffix('1').unwrap_or(name)).map(|nodes| nodes.start);
         named.or_else(first).ok_or_else(|| {

@@ -179,6 +179,7 @@ impl Program {
         sizes: RangeInclusive<u32>,
         requests: Option<(Arc<dyn Codec<S>>, Route)>,
     ) -> Role<ProgramNode<S>> {
+        // A builder cannot fail, so the role carries a mistake until the simulation runs.
         let resolved = self.resolve();
         let traits = ProgramTraits {
             fingerprint: resolved.clone().unwrap_or(0),
@@ -201,6 +202,7 @@ impl Program {
         let hashes = (executable.hash, upgrade.as_ref().map(|it| it.hash));
         self.recipe.executable = executable.path;
         self.recipe.upgrade = upgrade.map(|it| it.path);
+
         let Recipe { arguments, environment, files, .. } = &self.recipe;
         Ok(xxh3_64(format!("{hashes:?} {arguments:?} {environment:?} {files:?}").as_bytes()))
     }

@@ -64,18 +64,19 @@ impl Recipe {
         for (path, contents) in &self.files {
             let installed = match contents {
                 Contents::Bytes(bytes) => volume.install(path, bytes),
-                Contents::Template(text) => volume.install(
-                    path,
-                    view.expand(text)
-                        .map_err(|error| format!("in the file {path}: {error}"))?
-                        .as_bytes(),
-                ),
+                Contents::Template(text) => {
+                    let text = view
+                        .expand(text)
+                        .map_err(|error| format!("in the file {path}: {error}"))?;
+                    volume.install(path, text.as_bytes())
+                }
             };
             installed.map_err(|error| format!("failed to create the file {path}: {error}"))?;
         }
         Ok(())
     }
 
+    /// Describes one start of a node, with its placeholders replaced.
     pub(crate) fn launch(
         &self,
         view: View<'_>,

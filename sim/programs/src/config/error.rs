@@ -47,6 +47,7 @@ fn with_suggestion(message: &str) -> Option<String> {
     let value = message.strip_prefix("unknown variant `").map(|rest| ("value", rest));
     let (kind, rest) = key.or(value)?;
 
+    // The known names follow in backticks, so they are every second piece.
     let (name, known) = rest.rsplit_once("`, expected ")?;
     Some(unknown(kind, name, known.split('`').skip(1).step_by(2)))
 }

@@ -49,8 +49,10 @@ pub(crate) fn check_file(path: &Path, choice: &Choice) -> Result<Report, String>
 }
 
 fn check_text(text: &str, choice: &Choice) -> Result<Report, LineError> {
+    // Only Jepsen's records have a `type`.
     let first = Records::new(text).next().transpose()?;
     let is_jepsen = first.is_some_and(|record| record.fields.contains_key("type"));
+
     let records = Records::new(text);
     let operations = if is_jepsen {
         jepsen::operations(records, choice.name)

@@ -61,14 +61,18 @@ impl Pairing {
             process => process.as_u64().and_then(|process| u32::try_from(process).ok()),
         };
         let process = process.ok_or_else(|| mismatch("a process's number", &record["process"]))?;
+
+        // The position in the file orders the operations. The time only labels them.
         let time = record["time"].as_u64().map(|time| time / NANOSECONDS_PER_MICROSECOND);
         let time = time.unwrap_or(position);
 
+        // An invocation stays unknown unless a completion follows.
         let kind = record["type"].as_str().unwrap_or_default();
         if kind == "invoke" {
             if self.in_flight.insert(process, self.operations.len()).is_some() {
                 return Err(format!("process {process} already has an operation in flight"));
             }
+
             self.functions.insert(process, record["f"].clone());
             self.operations.push(RecordedOperation {
                 client: if record["final?"] == true { AUDITOR } else { process },

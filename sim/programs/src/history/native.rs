@@ -55,6 +55,7 @@ fn operation(Record { line, mut fields }: Record) -> Result<Operation, String> {
     let client = take_client(&mut fields)?;
     let invoked = take_number(&mut fields, "invoked")?.ok_or("the record needs `invoked`")?;
     let returned = take_number(&mut fields, "completed")?;
+
     let outcome = match (fields.remove("ok"), fields.remove("failed"), fields.remove("unknown")) {
         (Some(result), None, None) => Outcome::Ok(result),
         (None, Some(Value::String(_)), None) => FAILED,

@@ -21,11 +21,13 @@ pub(super) fn parse(mut input: &[u8], has_ended: bool) -> Result<Option<Reply>, 
         };
         input = &input[length..];
 
+        // An interim response, such as 100 Continue, has no body, and the final one follows it.
         let status = head.code.unwrap_or_default();
         if (100..200).contains(&status) {
             continue;
         }
 
+        // HTTP/1.0 closes the connection by default, and HTTP/1.1 keeps it.
         let connection = header(head.headers, "connection").unwrap_or_default();
         let is_last = connection.contains("close")
             || (head.version == Some(0) && !connection.contains("keep-alive"));
@@ -68,6 +70,7 @@ fn chunked_body(mut input: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let Status::Complete((start, size)) = size else { return Ok(None) };
         input = &input[start..];
 
+        // The last chunk is empty. Its trailers must arrive too, or they would precede the next reply.
         if size == 0 {
             let mut trailers = [EMPTY_HEADER; MAX_HEADERS];
             let end = httparse::parse_headers(input, &mut trailers);

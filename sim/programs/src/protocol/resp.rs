@@ -121,6 +121,7 @@ impl<W: NamedWorkload> Resp<W> {
             }
         }
 
+        // `MULTI` and each queued step have a reply before that of `EXEC`. If `MULTI` fails, the steps may have run.
         let is_transaction = !W::STEPS.is_empty();
         if is_transaction {
             if let Reply::Error(error) = resp_reply::parse(&mut input)? {

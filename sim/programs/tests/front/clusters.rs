@@ -66,14 +66,10 @@ fn failure_is_saved_replays_and_passes_with_the_fix() {
 
     directory.write("in/client.sh", COUNTER.replace("STEP", "1"));
     directory.run(replay).exits_with(0);
+
     directory.run("run in/test.toml --shard 1/1 --out 1.json").exits_with(0);
-    assert!(
-        directory
-            .run("merge in/test.toml 1.json")
-            .exits_with(0)
-            .stdout
-            .contains("and 1 regression")
-    );
+    let merged = directory.run("merge in/test.toml 1.json").exits_with(0).stdout;
+    assert!(merged.contains("and 1 regression"), "{merged}");
     directory.run("doctor in/test.toml").exits_with(0);
 }
 

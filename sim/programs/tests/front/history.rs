@@ -135,6 +135,8 @@ pub(super) fn generate(workload: &str, seed: u64, tail: &[Value]) -> Vec<Op> {
             _ => Outcome::Ok(model.apply(workload, &call)),
         };
 
+        // The model applies the operations in the order of their effects, and each interval contains its effect. So the
+        // history is linearizable. The slack is too small for two operations of one client to overlap.
         let effect = (unique + CLIENTS) * STEP;
         let mut slack = || random.random_range(1..CLIENTS * STEP / 2);
         let invoked = effect - slack();

@@ -76,6 +76,7 @@ fn program_that_exceeds_a_limit() {
 #[test]
 fn machine_that_forbids_ptrace() {
     require_support!();
+
     // The probe installs a seccomp filter, and executes another test of this program.
     let mut command = std::process::Command::new(super::probe::executable());
     command.arg("without_ptrace").arg(std::env::current_exe().unwrap());
@@ -96,11 +97,13 @@ fn no_process_outlives_a_test_that_is_killed() {
     command.args(["--exact", "supervisor::bad_input::program_that_calls_without_end"]);
     let mut test = command.stdout(std::process::Stdio::null()).spawn().unwrap();
 
+    // The inner test runs its program as a child of one of its threads.
     let probe = loop {
         assert!(
             test.try_wait().unwrap().is_none(),
             "the test has ended before its program was seen"
         );
+
         let threads = std::fs::read_dir(format!("/proc/{}/task", test.id())).unwrap().flatten();
         let children: String = threads
             .filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok())
@@ -114,6 +117,7 @@ fn no_process_outlives_a_test_that_is_killed() {
         }
         std::thread::yield_now();
     };
+
     test.kill().and_then(|()| test.wait()).unwrap();
 
     // A process that has ended has no command line. One that stayed would loop until the deadline.

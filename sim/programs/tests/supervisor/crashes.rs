@@ -11,6 +11,7 @@ fn file_that_is_replaced_without_an_fsync_is_found_torn() {
 
     let story = failure.story.unwrap();
     assert!(story.contains("| done"), "{story}");
+
     Test::of(probe("replace_with_fsync")).sim.check();
     Test::of(probe("replace_with_syncfs")).sim.check();
 }
@@ -49,13 +50,9 @@ fn upgrade_restarts_a_node_as_another_executable_on_the_same_files() {
         // A file that this process has open for writing cannot be executed by a child that another test forks meanwhile.
         let install =
             format!("printf '#!/bin/sh\\n%s\\n' \"$0\" > {0} && chmod +x {0}", path.display());
-        assert!(
-            std::process::Command::new("sh")
-                .args(["-c", &install, text])
-                .status()
-                .unwrap()
-                .success()
-        );
+        let status =
+            std::process::Command::new("sh").args(["-c", &install, text]).status().unwrap();
+        assert!(status.success());
         path
     };
     let old = script("old", "echo 1 > format; sync format; exec sleep 1000");

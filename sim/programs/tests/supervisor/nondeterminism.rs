@@ -1,6 +1,11 @@
 //! Each case prints values from one source of nondeterminism. They differ between real runs, and repeat under the supervisor,
 //! whose hash covers all output.
 
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
 use super::probe::{Test, can_trap_cpuid, probe, require_support, run_for_real};
 
 macro_rules! sources {
@@ -61,7 +66,7 @@ fn nodes_that_start_at_one_instant_read_different_clocks() {
     let what = test.failure().violation.what;
 
     let lines = what.lines().filter_map(|line| line.split_once("| 17"));
-    let clocks: std::collections::BTreeSet<_> = lines.map(|(_, clock)| clock).collect();
+    let clocks: BTreeSet<_> = lines.map(|(_, clock)| clock).collect();
     assert_eq!(clocks.len(), 2, "{what}");
 }
 
@@ -104,17 +109,17 @@ fn uncontrolled_source_fails_and_names_the_first_call_that_differs() {
     std::fs::write(&path, "").unwrap();
     let test = Test::of(probe("host_file").env("TARGET", path.to_str().unwrap()));
 
-    let is_done = std::sync::atomic::AtomicBool::new(false);
+    let is_done = AtomicBool::new(false);
     let failure = std::thread::scope(|scope| {
         scope.spawn(|| {
             let file = std::fs::File::create(&path).unwrap();
-            for length in (0..).take_while(|_| !is_done.load(std::sync::atomic::Ordering::Relaxed))
-            {
+            for length in (0..).take_while(|_| !is_done.load(Relaxed)) {
                 file.set_len(length).unwrap();
             }
         });
+
         let result = test.sim.run();
-        is_done.store(true, std::sync::atomic::Ordering::Relaxed);
+        is_done.store(true, Relaxed);
         result.expect_err("the runs differ")
     });
 
