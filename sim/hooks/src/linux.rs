@@ -86,6 +86,8 @@ macro_rules! real {
     }};
 }
 
+/// Returns the address of the C library's own function, which is the next of that name after ours. Threads that race
+/// here store the same address.
 fn resolve(cache: &AtomicPtr<c_void>, name: &CStr) -> *mut c_void {
     let mut address = cache.load(Relaxed);
     if address.is_null() {
@@ -110,6 +112,7 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, result: *mut timespec) -> c
     let Some(now) = simulated_clock(clock) else {
         return real!(c"clock_gettime", clock: clockid_t, result: *mut timespec => c_int);
     };
+
     let reading = timespec { tv_sec: now.as_secs() as time_t, tv_nsec: now.subsec_nanos().into() };
     // SAFETY: The caller passes a place for one `timespec`.
     unsafe { result.write(reading) };
@@ -117,6 +120,7 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, result: *mut timespec) -> c
 }
 
 unsafe extern "C" fn gettimeofday(result: *mut timeval, zone: *mut c_void) -> c_int {
+    // The real call fills in the time zone.
     let status = real!(c"gettimeofday", result: *mut timeval, zone: *mut c_void => c_int);
     if let Some(now) = ambient::wall_clock().filter(|_| !result.is_null()) {
         let reading =
@@ -131,6 +135,7 @@ unsafe extern "C" fn time(result: *mut time_t) -> time_t {
     let Some(now) = ambient::wall_clock() else {
         return real!(c"time", result: *mut time_t => time_t);
     };
+
     let seconds = now.as_secs() as time_t;
     if !result.is_null() {
         // SAFETY: The caller passes a place for one `time_t`, since the pointer is not null.
@@ -158,6 +163,7 @@ unsafe extern "C" fn getentropy(buffer: *mut u8, length: usize) -> c_int {
     if !ambient::is_active() {
         return real!(c"getentropy", buffer: *mut u8, length: usize => c_int);
     }
+
     // SAFETY: Both functions take a buffer of `length` bytes.
     unsafe { getrandom(buffer, length, 0) };
     0
@@ -177,6 +183,7 @@ unsafe extern "C" fn syscall(
         // SAFETY: The system call has the arguments of the function.
         return unsafe { getrandom(first as *mut u8, second as usize, third as c_uint) } as c_long;
     }
+
     // SAFETY: The caller vouches for the call and its arguments.
     unsafe { system_call(number, [first, second, third, fourth, fifth, sixth]) }
 }
@@ -222,12 +229,14 @@ unsafe fn report_file(path: *const c_char, is_change: bool) {
     ambient::report(|| {
         // SAFETY: The path is not null, so it ends with a zero byte.
         let path = (!path.is_null()).then(|| unsafe { CStr::from_ptr(path) })?.to_string_lossy();
+
+        // Two kinds of system path count all the same: shared memory holds data, and a random device is not seeded.
         let is_system = ["/dev/", "/proc/", "/sys/"].iter().any(|prefix| path.starts_with(prefix));
-        if path.is_empty()
-            || is_system && !path.starts_with("/dev/shm/") && !path.ends_with("random")
-        {
+        let is_harmless = is_system && !path.starts_with("/dev/shm/") && !path.ends_with("random");
+        if path.is_empty() || is_harmless {
             return None;
         }
+
         Some(if is_change {
             Escape::FileChange(path.into())
         } else {
@@ -253,6 +262,7 @@ unsafe extern "C" fn openat(
 ) -> c_int {
     // SAFETY: The caller passes a C string.
     unsafe { report_file(path, opens_for_change(flags)) };
+
     let arguments = [directory.into(), path as c_long, flags.into(), mode.into(), 0, 0];
     // SAFETY: These are the arguments of `openat`, which the caller vouches for.
     unsafe { system_call(libc::SYS_openat, arguments) as c_int }

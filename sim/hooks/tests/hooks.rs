@@ -29,7 +29,8 @@ impl Node for Probe {
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
         if let Input::Timer(_) = input {
-            let value = (io.config::<Source>().0)(io);
+            let Source(source) = *io.config::<Source>();
+            let value = source(io);
             io.broadcast(value);
             io.set_timer(0, Duration::from_millis(700));
         }
@@ -134,6 +135,7 @@ fn escapes_fail_unless_allowed_and_are_then_listed() {
     for (expected, escape) in escapes {
         let (sim, directory) = simulation(escape);
         let sim = sim.config(directory.path().join("counter")).hooks(hooks::install());
+
         let failure = sim.clone().directory(directory.path().join("failure")).run().unwrap_err();
         assert_eq!(failure.violation.property, "escape");
         assert!(failure.violation.what.contains(expected), "{failure}");
@@ -189,6 +191,7 @@ fn escape_is_reported_before_the_panic_that_it_causes() {
 
     let directory = tempfile::tempdir().unwrap();
     let sim = Sim::<Opener>::new().config(directory.path().join("db")).directory(directory.path());
+
     let failure = sim.hooks(hooks::install()).run().unwrap_err();
     assert_eq!(failure.violation.property, "escape", "{failure}");
 }
