@@ -28,15 +28,18 @@ fn openraft_tolerates_a_lost_node() {
     sim().seeds(15).tolerates(1).flag(SHARED_FIRST_ENTRY).check();
 }
 
-/// Each node's `initialize` writes a first entry with its own id. The leader's first append conflicts with it, so the followers
-/// drop their only membership. If the leader is cut off before it sends its own, they stay learners.
+/// Each node's `initialize` writes a first entry with its own id. The leader's first append conflicts with it, so the
+/// followers drop their only membership. If the leader is cut off before it sends its own, they stay learners.
 #[test]
 fn openraft_loses_its_membership_if_every_node_initializes_and_the_first_leader_is_cut_off() {
     let directory = tempfile::tempdir().unwrap();
     let sim = || sim().tolerates(1).directory(directory.path());
     let scenario = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/first_leader_cut_off.ron");
+
     let failure = sim().replay(scenario).expect_err("two learners elect no leader");
     assert_eq!(failure.violation.property, "liveness", "{failure}");
+
+    // The same faults are harmless if no first entry conflicts with the leader's.
     sim().flag(SHARED_FIRST_ENTRY).replay(scenario).unwrap();
 }
 

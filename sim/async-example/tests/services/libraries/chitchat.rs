@@ -52,6 +52,7 @@ impl Socket for SimulatedSocket {
         let mut bytes = SENT.with_borrow(Vec::len).to_le_bytes().to_vec();
         bytes.extend(format!("{envelope:?}").bytes().take(1_000));
         SENT.with_borrow_mut(|sent| sent.push(Some(envelope)));
+
         Ok(SendOutcome { num_bytes_sent: self.socket.send_to(&bytes, to).await? })
     }
 
@@ -111,7 +112,7 @@ impl Service for Member {
     }
 }
 
-/// Returns the token of each member that a node takes for live.
+/// Returns the token of each member that a node considers live.
 fn live_tokens(node: &Async<Member>) -> Option<BTreeMap<ChitchatId, Option<String>>> {
     let state = node.service()?.state.try_lock().ok()?;
     let token = |id| Some(state.node_state(id)?.get("token")?.to_owned());
@@ -122,6 +123,7 @@ fn sim() -> Sim<Async<Member>> {
     let sees_all = |nodes: &[&Async<Member>]| {
         nodes.iter().all(|node| live_tokens(node).is_some_and(|tokens| tokens.len() == nodes.len()))
     };
+
     let sim = Sim::new().hooks(hooks::install()).nodes(3..=6).aimed_runs(1);
     sim.converges(live_tokens).eventually("all members are live", sees_all)
 }

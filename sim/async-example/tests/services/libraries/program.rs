@@ -32,6 +32,7 @@ async fn client(client: Client<Counter>) -> HostResult {
     let http = legacy::Client::builder(TokioExecutor::new()).build(client.connector());
     loop {
         let operation = client.next().await;
+
         let method = if *operation.request() == CounterRequest::Increment {
             Method::POST
         } else {
@@ -56,6 +57,7 @@ fn async_clients_drive_a_program_and_find_what_a_restart_loses() {
     if programs::unsupported().is_some() || !std::path::Path::new(PYTHON).exists() {
         return eprintln!("SKIPPED: this test needs {PYTHON} on Linux for x86-64");
     }
+
     let server = Program::new(PYTHON).args(["-B", "server.py"]).file("server.py", SERVER);
     let sim = programs::cluster()
         .role(server.ready_when_listening(8080).role("server", 1..=1))

@@ -64,13 +64,11 @@ impl Service for Server {
             while let Ok((stream, _)) = listener.accept().await {
                 let channel =
                     BaseChannel::with_defaults(Transport::from((stream, Json::default())));
-                tokio::spawn(
-                    channel
-                        .execute(shared.clone().serve())
-                        .for_each_concurrent(None, |response| response),
-                );
+                let responses = channel.execute(shared.clone().serve());
+                tokio::spawn(responses.for_each_concurrent(None, |response| response));
             }
         });
+
         server
     }
 
@@ -86,6 +84,7 @@ async fn run_client(client: Client<Counter>) -> HostResult {
 
     loop {
         let operation = client.next().await;
+
         let began = tokio::time::Instant::now();
         let mut context = context::current();
         context.deadline = Instant::now() + DEADLINE;
@@ -94,6 +93,7 @@ async fn run_client(client: Client<Counter>) -> HostResult {
         let has_expired = matches!(result, Err(RpcError::DeadlineExceeded));
         client.sometimes("a deadline expires", has_expired);
         assert!(!has_expired || began.elapsed() >= DEADLINE, "a deadline has expired early");
+
         if !has_expired {
             operation.complete(Ok(result?));
         }
