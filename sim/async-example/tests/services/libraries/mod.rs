@@ -2,9 +2,11 @@
 
 mod chitchat;
 mod cost;
+mod leveldb;
 mod program;
 mod redb;
 mod tarpc;
+mod yrs;
 
 /// Defines a module with the adapter of redb, for one of its releases.
 macro_rules! with_redb {
