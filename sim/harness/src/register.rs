@@ -160,23 +160,27 @@ impl<V: Clone + Debug + Ord> Property<Vec<RecordedOperation<Action, V>>> for Pro
         history: &Vec<RecordedOperation<Action, V>>,
         _: &mut Tally,
     ) -> Result<(), Violation> {
-        let ok =
-            |op: &RecordedOperation<Action, V>| Some((op.returned?, op.outcome.answer()?.clone()));
-        let ended = history.iter().enumerate();
-        let seen = ended.filter_map(|(place, op)| ok(op).map(|(at, value)| (at, value, place)));
-        let begun = history.iter().enumerate().filter_map(|(place, op)| {
+        // A value is its own version. An operation without an answer has none, and so constrains nothing.
+        let mut completed = Vec::new();
+        let mut started = Vec::new();
+        for (place, op) in history.iter().enumerate() {
+            let Some(value) = op.outcome.answer() else { continue };
+            if let Some(returned) = op.returned {
+                completed.push((returned, value.clone(), place));
+            }
+            let version = Some(value.clone());
             let is_write = op.action == Action::Put;
-            let version = op.outcome.answer()?.clone();
-            Some(StartedOperation { at: op.invoked, version: Some(version), place, is_write })
-        });
-        let Some((begun, (_, newer, before))) = overtaken(seen.collect(), begun.collect()) else {
+            started.push(StartedOperation { at: op.invoked, version, place, is_write });
+        }
+
+        let Some((stale, (_, newer, before))) = overtaken(completed, started) else {
             return Ok(());
         };
-        let place = begun.place;
-        let found = begun.version;
+
+        let place = stale.place;
+        let found = stale.version.map_or("nothing".into(), |found| format!("{found:?}"));
         let message = format!(
-            "op {before} completed with {newer:?}; op {place} started later and returned {}",
-            found.map_or("nothing".into(), |found| format!("{found:?}"))
+            "op {before} completed with {newer:?}; op {place} started later and returned {found}"
         );
         Err(Violation::new(self, message).shown_by("the register", &[before, place]))
     }

@@ -125,7 +125,17 @@ impl Cli {
 
     /// Returns whether the command generates no run, because it reads one from a file.
     fn reads_scenario(&self) -> bool {
-        matches!(&self.command, Some(Command::Replay(ReplayArgs { source, .. }) | Command::Shrink(source)) if source.file.is_some())
+        match &self.command {
+            Some(Command::Replay(ReplayArgs { source, .. }) | Command::Shrink(source)) => {
+                source.file.is_some()
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether the command prints the system calls of a program.
+    fn shows_calls(&self) -> bool {
+        matches!(self.command, Some(Command::Replay(ReplayArgs { calls: Some(_), .. })))
     }
 }
 
@@ -162,6 +172,7 @@ impl Simulation {
         let junit = cli.sweep().and_then(|args| args.junit.clone());
         let began = Instant::now();
         let mut result = self.prepare_and_execute(cli);
+
         if let Some(path) = junit {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
             let verdict =
@@ -180,7 +191,9 @@ impl Simulation {
                 Printed { text: failure.to_string(), json: failure_json(&failure), passed: false }
             }
         };
-        match text::print(&if is_json { format!("{:#}", printed.json) } else { printed.text }) {
+
+        let output = if is_json { format!("{:#}", printed.json) } else { printed.text };
+        match text::print(&output) {
             Ok(()) => ExitCode::from(u8::from(!printed.passed)),
             Err(_) => ExitCode::from(2),
         }
@@ -189,18 +202,12 @@ impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn prepare_and_execute(&self, cli: Cli) -> Result<Printed, Box<Failure>> {
         self.validate()?;
-        let prepared = match if cli.reads_scenario() { Ok(self.clone()) } else { self.rehearsed() }
-        {
+
+        let rehearsed = if cli.reads_scenario() { Ok(self.clone()) } else { self.rehearsed() };
+        let prepared = match rehearsed {
             // The calls of a program that does not start show why.
-            Err(_)
-                if matches!(
-                    cli.command,
-                    Some(Command::Replay(ReplayArgs { calls: Some(_), .. }))
-                ) =>
-            {
-                self.clone()
-            }
-            prepared => prepared?,
+            Err(_) if cli.shows_calls() => self.clone(),
+            rehearsed => rehearsed?,
         };
         prepared.guard(move |sim, runner| sim.execute(runner, &cli))
     }
@@ -224,63 +231,60 @@ impl Simulation {
                     .ok_or_else(|| invalid("the scenario passes, so there is nothing to shrink"))?;
                 return Err(self.minimize(runner, &scenario, &violation, &self.output.scratch()));
             }
-            Some(Command::Merge { files }) => {
-                let merged = shard::merge(files).map_err(invalid)?;
-                let theirs = &merged.identity;
-                let ours = self.identity();
-                if *theirs != ours {
-                    let setting = ours
-                        .settings
-                        .keys()
-                        .find(|name| theirs.settings.get(*name) != ours.settings.get(*name));
-                    let difference = setting.map_or("build", String::as_str);
-                    return Err(invalid(format!(
-                        "{} and this program differ in their {difference}",
-                        files[0].display()
-                    )));
-                }
-                self.conclude(runner, merged.swept, &self.replay_regressions()?)?
-            }
+            Some(Command::Merge { files }) => self.merge_command(runner, files)?,
         };
+
         let mut json = report::json(&summary.swept, &[], "all properties held");
+        json["not_checked"] = json!(summary.not_checked);
+
         let table = if cli.verbose {
             report::table(&summary.swept, &[], text::width()) + "\n"
         } else {
             String::new()
         };
-
-        json["not_checked"] = json!(summary.not_checked);
         Ok(Printed { text: format!("{table}{summary}"), json, passed: true })
     }
 
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn merge_command(&self, runner: &Runner, files: &[PathBuf]) -> Result<Summary, Box<Failure>> {
+        let merged = shard::merge(files).map_err(invalid)?;
+
+        // This program reruns the seeds that have failed in the shards, so it must be the same test as theirs.
+        let theirs = &merged.identity;
+        let ours = self.identity();
+        if *theirs != ours {
+            let setting = ours
+                .settings
+                .keys()
+                .find(|name| theirs.settings.get(*name) != ours.settings.get(*name));
+            let difference = setting.map_or("build", String::as_str);
+            return Err(invalid(format!(
+                "{} and this program differ in their {difference}",
+                files[0].display()
+            )));
+        }
+
+        self.conclude(runner, merged.swept, &self.replay_regressions()?)
+    }
+
+    /// Returns what the shards of a sweep must have in common.
     fn identity(&self) -> Identity {
-        let settings = [
-            (
-                "node",
-                self.checks
-                    .roles
-                    .iter()
-                    .map(|role| role.node_type.name)
-                    .collect::<Vec<_>>()
-                    .join(", "),
-            ),
+        let node_types: Vec<_> = self.checks.roles.iter().map(|role| role.node_type.name).collect();
+        let options = [
+            ("node", node_types.join(", ")),
             ("flags", format!("{:?}", self.checks.flags)),
             ("workload", format!("{:?}", self.settings)),
             ("aimed runs", format!("{:?}", self.aimed_runs)),
             ("checks", self.checks.identity()),
         ];
-        let programs = self
-            .checks
-            .fingerprints()
-            .into_iter()
-            .map(|(role, hash)| (format!("program of {role}"), hash));
+        let options = options.map(|(name, value)| (name.to_string(), value));
+
+        let fingerprints = self.checks.fingerprints().into_iter();
+        let programs = fingerprints.map(|(role, hash)| (format!("program of {role}"), hash));
+
         Identity {
             build: shard::build_id(),
-            settings: settings
-                .map(|(name, value)| (name.to_string(), value))
-                .into_iter()
-                .chain(programs)
-                .collect(),
+            settings: options.into_iter().chain(programs).collect(),
         }
     }
 
@@ -302,15 +306,21 @@ impl Simulation {
             logs: None,
         };
         let sweep = args.shard.map_or_else(|| all.clone(), |shard| shard.of(&all));
-        args.out.iter().try_for_each(shard::prepare).map_err(invalid)?;
+
+        // A file that cannot be written is reported before the sweep has spent its time.
+        if let Some(out) = &args.out {
+            shard::prepare(out).map_err(invalid)?;
+        }
         let regressions =
             if args.shard.is_none() { self.replay_regressions()? } else { Regressions::default() };
+
         let bar = if is_quiet { ProgressBar::hidden() } else { self.progress_bar(&sweep) };
         let swept = self.sweep(runner, &sweep, |done| bar.set_position(done))?;
         bar.finish_and_clear();
+
         if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {
             shard::write(out, shard, &all, &self.identity(), &swept).map_err(invalid)?;
-            // `merge` replays the regressions, shrinks the failure, and judges the coverage.
+            // `merge` replays the regressions, shrinks the failure, and checks the coverage.
             return match swept.failed.first() {
                 Some(failed) => Err(Failure::new(
                     failed.violation.property,
@@ -363,6 +373,7 @@ impl Simulation {
         if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
             return Err(invalid("the scenario, --html and --log each need their own file"));
         }
+
         let scenario = self.load(runner, source)?;
         let topology = scenario.cluster.layout().topology;
         let traced =
@@ -385,12 +396,12 @@ impl Simulation {
         }
         text += failure::story_of(&scenario, &verdict, source.file.as_deref()).trim_end();
 
-        html.iter().try_for_each(|path| {
-            failure::write(path, &timeline::html::<Adapter>(&scenario, &verdict))
-        })?;
-        log.iter().try_for_each(|path| {
-            failure::write(path, verdict.text.as_deref().unwrap_or_default())
-        })?;
+        if let Some(path) = html {
+            failure::write(path, &timeline::html::<Adapter>(&scenario, &verdict))?;
+        }
+        if let Some(path) = log {
+            failure::write(path, verdict.text.as_deref().unwrap_or_default())?;
+        }
         Ok(Printed {
             text,
             json: story::json::<Adapter>(&scenario, &verdict),

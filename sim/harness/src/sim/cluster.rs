@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl Sim<Roles> {
-    /// Creates a simulation with the defaults and no nodes. Add them with [`role`](Self::role).
+    /// Creates a simulation of a system with several kinds of server. It has the default options and no nodes: add them
+    /// with [`role`](Self::role). [`Role`] has an example.
     pub fn cluster() -> Self {
         let mut sim = Self::new();
         sim.inner.checks.roles = Arc::default();

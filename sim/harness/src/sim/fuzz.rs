@@ -22,8 +22,10 @@ impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
         self.validate()?;
+
         let plan = fuzz::decode(&Plans(self), input);
         let input = input.to_vec();
+
         let mut sim = self.clone();
         sim.output.is_fuzzer = true;
         sim.guard(move |sim, runner| {
@@ -53,6 +55,7 @@ impl Generator for Plans<'_> {
         let Simulation { settings, checks, aimed_runs, .. } = self.0;
         let round = Random::new(seed, "round").random_range(0..=aimed_runs.unwrap_or(3));
         let mut plan = settings.plan(seed, round, checks);
+        // Edited requests take their unique values from above those of the plan, and the final writes must exceed both.
         if let Some(highest) = &mut plan.cluster.final_writes_above {
             *highest += MAX_EDITS;
         }
@@ -67,6 +70,7 @@ impl Generator for Plans<'_> {
     fn is_within_budget(&self, plan: &Plan) -> bool {
         let settings = &self.0.settings;
         let has_gray_failures = self.0.aimed_runs != Some(0);
+
         let mut wrong_clocks = BTreeSet::new();
         let mut allows_fault = |kind: &FaultKind| match *kind {
             _ if !settings.allows(kind.name()) => false,
@@ -77,21 +81,22 @@ impl Generator for Plans<'_> {
                     && (duplicate == 0 || settings.message_duplication)
             }
             FaultKind::ClockJump(node, _) => {
+                // At most one node has a clock that jumps.
                 wrong_clocks.insert(node);
                 wrong_clocks.len() == 1
             }
             _ => true,
         };
+
         let allows_fate = |fate| match fate {
             Fate::Lost => settings.message_loss,
             Fate::Twice(..) => settings.message_duplication,
             _ => true,
         };
+        let allows_planned = |name| has_gray_failures && settings.allows(name);
+
         plan.faults.iter().all(|fault| allows_fault(&fault.kind))
-            && plan
-                .planned_faults()
-                .iter()
-                .all(|it| has_gray_failures && settings.allows(it.kind.name()))
+            && plan.planned_faults().iter().all(|fault| allows_planned(fault.kind.name()))
             && plan.extension.fates.iter().all(|sent| allows_fate(sent.fate))
     }
 }

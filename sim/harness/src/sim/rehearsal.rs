@@ -74,6 +74,7 @@ impl Simulation {
             failure.replay = failure.replay.filter(|_| failure.scenario.is_some());
             failure
         })?;
+
         Ok(Summary {
             regressions: 0,
             not_checked: super::summary::reported_gaps(&swept.tally),

@@ -38,19 +38,84 @@ pub(super) struct BoxedRole {
     pub(super) admin: Option<fn() -> RoleOptions>,
 }
 
-/// A named group of nodes of the type `N`, for [`Sim::role`](crate::Sim::role).
+/// A named group of nodes of the type `N`, in a system that has several kinds of server.
+///
+/// Start with [`Sim::cluster`](crate::Sim::cluster), and add each role with [`Sim::role`](crate::Sim::role). A role has
+/// its own size, configuration, invariants and limits on faults. Nodes find each other with [`Io::nodes_of`].
 ///
 /// Nodes are numbered role by role. Those of the role `"broker"` have the names `broker1`, `broker2` and so on, and a role's only
 /// node has the name of the role. Stories and reports show these names, and they resolve as host names.
 ///
-/// ```no_run
-/// # use harness::{Node, Role, Sim};
-/// # fn test<Bucket: Node, Broker: Node>() {
-/// Sim::cluster()
-///     .role(Role::<Bucket>::new("bucket", 1..=1).reliable())
-///     .role(Role::<Broker>::new("broker", 3..=5).tolerates(1))
-///     .check();
-/// # }
+/// # Example
+///
+/// Stateless proxies take the clients' requests, and forward them to a store that never crashes:
+///
+/// ```
+/// use std::collections::BTreeMap;
+///
+/// use harness::{
+///     Input, Io, Node, RequestId, Role, Sim, Spec,
+///     specs::{Counter, CounterRequest},
+/// };
+///
+/// #[derive(Clone, Debug)]
+/// enum Message {
+///     Forward(RequestId, CounterRequest),
+///     Answer(RequestId, u64),
+/// }
+///
+/// struct Proxy;
+///
+/// impl Node for Proxy {
+///     type Message = Message;
+///     type Record = ();
+///     type Spec = Counter;
+///
+///     fn start(_: &mut Io<Self>, _: Vec<()>) -> Self {
+///         Self
+///     }
+///
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         let store = *io.nodes_of("store").start();
+///         match input {
+///             Input::Request(id, request) => io.send(store, Message::Forward(id, request)),
+///             Input::Message(_, Message::Answer(id, count)) => io.reply(id, count),
+///             _ => {}
+///         }
+///     }
+/// }
+///
+/// #[derive(Default)]
+/// struct Store {
+///     counter: Counter,
+///     /// The network may duplicate a request, which must not count twice.
+///     answers: BTreeMap<RequestId, u64>,
+/// }
+///
+/// impl Node for Store {
+///     type Message = Message;
+///     type Record = ();
+///     type Spec = (); // It has no clients of its own.
+///
+///     fn start(_: &mut Io<Self>, _: Vec<()>) -> Self {
+///         Self::default()
+///     }
+///
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         if let Input::Message(proxy, Message::Forward(id, request)) = input {
+///             let count = *self.answers.entry(id).or_insert_with(|| self.counter.apply(&request));
+///             io.send(proxy, Message::Answer(id, count));
+///         }
+///     }
+/// }
+///
+/// let summary = Sim::cluster()
+///     .role(Role::<Store>::new("store", 1..=1).reliable())
+///     .role(Role::<Proxy>::new("proxy", 2..=3))
+///     .seeds(20)
+///     .run()
+///     .unwrap();
+/// assert!(summary.not_checked.iter().any(|gap| gap.starts_with("crashes of store")));
 /// ```
 #[must_use = "pass it to `Sim::role`"]
 pub struct Role<N: Node> {
@@ -113,7 +178,8 @@ impl<N: Node> Role<N> {
         name: &'static str,
         holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.inner.always.push((name, in_role(self.inner.options.name.clone(), predicate(holds))));
+        let holds = in_role(self.inner.options.name.clone(), predicate(holds));
+        self.inner.always.push((name, holds));
         self
     }
 
@@ -123,9 +189,8 @@ impl<N: Node> Role<N> {
         name: &'static str,
         holds: impl Fn(&[&N]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.inner
-            .eventually
-            .push((name, in_role(self.inner.options.name.clone(), predicate(holds))));
+        let holds = in_role(self.inner.options.name.clone(), predicate(holds));
+        self.inner.eventually.push((name, holds));
         self
     }
 

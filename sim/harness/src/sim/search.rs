@@ -61,6 +61,14 @@ pub(super) struct Regressions {
     pub(super) failures: Vec<Failure>,
 }
 
+/// The result of the aimed runs of one seed.
+struct AimedRuns {
+    /// The plan of the last run, if there was any.
+    last_plan: Option<Plan>,
+    /// The verdict of the last run, with the counters of all.
+    verdict: Verdict<Adapter>,
+}
+
 impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -74,11 +82,14 @@ impl Simulation {
                 not_checked: Vec::new(),
             });
         }
+
+        // A single seed is run to reproduce its failure, so it skips the regressions and the check of coverage.
         let seed = number_from(SEED_VARIABLE)?;
         let seeds = number_from(SEEDS_VARIABLE)?;
         let regressions =
             if seed.is_none() { self.replay_regressions()? } else { Regressions::default() };
         let seeds = if seed.is_some() { 1 } else { seeds.unwrap_or(self.seeds) };
+
         let sweep = Sweep {
             from: seed.unwrap_or(0),
             seeds,
@@ -86,6 +97,7 @@ impl Simulation {
             stop_at_first: !self.keeps_going,
             logs: None,
         };
+
         self.rehearsed()?.guard(move |sim, runner| {
             let swept = sim.sweep(runner, &sweep, |_| {})?;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
@@ -142,7 +154,21 @@ impl Simulation {
         };
         check().map_err(invalid)?;
         self.validate_roles()?;
+        self.validate_fault_names()?;
 
+        if self.checks.tolerated > 0
+            && self.aimed_runs == Some(0)
+            && !self.checks.has_role_for(Purpose::Script)
+        {
+            return Err(invalid("tolerates applies to aimed runs, but aimed_runs is 0"));
+        }
+        self.checks
+            .validate(*nodes.start(), self.settings.allows(FaultName::Partition.name()))
+            .map_err(invalid)
+    }
+
+    /// Checks the names that the test has passed to `without_fault` and `with_fault`.
+    fn validate_fault_names(&self) -> Result<(), Box<Failure>> {
         let all = || {
             fault_names(true)
                 .chain(OTHER_FAULTS)
@@ -157,6 +183,7 @@ impl Simulation {
                 "there is no fault named {name:?}; the faults are: {known}"
             )));
         }
+
         let is_optional =
             |name: &str| optional_faults().iter().any(|it| it.eq_ignore_ascii_case(name));
         if let Some(name) = self.settings.enabled_faults.iter().find(|name| !is_optional(name)) {
@@ -165,15 +192,7 @@ impl Simulation {
                 "with_fault names {name:?}, but the faults that are off by default are: {optional}"
             )));
         }
-        if self.checks.tolerated > 0
-            && self.aimed_runs == Some(0)
-            && !self.checks.has_role_for(Purpose::Script)
-        {
-            return Err(invalid("tolerates applies to aimed runs, but aimed_runs is 0"));
-        }
-        self.checks
-            .validate(*nodes.start(), self.settings.allows(FaultName::Partition.name()))
-            .map_err(invalid)
+        Ok(())
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -206,25 +225,23 @@ impl Simulation {
         Ok(Regressions { count: paths.len(), failures })
     }
 
-    /// Runs the aimed runs of a seed until one fails. Returns the plan and the verdict of the last, with the counters of all.
+    /// Runs the aimed runs of a seed until one fails.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn run_aimed(
-        &self,
-        runner: &Runner,
-        seed: u64,
-        keep_text: bool,
-    ) -> (Option<Plan>, Verdict<Adapter>) {
-        let mut round = 0;
-        let mut last_plan = None;
-        let mut total = Verdict::<Adapter>::default();
+    fn run_aimed(&self, runner: &Runner, seed: u64, keep_text: bool) -> AimedRuns {
+        // The default number grows as soon as a run has shown timers or files.
         let rounds = |tally: &Tally| {
             let needs_more =
                 [TIMERS, FILES].iter().any(|event| tally.count(Topic::Event, event) > 0);
             self.aimed_runs.unwrap_or(if needs_more { MORE_AIMED_RUNS } else { 1 })
         };
 
+        let mut round = 0;
+        let mut last_plan = None;
+        let mut total = Verdict::<Adapter>::default();
         while total.violation.is_none() && round < rounds(&total.tally) {
             round += 1;
+
+            // A long outage comes last, because its length depends on the timers of the earlier runs.
             let is_last = round == rounds(&total.tally);
             let long_plan = is_last.then(|| self.long_plan(seed, round, &total)).flatten();
             let plan = long_plan.unwrap_or_else(|| {
@@ -243,7 +260,7 @@ impl Simulation {
             total = combine(total, next);
             last_plan = Some(plan);
         }
-        (last_plan, total)
+        AimedRuns { last_plan, verdict: total }
     }
 
     /// For some seeds, returns a run in which an outage outlasts the timers of the seed's `earlier` runs.
@@ -269,13 +286,15 @@ impl Simulation {
             quiet_this_thread();
             let first = self.settings.plan(seed, 0, &self.checks);
             if runner.run(first.clone(), Some(seed), false).violation.is_none()
-                && let (Some(plan), Verdict { violation: Some(_), .. }) =
+                && let AimedRuns { last_plan: Some(plan), verdict } =
                     self.run_aimed(runner, seed, false)
+                && verdict.violation.is_some()
             {
                 return runner.pinned(&plan);
             }
             runner.pinned(&first)
         };
+
         // A fresh thread, as in the sweep.
         let found = std::thread::scope(|scope| scope.spawn(find).join());
         found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -300,7 +319,7 @@ impl Simulation {
         if self.passes() == 2 || first.violation.is_some() || self.aimed_runs == Some(0) {
             return first;
         }
-        combine(first, self.run_aimed(runner, seed, keep_text).1)
+        combine(first, self.run_aimed(runner, seed, keep_text).verdict)
     }
 
     /// Runs the seeds. `progress` counts up to their number times that of the [passes](Self::passes).
@@ -317,33 +336,21 @@ impl Simulation {
                 // State that outlives a run may make only the very first runs differ, which no rerun would show again.
                 detail_this_thread();
                 if is_aimed {
-                    return self.run_aimed(runner, seed, keep_text).1;
+                    return self.run_aimed(runner, seed, keep_text).verdict;
                 }
-                self.run_first(
-                    runner,
-                    seed,
-                    keep_text || seed.wrapping_sub(sweep.from) < FIRST_RERUNS,
-                )
+                let is_among_first = seed.wrapping_sub(sweep.from) < FIRST_RERUNS;
+                self.run_first(runner, seed, keep_text || is_among_first)
             };
+
             let progress = |done| progress(done + sweep.seeds * u64::from(is_aimed));
             abandonable_sweep(sweep, run, progress, &runner.watchdog.is_abandoned, self.time_limit)
                 .map_err(invalid)
         };
+
         let mut swept = pass(false)?;
-        if self.passes() == 2
-            && self.aimed_runs != Some(0)
-            && (swept.failed.is_empty() || !sweep.stop_at_first)
-        {
-            let aimed = pass(true)?;
-            swept.failed.extend(aimed.failed);
-            swept.failed.sort_by_key(|failed| failed.seed);
-            swept.failed.dedup_by_key(|failed| failed.seed);
-            swept.tally.merge(&aimed.tally);
-            swept.hash = swept.hash.wrapping_add(aimed.hash);
-            swept.events += aimed.events;
-            swept.simulated_us += aimed.simulated_us;
-            swept.cpu += aimed.cpu;
-            swept.wall += aimed.wall;
+        let goes_on = swept.failed.is_empty() || !sweep.stop_at_first;
+        if self.passes() == 2 && self.aimed_runs != Some(0) && goes_on {
+            add_aimed_pass(&mut swept, pass(true)?);
         }
         Ok(swept)
     }
@@ -365,8 +372,8 @@ impl Simulation {
             ));
         }
 
+        // Shrinking is costly, so only the first instance of each distinct failure is reported.
         let limit = if self.keeps_going { MAX_FAILURES } else { 1 };
-        let mut failures: Vec<Failure> = Vec::new();
         let mut seen: Vec<&Violation> = Vec::new();
         let mut is_new = |violation| {
             let is_new =
@@ -374,7 +381,9 @@ impl Simulation {
             seen.extend(is_new.then_some(violation));
             is_new
         };
-        failures.extend(regressions.iter().filter(|it| is_new(&it.violation)).cloned());
+
+        let mut failures: Vec<Failure> =
+            regressions.iter().filter(|it| is_new(&it.violation)).cloned().collect();
         for failed in swept.failed.iter().filter(|it| is_new(&it.violation)) {
             failures.push(*self.report_seed(runner, failed, directory));
         }
@@ -388,6 +397,7 @@ impl Simulation {
     fn report_seed(&self, runner: &Runner, failed: &Failed, directory: &Path) -> Box<Failure> {
         let Failed { seed, violation } = failed;
         let mut failure = if is_nondeterministic(violation) || violation.property == CONFIGURATION {
+            // Shrinking needs a run that repeats, and a mistake in the options has none to shrink.
             let mut violation = violation.clone();
             if self.checks.has_programs() {
                 crate::explore::determinism::explain_for_programs(&mut violation);
@@ -405,6 +415,21 @@ impl Simulation {
         failure.seed = Some(*seed);
         failure
     }
+}
+
+/// Adds the result of the aimed runs to that of the first runs of the same seeds.
+fn add_aimed_pass(swept: &mut SweepResult, aimed: SweepResult) {
+    // The sort is stable, so a seed that fails in both passes keeps the simpler failure of its first run.
+    swept.failed.extend(aimed.failed);
+    swept.failed.sort_by_key(|failed| failed.seed);
+    swept.failed.dedup_by_key(|failed| failed.seed);
+
+    swept.tally.merge(&aimed.tally);
+    swept.hash = swept.hash.wrapping_add(aimed.hash);
+    swept.events += aimed.events;
+    swept.simulated_us += aimed.simulated_us;
+    swept.cpu += aimed.cpu;
+    swept.wall += aimed.wall;
 }
 
 /// Returns the verdict of a run, with the counters and the log of the `earlier` runs of its seed added.

@@ -44,6 +44,8 @@ impl Simulation {
                 shrunk.scenario
             })
         };
+
+        // The report comes from a replay of the saved plan, so it shows what the user's own replay will.
         let replayed = shrunk.map(|mut plan| {
             fit_to_roles(&mut plan);
             plan.cluster.programs = self.checks.fingerprints();
@@ -82,6 +84,7 @@ impl Simulation {
             }
             runner.run(scenario.clone(), None, keep_text)
         };
+
         let Some(max_runs) = self.shrink_runs else {
             return shrink_plan(scenario, budget, run, |_| {});
         };
@@ -93,6 +96,7 @@ impl Simulation {
             )
             .expect("the template is valid"),
         );
+
         let counted_run = |scenario: &Plan, keep_text| {
             bar.inc(1);
             run(scenario, keep_text)

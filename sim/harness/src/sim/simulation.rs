@@ -70,9 +70,9 @@ impl Simulation {
         match Arc::make_mut(&mut self.checks.roles).iter_mut().find(|role| role.is_default()) {
             Some(role) => change(role),
             None => {
-                _ = self.mistake.get_or_insert(format!(
+                self.mistake.get_or_insert(format!(
                     "`Sim::cluster` has no nodes of its own; set `{option}` on a `Role`"
-                ))
+                ));
             }
         }
         self.checks.tolerated = self.total_tolerated();
@@ -116,10 +116,12 @@ impl Simulation {
     }
 
     pub(super) fn add_role(&mut self, role: RoleOptions) {
+        // Without a workload, the first role that has clients sets the specification.
         if !self.has_workload && !self.checks.has_clients() {
             self.checks.spec = (role.node_type.spec)();
         }
 
+        // The roles stay sorted by purpose, so the hosts of each purpose have consecutive numbers.
         let roles = Arc::make_mut(&mut self.checks.roles);
         let index = roles.partition_point(|other| other.purpose <= role.purpose);
         roles.insert(index, role);

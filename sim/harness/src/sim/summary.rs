@@ -35,7 +35,32 @@ const MAX_NAMED_NODES: usize = 8;
 /// The maximum number of lines on what the nodes have done outside the simulation.
 const MAX_REPORTED_GAPS: usize = 12;
 
-/// The result of a sweep that passed.
+/// The result of a sweep that passed: how much it ran, and what it left unchecked.
+///
+/// [`Sim::run`](crate::Sim::run) returns it, and [`Sim::check`](crate::Sim::check) prints it. Read
+/// [`not_checked`](Self::not_checked) before you trust a pass. Most of its lines name the option that closes the gap.
+///
+/// # Example
+///
+/// ```
+/// # use harness::{Input, Io, NoMessage, Node, Sim, specs::{Counter, CounterRequest}};
+/// # struct Server(u64);
+/// # impl Node for Server {
+/// #     type Message = NoMessage;
+/// #     type Record = ();
+/// #     type Spec = Counter;
+/// #     fn start(_: &mut Io<Self>, recovered: Vec<()>) -> Self { Self(recovered.len() as u64) }
+/// #     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+/// #         let Input::Request(id, request) = input else { return };
+/// #         if request == CounterRequest::Increment { self.0 += 1; io.append(()); }
+/// #         io.reply_after_sync(id, self.0);
+/// #     }
+/// # }
+/// let summary = Sim::<Server>::new().seeds(20).liveness(None).run().unwrap();
+///
+/// assert_eq!(summary.swept.seeds, 20);
+/// assert!(summary.not_checked.iter().any(|gap| gap.starts_with("liveness")));
+/// ```
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Summary {
@@ -58,6 +83,7 @@ impl fmt::Display for Summary {
         if self.regressions > 0 {
             write!(f, ", and {}", count(self.regressions, "regression"))?;
         }
+
         let requests = tally.total(Topic::Operation);
         let answered = tally.count(Topic::Operation, "request ok");
         let seconds = simulated_us / 1_000_000;
@@ -69,6 +95,7 @@ impl fmt::Display for Summary {
         if let aimed @ 1.. = tally.count(Topic::Event, AIMED_RUN) {
             write!(f, "\n  aimed runs: {aimed}")?;
         }
+
         for (name, checks) in tally.checks() {
             if let Some(event) = name.strip_prefix(SOMETIMES) {
                 write!(f, "\n  {name}: true {} times", tally.count(Topic::Event, event))?;
@@ -87,12 +114,14 @@ impl fmt::Display for Summary {
                 write!(f, "\n  {name}: {checks} checks")?;
             }
         }
+
         if !self.not_checked.is_empty() {
             write!(f, "\nnot checked:")?;
         }
-        self.not_checked.iter().try_for_each(|gap| {
-            write!(f, "\n{}", text::wrapped(&format!("  {gap}"), text::width(), 4).trim_end())
-        })
+        for gap in &self.not_checked {
+            write!(f, "\n{}", text::wrapped(&format!("  {gap}"), text::width(), 4).trim_end())?;
+        }
+        Ok(())
     }
 }
 
@@ -130,10 +159,10 @@ impl Simulation {
     /// Fails if a name in the options is unknown, if the system did nothing, or if a "sometimes" assertion was never true.
     pub(super) fn check_coverage(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
         let tally = &swept.tally;
-        let cases = stats::cases(&swept.tally);
         let is_read =
             |flag: &str| tally.checks().any(|(name, _)| name.strip_prefix(FLAG) == Some(flag));
         self.checks.check_flags(is_read).map_err(invalid)?;
+
         if let Some((name, _)) = &self.checks.readiness
             && tally.count(Topic::Event, READY) == 0
         {
@@ -143,6 +172,7 @@ impl Simulation {
             return Err(Failure::new("vacuity", message));
         }
 
+        let cases = stats::cases(tally);
         let kinds: Vec<&str> =
             cases.keys().filter_map(|case| case.strip_suffix(&stats::success("", false))).collect();
         if let Some(kind) = self.checks.rejected.iter().find(|kind| !kinds.contains(kind)) {
@@ -150,14 +180,15 @@ impl Simulation {
                 "expects_rejection names {kind:?}, but the kinds of request are {kinds:?}"
             )));
         }
+
         // A test that checks nothing about requests may have a placeholder for a specification.
-        let checks_requests =
-            self.checks.is_audited() || tally.count(Topic::Operation, "request ok") > 0;
-        if let Some((case, runs)) = self
+        let checks_requests = self.checks.is_audited()
+            || tally.count(Topic::Operation, "request ok") > 0
+            || (self.checks.checks_history() && self.checks.always.is_empty());
+        let missing = self
             .unseen(tally)
-            .find(|(case, runs)| *runs >= MIN_RUNS && !case.ends_with(stats::WITHOUT_EFFECT))
-            && (checks_requests || self.checks.checks_history() && self.checks.always.is_empty())
-        {
+            .find(|(case, runs)| *runs >= MIN_RUNS && !case.ends_with(stats::WITHOUT_EFFECT));
+        if checks_requests && let Some((case, runs)) = missing {
             let advice = if case == stats::OBSERVED_WRITE {
                 "Every read returned the initial state, although the specification would not"
             } else {
@@ -167,6 +198,7 @@ impl Simulation {
             let message = format!("never true in {runs} runs: {case}. {advice}");
             return Err(Failure::new("vacuity", message));
         }
+
         let evaluated = tally.checks().filter_map(|(name, _)| name.strip_prefix(SOMETIMES));
         let mut never: Vec<&str> = evaluated.chain(self.reached.iter().copied()).collect();
         never.retain(|name| tally.count(Topic::Event, name) == 0);
@@ -300,7 +332,6 @@ impl Simulation {
         }
 
         let mut gaps = Vec::new();
-        let mut steps: Vec<&str> = self.checks.admin_steps.iter().map(|(name, _)| *name).collect();
         let mut add_gap = |what: &str, option: &str, applies: fn(&RoleOptions) -> bool| {
             let servers = self
                 .checks
@@ -313,6 +344,7 @@ impl Simulation {
                 gaps.push(format!("{what} of {} (`{option}`)", names.join(", ")));
             }
         };
+
         add_gap("crashes", "reliable", |role| role.is_reliable);
         let size_option = if self.checks.has_programs() {
             "Role::new`, or a range in `count"
@@ -324,6 +356,7 @@ impl Simulation {
         });
         add_gap("lost disks", "wipes", |role| !role.is_reliable && role.wipes == 0);
 
+        let mut steps: Vec<&str> = self.checks.admin_steps.iter().map(|(name, _)| *name).collect();
         for role in self.checks.roles.iter() {
             steps.extend((role.spares > 0).then_some(AdminStep::ADD));
             steps.extend(role.on_remove.as_ref().map(|_| AdminStep::REMOVE));
@@ -350,13 +383,11 @@ impl Simulation {
         (!names.is_empty()).then(|| format!("fault points that never fired: {}", names.join(", ")))
     }
 
-    pub(super) fn summary(&self, regressions: usize, swept: SweepResult) -> Summary {
-        let tally = &swept.tally;
-        let settings = &self.settings;
-        let mut gaps = self.gaps_of_the_machine(tally);
-        gaps.extend(
-            self.checks.gaps(!self.is_standalone()).into_iter().flatten().map(String::from),
-        );
+    /// Describes the properties that were off or undecided, and the kinds of request that were not seen to succeed.
+    fn gaps_of_the_checks(&self, tally: &Tally) -> Vec<String> {
+        let disabled = self.checks.gaps(!self.is_standalone());
+        let mut gaps: Vec<String> = disabled.into_iter().flatten().map(String::from).collect();
+
         if self.checks.has_clients()
             && !self.checks.checks_history()
             && self.checks.keeps_writes.is_none()
@@ -374,36 +405,24 @@ impl Simulation {
         } else if self.checks.has_clients() && self.aimed_runs == Some(0) {
             gaps.push("whether writes succeed after healing (`aimed_runs`)".into());
         }
-        gaps.extend(
-            self.checks
-                .rejected
-                .iter()
-                .map(|kind| format!("whether {kind} succeeds (`expects_rejection`)")),
-        );
-        gaps.extend(
-            self.unseen(tally)
-                .map(|(case, runs)| format!("whether {case}: not seen in {}", count(runs, "run"))),
-        );
+
+        for kind in &self.checks.rejected {
+            gaps.push(format!("whether {kind} succeeds (`expects_rejection`)"));
+        }
+        for (case, runs) in self.unseen(tally) {
+            gaps.push(format!("whether {case}: not seen in {}", count(runs, "run")));
+        }
         if let replies @ 1.. = tally.count(Topic::Event, CONFLICTING_REPLY) {
             gaps.push(format!(
                 "a second, different reply to {} (`consistent_replies`)",
                 count(replies, "request")
             ));
         }
-        gaps.extend(self.gaps_of_the_world(tally));
-        gaps.extend(self.gaps_of_roles(tally));
-        gaps.extend(self.unfired_fault_points(tally));
-        if self.reached.is_empty() && !self.checks.has_programs() {
-            gaps.push("any `io.sometimes` in code that never ran (`reaches`)".into());
-        }
-        let is_off = [
-            ("clock drift", settings.drift_ppm == 0),
-            ("message loss", !settings.message_loss),
-            ("duplication", !settings.message_duplication || settings.ordered_links),
-            ("reordering", settings.ordered_links),
-            ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
-            (PlannedKind::CORRUPTION, tally.count(Topic::Event, FILES) == 0),
-        ];
+        gaps
+    }
+
+    /// Returns the names of the faults that apply to the system, and that no run has had.
+    fn faults_never_injected(&self, tally: &Tally) -> Vec<&'static str> {
         // Among roles, these become crashes and pauses of the nodes that may have them.
         let is_converted = |name| {
             !self.checks.is_plain()
@@ -415,11 +434,37 @@ impl Simulation {
                 [PlannedKind::TORN_LOG, PlannedKind::TASK_REORDERING, PlannedKind::LATE_DUPLICATE];
             self.checks.has_programs() && !self.checks.has_services() && names.contains(&name)
         };
-        let unused = fault_names(self.checks.is_async())
+        let mut unused: Vec<_> = fault_names(self.checks.is_async())
             .filter(|name| !is_converted(*name) && !is_meaningless(name))
-            .filter(|name| tally.count(Topic::Fault, name) == 0);
-        let unused: Vec<_> = unused.chain(is_off.iter().filter(|it| it.1).map(|it| it.0)).collect();
+            .filter(|name| tally.count(Topic::Fault, name) == 0)
+            .collect();
+
+        let settings = &self.settings;
+        let others = [
+            ("clock drift", settings.drift_ppm == 0),
+            ("message loss", !settings.message_loss),
+            ("duplication", !settings.message_duplication || settings.ordered_links),
+            ("reordering", settings.ordered_links),
+            ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
+            (PlannedKind::CORRUPTION, tally.count(Topic::Event, FILES) == 0),
+        ];
+        unused.extend(others.into_iter().filter_map(|(name, is_off)| is_off.then_some(name)));
+        unused
+    }
+
+    pub(super) fn summary(&self, regressions: usize, swept: SweepResult) -> Summary {
+        let tally = &swept.tally;
+        let mut gaps = self.gaps_of_the_machine(tally);
+        gaps.extend(self.gaps_of_the_checks(tally));
+        gaps.extend(self.gaps_of_the_world(tally));
+        gaps.extend(self.gaps_of_roles(tally));
+        gaps.extend(self.unfired_fault_points(tally));
+
+        if self.reached.is_empty() && !self.checks.has_programs() {
+            gaps.push("any `io.sometimes` in code that never ran (`reaches`)".into());
+        }
         if !self.checks.has_role_for(Purpose::Script) && !self.is_standalone() {
+            let unused = self.faults_never_injected(tally);
             gaps.push(format!("faults never injected: {}", unused.join(", ")));
         }
         Summary { regressions, swept, not_checked: gaps }

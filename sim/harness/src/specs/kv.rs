@@ -59,15 +59,17 @@ impl Spec for Kv {
     fn generate(random: &mut Random, unique: u64) -> KvRequest {
         // The generator cannot see the state. Consecutive requests mostly share a key, so that they conflict, and so that
         // a compare-and-set that expects the previous request's value often succeeds.
-        let usual = (unique / BURST % KEYS.len() as u64) as usize;
-        let key = KEYS
-            [if random.random_bool(0.75) { usual } else { random.random_range(0..KEYS.len()) }]
-        .to_owned();
+        let favored = (unique / BURST % KEYS.len() as u64) as usize;
+        let index =
+            if random.random_bool(0.75) { favored } else { random.random_range(0..KEYS.len()) };
+        let key = KEYS[index].to_owned();
+
         match random.random_range(0..5_u32) {
             0 | 1 => KvRequest::Get(key),
             2 | 3 => KvRequest::Put(key, unique),
             _ => {
-                KvRequest::Cas(key, unique.checked_sub(1).filter(|&previous| previous > 0), unique)
+                let expected = unique.checked_sub(1).filter(|&previous| previous > 0);
+                KvRequest::Cas(key, expected, unique)
             }
         }
     }
