@@ -7,8 +7,8 @@ use stateright::{Checker as _, HasDiscoveries, Model as _};
 use super::{
     boxed_process::Start,
     fair,
-    space::{ALL_ANSWERED, Counterexample, SAFETY},
-    state::{Budget, Space},
+    space::{ALL_ANSWERED, Counterexample, FairSuffix, SAFETY},
+    state::{Budget, ClientRequest, Space},
 };
 use crate::{
     check::violation::Violation,
@@ -24,9 +24,7 @@ use crate::{
     },
     node::{
         boxed_node::NodeType,
-        boxed_spec::BoxedRequest,
         checks::Checks,
-        context::NodeId,
         failure::{self, Failure, Output, SCENARIO_VARIABLE, invalid},
         runner,
         scenario::{Call, Cluster, Plan, Scenario},
@@ -60,8 +58,11 @@ impl fmt::Display for Exploration {
             "all {} states passed in {:.1} s, to depth {}",
             self.states, self.seconds, self.depth
         )?;
+
         write!(f, "\nnot checked:")?;
-        self.not_checked.iter().flatten().try_for_each(|gap| write!(f, "\n  {gap}"))?;
+        for gap in self.not_checked.iter().flatten() {
+            write!(f, "\n  {gap}")?;
+        }
         if self.may_deadlock {
             write!(f, "\n  deadlock: some orders leave a request unanswered while a timer is set")?;
         }
@@ -75,7 +76,7 @@ impl fmt::Display for Exploration {
 #[derive(Clone)]
 pub(super) struct Checker {
     pub(super) nodes: u32,
-    pub(super) requests: Vec<(NodeId, BoxedRequest)>,
+    pub(super) requests: Vec<ClientRequest>,
     pub(super) budget: Budget,
     pub(super) checks: Checks,
     pub(super) ordered_links: bool,
@@ -119,7 +120,10 @@ impl Checker {
                 model.explore(start)
             })
         };
+
         let mut explored = watched(Arc::default());
+
+        // If a destructor may be what hangs, an exploration without them can still reach a verdict.
         let skips_destructors = explored.as_ref().is_err_and(|hung| hung.suspects_destructors);
         if skips_destructors {
             explored = watched(Progress::new(false, None, true));
@@ -164,6 +168,7 @@ impl Checker {
             return Err(self.report(space.script(&path.into_actions())));
         }
 
+        // A search without a violation is a pass only if it was complete, and if the system did something in it.
         let states = checker.unique_state_count();
         if checker.state_count() >= self.max_transitions {
             let message = format!(
@@ -233,18 +238,21 @@ impl Checker {
         if self.ordered_links {
             within("duplicates, on ordered links,", self.budget.duplicates, 0..=0)?;
         }
-        requests.iter().try_for_each(|(node, _)| within("a request's node", *node, 1..=*nodes))
+        for request in requests {
+            within("a request's node", request.node, 1..=*nodes)?;
+        }
+        Ok(())
     }
 
     /// Builds the plan in which the simulation follows a counterexample.
     fn plan(&self, Counterexample { script, fair, violation }: &Counterexample) -> Plan {
         let Self { nodes, requests, checks, .. } = self;
-        let operations = (0..).zip(requests).map(|(client, (node, request))| Operation {
-            client,
-            after_us: 0,
-            node: *node,
-            action: Call(request.clone()),
+
+        // Each request has a client of its own, so that the script alone decides when it starts.
+        let operations = (0..).zip(requests).map(|(client, ClientRequest { node, request })| {
+            Operation { client, after_us: 0, node: *node, action: Call(request.clone()) }
         });
+
         let usual = Link { latency_us: (100, 100), loss: 0, duplicate: 0, reorder: 0 };
         let mut plan = Plan::from(Scenario {
             version: FileVersion,
@@ -266,14 +274,16 @@ impl Checker {
             converge_within_ms: 1_000,
         });
         plan.extension.ordered_links = self.ordered_links;
-        if let Some((steps, down)) = *fair {
-            plan.cluster.fair_from = Some(steps);
+
+        // A fair schedule runs without the nodes that are down, so a partition cuts them off from its first step on.
+        if let Some(FairSuffix { steps_before, down }) = *fair {
+            plan.cluster.fair_from = Some(steps_before);
             plan.cluster.final_writes_above = Some(fair::USED_VALUES);
             plan.cut_off = (1..=*nodes).filter(|node| down.contains(*node)).collect();
             if !plan.cut_off.is_empty() {
                 let partition = FaultKind::Partition(plan.cut_off.clone());
                 plan.extension.faults.push(PlannedFault::new(
-                    steps + 1,
+                    steps_before + 1,
                     plan.heal_at_ms * 1_000,
                     partition,
                 ));

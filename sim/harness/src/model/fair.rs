@@ -4,7 +4,7 @@
 //! such schedule, as in MaceMC (Killian et al., "Life, Death, and the Critical Transition", 2007).
 
 use super::{
-    state::{Event, NodeSet},
+    state::{Answer, Event, NodeSet},
     transition::Transition,
 };
 use crate::{
@@ -38,25 +38,37 @@ struct Schedule<'a, 'b> {
     last_message_us: u64,
 }
 
+/// A timer that is set.
+struct PendingTimer {
+    due_us: u64,
+    node: NodeId,
+    tag: u64,
+}
+
 /// Checks that the nodes outside `down` reach the goals and, if any are down, serve.
 pub(super) fn settle(transition: &mut Transition<'_>, down: NodeSet) -> Result<(), Violation> {
     transition.fair_steps = Some(0);
     let space = transition.space;
-    let checks = &transition.space.checks;
+    let checks = &space.checks;
     let mut schedule = Schedule { transition, down, last_message_us: 0 };
+
     if let Some(limit_us) = checks.convergence_us() {
         schedule.converge(limit_us)?;
     }
-    let Some(limit_us) = checks.liveness_us.filter(|_| down.0 != 0 && checks.is_audited()) else {
-        return Ok(());
-    };
+
+    let needs_service = !down.is_empty() && checks.is_audited();
+    let Some(limit_us) = checks.liveness_us.filter(|_| needs_service) else { return Ok(()) };
+
     // In a replay, the simulation sends the final requests itself.
     schedule.transition.script = None;
     let read = final_reads(checks.spec(), 0, USED_VALUES.into(), &[]).into_iter().next();
-    let write = final_writes(checks.spec(), 0, USED_VALUES.into(), &[])
-        .into_iter()
-        .find(|write| always_changes(checks.spec(), write, space.requests.iter().map(|it| &it.1)));
-    read.into_iter().chain(write).try_for_each(|request| schedule.serve(&request, limit_us))
+    let write = final_writes(checks.spec(), 0, USED_VALUES.into(), &[]).into_iter().find(|write| {
+        always_changes(checks.spec(), write, space.requests.iter().map(|it| &it.request))
+    });
+    for request in read.into_iter().chain(write) {
+        schedule.serve(&request, limit_us)?;
+    }
+    Ok(())
 }
 
 impl Schedule<'_, '_> {
@@ -65,15 +77,16 @@ impl Schedule<'_, '_> {
         (1..=self.transition.space.nodes).filter(move |node| !down.contains(*node))
     }
 
-    /// Returns the timers, each with its due time and its node.
-    fn timers(&self) -> impl Iterator<Item = (u64, NodeId, u64)> {
+    /// Returns the timers of the nodes that are up.
+    fn timers(&self) -> impl Iterator<Item = PendingTimer> {
         self.nodes().flat_map(|node| {
             let timers = &self.transition.state.machines[node as usize - 1].timers;
-            timers.iter().map(move |(tag, due_us)| (*due_us, node, *tag))
+            timers.iter().map(move |(&tag, &due_us)| PendingTimer { due_us, node, tag })
         })
     }
 
-    fn is_over(&self, deadline_us: u64) -> bool {
+    /// Returns whether the schedule has reached `deadline_us`, or its limit of steps.
+    fn has_expired(&self, deadline_us: u64) -> bool {
         self.transition.now_us >= deadline_us || self.transition.fair_steps >= Some(MAX_STEPS)
     }
 
@@ -88,49 +101,64 @@ impl Schedule<'_, '_> {
         self.transition
             .state
             .network
-            .retain(|(from, to, _)| !down.contains(*from) && !down.contains(*to));
+            .retain(|sent| !down.contains(sent.from) && !down.contains(sent.to));
+
         self.transition.now_us += HOP_US;
         if self.is_idle() {
-            let next_us = self.timers().map(|timer| timer.0).fold(until_us, u64::min);
+            let next_us = self.timers().map(|timer| timer.due_us).fold(until_us, u64::min);
             self.transition.now_us = self.transition.now_us.max(next_us);
         }
+
+        // The events are listed before any runs, so what they send waits for the next hop. Each delivery removes the
+        // first message, and new ones go to the back.
         let state = &self.transition.state;
         let now_us = self.transition.now_us;
         let mut events = vec![Event::Deliver(0); state.network.len().min(MAX_STEPS as usize)];
         events.extend(state.unsynced().filter(|node| !down.contains(*node)).map(Event::Sync));
         events.extend(
             self.timers()
-                .filter(|timer| timer.0 <= now_us)
-                .map(|(_, node, tag)| Event::Fire(node, tag)),
+                .filter(|timer| timer.due_us <= now_us)
+                .map(|timer| Event::Fire(timer.node, timer.tag)),
         );
-        events.into_iter().try_for_each(|event| self.transition.handle(event))?;
+
+        for event in events {
+            self.transition.handle(event)?;
+        }
         if !self.transition.state.network.is_empty() {
             self.last_message_us = now_us;
         }
         Ok(())
     }
 
+    /// Advances until the goals have held for some time and, if the test requires it, the network has gone quiet.
     fn converge(&mut self, limit_us: u64) -> Result<(), Violation> {
         let checks = &self.transition.space.checks;
-        let quiet_us = checks.quiet_us.filter(|_| self.down.0 == 0).unwrap_or(0);
+        // Nodes may rightly keep sending to a peer that is down.
+        let quiet_us = checks.quiet_us.filter(|_| self.down.is_empty()).unwrap_or(0);
+
         let mut stable_at = None;
         let mut unmet = String::new();
         loop {
             let now_us = self.transition.now_us;
             let nodes: Vec<_> = self.nodes().map(|id| self.transition.state.running(id)).collect();
+
             let mut until_us = limit_us;
             if let Some(goal) = checks.unmet_goal(&nodes) {
                 stable_at = None;
                 unmet = goal;
             } else {
                 // The goals must outlast the timers that are set, and a few hops of their messages.
-                let last_timer_us = || self.timers().map(|timer| timer.0).fold(now_us, u64::max);
+                let last_timer_us =
+                    || self.timers().map(|timer| timer.due_us).fold(now_us, u64::max);
                 let stable_us = *stable_at
                     .get_or_insert_with(|| (last_timer_us() + 8 * HOP_US).min(now_us + STABLE_US));
                 until_us = stable_us.max(self.last_message_us + quiet_us);
+
                 if now_us >= until_us {
                     return Ok(());
-                } else if self.is_over(u64::MAX) && self.last_message_us < now_us / 2 {
+                } else if self.has_expired(u64::MAX) && self.last_message_us < now_us / 2 {
+                    // The nodes have long been silent, so it is the limit of steps that is at fault, and not the
+                    // system.
                     let message = format!(
                         "a fair schedule took {MAX_STEPS} steps without a verdict; shorten the period of `goes_quiet`, or lengthen the timers"
                     );
@@ -139,7 +167,8 @@ impl Schedule<'_, '_> {
                     unmet = not_quiet(quiet_us);
                 }
             }
-            if self.is_over(limit_us) {
+
+            if self.has_expired(limit_us) {
                 let message = format!("after a fair schedule without faults, {unmet}");
                 return Err(Violation::new(Adapter::CONVERGENCE, message));
             }
@@ -156,16 +185,18 @@ impl Schedule<'_, '_> {
             let timeout_us = self.transition.now_us + CLIENT_TIMEOUT_US;
             self.transition.state.answers.push(None);
             self.transition.step(node, ProcessInput::Request(id as u64, request.clone()))?;
+
             loop {
                 match self.transition.state.answers[id] {
-                    Some((_, Some(_))) => return Ok(()),
+                    Some(Answer { reply: Some(_), .. }) => return Ok(()),
                     // The client pauses only after every node has rejected it.
-                    Some((_, None)) if Some(node) != last => break,
-                    _ if self.is_over(timeout_us) => break,
+                    Some(Answer { reply: None, .. }) if Some(node) != last => break,
+                    _ if self.has_expired(timeout_us) => break,
                     _ => self.advance(timeout_us)?,
                 }
             }
-            if self.is_over(deadline_us) {
+
+            if self.has_expired(deadline_us) {
                 break;
             }
         }

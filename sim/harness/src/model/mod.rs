@@ -10,7 +10,7 @@ mod transition;
 use std::{fmt, hash::Hash, marker::PhantomData, path::PathBuf, time::Duration};
 
 pub use self::checker::Exploration;
-use self::{boxed_process::BoxedProcess, checker::Checker};
+use self::{boxed_process::BoxedProcess, checker::Checker, state::ClientRequest};
 use crate::node::{
     boxed_node::{NodeType, agreement, predicate},
     boxed_spec::BoxedRequest,
@@ -21,22 +21,66 @@ use crate::node::{
     site::Config,
 };
 
-/// An exhaustive exploration of a small cluster of `N`, with stateright. It needs the cargo feature `model`.
+/// A model checker, which explores every order of events in a small cluster of `N`. It is built on stateright, and
+/// needs the cargo feature `model`.
 ///
-/// The checker tries every order of the requests, message deliveries, timers and faults within the budgets. It checks
-/// linearizability and the invariants in every state, that no order deadlocks, and that some order answers every request.
-/// The node sees no time: its clocks are zero, and any timer may fire at any point.
-/// It has no roles, own clients, administrative steps, fault points or workloads beyond a [`Spec`](crate::Spec).
-/// States are compared by a 64-bit hash.
+/// [`Sim`](crate::Sim) samples long runs at random. A model runs the same [`Node`] on a few requests that you list, and
+/// tries every order of those requests, the message deliveries, the timers and the faults within its budgets. It checks
+/// linearizability and the invariants in every state, that no order deadlocks, and that some order answers every
+/// request.
 ///
 /// The state space grows exponentially, so start with three nodes and two requests, and use a release build.
 ///
-/// ```no_run
-/// # use harness::{Model, Node, specs::{Register, RegisterRequest::*}};
-/// # fn test<N>() where N: Node<Spec = Register, Message = (), Record = ()> + Clone + Eq + std::hash::Hash + Send + Sync {
-/// Model::<N>::new().request(1, Write(1)).request(2, Read).crashes(1).check();
-/// # }
+/// # Example
+///
+/// This register replies before its write is durable. The bug needs a crash, so the model finds it once it may inject
+/// one:
+///
 /// ```
+/// use harness::{
+///     Input, Io, Model, NoMessage, Node,
+///     specs::{Register, RegisterRequest::{Read, Write}},
+/// };
+///
+/// // The checker copies and compares nodes.
+/// #[derive(Clone, PartialEq, Eq, Hash)]
+/// struct Server {
+///     value: u64,
+/// }
+///
+/// impl Node for Server {
+///     type Message = NoMessage;
+///     type Record = u64;
+///     type Spec = Register;
+///
+///     fn start(_: &mut Io<Self>, recovered: Vec<u64>) -> Self {
+///         Self { value: recovered.last().copied().unwrap_or(0) }
+///     }
+///
+///     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+///         let Input::Request(id, request) = input else { return };
+///         if let Write(value) = request {
+///             self.value = value;
+///             io.append(value);
+///         }
+///         io.reply(id, self.value); // It should be `reply_after_sync`.
+///     }
+/// }
+///
+/// let model = Model::<Server>::new().nodes(1).request(1, Write(7)).request(1, Read);
+/// # let directory = tempfile::tempdir().unwrap();
+/// # let model = model.directory(directory.path());
+/// model.check();
+///
+/// let failure = model.crashes(1).run().unwrap_err();
+/// assert_eq!(failure.violation.property, "linearizability");
+/// ```
+///
+/// # Limits
+///
+/// - The node sees no time: its clocks are zero, and any timer may fire at any point.
+/// - A model has no roles, own clients, administrative steps, fault points or workloads beyond a [`Spec`](crate::Spec).
+/// - States are compared by a 64-bit hash.
 #[must_use = "a model does nothing until `check` or `run` is called"]
 #[derive_where::derive_where(Clone)]
 pub struct Model<N: Node> {
@@ -66,7 +110,8 @@ impl<N: Node> Model<N> {
     /// Adds a request to `node`; a system with clients needs from 1 to 16. Requests start in the order of these calls,
     /// each at any time, so they may overlap.
     pub fn request(mut self, node: NodeId, request: Request<N>) -> Self {
-        self.inner.requests.push((node, BoxedRequest::new::<N::Spec>(request)));
+        let request = BoxedRequest::new::<N::Spec>(request);
+        self.inner.requests.push(ClientRequest { node, request });
         self
     }
 

@@ -22,9 +22,17 @@ pub(super) const ALL_ANSWERED: &str = "all answered";
 /// A path to a violation.
 pub(super) struct Counterexample {
     pub(super) script: Vec<ScriptStep>,
-    /// If it ends with a fair schedule, the number of steps before that, and the nodes that are down.
-    pub(super) fair: Option<(u64, NodeSet)>,
+    /// The fair schedule with which it ends, if any.
+    pub(super) fair: Option<FairSuffix>,
     pub(super) violation: Violation,
+}
+
+/// The fair schedule at the end of a counterexample.
+#[derive(Clone, Copy)]
+pub(super) struct FairSuffix {
+    /// The number of steps of the script that precede it.
+    pub(super) steps_before: u64,
+    pub(super) down: NodeSet,
 }
 
 impl Space {
@@ -44,12 +52,15 @@ impl Space {
             },
             |(state, _)| state.clone(),
         );
+
         self.checks.progress.attach();
         let mut transition = Transition { space: self, state, script, fair_steps: None, now_us: 0 };
         let result = catch_unwind(AssertUnwindSafe(|| match from.map(|(_, event)| event) {
             Some(Event::Settle(down)) => fair::settle(&mut transition, down),
             event => transition.run(event),
         }));
+
+        // A panic of a node is a violation like any other, and gets a counterexample.
         let violation = result.map_or_else(
             |panic| Some(Violation::new(INVARIANT, describe_panic(&*panic))),
             Result::err,
@@ -65,10 +76,11 @@ impl Space {
         let (mut state, mut violation) = self.next(None, Some(&mut script));
         for event in path {
             if let Event::Settle(down) = event {
-                fair = Some((script.len() as u64, *down));
+                fair = Some(FairSuffix { steps_before: script.len() as u64, down: *down });
             }
             (state, violation) = self.next(Some((&state, *event)), Some(&mut script));
         }
+
         let vanished = || {
             Violation::new(
                 crate::explore::sweep::DETERMINISM,
@@ -84,7 +96,8 @@ impl stateright::Model for Space {
     type Action = Event;
 
     fn init_states(&self) -> Vec<State> {
-        vec![self.next(None, None).0]
+        let (state, _) = self.next(None, None);
+        vec![state]
     }
 
     fn actions(&self, state: &State, events: &mut Vec<Event>) {
@@ -92,13 +105,18 @@ impl stateright::Model for Space {
             return;
         }
         let Budget { losses, duplicates, crashes, timeouts } = state.budget;
+
+        // Requests start in their order. Once all have, a fair schedule may follow, for each set of nodes that may be
+        // down.
         events.extend((state.answers.len() < self.requests.len()).then_some(Event::Request));
         if self.settles() && state.answers.len() == self.requests.len() {
             let sets =
                 (0..1_u16 << self.nodes).filter(|set| set.count_ones() <= self.checks.tolerated);
             events.extend(sets.map(|set| Event::Settle(NodeSet(set))));
         }
-        let link = |index: usize| (state.network[index].0, state.network[index].1);
+
+        // An ordered link offers only its oldest message, which is the first of that link in the sorted network.
+        let link = |index: usize| state.network[index].link();
         for index in 0..state.network.len() {
             if self.ordered_links && index > 0 && link(index - 1) == link(index) {
                 continue;
@@ -107,6 +125,7 @@ impl stateright::Model for Space {
             events.extend((duplicates > 0).then_some(Event::Duplicate(index)));
             events.extend((losses > 0).then_some(Event::Lose(index)));
         }
+
         events.extend(state.unsynced().map(Event::Sync));
         for (node, machine) in (1..).zip(&state.machines) {
             events.extend(
@@ -126,7 +145,7 @@ impl stateright::Model for Space {
             Property::always(SAFETY, |_, state: &State| !state.is_violated),
             Property::sometimes(ALL_ANSWERED, |space: &Self, state: &State| {
                 let succeeded =
-                    state.answers.iter().flatten().filter(|(_, response)| response.is_some());
+                    state.answers.iter().flatten().filter(|answer| answer.reply.is_some());
                 succeeded.count() == space.requests.len()
             }),
         ]

@@ -23,13 +23,20 @@ pub(super) struct Budget {
     pub(super) timeouts: u8,
 }
 
+/// A request of the model, and the node that gets it.
+#[derive(Clone)]
+pub(super) struct ClientRequest {
+    pub(super) node: NodeId,
+    pub(super) request: BoxedRequest,
+}
+
 /// The definition of a state space.
 #[derive(Clone)]
 pub(super) struct Space {
     pub(super) start: Start,
     pub(super) nodes: u32,
     pub(super) site: Arc<Site>,
-    pub(super) requests: Vec<(NodeId, BoxedRequest)>,
+    pub(super) requests: Vec<ClientRequest>,
     pub(super) budget: Budget,
     pub(super) checks: Checks,
     pub(super) ordered_links: bool,
@@ -53,6 +60,10 @@ pub(super) struct NodeSet(pub(super) u16);
 impl NodeSet {
     pub(super) fn contains(self, node: NodeId) -> bool {
         self.0 >> (node - 1) & 1 == 1
+    }
+
+    pub(super) fn is_empty(self) -> bool {
+        self.0 == 0
     }
 }
 
@@ -79,17 +90,36 @@ pub(super) struct Machine {
     pub(super) timers: BTreeMap<u64, u64>,
 }
 
-/// The answer to a request: the number of requests that had started by then, and the reply.
-/// The order among answers does not affect linearizability, so states do not record it.
-type Answer = (usize, Reply);
+/// A message in flight.
+#[derive(Clone, PartialEq, Hash)]
+pub(super) struct Envelope {
+    pub(super) from: NodeId,
+    pub(super) to: NodeId,
+    pub(super) message: BoxedValue,
+}
+
+impl Envelope {
+    /// Returns the sender and the receiver.
+    pub(super) fn link(&self) -> (NodeId, NodeId) {
+        (self.from, self.to)
+    }
+}
+
+/// The answer to a request. The order among answers does not affect linearizability, so states do not record it.
+#[derive(Clone, PartialEq, Hash)]
+pub(super) struct Answer {
+    /// The number of requests that had started by then.
+    pub(super) started: usize,
+    /// The response, or `None` for a rejection.
+    pub(super) reply: Reply,
+}
 
 /// A state of the cluster.
 #[derive(Clone, PartialEq, Hash)]
 pub(super) struct State {
     pub(super) machines: Vec<Arc<Machine>>,
-    /// The messages in flight with their senders and receivers, in the order of their hashes, or of their links if
-    /// those are ordered.
-    pub(super) network: Vec<(NodeId, NodeId, BoxedValue)>,
+    /// The messages in flight, in the order of their hashes, or of their links if those are ordered.
+    pub(super) network: Vec<Envelope>,
     /// One entry for each request that has started.
     pub(super) answers: Vec<Option<Answer>>,
     pub(super) budget: Budget,

@@ -10,7 +10,7 @@ use rustc_hash::FxBuildHasher;
 
 use super::{
     boxed_process::Step,
-    state::{Event, Machine, Space, State},
+    state::{Answer, ClientRequest, Envelope, Event, Machine, Space, State},
 };
 use crate::{
     check::{linearizability::Operation, violation::Violation},
@@ -112,8 +112,9 @@ impl Transition<'_> {
         if !self.space.ordered_links {
             return Ok(());
         }
+
         let links = [(one, other), (other, one)];
-        self.state.network.retain(|(from, to, _)| !links.contains(&(*from, *to)));
+        self.state.network.retain(|sent| !links.contains(&sent.link()));
         for &(node, peer) in &links[..ends] {
             self.step(node, ProcessInput::Disconnected(peer))?;
         }
@@ -126,6 +127,7 @@ impl Transition<'_> {
             self.space.read_flags.lock().expect("lock is not poisoned").insert(flag);
         }
 
+        // Only a fair schedule reads the due times. Without one they are zero, so that they set no states apart.
         let now_us = self.space.settles().then_some(self.now_us);
         let node = context.id;
         let machine = self.machine(node);
@@ -138,9 +140,9 @@ impl Transition<'_> {
         for output in outputs.outgoing {
             match output {
                 Outgoing::Message(to, message) => self.send(node, to, message)?,
-                Outgoing::Reply(request, response) => {
+                Outgoing::Reply(request, reply) => {
                     let started = self.state.answers.len();
-                    self.state.answers[request as usize] = Some((started, response));
+                    self.state.answers[request as usize] = Some(Answer { started, reply });
                     has_answered = true;
                 }
             }
@@ -166,7 +168,7 @@ impl Transition<'_> {
         } else if self.state.network.len() >= MAX_IN_FLIGHT {
             format!("{MAX_IN_FLIGHT} messages in flight")
         } else {
-            self.state.network.push((from, to, message));
+            self.state.network.push(Envelope { from, to, message });
             return Ok(());
         };
         Err(Violation::new(
@@ -179,12 +181,12 @@ impl Transition<'_> {
         // Logical times: request i starts at 64 (i + 1), and the answers lie between these, in the order of their requests.
         let mut entries = Vec::new();
         let mut numbers = Vec::new();
-        for (number, (answer, (_, request))) in
-            self.state.answers.iter().zip(&self.space.requests).enumerate()
-        {
+        let requests = self.state.answers.iter().zip(&self.space.requests);
+        for (number, (answer, ClientRequest { request, .. })) in requests.enumerate() {
             let completion = match answer {
-                Some((_, None)) => continue,
-                Some((started, Some(response))) => {
+                // A rejected request has had no effect.
+                Some(Answer { reply: None, .. }) => continue,
+                Some(Answer { started, reply: Some(response) }) => {
                     Some(((64 * started + number + 1) as u64, response))
                 }
                 None => None,
@@ -192,6 +194,7 @@ impl Transition<'_> {
             entries.push(Operation { request, invoked: 64 * (number as u64 + 1), completion });
             numbers.push(number);
         }
+
         self.space.checks.check_history(&entries, &numbers)
     }
 
@@ -204,9 +207,15 @@ impl Transition<'_> {
     /// Runs an event, or the initial start of all nodes.
     pub(super) fn run(&mut self, event: Option<Event>) -> Result<(), Violation> {
         match event {
-            None => (1..=self.space.nodes).try_for_each(|node| self.start(node))?,
+            None => {
+                for node in 1..=self.space.nodes {
+                    self.start(node)?;
+                }
+            }
             Some(event) => self.handle(event)?,
         }
+
+        // Without crashes no record can be lost, so each fsync ends at once, and adds no states.
         if self.space.budget.crashes == 0 {
             for count in 0.. {
                 let Some(node) = self.state.unsynced().next() else { break };
@@ -219,11 +228,15 @@ impl Transition<'_> {
                 self.sync(node)?;
             }
         }
+
+        // A canonical order merges the states that differ only in when their messages were sent. The sort by link is
+        // stable, and so keeps the order on each.
         if self.space.ordered_links {
-            self.state.network.sort_by_key(|(from, to, _)| (*from, *to));
+            self.state.network.sort_by_key(Envelope::link);
         } else {
             self.state.network.sort_by_cached_key(|message| FxBuildHasher.hash_one(message));
         }
+
         self.check_deadlock()
     }
 
@@ -236,50 +249,58 @@ impl Transition<'_> {
             && state.unsynced().next().is_none();
         let is_explained = (left.losses, left.crashes, left.timeouts)
             != (space.budget.losses, space.budget.crashes, space.budget.timeouts);
-        match state.answers.iter().position(Option::is_none) {
-            Some(number) if is_terminal && !is_explained && space.checks.is_audited() => {
-                if state.machines.iter().any(|machine| !machine.timers.is_empty()) {
-                    space.may_deadlock.get_or_init(|| ());
-                    return Ok(());
-                }
-                Err(deadlock(number, space.requests[number].0, &space.requests[number].1))
-            }
-            _ => Ok(()),
+
+        let Some(number) = state.answers.iter().position(Option::is_none) else { return Ok(()) };
+        if !is_terminal || is_explained || !space.checks.is_audited() {
+            return Ok(());
         }
+
+        // A timer might still rescue the request, so the pass only lists this as not checked.
+        if state.machines.iter().any(|machine| !machine.timers.is_empty()) {
+            space.may_deadlock.get_or_init(|| ());
+            return Ok(());
+        }
+
+        let ClientRequest { node, request } = &space.requests[number];
+        Err(deadlock(number, *node, request))
     }
 
+    /// Records an event in the script, charges it to the budget, and applies it.
     pub(super) fn handle(&mut self, event: Event) -> Result<(), Violation> {
         let wire = |state: &State, index: usize| {
-            let (from, to, message) = &state.network[index];
+            let Envelope { from, to, message } = &state.network[index];
             Wire { from: *from, to: *to, says: format!("{message:?}"), after: 0 }
         };
+
         match event {
             Event::Request => {
                 let number = self.state.answers.len();
                 self.record(|_| ScriptStep::Ask(number));
                 self.state.answers.push(None);
-                let (node, request) = self.space.requests[number].clone();
+                let ClientRequest { node, request } = self.space.requests[number].clone();
                 self.step(node, ProcessInput::Request(number as u64, request))
             }
             Event::Deliver(index) => {
                 self.record(|state| ScriptStep::Deliver(wire(state, index)));
-                let (from, to, message) = self.state.network.remove(index);
+                let Envelope { from, to, message } = self.state.network.remove(index);
                 self.step(to, ProcessInput::Message(from, message))
             }
             Event::Duplicate(index) => {
                 self.record(|state| ScriptStep::Double(wire(state, index)));
+                // One copy is delivered, and the other stays in flight.
                 self.state.budget.duplicates -= 1;
-                let (from, to, message) = self.state.network[index].clone();
+                let Envelope { from, to, message } = self.state.network[index].clone();
                 self.step(to, ProcessInput::Message(from, message))
             }
             Event::Lose(index) => {
                 self.record(|state| ScriptStep::Lose(wire(state, index)));
                 self.state.budget.losses -= 1;
-                let (from, to, _) = self.state.network.remove(index);
+                let Envelope { from, to, .. } = self.state.network.remove(index);
                 self.reset(from, to, 2)
             }
             Event::Fire(node, tag) => {
                 self.record(|_| ScriptStep::Fire(node, format!("{:?}", Timer::Tag(tag))));
+                // The timers of a fair schedule are beyond the budget.
                 self.state.budget.timeouts -= u8::from(self.fair_steps.is_none());
                 self.machine(node).timers.remove(&tag);
                 self.step(node, ProcessInput::Timer(tag))
