@@ -22,6 +22,12 @@ mod streams;
 mod transactions;
 mod tutorial;
 
+// The examples that the harness's rustdoc shows.
+#[path = "../../../harness/examples/async/service.rs"]
+mod service_example;
+#[path = "../../../harness/examples/async/sockets.rs"]
+mod sockets_example;
+
 use std::{env, process::Command, thread};
 
 use harness::{Failure, FaultName, Node, Sim};

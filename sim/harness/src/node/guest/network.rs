@@ -57,13 +57,8 @@ pub struct Listener {
 
 impl Listener {
     fn backlog<T>(&self, action: impl FnOnce(&mut Backlog) -> T) -> T {
-        action(
-            self.sockets
-                .lock()
-                .listeners
-                .get_mut(&self.port)
-                .expect("a port outlives its listener"),
-        )
+        let mut table = self.sockets.lock();
+        action(table.listeners.get_mut(&self.port).expect("a port outlives its listener"))
     }
 
     /// Sets whether only the node itself can connect.
@@ -169,6 +164,8 @@ impl Stream {
             if !bytes.is_empty() || limit == 0 || connection.has_ended {
                 return Ok(bytes);
             }
+
+            // An error is reported only after the bytes that arrived before it.
             if connection.error.is_none() {
                 return Err(ErrorKind::WouldBlock.into());
             }
@@ -224,9 +221,8 @@ pub struct UdpSocket {
 
 impl UdpSocket {
     fn port<T>(&self, action: impl FnOnce(&mut UdpPort) -> T) -> T {
-        action(
-            self.sockets.lock().udp.ports.get_mut(&self.port).expect("a port outlives its socket"),
-        )
+        let mut table = self.sockets.lock();
+        action(table.udp.ports.get_mut(&self.port).expect("a port outlives its socket"))
     }
 
     /// Sets whether only the node itself can send to it.
@@ -246,10 +242,8 @@ impl UdpSocket {
 
     /// Sends a datagram.
     pub fn send(&self, to: NodeId, to_port: u16, bytes: Vec<u8>) {
-        self.sockets
-            .lock()
-            .udp
-            .send(to, Udp { from_port: self.port, to_port, bytes: Bytes(bytes) });
+        let datagram = Udp { from_port: self.port, to_port, bytes: Bytes(bytes) };
+        self.sockets.lock().udp.send(to, datagram);
     }
 
     /// Returns the oldest datagram, and removes it unless it only `peeks`.

@@ -111,9 +111,8 @@ impl Stack {
             }
         })?;
 
-        if let Some(next) =
-            [deadline, due, self.loopback.next_arrival()].into_iter().flatten().min()
-        {
+        let deadlines = [deadline, due, self.loopback.next_arrival()];
+        if let Some(next) = deadlines.into_iter().flatten().min() {
             self.timers.wake_by(next, context);
         }
         Ok(packets)
@@ -126,6 +125,7 @@ fn fail<T>(violation: Violation) -> T {
 }
 
 impl<G: Guest> Hosted<G> {
+    /// Takes one step: delivers a message, runs the guest, and sends its replies and packets.
     fn handle(&mut self, message: Option<(NodeId, Payload<(), ()>)>, io: &mut Io<Self>) {
         self.stack.receive(message, &io.context);
         let machine = &mut Machine { context: &mut io.context, network: &self.stack.network };

@@ -195,6 +195,8 @@ impl Control {
         for command in commands {
             self.link.command(command);
         }
+
+        // The run takes commands in order, so the acknowledgement shows that the others are in force.
         let acknowledgement = Slot::default();
         self.link.command(Command::Acknowledge(acknowledgement.clone()));
         self.link.wait(|| acknowledgement.take()).await;
@@ -272,6 +274,7 @@ async fn take_step(control: &Control, AdminTask { handler, argument, timeout }: 
                 format!("an attempt took more than {timeout:?}, or four times `client_timeout`")
             }
         };
+
         control.note(format_args!("tries again after an error: {error}"));
         control.link.command(Command::EndStep(Err(error)));
         tokio::time::sleep(RETRY_DELAY).await;

@@ -173,7 +173,8 @@ impl File {
         self.0
     }
 
-    /// Makes the file durable, and waits for the disk. Writes during that wait may be missed. See [`fs::File::sync_all`](crate::fs::File::sync_all).
+    /// Makes the file durable, and waits for the disk. Writes during that wait may be missed.
+    /// See [`fs::File::sync_all`](crate::fs::File::sync_all).
     pub async fn sync_all(&self) -> io::Result<()> {
         let volume = self.0.inode.volume();
         let early_result = volume.fsync_takes_effect_early().then(|| self.0.sync_all());

@@ -61,6 +61,7 @@ impl TowerService<Uri> for Connector {
             let peer = by_number.map_or_else(by_name, Ok).map_err(|error| {
                 io::Error::new(ErrorKind::InvalidInput, format!("{uri} names no node: {error}"))
             })?;
+
             let port = uri.port_u16().unwrap_or(DEFAULT_PORT);
             Ok(TokioIo::new(Stream::connect(sockets, peer, port).await?))
         })
@@ -94,6 +95,7 @@ impl Listener {
         let mut builder = Builder::new(TokioExecutor::new());
         builder.http1().auto_date_header(false);
         builder.http2().auto_date_header(false);
+
         while let Ok(stream) = self.accept().await {
             let service = TowerToHyperService::new(service.clone());
             let connection = builder.serve_connection(TokioIo::new(stream), service).into_owned();

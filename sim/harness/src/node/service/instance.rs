@@ -182,6 +182,8 @@ impl<S: Service> Instance<S> {
 
     fn try_step(&mut self, uptime: Duration, event: Event<S>) -> Result<Step<S>, Violation> {
         let Self { executor, dispatcher, timers, .. } = self;
+
+        // Deliver the event and run the tasks. The sockets of `net` find their node through the thread.
         dispatcher.env.lock().is_stepping = true;
         Sockets::set_current(Some(dispatcher.env.sockets.clone()));
         let mut event = Some(event);
@@ -195,7 +197,8 @@ impl<S: Service> Instance<S> {
             timers.insert(micros(deadline.saturating_sub(uptime)));
         }
 
-        let (env, mut state) = (&dispatcher.env, dispatcher.env.lock());
+        let env = &dispatcher.env;
+        let mut state = env.lock();
         state.is_stepping = false;
         state.weight = 0;
         if state.is_used_outside {
@@ -206,13 +209,16 @@ impl<S: Service> Instance<S> {
             );
             return Err(Violation::new(DETERMINISM, message));
         }
+
+        // Sockets only buffer while the tasks run, so their packets follow the other effects of the step.
         let mut effects = std::mem::take(&mut state.effects);
         for (to, datagram) in env.sockets.lock().udp.take_sent() {
             effects.push(Effect::Send(to, Payload::Udp(datagram)));
         }
         let mut send = |to, segment| effects.push(Effect::Send(to, Payload::Segment(segment)));
-        let deadline =
-            env.sockets.lock().transmit(&mut send)?.into_iter().chain(turn.deadline).min();
+        let socket_deadline = env.sockets.lock().transmit(&mut send)?;
+
+        let deadline = socket_deadline.into_iter().chain(turn.deadline).min();
         Ok(Step { effects, deadline, has_run_tasks: turn.polls > 0 })
     }
 }
@@ -227,6 +233,7 @@ impl<S: Service> Dispatcher<S> {
     fn dispatch(&mut self, uptime: Duration, event: Event<S>) {
         let env = &self.env;
         env.sockets.update(|table, wakers| table.advance(uptime, wakers));
+
         match event {
             Event::Start(recovered) => {
                 let env = env.clone();
@@ -245,6 +252,7 @@ impl<S: Service> Dispatcher<S> {
                 }));
             }
             Event::Message(from, payload) => self.receive(from, payload),
+            // The clock has moved, which is all that the timers of the runtime and of the streams need.
             Event::Timer => {}
             Event::Wake => {
                 if let Some((id, answer)) = self.imported_answer.take() {
@@ -258,6 +266,7 @@ impl<S: Service> Dispatcher<S> {
                 let durable: Vec<_> =
                     state.syncs.extract_if(.., |(needed, _)| *needed <= position).collect();
                 drop(state);
+
                 for (_, task) in durable {
                     let _ = task.send(());
                 }
@@ -290,6 +299,7 @@ impl<S: Service> Dispatcher<S> {
                     }
                 }));
             }
+            // A duplicate of a call that this process has served.
             Payload::Call(..) => {}
             Payload::Answer(id, answer) => self.complete_call(id, Box::new(answer)),
             Payload::Udp(datagram) => {

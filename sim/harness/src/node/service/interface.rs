@@ -37,10 +37,22 @@ use crate::{
     util::random::Random,
 };
 
-/// One node of an async system under test. Its futures need not be `Send`.
+/// One node of an async system under test. It runs on a tokio runtime of its own, and its futures need not be `Send`.
 ///
-/// Requests and calls that arrive before [`start`](Self::start) has returned wait for it. So `start` must not wait for a
-/// peer: spawn a task for that.
+/// The harness calls [`start`](Self::start) at each boot, and [`request`](Self::request) for each request of a client.
+/// The service reaches its peers and its log through the [`Env`] that it gets at the start. Wrap it in
+/// [`Async`](super::Async) to run it under [`Sim`](crate::Sim).
+///
+/// Requests and calls that arrive before `start` has returned wait for it. So `start` must not wait for a peer: spawn a
+/// task for that.
+///
+/// # Example
+///
+/// It needs `--cfg tokio_unstable`.
+///
+/// ```ignore
+#[doc = include_str!("../../../examples/async/service.rs")]
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a service that the harness can run",
     note = "implement `harness::service::Service`"
@@ -212,12 +224,15 @@ pub struct Env<S: Service> {
     pub(super) sockets: Sockets,
 }
 
-/// Forgets a call when its future is dropped.
-struct PendingCall<'a, S: Service>(&'a Env<S>, Id);
+/// Unregisters a call when its future is dropped.
+struct PendingCall<'a, S: Service> {
+    env: &'a Env<S>,
+    id: Id,
+}
 
 impl<S: Service> Drop for PendingCall<'_, S> {
     fn drop(&mut self) {
-        self.0.lock().calls.remove(&self.1);
+        self.env.lock().calls.remove(&self.id);
     }
 }
 
@@ -238,6 +253,7 @@ impl<S: Service> Env<S> {
             synced: recovered,
             syncs: Vec::new(),
         };
+
         let sockets =
             Sockets::new(boot.id, boot.site.clone(), boot.incarnation, boot.platform, boot.seed);
         sockets.lock().volume.clone_from(&boot.volume);
@@ -260,12 +276,15 @@ impl<S: Service> Env<S> {
             state.is_used_outside = true;
             return Ok(());
         }
+
         state.weight += 1 + sampled_weight(state.effects.len(), &effect);
         if state.weight > self.boot.max_effects {
             // The destructors that run next must not abort again.
             state.is_stepping = false;
             return Err(too_many_effects(self.id(), self.boot.max_effects));
         }
+
+        // What a process does after a crash point never happens.
         if !self.boot.volume.as_ref().is_some_and(Volume::has_struck) {
             state.effects.push(effect);
         }
@@ -348,7 +367,7 @@ impl<S: Service> Env<S> {
         let (sender, answer) = oneshot::channel();
         let id = self.lock().last_call.advance();
         self.lock().calls.insert(id, sender);
-        let _pending = PendingCall(self, id);
+        let _pending = PendingCall { env: self, id };
 
         send(id);
         match answer.await {
@@ -390,6 +409,7 @@ impl<S: Service> Env<S> {
             state.syncs.push((state.appended, sender));
             durable
         });
+
         async {
             if let Some(durable) = durable
                 && durable.await.is_err()

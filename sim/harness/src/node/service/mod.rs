@@ -1,8 +1,11 @@
 //! Testing of async services that run on tokio. It needs the cargo feature `async`, and `--cfg tokio_unstable`.
 //!
-//! Implement [`Service`], and run it with `Sim::<Async<MyService>>::new().check()`. Each node gets a tokio runtime of its
-//! own, whose clock only the simulation moves, so `tokio::spawn`, `tokio::time` and `tokio::sync` are the real ones. The
-//! service must reach its peers and its disk through its [`Env`], [`net`] or [`fs`], because nothing intercepts `tokio::net` or `tokio::fs`.
+//! Implement [`Service`], whose page has an example, and run it with `Sim::<Async<MyService>>::new().check()`. A server
+//! that only needs sockets can be a plain function instead, as in the example of [`net`].
+//!
+//! Each node gets a tokio runtime of its own, whose clock only the simulation moves, so `tokio::spawn`, `tokio::time`
+//! and `tokio::sync` are the real ones. The service must reach its peers and its disk through its [`Env`], [`net`] or
+//! [`fs`], because nothing intercepts `tokio::net` or `tokio::fs`.
 //!
 //! A step moves the clock, delivers one input, and runs tasks until all of them wait. In some runs a task yields at any await,
 //! and may be delayed there. So the simulation explores races between nodes, timers and tasks, but not between threads. A

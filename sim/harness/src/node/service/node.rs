@@ -79,7 +79,7 @@ impl<S: Service> Async<S> {
         self.handle(event, io);
     }
 
-    fn close_streams(&mut self) -> Vec<(NodeId, Packet<S::Call, S::Answer>)> {
+    fn close_streams(&mut self) -> Vec<(NodeId, <Self as Node>::Message)> {
         let segments = self.instance.close_streams().into_iter();
         segments.map(|(to, segment)| (to, Packet(Payload::Segment(segment)))).collect()
     }

@@ -108,12 +108,10 @@ impl<S: Service> Replay<S> {
             }
             let step = self.instance.step(self.uptime, event.clone());
             self.deadline = step.deadline;
-            // Tokio also asks for steps in which it only reorganizes its timers.
-            if !is_timer
-                || step.has_run_tasks
-                || !step.effects.is_empty()
-                || step.deadline.is_none()
-            {
+
+            // Tokio also requests steps in which it only reorganizes its timers.
+            let is_idle = !step.has_run_tasks && step.effects.is_empty();
+            if !is_timer || !is_idle || step.deadline.is_none() {
                 return step;
             }
         }
@@ -146,13 +144,18 @@ where
         parent: Option<&Arc<History<S>>>,
         event: Event<S>,
     ) -> Option<Arc<History<S>>> {
-        let hash = hash_of(&(parent.map_or_else(|| hash_of(boot), |parent| parent.hash), &event));
+        let parent_hash = parent.map_or_else(|| hash_of(boot), |parent| parent.hash);
+        let hash = hash_of(&(parent_hash, &event));
         let lock = || cache.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = lock().get(&hash) {
             return known.clone();
         }
+
         let mut replay = Self::replay(boot, parent, &event);
         let Step { effects, deadline, has_run_tasks } = replay.step(&event);
+
+        // A call or an answer that runs no task is a duplicate, or has no caller any more. It stays out of the history,
+        // so that it adds no state.
         let is_rpc = matches!(event, Event::Message(_, Payload::Call(..) | Payload::Answer(..)));
         let history = (has_run_tasks || !is_rpc).then(|| {
             let timer_delay = deadline.map(|deadline| deadline.saturating_sub(replay.uptime));
@@ -161,6 +164,7 @@ where
             let status = replay.instance.status();
             Arc::new(History { parent, boot, event, hash, effects, timer_delay, status })
         });
+
         lock().insert(hash, history.clone());
         history
     }
@@ -169,6 +173,7 @@ where
     fn replay(boot: &Boot, parent: Option<&Arc<History<S>>>, next: &Event<S>) -> Replay<S> {
         let fail =
             |property, message: String| resume_unwind(Box::new(Violation::new(property, message)));
+
         let past: Vec<_> =
             std::iter::successors(parent, |history| history.parent.as_ref()).collect();
         if past.len() >= MAX_HISTORY {
@@ -177,11 +182,14 @@ where
                 format!("n{} exceeded {MAX_HISTORY} inputs, the limit of a replay", boot.id),
             );
         }
+
         let Event::Start(recovered) = past.last().map_or(next, |first| &first.event) else {
             unreachable!("a history begins with the start")
         };
         let instance = Instance::new(boot.clone(), recovered.len());
         let mut replay = Replay { instance, uptime: Duration::ZERO, deadline: None };
+
+        // The recorded effects have been applied already, so these are only compared with them.
         for history in past.into_iter().rev() {
             let first = &history.effects;
             let second = replay.step(&history.event).effects;
@@ -209,7 +217,7 @@ where
     }
 
     fn apply(&mut self, io: &mut Io<Self>) {
-        for effect in self.history.effects.iter() {
+        for effect in &self.history.effects {
             effect.clone().apply(io);
         }
         if let Some(delay) = self.history.timer_delay.filter(|_| !self.is_timer_set) {
@@ -229,7 +237,7 @@ where
     type Record = S::Record;
     type Spec = S::Spec;
 
-    /// No runtime outlives a step, so only the messages have anything to tell.
+    /// No runtime outlives a step, so only the functions on messages do anything.
     const KERNEL: Option<Kernel<Self>> = Some(Kernel {
         summarize: Packet::summarize,
         refuse: Packet::refuse,

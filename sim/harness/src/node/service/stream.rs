@@ -36,6 +36,7 @@ impl Stream {
     pub(super) async fn connect(sockets: Sockets, peer: NodeId, port: u16) -> io::Result<Self> {
         let key = sockets.lock().connect(peer, port);
         let stream = Self { sockets, key };
+
         poll_fn(|context| {
             poll_cooperatively(&stream.sockets, context, |table, context| {
                 let connection = table.connection(key)?;
@@ -151,6 +152,7 @@ impl Stream {
             if table.is_past_crash_point() {
                 return Poll::Pending;
             }
+
             let revision = table.platform.revision;
             let length = table.write_length(bytes.len());
             let connection = table.connection(self.key)?;

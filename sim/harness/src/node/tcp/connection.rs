@@ -109,9 +109,10 @@ pub(crate) struct Connection {
     advertised: u64,
     pub(crate) has_ended: bool,
     owes_ack: bool,
-    heard_at: Duration,
-    /// The time of the last transmission that asks for a response. `None` makes the next one due at once.
-    asked_at: Option<Duration>,
+    /// The time of the last segment from the peer, from which the timeout counts.
+    received_at: Duration,
+    /// The time of the last transmission that requests a response. `None` makes the next one due at once.
+    requested_at: Option<Duration>,
 }
 
 impl Connection {
@@ -122,8 +123,8 @@ impl Connection {
         platform: Platform,
         now: Duration,
     ) -> Self {
-        let asked_at = (phase == Phase::Established).then_some(now);
-        Self { port, server, phase, platform, heard_at: now, asked_at, ..Self::default() }
+        let requested_at = (phase == Phase::Established).then_some(now);
+        Self { port, server, phase, platform, received_at: now, requested_at, ..Self::default() }
     }
 
     /// Buffers as many bytes as the window allows, and returns their number.
@@ -168,6 +169,7 @@ impl Connection {
     pub(crate) fn read(&mut self, limit: usize) -> Vec<u8> {
         let count = limit.min(self.unread.len());
         self.progress.read += count as u64;
+        // The writer learns of the free space once half of the window has been read.
         self.owes_ack |= self.progress.read - self.advertised >= WINDOW_BYTES / 2;
         self.unread.drain(..count).collect()
     }
@@ -206,18 +208,18 @@ impl Connection {
     pub(crate) fn close_at_exit(&mut self) {
         self.close();
         if !self.unacknowledged.is_empty() {
-            self.asked_at = None;
+            self.requested_at = None;
         }
     }
 
     /// Returns whether the connection can be removed.
     pub(crate) fn is_finished(&self) -> bool {
-        let is_over = match self.write_state {
+        let is_flushed = match self.write_state {
             WriteState::Closed => self.unacknowledged.is_empty(),
             WriteState::Aborted => true,
             WriteState::Open | WriteState::Closing | WriteState::Aborting => false,
         };
-        self.is_orphan && (is_over || self.error.is_some() || self.phase == Phase::Connecting)
+        self.is_orphan && (is_flushed || self.error.is_some() || self.phase == Phase::Connecting)
     }
 
     pub(crate) fn fail(&mut self, error: StreamError, wakers: &mut Vec<Waker>) {
@@ -244,8 +246,9 @@ impl Connection {
             Body::Accept if self.phase == Phase::Connecting => {
                 self.phase = Phase::Accepted;
                 self.server = server;
-                self.heard_at = now;
-                self.asked_at = None;
+                self.received_at = now;
+                // The server opens its end only on the next segment, so that one is due at once.
+                self.requested_at = None;
                 return wakers.extend(self.reader.take());
             }
             Body::Connect | Body::Accept => return,
@@ -257,14 +260,19 @@ impl Connection {
             Body::Data(ack, offset, bytes) => {
                 self.owes_ack = true;
                 self.reassemble(offset, bytes, wakers);
+                // Nobody will read these bytes.
                 if self.is_orphan && !self.unread.is_empty() {
                     self.abort();
                 }
                 ack
             }
         };
+
+        // A segment with an acknowledgement shows that the peer holds its end of the stream.
         self.phase = Phase::Established;
-        self.heard_at = now;
+        self.received_at = now;
+
+        // What the peer has received needs no retransmission, and what it has read opens the window.
         self.unacknowledged.retain(|(offset, _)| *offset >= ack.received);
         if ack.read > self.peer_read {
             self.peer_read = ack.read;
@@ -272,10 +280,12 @@ impl Connection {
         }
     }
 
+    /// Stores a segment unless it has already been taken, and takes all that follow the received bytes without a gap.
     fn reassemble(&mut self, offset: u64, bytes: Bytes, wakers: &mut Vec<Waker>) {
         if offset >= self.progress.received {
             self.out_of_order.insert(offset, bytes);
         }
+
         while let Some(Bytes(bytes)) = self.out_of_order.remove(&self.progress.received) {
             self.progress.received += bytes.len().max(1) as u64;
             self.has_ended |= bytes.is_empty();
@@ -294,11 +304,11 @@ impl Connection {
 
     /// Returns when a retransmission or a probe is due.
     fn retry_at(&self) -> Duration {
-        let Some(asked_at) = self.asked_at else { return Duration::ZERO };
+        let Some(requested_at) = self.requested_at else { return Duration::ZERO };
         if self.phase == Phase::Established && self.unacknowledged.is_empty() {
-            asked_at.max(self.heard_at) + PROBE_INTERVAL
+            requested_at.max(self.received_at) + PROBE_INTERVAL
         } else {
-            asked_at + RETRANSMIT_INTERVAL
+            requested_at + RETRANSMIT_INTERVAL
         }
     }
 
@@ -312,16 +322,19 @@ impl Connection {
         if self.error.is_some() || self.is_muted {
             return None;
         }
+
+        // A retransmission repeats all unacknowledged segments. Otherwise only the new ones go out.
         let is_due = now >= self.retry_at();
-        let first = if is_due { 0 } else { self.unacknowledged.len() };
+        let first_to_send = if is_due { 0 } else { self.unacknowledged.len() };
         if self.phase != Phase::Connecting {
             self.segment(fragments);
         }
+
+        // Data and probes carry the acknowledgement, so it needs a segment of its own only if neither is sent.
         let ack = self.progress;
-        let has_data = self.unacknowledged.len() > first;
+        let has_data = self.unacknowledged.len() > first_to_send;
         if has_data {
-            let segments = self.unacknowledged.iter().skip(first);
-            for (offset, bytes) in segments {
+            for (offset, bytes) in self.unacknowledged.iter().skip(first_to_send) {
                 send(Body::Data(ack, *offset, bytes.clone()));
             }
         } else if is_due {
@@ -333,22 +346,26 @@ impl Connection {
             self.advertised = ack.read;
             self.owes_ack = false;
         }
-        if is_due || (has_data && first == 0) {
-            self.asked_at = Some(now);
+
+        // The timer belongs to the oldest unacknowledged segment. If new data restarted it, a steady writer would never
+        // retransmit.
+        if is_due || (has_data && first_to_send == 0) {
+            self.requested_at = Some(now);
         }
 
         if self.write_state == WriteState::Aborting {
             self.write_state = WriteState::Aborted;
             send(Body::Reset(ResetCause::Closed));
         }
-        (!self.is_dormant()).then(|| self.retry_at().min(self.heard_at + TIMEOUT))
+        (!self.is_dormant()).then(|| self.retry_at().min(self.received_at + TIMEOUT))
     }
 
     /// Moves the clock, and fails the stream if the peer has been silent for too long.
     pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
         if self.is_dormant() {
-            self.heard_at = now;
-        } else if self.error.is_none() && now >= self.heard_at + TIMEOUT {
+            // No response is expected, so the silence does not count toward the timeout.
+            self.received_at = now;
+        } else if self.error.is_none() && now >= self.received_at + TIMEOUT {
             self.fail(StreamError::TimedOut, wakers);
         }
     }

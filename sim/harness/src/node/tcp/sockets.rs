@@ -107,7 +107,7 @@ impl Sockets {
         platform: Platform,
         seed: u64,
     ) -> Self {
-        Self(Arc::new(Mutex::new(SocketTable {
+        let table = SocketTable {
             node,
             site,
             udp: UdpTable::default(),
@@ -124,7 +124,9 @@ impl Sockets {
             listeners: BTreeMap::new(),
             closed: BTreeSet::new(),
             responses: Vec::new(),
-        })))
+        };
+
+        Self(Arc::new(Mutex::new(table)))
     }
 
     /// Returns the sockets of the node whose task is running.
@@ -150,7 +152,10 @@ impl Sockets {
     pub(crate) fn update(&self, change: impl FnOnce(&mut SocketTable, &mut Vec<Waker>)) {
         let mut wakers = Vec::new();
         change(&mut self.lock(), &mut wakers);
-        wakers.into_iter().for_each(Waker::wake);
+
+        for waker in wakers {
+            waker.wake();
+        }
     }
 }
 
@@ -227,8 +232,11 @@ impl SocketTable {
         let node = self.node;
         let mut segments = Vec::new();
         // Closing opens no stream, so it cannot exceed their limit.
-        let _ = self
-            .transmit(&mut |to, segment| segments.extend((to != node).then_some((to, segment))));
+        let _ = self.transmit(&mut |to, segment| {
+            if to != node {
+                segments.push((to, segment));
+            }
+        });
         segments
     }
 
@@ -250,34 +258,42 @@ impl SocketTable {
         }
     }
 
+    /// Handles a segment from `peer`: passes it to its connection, opens one for it, or queues a response.
     pub(crate) fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
         let Segment { stream, to, port, server, body } = segment;
         let key = StreamKey { peer, id: stream, side: to };
         let incarnation = self.last_id.incarnation;
+        // The incarnation of this node for which the segment is meant.
         let owner = if to == Side::Client { stream.incarnation } else { server };
         let is_open = self.connections.get(&key).map(|connection| connection.error.is_none());
         let listener = self.listeners.get_mut(&port).filter(|it| peer == self.node || !it.is_local);
+
         let response = match (&body, is_open, listener) {
+            // The server accepts without keeping any state, so a duplicate of `Connect` opens nothing.
             (Body::Connect, None, Some(_)) => Body::Accept,
             (Body::Connect, None, None) => Body::Reset(ResetCause::Refused),
             (_, Some(true), _) => {
                 let connection = self.connections.get_mut(&key).expect("it is open");
                 return connection.receive(server, body, self.now, wakers);
             }
+            // Neither gets a response, so two ends that have lost a stream do not reset each other forever.
             (Body::Reset(_) | Body::Accept, ..) => return,
             _ if owner != incarnation => Body::Reset(ResetCause::Restarted),
+            // The client's first segment after `Accept` opens the server's end.
             (_, None, Some(backlog)) if to == Side::Server && !self.closed.contains(&key) => {
                 let mut connection =
                     Connection::new(port, server, Phase::Established, self.platform, self.now);
                 connection.receive(server, body, self.now, wakers);
                 self.connections.insert(key, connection);
                 self.has_streams = true;
+
                 backlog.streams.push_back(key);
                 wakers.append(&mut backlog.shared_wakers);
                 return wakers.extend(backlog.waker.take());
             }
             _ => Body::Reset(ResetCause::Closed),
         };
+
         let server = if to == Side::Server { incarnation } else { server };
         self.responses
             .push((peer, Segment { stream, to: to.opposite(), port, server, body: response }));
@@ -291,6 +307,7 @@ impl SocketTable {
         for (peer, segment) in self.responses.drain(..) {
             send(peer, segment);
         }
+
         let mut next = None::<Duration>;
         self.connections.retain(|key, connection| {
             let stream = key.id;
@@ -301,13 +318,18 @@ impl SocketTable {
             let due = connection.transmit(self.now, fragments, |body| {
                 send(key.peer, Segment { stream, to, port, server, body })
             });
+
             if connection.is_finished() {
-                self.closed.extend((key.side == Side::Server).then_some(*key));
+                // Only a server's end can be opened by a segment.
+                if key.side == Side::Server {
+                    self.closed.insert(*key);
+                }
                 return false;
             }
             next = next.into_iter().chain(due).min();
             true
         });
+
         if self.connections.len() > MAX_STREAMS {
             let message = format!("n{} exceeded {MAX_STREAMS} open streams", self.node);
             return Err(Violation::new(RUNAWAY, message));

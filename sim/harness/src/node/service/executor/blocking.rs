@@ -97,6 +97,7 @@ impl Gate {
         }
         let report = self.leave_job();
 
+        // Hand the report to the node's thread, and wait until that releases the next job or shuts down.
         let mut state = self.lock();
         if !matches!(*state, GateState::Open) {
             *state = GateState::Ended(report);
@@ -107,6 +108,7 @@ impl Gate {
         let mut state =
             self.changed.wait_while(state, is_closed).unwrap_or_else(PoisonError::into_inner);
 
+        // The next job runs with the node's files, clocks and randomness.
         if matches!(*state, GateState::Released(_))
             && let GateState::Released(context) = std::mem::take(&mut *state)
         {
@@ -177,10 +179,12 @@ impl Gate {
             if let GateState::Ended(report) = &mut *state {
                 return Some(std::mem::take(report));
             }
+
             let waited = self.changed.wait_timeout(state, POLL_INTERVAL);
             let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
             state = guard;
             if timeout.timed_out() {
+                // A job that computes may take long. Only one that sleeps at every poll counts as waiting.
                 waiting_polls = if self.is_thread_asleep() { waiting_polls + 1 } else { 0 };
             }
         }

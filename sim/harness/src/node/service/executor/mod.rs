@@ -147,11 +147,13 @@ impl Executor {
     ) -> Self {
         track_panics();
         leave();
+
         let on_panic = if skips_destructors {
             UnhandledPanic::Ignore
         } else {
             UnhandledPanic::ShutdownRuntime
         };
+
         let signals = Arc::<Signals>::default();
         let for_wakes = signals.clone();
         let for_thread = signals.clone();
@@ -185,6 +187,8 @@ impl Executor {
             })
             .build_local_event_loop(LocalOptions::default())
             .expect("a runtime without I/O needs no resources");
+
+        // This empty job parks the blocking thread at the gate, so that no job of the service runs before its turn.
         ambient::exempt(|| runtime.handle().spawn_blocking(|| ()));
 
         let handle = runtime.handle().clone();
@@ -201,6 +205,7 @@ impl Executor {
             jobs: 0,
             job_due: None,
         };
+
         if ambient::is_active() {
             // The runtime's clock has begun at the node's, so it agrees with std's.
             executor.skip(CLOCK_LEAD);
@@ -297,6 +302,7 @@ impl Executor {
             order.begin_step(now);
         }
 
+        // A delayed task or a failed one must be noticed after the very poll, so those runs poll one task at a time.
         let batch =
             if self.task_order.is_some() || self.skips_destructors { 1 } else { POLLS_PER_TICK };
         TASK_ORDER.set(self.task_order.take());
@@ -351,6 +357,8 @@ impl Executor {
                 break;
             }
 
+            // Run the tasks while any can make progress, and then a blocking job that is due. If neither is left, the
+            // step ends, and the next is needed when a delayed task, a timer or a job is due.
             let runtime = self.runtime.get_mut().as_mut().expect("the executor is alive");
             let stalled_until = TASK_ORDER.with_borrow(|order| order.as_ref()?.stalled_until());
             let delay = if stalled_until.is_none() { runtime.next_sleep() } else { None };
@@ -363,6 +371,7 @@ impl Executor {
                 return Ok(Turn { polls, deadline: deadlines.into_iter().flatten().min() });
             }
         }
+
         let message = format!(
             "n{} exceeded {MAX_POLLS} polls in one step. Time passes only when all tasks wait, so look for a loop that \
              yields but never sleeps",

@@ -62,6 +62,7 @@ impl TaskOrder {
     /// Sets the budget of the task that is about to be polled.
     pub(super) fn before_poll(&mut self, id: Id) {
         if let Some(task) = self.delayed.iter_mut().find(|task| task.id == id) {
+            // A second poll without progress in between means that the queue has gone round.
             self.is_stalled = std::mem::replace(&mut task.is_polled, true);
             return reduce_budget_to(0);
         }
@@ -73,11 +74,8 @@ impl TaskOrder {
 
         // Most races are at the await that has just become ready.
         let is_partial = self.random.random_bool(0.3);
-        reduce_budget_to(if is_partial {
-            self.random.random_range(1..=MAX_PARTIAL_BUDGET)
-        } else {
-            0
-        });
+        let budget = if is_partial { self.random.random_range(1..=MAX_PARTIAL_BUDGET) } else { 0 };
+        reduce_budget_to(budget);
 
         if self.random.random_range(0..3_u32) == 0 && self.delayed.len() < MAX_DELAYED {
             let delay =

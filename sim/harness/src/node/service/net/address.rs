@@ -42,7 +42,8 @@ macro_rules! resolves {
 resolves!(SocketAddr => |address| Ok(vec![*address]));
 resolves!(SocketAddrV4, SocketAddrV6, (IpAddr, u16), (Ipv4Addr, u16), (Ipv6Addr, u16) => |address| Ok(vec![(*address).into()]));
 resolves!([SocketAddr] => |addresses| Ok(addresses.to_vec()));
-resolves!((&str, u16), (String, u16) => |pair| resolve_host(pair.0.as_ref(), pair.1));
+resolves!((&str, u16) => |pair| resolve_host(pair.0, pair.1));
+resolves!((String, u16) => |pair| resolve_host(&pair.0, pair.1));
 resolves!(str, String => |text| resolve_text(text));
 
 impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {}
@@ -81,6 +82,7 @@ fn resolve_text(text: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = text.parse() {
         return Ok(vec![address]);
     }
+
     let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let invalid =
         || io::Error::new(ErrorKind::InvalidInput, format!("{text:?} is not a host with a port"));

@@ -12,6 +12,15 @@
 //! They work in any task of a simulated node, and are its [streams](crate::service::Stream) under another name. Node 3 has the
 //! address `10.0.0.3`. Its name resolves to that, the name of a role to all its initial nodes, and `localhost` to the node itself.
 //! Every address is IPv4, and `::` and `::1` stand for `0.0.0.0` and `127.0.0.1`.
+//!
+//! # Example
+//!
+//! An echo server runs as a [host](crate::Sim::host), and a [script](crate::Sim::script) cuts its link. It needs
+//! `--cfg tokio_unstable`.
+//!
+//! ```ignore
+#![doc = include_str!("../../../../examples/async/sockets.rs")]
+//! ```
 
 mod address;
 mod tcp_socket;
