@@ -26,28 +26,37 @@ impl<S: HasProperties> Run<'_, S> {
         } else {
             self.enter(Phase::ConvergeWithout, "heal all but those who stay cut off");
         }
+
+        // No further fault begins. Those of the scenario that are still queued are ignored outside the load.
         self.world.aim = None;
         self.agenda.clear();
+
+        // The cut-off nodes crash before the other faults end, so that none of them restarts in between.
         if self.cut_off_is_down {
             self.crash_or_restart(cut_off, true);
         }
         for index in 0..self.faults.len() {
             self.fault_ends(index);
         }
+
+        // Healing the world removes every partition, so that of the cut-off nodes comes afterwards.
         self.world.heal();
         if !cut_off.is_empty() {
             self.world.network.isolate(cut_off, true);
         }
+
         self.healed_at = self.world.at();
         self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
     }
 
+    /// Lets the `cut_off` nodes return. The time limit for convergence starts again.
     fn heal_cut_off_nodes(&mut self) {
         self.enter(Phase::Converge, "heal");
         self.world.network.isolate(&self.scenario.cut_off, false);
         if self.cut_off_is_down {
             self.crash_or_restart(&self.scenario.cut_off, false);
         }
+
         self.healed_at = self.world.at();
         self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
     }
@@ -64,10 +73,8 @@ impl<S: HasProperties> Run<'_, S> {
                 let timeout_us = S::patience_us(&self.scenario.cluster);
                 let default_us = if self.is_probing {
                     // Time to try every node twice.
-                    limit_us.max(
-                        2 * self.world.hosts.nodes().count() as u64
-                            * (timeout_us + POLL_INTERVAL_US),
-                    )
+                    let attempts = 2 * self.world.hosts.nodes().count() as u64;
+                    limit_us.max(attempts * (timeout_us + POLL_INTERVAL_US))
                 } else {
                     limit_us.min(AUDIT_TIMEOUTS * timeout_us)
                 };
@@ -82,6 +89,7 @@ impl<S: HasProperties> Run<'_, S> {
         if self.phase == Phase::ConvergeWithout {
             return self.operator.unsettled_without(&self.world, &self.scenario.cut_off);
         }
+
         let unsettled = self.operator.unsettled(&self.world);
         match self.pending.len() {
             // An operation that timed out may still get a late reply.
@@ -93,32 +101,10 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Ends a phase of convergence if it can end. Otherwise polls again, or fails the run after the deadline.
     pub(super) fn poll_convergence(&mut self) {
         match self.unsettled() {
-            None => {
-                self.world.check_node_invariants();
-                match self.phase {
-                    Phase::Settle => self.probe_or_end(),
-                    Phase::ConvergeWithout => {
-                        let cut_off = &self.scenario.cut_off;
-                        let audit = self.operator.audit_without(&self.history, cut_off);
-                        if !audit.is_empty() {
-                            self.world.tally.sometimes(Sometimes::DidWithout);
-                        }
-                        self.begin_audit(Phase::ServeWithout, "serve without them", audit);
-                    }
-                    Phase::Ready
-                    | Phase::Load
-                    | Phase::ServeWithout
-                    | Phase::Converge
-                    | Phase::Serve
-                    | Phase::Over => {
-                        self.converged_us = Some(self.world.at() - self.healed_at);
-                        let audit = self.operator.audit(&self.world, &self.history);
-                        self.begin_audit(Phase::Serve, "serve", audit);
-                    }
-                }
-            }
+            None => self.on_converged(),
             Some(_) if self.world.at() < self.deadline() => {
                 self.world.wake(self.world.at() + POLL_INTERVAL_US, Wake::Phase);
             }
@@ -134,13 +120,44 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Moves on from a phase in which the cluster has converged.
+    fn on_converged(&mut self) {
+        self.world.check_node_invariants();
+
+        match self.phase {
+            Phase::Settle => self.probe_or_end(),
+            Phase::ConvergeWithout => {
+                // The audit is empty if the remaining nodes cannot be expected to serve.
+                let audit = self.operator.audit_without(&self.history, &self.scenario.cut_off);
+                if !audit.is_empty() {
+                    self.world.tally.sometimes(Sometimes::DidWithout);
+                }
+                self.begin_audit(Phase::ServeWithout, "serve without them", audit);
+            }
+            // Of these, only `Converge` polls.
+            Phase::Ready
+            | Phase::Load
+            | Phase::ServeWithout
+            | Phase::Converge
+            | Phase::Serve
+            | Phase::Over => {
+                self.converged_us = Some(self.world.at() - self.healed_at);
+                let audit = self.operator.audit(&self.world, &self.history);
+                self.begin_audit(Phase::Serve, "serve", audit);
+            }
+        }
+    }
+
     /// Ends the run, unless the audit was empty: a system that never replies must not pass, so it gets a probe. The
     /// properties are checked first, because they do not expect a repeated operation.
     fn probe_or_end(&mut self) {
+        // The operator may have further requests, such as reads of what the audit has written.
         let follow_up = self.operator.follow_up(&self.history);
         if !follow_up.is_empty() {
             return self.begin_audit(Phase::Serve, "read back", follow_up);
         }
+
+        // The probe repeats one of the scenario's operations, preferably one that writes no unique value.
         let was_audited = self.history.iter().any(|op| op.client == AUDITOR);
         let operations = self.scenario.operations.iter();
         let repeatable = operations.min_by_key(|operation| operation.action.unique().is_some());
@@ -149,6 +166,7 @@ impl<S: HasProperties> Run<'_, S> {
         let Some((operation, node)) = repeatable.zip(node).filter(|_| is_due) else {
             return self.enter(Phase::Over, "over");
         };
+
         self.is_probing = true;
         self.check_properties();
         match self.violation {
@@ -175,6 +193,7 @@ impl<S: HasProperties> Run<'_, S> {
         if self.operator.compares_replicas() {
             self.world.log.annotate(self.world.at(), || Annotation::Converged);
         }
+
         self.enter(phase, name);
         self.world.network.begin_audit();
         self.audit_since = self.world.at();
@@ -182,6 +201,7 @@ impl<S: HasProperties> Run<'_, S> {
         self.continue_audit();
     }
 
+    /// Sends the auditor's next request, or ends the phase if none is left.
     pub(super) fn continue_audit(&mut self) {
         // A change that was still being decided when the cluster appeared converged may yet remove a node.
         let before = self.audit.len();
@@ -190,6 +210,7 @@ impl<S: HasProperties> Run<'_, S> {
             // The next request gets its full time limit.
             self.audit_since = self.world.at();
         }
+
         match self.audit.front().cloned() {
             Some((node, action)) => self.invoke(AUDITOR, node, action),
             None if self.phase == Phase::ServeWithout => self.heal_cut_off_nodes(),
@@ -202,6 +223,7 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Removes the request that has been served, and schedules the next one, which gets its own time limit.
     fn next_audit_request(&mut self) {
         self.audit.pop_front();
         self.audit_since = self.world.at();
@@ -214,6 +236,7 @@ impl<S: HasProperties> Run<'_, S> {
         let node = op.node;
         let action = &op.action;
         let cluster = &self.scenario.cluster;
+
         let twice = if self.operator.repeats(action) { " twice in a row" } else { "" };
         let failed = if tries_all_nodes {
             "no node served".into()
@@ -229,12 +252,14 @@ impl<S: HasProperties> Run<'_, S> {
         } else {
             format!(", and clients time out after {}", length(S::patience_us(cluster)))
         };
+
+        let (_, max_sync_us) = cluster.sync_us();
         let message = format!(
             "after healing{except}, {failed} {action:?}{twice} within {}: {reason}. The healed network has a one-way latency of up to \
                  {}, an fsync takes up to {}{timeout}",
             length(self.deadline() - self.audit_since),
             length(self.world.network.max_latency_us()),
-            length(cluster.sync_us().1),
+            length(max_sync_us),
         );
         Violation::new(LIVENESS, message)
     }
@@ -245,7 +270,10 @@ impl<S: HasProperties> Run<'_, S> {
         let tries_all_nodes = self.is_probing || self.operator.may_redirect(&op.action);
         let is_repeat = std::mem::take(&mut self.is_repeating);
         let repeats = self.operator.repeats(&op.action);
+
+        // Each arm either returns, because the attempt was good enough, or gives the reason why it was not.
         let reason = match op.outcome {
+            // The repetition of a request that has succeeded needs only a reply.
             _ if is_repeat && self.answered[index] => return self.next_audit_request(),
             // A probe may be a request that the system is right to reject, so any reply will do.
             Outcome::Failed(reason) | Outcome::Unknown(reason)
@@ -257,15 +285,19 @@ impl<S: HasProperties> Run<'_, S> {
             _ if self.operator.audit_limit_us().is_some() && self.world.at() > self.deadline() => {
                 "answered too late"
             }
+            // The request stays at the front, and is sent once more.
             _ if repeats => {
                 self.is_repeating = true;
                 return self.world.wake(self.world.at() + 1, Wake::Phase);
             }
             _ => return self.next_audit_request(),
         };
+
         if self.world.at() >= self.deadline() {
             return self.fail(self.unserved(index, reason, tries_all_nodes));
         }
+
+        // Retry after a pause. If any node may serve the request, try the next, as a client does to find the leader.
         let next = self.next_node(op.node).filter(|_| tries_all_nodes);
         if let Some((node, action)) = self.audit.front_mut() {
             *node = next.unwrap_or(*node);

@@ -1,6 +1,6 @@
 //! Simulated clients. Each runs its operations sequentially, unless the plan pipelines them.
 
-use super::{Phase, Run};
+use super::{OutcomeCount, Phase, Run};
 pub use crate::record::history::AUDITOR;
 use crate::{
     check::violation::Violation,
@@ -16,6 +16,7 @@ use crate::{
 const NO_ANSWER: &str = "no answer";
 
 impl<S: HasProperties> Run<'_, S> {
+    /// Schedules a client's next operation, if it has one left.
     pub(super) fn schedule(&mut self, client: usize) {
         let next = self.clients.get(client).and_then(|remaining| remaining.front());
         if let Some(operation) = next.map(|index| &self.scenario.operations[*index]) {
@@ -23,6 +24,7 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Invokes a client's next operation. Operations that are not due before the faults heal never start.
     pub(super) fn invoke_next(&mut self, client: usize) {
         if self.phase != Phase::Load {
             return;
@@ -30,25 +32,30 @@ impl<S: HasProperties> Run<'_, S> {
         if let Some(held) = &mut self.control.held_clients {
             return held.push(client);
         }
-        if let Some(index) = self.clients[client].pop_front() {
-            let operation = &self.scenario.operations[index];
-            let hot_spot = self.world.hot_spots.last().copied();
-            let node = self.diverted[client].take().or(hot_spot).unwrap_or(operation.node);
-            self.invoke(operation.client, node, operation.action.clone());
-        }
+
+        // A fault may send the request to another node than the scenario's.
+        let Some(index) = self.clients[client].pop_front() else { return };
+        let operation = &self.scenario.operations[index];
+        let hot_spot = self.world.hot_spots.last().copied();
+        let node = self.diverted[client].take().or(hot_spot).unwrap_or(operation.node);
+        self.invoke(operation.client, node, operation.action.clone());
     }
 
+    /// Adds an operation to the history, and delivers its request at once. Its index in the history is its ticket.
     pub(super) fn invoke(&mut self, client: u32, node: u32, action: S::Action) {
         let index = self.history.len();
         let at = self.world.at();
         self.world.record(&Event::Invoked(index, client, node, &action));
         self.logical_time += 1;
         self.operator.asked(&mut self.world, node, &action);
+
+        // Only a running node gets a request. The auditor has no session.
         self.world.refresh_clocks(node);
         let ask = self.world.hosts.node(node).map(|running| {
             let session = self.sessions.get_mut(client as usize);
             S::ask(session, index as u64, &action, running, &mut self.world.tally)
         });
+
         self.history.push(RecordedOperation {
             client,
             node,
@@ -62,19 +69,19 @@ impl<S: HasProperties> Run<'_, S> {
         self.pending.push(index);
         self.answered.push(false);
         self.incarnations.push(self.world.hosts.get(node).map_or(0, |host| host.starts));
-        match ask {
-            Some(ask) if self.control.has_own_clients => self.world.ask(node, index as u64, ask),
-            Some(ask) => {
-                self.world.ask(node, index as u64, ask);
-                let pipeline_us = self.pipeline_after_us.filter(|_| client != AUDITOR);
-                let timeout_us =
-                    pipeline_us.unwrap_or_else(|| S::patience_us(&self.scenario.cluster));
-                self.world.wake(at + timeout_us, Wake::GiveUp(index));
-            }
-            None => self.end(index, Outcome::Failed("node down")),
+
+        // A node that is down never sees the request, so that failure is definite.
+        let Some(ask) = ask else { return self.end(index, Outcome::Failed("node down")) };
+        self.world.ask(node, index as u64, ask);
+
+        if !self.control.has_own_clients {
+            let pipeline_us = self.pipeline_after_us.filter(|_| client != AUDITOR);
+            let timeout_us = pipeline_us.unwrap_or_else(|| S::patience_us(&self.scenario.cluster));
+            self.world.wake(at + timeout_us, Wake::GiveUp(index));
         }
     }
 
+    /// Passes the nodes' replies to their clients.
     pub(super) fn handle_replies(&mut self) {
         let mut answers = std::mem::take(&mut self.world.answers);
         for (ticket, reply) in answers.drain(..) {
@@ -85,6 +92,8 @@ impl<S: HasProperties> Run<'_, S> {
                     format!("a node replied to ticket {ticket}, which no client has sent");
                 return self.fail(Violation::new(MISUSE, message));
             };
+
+            // A reply is late if its operation has already ended, for example by a timeout.
             let is_late = !self.pending.contains(&index);
             if !is_late {
                 self.world.record(&Event::Answered(index, &reply));
@@ -94,11 +103,13 @@ impl<S: HasProperties> Run<'_, S> {
                 let message = format!("operation {index} was answered twice");
                 self.world.look(|_, _| Err(Violation::new(INVARIANT, message)));
             }
+
+            // The history keeps what the client saw, so a late reply does not change it.
             let session = self.sessions.get(op.client as usize);
             let node = self.world.hosts.node(op.node);
             let outcome = S::outcome(session, op, reply, node);
-            if let (Outcome::Ok(answer), false) = (&outcome, is_late) {
-                self.world.look(|watch, scene| watch.answered(scene, op, answer));
+            if !is_late && let Outcome::Ok(answer) = &outcome {
+                self.world.look(|checker, context| checker.answered(context, op, answer));
             }
             if is_late {
                 S::came_too_late(&outcome, &mut self.world.tally)
@@ -106,18 +117,22 @@ impl<S: HasProperties> Run<'_, S> {
                 self.end(index, outcome)
             }
         }
+
         // Reuse the buffer, unless the auditor's next request has already put a reply in the new one.
         if self.world.answers.is_empty() {
             self.world.answers = answers;
         }
     }
 
+    /// Handles the timeout of an operation, unless that has ended. Its outcome is unknown: it may yet take effect.
     pub(super) fn time_out(&mut self, index: usize) {
         if !self.pending.contains(&index) {
             return;
         }
+
         let client = self.history[index].client;
         if self.pipeline_after_us.is_some() && client != AUDITOR && self.pipelined.insert(index) {
+            // A pipelining client moves on, but keeps listening until one timeout after the scenario heals.
             self.schedule(client as usize);
             let deadline =
                 self.scenario.heal_at_ms * 1_000 + S::patience_us(&self.scenario.cluster);
@@ -132,6 +147,7 @@ impl<S: HasProperties> Run<'_, S> {
         if !S::ANSWERS_ONCE || !self.scenario.script.is_empty() {
             return None;
         }
+
         let is_match = |(index, op): &(usize, &RecordedOperationOf<S>)| {
             let host = self.world.hosts.get(op.node);
             matches!(op.outcome, Outcome::Unknown(NO_ANSWER))
@@ -141,6 +157,7 @@ impl<S: HasProperties> Run<'_, S> {
                     host.node.is_some() && host.starts == self.incarnations[*index]
                 })
         };
+
         let (index, op) = self.history.iter().enumerate().find(is_match)?;
         let message = format!("n{} never replied to operation {index}", op.node);
         Some(Violation::new(INVARIANT, message))
@@ -153,31 +170,40 @@ impl<S: HasProperties> Run<'_, S> {
             self.world.record(&Event::Unanswered(index, reason));
         }
         self.world.log.tell(at, || StoryEvent::Ended(index));
+
         self.pending.retain(|waiting| *waiting != index);
         self.logical_time += 1;
         let op = &mut self.history[index];
         op.returned = Some(self.logical_time);
         op.returned_us = Some(at);
         op.outcome = outcome;
-        let ended = match op.outcome {
+
+        let (action, outcome) = match op.outcome {
             Outcome::Ok(_) => (op.action.name(), "ok"),
             Outcome::Unknown(TIMEOUT) => (op.action.name(), TIMEOUT),
             Outcome::Failed(reason) | Outcome::Unknown(reason) => ("", reason),
         };
-        // Compare names by address. The tally merges equal names later.
-        let is_match =
-            |other: &(&str, &str)| std::ptr::eq(other.0, ended.0) && std::ptr::eq(other.1, ended.1);
-        match self.outcome_counts.iter_mut().find(|(other, _)| is_match(other)) {
-            Some((_, count)) => *count += 1,
-            None => self.outcome_counts.push((ended, 1)),
-        }
+        count_outcome(&mut self.outcome_counts, action, outcome);
+
         if let Some(session) = self.sessions.get_mut(op.client as usize) {
             S::ended(session, index as u64, op);
         }
         match op.client {
             AUDITOR => self.on_audit_result(index),
+            // The client of a pipelined operation has already moved on.
             _ if self.pipelined.remove(&index) => {}
             client => self.schedule(client as usize),
         }
+    }
+}
+
+fn count_outcome(counts: &mut Vec<OutcomeCount>, action: &'static str, outcome: &'static str) {
+    // Compare names by address. The tally merges equal names later.
+    let is_match = |other: &OutcomeCount| {
+        std::ptr::eq(other.action, action) && std::ptr::eq(other.outcome, outcome)
+    };
+    match counts.iter_mut().find(|other| is_match(other)) {
+        Some(found) => found.count += 1,
+        None => counts.push(OutcomeCount { action, outcome, count: 1 }),
     }
 }

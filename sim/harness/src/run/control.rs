@@ -1,4 +1,5 @@
-//! The control of a run from outside, between two instants: for clients, scripts and operators that are simulated hosts themselves.
+//! The control of a run from outside, between two instants: for clients, scripts and operators that are simulated hosts
+//! themselves.
 
 use super::{Control, Phase, Run};
 use crate::{
@@ -70,6 +71,7 @@ impl<S: HasProperties> Run<'_, S> {
         if !self.pending.contains(&index) {
             return;
         }
+
         if let Outcome::Ok(answer) = &outcome {
             self.world.log.record_line(self.world.at(), &format!("op{index} {answer:?}"));
         }
@@ -77,8 +79,8 @@ impl<S: HasProperties> Run<'_, S> {
         self.end(index, outcome);
     }
 
-    /// Begins a fault that lasts until [`end_open_fault`](Self::end_open_fault), or until the run heals. It does nothing if such a
-    /// fault is active.
+    /// Begins a fault that lasts until [`end_open_fault`](Self::end_open_fault), or until the run heals. It does
+    /// nothing if such a fault is active.
     pub(crate) fn begin_open_fault(&mut self, kind: PlannedKind) {
         if self.phase == Phase::Load && self.active_fault(&kind).is_none() {
             self.planned_fault_begins(PlannedFault::new(self.world.at(), MAX_US, kind));
@@ -99,6 +101,7 @@ impl<S: HasProperties> Run<'_, S> {
     /// Restarts a node with an empty journal, and no files.
     pub(crate) fn wipe(&mut self, node: u32) {
         self.crash(node, CrashKind::Power);
+
         if let Some(volume) = self.world.volume(node) {
             volume.wipe();
         }
@@ -106,6 +109,7 @@ impl<S: HasProperties> Run<'_, S> {
             let (_, lost) = host.io.0.borrow_mut().journal.found(0);
             self.world.record(&Event::Found(node, 0, lost));
         }
+
         self.world.restart(node);
     }
 

@@ -32,7 +32,8 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
-    /// Begins the reordering and the crash points that are planned from time zero, so that they apply to the nodes' starts too.
+    /// Begins the reordering and the crash points that are planned from time zero, so that they apply to the nodes'
+    /// starts too.
     pub(super) fn begin_initial_faults(&mut self) {
         let is_initial = |fault: &PlannedFault| {
             fault.at_us == 0
@@ -47,6 +48,7 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Begins a fault that the scenario does not list, such as one from the agenda.
     pub(super) fn planned_fault_begins(&mut self, fault: PlannedFault) {
         self.world.skip_to(fault.at_us);
         self.world.log.annotate(fault.at_us, || Annotation::FaultBegan(fault.clone()));
@@ -55,14 +57,17 @@ impl<S: HasProperties> Run<'_, S> {
         self.fault_begins(self.faults.len() - 1);
     }
 
+    /// Applies a fault, and schedules its end. After the load it does nothing.
     pub(super) fn fault_begins(&mut self, index: usize) {
         if self.phase != Phase::Load {
             return;
         }
+
         let kind = self.faults[index].kind.clone();
         let at = self.world.at();
         self.faults[index].is_active = !kind.is_instantaneous();
         self.world.tally.add(Topic::Fault, kind.name());
+
         if let Some(basic) = kind.basic() {
             self.world.record(&Event::FaultBegan(basic));
             self.apply(index, basic, true);
@@ -74,17 +79,21 @@ impl<S: HasProperties> Run<'_, S> {
             self.world.log.record_line(at, &format!("fault begins: {kind:?}"));
             self.world.apply_planned(&kind, true);
         }
+
         self.world.wake(at + self.faults[index].for_us, Wake::FaultEnds(index));
     }
 
+    /// Reverts a fault, if it is active. Healing may have ended it before its time.
     pub(super) fn fault_ends(&mut self, index: usize) {
         if !std::mem::replace(&mut self.faults[index].is_active, false) {
             return;
         }
+
         let kind = self.faults[index].kind.clone();
         let at = self.world.at();
         if let Some(basic) = kind.basic() {
             self.world.record(&Event::FaultEnded(basic));
+            // A flapping partition that is off has nothing to revert.
             if !self.faults[index].is_off {
                 self.apply(index, basic, false);
             }
@@ -95,6 +104,7 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Turns a flapping partition on or off, and schedules the next change.
     pub(super) fn flap(&mut self, index: usize, on: bool) {
         let fault = &mut self.faults[index];
         if fault.is_active
@@ -107,11 +117,14 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Applies (`on`) or reverts a fault of a basic kind.
     fn apply(&mut self, index: usize, kind: &FaultKind, on: bool) {
         let sign = if on { 1 } else { -1 };
+
         match kind {
             FaultKind::Crash(nodes) => self.crash_or_restart(nodes, on),
             FaultKind::CrashAll => {
+                // Nodes may join meanwhile, and only those that were crashed must restart.
                 if on {
                     self.faults[index].crashed = self.world.hosts.nodes().collect();
                 }
@@ -123,7 +136,7 @@ impl<S: HasProperties> Run<'_, S> {
             }
             FaultKind::CrashPoint { .. } => _ = self.world.crash_points.remove(&index),
             FaultKind::LongTail => self.world.network.lengthen_tail(on),
-            FaultKind::Rot(node) if on => self.rot(*node),
+            FaultKind::Rot(node) if on => self.corrupt(*node),
             FaultKind::Rot(node) => self.world.restart(*node),
             FaultKind::FullDisk(node) => self.world.fill_disk(*node, on),
             FaultKind::SlowDisk(node, by_us) => self.world.slow_down_disk(*node, *by_us, on),
@@ -132,8 +145,7 @@ impl<S: HasProperties> Run<'_, S> {
                 if on {
                     self.diverted.fill(Some(*node));
                 } else {
-                    let waits = self.diverted.iter_mut().filter(|to| **to == Some(*node));
-                    for to in waits {
+                    for to in self.diverted.iter_mut().filter(|to| **to == Some(*node)) {
                         *to = None;
                     }
                 }
@@ -160,11 +172,11 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Shuts a node down cleanly, and corrupts its disk if the cluster can tolerate losing it.
-    fn rot(&mut self, node: u32) {
+    fn corrupt(&mut self, node: u32) {
         let is_closed = self.world.close_journal(node);
         self.crash(node, CrashKind::Process);
         if is_closed && self.operator.may_lose(node) {
-            self.world.rot(node);
+            self.world.corrupt_disk(node);
         }
     }
 
@@ -181,8 +193,8 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Handles a process that exited on its own, and schedules its restart.
-    pub(super) fn on_exit(&mut self, node: u32, ending: CrashKind) {
-        self.crash(node, ending);
+    pub(super) fn on_exit(&mut self, node: u32, kind: CrashKind) {
+        self.crash(node, kind);
         let at = self.world.at() + self.world.restart_delay_us();
         self.world.wake(at, Wake::Restart(node));
     }
@@ -200,15 +212,19 @@ impl<S: HasProperties> Run<'_, S> {
         self.world.retire(node);
     }
 
-    pub(super) fn crash(&mut self, node: u32, ending: CrashKind) {
-        self.world.crash(node, ending);
+    /// Crashes a node. Its pending operations end with an unknown outcome, because they may have taken effect.
+    pub(super) fn crash(&mut self, node: u32, kind: CrashKind) {
+        self.world.crash(node, kind);
+
         let targets_node = |index: &usize| self.history[*index].node == node;
-        for index in self.pending.iter().copied().filter(targets_node).collect::<Vec<_>>() {
+        let interrupted: Vec<usize> = self.pending.iter().copied().filter(targets_node).collect();
+        for index in interrupted {
             self.end(index, Outcome::Unknown("node crashed"));
         }
     }
 }
 
+/// Returns the links from each node of `from` to each other node of `to`.
 fn pairs<'a>(from: &'a [u32], to: &'a [u32]) -> impl Iterator<Item = (u32, u32)> + 'a {
     from.iter().flat_map(|one| to.iter().map(|other| (*one, *other))).filter(|(a, b)| a != b)
 }

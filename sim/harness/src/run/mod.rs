@@ -1,12 +1,30 @@
 //! Execution of one scenario: load under faults, healing, convergence, the final audit, and the verdict.
+//!
+//! # Phases
+//!
+//! Faults may keep a correct system from making progress, so a run demands progress only after they have ended.
+//!
+//! 1. **Load.** The clients run their operations while faults begin and end.
+//! 2. **Converge.** All faults heal. The run polls until no operation is pending and the operator finds the cluster
+//!    converged.
+//! 3. **Serve.** The *auditor* sends the operator's final requests, one at a time, and retries each until it succeeds.
+//! 4. **Settle.** The cluster must converge again, because those requests may have written.
+//!
+//! Phases 2 and 4, and each request of phase 3, have a deadline in simulated time. If the scenario has `cut_off` nodes,
+//! the others first go through phases 2 and 3 without them.
+//!
+//! The invariants are checked after every step, and the first violation ends the run. The properties of the history are
+//! checked at the end.
 
 mod after;
 pub mod clients;
 mod control;
 mod faults;
+mod load;
 pub(crate) mod operator;
 pub(crate) mod property;
 mod script;
+mod verdict;
 
 use std::{
     any::Any,
@@ -15,23 +33,15 @@ use std::{
     time::Duration,
 };
 
-use derive_where::derive_where;
-
+pub use self::verdict::Verdict;
 use crate::{
     check::violation::Violation,
-    events::{
-        annotation::Annotation,
-        log::{Event, Log, StoryEvents},
-        trace::RecordedStep,
-    },
-    input::{
-        network::Sent,
-        plan::{Extension, Plan, PlannedFault, PlannedKind},
-    },
+    events::log::{Event, Log},
+    input::plan::{Extension, Plan, PlannedFault, PlannedKind},
     interface::system::{PlanOf, RecordedOperationOf, ScenarioOf},
-    record::tally::{Tally, Topic},
+    record::tally::Topic,
     run::{operator::Operator as _, property::HasProperties},
-    world::{MISUSE, Turn, Wake, World},
+    world::{Turn, Wake, World},
 };
 
 /// The property that is violated if a converged cluster does not serve requests.
@@ -44,37 +54,6 @@ pub(crate) const STEP_LIMIT: &str = "step limit";
 pub(crate) const LOST_WRITE: &str = "lost write";
 /// The event that counts aimed faults.
 pub(crate) const AIMED_FAULT: &str = "aimed fault";
-
-/// The result of a run.
-#[derive_where(Default)]
-pub struct Verdict<S: HasProperties> {
-    /// The first violation, if any.
-    pub violation: Option<Violation>,
-    /// The hash of the event log.
-    pub hash: u64,
-    /// The text of the event log, if the run had `keep_text`.
-    pub text: Option<String>,
-    /// The events for the story, if the run had `keep_text`.
-    pub told: StoryEvents<S>,
-    /// The number of events in the log.
-    pub events: u64,
-    /// The run's counters.
-    pub tally: Tally,
-    /// The history of client operations.
-    pub history: Vec<RecordedOperationOf<S>>,
-    /// Each node's final state for the violation's key.
-    pub held: Vec<(u32, S::Held)>,
-    /// The length of the run, in microseconds of simulated time.
-    pub simulated_us: u64,
-    /// The time from healing to convergence in microseconds, if the cluster converged.
-    pub converged_us: Option<u64>,
-    /// The CPU time that the run used on other threads.
-    pub cpu_beside: Duration,
-    /// Each node's inputs and effects, if [`Run::record_steps`] was called.
-    pub trace: Vec<RecordedStep<S>>,
-    /// The fate of each message that no partition dropped, if the run had `keep_text`.
-    pub sent: Vec<Sent>,
-}
 
 /// Runs a scenario to completion. With `keep_text`, the verdict includes the log's text and the story events.
 pub fn run<S: HasProperties>(scenario: &ScenarioOf<S>, keep_text: bool) -> Verdict<S> {
@@ -104,16 +83,6 @@ pub fn pinned<S: HasProperties, C: Clone>(
     plan
 }
 
-impl<S: HasProperties> Verdict<S> {
-    /// Iterates over the planned and aimed faults that began, if the run had `keep_text`.
-    pub(crate) fn planned_faults(&self) -> impl Iterator<Item = PlannedFault> {
-        self.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
-            Annotation::FaultBegan(fault) => Some(fault),
-            _ => None,
-        })
-    }
-}
-
 /// The state of a fault of the scenario, or of a planned one that has begun.
 struct FaultState {
     kind: PlannedKind,
@@ -139,17 +108,32 @@ impl FaultState {
     }
 }
 
+/// The number of operations that have ended in the same way.
+struct OutcomeCount {
+    /// The name of the action. It is empty unless the operations succeeded or timed out.
+    action: &'static str,
+    outcome: &'static str,
+    count: u64,
+}
+
+/// The phases of a run, in order. A run without `cut_off` nodes skips the two that do without them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// The run has not started.
     Ready,
+    /// The clients run their operations under faults.
     Load,
     /// All faults have healed, but the `cut_off` nodes are still partitioned.
     ConvergeWithout,
+    /// The auditor sends requests to the nodes that are not cut off.
     ServeWithout,
+    /// All nodes are healed, and must converge.
     Converge,
+    /// The auditor sends the final requests.
     Serve,
+    /// The cluster must converge again. Follow-up requests or a liveness probe lead back to `Serve`.
     Settle,
+    /// The run has completed or failed.
     Over,
 }
 
@@ -180,17 +164,17 @@ pub struct Run<'a, S: HasProperties> {
     /// Whether the front request has just succeeded, and is being repeated.
     is_repeating: bool,
     history: Vec<RecordedOperationOf<S>>,
-    /// Operation counts by action name and outcome. The name is empty unless the operation succeeded or timed out.
-    outcome_counts: Vec<((&'static str, &'static str), u64)>,
+    outcome_counts: Vec<OutcomeCount>,
     /// For each operation, the incarnation of the node that received it.
     incarnations: Vec<u32>,
     /// The operations that await a reply, as indices into the history.
     pending: Vec<usize>,
     faults: Vec<FaultState>,
-    /// The planned and aimed faults that have yet to begin, in time order. They bypass the event queue, where their order
-    /// among simultaneous events would depend on when they were chosen.
+    /// The planned and aimed faults that have yet to begin, in time order. They bypass the event queue, where their
+    /// order among simultaneous events would depend on when they were chosen.
     agenda: VecDeque<PlannedFault>,
     cut_off_is_down: bool,
+    /// The time without a reply after which a client sends its next request, if the plan pipelines them.
     pipeline_after_us: Option<u64>,
     /// The pending operations whose clients have moved on.
     pipelined: BTreeSet<usize>,
@@ -200,6 +184,7 @@ pub struct Run<'a, S: HasProperties> {
     answered: Vec<bool>,
     /// Whether the properties have been checked, and only the liveness probe remains.
     is_probing: bool,
+    /// The number of invocations and completions so far. It orders those of the same microsecond in the history.
     logical_time: u64,
     phase: Phase,
     /// The time of the last healing, from which the convergence deadline counts.
@@ -221,21 +206,25 @@ impl<'a, S: HasProperties> Run<'a, S> {
 
     fn extended(scenario: &'a ScenarioOf<S>, extension: &Extension, keep_text: bool) -> Self {
         let operator = S::Operator::new(scenario);
-        let mut agenda = extension.faults.clone();
-        agenda.sort_by_key(|fault| fault.at_us);
-        let faults = scenario.faults.iter().map(|fault| {
-            FaultState::new(fault.kind.clone().into(), fault.for_ms.saturating_mul(1_000))
-        });
         let mut world = World::new(scenario, extension, &operator.birth(), Log::new(keep_text));
         world.has_fixed_nodes = !S::Operator::ADDS_NODES;
         if keep_text {
             world.network.record_fates();
         }
+
+        // The scenario's faults have their states from the start. A planned fault gets one when it begins.
+        let faults = scenario.faults.iter().map(|fault| {
+            FaultState::new(fault.kind.clone().into(), fault.for_ms.saturating_mul(1_000))
+        });
+        let mut agenda = extension.faults.clone();
+        agenda.sort_by_key(|fault| fault.at_us);
+
         let count = scenario.operations.iter().map(|op| op.client as usize + 1).max().unwrap_or(0);
         let mut clients = vec![VecDeque::new(); count];
         for (index, operation) in scenario.operations.iter().enumerate() {
             clients[operation.client as usize].push_back(index);
         }
+
         Self {
             scenario,
             world,
@@ -267,7 +256,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
     }
 
     /// Sets further settings, for a system whose setup cannot hold them. A node reads them with
-    /// [`Io::tuning`](crate::system::Io::tuning).
+    /// [`Io::tuning`](crate::low_level::system::Io::tuning).
     pub fn tune(&mut self, tuning: impl Any) {
         self.world.tuning = Some(Rc::new(tuning));
     }
@@ -292,6 +281,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
         if self.phase == Phase::Ready {
             self.begin();
         }
+
         let at = self.world.next_at().filter(|_| self.phase != Phase::Over)?;
         Some(self.agenda.front().map_or(at, |fault| fault.at_us.min(at)))
     }
@@ -311,6 +301,8 @@ impl<'a, S: HasProperties> Run<'a, S> {
     /// Processes all events that are scheduled for the time `at`.
     pub fn advance(&mut self, at: u64) {
         while self.phase != Phase::Over {
+            // Take one event. A fault of the agenda precedes the queued events of the same time. The world handles an
+            // event for a node itself, and passes a wake-up back.
             if let Some(fault) = self.agenda.pop_front_if(|fault| fault.at_us == at) {
                 self.planned_fault_begins(fault);
             } else if self.world.next_at() != Some(at) {
@@ -318,12 +310,16 @@ impl<'a, S: HasProperties> Run<'a, S> {
             } else if let Some(Turn::Wake(wake)) = self.world.process_next() {
                 self.handle_wake(wake);
             }
+
+            // The world cannot reach the clients or the operator, so it leaves them the consequences of the event.
+            // Replies come first: a process that replies and then exits has still completed the operation.
             if !self.world.answers.is_empty() {
                 self.handle_replies();
             }
             if !self.world.exited.is_empty() || !self.world.damaged.is_empty() {
                 self.handle_exits();
             }
+
             self.schedule_aimed_faults();
             if let Some(violation) = &self.world.violated {
                 self.fail(violation.clone());
@@ -333,61 +329,15 @@ impl<'a, S: HasProperties> Run<'a, S> {
 
     /// Handles processes that exited on their own or found their journals corrupt.
     fn handle_exits(&mut self) {
-        for (node, ending) in std::mem::take(&mut self.world.exited) {
-            self.on_exit(node, ending);
+        for (node, kind) in std::mem::take(&mut self.world.exited) {
+            self.on_exit(node, kind);
         }
         for (node, readable) in std::mem::take(&mut self.world.damaged) {
             self.on_corrupt_journal(node, readable);
         }
     }
 
-    /// Describes a node that the scenario needs and does not have, if there is one.
-    fn missing_node(&self) -> Option<String> {
-        if self.world.hosts.nodes().next().is_none() {
-            return Some("the scenario has no nodes".into());
-        }
-        let operations = self.scenario.operations.iter().map(|operation| operation.node);
-        let kinds = self
-            .faults
-            .iter()
-            .map(|fault| &fault.kind)
-            .chain(self.agenda.iter().map(|fault| &fault.kind));
-        let mut named = operations.chain(kinds.flat_map(PlannedKind::nodes));
-        let is_missing = |node: &u32| self.world.hosts.get(*node).is_none();
-        let node = self.world.has_fixed_nodes.then(|| named.find(is_missing))??;
-        Some(format!("the scenario refers to n{node}, which does not exist"))
-    }
-
-    fn begin(&mut self) {
-        self.enter(Phase::Load, "load");
-        if let Some(message) = self.missing_node() {
-            return self.fail(Violation::new(MISUSE, message));
-        }
-        if !self.scenario.script.is_empty() {
-            self.world.begin_script();
-            self.clients.clear();
-            self.world.wake(1, Wake::Script(0));
-        }
-        self.begin_initial_faults();
-        for node in self.world.hosts.nodes() {
-            self.world.start(node);
-        }
-
-        self.world.stale = self.scenario.stale;
-        for client in 0..self.clients.len() {
-            self.schedule(client);
-        }
-        for (index, fault) in self.scenario.faults.iter().enumerate() {
-            self.world.wake(fault.at_ms * 1_000, Wake::FaultBegins(index));
-        }
-        if let Some(at) = self.operator.first_look() {
-            self.world.wake(at, Wake::Operator);
-        }
-        if !self.control.heals_on_demand {
-            self.world.wake(self.scenario.heal_at_ms * 1_000, Wake::Phase);
-        }
-    }
-
+    /// Acts on a wake-up that the run has scheduled for itself.
     fn handle_wake(&mut self, wake: Wake) {
         match wake {
             Wake::Client(client) => self.invoke_next(client),
@@ -403,6 +353,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
                     self.fail_permanently(node);
                 }
             }
+            // Each phase schedules its own next wake-up, whose meaning therefore depends on the phase.
             Wake::Phase => match self.phase {
                 Phase::Load => self.heal(),
                 Phase::ConvergeWithout | Phase::Converge | Phase::Settle => {
@@ -420,6 +371,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
         self.world.record(&Event::Phase(name));
     }
 
+    /// Ends the run. Only the first violation is kept.
     pub(crate) fn fail(&mut self, violation: Violation) {
         self.violation.get_or_insert(violation);
         self.phase = Phase::Over;
@@ -430,6 +382,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
         let flapped = self.faults.iter().filter(|fault| fault.has_flapped);
         let flapped: Vec<_> = flapped.filter_map(|fault| fault.kind.basic()).collect();
         self.operator.over(&mut self.world, &flapped);
+
         if self.violation.is_none() {
             let evidence = S::evidence(self.scenario, &self.world, &self.operator, &self.history);
             self.violation = S::check_properties(&evidence, &self.history, &mut self.world.tally);
@@ -439,16 +392,20 @@ impl<'a, S: HasProperties> Run<'a, S> {
     /// Finishes the run, checks its properties, and returns the verdict.
     pub fn close(mut self) -> Verdict<S> {
         self.violation = self.violation.take().or_else(|| self.never_answered());
+
         self.world.close();
-        for ((name, outcome), count) in &self.outcome_counts {
-            let name = format!("{name} {outcome}").trim_start().to_string();
+        for OutcomeCount { action, outcome, count } in &self.outcome_counts {
+            let name = format!("{action} {outcome}").trim_start().to_string();
             self.world.tally.add_many(Topic::Operation, name, *count);
         }
+
+        // A run with a liveness probe has checked its properties before the probe.
         if !self.is_probing {
             self.check_properties();
         }
         let key = self.violation.as_ref().and_then(|violation| violation.key.as_deref());
         let held = key.map(|key| S::held(&self.world, &self.operator, key)).unwrap_or_default();
+
         let simulated_us = self.world.at();
         let World { log, tally, trace, mut network, .. } = self.world;
         let hash = log.hash();

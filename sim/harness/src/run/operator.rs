@@ -19,7 +19,8 @@ pub trait HasOperator: HasInvariants {
 
 /// The simulated administrator of a cluster.
 pub trait Operator<S: HasInvariants>: Sized {
-    /// Whether the operator may start further nodes. If not, a message to a node that does not exist is reported as misuse.
+    /// Whether the operator may start further nodes. If not, a message to a node that does not exist is reported as
+    /// misuse.
     const ADDS_NODES: bool = true;
     /// Whether to probe the cluster if [`Operator::audit`] is empty: after the properties are checked, one of the
     /// scenario's operations is repeated, and some node must reply to it.
@@ -37,10 +38,10 @@ pub trait Operator<S: HasInvariants>: Sized {
         None
     }
 
-    /// Polls the cluster and performs the operations that are due. `is_partitioned` is true during a partition. Returns the
-    /// nodes that fail permanently now. Call [`World::wake_operator`] to schedule the next poll.
-    fn look(&mut self, world: &mut World<S>, is_parted: bool) -> Vec<u32> {
-        let _ = (world, is_parted);
+    /// Polls the cluster and performs the operations that are due. `is_partitioned` is true during a partition. Returns
+    /// the nodes that fail permanently now. Call [`World::wake_operator`] to schedule the next poll.
+    fn look(&mut self, world: &mut World<S>, is_partitioned: bool) -> Vec<u32> {
+        let _ = (world, is_partitioned);
         Vec::new()
     }
 
@@ -71,7 +72,8 @@ pub trait Operator<S: HasInvariants>: Sized {
         let _ = (world, kind);
     }
 
-    /// Called when a fault begins that the scenario does not list. If its kind is basic, [`Operator::fault_began`] follows.
+    /// Called when a fault begins that the scenario does not list. If its kind is basic, [`Operator::fault_began`]
+    /// follows.
     fn planned_fault_began(&mut self, fault: &PlannedFault) {
         let _ = fault;
     }
@@ -132,8 +134,8 @@ pub trait Operator<S: HasInvariants>: Sized {
         true
     }
 
-    /// Returns whether a failed audit request is retried at the next node, as a client would to find a leader. By default
-    /// it is retried at the same node.
+    /// Returns whether a failed audit request is retried at the next node, as a client would to find a leader. By
+    /// default it is retried at the same node.
     fn any_node_may_serve(&self) -> bool {
         false
     }

@@ -55,9 +55,11 @@ pub trait Property<E>: VariantArray + Copy + 'static {
 
 /// Checks all properties. Returns the first violation, with the names of any other violated properties.
 pub fn check_properties<E, P: Property<E>>(evidence: &E, tally: &mut Tally) -> Option<Violation> {
-    let mut violated: Vec<Violation> =
+    let violations: Vec<Violation> =
         P::VARIANTS.iter().filter_map(|property| property.judge(evidence, tally).err()).collect();
-    let also = violated.iter().skip(1).map(|other| other.property).collect();
-    violated.truncate(1);
-    violated.pop().map(|first| Violation { also, ..first })
+
+    let mut violations = violations.into_iter();
+    let first = violations.next()?;
+    let also = violations.map(|other| other.property).collect();
+    Some(Violation { also, ..first })
 }

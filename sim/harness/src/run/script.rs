@@ -17,6 +17,7 @@ impl<S: HasProperties> Run<'_, S> {
             self.world.end_script();
             return;
         };
+
         self.world.record(&Event::Script(at, step));
         match step {
             ScriptStep::Ask(index) => {
@@ -39,6 +40,7 @@ impl<S: HasProperties> Run<'_, S> {
                 }
             }
         }
+
         self.world.wake(self.world.at() + 1, Wake::Script(at + 1));
     }
 }

@@ -1,11 +1,11 @@
 //! Aimed faults: those that hit a node right after a step of a rare kind, such as a vote, an election or a commit.
 //!
-//! Faults at random times seldom fall into the short window after such a step. The kind of a step is a hash of the variant
-//! names in its input, messages and journal entries, so the system need not say which steps matter. A segment of a
-//! stream counts by its port, direction, size and first bytes.
+//! Faults at random times seldom fall into the short window after such a step. The kind of a step is a hash of the
+//! variant names in its input, messages and journal entries, so the system need not say which steps matter. A segment
+//! of a stream counts by its port, direction, size and first bytes.
 //!
-//! A run may also hold copies of the messages of rare steps, and deliver them right after a later rare step of their receiver.
-//! A reply from an earlier term then meets the next election.
+//! A run may also hold copies of the messages of rare steps, and deliver them right after a later rare step of their
+//! receiver. A reply from an earlier term then meets the next election.
 
 use std::{
     collections::BTreeMap,
@@ -62,8 +62,8 @@ pub(crate) struct Aim {
     /// Whether the current step has received a message, and how many it sends.
     has_received: bool,
     sent: u32,
-    /// For each kind, its number of steps, and whether this run targets it.
-    kinds: FxHashMap<u64, (u64, bool)>,
+    kinds: FxHashMap<u64, KindStats>,
+    /// The numbers of steps observed, and of faults aimed.
     steps: u64,
     faults: u64,
     duplicates: Duplicates,
@@ -71,6 +71,14 @@ pub(crate) struct Aim {
     pub(super) wanted_copies: Vec<CopyKey>,
     /// The faults that the run has yet to schedule.
     pub(crate) chosen: Vec<PlannedFault>,
+}
+
+/// What a run knows of one kind of step.
+struct KindStats {
+    /// The number of steps of this kind so far.
+    count: u64,
+    /// Whether this run aims at the kind. It is drawn at the first such step.
+    is_target: bool,
 }
 
 /// The choice of late duplicates.
@@ -86,22 +94,23 @@ struct Duplicates {
 
 impl Aim {
     pub(crate) fn new(seed: u64, nodes: u32, aiming: &Aiming) -> Option<Self> {
-        aiming.is_active().then(|| Self {
-            scope: aiming.scope.clone().unwrap_or(AimScope {
-                servers: u32::MAX,
-                group: 1..=nodes,
-                clients: 0..0,
-            }),
-            duplicates: Duplicates {
-                random: Random::new(seed, "late duplicates"),
-                sent: BTreeMap::new(),
-                held: BTreeMap::new(),
-                copied: 0,
-                delivered: 0,
-            },
-            wanted_copies: Vec::new(),
+        if !aiming.is_active() {
+            return None;
+        }
+
+        let all_nodes = AimScope { servers: u32::MAX, group: 1..=nodes, clients: 0..0 };
+        let duplicates = Duplicates {
+            random: Random::new(seed, "late duplicates"),
+            sent: BTreeMap::new(),
+            held: BTreeMap::new(),
+            copied: 0,
+            delivered: 0,
+        };
+
+        Some(Self {
             random: Random::new(seed, "aim"),
             aiming: aiming.clone(),
+            scope: aiming.scope.clone().unwrap_or(all_nodes),
             text: String::new(),
             features: Vec::new(),
             has_received: false,
@@ -109,6 +118,8 @@ impl Aim {
             kinds: FxHashMap::default(),
             steps: 0,
             faults: 0,
+            duplicates,
+            wanted_copies: Vec::new(),
             chosen: Vec::new(),
         })
     }
@@ -118,11 +129,13 @@ impl Aim {
     pub(super) fn observe(&mut self, role: &str, value: &dyn Debug) -> u64 {
         self.text.clear();
         let _ = write!(self.text, "{value:?}");
+
         let mut hasher = FxHasher::default();
         role.hash(&mut hasher);
         for name in variants::names(&self.text).take(NAMES) {
             name.hash(&mut hasher);
         }
+
         self.features.push(hasher.finish());
         hasher.finish()
     }
@@ -171,35 +184,39 @@ impl Aim {
 
     /// Ends a step of `node` at the time `at`, and may aim a fault at it.
     pub(super) fn end_step(&mut self, at: u64, node: u32, has_effect: bool, is_unsynced: bool) {
+        // A message that makes a node send to the rest of its group has probably completed a quorum.
         let group = &self.scope.group;
         let is_broadcast = self.has_received && self.sent + group.start() >= *group.end();
         self.has_received = false;
         self.sent = 0;
+
         if node > self.scope.servers || at < self.aiming.from_us {
             self.features.clear();
             self.duplicates.sent.clear();
             return;
         }
 
+        // The kind depends on the set of features, and not on their order or on how often each occurs.
         self.features.sort_unstable();
         self.features.dedup();
         let kind = FxBuildHasher.hash_one(&self.features);
         self.features.clear();
         self.steps += 1;
 
-        let (count, is_target) = self
-            .kinds
-            .entry(kind)
-            .or_insert_with(|| (0, self.random.random_range(0..100) < self.aiming.target_percent));
-        *count += 1;
-        let is_target = if self.aiming.targets_broadcasts { is_broadcast } else { *is_target };
+        let stats = self.kinds.entry(kind).or_insert_with(|| KindStats {
+            count: 0,
+            is_target: self.random.random_range(0..100) < self.aiming.target_percent,
+        });
+        stats.count += 1;
+        let is_target = if self.aiming.targets_broadcasts { is_broadcast } else { stats.is_target };
         if !has_effect {
             return;
         }
 
         // The weight falls steeply, so that heartbeats attract next to nothing. `powi` may differ between platforms.
-        let rarity = ((self.steps + PRIOR_STEPS) as f64 * RARE_SHARE / *count as f64).min(1.0);
+        let rarity = ((self.steps + PRIOR_STEPS) as f64 * RARE_SHARE / stats.count as f64).min(1.0);
         let weight = rarity * rarity * rarity * rarity;
+
         if self.aiming.duplicate_percent > 0 {
             if is_broadcast || !self.aiming.targets_broadcasts {
                 self.deliver_copies(at, node, weight);
@@ -217,13 +234,15 @@ impl Aim {
     /// May crash, pause or isolate a node after its step.
     fn hit_node(&mut self, at: u64, node: u32, weight: f64, is_unsynced: bool) {
         let Aiming { faults, hit_percent, interval_us, .. } = &self.aiming;
+        // Beyond an initial burst, the run earns one fault for each interval.
         if self.faults >= BURST + at / interval_us || self.is_spent() {
             return;
         }
 
         let name = faults[self.random.random_range(0..faults.len())];
-        let least = if is_unsynced && name == FaultName::Crash { UNSYNCED_WEIGHT } else { 0.0 };
-        if !self.random.random_bool(weight.max(least) * f64::from(*hit_percent) / 100.0) {
+        let min_weight =
+            if is_unsynced && name == FaultName::Crash { UNSYNCED_WEIGHT } else { 0.0 };
+        if !self.random.random_bool(weight.max(min_weight) * f64::from(*hit_percent) / 100.0) {
             return;
         }
 
@@ -247,8 +266,8 @@ impl Aim {
             && self.faults < at / self.aiming.interval_us
     }
 
-    /// May crash the nodes that have `unsynced` entries after a reply of `node`, and isolate that node. The reply is then
-    /// wrong if it has relied on an entry that is lost.
+    /// May crash the nodes that have `unsynced` entries after a reply of `node`, and isolate that node. The reply is
+    /// then wrong if it has relied on an entry that is lost.
     pub(super) fn cut_power(&mut self, at: u64, node: u32, unsynced: Vec<u32>) {
         if unsynced.is_empty() || !self.random.random_bool(0.5) {
             return;
@@ -304,9 +323,9 @@ impl Aim {
             if *delivered >= at / DUPLICATE_INTERVAL_US || !random.random_bool(chance) {
                 continue;
             }
-            for (&from, &sent_us) in
-                senders.iter().filter(|(_, sent_us)| **sent_us + MIN_AGE_US <= at)
-            {
+
+            let old_enough = senders.iter().filter(|(_, sent_us)| **sent_us + MIN_AGE_US <= at);
+            for (&from, &sent_us) in old_enough {
                 *delivered += 1;
                 let kind = PlannedKind::LateDuplicate { from, to, sent_us };
                 self.chosen.push(PlannedFault::new(at + 1, 0, kind));

@@ -14,6 +14,7 @@ impl<S: HasInvariants> World<S> {
         if !self.log.keeps_text() && !logs_entries {
             return;
         }
+
         let Some(host) = self.hosts.get(node) else { return };
         let shared = host.io.0.borrow();
         for (position, entry) in (from as u64 + 1..).zip(shared.journal.since(from)) {
@@ -35,6 +36,7 @@ impl<S: HasInvariants> World<S> {
         if fate != Fate::Lost && S::summarize_segment(message).is_some_and(|it| it.is_control) {
             return;
         }
+
         if !S::is_told(message) {
             // The log left this message out of the story, which needs it after all.
             self.log.tell(self.at, || StoryEvent::Sent(id, from, to, message.clone(), fate));

@@ -31,7 +31,7 @@ use crate::{
         host::{CrashPoint, Host, Hosts},
         invariant::{HasInvariants, Invariant as _, StepContext},
         network::{Endpoint, SimNetwork},
-        own_disk::{CrashKind, DiskFaults, Storage},
+        own_disk::{CrashKind, DiskFaults},
         queue::{Queue, QueuedEvent, Wake, waiting::Pending},
     },
 };
@@ -54,6 +54,7 @@ pub type Meter<S> = Box<dyn FnMut(u64, &<S as System>::Message)>;
 
 /// The simulated cluster and its environment.
 pub struct World<S: HasInvariants> {
+    /// The simulated time, in microseconds since the run began.
     pub(super) at: u64,
     pub(super) queue: Queue<S>,
     /// The nodes and their journals.
@@ -61,6 +62,7 @@ pub struct World<S: HasInvariants> {
     pub(super) setup: S::Setup,
     /// The network between nodes.
     pub(crate) network: SimNetwork,
+    /// The source of fsync latencies.
     pub(super) disks: Random,
     /// The fault injector for the disks, if the system has its own journal.
     pub(super) disk_faults: Option<DiskFaults>,
@@ -74,6 +76,7 @@ pub struct World<S: HasInvariants> {
     pub log: Log<S>,
     /// The run's counters.
     pub tally: Tally,
+    /// The counters of the hot path, which [`Self::close`] moves into the tally.
     counted: [u64; MessageCounter::VARIANTS.len()],
     pub(super) notes: HotCounters,
     pub(super) events: HotCounters,
@@ -99,6 +102,7 @@ pub struct World<S: HasInvariants> {
     pub(crate) trace: Option<Vec<RecordedStep<S>>>,
     /// The callback for sent messages, if any.
     pub(crate) meter: Option<Meter<S>>,
+    /// The value that nodes read with `Io::tuning`.
     pub(crate) tuning: Option<Rc<dyn Any>>,
     /// The source of aimed faults, until the run heals.
     pub(crate) aim: Option<Aim>,
@@ -130,6 +134,7 @@ impl<S: HasInvariants> World<S> {
             host
         };
         let (watch, violated) = S::Watch::new(setup, birth);
+
         Self {
             at: 0,
             queue: Queue::default(),
@@ -184,11 +189,15 @@ impl<S: HasInvariants> World<S> {
         self.queue.next_at()
     }
 
-    /// Processes the next event.
+    /// Processes the next event, which is one turn of the event loop. Returns `None` if the queue is empty.
     pub(crate) fn process_next(&mut self) -> Option<Turn> {
+        // Nothing happens between events, so the time jumps to the next one.
         self.at = self.queue.next_at()?;
+
         match self.queue.take() {
+            // Clients, faults and phases are the run's concern.
             QueuedEvent::Wake(wake) => return Some(Turn::Wake(wake)),
+            // A clogged link or a stalled fsync holds the event back until that fault ends.
             due if self.is_stalled(&due) => self.stalled.push(due),
             due => self.dispatch(due),
         }
@@ -210,11 +219,16 @@ impl<S: HasInvariants> World<S> {
         self.network.heal();
         self.network.bounds_latency = self.setup.bounds_healed_latency();
         self.stale = None;
+
         for volume in self.hosts.nodes().filter_map(|node| self.volume(node)) {
             volume.heal();
         }
-        self.disk_faults.iter_mut().for_each(DiskFaults::heal);
-        self.hosts.0.iter_mut().filter_map(|host| host.storage.as_mut()).for_each(Storage::heal);
+        if let Some(faults) = &mut self.disk_faults {
+            faults.heal();
+        }
+        for storage in self.hosts.0.iter_mut().filter_map(|host| host.storage.as_mut()) {
+            storage.heal();
+        }
     }
 
     /// Schedules a wake-up of the run.
@@ -222,7 +236,7 @@ impl<S: HasInvariants> World<S> {
         self.queue.push(at, QueuedEvent::Wake(wake));
     }
 
-    /// Schedules a call to [`crate::operator::Operator::look`] at the time `at`.
+    /// Schedules a call to [`Operator::look`](crate::low_level::operator::Operator::look) at the time `at`.
     pub fn wake_operator(&mut self, at: u64) {
         self.wake(at, Wake::Operator);
     }
@@ -266,11 +280,11 @@ impl<S: HasInvariants> World<S> {
     /// Runs a check with the invariant checker. Only the first violation is kept.
     pub fn look(
         &mut self,
-        look: impl FnOnce(&mut S::Watch, &mut StepContext<'_, S>) -> Result<(), Violation>,
+        check: impl FnOnce(&mut S::Watch, &mut StepContext<'_, S>) -> Result<(), Violation>,
     ) {
         let Self { at, setup, hosts, tally, log, .. } = self;
-        let mut scene = StepContext { at_us: *at, setup, hosts, tally, log };
-        if let Err(violation) = look(&mut self.watch, &mut scene) {
+        let mut context = StepContext { at_us: *at, setup, hosts, tally, log };
+        if let Err(violation) = check(&mut self.watch, &mut context) {
             self.violated.get_or_insert(violation);
         }
     }
@@ -286,6 +300,7 @@ impl<S: HasInvariants> World<S> {
             | QueuedEvent::Change { node, .. } => *node,
             QueuedEvent::Wake(_) => unreachable!("wake-ups are not delivered to nodes"),
         };
+
         let Some(host) = self.host(node) else {
             // The receiver is a member whose process has not started yet.
             match due {
@@ -300,12 +315,15 @@ impl<S: HasInvariants> World<S> {
             }
             return;
         };
+
+        // A paused process loses nothing. It receives its backlog, in order, when it resumes.
         let starts = host.starts;
         let is_running = host.node.is_some();
         if is_running && host.paused > 0 {
             host.backlog.push(due);
             return;
         }
+
         self.deliver(due, starts, is_running);
     }
 
@@ -313,12 +331,17 @@ impl<S: HasInvariants> World<S> {
     #[inline]
     fn deliver(&mut self, due: QueuedEvent<S>, starts: u32, is_running: bool) {
         match due {
+            // Even the end of a node that is down must count the reset, or its connection would stay cut.
             QueuedEvent::Disconnected { node, peer, resets } => {
                 self.disconnected(node, peer, resets)
             }
+            // A reset drops the messages that were in flight. They are still queued, so they are dropped here.
             QueuedEvent::Arrive { from, to, id, .. } if self.is_reset(from, to, id) => {
                 self.count(MessageCounter::Cut)
             }
+
+            // A message to a node that is down is lost, but its sender may notice: an ordered link resets, and a kernel
+            // that has outlived the process may refuse the segment.
             QueuedEvent::Arrive { from, to, id, message } if !is_running => {
                 self.reset(from, to);
                 self.count(MessageCounter::Nowhere);
@@ -326,6 +349,8 @@ impl<S: HasInvariants> World<S> {
                 self.refuse(to, from, &message);
             }
             _ if !is_running => {}
+
+            // The node is running, so the event becomes the input of a step.
             QueuedEvent::Arrive { to, from, id, message } => {
                 self.count(MessageCounter::Delivered);
                 self.record(&Event::Arrived(id, to));
@@ -348,6 +373,7 @@ impl<S: HasInvariants> World<S> {
                 self.record(&Event::Changed(node, &*change));
                 self.step(node, Input::Change(*change));
             }
+
             // The event belongs to an earlier incarnation.
             QueuedEvent::Timer { .. }
             | QueuedEvent::Synced { .. }
@@ -356,10 +382,14 @@ impl<S: HasInvariants> World<S> {
         }
     }
 
+    /// Completes the fsync that a node has in progress, and notifies the node.
     fn synced(&mut self, node: u32) {
+        // A system's own journal is fsynced only once the latency has passed, so an earlier crash finds it unsynced.
         if !self.sync_journal(node) {
             return;
         }
+
+        // Only the entries that existed when the fsync began become durable.
         let Some(host) = self.host(node) else { return };
         let (before, durable) = {
             let mut shared = host.io.0.borrow_mut();
@@ -367,19 +397,27 @@ impl<S: HasInvariants> World<S> {
             shared.journal.end_sync();
             (before, shared.journal.durable())
         };
+
+        // The invariants see the durable entries before the node can act on them.
         let to_index = |n: u64| usize::try_from(n).expect("fits in usize");
-        self.look(|watch, scene| watch.synced(scene, node, to_index(before), to_index(durable)));
+        self.look(|checker, context| {
+            checker.synced(context, node, to_index(before), to_index(durable))
+        });
         self.record(&Event::Synced(node, durable));
         self.log.annotate(self.at, || Annotation::Fsync { node, upto: durable });
+
         self.step(node, Input::Durable(durable));
         self.schedule_idle_check(node);
     }
 
+    /// Sends a message: decides its fate, and queues each of its arrivals.
     pub(super) fn send(&mut self, from: u32, to: u32, message: S::Message) {
         if self.has_fixed_nodes && self.hosts.get(to).is_none() {
             let message = format!("n{from} sent a message to n{to}, which does not exist");
             self.violated.get_or_insert(Violation::new(MISUSE, message));
         }
+
+        // A message's id is its position among all messages of the run.
         self.sent += 1;
         let is_control = S::summarize_segment(&message).is_some_and(|segment| segment.is_control);
         self.sent_by_nodes += u64::from(!is_control);
@@ -388,16 +426,22 @@ impl<S: HasInvariants> World<S> {
         }
         let id = self.sent;
         self.copies.record(from, to, self.at, &message);
+
+        // Under a script nothing is left to chance: the message waits for a step that names it.
         if let Some(pending) = &mut self.pending {
             pending.message(id, from, to, message.clone());
             self.record(&Event::Sent(id, from, to, &message, Fate::Waits));
             return;
         }
+
+        // The stale node gets no news, whatever the state of its links. Otherwise the network decides.
         let withheld = self.stale == Some(to) && S::is_news(&message);
         let fate = if withheld { Fate::Cut } else { self.network.fate(from, to) };
         let fate = self.fate_in_order(from, to, fate);
         self.record(&Event::Sent(id, from, to, &message, fate));
         self.annotate_fate(id, from, to, &message);
+
+        // Each message has its own delay, so a later one may overtake it, unless links are ordered.
         let at = self.at;
         let arrive = |message| QueuedEvent::Arrive { to, from, id, message };
         match fate {

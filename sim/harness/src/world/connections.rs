@@ -1,7 +1,7 @@
 //! Ordered links, which behave like TCP connections.
 //!
-//! Messages arrive in order and at most once. The loss of one resets the connection: all that are in flight between the two
-//! nodes are dropped, and so are those that either sends until it is notified. The next message reconnects.
+//! Messages arrive in order and at most once. The loss of one resets the connection: all that are in flight between the
+//! two nodes are dropped, and so are those that either sends until it is notified. The next message reconnects.
 
 use crate::{
     events::annotation::Annotation,
@@ -18,8 +18,11 @@ impl<S: HasInvariants> World<S> {
     pub(super) fn fate_in_order(&mut self, from: u32, to: u32, fate: Fate) -> Fate {
         let Some(connections) = &mut self.connections else { return fate };
         let end = connections.entry((from, to)).or_default();
+
         match fate {
+            // The sender does not know of the reset yet, so it writes to a dead connection.
             _ if end.notified < end.resets => Fate::Cut,
+            // A message never overtakes an earlier one, and a duplicate is discarded.
             Fate::Arrives(after) | Fate::HeldBack(after) | Fate::Twice(after, _) => {
                 end.last_arrival_us = end.last_arrival_us.max(self.at + after);
                 Fate::Arrives(end.last_arrival_us - self.at)
@@ -40,6 +43,8 @@ impl<S: HasInvariants> World<S> {
     /// Resets the connection between two nodes, if links are ordered. Under a script, they are notified at once.
     pub(super) fn reset(&mut self, one: u32, other: u32) {
         let Some(connections) = &mut self.connections else { return };
+
+        // Ids ascend, so the latest id covers all messages in flight, without a search of the queue.
         let notifications = [(one, other), (other, one)].map(|(node, peer)| {
             let end = connections.entry((node, peer)).or_default();
             end.resets += 1;
@@ -48,6 +53,7 @@ impl<S: HasInvariants> World<S> {
             QueuedEvent::Disconnected { node, peer, resets: end.resets }
         });
         self.tally.add(Topic::Event, "connection reset");
+
         if let Some(pending) = &mut self.pending {
             pending.drop_between(one, other);
             for event in notifications {
@@ -66,6 +72,7 @@ impl<S: HasInvariants> World<S> {
         if let Some(connections) = &mut self.connections {
             connections.entry((node, peer)).or_default().notified = resets;
         }
+
         if self.hosts.node(node).is_some() {
             self.log.record_line(self.at, &format!("n{node} is disconnected from n{peer}"));
             let note = || Annotation::Note { node, text: format!("disconnected from n{peer}") };

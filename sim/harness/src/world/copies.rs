@@ -41,6 +41,8 @@ impl<M: Clone> Copies<M> {
         if self.0.is_empty() {
             return;
         }
+
+        // Each later message overwrites the copy, so that a key ends up with the last one up to its time.
         let key = |sent_us| CopyKey { from, to, sent_us };
         for (_, copy) in self.0.range_mut(key(at)..=key(u64::MAX)) {
             *copy = Some(message.clone());

@@ -52,7 +52,7 @@ impl<S: HasInvariants> World<S> {
 
     pub(super) fn corrupt_volume(&mut self, node: u32) {
         if let Some(damage) = self.volume(node).and_then(|volume| volume.corrupt()) {
-            self.tell_of_files(DISK, || format!("n{node}: {damage}"));
+            self.add_story_line(DISK, || format!("n{node}: {damage}"));
         }
     }
 
@@ -77,7 +77,7 @@ impl<S: HasInvariants> World<S> {
 
         self.log.record_digest(self.at, node, activity.hash, &activity.log);
         for line in &activity.story {
-            self.tell_of_files(FILE, || format!("n{node} {line}"));
+            self.add_story_line(FILE, || format!("n{node} {line}"));
         }
 
         if let Some(Strike { point, .. }) = activity.strike {
@@ -89,14 +89,14 @@ impl<S: HasInvariants> World<S> {
     pub(super) fn crash_volume(&mut self, node: u32, is_kill: bool) {
         let Some(volume) = self.volume(node) else { return };
         for line in volume.crash(is_kill) {
-            self.tell_of_files(DISK, || format!("n{node}'s power failure {line}"));
+            self.add_story_line(DISK, || format!("n{node}'s power failure {line}"));
         }
         if is_kill && volume.is_used() && self.hosts.node(node).is_some() {
-            self.tell_of_files(DISK, || format!("n{node}'s page cache outlives its process"));
+            self.add_story_line(DISK, || format!("n{node}'s page cache outlives its process"));
         }
     }
 
-    fn tell_of_files(&mut self, label: &'static str, text: impl FnOnce() -> String) {
+    fn add_story_line(&mut self, label: &'static str, text: impl FnOnce() -> String) {
         self.log.tell(self.at, || StoryEvent::Said(label, one_line(&text())));
     }
 }

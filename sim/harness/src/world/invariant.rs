@@ -40,8 +40,8 @@ pub trait Invariant<S: System>: Sized {
     /// # Errors
     ///
     /// Returns the violation if an invariant does not hold.
-    fn started(&mut self, scene: &mut StepContext<'_, S>, node: u32) -> Result<(), Violation> {
-        let _ = (scene, node);
+    fn started(&mut self, context: &mut StepContext<'_, S>, node: u32) -> Result<(), Violation> {
+        let _ = (context, node);
         Ok(())
     }
 
@@ -52,11 +52,11 @@ pub trait Invariant<S: System>: Sized {
     /// Returns the violation if an invariant does not hold.
     fn stepped(
         &mut self,
-        scene: &mut StepContext<'_, S>,
+        context: &mut StepContext<'_, S>,
         node: u32,
         from: usize,
     ) -> Result<(), Violation> {
-        let _ = (scene, node, from);
+        let _ = (context, node, from);
         Ok(())
     }
 
@@ -67,27 +67,27 @@ pub trait Invariant<S: System>: Sized {
     /// Returns the violation if an invariant does not hold.
     fn synced(
         &mut self,
-        scene: &mut StepContext<'_, S>,
+        context: &mut StepContext<'_, S>,
         node: u32,
         from: usize,
         upto: usize,
     ) -> Result<(), Violation> {
-        let _ = (scene, node, from, upto);
+        let _ = (context, node, from, upto);
         Ok(())
     }
 
-    /// Checks the successful result with which the operation `done` is about to complete.
+    /// Checks the successful result with which `operation` is about to complete.
     ///
     /// # Errors
     ///
     /// Returns the violation if an invariant does not hold.
     fn answered(
         &mut self,
-        scene: &mut StepContext<'_, S>,
-        done: &RecordedOperationOf<S>,
+        context: &mut StepContext<'_, S>,
+        operation: &RecordedOperationOf<S>,
         answer: &S::Answer,
     ) -> Result<(), Violation> {
-        let _ = (scene, done, answer);
+        let _ = (context, operation, answer);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     world::{
         cluster::World,
         invariant::{HasInvariants, Invariant as _},
-        own_disk::{CrashKind, DiskFaults, Storage},
+        own_disk::{CrashKind, DiskFaults, JournalWrite, Storage},
         queue::QueuedEvent,
     },
 };
@@ -24,10 +24,13 @@ impl<S: HasInvariants> World<S> {
     pub(super) fn open_journal(&mut self, id: u32) -> Option<Vec<S::Entry>> {
         let disk = self.host(id)?.storage.as_ref()?.disk.clone();
         let is_new = disk.names().is_ok_and(|names| names.is_empty());
+
+        // Recovery must itself survive a power failure, so the disk may stop after a few changes.
         let faults = self.disk_faults.as_mut().filter(|_| !is_new);
         let is_interrupted = faults.is_some_and(|faults| faults.before_start(&disk));
         let opened = S::open_journal(&self.setup, id, disk.clone(), &mut self.tally);
         disk.go_on();
+
         match opened {
             Ok(opened) => self.check_recovery(id, opened, is_new),
             Err(OpenError::Failed(_)) if is_interrupted => {
@@ -39,6 +42,7 @@ impl<S: HasInvariants> World<S> {
                 self.disk_failed(id, &error);
                 None
             }
+            // Corruption is a legitimate finding only if the harness has caused it.
             Err(OpenError::Damaged(_, readable)) if self.hosts.is_rotten(id) => {
                 self.record_journal_event(id, Sometimes::Damaged);
                 self.damaged.push((id, readable));
@@ -62,13 +66,13 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Corrupts the disk of a stopped node.
-    pub(crate) fn rot(&mut self, id: u32) {
+    pub(crate) fn corrupt_disk(&mut self, id: u32) {
         let Some((storage, faults)) = self.storage(id) else { return };
         storage.is_corrupt = true;
         if faults.swap(&storage.disk) {
             self.tally.sometimes(Sometimes::Swapped)
         } else {
-            faults.rot(&storage.disk)
+            faults.flip_bits(&storage.disk)
         }
     }
 
@@ -114,6 +118,7 @@ impl<S: HasInvariants> World<S> {
         for entry in std::mem::take(&mut storage.salvaged) {
             journal.append(entry);
         }
+
         if journal.begin_sync() {
             storage.write(journal, tally)?;
             storage.sync()?;
@@ -131,6 +136,8 @@ impl<S: HasInvariants> World<S> {
         is_new: bool,
     ) -> Option<Vec<S::Entry>> {
         let host = self.host(id)?;
+
+        // First, find out how many of the appended entries the journal has recovered.
         let is_prefix = |found: &[S::Entry], length: u64| {
             let shared = host.io.0.borrow();
             let prefix = shared.journal.since(0).get(..length as usize);
@@ -138,6 +145,8 @@ impl<S: HasInvariants> World<S> {
         };
         let appended = host.io.0.borrow().journal.since(0).len() as u64;
         let (entries, upto) = host.storage.as_mut()?.opened(opened, appended, is_prefix);
+
+        // An fsync has promised the durable entries, so recovery must reach at least that far.
         let durable = host.io.0.borrow().journal.durable();
         if upto < durable {
             let message =
@@ -145,6 +154,8 @@ impl<S: HasInvariants> World<S> {
             self.violated.get_or_insert(Violation::new(S::DURABILITY, message));
             return None;
         }
+
+        // The reference journal drops the rest. What remains must be equivalent to the recovered entries.
         let (before, lost) = host.io.0.borrow_mut().journal.found(upto);
         let is_equivalent = S::says_the_same(&entries, host.io.0.borrow().journal.since(0));
         if !is_equivalent {
@@ -153,13 +164,17 @@ impl<S: HasInvariants> World<S> {
             self.violated.get_or_insert(Violation::new(S::DURABILITY, message));
             return None;
         }
+
+        // Unsynced entries that have survived are durable from here on, which the invariants must know.
         let to_index = |n: u64| usize::try_from(n).expect("fits in usize");
-        self.look(|watch, scene| watch.synced(scene, id, to_index(before), to_index(upto)));
+        self.look(|checker, context| checker.synced(context, id, to_index(before), to_index(upto)));
         self.record(&Event::Found(id, upto, lost));
+
         if is_new {
             let begun = self.write_salvaged(id);
             return begun.map_err(|error| self.disk_failed(id, &error)).ok();
         }
+
         self.tally.sometimes(Sometimes::Started);
         if self.storage(id).is_some_and(|(storage, _)| storage.is_full()) {
             self.tally.sometimes(Sometimes::StartedFull);
@@ -174,10 +189,10 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Stops the process that has a node's journal open.
-    pub(super) fn stop_journal(&mut self, id: u32, ending: CrashKind) {
+    pub(super) fn stop_journal(&mut self, id: u32, kind: CrashKind) {
         let Self { hosts, disk_faults: Some(faults), .. } = self else { return };
         if let Some(storage) = hosts.get_mut(id).and_then(|host| host.storage.as_mut()) {
-            storage.stop(ending, faults.random());
+            storage.stop(kind, faults.random());
         }
     }
 
@@ -189,6 +204,8 @@ impl<S: HasInvariants> World<S> {
         if !host.io.0.borrow().journal.needs_sync() {
             return false;
         }
+
+        // Compaction comes first, so that the live entries that the node appends again are part of this write.
         let entries_before = host.io.0.borrow().journal.len();
         let written = storage.tidy(S::live(node), tally).and_then(|to_rewrite| {
             for entry in &to_rewrite {
@@ -202,6 +219,7 @@ impl<S: HasInvariants> World<S> {
             }
             storage.write(&host.io.0.borrow().journal, tally)
         });
+
         let begun = written.map(|()| host.io.0.borrow_mut().journal.begin_sync());
         self.annotate_appends(id, entries_before);
         begun.unwrap_or_else(|error| {
@@ -214,6 +232,7 @@ impl<S: HasInvariants> World<S> {
     pub(super) fn sync_journal(&mut self, id: u32) -> bool {
         let Some((storage, faults)) = self.storage(id) else { return true };
         faults.before_sync(&storage.disk);
+
         match storage.sync() {
             Ok(()) => {
                 self.tally.sometimes(Sometimes::Synced);
@@ -236,7 +255,8 @@ impl<S: HasInvariants> World<S> {
     fn audit_fsync(&mut self, id: u32) -> Option<String> {
         let (storage, faults) = self.storage(id).filter(|(storage, _)| !storage.is_corrupt)?;
         let copy = faults.audit(&storage.disk)?;
-        let (mark, upto) = storage.last_write();
+        let JournalWrite { mark, upto } = storage.last_write();
+
         let opened = match S::open_journal(&self.setup, id, copy, &mut Tally::default()) {
             Ok(opened) => opened,
             Err(OpenError::Damaged(message, _)) => {
@@ -244,6 +264,7 @@ impl<S: HasInvariants> World<S> {
             }
             Err(OpenError::Failed(error)) => return Some(format!("it would not start: {error:?}")),
         };
+
         let appended = self.hosts.entries(id, 0)?;
         let is_intact =
             opened.mark >= mark && S::says_the_same(&opened.entries, &appended[..upto as usize]);
@@ -262,9 +283,11 @@ impl<S: HasInvariants> World<S> {
         let at = self.at;
         let is_scripted = self.pending.is_some();
         let Some(host) = self.host(id) else { return };
-        let (starts, entries) = (host.starts, host.io.0.borrow().journal.len());
-        let is_done = host.io.0.borrow().journal.durable() == entries as u64;
-        if host.storage.is_some() && is_done && !is_scripted {
+        let starts = host.starts;
+        let entries = host.io.0.borrow().journal.len();
+        let is_durable = host.io.0.borrow().journal.durable() == entries as u64;
+
+        if host.storage.is_some() && is_durable && !is_scripted {
             self.queue.push(at + IDLE_US, QueuedEvent::JournalIdle { node: id, starts, entries });
         }
     }
@@ -278,6 +301,8 @@ impl<S: HasInvariants> World<S> {
         if host.io.0.borrow().journal.len() != entries {
             return;
         }
+
+        // No entry is unsynced, so this is the empty write that records durability.
         let written = storage.write(&host.io.0.borrow().journal, tally);
         if let Err(error) = written.and_then(|()| storage.sync()) {
             self.disk_failed(id, &error);
@@ -286,24 +311,22 @@ impl<S: HasInvariants> World<S> {
 
     /// Draws the delay before a process that exited on its own restarts, in microseconds.
     pub(crate) fn restart_delay_us(&mut self) -> u64 {
-        let faults = self.disk_faults.as_mut();
-        faults.map_or(RESTART_DELAY_US.0, |faults| {
-            faults.random().random_range(RESTART_DELAY_US.0..RESTART_DELAY_US.1)
-        })
+        let (min, max) = RESTART_DELAY_US;
+        self.disk_faults.as_mut().map_or(min, |faults| faults.random().random_range(min..max))
     }
 
     /// Makes a node's process exit after a disk error.
     fn disk_failed(&mut self, id: u32, error: &Failed) {
-        if self.exited.iter().all(|(other, _)| *other != id) {
-            self.record_journal_event(
-                id,
-                match error {
-                    Failed::Full => Sometimes::FullDisk,
-                    Failed::Broken(_) => Sometimes::FailedSync,
-                },
-            );
-            self.exited.push((id, CrashKind::Process));
+        if self.is_exiting(id) {
+            return;
         }
+
+        let event = match error {
+            Failed::Full => Sometimes::FullDisk,
+            Failed::Broken(_) => Sometimes::FailedSync,
+        };
+        self.record_journal_event(id, event);
+        self.exited.push((id, CrashKind::Process));
     }
 
     /// Logs and counts a journal event.

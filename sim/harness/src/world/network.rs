@@ -27,6 +27,14 @@ pub(super) struct Endpoint {
     pub(super) last_arrival_us: u64,
 }
 
+/// The rates that faults add to those of every link, in thousandths.
+#[derive(Clone, Copy, Debug, Default)]
+struct ExtraRates {
+    loss: u32,
+    duplicate: u32,
+    reorder: u32,
+}
+
 /// The state of the simulated network, including its active faults.
 #[derive(Debug)]
 pub struct SimNetwork {
@@ -38,7 +46,7 @@ pub struct SimNetwork {
     islands: Vec<Vec<u32>>,
     /// The extra latency of each slow node, in microseconds.
     slow: BTreeMap<u32, u64>,
-    storm: (u32, u32, u32),
+    extra_rates: ExtraRates,
     /// The number of active long-tail faults.
     long_tails: u32,
     /// Whether the network has healed, after which no message is lost.
@@ -56,27 +64,19 @@ pub struct SimNetwork {
 impl SimNetwork {
     /// Creates a network with no active faults.
     pub fn new(spec: &Network, random: Random) -> Self {
-        let links = spec.links.iter().map(|(from, to, link)| ((*from, *to), *link)).collect();
-        let cuts = BTreeMap::new();
-        let islands = Vec::new();
-        let slow = BTreeMap::new();
-        let schedule = Schedule::new(spec.schedule.as_deref());
-        let default_link = spec.usual;
-        let storm = (0, 0, 0);
-        let is_healed = false;
         Self {
-            default_link,
-            links,
-            cuts,
-            islands,
-            slow,
-            storm,
+            default_link: spec.usual,
+            links: spec.links.iter().map(|(from, to, link)| ((*from, *to), *link)).collect(),
+            cuts: BTreeMap::new(),
+            islands: Vec::new(),
+            slow: BTreeMap::new(),
+            extra_rates: ExtraRates::default(),
             long_tails: 0,
-            is_healed,
+            is_healed: false,
             bounds_latency: false,
             is_audited: false,
             random,
-            schedule,
+            schedule: Schedule::new(spec.schedule.as_deref()),
             scheduled_fate: None,
         }
     }
@@ -128,8 +128,10 @@ impl SimNetwork {
     /// Adjusts the loss, duplication and reordering rates of every link by these amounts, in thousandths.
     pub fn storm(&mut self, loss: i64, duplicate: i64, reorder: i64) {
         let add = |to: u32, by: i64| u32::try_from((i64::from(to) + by).max(0)).unwrap_or(1_000);
-        let (l, d, r) = self.storm;
-        self.storm = (add(l, loss), add(d, duplicate), add(r, reorder));
+        let rates = &mut self.extra_rates;
+        rates.loss = add(rates.loss, loss);
+        rates.duplicate = add(rates.duplicate, duplicate);
+        rates.reorder = add(rates.reorder, reorder);
     }
 
     /// Adds (`on`) or removes one long-tail latency fault.
@@ -144,8 +146,9 @@ impl SimNetwork {
         self.schedule.overrides.clear();
         self.islands.clear();
         self.slow.clear();
-        self.storm = (0, 0, 0);
+        self.extra_rates = ExtraRates::default();
         self.long_tails = 0;
+
         self.default_link.loss = 0;
         for link in self.links.values_mut() {
             link.loss = 0;
@@ -155,12 +158,8 @@ impl SimNetwork {
 
     /// Returns the highest latency of a link without faults, in microseconds.
     pub(crate) fn max_latency_us(&self) -> u64 {
-        self.links
-            .values()
-            .chain([&self.default_link])
-            .map(|link| link.latency_us.1)
-            .max()
-            .unwrap_or(0)
+        let links = self.links.values().chain([&self.default_link]);
+        links.map(|&Link { latency_us: (_, max), .. }| max).max().unwrap_or(0)
     }
 
     /// Marks the start of the audit, whose requests must succeed. From now on, scheduled delays that only a fault could
@@ -184,29 +183,36 @@ impl SimNetwork {
         }
     }
 
+    /// Decides a fate without regard to `bounds_latency`.
     fn unbounded_fate(&mut self, from: u32, to: u32) -> Fate {
         let separates = |island: &Vec<u32>| island.contains(&from) != island.contains(&to);
         let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(separates);
+
         let link = self.links.get(&(from, to)).copied().unwrap_or(self.default_link);
         let slow = |node| self.slow.get(&node).copied().unwrap_or(0);
-        let extra = slow(from) + slow(to);
-        let min = link.latency_us.0;
-        let storm = self.storm;
+        let extra_us = slow(from) + slow(to);
+        let extra_rates = self.extra_rates;
         let has_tail = self.long_tails > 0;
+
+        // The draw is lazy: a message that is cut, or whose schedule is replayed, takes no random number.
         let random = &mut self.random;
         let mut draw = || {
             let tail = if has_tail { tail_us(link, random) } else { 0 };
-            by_chance(link, storm, extra + tail, random)
+            by_chance(link, extra_rates, extra_us + tail, random)
         };
         if self.schedule.is_unused() {
             return if is_cut { Fate::Cut } else { draw() };
         }
-        let fate = self.schedule.next((from, to), is_cut, draw);
+
+        let fate = self.schedule.next(from, to, is_cut, draw);
         // A shrunk run may heal earlier than the run in which this message was lost.
         let fate = fate.filter(|fate| !(self.is_healed && *fate == Fate::Lost));
         let fate = fate.filter(|fate| !self.is_audited || needs_no_fault(*fate, link));
         self.scheduled_fate = fate.filter(|_| !is_cut && self.schedule.is_replayed());
-        fate.unwrap_or(Fate::Arrives(extra + min))
+
+        // A message without a fate in the schedule arrives once, as early as it can.
+        let (min, _) = link.latency_us;
+        fate.unwrap_or(Fate::Arrives(extra_us + min))
     }
 
     /// Takes the fate of the latest message, if the replayed schedule decided it.
@@ -227,20 +233,21 @@ fn needs_no_fault(fate: Fate, link: Link) -> bool {
 
 /// Draws the extra latency of a long tail, from a Pareto distribution of shape 1.
 fn tail_us(link: Link, random: &mut Random) -> u64 {
+    let (_, max) = link.latency_us;
     let times = MAX_TAIL_FACTOR / random.random_range(1..=MAX_TAIL_FACTOR);
-    ((times - 1) * link.latency_us.1).min(MAX_TAIL_US)
+    ((times - 1) * max).min(MAX_TAIL_US)
 }
 
-/// Draws the fate of one message, given the extra rates in `storm` and the `extra` latency.
-fn by_chance(link: Link, storm: (u32, u32, u32), extra: u64, random: &mut Random) -> Fate {
-    let (loss, duplicate, reorder) = storm;
-    let (min, max) = link.latency_us;
+/// Draws the fate of one message, given the rates and the latency that faults add.
+fn by_chance(link: Link, extra_rates: ExtraRates, extra_us: u64, random: &mut Random) -> Fate {
+    let upto_lost = link.loss + extra_rates.loss;
+    let upto_twice = upto_lost + link.duplicate + extra_rates.duplicate;
+    let upto_held = upto_twice + link.reorder + extra_rates.reorder;
+
     // One draw selects the fate, and each fate then draws its own latencies.
     let roll = random.random_range(0..1_000);
-    let mut latency = || extra + random.random_range(min..=max);
-    let upto_lost = link.loss + loss;
-    let upto_twice = upto_lost + link.duplicate + duplicate;
-    let upto_held = upto_twice + link.reorder + reorder;
+    let (min, max) = link.latency_us;
+    let mut latency = || extra_us + random.random_range(min..=max);
     if roll < upto_lost {
         Fate::Lost
     } else if roll < upto_twice {
@@ -268,6 +275,7 @@ mod tests {
         let fates = [1, 3].map(|after| Sent { from: 1, to: 2, after, fate: Fate::HeldBack(900) });
         let mut plain = network(0);
         let mut planned = network(0).with_fates(&fates);
+
         for after in 0..4 {
             if after == 3 {
                 planned.heal();
@@ -277,7 +285,7 @@ mod tests {
         }
     }
 
-    /// Regression test: shrinking once turned an audit failure into a different one, caused by a slow node's delay.
+    /// Otherwise shrinking could turn an audit failure into a different one, caused by a slow node's delay.
     #[test]
     fn audit_ignores_scheduled_delays_of_faults() {
         let usual = Link { latency_us: (10, 20), loss: 0, duplicate: 0, reorder: 0 };
@@ -286,6 +294,7 @@ mod tests {
         let spec = Network { schedule: Some(sent.collect()), ..Network::of(usual) };
         let mut network = SimNetwork::new(&spec, Random::new(1, "network"));
         assert_eq!(network.fate(1, 2), Fate::Arrives(900));
+
         network.begin_audit();
         assert_eq!([(); 3].map(|()| network.fate(1, 2)), [10, 10, 20].map(Fate::Arrives));
     }
@@ -301,6 +310,7 @@ mod tests {
             matches!(network.fate(2, 1), Fate::Arrives(10..=20)),
             "the reverse direction is not cut"
         );
+
         network.cut(1, 2, false);
         assert!(matches!(network.fate(1, 2), Fate::Arrives(_)));
     }
@@ -312,6 +322,7 @@ mod tests {
         assert_eq!(network.fate(1, 9), Fate::Cut);
         assert_eq!(network.fate(9, 2), Fate::Cut);
         assert!(matches!(network.fate(1, 2), Fate::Arrives(_)));
+
         network.isolate(&[1, 2], false);
         assert!(matches!(network.fate(1, 9), Fate::Arrives(_)));
     }
@@ -322,6 +333,7 @@ mod tests {
         network.slow_down(1, 1_000);
         assert!(matches!(network.fate(1, 2), Fate::Arrives(1_010..=1_020)));
         assert!(matches!(network.fate(2, 1), Fate::Arrives(1_010..=1_020)));
+
         network.slow_down(1, -1_000);
         assert!(matches!(network.fate(1, 2), Fate::Arrives(10..=20)));
     }
@@ -333,11 +345,13 @@ mod tests {
             let fates = (0..10_000).map(|_| network.fate(1, 2));
             fates.filter(|fate| matches!(fate, Fate::Arrives(after) if *after > us)).count()
         };
+
         network.lengthen_tail(true);
         network.lengthen_tail(true);
         network.lengthen_tail(false);
         assert!((800..1_100).contains(&later_than(&mut network, 200)));
         assert!((60..140).contains(&later_than(&mut network, 2_000)));
+
         network.heal();
         assert_eq!(later_than(&mut network, 20), 0);
     }
@@ -347,9 +361,11 @@ mod tests {
         let mut network = network(100);
         network.storm(900, 0, 0);
         assert_eq!(network.fate(1, 2), Fate::Lost);
+
         network.storm(-900, 1_000, 0);
         let fates: Vec<Fate> = (0..100).map(|_| network.fate(1, 2)).collect();
         assert!(fates.iter().all(|fate| matches!(fate, Fate::Lost | Fate::Twice(..))));
+
         network.heal();
         assert!((0..100).all(|_| matches!(network.fate(1, 2), Fate::Arrives(_))));
     }

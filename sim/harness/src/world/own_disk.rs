@@ -34,12 +34,21 @@ pub(crate) enum CrashKind {
     Power,
 }
 
+/// A write to the system's own journal.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct JournalWrite {
+    /// The position that the journal has returned for the write.
+    pub(crate) mark: u64,
+    /// The number of entries up to the end of the write.
+    pub(crate) upto: u64,
+}
+
 /// A host's disk, and its journal while that is open.
 pub(crate) struct Storage<E> {
     pub(crate) disk: Disk,
     journal: Option<Box<dyn OwnJournal<E>>>,
-    /// The mark and the entry count of every write that may be unsynced, and of the last durable ones.
-    written: Vec<(u64, u64)>,
+    /// Every write that may be unsynced, and the last durable ones.
+    written: Vec<JournalWrite>,
     /// The salvaged entries that the node gets at its first start.
     pub(crate) salvaged: Vec<E>,
     /// Whether durable data was corrupted.
@@ -50,10 +59,14 @@ pub(crate) struct Storage<E> {
 
 impl<E> Storage<E> {
     pub(crate) fn new(disks: &Disks) -> Self {
-        let disk = Disk::with_sectors(disks.sector_bytes);
-        let written = Vec::new();
-        let salvaged = Vec::new();
-        Self { disk, journal: None, written, salvaged, is_corrupt: false, full: 0 }
+        Self {
+            disk: Disk::with_sectors(disks.sector_bytes),
+            journal: None,
+            written: Vec::new(),
+            salvaged: Vec::new(),
+            is_corrupt: false,
+            full: 0,
+        }
     }
 
     /// Adds or removes one full-disk fault. A full disk accepts only overwrites. An empty disk is never made full.
@@ -79,9 +92,9 @@ impl<E> Storage<E> {
     }
 
     /// Crashes the process.
-    pub(crate) fn stop(&mut self, ending: CrashKind, random: &mut Random) {
+    pub(crate) fn stop(&mut self, kind: CrashKind, random: &mut Random) {
         self.journal = None;
-        match ending {
+        match kind {
             CrashKind::Process => self.disk.kill(),
             CrashKind::Power => drop(self.disk.power_off(random)),
         }
@@ -96,22 +109,28 @@ impl<E> Storage<E> {
         is_prefix: impl Fn(&[E], u64) -> bool,
     ) -> (Vec<E>, u64) {
         let Opened { journal, entries, mark } = opened;
-        let complete = self.written.iter().rev().find(|(write_mark, _)| *write_mark <= mark);
-        let (complete_mark, mut upto) = complete.copied().unwrap_or_default();
-        let next = self.written.iter().find(|(write_mark, _)| *write_mark > mark);
+
+        // Recovery has found every write up to its mark.
+        let complete = self.written.iter().rev().find(|write| write.mark <= mark);
+        let JournalWrite { mark: complete_mark, mut upto } = complete.copied().unwrap_or_default();
+
+        // A mark beyond the last of those lies within the next write. The longest prefix that matches is then taken.
         if complete_mark < mark {
+            let next = self.written.iter().find(|write| write.mark > mark);
             // A write that failed halfway has no mark, and may have held any of the appended entries.
-            let end = next.map_or(appended, |(_, end)| *end);
+            let end = next.map_or(appended, |write| write.upto);
             upto = (upto..=end).rev().find(|length| is_prefix(&entries, *length)).unwrap_or(upto);
         }
+
+        // The later writes are lost. Earlier ones with the same entries stay, because a later recovery may end at one.
         self.journal = Some(journal);
-        self.written.retain(|(write_mark, end)| *write_mark < mark && *end == upto);
-        self.written.push((mark, upto));
+        self.written.retain(|write| write.mark < mark && write.upto == upto);
+        self.written.push(JournalWrite { mark, upto });
         (entries, upto)
     }
 
-    /// Returns the mark of the last write, and the number of entries up to its end.
-    pub(crate) fn last_write(&self) -> (u64, u64) {
+    /// Returns the last write. Without one, its mark and its number of entries are zero.
+    pub(crate) fn last_write(&self) -> JournalWrite {
         self.written.last().copied().unwrap_or_default()
     }
 
@@ -125,7 +144,7 @@ impl<E> Storage<E> {
         let Some(journal) = &mut self.journal else { return Ok(()) };
         let from = usize::try_from(list.durable()).expect("fits in usize");
         let mark = journal.write(list.since(from), tally)?;
-        self.written.push((mark, list.len() as u64));
+        self.written.push(JournalWrite { mark, upto: list.len() as u64 });
         tally.sometimes(Sometimes::Written);
         Ok(())
     }
@@ -133,9 +152,11 @@ impl<E> Storage<E> {
     /// Fsyncs all writes, and durably records that they are durable.
     pub(crate) fn close(&mut self, tally: &mut Tally) -> Result<(), Failed> {
         self.sync()?;
+
         let Some(journal) = &mut self.journal else { return Ok(()) };
-        let upto = self.written.last().map_or(0, |(_, upto)| *upto);
-        self.written.push((journal.write(&[], tally)?, upto));
+        let mark = journal.write(&[], tally)?;
+        let upto = self.last_write().upto;
+        self.written.push(JournalWrite { mark, upto });
         self.sync()
     }
 
@@ -143,8 +164,9 @@ impl<E> Storage<E> {
     pub(crate) fn sync(&mut self) -> Result<(), Failed> {
         let Some(journal) = &mut self.journal else { return Ok(()) };
         journal.sync()?;
-        let upto = self.written.last().map_or(0, |(_, upto)| *upto);
-        self.written.retain(|(_, end)| *end == upto);
+
+        let upto = self.last_write().upto;
+        self.written.retain(|write| write.upto == upto);
         Ok(())
     }
 }
@@ -161,10 +183,13 @@ pub(crate) struct DiskFaults {
 
 impl DiskFaults {
     pub(crate) fn new(seed: u64, disks: Disks) -> Self {
-        let swaps = Random::new(seed, "swapped sectors");
-        let audits = Random::new(seed, "fsync audits");
-        let audits_left = MAX_TRIGGERED_AUDITS;
-        Self { disks, random: Random::new(seed, "disk faults"), swaps, audits, audits_left }
+        Self {
+            disks,
+            random: Random::new(seed, "disk faults"),
+            swaps: Random::new(seed, "swapped sectors"),
+            audits: Random::new(seed, "fsync audits"),
+            audits_left: MAX_TRIGGERED_AUDITS,
+        }
     }
 
     /// Decides whether to audit the fsync that has just completed. If so, returns a copy of the disk that has lost
@@ -172,6 +197,7 @@ impl DiskFaults {
     pub(crate) fn audit(&mut self, disk: &Disk) -> Option<Disk> {
         let is_triggered = self.audits_left > 0 && !disk.is_synced();
         self.audits_left -= u32::from(is_triggered);
+
         (is_triggered || self.audits.random_range(0..AUDIT_ONE_IN) == 0).then(|| {
             let copy = disk.copy();
             copy.heal();
@@ -207,21 +233,24 @@ impl DiskFaults {
     }
 
     /// Flips a few bits in nonzero durable bytes, all within one block of a file.
-    pub(crate) fn rot(&mut self, disk: &Disk) {
-        let places = |(name, bytes): (String, Vec<u8>)| -> Vec<(String, u64)> {
+    pub(crate) fn flip_bits(&mut self, disk: &Disk) {
+        let positions = |(name, bytes): (String, Vec<u8>)| -> Vec<(String, u64)> {
             let nonzero = (0_u64..).zip(bytes).filter(|(_, byte)| *byte != 0);
             nonzero.map(|(at, _)| (name.clone(), at)).collect()
         };
-        let all: Vec<(String, u64)> = disk.safe().into_iter().flat_map(places).collect();
+        let all: Vec<(String, u64)> = disk.safe().into_iter().flat_map(positions).collect();
         if all.is_empty() {
             return;
         }
-        let (name, first) = &all[self.random.random_range(0..all.len())];
-        let block =
-            first - first % ROT_BLOCK_BYTES..first - first % ROT_BLOCK_BYTES + ROT_BLOCK_BYTES;
+
+        // A random byte selects the block.
+        let (name, chosen) = &all[self.random.random_range(0..all.len())];
+        let start = chosen - chosen % ROT_BLOCK_BYTES;
+        let block = start..start + ROT_BLOCK_BYTES;
+        let near = all.iter().filter(|(file, at)| file == name && block.contains(at));
+        let near: Vec<u64> = near.map(|(_, at)| *at).collect();
+
         for _ in 0..self.random.random_range(1..=MAX_FLIPS) {
-            let near = all.iter().filter(|(file, at)| file == name && block.contains(at));
-            let near: Vec<u64> = near.map(|(_, at)| *at).collect();
             let at = near[self.random.random_range(0..near.len())];
             // The flip fails, harmlessly, if the sector has a pending write.
             drop(disk.flip_bit_at(name, at, self.random.random_range(0..8)));
@@ -236,21 +265,24 @@ impl DiskFaults {
         if self.swaps.random_bool(0.5) {
             return false;
         }
+
         let size = self.disks.sector_bytes;
         let mut nonzero = Vec::new();
         let mut empty = Vec::new();
         for (name, bytes) in disk.safe() {
             for (at, sector) in (0_u64..).step_by(size).zip(bytes.chunks_exact(size)) {
                 let is_empty = sector.iter().all(|byte| *byte == 0);
-                (if is_empty { &mut empty } else { &mut nonzero }).push((name.clone(), at));
+                let sectors = if is_empty { &mut empty } else { &mut nonzero };
+                sectors.push((name.clone(), at));
             }
         }
         if nonzero.is_empty() || empty.is_empty() {
             return false;
         }
-        let one = &nonzero[self.swaps.random_range(0..nonzero.len())];
-        let other = &empty[self.swaps.random_range(0..empty.len())];
-        disk.swap_sectors_at((&one.0, one.1), (&other.0, other.1)).is_ok()
+
+        let (file, at) = &nonzero[self.swaps.random_range(0..nonzero.len())];
+        let (empty_file, empty_at) = &empty[self.swaps.random_range(0..empty.len())];
+        disk.swap_sectors_at((file, *at), (empty_file, *empty_at)).is_ok()
     }
 
     /// Returns the random stream for power failures and restart delays.
@@ -284,7 +316,9 @@ mod tests {
     /// Simulates a recovery up to `mark`, and returns the number of entries that it covers.
     fn open(storage: &mut Storage<char>, mark: u64) -> u64 {
         let journal = Box::new(Numbered(mark));
-        storage.opened(Opened { journal, entries: Vec::new(), mark }, 0, |_, _| false).1
+        let opened = Opened { journal, entries: Vec::new(), mark };
+        let (_, upto) = storage.opened(opened, 0, |_, _| false);
+        upto
     }
 
     #[test]
@@ -295,6 +329,7 @@ mod tests {
             let mut list = Journal::default();
             let mut tally = Tally::default();
             assert_eq!(open(&mut storage, 0), 0, "the journal is new");
+
             list.append('a');
             list.append('b');
             storage.write(&list, &mut tally).unwrap();
@@ -302,6 +337,7 @@ mod tests {
             storage.close(&mut tally).unwrap();
             let durable = open(&mut storage, 2);
             assert_eq!(list.found(durable), (0, 0));
+
             for entry in ['c', 'd'] {
                 list.append(entry);
                 storage.write(&list, &mut tally).unwrap();
@@ -309,6 +345,7 @@ mod tests {
                     storage.write(&list, &mut tally).unwrap();
                 }
             }
+
             assert_eq!(open(&mut storage, found), expected, "found up to {found}");
         }
     }
@@ -320,14 +357,17 @@ mod tests {
         storage.fill(true);
         assert!(storage.disk.create("first").is_ok(), "an empty disk is never made full");
         storage.fill(false);
+
         storage.fill(true);
         storage.fill(true);
         storage.fill(false);
         assert!(storage.is_full());
         assert!(storage.disk.create("second").is_err());
+
         storage.fill(false);
         assert!(!storage.is_full());
         assert!(storage.disk.create("second").is_ok());
+
         storage.fill(true);
         storage.disk.set_latency_us(1);
         storage.heal();

@@ -43,7 +43,8 @@ impl<S: HasInvariants> World<S> {
             }
             PlannedKind::HotSpot(node) if on => self.hot_spots.push(node),
             PlannedKind::HotSpot(node) => {
-                _ = self.hot_spots.extract_if(.., |it| *it == node).next()
+                // Only one entry goes, because faults may overlap.
+                self.hot_spots.extract_if(.., |it| *it == node).next();
             }
             PlannedKind::StreamReset(node, peer) => self.reset_streams(node, peer),
             PlannedKind::LateDuplicate { from, to, sent_us } => {
@@ -52,6 +53,7 @@ impl<S: HasInvariants> World<S> {
         }
     }
 
+    /// Counts a fault that the node itself acts on. A count, unlike a flag, allows faults to overlap.
     fn count_condition(&mut self, node: u32, on: bool, field: fn(&mut Conditions) -> &mut u32) {
         let Some(host) = self.host(node) else { return };
         let mut shared = host.io.0.borrow_mut();
@@ -66,6 +68,8 @@ impl<S: HasInvariants> World<S> {
             conditions.stop_requests += 1;
             conditions.is_upgraded |= is_upgrade;
         }
+
+        // An idle node would not notice the request.
         if let Some(timer) = S::wake_timer() {
             self.fire_now(node, timer);
         }
@@ -90,6 +94,7 @@ impl<S: HasInvariants> World<S> {
         self.queue.push(self.at, QueuedEvent::Arrive { to, from, id, message });
     }
 
+    /// Returns whether an active fault holds this event back.
     #[inline]
     pub(super) fn is_stalled(&self, event: &QueuedEvent<S>) -> bool {
         self.stalls.iter().any(|stall| match (stall, event) {
@@ -108,6 +113,8 @@ impl<S: HasInvariants> World<S> {
         if on {
             return self.stalls.push(kind.clone());
         }
+
+        // Another fault may still hold some of the events back.
         self.stalls.extract_if(.., |other| other == kind).next();
         for event in std::mem::take(&mut self.stalled) {
             if self.is_stalled(&event) { self.stalled.push(event) } else { self.dispatch(event) }

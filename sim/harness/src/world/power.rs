@@ -24,6 +24,7 @@ impl<S: HasInvariants> World<S> {
             let clock = clocks.get(index).copied().unwrap_or_default();
             self.hosts.0.push(Host::new(NodeClock::new(clock), self.setup.disks()));
         }
+
         if let Some(host) = self.host(node) {
             host.start_args = Some(birth);
         }
@@ -53,10 +54,17 @@ impl<S: HasInvariants> World<S> {
         if host.node.is_some() || host.down > 0 {
             return;
         }
+
+        // If its own journal does not open, the node stays down, and the run deals with the cause.
         let has_storage = host.storage.is_some();
         let opened = if has_storage { self.open_journal(id) } else { None };
+        if has_storage && opened.is_none() {
+            return;
+        }
+
+        // A new incarnation begins. The timers and fsyncs of the previous one may still be queued, and are ignored.
         let tuning = self.tuning.clone();
-        let Some(host) = self.host(id).filter(|_| has_storage == opened.is_some()) else { return };
+        let Some(host) = self.host(id) else { return };
         host.clock.boot(at);
         host.starts += 1;
         host.last_tick_at = at;
@@ -69,6 +77,8 @@ impl<S: HasInvariants> World<S> {
             shared.tuning = tuning;
             opened.unwrap_or_else(|| shared.journal.since(0).to_vec())
         };
+
+        // Like a step, the start is checked by the invariants, and may append, send and set timers.
         let entries_before = host.io.0.borrow().journal.len();
         host.node = Some(S::start(&setup, id, birth, recovered, host.io.clone()));
         self.record(&Event::Started(id));
@@ -76,20 +86,23 @@ impl<S: HasInvariants> World<S> {
         if entries_before > 0 {
             self.tally.sometimes(Sometimes::Restarted);
         }
-        self.look(|watch, scene| watch.started(scene, id));
+        self.look(|checker, context| checker.started(context, id));
         self.take_effects(id, entries_before, Some(Box::new(StepCause::Start)));
     }
 
     /// Crashes a node. Unsynced entries are lost; with the system's own journal or a torn log, some may survive.
-    pub(crate) fn crash(&mut self, id: u32, ending: CrashKind) {
-        self.stop_journal(id, ending);
+    pub(crate) fn crash(&mut self, id: u32, kind: CrashKind) {
+        self.stop_journal(id, kind);
         self.crash_points.retain(|_, point| point.node != id || point.steps.is_some());
+
+        // If only the process dies, the kernel lives on: it closes the streams, and keeps the page cache.
         let kills = |host: &Host<S>| host.io.0.borrow().conditions.process_crash > 0;
-        let is_kill = ending == CrashKind::Process || self.hosts.get(id).is_some_and(kills);
+        let is_kill = kind == CrashKind::Process || self.hosts.get(id).is_some_and(kills);
         self.close_streams(id, is_kill);
         self.crash_volume(id, is_kill);
         self.tear_log(id);
 
+        // The fault counts even if the node is already down, because each crash has its own restart.
         let Some(host) = self.host(id) else { return };
         host.down += 1;
         host.backlog.clear();
@@ -102,9 +115,11 @@ impl<S: HasInvariants> World<S> {
             shared.uptime_us = 0;
             if has_storage { shared.journal.stop() } else { shared.journal.crash() }
         });
-        if let Some(waiting) = &mut self.pending {
-            waiting.stopped(id);
+        if let Some(pending) = &mut self.pending {
+            pending.stopped(id);
         }
+
+        // The rest applies only to a node that was running.
         let Some(lost) = lost else { return };
         self.record(&Event::Stopped(id, lost));
         let entries = self.hosts.get(id).map_or(0, |host| host.io.0.borrow().journal.len());
@@ -112,16 +127,22 @@ impl<S: HasInvariants> World<S> {
         if lost > 0 {
             self.tally.sometimes(Sometimes::CrashLost);
         }
+
         for peer in self.hosts.nodes().filter(|peer| *peer != id) {
             self.reset(id, peer);
         }
     }
 
     /// Makes a process end after its current step, unless it already does.
-    pub(super) fn exit(&mut self, id: u32, ending: CrashKind) {
-        if self.exited.iter().all(|(other, _)| *other != id) {
-            self.exited.push((id, ending));
+    pub(super) fn exit(&mut self, id: u32, kind: CrashKind) {
+        if !self.is_exiting(id) {
+            self.exited.push((id, kind));
         }
+    }
+
+    /// Returns whether a process has exited, and the run has yet to stop it.
+    pub(super) fn is_exiting(&self, id: u32) -> bool {
+        self.exited.iter().any(|(node, _)| *node == id)
     }
 
     /// Lets the kernel close the streams of a node that crashes, if only the process dies.
@@ -159,7 +180,7 @@ impl<S: HasInvariants> World<S> {
         shared.journal.write_back(upto);
         drop(shared);
 
-        self.look(|watch, scene| watch.synced(scene, id, before as usize, upto as usize));
+        self.look(|checker, context| checker.synced(context, id, before as usize, upto as usize));
         if upto > before {
             self.log.annotate(self.at, || Annotation::WriteBack { node: id, upto });
         }
@@ -174,16 +195,20 @@ impl<S: HasInvariants> World<S> {
         effects: &mut Effects<S>,
         syncs: bool,
     ) -> bool {
+        // A step without an output or an fsync does not count toward a crash point.
         let outputs = effects.messages.len() + effects.replies.len();
         if outputs == 0 && !syncs {
             return false;
         }
+
         let points = self.crash_points.values_mut().filter(|point| point.node == id);
         let Some(sent) = points.filter_map(CrashPoint::pass).min() else { return false };
+
         // Replies are sent first, so that a client can learn of something that no peer receives.
         effects.messages.truncate(sent.saturating_sub(effects.replies.len()));
         effects.replies.truncate(sent);
-        if self.exited.iter().all(|(other, _)| *other != id) {
+
+        if !self.is_exiting(id) {
             self.exited.push((id, CrashKind::Power));
             self.tally.sometimes(if sent < outputs {
                 Sometimes::StepCutShort
@@ -208,6 +233,7 @@ impl<S: HasInvariants> World<S> {
             // Deliver the ticks that are due so far. The node gets none during the pause.
             self.run_step(id, Cause::Ticks);
         }
+
         let Some(host) = self.host(id) else { return };
         host.paused = if on { host.paused + 1 } else { host.paused.saturating_sub(1) };
         if host.paused == 0 {

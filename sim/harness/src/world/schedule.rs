@@ -45,21 +45,27 @@ impl Schedule {
     /// Returns the fate of a link's next message, or `None` if the replayed schedule does not list it.
     pub(super) fn next(
         &mut self,
-        (from, to): (u32, u32),
+        from: u32,
+        to: u32,
         is_cut: bool,
         draw: impl FnOnce() -> Fate,
     ) -> Option<Fate> {
         let count = self.counts.entry((from, to)).or_default();
         let after = *count;
         *count += 1;
+
         let fate = match &self.replayed {
             _ if is_cut => Some(Fate::Cut),
             Some(replayed) => replayed.get(&(from, to, after)).copied(),
             // The draw happens in any case, so that later messages get the same numbers.
             None => Some(*self.overrides.get(&(from, to, after)).unwrap_or(&draw())),
         };
+
         // A cut is not recorded, so that shrinking keeps the partition that a failure needs.
-        if let (Some(recorded), Some(fate), false) = (&mut self.recorded, fate, is_cut) {
+        if !is_cut
+            && let Some(recorded) = &mut self.recorded
+            && let Some(fate) = fate
+        {
             recorded.push(Sent { from, to, after, fate });
         }
         fate

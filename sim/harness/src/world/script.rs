@@ -6,7 +6,10 @@ use crate::{
     world::{
         cluster::World,
         invariant::HasInvariants,
-        queue::{QueuedEvent, waiting::Pending},
+        queue::{
+            QueuedEvent,
+            waiting::{InFlight, Pending},
+        },
     },
 };
 
@@ -19,24 +22,28 @@ impl<S: HasInvariants> World<S> {
     /// Executes a script step that concerns a message or timer. Fails if that is not pending.
     pub(crate) fn script_step(&mut self, step: &ScriptStep) -> Result<(), ScriptError> {
         let pending = self.pending.as_mut().ok_or(ScriptError::Over)?;
+
         match step {
+            // The run executes these itself.
             ScriptStep::Ask(_) | ScriptStep::Crash(_) => {}
             ScriptStep::Deliver(wire) => {
-                let (id, from, to, message) = pending.take(wire)?;
+                let InFlight { id, from, to, message } = pending.take(wire)?;
                 self.dispatch(QueuedEvent::Arrive { to, from, id, message });
             }
             ScriptStep::Double(wire) => {
-                let (id, from, to, message) = pending.take(wire)?;
+                // One copy arrives, and the other stays pending.
+                let InFlight { id, from, to, message } = pending.take(wire)?;
                 pending.message(id, from, to, message.clone());
                 self.dispatch(QueuedEvent::Arrive { to, from, id, message });
             }
             ScriptStep::Lose(wire) => {
-                let (id, from, to, _) = pending.take(wire)?;
+                let InFlight { id, from, to, .. } = pending.take(wire)?;
                 self.record(&Event::LostByScript(id, to));
                 self.reset(from, to);
             }
             ScriptStep::Fire(node, timer) => {
-                let (node, timer) = (*node, pending.take_timer(*node, timer)?);
+                let node = *node;
+                let timer = pending.take_timer(node, timer)?;
                 let starts = self.hosts.get(node).map_or(0, |host| host.starts);
                 self.dispatch(QueuedEvent::Timer { node, starts, timer });
             }
@@ -48,9 +55,12 @@ impl<S: HasInvariants> World<S> {
     pub(crate) fn end_script(&mut self) {
         let Some(pending) = self.pending.take() else { return };
         let (messages, timers) = pending.into_all();
-        for (_, from, to, message) in messages {
+
+        for InFlight { from, to, message, .. } in messages {
             self.send(from, to, message);
         }
+
+        // A script keeps no delays, so the timers are all due at once.
         for (node, timer) in timers {
             let starts = self.hosts.get(node).map_or(0, |host| host.starts);
             self.schedule_now(QueuedEvent::Timer { node, starts, timer });

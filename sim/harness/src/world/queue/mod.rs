@@ -38,6 +38,7 @@ pub(crate) enum QueuedEvent<S: System> {
         id: u64,
         message: S::Message,
     },
+    /// The delivery of a client's request.
     Ask {
         to: u32,
         ticket: u64,
@@ -59,6 +60,7 @@ pub(crate) enum QueuedEvent<S: System> {
         starts: u32,
         entries: usize,
     },
+    /// The delivery of an administrative request.
     Change {
         node: u32,
         change: Box<S::Change>,

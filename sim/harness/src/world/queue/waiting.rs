@@ -9,8 +9,13 @@ use crate::{
     interface::system::System,
 };
 
-/// A pending message: id, sender, receiver and message.
-pub(crate) type InFlight<S> = (u64, u32, u32, <S as System>::Message);
+/// A pending message.
+pub(crate) struct InFlight<S: System> {
+    pub(crate) id: u64,
+    pub(crate) from: u32,
+    pub(crate) to: u32,
+    pub(crate) message: S::Message,
+}
 
 /// The armed timers, each with its node.
 pub(crate) type Armed<S> = BTreeSet<(u32, <S as System>::Timer)>;
@@ -24,7 +29,7 @@ pub(crate) struct Pending<S: System> {
 
 impl<S: System> Pending<S> {
     pub(crate) fn message(&mut self, id: u64, from: u32, to: u32, message: S::Message) {
-        self.messages.push((id, from, to, message));
+        self.messages.push(InFlight { id, from, to, message });
     }
 
     pub(crate) fn timer(&mut self, node: u32, timer: S::Timer) {
@@ -38,32 +43,38 @@ impl<S: System> Pending<S> {
 
     /// Drops the messages between two nodes.
     pub(crate) fn drop_between(&mut self, one: u32, other: u32) {
-        self.messages
-            .retain(|(_, from, to, _)| ![(one, other), (other, one)].contains(&(*from, *to)));
+        let links = [(one, other), (other, one)];
+        self.messages.retain(|sent| !links.contains(&(sent.from, sent.to)));
     }
 
+    /// Removes the message that a script names. The error lists all pending messages.
     pub(crate) fn take(&mut self, wire: &Wire) -> Result<InFlight<S>, ScriptError> {
-        let is_match = |(_, from, to, message): &InFlight<S>| {
-            (*from, *to) == (wire.from, wire.to) && S::message_name(message) == wire.says
+        let is_match = |sent: &InFlight<S>| {
+            sent.from == wire.from
+                && sent.to == wire.to
+                && S::message_name(&sent.message) == wire.says
         };
-        let mut matching =
-            self.messages.iter().enumerate().filter(|(_, in_flight)| is_match(in_flight));
-        let (at, _) = matching.nth(wire.after).ok_or_else(|| {
-            let pending = self.messages.iter().map(|(_, from, to, message)| {
+        let mut matching = self.messages.iter().enumerate().filter(|(_, sent)| is_match(sent));
+
+        let Some((index, _)) = matching.nth(wire.after) else {
+            let pending = self.messages.iter().map(|InFlight { from, to, message, .. }| {
                 format!("n{from} -> n{to} {}", S::message_name(message))
             });
-            ScriptError::Message { wanted: wire.clone(), there: pending.collect() }
-        })?;
-        Ok(self.messages.remove(at))
+            return Err(ScriptError::Message { wanted: wire.clone(), there: pending.collect() });
+        };
+        Ok(self.messages.remove(index))
     }
 
+    /// Removes the timer that a script names.
     pub(crate) fn take_timer(&mut self, node: u32, name: &str) -> Result<S::Timer, ScriptError> {
         let mut all = self.timers.iter();
         let found =
             all.find(|(owner, armed)| *owner == node && S::timer_name(armed) == name).cloned();
         let found = found.ok_or_else(|| ScriptError::Timer { node, timer: name.to_string() })?;
+
         self.timers.remove(&found);
-        Ok(found.1)
+        let (_, timer) = found;
+        Ok(timer)
     }
 
     pub(crate) fn into_all(self) -> (Vec<InFlight<S>>, Armed<S>) {

@@ -35,6 +35,7 @@ pub(crate) struct Wheel<T> {
     items: Vec<Queued<T>>,
     /// The unused indices of `items`.
     free: Vec<u32>,
+    /// The number of items ever queued, which breaks ties between equal times.
     order: u64,
     /// The current tick.
     tick: u64,
@@ -77,6 +78,7 @@ impl<T> Wheel<T> {
             self.items.push(Queued { at, order: 0, prev: None, item: None });
             u32::try_from(self.items.len() - 1).expect("the items fit into memory")
         });
+
         self.order += 1;
         let prev = self.link(SortKey { at, order: self.order, index });
         let queued = &mut self.items[index as usize];
@@ -94,6 +96,8 @@ impl<T> Wheel<T> {
             self.insert_outside_wheel(key);
             return None;
         }
+
+        // A bucket is a linked list through `items`, so it needs no allocation of its own.
         let bucket = bucket_of(tick);
         let prev = self.last_in(bucket);
         self.last[bucket] = key.index;
@@ -104,9 +108,10 @@ impl<T> Wheel<T> {
     /// Inserts an item that is too near or too far for the buckets.
     fn insert_outside_wheel(&mut self, key: SortKey) {
         if key.at / TICK_US > self.tick {
-            return self.far.push(Reverse(key));
+            self.far.push(Reverse(key));
+        } else {
+            self.near.push(Reverse(key));
         }
-        self.near.push(Reverse(key));
     }
 
     fn last_in(&self, bucket: usize) -> Option<u32> {
@@ -130,16 +135,20 @@ impl<T> Wheel<T> {
     /// Removes the item whose time [`Self::next_at`] returned.
     #[inline(always)]
     pub(crate) fn take(&mut self) -> T {
-        let index = self.near.pop().expect("there is a next item").0.index;
+        let Reverse(SortKey { index, .. }) = self.near.pop().expect("there is a next item");
         self.free.push(index);
         self.items[index as usize].item.take().expect("a queued slot holds an item")
     }
 
     /// Advances to the next tick that has items.
     fn advance(&mut self) {
+        // Far items never move into buckets, so the next tick is the earlier of the wheel's and the far heap's.
         let far = self.far.peek().map(|Reverse(key)| key.at / TICK_US);
         let Some(tick) = self.next_filled().into_iter().chain(far).min() else { return };
         self.tick = tick;
+
+        // The bucket holds items of this tick only, because the wheel spans less than one revolution. The heap sorts
+        // them.
         let bucket = bucket_of(tick);
         let mut next = self.last_in(bucket);
         self.filled[bucket / 64] &= !(1 << (bucket % 64));
@@ -148,6 +157,7 @@ impl<T> Wheel<T> {
             self.near.push(Reverse(SortKey { at, order, index }));
             next = prev;
         }
+
         while self.far.peek().is_some_and(|Reverse(key)| key.at / TICK_US == tick) {
             self.near.extend(self.far.pop());
         }
@@ -155,6 +165,7 @@ impl<T> Wheel<T> {
 
     /// Returns the next tick whose bucket is not empty.
     fn next_filled(&self) -> Option<u64> {
+        // The bitmap is scanned a word at a time, which skips up to 64 empty buckets.
         let mut tick = self.tick;
         while tick - self.tick < BUCKETS as u64 {
             let ahead = self.filled[bucket_of(tick) / 64] >> (tick % 64);
@@ -186,12 +197,14 @@ mod tests {
     fn wheel_pops_in_the_same_order_as_a_sorted_set() {
         const TURN_US: u64 = TICK_US * BUCKETS as u64;
         let delays = [0, 1, TICK_US, 63 * TICK_US, TURN_US - TICK_US, TURN_US, 3 * TURN_US];
+
         for seed in 0..50 {
             let random = &mut Random::new(seed, "wheel");
             let mut wheel = Wheel::default();
             let mut sorted = BTreeSet::new();
             let mut now = 0;
             let share = pick(&[0.4, 0.5, 0.7], random);
+
             for number in 0..2_000 {
                 if random.random_bool(share) {
                     let spread = pick(&delays, random);
@@ -203,11 +216,13 @@ mod tests {
                     assert_eq!(pop(&mut wheel), next, "seed {seed}");
                     now = next.map_or(now, |(at, _)| at);
                 }
+
                 // Peeking advances the wheel, so a later push may be due before the current tick.
                 if random.random_bool(0.3) {
                     assert_eq!(wheel.next_at(), sorted.first().map(|(at, _)| *at), "seed {seed}");
                 }
             }
+
             assert!(std::iter::from_fn(|| pop(&mut wheel)).eq(sorted), "seed {seed}");
         }
     }
