@@ -34,18 +34,19 @@ pub trait Workload: Send + Sync + 'static {
     /// The response to a request.
     type Response: Clone + Debug + Eq + Hash + Send + Sync + 'static;
 
-    /// Generates a request. `unique` is a small positive number that differs for each request of a run; derive written values
-    /// from it, so that a read identifies its write.
+    /// Generates a request. `unique` is a small positive number that differs for each request of a run; derive written
+    /// values from it, so that a read identifies its write.
     fn next_request(&self, random: &mut Random, unique: u64) -> Self::Request;
 
     /// Returns the requests that read the entire state once the faults have healed. Their client is
-    /// [`AUDITOR`](crate::history::AUDITOR). By default there are none, and a generated request runs instead.
+    /// [`AUDITOR`](crate::low_level::history::AUDITOR). By default there are none, and a generated request runs
+    /// instead.
     fn final_requests(&self) -> Vec<Self::Request> {
         Vec::new()
     }
 
-    /// Checks a history, whose operations are in the order of their invocations. Shrinking removes operations, so the check
-    /// must be sound for any subset of the requests.
+    /// Checks a history, whose operations are in the order of their invocations. Shrinking removes operations, so the
+    /// check must be sound for any subset of the requests.
     ///
     /// # Errors
     ///
@@ -81,12 +82,14 @@ impl<S: Spec> Workload for S {
     }
 
     fn check_history(&self, history: &[OperationOf<S>]) -> Result<(), Anomaly> {
-        let mut numbers = Vec::new();
+        // A failed operation had no effect, and is left out. One with an unknown outcome gets no completion, so it may
+        // take effect at any later time, or never.
+        let mut history_indices = Vec::new();
         let mut entries = Vec::new();
-        for (number, op) in history.iter().enumerate() {
+        for (index, op) in history.iter().enumerate() {
             if !matches!(op.outcome, Outcome::Failed(_)) {
                 let completion = op.returned.zip(op.outcome.answer());
-                numbers.push(number);
+                history_indices.push(index);
                 entries.push(Entry::<S> { request: &op.action, invoked: op.invoked, completion });
             }
         }
@@ -94,7 +97,7 @@ impl<S: Spec> Workload for S {
         match linearizability::check(&entries, DEFAULT_BUDGET) {
             Verdict::Linearizable => Ok(()),
             Verdict::Violation { window, explanation, .. } => {
-                let operations = window.into_iter().map(|index| numbers[index]);
+                let operations = window.into_iter().map(|entry| history_indices[entry]);
                 Err(Anomaly::new(LINEARIZABILITY, explanation).with_operations(operations))
             }
             Verdict::Undecided { key } => {
@@ -111,8 +114,8 @@ impl<S: Spec> Workload for S {
     }
 }
 
-/// The `Spec` of a node that serves the requests of the workload `W`, which has no sequential specification. Pass the workload
-/// itself to [`Sim::workload`](crate::Sim::workload).
+/// The `Spec` of a node that serves the requests of the workload `W`, which has no sequential specification. Pass the
+/// workload itself to [`Sim::workload`](crate::Sim::workload).
 #[derive_where(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Requests<W>(PhantomData<fn() -> W>);
 

@@ -1,7 +1,8 @@
 //! An append-only log, or a queue whose entries have offsets.
 //!
 //! Every acknowledgement and every entry of a read is a *sighting*: a claim that an offset holds a value. A history is
-//! correct if its sightings form one log, of which each read is a contiguous part, and whose order agrees with real time.
+//! correct if its sightings form one log, of which each read is a contiguous part, and whose order agrees with real
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,8 +40,8 @@ pub enum LogResponse {
 
 /// A workload that appends to and reads one log.
 ///
-/// Its anomalies are `"invented entry"`, `"lost entry"`, `"duplicate entry"`, `"inconsistent offset"`, `"skipped entry"`
-/// and `"reordered entries"`.
+/// Its anomalies are `"invented entry"`, `"lost entry"`, `"duplicate entry"`, `"inconsistent offset"`,
+/// `"skipped entry"` and `"reordered entries"`.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     allows_duplicates: bool,
@@ -81,6 +82,7 @@ impl Workload for Log {
         }
         evidence.check_ascending()?;
 
+        // All sightings together must form one log, which every read and the order of the appends must agree with.
         let log = evidence.merge()?;
         evidence.check_contiguous(&log)?;
         evidence.check_final_offsets(&log)?;
@@ -137,11 +139,13 @@ struct Evidence<'a> {
 }
 
 impl<'a> Evidence<'a> {
+    /// Collects the sightings of the successful operations, and rejects a malformed history.
     fn collect(history: &'a [OperationOf<Log>]) -> Result<Self, Anomaly> {
         let mut appends = BTreeMap::new();
         let mut reads = Vec::new();
         let mut sightings = Vec::new();
         for (op, operation) in history.iter().enumerate() {
+            // Every append is listed, whatever its outcome, so that a value that is read can be traced to it.
             if let LogRequest::Append(value) = operation.action
                 && let Some(first) = appends.insert(value, op)
             {
@@ -187,6 +191,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns the anomaly of a read that lacks an entry which it must have.
     fn omission(&self, read: &Read<'_>, missing: Sighting) -> Anomaly {
+        // If the read has the value at another offset, the entry has moved, and is not missing.
         if let Some(moved) = read.sightings().find(|entry| entry.value == missing.value) {
             return self.contradiction(INCONSISTENT, missing, moved);
         }
@@ -202,6 +207,7 @@ impl<'a> Evidence<'a> {
         anomaly.with_operations([missing.op, op])
     }
 
+    /// Checks that each sighted value comes from an append that may have taken effect by then.
     fn check_invented(&self) -> Result<(), Anomaly> {
         for &Sighting { op, offset, value, .. } in &self.sightings {
             let append = self.appends.get(&value).copied();
@@ -214,6 +220,8 @@ impl<'a> Evidence<'a> {
 
     /// Checks that each final read has every value that was sighted before it began.
     fn check_lost(&self) -> Result<(), Anomaly> {
+        // The first sighting of a value is the time from which it must exist. An append whose outcome is unknown thus
+        // counts from the first read that has its value.
         let mut seen = BTreeSet::new();
         let firsts: Vec<_> =
             self.sightings.iter().filter(|sighting| seen.insert(sighting.value)).collect();
@@ -228,6 +236,7 @@ impl<'a> Evidence<'a> {
         Ok(())
     }
 
+    /// Checks that no value occurs twice among `entries`.
     fn check_distinct(&self, entries: impl Iterator<Item = Sighting>) -> Result<(), Anomaly> {
         let mut by_value = BTreeMap::new();
         for second in entries {
@@ -239,6 +248,7 @@ impl<'a> Evidence<'a> {
         Ok(())
     }
 
+    /// Checks that the offsets of each read ascend. The later checks rely on that to search them.
     fn check_ascending(&self) -> Result<(), Anomaly> {
         for Read { op, entries, .. } in &self.reads {
             for [(first, _), (second, _)] in entries.array_windows() {
@@ -271,6 +281,7 @@ impl<'a> Evidence<'a> {
                 continue;
             };
 
+            // An ordinary read may begin anywhere, but a final one must begin with the log.
             let start = if read.is_final { 0 } else { first };
             for (&offset, &entry) in log.range(start..=last) {
                 if !read.has_offset(offset) {
@@ -297,6 +308,7 @@ impl<'a> Evidence<'a> {
 
     /// Checks that no append went below an entry that existed before it began.
     fn check_real_time(&self, log: &BTreeMap<u64, Sighting>) -> Result<(), Anomaly> {
+        // One pass from the end suffices: of the entries above an append, only the one sighted first matters.
         let mut earliest_above: Option<Sighting> = None;
         for &entry in log.values().rev() {
             if let Some(above) = earliest_above

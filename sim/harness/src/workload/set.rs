@@ -87,11 +87,14 @@ impl Workload for Set {
 
     fn check_history(&self, history: &[OperationOf<Self>]) -> Result<(), Anomaly> {
         check_times(history)?;
+
+        // First, work out the life of each element: from when it must be present, and from when absent.
         let mut lives = collect_adds(history)?;
         let mut reads = collect_reads(history)?;
         record_removes(history, &mut lives)?;
         record_sightings(history, &reads, &mut lives)?;
 
+        // Then compare the reads with those lives. The final reads follow convergence, so they may never be stale.
         reads.sort_by_key(|read| read.invoked);
         let (finals, others): (Vec<_>, Vec<_>) =
             reads.into_iter().partition(|read| history[read.op].client == AUDITOR);
@@ -136,6 +139,7 @@ fn keep_earliest<T: Copy + Ord>(earliest: &mut Option<T>, candidate: T) {
     *earliest = Some(earliest.map_or(candidate, |earliest| earliest.min(candidate)));
 }
 
+/// Begins the life of each element that an operation adds, whatever the outcome.
 fn collect_adds(history: &[OperationOf<Set>]) -> Result<BTreeMap<u64, Life>, Anomaly> {
     let mut lives = BTreeMap::new();
     for (op, operation) in history.iter().enumerate() {
@@ -173,6 +177,7 @@ fn collect_reads(history: &[OperationOf<Set>]) -> Result<Vec<Read<'_>>, Anomaly>
     Ok(reads)
 }
 
+/// Records from when each element may be absent, and from when it must be.
 fn record_removes(
     history: &[OperationOf<Set>],
     lives: &mut BTreeMap<u64, Life>,
@@ -186,6 +191,7 @@ fn record_removes(
         }
 
         let Some(life) = lives.get_mut(&element) else { continue };
+        // A remove excuses a missing element even if it timed out or found nothing, because it may still take effect.
         if !has_failed(operation) {
             keep_earliest(&mut life.removable_from, operation.invoked);
         }
@@ -203,6 +209,7 @@ fn record_removes(
     Ok(())
 }
 
+/// Checks that each element that was read has an add. The read confirms that add, even if its outcome is unknown.
 fn record_sightings(
     history: &[OperationOf<Set>],
     reads: &[Read<'_>],
@@ -232,6 +239,8 @@ fn check_present(
         let Some(confirmed) = life.confirmed else { continue };
         let precedes_removes = |time| life.removable_from.is_none_or(|remove| time < remove);
 
+        // The element is required in the reads that begin after its confirmation, and complete before any remove
+        // begins.
         let first = reads.partition_point(|read| read.invoked <= confirmed.time);
         let lacking = reads[first..]
             .iter()

@@ -18,6 +18,7 @@ use crate::{
 
 /// Adds the dependencies that the lists show directly, and that therefore hold even if updates were lost.
 pub(super) fn add_observed(versions: &Versions<'_>, graph: &mut Graph) {
+    // Write dependencies (ww): an element was appended after the one before it in the list.
     let may_commit = |op: usize| !has_failed(&versions.history[op]);
     for Sighted { id, element, parent, .. } in sighted(versions) {
         let Some(parent) = parent else { continue };
@@ -27,6 +28,8 @@ pub(super) fn add_observed(versions: &Versions<'_>, graph: &mut Graph) {
         }
     }
 
+    // Read dependencies (wr): a read follows the writer of its last element. The earlier writers are reached through
+    // the write dependencies.
     for read in &versions.reads {
         if let Some(last) = read.version.last {
             let from = versions.elements[last].writer;
@@ -46,6 +49,7 @@ struct Tail {
 
 /// Adds the dependencies that follow if each key has one chain of versions, which holds once no update is lost.
 pub(super) fn add_inferred(versions: &Versions<'_>, graph: &mut Graph) {
+    // In a chain, each version has at most one element that extends it.
     let successors: BTreeMap<Version, usize> = sighted(versions)
         .map(|Sighted { id, element, parent, .. }| (Version { key: element.key, last: parent }, id))
         .collect();
@@ -57,6 +61,7 @@ pub(super) fn add_inferred(versions: &Versions<'_>, graph: &mut Graph) {
         element: Some(id),
     };
 
+    // Write dependencies (ww): the appends that nobody read follow the last element that was read.
     for Sighted { id, element, .. } in sighted(versions) {
         if !successors.contains_key(&Version { key: element.key, last: Some(id) })
             && let Some(tail) = tails.get(&element.key)
@@ -67,6 +72,8 @@ pub(super) fn add_inferred(versions: &Versions<'_>, graph: &mut Graph) {
         }
     }
 
+    // Anti-dependencies (rw): a read precedes the append that extends its version. A read of the longest version
+    // precedes the entire tail.
     for read in &versions.reads {
         let from = read.reader;
         if let Some(&successor) = successors.get(&read.version) {
@@ -87,6 +94,7 @@ pub(super) fn add_inferred(versions: &Versions<'_>, graph: &mut Graph) {
     }
 }
 
+/// Returns the tail of each key that has one, and links its junction to its writers.
 fn add_tails(versions: &Versions<'_>, graph: &mut Graph) -> BTreeMap<u32, Tail> {
     // A transaction with an unknown outcome has committed if any of its appends was read.
     let mut is_committed: Vec<bool> =
@@ -114,6 +122,8 @@ fn add_tails(versions: &Versions<'_>, graph: &mut Graph) -> BTreeMap<u32, Tail> 
 
 /// Orders each transaction before those that began after its acknowledgement, through a chain of junctions.
 pub(super) fn add_real_time(history: &[Operation], graph: &mut Graph) {
+    // An edge for each pair would be quadratic. Instead each time of an acknowledgement is a junction, which leads to
+    // the next one.
     let mut times: Vec<u64> = history.iter().filter_map(acknowledged).collect();
     times.sort_unstable();
     times.dedup();
@@ -123,6 +133,8 @@ pub(super) fn add_real_time(history: &[Operation], graph: &mut Graph) {
         graph.add(Edge { from, to, kind: Kind::Link, element: None });
     }
 
+    // A transaction enters the chain at its acknowledgement, and is reached from the last junction before its
+    // invocation.
     let count_before = |time| times.partition_point(|&earlier| earlier < time);
     for (op, operation) in history.iter().enumerate() {
         if let Some(latest) = count_before(operation.invoked).checked_sub(1) {
@@ -137,6 +149,7 @@ pub(super) fn add_real_time(history: &[Operation], graph: &mut Graph) {
 
 /// Names a cycle, and gives the reason for each of its edges.
 pub(super) fn explain(versions: &Versions<'_>, mut cycle: Vec<Edge>) -> Anomaly {
+    // The explanation starts with the earliest transaction.
     let first = (0..cycle.len()).min_by_key(|&position| cycle[position].from).unwrap_or(0);
     cycle.rotate_left(first);
 
@@ -168,6 +181,7 @@ fn has_adjacent_anti_dependencies(cycle: &[Edge]) -> bool {
     pairs.any(|(edge, next)| edge.kind == Kind::Anti && next.kind == Kind::Anti)
 }
 
+/// Names a cycle by the numbers of its real-time edges, anti-dependencies and read dependencies.
 fn classify(cycle: &[Edge]) -> &'static str {
     match (count(cycle, Kind::RealTime), count(cycle, Kind::Anti), count(cycle, Kind::Read)) {
         (0, 0, 0) => "G0",
@@ -184,9 +198,9 @@ fn classify(cycle: &[Edge]) -> &'static str {
 
 /// Returns an append of the cycle that was probably overwritten, in which case the cycle is only a symptom.
 ///
-/// An append that nobody read is assumed to come last. If that breaks snapshot isolation, a lost update is the better name
-/// in two cases: the cycle is G0 or G1c, which read committed would have reported if it were certain, or a final read has
-/// other elements instead.
+/// An append that nobody read is assumed to come last. If that breaks snapshot isolation, a lost update is the better
+/// name in two cases: the cycle is G0 or G1c, which read committed would have reported if it were certain, or a final
+/// read has other elements instead.
 fn overwritten<'v>(versions: &'v Versions<'_>, cycle: &[Edge]) -> Option<&'v Element> {
     if count(cycle, Kind::RealTime) > 0 || has_adjacent_anti_dependencies(cycle) {
         return None;
@@ -210,6 +224,7 @@ fn overwritten<'v>(versions: &'v Versions<'_>, cycle: &[Edge]) -> Option<&'v Ele
         .find(|element| !has_anti_dependency || precedes_final_read(element))
 }
 
+/// Gives the reason for one edge of a cycle.
 fn describe(versions: &Versions<'_>, &Edge { from, to, kind, element }: &Edge) -> String {
     let Some(&Element { key, value, sighting, .. }) = element.map(|id| &versions.elements[id])
     else {
@@ -220,9 +235,11 @@ fn describe(versions: &Versions<'_>, &Edge { from, to, kind, element }: &Edge) -
         Kind::Read => format!("op {from} appended {value} to key {key}, and op {to} read it"),
         Kind::Anti => format!("op {from} read key {key} without {value}, which op {to} appended"),
         _ => {
-            let earlier = last_append(&versions.history[from], key).unwrap_or_default();
-            let parent = sighting.and_then(|sighting| sighting.parent);
-            let earlier = parent.map_or(earlier, |parent| versions.elements[parent].value);
+            // An append that nobody read has no parent, so the other transaction's last append stands in for it.
+            let earlier = match sighting.and_then(|sighting| sighting.parent) {
+                Some(parent) => versions.elements[parent].value,
+                None => last_append(&versions.history[from], key).unwrap_or_default(),
+            };
             let evidence = match sighting {
                 Some(sighting) => format!("as op {} read", sighting.reader),
                 None => "if at all, since no read has both".to_owned(),

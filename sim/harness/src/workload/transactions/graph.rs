@@ -95,8 +95,8 @@ enum Anti {
     Anywhere,
 }
 
-/// The part of a graph that a search may use. Its *states* are twice a node, plus one if an anti-dependency led there and
-/// so may not follow.
+/// The part of a graph that a search may use. Its *states* are twice a node, plus one if an anti-dependency led there
+/// and so may not follow.
 struct View<'g> {
     graph: &'g Graph,
     kinds: &'g [Kind],
@@ -128,6 +128,7 @@ impl<'g> View<'g> {
     fn follow(&self, state: usize, edge: &Edge) -> Option<usize> {
         let after_anti = state % 2;
         match edge.kind {
+            // A junction is not a transaction, so it passes on whether an anti-dependency came last.
             Kind::Link => Some(edge.to * 2 + after_anti),
             kind if !self.kinds.contains(&kind) => None,
             Kind::Anti if self.separates_anti => (after_anti == 0).then_some(edge.to * 2 + 1),
@@ -159,6 +160,7 @@ impl<'g> View<'g> {
                     frame.low = unfinished.len();
                 }
 
+                // Take the state's next edge: descend into a new state, or note how far back a known one lies.
                 if let Some(edge) = self.edges(state).get(frame.next_edge) {
                     frame.next_edge += 1;
                     match self.follow(state, edge) {
@@ -171,6 +173,8 @@ impl<'g> View<'g> {
                     continue;
                 }
 
+                // All edges are done. A state that reaches nothing older than itself is the root of a component, which
+                // consists of the unfinished states from it on. No edge is a loop, so a single state has no cycle.
                 let low = frame.low;
                 frames.pop();
                 if low == numbers[state] {
@@ -194,6 +198,7 @@ impl<'g> View<'g> {
         let mut best: Option<Vec<Edge>> = None;
         let mut work = 0;
         for start in (0..self.graph.transactions).map(|node| node * 2) {
+            // No cycle is shorter than two, because a transaction never depends on itself.
             let limit = best.as_ref().map_or(usize::MAX, Vec::len);
             if work > BUDGET || limit == 2 {
                 break;
@@ -214,6 +219,7 @@ impl<'g> View<'g> {
         limit: usize,
         work: &mut usize,
     ) -> Option<Vec<Edge>> {
+        // This is a breadth-first search in which links weigh nothing. A cycle never leaves its component.
         let component = components.get(&start);
         let mut steps: FxHashMap<usize, Step<'_>> = FxHashMap::default();
         let mut queue = VecDeque::from([(start, 0)]);
@@ -225,6 +231,7 @@ impl<'g> View<'g> {
             for edge in self.edges(state) {
                 *work += 1;
                 let Some(next) = self.follow(state, edge) else { continue };
+
                 let is_link = edge.kind == Kind::Link;
                 let length = distance + usize::from(!is_link);
                 let is_allowed =
@@ -249,6 +256,7 @@ impl<'g> View<'g> {
 
 /// Returns the path from `start` back to itself, with each passage through junctions as one edge.
 fn trace(start: usize, steps: &FxHashMap<usize, Step<'_>>) -> Vec<Edge> {
+    // The steps point backward, so the path is collected in reverse.
     let mut path = Vec::new();
     let mut state = start;
     while path.is_empty() || state != start {
@@ -256,6 +264,7 @@ fn trace(start: usize, steps: &FxHashMap<usize, Step<'_>>) -> Vec<Edge> {
         state = steps[&state].previous;
     }
 
+    // A link only extends the edge that entered its junction, which keeps its kind.
     let mut cycle: Vec<Edge> = Vec::new();
     for edge in path.into_iter().rev() {
         match cycle.last_mut() {
@@ -269,8 +278,8 @@ fn trace(start: usize, steps: &FxHashMap<usize, Step<'_>>) -> Vec<Edge> {
     cycle
 }
 
-/// Reduces a cycle of states, which may visit a transaction twice, to one that does not. Neither has two anti-dependencies
-/// in a row.
+/// Reduces a cycle of states, which may visit a transaction twice, to one that does not. Neither has two
+/// anti-dependencies in a row.
 fn without_detours(walk: Vec<Edge>) -> Vec<Edge> {
     let mut path: Vec<Edge> = Vec::new();
     let mut positions = BTreeMap::new();
@@ -279,6 +288,8 @@ fn without_detours(walk: Vec<Edge>) -> Vec<Edge> {
         path.push(edge);
         let Some(&position) = positions.get(&edge.to) else { continue };
 
+        // The walk has returned to a transaction. The part since then is a cycle itself, and is the result unless
+        // closing it joins two anti-dependencies.
         let detour = path.split_off(position);
         if detour[0].kind != Kind::Anti || edge.kind != Kind::Anti {
             return detour;

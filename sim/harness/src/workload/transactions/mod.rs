@@ -1,12 +1,12 @@
-//! Transactions on lists, checked as in Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
-//! Observations", 2020).
+//! Transactions on lists, checked as in Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from
+//! Experimental Observations", 2020).
 //!
-//! Elements are unique, so a list shows who wrote each version of its key, and in which order ([`versions`]). That gives
-//! the dependencies between transactions ([`dependencies`]). An isolation level forbids certain cycles among them (Adya,
-//! "Weak Consistency", 1999), which [`graph`] finds. [`reads`] has the anomalies that need no cycle.
+//! Elements are unique, so a list shows who wrote each version of its key, and in which order ([`versions`]). That
+//! gives the dependencies between transactions ([`dependencies`]). An isolation level forbids certain cycles among them
+//! (Adya, "Weak Consistency", 1999), which [`graph`] finds. [`reads`] has the anomalies that need no cycle.
 //!
-//! One rule differs from Elle's. Two appends that extend the same version are a lost update, which read committed allows,
-//! and not an incompatible order, which no level allows.
+//! One rule differs from Elle's. Two appends that extend the same version are a lost update, which read committed
+//! allows, and not an incompatible order, which no level allows.
 
 mod dependencies;
 mod graph;
@@ -46,7 +46,8 @@ pub enum Isolation {
 
 /// A workload of transactions that append to and read lists.
 ///
-/// The check reports the most basic anomaly that the level forbids. An aborted transaction must have the outcome `Failed`.
+/// The check reports the most basic anomaly that the level forbids. An aborted transaction must have the outcome
+/// `Failed`.
 #[derive(Clone, Debug)]
 pub struct Transactions {
     isolation: Isolation,
@@ -96,11 +97,13 @@ impl Workload for Transactions {
         let versions = Versions::infer(history)?;
         let mut graph = Graph::new(history.len());
 
+        // Each level adds its checks and its edges to those of the weaker ones, so the most basic anomaly comes first.
         check_read_committed(&versions, &mut graph)?;
         if self.isolation >= Isolation::SnapshotIsolation {
             check_snapshot_isolation(&versions, &mut graph)?;
         }
         if self.isolation >= Isolation::Serializable {
+            // A serial order exists only if the dependencies have no cycle at all.
             forbid(&versions, graph.cycle(&[Kind::Write, Kind::Read, Kind::Anti]))?;
         }
         if self.isolation >= Isolation::StrictSerializable {
@@ -110,25 +113,31 @@ impl Workload for Transactions {
     }
 }
 
+/// Reports a cycle as an anomaly, if there is one.
 fn forbid(versions: &Versions<'_>, cycle: Option<Vec<graph::Edge>>) -> Result<(), Anomaly> {
     cycle.map_or(Ok(()), |cycle| Err(dependencies::explain(versions, cycle)))
 }
 
 fn check_read_committed(versions: &Versions<'_>, graph: &mut Graph) -> Result<(), Anomaly> {
+    // G0: the order of the appends alone has a cycle.
     dependencies::add_observed(versions, graph);
     forbid(versions, graph.cycle(&[Kind::Write]))?;
 
+    // G1a and G1b: a read of what no transaction has committed. Either explains an inconsistent list, so that is
+    // reported after them.
     reads::check_aborted(versions)?;
     reads::check_append_order(versions)?;
     reads::check_intermediate(versions)?;
     versions.inconsistency.clone().map_or(Ok(()), Err)?;
 
+    // G1c: information flows in a circle.
     forbid(versions, graph.cycle(&[Kind::Write, Kind::Read]))
 }
 
 /// Snapshot isolation allows a cycle only if it has two anti-dependencies in a row (Cerone and Gotsman, "Analysing
 /// Snapshot Isolation", 2016).
 fn check_snapshot_isolation(versions: &Versions<'_>, graph: &mut Graph) -> Result<(), Anomaly> {
+    // Without lost updates each key has one chain of versions, which the inferred edges presuppose.
     reads::check_lost_updates(versions)?;
 
     dependencies::add_inferred(versions, graph);
@@ -136,11 +145,13 @@ fn check_snapshot_isolation(versions: &Versions<'_>, graph: &mut Graph) -> Resul
     forbid(versions, graph.nonadjacent_cycle(&[Kind::Write, Kind::Read, Kind::Anti]))
 }
 
+/// Checks that some serial order also agrees with real time.
 fn check_real_time(versions: &Versions<'_>, graph: &mut Graph) -> Result<(), Anomaly> {
     let all = [Kind::Write, Kind::Read, Kind::Anti, Kind::RealTime];
     dependencies::add_real_time(versions.history, graph);
     let Some(any) = graph.cycle(&all) else { return Ok(()) };
 
+    // The graph had no cycle before, so this one needs real time. Look for one of a more basic class to report.
     forbid(versions, graph.cycle(&[Kind::Write, Kind::RealTime]))?;
     forbid(versions, graph.cycle(&[Kind::Write, Kind::Read, Kind::RealTime]))?;
     forbid(versions, graph.nonadjacent_cycle(&all).or(Some(any)))

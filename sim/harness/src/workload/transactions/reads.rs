@@ -55,6 +55,8 @@ pub(super) fn check_append_order(versions: &Versions<'_>) -> Result<(), Anomaly>
 
 /// Checks for G1b: a read of some, but not all, of a transaction's appends to a key.
 pub(super) fn check_intermediate(versions: &Versions<'_>) -> Result<(), Anomaly> {
+    // In the list that `reader` read, `follower` comes after the element `id`. If that element's writer has appended
+    // again, the follower must be that next append.
     let check = |reader: usize, id: Option<usize>, follower: Option<usize>| {
         let Some(id) = id else { return Ok(()) };
         let Element { key, value, writer, next, .. } = versions.elements[id];
@@ -69,6 +71,7 @@ pub(super) fn check_intermediate(versions: &Versions<'_>) -> Result<(), Anomaly>
         Err(Anomaly::new("G1b", explanation).with_operations([writer, reader]))
     };
 
+    // The gap may be at the end of a list, or within it.
     for read in &versions.reads {
         check(read.reader, read.version.last, None)?;
     }
@@ -101,6 +104,7 @@ pub(super) fn check_lost_updates(versions: &Versions<'_>) -> Result<(), Anomaly>
         reader,
     });
 
+    // The first update of a version claims it. A second, by another transaction, has not seen the first.
     let mut updates = BTreeMap::new();
     for second in explicit.chain(implicit) {
         let first = *updates.entry(second.version).or_insert(second);

@@ -57,8 +57,8 @@ pub(super) struct Versions<'a> {
     pub(super) history: &'a [Operation],
     pub(super) elements: Vec<Element>,
     pub(super) reads: Vec<Read>,
-    /// The first read that contradicts its own transaction or another read. A dirty read can cause that, and is the better
-    /// explanation, so this is reported later.
+    /// The first read that contradicts its own transaction or another read. A dirty read can cause that, and is the
+    /// better explanation, so this is reported later.
     pub(super) inconsistency: Option<Anomaly>,
 }
 
@@ -70,6 +70,8 @@ impl<'a> Versions<'a> {
     pub(super) fn infer(history: &'a [Operation]) -> Result<Self, Anomaly> {
         let mut versions =
             Self { history, elements: Vec::new(), reads: Vec::new(), inconsistency: None };
+
+        // All appends are indexed first, because a read may see a transaction that was invoked after its own.
         let mut index = Index::new();
         for op in 0..history.len() {
             versions.check_shape(op)?;
@@ -106,6 +108,7 @@ impl<'a> Versions<'a> {
         }
     }
 
+    /// Checks that a successful transaction has returned one list for each of its reads.
     fn check_shape(&self, op: usize) -> Result<(), Anomaly> {
         let operation = &self.history[op];
         let Some(lists) = operation.outcome.answer().map(Vec::len) else { return Ok(()) };
@@ -120,6 +123,7 @@ impl<'a> Versions<'a> {
         Err(malformed(cause, [op]))
     }
 
+    /// Adds an element for each append of a transaction, whatever its outcome.
     fn add_appends(&mut self, writer: usize, index: &mut Index) -> Result<(), Anomaly> {
         let mut latest = BTreeMap::new();
         for &access in &self.history[writer].action.0 {
@@ -149,6 +153,7 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
+    /// Adds the reads of a transaction, if it has succeeded.
     fn add_reads(&mut self, reader: usize, index: &Index) -> Result<(), Anomaly> {
         let operation = &self.history[reader];
         let Some(lists) = operation.outcome.answer() else { return Ok(()) };
@@ -156,6 +161,7 @@ impl<'a> Versions<'a> {
         let first_read = self.reads.len();
         let mut lists = lists.iter();
         let mut appended: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+        // The accesses are replayed in order, so that each read is compared with the appends before it.
         for &access in &operation.action.0 {
             match access {
                 Access::Append(key, value) => appended.entry(key).or_default().push(value),
@@ -168,6 +174,7 @@ impl<'a> Versions<'a> {
             }
         }
 
+        // Only the entire transaction shows which keys it appends to.
         for read in &mut self.reads[first_read..] {
             read.is_update = appended.contains_key(&read.version.key);
         }
@@ -180,6 +187,7 @@ impl<'a> Versions<'a> {
             return foreign;
         }
 
+        // The explanation names the last of the appends that is not where it belongs.
         let matching = own.iter().rev().zip(list.iter().rev()).take_while(|(a, b)| a == b).count();
         let value = own[own.len() - 1 - matching];
         self.inconsistency.get_or_insert_with(|| {
@@ -191,6 +199,7 @@ impl<'a> Versions<'a> {
         list
     }
 
+    /// Traces each value of a list to its append, and records the version that the list is.
     fn add_read(
         &mut self,
         reader: usize,
@@ -207,6 +216,8 @@ impl<'a> Versions<'a> {
                 return Err(Anomaly::new("unknown element", explanation).with_operations([reader]));
             };
 
+            // Each element is stamped with the read that last had it, which finds a duplicate without a set for each
+            // read.
             let element = &mut self.elements[id];
             if element.last_read.replace(self.reads.len()) == Some(self.reads.len()) {
                 let writer = element.writer;
@@ -225,6 +236,7 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
+    /// Records where a read has found an element. All reads must agree on its parent, so the first one stands for all.
     fn add_sighting(&mut self, id: usize, sighting: Sighting) {
         let first = *self.elements[id].sighting.get_or_insert(sighting);
         if self.inconsistency.is_some() {
