@@ -1,7 +1,7 @@
 //! The ideal journal: fsynced entries survive a crash, and all others are lost.
 //!
-//! If the system has its own journal ([`crate::journal`]), this one is the reference model, and recovery determines
-//! which unsynced entries survived.
+//! If the system has its own journal ([`journal`](crate::low_level::journal)), this one is the reference model, and
+//! recovery determines which unsynced entries survived.
 
 /// An ideal journal: a list of entries with a durable prefix.
 #[derive(Debug)]
@@ -104,9 +104,11 @@ mod tests {
         assert_eq!(journal.append('a'), 1);
         assert!(journal.begin_sync());
         assert!(!journal.begin_sync());
+
         journal.append('b');
         journal.end_sync();
         assert_eq!(journal.durable(), 1, "b was appended after the fsync began");
+
         assert!(journal.begin_sync());
         assert_eq!(journal.crash(), 1);
         assert_eq!(journal.since(0), ['a']);
@@ -119,6 +121,7 @@ mod tests {
         for entry in ['a', 'b', 'c'] {
             journal.append(entry);
         }
+
         assert_eq!(journal.stop(), 3);
         assert_eq!(journal.found(2), (0, 1));
         assert_eq!((journal.since(0), journal.durable()), (&['a', 'b'][..], 2));

@@ -1,7 +1,9 @@
-//! Support for a system's own journal (write-ahead log): its real code, run on a simulated byte-level [`crate::disk`].
+//! Support for a system's own journal (write-ahead log): its real code, run on a simulated byte-level
+//! [`disk`](crate::low_level::disk).
 //!
-//! By default, a node's journal is an ideal list of entries ([`crate::world::disk`]). If the system has its own
-//! journal, that list serves as the reference model: at each start, the harness compares the recovered entries with it.
+//! By default, a node's journal is an ideal list of entries ([`world::disk`](crate::low_level::world::disk)). If the
+//! system has its own journal, that list serves as the reference model: at each start, the harness compares the
+//! recovered entries with it.
 //!
 //! # Checked properties
 //!

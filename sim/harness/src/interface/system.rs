@@ -71,12 +71,12 @@ pub trait System: Sized + 'static {
     /// An administrative request, as a node receives it from the operator.
     type Change: Clone + Debug + Hash;
 
-    /// Starts node number `node`. `kept` holds the entries recovered from its journal.
+    /// Starts node number `node`. `recovered` holds the entries recovered from its journal.
     fn start(
         setup: &Self::Setup,
         node: u32,
         birth: Self::Birth,
-        kept: Vec<Self::Entry>,
+        recovered: Vec<Self::Entry>,
         io: Io<Self>,
     ) -> Self::Node;
 
@@ -232,17 +232,17 @@ pub trait System: Sized + 'static {
         tally: &mut Tally,
     ) -> Self::Ask;
 
-    /// Interprets a reply as the outcome of the operation `done`.
+    /// Interprets a reply as the outcome of `operation`.
     fn outcome(
         client: Option<&Self::Client>,
-        done: &RecordedOperationOf<Self>,
+        operation: &RecordedOperationOf<Self>,
         reply: Self::Reply,
         node: Option<&Self::Node>,
     ) -> Outcome<Self::Answer>;
 
     /// Updates a client's session state when one of its operations ends.
-    fn ended(client: &mut Self::Client, ticket: u64, done: &RecordedOperationOf<Self>) {
-        let _ = (client, ticket, done);
+    fn ended(client: &mut Self::Client, ticket: u64, operation: &RecordedOperationOf<Self>) {
+        let _ = (client, ticket, operation);
     }
 
     /// Handles a reply that arrives after its client has timed out.
@@ -329,7 +329,7 @@ impl<S: System> Shared<S> {
 pub struct Io<S: System>(pub(crate) Rc<RefCell<Shared<S>>>);
 
 impl<S: System> Io<S> {
-    /// Returns the value that [`Run::tune`](crate::run::Run::tune) has set, if it has this type.
+    /// Returns the value that [`Run::tune`](crate::low_level::run::Run::tune) has set, if it has this type.
     pub fn tuning<T: Any>(&self) -> Option<Rc<T>> {
         self.0.borrow().tuning.clone()?.downcast().ok()
     }

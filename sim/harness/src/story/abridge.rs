@@ -87,36 +87,54 @@ impl Line {
 /// The number of leading words by which lines are compared.
 const SHAPE_WORDS: usize = 5;
 
+/// The lines that folding has removed from one phase.
+struct Repeats {
+    lines: usize,
+    first_us: u64,
+    last_us: u64,
+}
+
+impl Repeats {
+    /// Returns the line that stands for them, after those that are `kept`.
+    fn summary(&self, kept: &[Line]) -> Line {
+        let at_us = kept.last().map_or(0, |line| line.at_us);
+        let text = format!(
+            "{} like those above, from {} to {}",
+            count(self.lines, "more line"),
+            ms(self.first_us),
+            ms(self.last_us)
+        );
+        Line::new(at_us, REPEAT, text)
+    }
+}
+
 /// Folds cycles. Within a phase, and between faults, only the first line of each shape stays.
 pub fn folded(lines: Vec<Line>) -> Vec<Line> {
     let mut kept = Vec::<Line>::new();
     let mut seen = BTreeSet::new();
-    let mut repeats = None;
-    let summary = |(number, first_us, last_us): (usize, u64, u64), kept: &[Line]| {
-        let at_us = kept.last().map_or(0, |line| line.at_us);
-        let text = format!(
-            "{} like those above, from {} to {}",
-            count(number, "more line"),
-            ms(first_us),
-            ms(last_us)
-        );
-        Line::new(at_us, REPEAT, text)
-    };
+    let mut repeats: Option<Repeats> = None;
+
     for line in lines {
         if line.label == PHASE {
-            kept.extend(repeats.take().map(|repeats| summary(repeats, &kept)));
+            kept.extend(repeats.take().map(|repeats| repeats.summary(&kept)));
         }
+
+        // Such a line changes the situation, so what follows it is not a repetition.
         if line.is_necessary || line.is_directive || [PHASE, FAULT].contains(&line.category()) {
             seen.clear();
         }
+
         if seen.insert(line.shape()) || line.label == NECESSARY {
             kept.push(line);
+        } else if let Some(repeats) = &mut repeats {
+            repeats.lines += 1;
+            repeats.last_us = line.at_us;
         } else {
-            let (number, first_us, _) = repeats.unwrap_or((0, line.at_us, 0));
-            repeats = Some((number + 1, first_us, line.at_us));
+            repeats = Some(Repeats { lines: 1, first_us: line.at_us, last_us: line.at_us });
         }
     }
-    kept.extend(repeats.map(|repeats| summary(repeats, &kept)));
+
+    kept.extend(repeats.map(|repeats| repeats.summary(&kept)));
     kept
 }
 
@@ -128,6 +146,7 @@ impl Lines {
         let Some((index, _)) = least.filter(|(_, line)| line.importance() < 6) else {
             return false;
         };
+
         match self.lines.remove(index).category() {
             "" => self.omitted_messages += 1,
             category => *self.omitted_lines.entry(category.into()).or_default() += 1,
@@ -143,6 +162,7 @@ pub fn keep_latest(
 ) -> BTreeMap<String, usize> {
     let mut seen = BTreeMap::new();
     let mut omitted = BTreeMap::new();
+
     lines.reverse();
     lines.retain(|line| {
         let Some(limit) = limit(&line.label) else { return true };

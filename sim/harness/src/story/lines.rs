@@ -38,6 +38,15 @@ const MAX_JOURNAL_LINES: usize = 24;
 /// The maximum number of messages, and that of file operations, in a story of programs.
 const MAX_PROGRAM_LINES: usize = 6;
 
+/// A message that was sent.
+struct SentMessage<'a, M> {
+    from: u32,
+    to: u32,
+    message: &'a M,
+    sent_us: u64,
+}
+
+/// The state of the conversion of a run's events into lines.
 struct LineBuilder<'a, S: Narrated> {
     scenario: &'a ScenarioOf<S>,
     verdict: &'a Verdict<S>,
@@ -53,8 +62,8 @@ struct LineBuilder<'a, S: Narrated> {
     /// The operations to show. `marked` has those that show the violation.
     shown: BTreeSet<usize>,
     marked: BTreeSet<usize>,
-    /// The messages sent, by id: sender, receiver, message and send time.
-    in_flight: BTreeMap<u64, (u32, u32, &'a S::Message, u64)>,
+    /// The messages sent, by id.
+    in_flight: BTreeMap<u64, SentMessage<'a, S::Message>>,
     /// The messages whose fate the scenario's schedule decides.
     necessary: BTreeSet<u64>,
     /// The fates of the messages sent.
@@ -69,6 +78,7 @@ struct LineBuilder<'a, S: Narrated> {
     faults: Faults<'a>,
     /// The current step of the script.
     step: Option<usize>,
+    /// The administrative requests that have a line, as `Debug` output.
     changes: BTreeSet<String>,
     lines: Vec<Line>,
 }
@@ -85,11 +95,13 @@ pub fn lines<S: Narrated>(
         violation.iter().flat_map(|violation| violation.operations.iter().copied()).collect();
     let is_folded = is_about_progress(verdict);
     let (shown, omitted_operations) = select_operations(scenario, verdict, narrator, key, &marked);
+
     // Events after the last marked operation matter only if the violation concerns the final state.
     let cutoff_us =
         marked.iter().filter_map(|index| verdict.history.get(*index)?.returned_us).max();
     let cutoff_us =
         cutoff_us.filter(|_| violation.is_some_and(|v| !narrator.is_about_the_end(v.property)));
+
     let mut builder = LineBuilder {
         scenario,
         verdict,
@@ -112,13 +124,16 @@ pub fn lines<S: Narrated>(
         changes: BTreeSet::new(),
         lines: Vec::new(),
     };
-    for (at, happened) in &verdict.told {
-        builder.add_event(*at, happened);
+    for (at, event) in &verdict.told {
+        builder.add_event(*at, event);
     }
+
+    // Abridge in three steps: fold the repetitions, drop what follows the violation, and limit each label.
     let mut lines = if is_folded { folded(merged(builder.lines)) } else { builder.lines };
     lines.retain(|line| {
         line.label == NECESSARY || line.is_directive || cutoff_us.is_none_or(|us| line.at_us <= us)
     });
+
     let has_programs = scenario.cluster.has_programs();
     let mut omitted_lines = keep_latest(&mut lines, |label| match label {
         "" | FILE if has_programs => Some(MAX_PROGRAM_LINES),
@@ -129,11 +144,13 @@ pub fn lines<S: Narrated>(
         FAULT | "node" => Some(MAX_NECESSARY),
         label => narrator.max_lines(label),
     });
+
     let omitted_messages = omitted_lines.remove("").unwrap_or(0);
     Lines { lines: merged(lines), omitted_operations, omitted_messages, omitted_lines }
 }
 
-/// Returns whether a run failed to make progress or to end. Its story repeats itself, and no operation shows the violation.
+/// Returns whether a run failed to make progress or to end. Its story repeats itself, and no operation shows the
+/// violation.
 pub fn is_about_progress<S: Narrated>(verdict: &Verdict<S>) -> bool {
     verdict.violation.as_ref().is_some_and(|violation| {
         let properties = [LIVENESS, S::CONVERGENCE, LOST_WRITE, RUNAWAY, STEP_LIMIT];
@@ -189,15 +206,17 @@ fn select_operations<S: Narrated>(
     let last = marked.last().copied().unwrap_or(usize::MAX);
     let is_of_key = |index: &usize| *index <= last && is_about::<S>(&history[*index], key);
     let of_key: Vec<usize> = (0..history.len()).filter(is_of_key).collect();
+
     let from = of_key.len().saturating_sub(MAX_OPERATIONS);
     let mut shown: BTreeSet<usize> = of_key[from..].iter().copied().chain(marked.clone()).collect();
+
     let is_folded = is_about_progress(verdict);
     let is_kept = |client| is_necessary::<S>(scenario, client) || is_folded && client == AUDITOR;
     shown.extend((0..history.len()).filter(|index| is_kept(history[*index].client)));
     let related = narrator.related(verdict, marked);
     shown.extend(of_key.iter().copied().filter(|index| related.contains(index)));
-    let omitted_operations =
-        of_key.len() - of_key.iter().filter(|index| shown.contains(index)).count();
+
+    let omitted_operations = of_key.iter().filter(|index| !shown.contains(index)).count();
     (shown, omitted_operations)
 }
 
@@ -206,14 +225,14 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         self.lines.push(Line::new(at_us, label, text));
     }
 
-    fn add_event(&mut self, at: u64, happened: &'a StoryEvent<S>) {
-        match happened {
+    fn add_event(&mut self, at: u64, event: &'a StoryEvent<S>) {
+        match event {
             StoryEvent::Invoked(index) => self.begin(at, *index),
             StoryEvent::Ended(_) if self.is_folded => {}
             StoryEvent::Ended(index) => self.end(at, *index),
             StoryEvent::Sent(id, from, to, message, fate) => {
                 let sent_us = self.original_send_time(*id, *from, *to, *fate).unwrap_or(at);
-                self.in_flight.insert(*id, (*from, *to, message, sent_us));
+                self.in_flight.insert(*id, SentMessage { from: *from, to: *to, message, sent_us });
                 self.narrator.sent(self.verdict, at, *from, message);
                 self.sent(at, *id, *fate);
             }
@@ -247,7 +266,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
                 let line = Line::new(at, *label, one_line(text));
                 self.lines.push(Line { is_directive: true, ..line });
             }
-            StoryEvent::Said(label, text) => match Annotation::of(happened) {
+            StoryEvent::Said(label, text) => match Annotation::of(event) {
                 Some(annotation) => self.annotation(at, annotation),
                 None => self.push_line(at, *label, text),
             },
@@ -294,12 +313,16 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             Annotation::FaultEnded(kind) => {
                 (FAULT, Some(kind.ending()).filter(|text| !text.is_empty()))
             }
-            Annotation::Converged => return self.has_converged = true,
+            Annotation::Converged => {
+                self.has_converged = true;
+                return;
+            }
             // The message's own lines, and the end of the story, show these.
             Annotation::Necessary { .. }
             | Annotation::FinalState { .. }
             | Annotation::Dependency { .. } => return,
         };
+
         if let Some(text) = text {
             self.push_line(at, label, one_line(&text));
         }
@@ -320,9 +343,10 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         }
 
         self.delivered.insert(id);
-        self.in_flight.values().rev().find_map(|&(sender, receiver, _, at)| {
-            ((sender, receiver) == (from, to) && at <= sent_us).then_some(at)
-        })
+        let mut latest_first = self.in_flight.values().rev();
+        let original = latest_first
+            .find(|sent| sent.from == from && sent.to == to && sent.sent_us <= sent_us)?;
+        Some(original.sent_us)
     }
 
     /// Adds a line for a message that is dropped at once, or that is necessary and never arrives.
@@ -362,12 +386,14 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         if !self.shown.contains(&index) {
             return;
         }
+
         let op = &self.verdict.history[index];
         let caller = Caller::of::<S>(op, &self.scenario.cluster.client_hosts());
         let action =
             self.narrator.action(&op.action, !is_about::<S>(op, self.key) || self.key.is_none());
         let text = format!("{}: {action}", caller.describe("->"));
         self.push_operation(at, index, text);
+
         if self.is_folded
             && let Some(end) = op.returned_us
         {
@@ -387,6 +413,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
         if !self.shown.contains(&index) {
             return;
         }
+
         let op = &self.verdict.history[index];
         let answer = response::<S>(op, self.narrator);
         let took = match at - op.invoked_us {
@@ -398,15 +425,20 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
 
     /// Adds a line for a delivered or dropped message, if it is necessary or the narrator considers it relevant.
     fn message(&mut self, at: u64, id: u64, lost: &str) {
-        let Some((from, to, message, sent_us)) = self.in_flight.get(&id).copied() else { return };
+        let Some(&SentMessage { from, to, message, sent_us }) = self.in_flight.get(&id) else {
+            return;
+        };
         let arrives = lost.is_empty();
         let is_scripted = self.step.is_some();
         let is_duplicate = arrives && !self.delivered.insert(id);
         let is_necessary = self.necessary.contains(&id);
-        let seen = Message { from, to, message, arrives, is_scripted };
-        let what = self.narrator.message(self.verdict, &seen);
-        let described = || self.narrator.necessary_message(self.verdict, &seen);
+
+        // A message that the failure needs gets a line even if the narrator would omit it.
+        let candidate = Message { from, to, message, arrives, is_scripted };
+        let what = self.narrator.message(self.verdict, &candidate);
+        let described = || self.narrator.necessary_message(self.verdict, &candidate);
         let Some(what) = what.or_else(|| is_necessary.then(described)) else { return };
+
         let label = match self.step {
             Some(step) => format!("step {step}"),
             None if is_necessary => NECESSARY.into(),
@@ -426,6 +458,7 @@ impl<'a, S: Narrated> LineBuilder<'a, S> {
             }
             _ => String::new(),
         };
+
         self.push_line(at, label, format!("n{from} -> n{to}  {what}{sent}{fate}"));
     }
 }

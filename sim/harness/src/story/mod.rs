@@ -76,6 +76,8 @@ fn format_story<S: Narrated>(
     let is_cut = is_about_progress(verdict);
     while is_cut && lines.lines.len() > max_lines && lines.omit_one() {}
 
+    // The limit applies to the wrapped text, whose length only the layout shows. So omit one line at a time until it
+    // fits.
     loop {
         let text = layout(&header, &lines, &states, verdict, &narrator, &names, width);
         // The states of a large cluster must not displace the events.
@@ -104,6 +106,7 @@ fn final_states<S: Narrated>(verdict: &Verdict<S>) -> Vec<String> {
     states
 }
 
+/// Lays out a story: the header, the remarks, the lines, the final states and the violation.
 fn layout<S: Narrated>(
     header: &str,
     lines: &Lines,
@@ -122,9 +125,10 @@ fn layout<S: Narrated>(
     if let Some(legend) = key.and_then(|key| narrator.legend(key)) {
         push_line(&legend, 2);
     }
-    for remark in remarks(lines).iter() {
+    for remark in &remarks(lines) {
         push_line(remark, 2);
     }
+
     push_line(&format!("{:>12}", "ms"), 0);
     for line in &lines.lines {
         let mark = if line.is_marked { ">" } else { " " };
@@ -132,31 +136,33 @@ fn layout<S: Narrated>(
         let label = &line.label;
         push_line(&format!("{mark}{ms:>11}  {label:<8}{}", line.text), INDENT);
     }
+
     for state in states {
         push_line(&format!("{:>12}  {state}", "final state"), INDENT);
     }
-    match &verdict.violation {
-        Some(violation) => {
-            for (node, held) in &verdict.held {
-                let held = narrator.held(key.unwrap_or_default(), held);
-                push_line(&format!("{:>12}  n{node}, {held}", "final state"), INDENT);
-            }
-            let what = narrator.named(key.unwrap_or_default(), &violation.what);
-            let key = key
-                .filter(|key| !key.is_empty())
-                .map(|key| format!(" (key {key:?})"))
-                .unwrap_or_default();
-            for line in
-                format!("FAILED {}: {what}{key}", S::property_label(violation.property)).lines()
-            {
-                push_line(line, 2);
-            }
-            if !violation.also.is_empty() {
-                let others = violation.also.iter().map(|other| S::property_label(other));
-                push_line(&format!("also failed: {}", others.collect::<Vec<_>>().join(", ")), 2);
-            }
-        }
-        None => push_line("all properties held", 0),
+
+    let Some(violation) = &verdict.violation else {
+        push_line("all properties held", 0);
+        return text.replace(TIED, " ");
+    };
+    for (node, held) in &verdict.held {
+        let held = narrator.held(key.unwrap_or_default(), held);
+        push_line(&format!("{:>12}  n{node}, {held}", "final state"), INDENT);
+    }
+
+    let what = narrator.named(key.unwrap_or_default(), &violation.what);
+    let of_key = match key {
+        Some(key) if !key.is_empty() => format!(" (key {key:?})"),
+        _ => String::new(),
+    };
+    let failure = format!("FAILED {}: {what}{of_key}", S::property_label(violation.property));
+    for line in failure.lines() {
+        push_line(line, 2);
+    }
+
+    if !violation.also.is_empty() {
+        let others = violation.also.iter().map(|other| S::property_label(other));
+        push_line(&format!("also failed: {}", others.collect::<Vec<_>>().join(", ")), 2);
     }
     text.replace(TIED, " ")
 }
@@ -169,6 +175,7 @@ fn remarks(lines: &Lines) -> Vec<String> {
             "\"{NECESSARY}\" marks the messages whose fate the scenario lists; after shrinking, those that the failure needs."
         ));
     }
+
     for (count, what) in
         [(lines.omitted_operations, "operations"), (lines.omitted_messages, "messages")]
     {
@@ -178,6 +185,7 @@ fn remarks(lines: &Lines) -> Vec<String> {
             ));
         }
     }
+
     if !lines.omitted_lines.is_empty() {
         let counts =
             lines.omitted_lines.iter().map(|(label, count)| format!("{count}{TIED}{label}"));
@@ -192,6 +200,7 @@ fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Strin
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
     };
+
     let words = scenario.cluster.words();
     let operations = scenario.operations.len();
     let mut text = format!("{words}; {}", count(operations, "operation"));
@@ -199,6 +208,7 @@ fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Strin
     if invoked < operations {
         let _ = write!(text, " ({invoked} started before healing)");
     }
+
     for (number, what) in [
         (scenario.faults.len() + verdict.planned_faults().count(), "fault"),
         (scenario.changes.len(), S::CHANGE),
@@ -208,6 +218,7 @@ fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Strin
             let _ = write!(text, ", {}", count(number, what));
         }
     }
+
     let late = scenario.faults.iter().filter(|fault| fault.at_ms >= scenario.heal_at_ms).count();
     if late > 0 {
         let _ = write!(text, "; {} skipped (scheduled after healing)", count(late, "fault"));
@@ -218,6 +229,7 @@ fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Strin
     if !scenario.cut_off.is_empty() {
         let _ = write!(text, "; partitioned after healing: {}", nodes(&scenario.cut_off));
     }
+
     let _ = write!(text, "; {} events, log hash {:016x}", verdict.events, verdict.hash);
     text
 }
@@ -252,6 +264,7 @@ pub fn json<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Valu
             "held": held.collect::<Vec<_>>(),
         })
     });
+
     let outcome = |outcome: &Outcome<S::Answer>| match outcome {
         Outcome::Ok(answer) => json!({ "ok": S::answer_json(answer) }),
         Outcome::Failed(reason) => json!({ "failed": reason }),
@@ -267,6 +280,7 @@ pub fn json<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Valu
             "outcome": outcome(&op.outcome),
         })
     });
+
     json!({
         "seed": scenario.seed,
         "violation": violation,

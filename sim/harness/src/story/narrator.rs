@@ -80,8 +80,8 @@ pub trait Narrator<S: HasProperties>: Sized {
     }
 
     /// Formats the result of a successful operation.
-    fn answer(&self, done: &RecordedOperationOf<S>, answer: &S::Answer) -> String {
-        let _ = done;
+    fn answer(&self, operation: &RecordedOperationOf<S>, answer: &S::Answer) -> String {
+        let _ = operation;
         format!("ok {answer:?}")
     }
 
@@ -112,8 +112,9 @@ pub trait Narrator<S: HasProperties>: Sized {
         S::show_message(message.message)
     }
 
-    /// Rewrites a journal entry, given as [`crate::system::System::show_entry`] formats it, or returns `None` to omit
-    /// it. If any entry contains the story's key in quotes, only such entries are passed to this method.
+    /// Rewrites a journal entry, given as [`System::show_entry`](crate::low_level::system::System::show_entry) formats
+    /// it, or returns `None` to omit it. If any entry contains the story's key in quotes, only such entries are passed
+    /// to this method.
     fn entry(&self, text: &str) -> Option<String> {
         Some(text.to_string())
     }
@@ -148,6 +149,9 @@ impl<S: HasProperties> Narrator<S> for Plain {
 }
 
 /// Returns whether an operation accesses the story's key. Always true if the story has no key.
-pub(crate) fn is_about<S: HasProperties>(done: &RecordedOperationOf<S>, key: Option<&str>) -> bool {
-    key.is_none_or(|key| done.action.key() == key)
+pub(crate) fn is_about<S: HasProperties>(
+    operation: &RecordedOperationOf<S>,
+    key: Option<&str>,
+) -> bool {
+    key.is_none_or(|key| operation.action.key() == key)
 }

@@ -1,8 +1,8 @@
 //! Stops a thread between its last panic and the abort of the process.
 //!
-//! The thread cannot wait in the panic hook, because std holds a lock there, which the test runner takes before it exits. After
-//! the hook, std only writes a line to the standard error, and aborts. So the standard error becomes a full socket until that
-//! write has blocked. The write keeps its socket, and never returns.
+//! The thread cannot wait in the panic hook, because std holds a lock there, which the test runner takes before it
+//! exits. After the hook, std only writes a line to the standard error, and aborts. So the standard error becomes a
+//! full socket until that write has blocked. The write keeps its socket, and never returns.
 
 use std::{
     fs,
@@ -31,8 +31,8 @@ struct Handshake {
     is_released: AtomicBool,
 }
 
-/// Makes the current thread block forever at its next write to the standard error, which must follow at once. Another thread
-/// then calls `on_blocked`.
+/// Makes the current thread block forever at its next write to the standard error, which must follow at once. Another
+/// thread then calls `on_blocked`.
 pub(super) fn block_before_abort(on_blocked: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let socket = full_socket()?;
     let this_thread = fs::canonicalize("/proc/thread-self").ok();
@@ -62,8 +62,8 @@ fn redirect_until_blocked(
     thread: Option<&Path>,
     handshake: &Handshake,
 ) -> io::Result<()> {
-    // Other threads take this lock to write, and the last line before an abort does not. It also keeps two redirections apart,
-    // so that neither takes the other's socket for the original.
+    // Other threads take this lock to write, and the last line before an abort does not. It also keeps two redirections
+    // apart, so that neither takes the other's socket for the original.
     let stderr = io::stderr().lock();
     let original = stderr.as_fd().try_clone_to_owned()?;
     dup2_stderr(socket)?;

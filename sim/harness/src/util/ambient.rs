@@ -1,7 +1,8 @@
 //! The clocks and the randomness that std and other libraries take from the operating system, during a run with hooks.
 //!
-//! The crate `hooks` replaces the C library's functions, and calls the ones here. The state belongs to the run's thread, so
-//! every other thread sees the real system. It has no destructor, because a hook may be called while a thread ends.
+//! The crate `hooks` replaces the C library's functions, and calls the ones here. The state belongs to the run's
+//! thread, so every other thread sees the real system. It has no destructor, because a hook may be called while a
+//! thread ends.
 
 use std::{
     cell::{Cell, RefCell},

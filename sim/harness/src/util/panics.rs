@@ -30,7 +30,8 @@ const LOCATION_PREFIX: &str = "\nThe panic is at ";
 
 /// Returns the location of the panic that a report describes, if any.
 pub(crate) fn panic_location(report: &str) -> Option<&str> {
-    report.split_once(LOCATION_PREFIX)?.1.lines().next()
+    let (_, rest) = report.split_once(LOCATION_PREFIX)?;
+    rest.lines().next()
 }
 
 /// A panic that the hook has seen.
@@ -66,8 +67,8 @@ thread_local! {
 /// The start of the panic with which tokio follows a task's. It hides the cause.
 const TOKIO_SHUTDOWN: &str = "a spawned task panicked and the runtime";
 
-/// Installs a panic hook that keeps each thread's first and last panic, and passes those of threads that are not quiet to the
-/// existing hook.
+/// Installs a panic hook that keeps each thread's first and last panic, and passes those of threads that are not quiet
+/// to the existing hook.
 pub(crate) fn track_panics() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
@@ -96,8 +97,8 @@ fn record(panic: Panic) {
     let _ = LAST_PANIC.try_with(|last| last.replace(Some(panic)));
 }
 
-/// A destructor that panics while its thread unwinds cannot be caught: std raises one more panic, which cannot unwind, and
-/// aborts once the hook returns. The thread is then stopped for good.
+/// A destructor that panics while its thread unwinds cannot be caught: std raises one more panic, which cannot unwind,
+/// and aborts once the hook returns. The thread is then stopped for good.
 fn report_to_trap(info: &PanicHookInfo<'_>) {
     let Ok(Some(trap)) = ABORT_TRAP.try_with(|trap| trap.borrow().clone()) else { return };
     trap.has_panicked.store(true, Ordering::Relaxed);
@@ -117,8 +118,8 @@ pub(crate) fn trap_aborts(trap: &Arc<AbortTrap>) {
     ABORT_TRAP.set(Some(trap.clone()));
 }
 
-/// Stops panics of the current thread from being printed. A search calls this on the threads of its runs, so that a panic
-/// appears once, when its scenario is replayed.
+/// Stops panics of the current thread from being printed. A search calls this on the threads of its runs, so that a
+/// panic appears once, when its scenario is replayed.
 pub(crate) fn quiet_this_thread() {
     track_panics();
     IS_QUIET.set(true);

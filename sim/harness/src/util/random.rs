@@ -21,6 +21,21 @@ pub(crate) fn derive_seed(parts: [u64; 3]) -> u64 {
 }
 
 /// A stream of random numbers.
+///
+/// A seed and a purpose determine its numbers, on every platform and in every release.
+///
+/// ```
+/// use harness::Random;
+///
+/// fn rolls(seed: u64, purpose: &str) -> Vec<u32> {
+///     let mut random = Random::new(seed, purpose);
+///     (0..20).map(|_| random.random_range(1..=6)).collect()
+/// }
+///
+/// assert!(rolls(7, "dice").iter().all(|roll| (1..=6).contains(roll)));
+/// assert_eq!(rolls(7, "dice"), rolls(7, "dice"));
+/// assert_ne!(rolls(7, "dice"), rolls(7, "other dice"));
+/// ```
 #[derive(Clone, Debug)]
 pub struct Random(ChaCha8Rng);
 
@@ -43,6 +58,7 @@ impl Random {
         if probability == 1.0 {
             return true;
         }
+
         // 2^64 is exactly representable as an `f64`.
         self.0.next_u64() < (probability * 18_446_744_073_709_551_616.0) as u64
     }
@@ -54,9 +70,14 @@ impl Random {
         if count == 0 {
             return word;
         }
+
+        // Read the word as a fraction below one. The high half of the product is that share of `count`, rounded down.
         let product = u64::from(word) * u64::from(count);
         let high = (product >> 32) as u32;
         let low = product as u32;
+
+        // A further word would extend the fraction, and add less than `count` to the low half. It is drawn only if that
+        // could carry into the high half.
         if low <= count.wrapping_neg() {
             return high;
         }
@@ -64,16 +85,18 @@ impl Random {
         high + u32::from(low.checked_add(more).is_none())
     }
 
-    /// Returns a number below `count`, where zero stands for 2^64.
+    /// Like [`Self::below_u32`], where zero stands for 2^64.
     #[inline]
     fn below_u64(&mut self, count: u64) -> u64 {
         let word = self.0.next_u64();
         if count == 0 {
             return word;
         }
+
         let product = u128::from(word) * u128::from(count);
         let high = (product >> 64) as u64;
         let low = product as u64;
+
         if low <= count.wrapping_neg() {
             return high;
         }
@@ -92,7 +115,7 @@ pub trait SampleRange<T> {
 pub trait Number: Copy + PartialOrd + std::fmt::Debug {
     /// Returns `self - 1`.
     fn before(self) -> Self;
-    /// Returns a uniform sample from `least..=most`.
+    /// Returns a uniform sample from `low..=high`.
     fn between(low: Self, high: Self, random: &mut Random) -> Self;
 }
 
@@ -142,8 +165,8 @@ impl Number for usize {
     }
 
     fn between(low: Self, high: Self, random: &mut Random) -> Self {
-        let place = |place: Self| u32::try_from(place).expect("lists are shorter than 2^32");
-        u32::between(place(low), place(high), random) as Self
+        let narrow = |index: Self| u32::try_from(index).expect("lists are shorter than 2^32");
+        u32::between(narrow(low), narrow(high), random) as Self
     }
 }
 
@@ -167,8 +190,9 @@ mod tests {
         let large: Vec<u64> = (0..4).map(|_| random.random_range(500..=5_000_000_000)).collect();
         let signed: Vec<i64> = (0..4).map(|_| random.random_range(-200..=200)).collect();
         let coins: Vec<bool> = (0..8).map(|_| random.random_bool(0.3)).collect();
-        let places: Vec<usize> = (0..8).map(|_| random.random_range(0..5)).collect();
-        let drawn = (words, small, large, signed, coins, places);
+        let indices: Vec<usize> = (0..8).map(|_| random.random_range(0..5)).collect();
+
+        let drawn = (words, small, large, signed, coins, indices);
         let pinned = (
             vec![766_417_162, 2_772_914_941, 1_176_162_272, 4_259_331_430],
             vec![126, 65, 160, 358, 811, 19, 946, 441],
@@ -189,6 +213,7 @@ mod tests {
             let mut theirs = ours.0.clone();
             let upper = ours.random_range(1..=u32::MAX);
             assert_eq!(upper, theirs.random_range(1..=u32::MAX));
+
             for _ in 0..40 {
                 // Large ranges sometimes need a second word.
                 assert_eq!(ours.random_range(0..upper), theirs.random_range(0..upper));
@@ -197,8 +222,8 @@ mod tests {
                 let all = 0..=u64::MAX;
                 assert_eq!(ours.random_range(all.clone()), theirs.random_range(all));
                 assert_eq!(ours.random_range(-9..9), theirs.random_range(-9..9));
-                let place = 0..upper as usize;
-                assert_eq!(ours.random_range(place.clone()), theirs.random_range(place));
+                let index = 0..upper as usize;
+                assert_eq!(ours.random_range(index.clone()), theirs.random_range(index));
                 let chance = f64::from(upper) / f64::from(u32::MAX);
                 assert_eq!(ours.random_bool(chance), theirs.random_bool(chance));
             }
@@ -210,6 +235,7 @@ mod tests {
         let mut random = Random::new(1, "all");
         let drawn: BTreeSet<i32> = (0..200).map(|_| random.random_range(-2..=2)).collect();
         assert_eq!(drawn, BTreeSet::from([-2, -1, 0, 1, 2]));
+
         let mut random = Random::new(1, "coins");
         assert!((0..100).all(|_| random.random_bool(1.0) && !random.random_bool(0.0)));
     }

@@ -99,6 +99,7 @@ fn fill_lines(
     let mut text = String::new();
     let mut line = first.to_string();
     let mut is_empty = true;
+
     for part in parts {
         let length = line.chars().count() + usize::from(!is_empty) + part.chars().count();
         if !is_empty && length > width {
@@ -107,10 +108,12 @@ fn fill_lines(
             line = " ".repeat(indent);
             is_empty = true;
         }
+
         // Repeated spaces between words are kept, except at the start of a line.
         if is_empty && part.is_empty() {
             continue;
         }
+
         if !is_empty {
             line.push(' ');
         }
@@ -149,19 +152,26 @@ pub(crate) fn truncated(mut text: String) -> String {
 /// Returns the `Debug` output of a value, cut after about `max_bytes`. The rest is never formatted.
 pub(crate) fn abridged(value: &dyn std::fmt::Debug, max_bytes: usize) -> String {
     use std::fmt::{Error, Result, Write};
-    struct Prefix(String, usize);
+
+    /// A writer that fails once it is full, which stops the formatting.
+    struct Prefix {
+        text: String,
+        max_bytes: usize,
+    }
+
     impl Write for Prefix {
         fn write_str(&mut self, text: &str) -> Result {
-            let end = text.floor_char_boundary(self.1 - self.0.len());
-            self.0 += &text[..end];
+            let end = text.floor_char_boundary(self.max_bytes - self.text.len());
+            self.text += &text[..end];
             if end < text.len() { Err(Error) } else { Ok(()) }
         }
     }
-    let mut prefix = Prefix(String::new(), max_bytes);
+
+    let mut prefix = Prefix { text: String::new(), max_bytes };
     if write!(prefix, "{value:?}").is_err() {
-        prefix.0.push('…');
+        prefix.text.push('…');
     }
-    prefix.0
+    prefix.text
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The real reads and writes of a thread, as Linux counts them. They show a node that uses real files, even without hooks.
+//! The real reads and writes of a thread, as Linux counts them. They show a node that uses real files, even without
+//! hooks.
 
 use std::{cell::Cell, fs::File, io::Read as _};
 
@@ -17,7 +18,8 @@ thread_local! {
 }
 
 impl ThreadIo {
-    /// Returns this thread's calls since it started or last called this. There are none where the system does not count them.
+    /// Returns this thread's calls since it started or last called this. There are none where the system does not count
+    /// them.
     pub(crate) fn take() -> Self {
         let mut calls = DELEGATED.take();
         if let Some(total) = Self::read_counters() {

@@ -5,12 +5,15 @@ pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
     let bytes = text.as_bytes();
     let mut at = 0;
     let is_in_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii();
+
     std::iter::from_fn(move || {
         loop {
             let start = at;
             let first = *bytes.get(at)?;
             at += 1;
+
             if first == b'"' {
+                // Skip a string literal. An escaped quote does not end it.
                 while *bytes.get(at)? != b'"' {
                     at += if bytes[at] == b'\\' { 2 } else { 1 };
                 }

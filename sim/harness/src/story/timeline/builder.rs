@@ -36,26 +36,41 @@ struct Flight<'a, M> {
     copies: Vec<usize>,
 }
 
+/// The position of an event in the run.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EventPosition {
+    /// The index of the event.
+    order: usize,
+    at: u64,
+}
+
+/// A journal entry that awaits an fsync.
+struct UnsyncedEntry {
+    node: u32,
+    position: u64,
+    item: usize,
+}
+
 /// The state of the conversion. Numbers of type `usize` in its collections are indices into `items`.
 struct Builder<'a, S: Narrated> {
     verdict: &'a Verdict<S>,
     narrator: &'a mut S::Narrator,
     client_hosts: Range<u32>,
     items: Vec<Item>,
-    /// The index and the time of the current event.
-    now: (usize, u64),
+    /// The current event.
+    now: EventPosition,
     flights: BTreeMap<u64, Flight<'a, S::Message>>,
     /// The ids of the messages whose fates survived shrinking.
     necessary: BTreeSet<u64>,
     /// The operations, by history index.
     operations: BTreeMap<usize, usize>,
+    /// The active faults.
     faults: Vec<(PlannedKind, usize)>,
-    /// The journal entries that await an fsync: node, position and item.
-    unsynced: Vec<(u32, u64, usize)>,
+    unsynced: Vec<UnsyncedEntry>,
     /// Each node's current status or downtime.
     statuses: BTreeMap<u32, usize>,
     /// The system's own lines, by label.
-    said: BTreeMap<&'static str, Vec<usize>>,
+    system_lines: BTreeMap<&'static str, Vec<usize>>,
     journals: Journals,
     changes: BTreeSet<String>,
     is_scripted: bool,
@@ -78,23 +93,26 @@ pub(super) fn items<S: Narrated>(
         narrator,
         client_hosts,
         items: Vec::new(),
-        now: (0, 0),
+        now: EventPosition { order: 0, at: 0 },
         flights: BTreeMap::new(),
         necessary: necessary.collect(),
         operations: BTreeMap::new(),
         faults: Vec::new(),
         unsynced: Vec::new(),
         statuses: BTreeMap::new(),
-        said: BTreeMap::new(),
+        system_lines: BTreeMap::new(),
         journals: Journals::new(&verdict.told, key),
         changes: BTreeSet::new(),
         is_scripted: false,
         has_converged: false,
     };
+
     for (order, (at, event)) in verdict.told.iter().enumerate() {
-        builder.now = (order, *at);
+        builder.now = EventPosition { order, at: *at };
         builder.add_event(event);
     }
+
+    // Adding the violation makes it the current event, which the dimming relies on.
     builder.add_undelivered();
     builder.add_violation();
     builder.dim_surplus_lines();
@@ -103,7 +121,7 @@ pub(super) fn items<S: Narrated>(
 
 impl<'a, S: Narrated> Builder<'a, S> {
     fn point(&self, text: &str) -> Point {
-        Point { order: self.now.0, at: self.now.1, text: clipped(text) }
+        Point { order: self.now.order, at: self.now.at, text: clipped(text) }
     }
 
     /// Starts an item at the current event, and returns its index.
@@ -133,16 +151,18 @@ impl<'a, S: Narrated> Builder<'a, S> {
         if let Some(annotation) = Annotation::of(event) {
             return self.annotate(annotation);
         }
+
         match event {
             StoryEvent::Invoked(index) => self.invoke(*index),
             StoryEvent::Ended(index) => self.complete(*index),
             StoryEvent::Sent(id, from, to, message, fate) => {
-                self.narrator.sent(self.verdict, self.now.1, *from, message);
-                let from = *from;
-                let to = *to;
-                let fate = *fate;
+                self.narrator.sent(self.verdict, self.now.at, *from, message);
                 let sent = self.point("");
-                self.flights.insert(*id, Flight { from, to, message, fate, sent, copies: vec![] });
+                let flight =
+                    Flight { from: *from, to: *to, message, fate: *fate, sent, copies: vec![] };
+                self.flights.insert(*id, flight);
+
+                // A message that is dropped at once has no later event.
                 match fate {
                     Fate::Lost => self.deliver(*id, State::Lost, "DROPPED (random loss)"),
                     Fate::Cut => self.deliver(*id, State::Lost, "DROPPED (link cut)"),
@@ -171,7 +191,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 let item =
                     self.begin(Kind::Note, node.as_slice(), rest, &format!("{label}: {text}"));
                 self.items[item].is_directive = DIRECTIVES.contains(label);
-                self.said.entry(label).or_default().push(item);
+                self.system_lines.entry(label).or_default().push(item);
             }
             StoryEvent::Script(_, step) => {
                 self.is_scripted = true;
@@ -193,6 +213,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 if self.statuses.get(&node).is_some_and(|item| self.items[*item].label == text) {
                     return;
                 }
+
                 let item =
                     self.begin(Kind::Status, &[node], &text, &format!("n{node} status: {text}"));
                 if let Some(previous) = self.statuses.insert(node, item) {
@@ -203,9 +224,10 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 let (text, relevance) = self.entry(text);
                 let line = format!("n{node} appends #{position}: {text}");
                 let item = self.begin(Kind::Write, &[node], &format!("#{position} {text}"), &line);
+
                 self.items[item].state = State::Unknown;
                 self.items[item].relevance = relevance;
-                self.unsynced.push((node, position, item));
+                self.unsynced.push(UnsyncedEntry { node, position, item });
             }
             Annotation::Fsync { node, upto } => {
                 let text = format!("n{node} fsync: durable up to #{upto}");
@@ -249,16 +271,20 @@ impl<'a, S: Narrated> Builder<'a, S> {
         }
     }
 
-    /// Formats a journal entry, and judges whether it concerns the violation.
+    /// Formats a journal entry, and decides whether it concerns the violation.
     fn entry(&self, text: String) -> (String, Relevance) {
-        let told = self.journals.may_touch_key(&text).then(|| self.narrator.entry(&text));
-        told.flatten().map_or((text, Relevance::Unrelated), |told| (told, Relevance::Normal))
+        let narrated = self.journals.may_touch_key(&text).then(|| self.narrator.entry(&text));
+        match narrated.flatten() {
+            Some(narrated) => (narrated, Relevance::Normal),
+            None => (text, Relevance::Unrelated),
+        }
     }
 
     /// Ends a node's unsynced entries up to a position.
     fn end_writes(&mut self, node: u32, upto: u64, state: State, text: &str) {
-        let ended = self.unsynced.extract_if(.., |entry| entry.0 == node && entry.1 <= upto);
-        for (.., item) in ended.collect::<Vec<_>>() {
+        let ended =
+            self.unsynced.extract_if(.., |entry| entry.node == node && entry.position <= upto);
+        for UnsyncedEntry { item, .. } in ended.collect::<Vec<_>>() {
             self.end(item, state, text);
             if state == State::Lost {
                 self.items[item].start.text.push_str("  [NO FSYNC before the crash]");
@@ -273,6 +299,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
             _ => format!("n{node} stops; {lost} journal entries were not durable"),
         };
         self.end_writes(node, u64::MAX, if lost > 0 { State::Lost } else { State::Ok }, "");
+
         let item = self.begin(Kind::Down, &[node], "down", &text);
         if let Some(previous) = self.statuses.insert(node, item) {
             self.end(previous, State::Ok, "");
@@ -280,14 +307,14 @@ impl<'a, S: Narrated> Builder<'a, S> {
     }
 
     fn start(&mut self, node: u32) {
-        match self.statuses.get(&node).copied().filter(|item| self.items[*item].kind == Kind::Down)
-        {
+        let status = self.statuses.get(&node).copied();
+        match status.filter(|item| self.items[*item].kind == Kind::Down) {
             Some(down) => {
                 self.statuses.remove(&node);
                 self.end(down, State::Ok, &format!("n{node} restarts"));
             }
             // An initial start needs no row, but gives an idle node its lane.
-            None if self.now.1 == 0 => _ = self.begin(Kind::Note, &[node], "", ""),
+            None if self.now.at == 0 => _ = self.begin(Kind::Note, &[node], "", ""),
             None => _ = self.begin(Kind::Note, &[node], "starts", &format!("n{node} starts")),
         }
     }
@@ -299,6 +326,7 @@ impl<'a, S: Narrated> Builder<'a, S> {
                 self.end(item, State::Ok, "");
             }
         }
+
         if let Some(text) = phase_text(name, self.has_converged) {
             self.begin(Kind::Phase, &[], name, text);
         }
@@ -311,9 +339,11 @@ impl<'a, S: Narrated> Builder<'a, S> {
         let key = op.action.key();
         let with_key = violation.is_none_or(|violation| violation.key.as_deref() != Some(key));
         let action = self.narrator.action(&op.action, with_key);
+
         let text = format!("op {index}  {}: {action}", caller.describe("→"));
         let item = self.begin(Kind::Operation, &[], &format!("op {index} {action}"), &text);
         self.operations.insert(index, item);
+
         let item = &mut self.items[item];
         item.lanes = caller.lanes();
         item.key = Some(clipped(key));
@@ -333,34 +363,39 @@ impl<'a, S: Narrated> Builder<'a, S> {
             Outcome::Unknown(_) => State::Unknown,
         };
 
-        let took = length(self.now.1.saturating_sub(op.invoked_us));
+        let took = length(self.now.at.saturating_sub(op.invoked_us));
         self.end(item, state, &format!("op {index}  returns {result}, after {took}"));
         self.items[item].detail = clipped(&result);
     }
 
-    /// Adds the arrow of one copy of a message. `why` explains a copy that does not arrive.
-    fn deliver(&mut self, id: u64, state: State, why: &str) {
+    /// Adds the arrow of one copy of a message. `reason` explains a copy that does not arrive.
+    fn deliver(&mut self, id: u64, state: State, reason: &str) {
         let Some(flight) = self.flights.get(&id) else { return };
         let Flight { from, to, message, fate, .. } = *flight;
         let sent = flight.sent.clone();
         let first = flight.copies.first().copied();
+
         let arrives = state == State::Ok;
-        let seen = Message { from, to, message, arrives, is_scripted: self.is_scripted };
-        let told = self.narrator.message(self.verdict, &seen);
+        let candidate = Message { from, to, message, arrives, is_scripted: self.is_scripted };
+        let narrated = self.narrator.message(self.verdict, &candidate);
         let full = S::show_message(message);
-        let (mut label, mut relevance) = match told {
-            Some(told) => (told, Relevance::Normal),
+        let (mut label, mut relevance) = match narrated {
+            Some(narrated) => (narrated, Relevance::Normal),
             // The narrator's fallback is shorter than the log's text, which the details still show.
-            None => (self.narrator.necessary_message(self.verdict, &seen), Relevance::Unrelated),
+            None => {
+                (self.narrator.necessary_message(self.verdict, &candidate), Relevance::Unrelated)
+            }
         };
+
         // A narrator may describe only the first copy.
         if let Some(first) = first.filter(|_| relevance == Relevance::Unrelated) {
             label = self.items[first].label.clone();
             relevance = self.items[first].relevance;
         }
-        let took = length(self.now.1.saturating_sub(sent.at));
+
+        let took = length(self.now.at.saturating_sub(sent.at));
         let (state, mut remark) = match (arrives, first, fate) {
-            (false, ..) => (state, why.to_string()),
+            (false, ..) => (state, reason.to_string()),
             (true, Some(_), _) => (State::Duplicate, format!("DUPLICATE, sent {took} earlier")),
             (true, None, Fate::HeldBack(_)) => (state, format!("DELAYED by {took}")),
             (true, None, _) => (state, String::new()),
@@ -373,6 +408,8 @@ impl<'a, S: Narrated> Builder<'a, S> {
         }
         // The remark comes first, because the page cuts a long line at its end.
         let remark = if remark.is_empty() { remark } else { format!("[{remark}] ") };
+
+        // The arrow is created at its arrival, and its start is then moved back to the sending.
         let index = self.begin(Kind::Message, &[from, to], &label, "");
         self.end(index, state, &format!("n{from} → n{to}  {remark}{label}"));
         let item = &mut self.items[index];
@@ -389,8 +426,9 @@ impl<'a, S: Narrated> Builder<'a, S> {
         let end = self.now;
         let pending = self.flights.iter().filter(|(_, flight)| flight.copies.is_empty());
         let pending: Vec<_> = pending.map(|(id, flight)| (*id, flight.sent.clone())).collect();
+
         for (id, sent) in pending {
-            self.now = (sent.order, sent.at);
+            self.now = EventPosition { order: sent.order, at: sent.at };
             self.deliver(id, State::Unknown, "still in flight when the run ends");
         }
         self.now = end;
@@ -399,12 +437,14 @@ impl<'a, S: Narrated> Builder<'a, S> {
     /// Adds the violation after the last of its operations, or else at the end of the run.
     fn add_violation(&mut self) {
         let Some(violation) = &self.verdict.violation else { return };
+
         let marked = violation.operations.iter().filter_map(|index| self.operations.get(index));
         let points = marked.map(|item| &self.items[*item]);
         let points = points.map(|item| item.end.as_ref().unwrap_or(&item.start));
-        let last = points.map(|point| (point.order, point.at)).max();
+        let last = points.map(|point| EventPosition { order: point.order, at: point.at }).max();
         let last = last.filter(|_| !self.narrator.is_about_the_end(violation.property));
         self.now = last.unwrap_or(self.now);
+
         let label = S::property_label(violation.property);
         let key = violation.key.as_deref().unwrap_or_default();
         let text = format!("FAILED {label}: {}", self.narrator.named(key, &violation.what));
@@ -414,9 +454,9 @@ impl<'a, S: Narrated> Builder<'a, S> {
 
     /// Dims the lines of each label that the narrator limits, except the last ones before the violation.
     fn dim_surplus_lines(&mut self) {
-        for (label, lines) in &self.said {
+        for (label, lines) in &self.system_lines {
             let Some(limit) = self.narrator.max_lines(label) else { continue };
-            let end = lines.partition_point(|item| self.items[*item].start.order <= self.now.0);
+            let end = lines.partition_point(|item| self.items[*item].start.order <= self.now.order);
             for item in lines[..end.saturating_sub(limit)].iter().chain(&lines[end..]) {
                 self.items[*item].relevance = Relevance::Unrelated;
             }

@@ -31,13 +31,15 @@ impl Described {
 
 type Operation = RecordedOperation<Described, String>;
 
-/// Formats an anomaly that a check has found in `history` as an HTML page. The first line of `story` describes the history.
+/// Formats an anomaly that a check has found in `history` as an HTML page. The first line of `story` describes the
+/// history.
 pub fn html(history: &[Operation], anomaly: &Anomaly, story: &str) -> String {
     let mut items = operations(history);
     for &index in &anomaly.operations {
         items[index].relevance = Relevance::Marked;
     }
 
+    // The page has a key only if all operations of the anomaly share it.
     let mut keys = anomaly.operations.iter().map(|&index| &history[index].action.key);
     let key = keys.next().filter(|&first| keys.all(|key| key == first));
     let cycle = cycle(history, anomaly, &items);

@@ -115,16 +115,19 @@ pub(super) fn clipped(text: &str) -> String {
 /// outline of the run, then related items; within each class, those nearest to the violation.
 pub(super) fn truncate(items: &mut Vec<Item>, limit: usize) -> usize {
     let omitted = items.len().saturating_sub(limit);
-    if omitted > 0 {
-        let violation = items.iter().find(|item| item.kind == Kind::Violation);
-        let focus = violation.map_or(0, |item| item.start.order);
-        items.sort_by_key(|item| {
-            let is_outline =
-                item.is_directive || matches!(item.kind, Kind::Fault | Kind::Down | Kind::Phase);
-            (item.relevance, !is_outline, item.start.order.abs_diff(focus))
-        });
-        items.truncate(limit);
-        items.sort_by_key(|item| item.start.order);
+    if omitted == 0 {
+        return 0;
     }
+
+    let violation = items.iter().find(|item| item.kind == Kind::Violation);
+    let focus = violation.map_or(0, |item| item.start.order);
+    items.sort_by_key(|item| {
+        let is_outline =
+            item.is_directive || matches!(item.kind, Kind::Fault | Kind::Down | Kind::Phase);
+        (item.relevance, !is_outline, item.start.order.abs_diff(focus))
+    });
+
+    items.truncate(limit);
+    items.sort_by_key(|item| item.start.order);
     omitted
 }
