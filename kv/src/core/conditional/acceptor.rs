@@ -18,6 +18,7 @@ use crate::core::{
 const MAX_EMPTIED_PER_TICK: usize = 64;
 
 impl Registers {
+    /// Handles a `Prepare`: promises to refuse all lower ballots, and reports the last accepted round.
     pub(super) fn on_prepare(
         &mut self,
         from: NodeId,
@@ -26,12 +27,16 @@ impl Registers {
         env: &mut impl RegisterEnv,
     ) {
         let Some(mut register) = self.admit(from, slot, ballot, env) else { return };
+
+        // That round may have been chosen, so the proposer must build on it. The promise leaves only once the register
+        // is durable, or a restart could break it.
         register.promised = Some(ballot);
         let accepted = register.accepted.clone();
         self.store(slot, register, env);
         self.send(from, RegisterBody::Promise(slot, ballot, accepted), env);
     }
 
+    /// Handles an `Accept`: votes for the round, unless a higher ballot is promised.
     pub(super) fn on_accept(
         &mut self,
         from: NodeId,
@@ -39,12 +44,17 @@ impl Registers {
         proposal: Proposal,
         env: &mut impl RegisterEnv,
     ) {
-        let round = proposal.0;
+        let (round, _) = proposal;
         let Some(register) = self.admit(from, slot, round.ballot, env) else { return };
-        // A late message of an earlier round under the same ballot.
+
+        // A late message of an earlier round under the same ballot must not replace the later round, which may have
+        // been chosen.
         if register.accepted.is_some_and(|(accepted, _)| accepted > round) {
             return;
         }
+
+        // A vote implies the promise, which this acceptor may never have been sent. The vote too leaves only once it is
+        // durable.
         self.store(slot, Register { promised: Some(round.ballot), accepted: Some(proposal) }, env);
         self.send(from, RegisterBody::Accepted(slot, round), env);
     }
@@ -61,6 +71,8 @@ impl Registers {
         let Some(higher) = register.promised.filter(|promised| *promised > ballot) else {
             return Some(register);
         };
+
+        // The refusal names the higher ballot, so that the proposer's next one can exceed it.
         env.count_register_event(Event::RegisterBallotRefused, 1);
         self.send(from, RegisterBody::Refused(slot, higher), env);
         None
@@ -71,17 +83,19 @@ impl Registers {
         if self.registers.get(&slot) == Some(&register) {
             return;
         }
+
         env.persist_register(slot, Some(&register));
+        // The tick empties the registers that stay occupied for too long.
         if register.contents().is_some_and(|contents| !contents.is_empty()) {
             self.occupied.insert(slot, env.uptime());
         } else {
             self.occupied.remove(&slot);
-        };
+        }
         self.registers.insert(slot, register);
     }
 
-    /// Submits an empty batch for each register that has kept its contents for a batch's lifetime. Its round completes the
-    /// writes of a proposer that has failed, and drops what is no longer needed.
+    /// Submits an empty batch for each register that has kept its contents for a batch's lifetime. Its round completes
+    /// the writes of a proposer that has failed, and drops what is no longer needed.
     pub(super) fn empty_idle_registers(&mut self, env: &mut impl RegisterEnv) {
         if !self.occupied.any(|since| elapsed(*since, env) >= BATCH_LIFETIME) {
             return;
@@ -97,14 +111,12 @@ impl Registers {
             }
             let contents = self.registers.get(&slot).and_then(Register::contents);
             bytes += contents.map_or(0, |contents| contents.pending_bytes());
+
             self.occupied.insert(slot, env.uptime());
             let batch =
                 Batch { coordinator: self.process(), id: Timestamp(0), commands: Vec::new() };
-            self.send(
-                self.proposer_of(slot, env),
-                RegisterBody::Submit(slot, Arc::new(batch)),
-                env,
-            );
+            let proposer = self.proposer_of(slot, env);
+            self.send(proposer, RegisterBody::Submit(slot, Arc::new(batch)), env);
         }
     }
 

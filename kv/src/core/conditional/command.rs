@@ -1,7 +1,7 @@
 //! Conditional commands, and their replies.
 //!
-//! A reply names the value on which the command ran. Operations are deterministic, so the caller derives any other answer
-//! by applying them to that value again.
+//! A reply names the value on which the command ran. Operations are deterministic, so the caller derives any other
+//! answer by applying them to that value again.
 
 use std::sync::Arc;
 
@@ -58,8 +58,8 @@ impl Command {
         !matches!(self.mode, Mode::Guarded(expected) if expected != Snapshot::of(current))
     }
 
-    /// Runs the command on a record that it admits, and whose value is live or absent. Returns the result, which gets the
-    /// version `next`, if there is one to write; and the reply.
+    /// Runs the command on a record that it admits, and whose value is live or absent. Returns the result, which gets
+    /// the version `next`, if there is one to write; and the reply.
     pub(super) fn run(
         &self,
         current: Option<Record>,
@@ -68,6 +68,7 @@ impl Command {
     ) -> (Option<Record>, Reply) {
         let (version, before) =
             current.map_or((None, None), |record| (Some(record.version), record.value));
+
         // An equal value gets a new version too, because that is how a watching transaction detects the write.
         let mut value = before.clone();
         let mut has_write = false;
@@ -75,9 +76,12 @@ impl Command {
             // The caller meets any error when it applies the operation.
             has_write |= operation.write(&mut value, limits);
         }
+
         // A record without a live value may be one that has expired by this clock only. A tombstone makes that final.
         let is_written = has_write || version.is_some() && before.is_none();
         let version = if is_written { Some(next) } else { version };
+
+        // The reply names the value before the command, from which the coordinator derives the client's answer.
         let found = |value| Reply::Found(version.map(|version| Record { version, value }));
         let reply = match self.mode {
             Mode::Value => found(before),

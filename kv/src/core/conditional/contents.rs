@@ -21,8 +21,8 @@ pub(super) const BATCH_LIFETIME: Micros = Micros::from_millis(5_000);
 
 /// Replies beyond this size are not kept in the register. A batch that is submitted again then times out.
 const MAX_KEPT_REPLY_BYTES: usize = 8 * 1024;
-/// A batch is split once its results or replies reach this size. Coordinators of earlier releases need every reply, and their
-/// batches stay below it.
+/// A batch is split once its results or replies reach this size. Coordinators of earlier releases need every reply, and
+/// their batches stay below it.
 const SPLIT_BATCH_BYTES: usize = 512 * 1024;
 /// The approximate size of a reply or a pending record, without its bytes.
 const ITEM_OVERHEAD_BYTES: usize = 16;
@@ -87,17 +87,17 @@ impl Circumstances {
 
     /// Returns whether a result may follow a version that was read at `read_at` or later.
     ///
-    /// After the last step comes the next timestamp, which passes over any plain write with the same timestamp and a higher
-    /// node id. The read must therefore begin after such a write has ended. The second half of the steps is spread over that
-    /// time, so that a hot key slows down instead of stopping.
+    /// After the last step comes the next timestamp, which passes over any plain write with the same timestamp and a
+    /// higher node id. The read must therefore begin after such a write has ended. The second half of the steps is
+    /// spread over that time, so that a hot key slows down instead of stopping.
     pub fn may_follow(&self, version: Version, read_at: Timestamp) -> bool {
         let paced_steps = u64::from(version.step().saturating_sub(MAX_STEP / 2));
         let min_age = self.write_lifetime.0 * paced_steps / u64::from(MAX_STEP.div_ceil(2));
         read_at.micros().saturating_sub(version.timestamp.micros()) >= min_age
     }
 
-    /// Returns the version of the result that follows a record. It is above every GC horizon, and below every plain write
-    /// that is still in flight.
+    /// Returns the version of the result that follows a record. It is above every GC horizon, and below every plain
+    /// write that is still in flight.
     pub fn version_after(&self, record: Option<&Record>) -> Version {
         // The horizon is the later one only after the grace period has been lengthened.
         let oldest = self.grace_ago(2).max(self.horizon.successor());
@@ -140,6 +140,7 @@ impl Contents {
     /// Drops the replies to batches that can no longer run, and the results that are so old that a purged tombstone may
     /// have deleted them.
     pub(super) fn expire(&mut self, at: &Circumstances) {
+        // The floor rises as the entries go, so one or the other always keeps a batch from running twice.
         let too_old = at.ago(BATCH_LIFETIME);
         self.floor = self.floor.max(too_old);
         self.applied.retain(|_, (id, _)| !fires!(BATCH_LIFETIME, *id <= too_old));
@@ -151,41 +152,56 @@ impl Contents {
     pub(super) fn run(
         &mut self,
         batch: &Batch,
-        (read, read_at): (&SmallMap<Key, Record>, Timestamp),
+        read: &SmallMap<Key, Record>,
+        read_at: Timestamp,
         at: &Circumstances,
     ) -> Option<Arc<[Reply]>> {
+        // A batch runs at most once. A resend gets the same replies, and a batch that its coordinator has since
+        // followed with another is obsolete. Below the floor, an entry that recorded the batch may have been dropped.
         match self.applied.get(&batch.coordinator) {
             Some((id, replies)) if *id == batch.id => return replies.clone(),
             Some((id, _)) if *id > batch.id => return None,
             _ if batch.id <= self.floor || batch.commands.is_empty() => return None,
             Some(_) | None => {}
         }
+
+        // The previous result of a key is either still pending, or on a majority, where the read has found it. The
+        // newer of the two is thus the current record.
         let newest = |pending: &SmallMap<Key, Record>, key: &Key| {
             let known = pending.get(key).into_iter().chain(read.get(key));
             known.cloned().reduce(Record::merge).map(|record| record.at(at.now))
         };
+
+        // If a key is using up its steps too fast, no command runs, and the coordinator resends the batch later.
         let mut records = batch.commands.iter().filter_map(|it| newest(&self.pending, &it.key));
         if !records.all(|record| at.may_follow(record.version, read_at)) {
             return None;
         }
+
         let mut changed = BTreeSet::new();
         let mut size = BatchSize::default();
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in &batch.commands {
-            if !size.has_room_for(command, &at.limits) {
+            // The coordinator submits the commands without a reply again, in another batch.
+            if !size.has_capacity_for(command, &at.limits) {
                 break;
             }
+
             let key = &command.key;
             let current = newest(&self.pending, &command.key);
             // A batch leaves one result for each key.
             let own = current.as_ref().filter(|_| changed.contains(key));
             let next = own.map_or_else(|| at.version_after(current.as_ref()), |it| it.version);
+
+            // A guarded command whose key has changed writes nothing. Its reply is filled in below.
             let before = value_bytes(current.as_ref());
             if !command.admits(current.as_ref()) {
                 size.add_conflict(before);
                 replies.push(None);
                 continue;
             }
+
+            // The result goes into `pending`, where the next command on its key finds it.
             let (result, reply) = command.run(current, next, &at.limits);
             size.add(command, before.max(value_bytes(result.as_ref())), &at.limits);
             if let Some(result) = result {
@@ -194,11 +210,14 @@ impl Contents {
             }
             replies.push(Some(reply));
         }
+
         // A conflict names the record that the batch leaves, because the ones before it share its version.
         let conflict = |command: &Command| Reply::Found(newest(&self.pending, &command.key));
         let replies = replies.into_iter().zip(&batch.commands);
         let replies: Arc<[Reply]> =
             replies.map(|(reply, command)| reply.unwrap_or_else(|| conflict(command))).collect();
+
+        // The same round records the batch and its results, so any later proposer inherits both or neither.
         let kept = Some(replies.clone())
             .filter(|replies| size_of_replies(replies) <= knob!(MAX_KEPT_REPLY_BYTES));
         self.applied.insert(batch.coordinator, (batch.id, kept));
@@ -216,7 +235,7 @@ struct BatchSize {
 }
 
 impl BatchSize {
-    fn has_room_for(&self, command: &Command, limits: &Limits) -> bool {
+    fn has_capacity_for(&self, command: &Command, limits: &Limits) -> bool {
         let growth = command.operations.iter().map(|operation| operation.growth(limits));
         let largest = (self.largest_value + growth.sum::<usize>()).min(max_value_bytes(limits));
         self.bytes + self.conflicts * largest < knob!(SPLIT_BATCH_BYTES)
@@ -292,7 +311,7 @@ mod tests {
         )]);
         let at = Circumstances { limits: Limits::MAX, ..circumstances() };
         let batch = Batch { coordinator, id: Timestamp(1), commands };
-        Contents::default().run(&batch, (&read, Timestamp(1)), &at).unwrap().len()
+        Contents::default().run(&batch, &read, Timestamp(1), &at).unwrap().len()
     }
 
     #[test]
@@ -318,9 +337,10 @@ mod tests {
         };
         let coordinator = Process { node: NodeId(1), incarnation: Incarnation(1) };
         let mut contents = Contents { floor: Timestamp(7), ..Contents::default() };
+
         for (id, runs) in [(7, false), (8, true)] {
             let batch = Batch { coordinator, id: Timestamp(id), commands: vec![command.clone()] };
-            let replies = contents.run(&batch, (&SmallMap::new(), Timestamp(0)), &circumstances());
+            let replies = contents.run(&batch, &SmallMap::new(), Timestamp(0), &circumstances());
             assert_eq!((replies.is_some(), contents.is_empty()), (runs, !runs));
         }
     }

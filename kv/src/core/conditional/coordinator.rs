@@ -10,7 +10,7 @@ use super::{
     message::RegisterBody,
     operation::max_value_bytes,
     state::{
-        MAX_BATCH_COMMANDS, QueuedCommand, Registers, Submission, client_of, elapsed,
+        Assignment, MAX_BATCH_COMMANDS, QueuedCommand, Registers, Submission, client_of, elapsed,
         max_message_bytes,
     },
 };
@@ -38,14 +38,19 @@ impl Registers {
         if let Err(error) = env.check_clock() {
             return env.answer(id, Reply::Failed(Failure::Clock(error)));
         }
+
         self.in_flight += 1;
         assert_bound!(max_in_flight, self.in_flight, self.config.max_in_flight);
+
         let slot = self.ring.slot_of(command.key.as_bytes());
         if self.client_turns.release_if_expired(slot, env.uptime()) {
             self.enqueue_held(slot, None, env);
         }
+
+        // A reserved key admits only its holder's command, which ends the reservation and goes ahead of those that were
+        // held back.
         let holder = self.client_turns.holder(slot, slice::from_ref(&command));
-        let queued = (id, command, env.uptime());
+        let queued = QueuedCommand { id, command, arrived_at: env.uptime() };
         match holder {
             None => self.enqueue(slot, [queued], env),
             Some(holder) if holder == client_of(id) => {
@@ -56,6 +61,8 @@ impl Registers {
         }
     }
 
+    /// Queues commands for a slot. One batch is in flight at a time, because a register remembers only each
+    /// coordinator's last.
     fn enqueue(
         &mut self,
         slot: Slot,
@@ -98,6 +105,9 @@ impl Registers {
         if queued.is_empty() {
             return;
         }
+
+        // Fill the batch up to the size of a message. Its results may be larger than its commands, which is allowed
+        // only if the proposer splits batches.
         let proposer = self.proposer_of(slot, env);
         let limits = self.ring.limits();
         let mut requests = Vec::new();
@@ -110,7 +120,7 @@ impl Registers {
             && (max_result_bytes < max_message_bytes()
                 || may_overflow
                 || env.splits_batches(proposer))
-            && let Some((id, command, arrived_at)) = queued.pop_front()
+            && let Some(QueuedCommand { id, command, arrived_at }) = queued.pop_front()
         {
             may_overflow = max_result_bytes >= max_message_bytes();
             bytes += command.weight(0);
@@ -120,13 +130,17 @@ impl Registers {
         }
         env.count_register_event(Event::ConditionalBatchSubmitted, 1);
         env.count_register_event(Event::ConditionalCommandSubmitted, commands.len());
+
+        // Ids increase even if the clock goes back, because a register refuses a batch below the coordinator's last.
         self.last_batch_id = env.now().max(self.last_batch_id.successor());
         let batch =
             Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
+
         let since = env.uptime();
         let resend = self.backoff(&batch, env);
-        let turn = (proposer, since);
-        let submission = Submission { batch, requests, may_overflow, since, turn, resend, queued };
+        let assignment = Assignment { proposer, since };
+        let submission =
+            Submission { batch, requests, may_overflow, since, assignment, resend, queued };
         self.submit(slot, &submission, env);
         self.submissions.insert(slot, submission);
     }
@@ -136,7 +150,8 @@ impl Registers {
     }
 
     fn submit(&self, slot: Slot, submission: &Submission, env: &mut impl RegisterEnv) {
-        let Submission { batch, turn: (proposer, _), may_overflow, .. } = submission;
+        let Submission { batch, assignment: Assignment { proposer, .. }, may_overflow, .. } =
+            submission;
         if !may_overflow || env.splits_batches(*proposer) {
             self.send(*proposer, RegisterBody::Submit(slot, batch.clone()), env);
         }
@@ -150,6 +165,7 @@ impl Registers {
         replies: &[Reply],
         env: &mut impl RegisterEnv,
     ) {
+        // A resent batch may be answered twice, and the second answer must not complete the next batch.
         let is_ours =
             |it: &&mut Submission| it.batch.id == id && it.requests.len() >= replies.len();
         let Some(Submission { batch, requests, queued, .. }) =
@@ -157,14 +173,17 @@ impl Registers {
         else {
             return;
         };
+
+        // The proposer has split the batch. The other commands have not run, so they return to the front of the queue.
         if replies.len() < requests.len() {
             env.count_register_event(Event::ConditionalBatchSplit, 1);
             let rest = requests.drain(replies.len()..).zip(&batch.commands[replies.len()..]);
-            for ((id, at), command) in rest.rev() {
-                queued.push_front((id, command.clone(), at));
+            for ((id, arrived_at), command) in rest.rev() {
+                queued.push_front(QueuedCommand { id, command: command.clone(), arrived_at });
             }
             self.drop_queued(slot, self.config.request_timeout, Failure::Unavailable, env);
         }
+
         self.take_turns(slot, replies, env.uptime());
         self.complete(slot, |index| replies[index].clone(), env);
     }
@@ -175,19 +194,22 @@ impl Registers {
         else {
             return;
         };
+
+        // The first reservation of a slot wins, so the clients with the most conflicts go first.
         let clients = requests.iter().map(|(id, _)| client_of(*id));
         let outcomes = clients.zip(batch.commands.iter().zip(replies));
         let mut guarded =
             Vec::from_iter(outcomes.filter(|(_, (it, _))| matches!(it.mode, Mode::Guarded(_))));
         let turns = &mut self.client_turns;
         guarded.sort_by_key(|(client, (it, _))| Reverse(turns.conflicts(&it.key, *client)));
-        for (client, outcome) in guarded {
-            turns.on_reply((slot, client), outcome, now);
+        for (client, (command, reply)) in guarded {
+            turns.on_reply(slot, client, command, reply, now);
         }
         if !turns.is_reserved(slot) {
             return;
         }
-        let must_wait = |(id, command, _): &QueuedCommand| {
+
+        let must_wait = |QueuedCommand { id, command, .. }: &QueuedCommand| {
             turns.holder(slot, slice::from_ref(command)).is_some_and(|it| it != client_of(*id))
         };
         let (older, rest): (VecDeque<_>, _) = mem::take(queued).into_iter().partition(must_wait);
@@ -196,53 +218,67 @@ impl Registers {
         self.held.entry(slot).or_default().splice(..0, older);
     }
 
+    /// Ends a slot's batch in flight with a reply to each of its commands, and submits the next.
     fn complete(&mut self, slot: Slot, reply: impl Fn(usize) -> Reply, env: &mut impl RegisterEnv) {
         let Some(Submission { requests, queued, .. }) = self.submissions.remove(&slot) else {
             return;
         };
+
         self.in_flight -= requests.len();
         for (index, (id, _)) in requests.into_iter().enumerate() {
             env.answer(id, reply(index));
         }
+
         self.submit_next(slot, queued, env);
     }
 
-    /// Times out the commands that are overdue, and submits other batches again: those that are due, or all on a new ring.
+    /// Times out the commands that are overdue, and submits other batches again: those that are due, or all on a new
+    /// ring.
     pub(super) fn resubmit(&mut self, is_new_ring: bool, env: &mut impl RegisterEnv) {
         let timeout = self.config.request_timeout;
         for slot in Vec::from_iter(self.submissions.keys().copied()) {
             self.drop_queued(slot, timeout, Failure::Unavailable, env);
-            let Submission { since, mut turn, mut resend, .. } = self.submissions[&slot];
+
+            // Later batches avoid a proposer that has failed this one.
+            let Submission { since, mut assignment, mut resend, .. } = self.submissions[&slot];
             let is_overdue = elapsed(since, env) >= timeout;
-            let is_turn_over = self.is_turn_over(turn, env);
-            if is_overdue || is_turn_over {
-                self.failover.skipped_at.insert(turn.0, env.uptime());
+            let must_fail_over = self.must_fail_over(assignment, env);
+            if is_overdue || must_fail_over {
+                self.failover.skipped_at.insert(assignment.proposer, env.uptime());
             }
+
+            // The outcome is unknown: the batch may have run, or may still.
             if is_overdue {
                 env.count_register_event(Event::ConditionalBatchTimedOut, 1);
                 self.complete(slot, |_| Reply::Failed(Failure::Timeout), env);
                 continue;
             }
-            if is_turn_over || is_new_ring {
-                env.count_register_event(Event::ProposerFailedOver, is_turn_over.into());
-                turn = (self.proposer_of(slot, env), env.uptime());
+
+            // A resend keeps the batch's id, so it runs at most once, whichever proposers get it.
+            if must_fail_over || is_new_ring {
+                env.count_register_event(Event::ProposerFailedOver, must_fail_over.into());
+                assignment =
+                    Assignment { proposer: self.proposer_of(slot, env), since: env.uptime() };
                 resend = self.backoff(&self.submissions[&slot].batch, env);
             } else if !resend.is_due(env) {
                 continue;
             }
+
             let submission = self.submissions.get_mut(&slot).expect("it was just read");
-            submission.turn = turn;
+            submission.assignment = assignment;
             submission.resend = resend;
             self.submit(slot, &self.submissions[&slot], env);
         }
     }
 
-    /// Fails all commands. Their clients may have given up during a pause, and written something newer since.
+    /// Fails all commands. Their clients may have timed out during a pause, and written something newer since.
     pub(super) fn abandon_commands(&mut self, env: &mut impl RegisterEnv) {
-        for (id, ..) in mem::take(&mut self.held).into_values().flatten() {
+        for QueuedCommand { id, .. } in mem::take(&mut self.held).into_values().flatten() {
             self.in_flight -= 1;
             env.answer(id, Reply::Failed(Failure::Paused));
         }
+
+        // A queued command has certainly not run, whereas the outcome of a submitted one is unknown.
         for slot in Vec::from_iter(self.submissions.keys().copied()) {
             self.drop_queued(slot, Micros(0), Failure::Paused, env);
             self.complete(slot, |_| Reply::Failed(Failure::Timeout), env);
@@ -258,7 +294,8 @@ impl Registers {
         env: &mut impl RegisterEnv,
     ) {
         let Some(Submission { queued, .. }) = self.submissions.get_mut(&slot) else { return };
-        while let Some((id, ..)) = queued.pop_front_if(|(_, _, since)| elapsed(*since, env) >= age)
+        while let Some(QueuedCommand { id, .. }) =
+            queued.pop_front_if(|command| elapsed(command.arrived_at, env) >= age)
         {
             self.in_flight -= 1;
             env.answer(id, Reply::Failed(failure));

@@ -29,14 +29,14 @@ impl Registers {
     pub(crate) fn on_direct_reply(
         &mut self,
         (slot, id): (Slot, RequestId),
-        outcome: (&Command, &Reply),
+        (command, reply): (&Command, &Reply),
         now: Micros,
     ) {
-        self.client_turns.on_reply((slot, client_of(id)), outcome, now);
+        self.client_turns.on_reply(slot, client_of(id), command, reply, now);
     }
 
-    /// Runs a command of a slot for which [`Registers::is_direct`] holds. Returns `None` if nothing was applied, and the
-    /// command needs a round.
+    /// Runs a command of a slot for which [`Registers::is_direct`] holds. Returns `None` if nothing was applied, and
+    /// the command needs a round.
     pub(crate) fn run_direct(
         &self,
         shard: &mut Shard,
@@ -47,6 +47,9 @@ impl Registers {
         if shard.epoch() != self.ring.epoch() || shard.check_clock(env).is_err() {
             return None;
         }
+
+        // This replica is the only majority, so its record is current. The read and the write happen in one step, and
+        // nothing can come between them.
         let at = self.circumstances(env.now(), shard.horizon(slot));
         let current = shard.record_in(slot, &command.key).map(|record| record.at(at.now));
         if current.as_ref().is_some_and(|record| !at.may_follow(record.version, at.now)) {
@@ -55,6 +58,7 @@ impl Registers {
         if !command.admits(current.as_ref()) {
             return Some(Reply::Found(current));
         }
+
         let next = at.version_after(current.as_ref());
         let (result, reply) = command.run(current, next, &at.limits);
         if let Some(result) = result {

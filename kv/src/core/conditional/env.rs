@@ -26,8 +26,8 @@ pub struct RegisterConfig {
     pub tick_every: Micros,
     /// The grace period of tombstones. It must be the same on all members: zero, or at least a minute.
     pub gc_grace: Micros,
-    /// The time after its timestamp within which a plain write is acknowledged, if at all: twice the request timeout, plus
-    /// the bound on clock drift.
+    /// The time after its timestamp within which a plain write is acknowledged, if at all: twice the request timeout,
+    /// plus the bound on clock drift.
     pub write_lifetime: Micros,
     /// The maximum number of commands in flight. Further ones fail with BUSY.
     pub max_in_flight: usize,
@@ -37,8 +37,8 @@ pub struct RegisterConfig {
 const MIN_GC_GRACE: Micros = Micros::from_millis(60_000);
 
 impl RegisterConfig {
-    /// Returns whether the grace period is long enough: a result lies half of it back, which must be before any plain write
-    /// in flight.
+    /// Returns whether the grace period is long enough: a result lies half of it back, which must be before any plain
+    /// write in flight.
     pub fn is_safe(&self) -> bool {
         self.gc_grace == Micros(0)
             || self.gc_grace >= MIN_GC_GRACE && self.gc_grace.0 / 4 >= self.write_lifetime.0
@@ -80,8 +80,8 @@ pub trait RegisterEnv: Clock {
     /// Arms the only timer.
     fn set_tick(&mut self, after: Micros);
 
-    /// Sends a message, which may be lost, delayed, duplicated or reordered. A vote for this node waits for the journal too,
-    /// so that a proposer's own vote counts only when it is durable.
+    /// Sends a message, which may be lost, delayed, duplicated or reordered. A vote for this node waits for the journal
+    /// too, so that a proposer's own vote counts only when it is durable.
     fn send_register(&mut self, to: NodeId, message: RegisterMessage);
 
     /// Journals a slot's register, or that it was dropped. The last entry of a slot counts.
@@ -93,12 +93,12 @@ pub trait RegisterEnv: Clock {
     /// Replies to a client's command, at most once.
     fn answer(&mut self, id: RequestId, reply: Reply);
 
-    /// Reports that this node has the registers of the slots that it gains in the joint ring of this epoch. The change may
-    /// complete only after that.
+    /// Reports that this node has the registers of the slots that it gains in the joint ring of this epoch. The change
+    /// may complete only after that.
     fn registers_synced(&mut self, epoch: Epoch);
 
-    /// Returns whether a member is known to run only as much of a batch as fits in a message. Releases before peer protocol
-    /// 21 run all of it.
+    /// Returns whether a member is known to run only as much of a batch as fits in a message. Releases before peer
+    /// protocol 21 run all of it.
     fn splits_batches(&self, _member: NodeId) -> bool {
         true
     }

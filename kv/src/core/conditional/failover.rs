@@ -10,7 +10,7 @@ use super::{
     env::RegisterEnv,
     latency::{LatencyMessage, LatencyMonitor},
     message::RegisterBody,
-    state::{Registers, elapsed},
+    state::{Assignment, Registers, elapsed},
 };
 use crate::core::{
     compat::MessageTag,
@@ -26,6 +26,8 @@ const FAILOVER_AFTER: Micros = Micros::from_millis(250);
 impl Registers {
     /// Returns the replica that should propose. All nodes prefer the same one, so that proposers rarely duel.
     pub(super) fn proposer_of(&self, slot: Slot, env: &impl RegisterEnv) -> NodeId {
+        // Unresponsive replicas go last. Before them come those that have failed a batch, least recently first, and
+        // before those the slow ones. The order of the ring breaks ties.
         let rank = |owner: &NodeId| {
             let skipped_at = self.failover.skipped_at.get(owner);
             let recently = skipped_at.filter(|at| elapsed(**at, env) < BATCH_LIFETIME);
@@ -34,19 +36,19 @@ impl Registers {
         self.ring.owners(slot).all().iter().copied().min_by_key(rank).expect("a slot has a replica")
     }
 
-    /// Returns whether no other replica of a slot answers this node. It could not finish a round, but if it can still send,
-    /// its prepares would take the ballot from a proposer that can.
+    /// Returns whether no other replica of a slot answers this node. It could not finish a round, but if it can still
+    /// send, its prepares would take the ballot from a proposer that can.
     pub(super) fn is_cut_off(&self, slot: Slot) -> bool {
         let owners = self.ring.owners(slot).all();
-        let is_unheard =
+        let is_unreachable =
             |owner: &NodeId| *owner == self.config.node || self.latency.is_unresponsive(*owner);
-        owners.len() > 1 && owners.iter().all(is_unheard)
+        owners.len() > 1 && owners.iter().all(is_unreachable)
     }
 
-    /// Returns whether a proposer has been silent for too long since its turn began.
-    pub(super) fn is_turn_over(
+    /// Returns whether a proposer has been silent for too long since it was assigned a batch.
+    pub(super) fn must_fail_over(
         &self,
-        (proposer, since): (NodeId, Micros),
+        Assignment { proposer, since }: Assignment,
         env: &impl RegisterEnv,
     ) -> bool {
         let heard_at = self.failover.heard_at.get(&proposer).map_or(since, |at| since.max(*at));
@@ -54,8 +56,9 @@ impl Registers {
         fires!(FAILOVER_AFTER, elapsed(heard_at, env) >= timeout)
     }
 
-    /// Updates the slow members after a tick, and returns the probes that are due. `fsync` measures the disk. `is_current`
-    /// returns false for a member of an earlier release, whose coordinator would not follow the others' choice.
+    /// Updates the slow members after a tick, and returns the probes that are due. `fsync` measures the disk.
+    /// `is_current` returns false for a member of an earlier release, whose coordinator would not follow the others'
+    /// choice.
     pub(crate) fn probe_latency(
         &mut self,
         fsync: impl FnOnce() -> Micros,
@@ -65,6 +68,7 @@ impl Registers {
         let me = self.config.node;
         let now = env.uptime();
         let mut probes = Vec::new();
+
         if !self.is_tick_armed {
             // Without further ticks, no suspicion would end.
             self.latency = LatencyMonitor::default();
@@ -76,6 +80,7 @@ impl Registers {
             let probe = self.latency.begin_round(&peers, fsync(), now);
             probes.extend(peers.into_iter().map(|peer| (peer, self.latency_message(probe))));
         }
+
         let slow = self.latency.slow_members(me, now);
         if slow != *self.slow {
             env.count_register_event(
@@ -102,11 +107,13 @@ impl Registers {
         Message { epoch: self.ring.epoch(), body: Body::tagged(MessageTag::Latency, &message) }
     }
 
-    /// Notifies the coordinators whose batches are in progress here, and forgets old observations.
+    /// Notifies the coordinators whose batches are in progress here, and drops old observations.
     pub(super) fn report_progress(&mut self, env: &mut impl RegisterEnv) {
         let is_recent = |_: &NodeId, at: &mut Micros| elapsed(*at, env) < BATCH_LIFETIME;
         self.failover.heard_at.retain(is_recent);
         self.failover.skipped_at.retain(is_recent);
+
+        // Reports are more frequent than the failover timeout requires, because some may be lost.
         if elapsed(self.failover.reported_at, env).0 >= FAILOVER_AFTER.0 / 4 {
             self.failover.reported_at = env.uptime();
             let batches = self.proposers.busy.values().flat_map(|proposer| proposer.batches());

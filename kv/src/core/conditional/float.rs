@@ -26,9 +26,11 @@ fn parse(bytes: &[u8]) -> Option<Extended> {
     if text.parse::<f64>().ok()?.is_nan() {
         return None;
     }
+
     if text.contains(['i', 'I']) {
         return Some(Extended::INFINITY);
     }
+
     let parsed = Extended::from_str_r(text, Round::NearestTiesToEven).ok()?;
     let is_lost = parsed.status.contains(Status::UNDERFLOW) && parsed.value.is_zero();
     (parsed.value.is_finite() && !is_lost).then_some(parsed.value)
@@ -43,6 +45,8 @@ fn format(number: Extended) -> String {
         // An integer. The width is the number of zeros that may stand in for an exponent.
         return format!("{number:MAX_NUMBER_BYTES$.MAX_NUMBER_BYTES$}").trim().into();
     };
+
+    // Round to a multiple of 10^-17, with ties to even.
     let scale = 10_u128.pow(DECIMALS as u32);
     let scaled = significand * scale;
     let shift = shift.min(u128::BITS - 1);
@@ -50,6 +54,7 @@ fn format(number: Extended) -> String {
     let remainder = scaled & ((1 << shift) - 1);
     let half = 1 << (shift - 1);
     let rounded = quotient + u128::from(remainder > half || remainder == half && quotient % 2 == 1);
+
     let sign = if number.is_negative() && rounded > 0 { "-" } else { "" };
     let text = format!("{sign}{}.{:0DECIMALS$}", rounded / scale, rounded % scale);
     text.trim_end_matches('0').trim_end_matches('.').into()

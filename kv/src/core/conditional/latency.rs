@@ -1,8 +1,9 @@
 //! Detection of slow members, which should not propose.
 //!
-//! Each member measures what a round of votes costs it: a round trip to its nearer peers, and an fsync. It compares that with
-//! the others' figures, and reports itself as slow. One member thus decides for all coordinators, whose own observations
-//! would differ and make proposers duel. Only a member that does not answer is suspected by each of its peers.
+//! Each member measures what a round of votes costs it: a round trip to its nearer peers, and an fsync. It compares
+//! that with the others' figures, and reports itself as slow. One member thus decides for all coordinators, whose own
+//! observations would differ and make proposers duel. Only a member that does not answer is suspected by each of its
+//! peers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -63,8 +64,8 @@ impl LatencyMonitor {
         now >= self.next_round
     }
 
-    /// Evaluates the last round, and begins the next: the caller must send the returned probe to `peers`. `fsync` is the
-    /// current latency of this member's disk.
+    /// Evaluates the last round, and begins the next: the caller must send the returned probe to `peers`. `fsync` is
+    /// the current latency of this member's disk.
     pub(super) fn begin_round(
         &mut self,
         peers: &[NodeId],
@@ -74,6 +75,8 @@ impl LatencyMonitor {
         self.peers.retain(|id, _| peers.contains(id));
         self.assess(fsync, now);
         fires!(MIN_PROBE_INTERVAL);
+
+        // A probe counts as unanswered from the moment it is sent. A report resets the count.
         for id in peers {
             let peer = self.peers.entry(*id).or_default();
             if peer.suspected_until != Micros(0) && peer.suspected_until <= now {
@@ -86,6 +89,7 @@ impl LatencyMonitor {
             }
             peer.unanswered = peer.unanswered.saturating_add(1);
         }
+
         let interval = Micros(PROBE_INTERVAL_PER_PEER.0 * peers.len() as u64);
         self.next_round = Micros(now.0 + interval.clamp(MIN_PROBE_INTERVAL, MAX_PROBE_INTERVAL).0);
         LatencyMessage::Probe { sent: now }
@@ -93,6 +97,7 @@ impl LatencyMonitor {
 
     /// Takes a sample of this member's latency, and compares it with the others'.
     fn assess(&mut self, fsync: Micros, now: Micros) {
+        // An unanswered probe counts with the time that it has waited so far, if that exceeds the last round trip.
         let round_trip = |peer: &Peer| {
             let waited = Micros(now.0.saturating_sub(peer.unanswered_since.0));
             peer.round_trip.max((peer.unanswered > 0).then_some(waited))
@@ -102,14 +107,18 @@ impl LatencyMonitor {
             self.samples.pop_front();
         }
         self.samples.push_back(Micros(round_trip.0 + fsync.0));
+
         let responsive = self.peers.values().filter(|peer| peer.suspected_until <= now);
         let (Some(own), Some(others)) =
             (self.latency(), median(responsive.filter_map(|peer| peer.latency)))
         else {
             return;
         };
+
+        // The lower threshold for a member that is already slow keeps it from flapping.
         let limit = others.0.saturating_mul(2).saturating_add(LATENCY_MARGIN.0);
-        if own.0 > if now < self.slow_until { limit / 4 * 3 } else { limit } {
+        let limit = if now < self.slow_until { limit / 4 * 3 } else { limit };
+        if own.0 > limit {
             self.slow_until = Micros(now.0 + SUSPICION_LIFETIME.0);
         }
     }
@@ -174,8 +183,8 @@ mod tests {
     }
 
     impl Cluster {
-        /// Runs rounds in which n3 has this fsync time and extra round trip, or does not answer. Returns whether each member
-        /// then takes n3, and no other, for slow.
+        /// Runs rounds in which n3 has this fsync time and extra round trip, or does not answer. Returns whether each
+        /// member then takes n3, and no other, for slow.
         fn run(&mut self, rounds: usize, fsync_ms: u64, delay_ms: Option<u64>) -> [bool; 3] {
             let fsync = |at: usize| Micros::from_millis(if at == 2 { fsync_ms } else { 1 });
             for from in (0..rounds).flat_map(|_| 0..3) {
@@ -191,6 +200,7 @@ mod tests {
                     self.monitors[from].on_message(MEMBERS[to], report.unwrap(), fsync(from), at);
                 }
             }
+
             [0, 1, 2].map(|at| {
                 self.monitors[at].slow_members(MEMBERS[at], self.now) == [MEMBERS[2]].into()
             })
@@ -214,6 +224,7 @@ mod tests {
             assert_eq!(cluster.run(10, 1, Some(0)), [false; 3]);
             assert_eq!(cluster.run(5, fsync_ms, Some(delay_ms)), [true; 3]);
         }
+
         assert_eq!(Cluster::default().run(5, 1, None)[..2], [true; 2]);
     }
 
@@ -221,12 +232,16 @@ mod tests {
     fn slow_member_needs_more_than_a_spike_and_recovers_with_hysteresis() {
         let mut cluster = Cluster::default();
         cluster.run(10, 1, Some(0));
+
         assert_eq!(cluster.run(2, 100, Some(0)), [false; 3]);
         cluster.run(5, 1, Some(0));
+
         // Between the two thresholds, a member keeps its state.
         assert_eq!(cluster.run(30, 5, Some(0)), [false; 3]);
+
         cluster.run(5, 20, Some(0));
         assert_eq!(cluster.run(30, 5, Some(0)), [true; 3]);
+
         assert_eq!(cluster.run(10, 1, Some(0)), [true; 3]);
         assert_eq!(cluster.run(10, 1, Some(0)), [false; 3]);
     }

@@ -102,21 +102,21 @@ impl RegisterMessage {
     strum::IntoStaticStr, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum RegisterBody {
-    /// A coordinator asks a replica to propose a batch.
+    /// A coordinator requests that a replica propose a batch.
     Submit(Slot, Arc<Batch>),
     /// The replies to a batch, whose results are on a majority.
     Answer(Slot, Process, Timestamp, Arc<[Reply]>),
-    /// A proposer asks for a promise.
+    /// A proposer requests a promise.
     Prepare(Slot, Ballot),
     /// An acceptor has promised the ballot, and has accepted this.
     Promise(Slot, Ballot, Option<Proposal>),
-    /// A proposer asks for a vote.
+    /// A proposer requests a vote.
     Accept(Slot, Proposal),
     /// An acceptor has accepted the round.
     Accepted(Slot, Round),
     /// An acceptor has promised this higher ballot.
     Refused(Slot, Ballot),
-    /// A node asks for the registers of the slots that it gains, from this slot on.
+    /// A node requests the registers of the slots that it gains, from this slot on.
     Pull(Slot),
     /// A page of those registers.
     Pulled {
@@ -165,6 +165,7 @@ mod tests {
             Operation::Overwrite(9, operand()),
             Operation::Expire(Ttl::Never, TtlCondition { exists: Some(true), is_later: None }),
         ];
+
         let command = |operations: &[_], mode| Command {
             key: Key::trusted("k"),
             operations: operations.into(),
@@ -188,6 +189,7 @@ mod tests {
         });
         let slot = Slot(1);
         let empty = || (ROUND, Arc::default());
+
         for (body, released) in [
             (
                 RegisterBody::Submit(slot, batch().into()),
@@ -225,6 +227,7 @@ mod tests {
                 epoch: Epoch(4),
                 body: Body::tagged(MessageTag::Register, &message.body),
             };
+
             let Body::Gossip(bytes) = &encoded.body else { panic!("{message:?}") };
             let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
             assert_eq!(hex, format!("0001{}", released.replace(' ', "")));

@@ -110,6 +110,7 @@ impl Operation {
     ) -> Result<bool, OperationError> {
         let current = value.as_ref().map(Value::as_bytes);
         let checked = |bytes: &[u8]| Value::new(bytes, limits).map_err(|_| OperationError::TooLong);
+
         let (new, ttl) = match self {
             Self::Read => return Ok(value.is_some()),
             Self::Delete => return Ok(value.take().is_some()),
@@ -120,13 +121,11 @@ impl Operation {
                 (Some(checked(itoa::Buffer::new().format(sum).as_bytes())?), Ttl::Keep)
             }
             Self::IncrementFloat(by) => {
-                let sum =
-                    float::add(current.unwrap_or(b"0"), by.bytes()).map_err(
-                        |error| match error {
-                            float::Error::Invalid => OperationError::NotAFloat,
-                            float::Error::NotFinite => OperationError::NotFinite,
-                        },
-                    )?;
+                let to_error = |error| match error {
+                    float::Error::Invalid => OperationError::NotAFloat,
+                    float::Error::NotFinite => OperationError::NotFinite,
+                };
+                let sum = float::add(current.unwrap_or(b"0"), by.bytes()).map_err(to_error)?;
                 (Some(checked(sum.as_bytes())?), Ttl::Keep)
             }
             Self::Append(tail) => {
@@ -142,6 +141,8 @@ impl Operation {
                 _ => return Ok(false),
             },
         };
+
+        // Every error has returned by now, so an operation that fails leaves the value as it is.
         *value = match ttl {
             Ttl::Keep => new.map(|new| new.until(value.as_ref().and_then(Value::deadline))),
             Ttl::Never => new.map(|new| new.until(None)),
@@ -151,7 +152,8 @@ impl Operation {
         Ok(true)
     }
 
-    /// Applies the operation. Returns whether Redis counts that as a write, which it may although the value stays the same.
+    /// Applies the operation. Returns whether Redis counts that as a write, which it may although the value stays the
+    /// same.
     pub(crate) fn write(&self, value: &mut Option<Value>, limits: &Limits) -> bool {
         let is_read = match self {
             Self::Read => true,
@@ -262,6 +264,7 @@ fn overwrite(
 ) -> Result<Vec<u8>, OperationError> {
     let end = offset.checked_add(part.len()).filter(|end| *end <= max_value_bytes(limits));
     let end = end.ok_or(OperationError::TooLong)?;
+
     let mut bytes = value.to_vec();
     bytes.resize(end.max(value.len()), 0);
     bytes[offset..end].copy_from_slice(part);

@@ -1,7 +1,7 @@
 //! Prefetching for the register machine.
 //!
-//! The registers and proposers of all slots do not fit in the CPU's cache, and a message follows several pointers to reach
-//! those of its slot. Loading them for all inputs of a step first lets the cache misses overlap.
+//! The registers and proposers of all slots do not fit in the CPU's cache, and a message follows several pointers to
+//! reach those of its slot. Loading them for all inputs of a step first lets the cache misses overlap.
 
 use std::hint::black_box;
 

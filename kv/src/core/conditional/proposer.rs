@@ -1,7 +1,15 @@
 //! The proposer role: prepares a ballot, and then reads, computes, proposes, writes and answers for each batch.
 //!
+//! 1. **Prepare** (`prepare`, `on_promise`): collect a majority's promises, and adopt the highest round that they
+//!    report. Later batches reuse the ballot.
+//! 2. **Read** (`read_keys`): read the batch's keys at QUORUM.
+//! 3. **Compute** (`Proposer::compute`): run the batches on those records and on the pending results.
+//! 4. **Accept** (`advance`, `on_accepted`): have a majority accept the new contents. The round is then *chosen*.
+//! 5. **Write** (`write_results`): store the results on a majority, as ordinary records.
+//! 6. **Answer** (`advance`): send the coordinators their replies.
+//!
 //! Only the voting is serial. The reads for the next round and the writes of the last one run meanwhile, so a hot key
-//! completes one round per round trip, for all batches that wait. After any setback the proposer forgets everything, and
+//! completes one round per round trip, for all batches that wait. After any setback the proposer drops its state, and
 //! the coordinators submit again.
 
 use std::{collections::VecDeque, mem, sync::Arc};
@@ -24,35 +32,45 @@ use crate::core::{
     types::{Key, NodeId, RequestId, Slot},
 };
 
-/// An unused ballot is kept for this long, so that neither the next command nor the emptying of the register prepares one.
+/// An unused ballot is kept for this long, so that neither the next command nor the emptying of the register prepares
+/// one.
 const BALLOT_LIFETIME: Micros = Micros::from_millis(10_000);
 
 impl Registers {
     /// Takes a coordinator's batch, unless it is already in progress.
     pub(super) fn on_submit(&mut self, slot: Slot, batch: Arc<Batch>, env: &mut impl RegisterEnv) {
         let mut proposer = self.proposers.remove(&slot).unwrap_or_else(|| self.prepare(slot, env));
+
         if !proposer.batches().any(|(from, id)| from == batch.coordinator && id >= batch.id) {
+            // The timeout counts from the last progress, and a proposer at rest was not expected to make any.
             if proposer.is_at_rest() {
                 proposer.since = env.uptime();
             }
+
             let unread = batch.commands.iter().map(|command| (command.key.clone(), ())).collect();
             let waiting =
                 WaitingBatch { batch, arrived_at: env.now(), read: SmallMap::new(), unread };
+
+            // Without the promises it is too early to read. `on_promise` starts the reads then.
             if !matches!(proposer.phase, Phase::Preparing(..)) {
                 self.read_keys(slot, proposer.round.ballot, &waiting, env);
             }
             proposer.waiting.insert(waiting.batch.coordinator, waiting);
         }
+
         self.advance(slot, proposer, env);
     }
 
+    /// Starts the first phase of Paxos, with a ballot above all that this node has used, promised or been refused for.
     fn prepare(&mut self, slot: Slot, env: &mut impl RegisterEnv) -> Box<Proposer> {
+        // Ballots are ordered by epoch first, so the number of an earlier epoch's promise does not matter.
         let epoch = self.ring.epoch();
         let promised = self.registers.get(&slot).and_then(|register| register.promised);
         let promised =
             promised.filter(|ballot| ballot.epoch == epoch).map_or(0, |ballot| ballot.number);
         self.last_ballot = self.last_ballot.max(promised).saturating_add(1);
         let ballot = Ballot { epoch, number: self.last_ballot, proposer: self.process() };
+
         let proposer = Proposer {
             round: Round { ballot, number: 0 },
             phase: Phase::Preparing(Tally::new(self.ring.owners(slot).clone()), None),
@@ -78,37 +96,48 @@ impl Registers {
             }
             Phase::Idle => return,
         };
+
         for acceptor in votes.missing() {
             self.send(acceptor, body.clone(), env);
         }
     }
 
+    /// Counts a promise. With a majority of them, the proposer holds the ballot.
     pub(super) fn on_promise(
         &mut self,
         from: NodeId,
-        (slot, ballot): (Slot, Ballot),
+        slot: Slot,
+        ballot: Ballot,
         accepted: Option<Proposal>,
         env: &mut impl RegisterEnv,
     ) {
         let Some(mut proposer) = self.take_proposer(slot, ballot) else { return };
+
         if let Phase::Preparing(votes, highest) = &mut proposer.phase {
             votes.count(from);
             *highest = highest.take().max(accepted);
+
+            // This majority overlaps every majority that has accepted a round, so the highest round reported includes
+            // the effects of all chosen ones. The promises keep lower ballots from choosing another.
             if votes.meets(Level::Quorum) {
                 proposer.contents =
                     highest.take().map(|(_, contents)| contents).unwrap_or_default();
                 proposer.phase = Phase::Idle;
                 proposer.since = env.uptime();
                 env.count_register_event(Event::ResultAdopted, proposer.contents.pending.len());
-                // Not earlier: a result that is no longer in these contents is on a majority by now.
+
+                // The reads must not start earlier. A result that is missing from these contents was dropped because a
+                // majority had stored it, and only a read that starts now is sure to find it.
                 for waiting in proposer.waiting.values() {
                     self.read_keys(slot, ballot, waiting, env);
                 }
             }
         }
+
         self.advance(slot, proposer, env);
     }
 
+    /// Counts a vote. With a majority of them, the round is chosen.
     pub(super) fn on_accepted(
         &mut self,
         from: NodeId,
@@ -117,10 +146,14 @@ impl Registers {
         env: &mut impl RegisterEnv,
     ) {
         let Some(mut proposer) = self.take_proposer(slot, round.ballot) else { return };
+
+        // Rounds share their ballot, so a late vote for the previous round must not count for this one.
         if let Phase::Accepting(votes, answers) = &mut proposer.phase
             && proposer.round == round
         {
             votes.count(from);
+
+            // Every later proposer will adopt these results, so they may now become visible as records.
             if votes.meets(Level::Quorum) {
                 let answers = mem::take(answers);
                 proposer.phase = Phase::Idle;
@@ -128,10 +161,12 @@ impl Registers {
                 self.write_results(slot, &mut proposer, answers, env);
             }
         }
+
         self.advance(slot, proposer, env);
     }
 
-    /// Gives up a ballot that a higher one has overtaken.
+    /// Drops a ballot that a higher one has overtaken. The proposer does not retry by itself; the coordinators resend
+    /// their batches.
     pub(super) fn on_refused(&mut self, slot: Slot, promised: Ballot) {
         if self.proposers.get(&slot).is_some_and(|proposer| proposer.round.ballot < promised) {
             self.last_ballot = self.last_ballot.max(promised.number);
@@ -145,8 +180,10 @@ impl Registers {
             return;
         };
         let Some(mut proposer) = self.take_proposer(slot, ballot) else { return };
+
         match (purpose, reply) {
             (Purpose::Read(coordinator, id), Reply::Found(record)) => {
+                // A read for the coordinator's previous batch began too early to serve its next.
                 let waiting = proposer.waiting.get_mut(&coordinator);
                 if let Some(waiting) = waiting.filter(|waiting| waiting.batch.id == id) {
                     waiting.unread.remove(&key);
@@ -156,13 +193,15 @@ impl Registers {
                 }
             }
             (Purpose::Write(version), Reply::Written(_)) => proposer.on_written(&key, version),
+            // The request has failed. Returning drops the proposer, and the coordinators submit again.
             _ => return,
         }
+
         proposer.since = env.uptime();
         self.advance(slot, proposer, env);
     }
 
-    /// Forgets the proposers that are stuck or unused, and repeats the requests of the others.
+    /// Drops the proposers that are stuck or unused, and repeats the requests of the others.
     pub(super) fn retry_proposals(&mut self, env: &mut impl RegisterEnv) {
         let timeout = self.config.request_timeout;
         self.proposers.resting.retain(|_, resting| {
@@ -178,6 +217,7 @@ impl Registers {
             age < timeout
         });
 
+        // `retain` visits the slots in no particular order.
         due.sort_unstable();
         for slot in due {
             self.request_votes(slot, &self.proposers[&slot], env);
@@ -194,6 +234,8 @@ impl Registers {
         }
     }
 
+    /// Removes a slot's proposer if it has this ballot, so that responses under any other are ignored. `advance` puts
+    /// it back.
     fn take_proposer(&mut self, slot: Slot, ballot: Ballot) -> Option<Box<Proposer>> {
         self.proposers.get(&slot).filter(|proposer| proposer.round.ballot == ballot)?;
         self.proposers.remove(&slot)
@@ -201,35 +243,43 @@ impl Registers {
 
     /// Answers the rounds whose results are written, starts the next round if one is due, and puts the proposer back.
     fn advance(&mut self, slot: Slot, mut proposer: Box<Proposer>, env: &mut impl RegisterEnv) {
+        // A client gets its reply only when a majority has stored the results, so that every later quorum read finds
+        // them.
         while let Some(round) = proposer.chosen.pop_front_if(|round| round.unwritten.is_empty()) {
-            for (coordinator, id, replies) in round.answers {
-                self.send(
-                    coordinator.node,
-                    RegisterBody::Answer(slot, coordinator, id, replies),
-                    env,
-                );
+            for Answer { coordinator, id, replies } in round.answers {
+                let answer = RegisterBody::Answer(slot, coordinator, id, replies);
+                self.send(coordinator.node, answer, env);
             }
         }
+
         let turns = &self.coordinator_turns;
         let now = env.now();
         let is_due = proposer.waiting.values().any(|waiting| waiting.is_ready(slot, turns, now));
         // A register that is full waits for its writes.
-        let has_room =
+        let has_capacity =
             proposer.chosen.is_empty() || proposer.contents.pending_bytes() < max_message_bytes();
-        if proposer.phase == Phase::Idle && is_due && has_room {
+
+        // Each round builds on the contents of the last, so it starts only when that one is chosen.
+        if proposer.phase == Phase::Idle && is_due && has_capacity {
             // The clock decides what has expired, and which batches are too old.
             if env.check_clock().is_err() {
                 return;
             }
+
             let at = self.circumstances(env.now(), env.horizon(slot));
-            let answers = proposer.compute(&at, (slot, &mut self.coordinator_turns), env.uptime());
+            let answers = proposer.compute(&at, slot, &mut self.coordinator_turns, env.uptime());
+
+            // The round is proposed even if it changes nothing. Only the votes prove that the ballot is still valid,
+            // and so that the replies rest on current results.
             proposer.phase = Phase::Accepting(Tally::new(self.ring.owners(slot).clone()), answers);
             proposer.resend = Backoff::new(&self.config, proposer.contents.bytes(), env);
             self.request_votes(slot, &proposer, env);
         }
+
         self.proposers.insert(slot, proposer);
     }
 
+    /// Reads a batch's keys at QUORUM. Read repair leaves each record on a majority before a command depends on it.
     fn read_keys(
         &mut self,
         slot: Slot,
@@ -240,7 +290,7 @@ impl Registers {
         let purpose = Purpose::Read(waiting.batch.coordinator, waiting.batch.id);
         for key in waiting.unread.keys() {
             let read = Request::Get { key: key.clone(), level: Level::Quorum, at_least: None };
-            self.request((slot, ballot), purpose, read, env);
+            self.request(slot, ballot, purpose, read, env);
         }
     }
 
@@ -255,6 +305,9 @@ impl Registers {
         let mut unwritten = SmallMap::new();
         for (key, record) in &proposer.contents.pending {
             let version = record.version;
+
+            // A result may stay pending for several rounds, and is written only once. A restore keeps its version, so
+            // it is never reissued above a plain write that the command has missed.
             if proposer.writes.get(key).is_none_or(|write| write.version != version) {
                 proposer.writes.insert(key.clone(), Write { version, is_done: false });
                 let write = Request::Restore {
@@ -262,18 +315,23 @@ impl Registers {
                     record: record.clone(),
                     level: Level::Quorum,
                 };
-                self.request((slot, proposer.round.ballot), Purpose::Write(version), write, env);
+                self.request(slot, proposer.round.ballot, Purpose::Write(version), write, env);
             }
+
             if !proposer.writes[key].is_done {
                 unwritten.insert(key.clone(), version);
             }
         }
+
+        // The answers wait for all pending records, because a reply may rest on the result of an earlier round.
         proposer.chosen.push_back(ChosenRound { unwritten, answers });
     }
 
+    /// Sends a read or a write to the slot's shard. `on_reply` gets the outcome.
     fn request(
         &mut self,
-        (slot, ballot): (Slot, Ballot),
+        slot: Slot,
+        ballot: Ballot,
         purpose: Purpose,
         request: Request,
         env: &mut impl RegisterEnv,
@@ -295,7 +353,7 @@ impl Proposer {
         };
         let answers = self.chosen.iter().flat_map(|round| &round.answers).chain(proposed);
         let waiting = self.waiting.values().map(|it| (it.batch.coordinator, it.batch.id));
-        waiting.chain(answers.map(|(coordinator, id, _)| (*coordinator, *id)))
+        waiting.chain(answers.map(|answer| (answer.coordinator, answer.id)))
     }
 
     /// Returns whether every batch is answered, and every result of the last round is on a majority.
@@ -303,10 +361,13 @@ impl Proposer {
         self.phase == Phase::Idle && self.waiting.is_empty() && self.chosen.is_empty()
     }
 
+    /// Records that a majority has stored a result.
     fn on_written(&mut self, key: &Key, version: Version) {
         if let Some(write) = self.writes.get_mut(key) {
             write.is_done |= write.version == version;
         }
+
+        // A newer version supersedes an older one, so its write serves the earlier rounds too.
         for round in &mut self.chosen {
             if round.unwritten.get(key).is_some_and(|needed| *needed <= version) {
                 round.unwritten.remove(key);
@@ -318,11 +379,14 @@ impl Proposer {
     fn compute(
         &mut self,
         at: &Circumstances,
-        (slot, turns): (Slot, &mut Turns<Process>),
+        slot: Slot,
+        turns: &mut Turns<Process>,
         uptime: Micros,
     ) -> Vec<Answer> {
         let mut contents = Contents::clone(&self.contents);
         contents.expire(at);
+
+        // A result leaves the register once a majority has stored it, since any read that starts later finds it.
         let is_written = |key: &Key, record: &Record| {
             self.writes.get(key) == Some(&Write { version: record.version, is_done: true })
         };
@@ -334,28 +398,33 @@ impl Proposer {
         }
         contents.pending.retain(|key, record| !is_written(key, record));
         self.writes.retain(|key, _| contents.pending.contains_key(key));
-        // The holder of a reservation, and then the oldest, so that no coordinator starves.
+
+        // Run the holder of a reservation first, and then the oldest batches, so that no coordinator starves.
         let is_holder = |it: &Batch| turns.holder(slot, &it.commands) == Some(it.coordinator);
         let batches = self.waiting.values().map(|waiting| &*waiting.batch);
         let mut order = Vec::from_iter(batches.map(|it| (!is_holder(it), it.id, it.coordinator)));
         order.sort_unstable();
+
+        // Each batch sees the results of those before it. One that `run` skips gets no answer, and its coordinator
+        // resends it or times out.
         let mut answers = Vec::new();
         for (_, id, coordinator) in order {
             if contents.pending_bytes() < max_message_bytes()
                 && self.waiting[&coordinator].is_ready(slot, turns, at.now)
                 && let Some(WaitingBatch { batch, arrived_at, read, .. }) =
                     self.waiting.remove(&coordinator)
-                && let Some(replies) = contents.run(&batch, (&read, arrived_at), at)
+                && let Some(replies) = contents.run(&batch, &read, arrived_at, at)
             {
                 if turns.holder(slot, &batch.commands) == Some(coordinator) {
                     turns.release(slot);
                 }
-                for outcome in batch.commands.iter().zip(&*replies) {
-                    turns.on_reply((slot, coordinator), outcome, uptime);
+                for (command, reply) in batch.commands.iter().zip(&*replies) {
+                    turns.on_reply(slot, coordinator, command, reply, uptime);
                 }
-                answers.push((coordinator, id, replies));
+                answers.push(Answer { coordinator, id, replies });
             }
         }
+
         self.contents = Arc::new(contents);
         self.round.number += 1;
         answers

@@ -17,7 +17,8 @@ use crate::core::{
     types::{Key, Slot},
 };
 
-/// The proposer of each slot that has one. Most only keep a ballot for the next command, and a tick need not visit those.
+/// The proposer of each slot that has one. Most only keep a ballot for the next command, and a tick need not visit
+/// those.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Proposers {
     /// Those with a batch in progress.
@@ -106,8 +107,14 @@ pub(super) enum Phase {
     Accepting(Tally, Vec<Answer>),
 }
 
-/// The coordinator, the id and the replies of a batch.
-pub(super) type Answer = (Process, Timestamp, Arc<[Reply]>);
+/// The replies to a batch, which are sent once its results are on a majority.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Answer {
+    pub(super) coordinator: Process,
+    /// The id of the batch.
+    pub(super) id: Timestamp,
+    pub(super) replies: Arc<[Reply]>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct WaitingBatch {

@@ -49,12 +49,15 @@ impl<T> SlotMap<T> {
 
     #[inline]
     pub(super) fn get(&self, slot: &Slot) -> Option<&T> {
-        self.position(slot).map(|position| &self.entries[position].1)
+        let (_, value) = &self.entries[self.position(slot)?];
+        Some(value)
     }
 
     #[inline]
     pub(super) fn get_mut(&mut self, slot: &Slot) -> Option<&mut T> {
-        self.position(slot).map(|position| &mut self.entries[position].1)
+        let position = self.position(slot)?;
+        let (_, value) = &mut self.entries[position];
+        Some(value)
     }
 
     /// Returns the value that the slot had.
@@ -100,7 +103,8 @@ impl<T> SlotMap<T> {
         }
     }
 
-    /// Returns whether any value satisfies a predicate. It reads the values in the order of memory, unlike an iteration.
+    /// Returns whether any value satisfies a predicate. It reads the values in the order of memory, unlike an
+    /// iteration.
     pub(super) fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
         self.entries.iter().any(|(_, value)| predicate(value))
     }

@@ -1,5 +1,5 @@
-//! The maps inside a register and its proposer. Most hold one entry, and each round copies or rebuilds them, so they are
-//! sorted vectors. Their encoding is that of any other map.
+//! The maps inside a register and its proposer. Most hold one entry, and each round copies or rebuilds them, so they
+//! are sorted vectors. Their encoding is that of any other map.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

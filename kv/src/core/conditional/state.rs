@@ -60,16 +60,30 @@ pub struct Registers {
     /// The proposers' requests to the shards.
     pub(super) requests: BTreeMap<RequestId, ShardRequest>,
     pub(super) last_request: u32,
-    /// For each old member, the slot at which the pull from it continues. A member is removed after its last page. `None`
-    /// while nothing has to be pulled.
+    /// For each old member, the slot at which the pull from it continues. A member is removed after its last page.
+    /// `None` while nothing has to be pulled.
     pub(super) pulls: Option<BTreeMap<NodeId, Slot>>,
 }
 
 /// The high half of a request id, which all requests of one connection share.
 pub(super) type ClientId = u32;
 
-/// A client's command, with the uptime at which it arrived.
-pub(super) type QueuedCommand = (RequestId, Command, Micros);
+/// A client's command that waits for a batch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct QueuedCommand {
+    pub(super) id: RequestId,
+    pub(super) command: Command,
+    /// The uptime at which it arrived.
+    pub(super) arrived_at: Micros,
+}
+
+/// The proposer to which a batch is submitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Assignment {
+    pub(super) proposer: NodeId,
+    /// The uptime at which it was chosen.
+    pub(super) since: Micros,
+}
 
 /// A coordinator's batch in flight for a slot, and the commands that wait for the next one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -81,8 +95,7 @@ pub(super) struct Submission {
     pub(super) may_overflow: bool,
     /// The uptime at which the batch was formed.
     pub(super) since: Micros,
-    /// The proposer, and the uptime at which its turn began.
-    pub(super) turn: (NodeId, Micros),
+    pub(super) assignment: Assignment,
     pub(super) resend: Backoff,
     pub(super) queued: VecDeque<QueuedCommand>,
 }
@@ -125,6 +138,7 @@ impl Registers {
         let is_occupied =
             |register: &Register| register.contents().is_some_and(|it| !it.is_empty());
         let occupied = registers.iter().filter(|(_, register)| is_occupied(register));
+
         Self {
             client_turns: Turns::new(config.request_timeout),
             coordinator_turns: Turns::new(config.request_timeout),

@@ -32,6 +32,7 @@ impl Registers {
                 probe!(self.assert_no_idle_register_starves(env));
             }
             RegisterInput::Ring(ring) if ring.epoch() > self.ring.epoch() => {
+                // A ballot is valid only at its epoch, since its promises came from that ring's replicas.
                 self.ring = ring;
                 self.proposers.clear();
                 self.begin_transfers(env);
@@ -40,10 +41,12 @@ impl Registers {
             RegisterInput::Ring(_) => {}
             RegisterInput::Silent(members) => self.silent = members,
             RegisterInput::Paused => {
+                // The coordinators of the batches in progress here may have timed out during the pause.
                 self.proposers.clear();
                 self.abandon_commands(env);
             }
         }
+
         self.arm_tick(env);
     }
 
@@ -62,6 +65,7 @@ impl Registers {
                 self.on_answer(slot, id, &replies, env);
             }
             RegisterBody::InProgress => _ = self.failover.heard_at.insert(from, env.uptime()),
+            // A quorum is counted within one ring. A sender at another epoch gets no response, and retries.
             _ if epoch != self.ring.epoch() => {}
             RegisterBody::Prepare(slot, ballot) if self.owns(slot) => {
                 self.on_prepare(from, slot, ballot, env)
@@ -70,13 +74,13 @@ impl Registers {
                 self.on_accept(from, slot, proposal, env)
             }
             RegisterBody::Promise(slot, ballot, accepted) => {
-                self.on_promise(from, (slot, ballot), accepted, env)
+                self.on_promise(from, slot, ballot, accepted, env)
             }
             RegisterBody::Accepted(slot, round) => self.on_accepted(from, slot, round, env),
             RegisterBody::Refused(slot, promised) => self.on_refused(slot, promised),
             RegisterBody::Pull(first) => self.on_pull(from, first, env),
             RegisterBody::Pulled { from: first, registers, next } => {
-                self.on_pulled(from, (first, next), registers, env);
+                self.on_pulled(from, first, next, registers, env);
             }
             RegisterBody::Submit(..)
             | RegisterBody::Answer(..)

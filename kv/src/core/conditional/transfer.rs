@@ -1,7 +1,7 @@
 //! Ring changes: a node pulls the registers of the slots that it gains, and drops those of the slots that it has lost.
 //!
-//! An old replica that answers a pull is at the joint ring, so it accepts no further round of an earlier epoch. A round of
-//! the joint ring itself is on a majority of the new replicas anyway.
+//! An old replica that answers a pull is at the joint ring, so it accepts no further round of an earlier epoch. A round
+//! of the joint ring itself is on a majority of the new replicas anyway.
 
 use std::collections::BTreeMap;
 
@@ -18,18 +18,24 @@ use crate::core::{
 impl Registers {
     /// Starts the transfers that the current ring requires.
     pub(super) fn begin_transfers(&mut self, env: &mut impl RegisterEnv) {
-        for slot in Vec::from_iter(self.registers.keys().copied().filter(|slot| !self.owns(*slot)))
-        {
+        // A slot is lost only once a ring without this replica is decided, so its register is not needed any more.
+        let lost = self.registers.keys().copied().filter(|slot| !self.owns(*slot));
+        for slot in Vec::from_iter(lost) {
             self.registers.remove(&slot);
             self.occupied.remove(&slot);
             env.persist_register(slot, None);
         }
+
+        // Pull from every old replica of the gained slots. The pull ends as soon as enough of them have sent
+        // everything.
         let me = self.config.node;
         let gained = self.ring.owner_sets().filter(|owners| owners.pulls(me));
         let sources = gained.flat_map(|owners| owners.members(owners.old()));
         let pulls: BTreeMap<_, _> =
             sources.filter(|id| *id != me).map(|id| (id, Slot(0))).collect();
         self.pulls = self.ring.is_joint().then_some(pulls);
+
+        // A node that gains nothing reports at once.
         self.report_if_pulled(env);
         self.request_pages(env);
     }
@@ -41,6 +47,8 @@ impl Registers {
         }
     }
 
+    /// Sends a page of the accepted rounds of the slots that `puller` gains. Promises stay behind, because a ballot is
+    /// valid only at its epoch.
     pub(super) fn on_pull(&self, puller: NodeId, from: Slot, env: &mut impl RegisterEnv) {
         let mut registers = Vec::new();
         let mut bytes = 0;
@@ -50,13 +58,16 @@ impl Registers {
                 next = Some(*slot);
                 break;
             }
+
             if let Some(proposal) = &register.accepted
                 && self.ring.owners(*slot).pulls(puller)
             {
-                bytes += proposal.1.bytes();
+                let (_, contents) = proposal;
+                bytes += contents.bytes();
                 registers.push((*slot, proposal.clone()));
             }
         }
+
         self.send(puller, RegisterBody::Pulled { from, registers, next }, env);
     }
 
@@ -64,10 +75,12 @@ impl Registers {
     pub(super) fn on_pulled(
         &mut self,
         source: NodeId,
-        (from, next): (Slot, Option<Slot>),
+        from: Slot,
+        next: Option<Slot>,
         pulled: Vec<(Slot, Proposal)>,
         env: &mut impl RegisterEnv,
     ) {
+        // Only the page that was requested last counts, so that a duplicate cannot move the cursor back.
         let Some(pulls) = self.pulls.as_mut().filter(|pulls| pulls.get(&source) == Some(&from))
         else {
             return;
@@ -76,15 +89,19 @@ impl Registers {
             Some(next) => pulls.insert(source, next),
             None => pulls.remove(&source),
         };
+
+        // As with promises, the highest round among enough old replicas includes every chosen one.
         env.count_register_event(Event::RegisterPulled, pulled.len());
         for (slot, proposal) in pulled {
             if self.owns(slot) {
                 let mut register = self.registers.get(&slot).cloned().unwrap_or_default();
-                register.promised = register.promised.max(Some(proposal.0.ballot));
+                let (round, _) = &proposal;
+                register.promised = register.promised.max(Some(round.ballot));
                 register.accepted = register.accepted.max(Some(proposal));
                 self.store(slot, register, env);
             }
         }
+
         match next {
             Some(next) => self.send(source, RegisterBody::Pull(next), env),
             None => self.report_if_pulled(env),
@@ -100,6 +117,7 @@ impl Registers {
             answered.count() >= owners.pull_quorum()
         });
         drop(gained);
+
         if is_pulled {
             self.pulls = None;
             env.registers_synced(self.ring.epoch());

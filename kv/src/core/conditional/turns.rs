@@ -1,8 +1,8 @@
-//! Turns on a hot key. A guarded command loses to any write between its read and its commit, so beside a stream of increments
-//! it would never succeed. After its second conflict, the key is reserved for its next attempt.
+//! Turns on a hot key. A guarded command loses to any write between its read and its commit, so beside a stream of
+//! increments it would never succeed. After its second conflict, the key is reserved for its next attempt.
 //!
-//! A coordinator reserves a key for one of its clients, and a proposer for one coordinator. A reservation only delays the
-//! others' commands, so safety does not depend on it.
+//! A coordinator reserves a key for one of its clients, and a proposer for one coordinator. A reservation only delays
+//! the others' commands, so safety does not depend on it.
 
 use std::collections::BTreeMap;
 
@@ -83,25 +83,34 @@ impl<C: Copy + Ord> Turns<C> {
     /// Records the outcome of a contender's command, and may reserve its key.
     pub(super) fn on_reply(
         &mut self,
-        (slot, contender): (Slot, C),
-        (command, reply): (&Command, &Reply),
+        slot: Slot,
+        contender: C,
+        command: &Command,
+        reply: &Reply,
         now: Micros,
     ) {
+        // Only a guarded command can conflict, and then it gets `Found`. Any other reply ends the series.
         let Mode::Guarded(_) = command.mode else { return };
         let id = (command.key.clone(), contender);
         let previous = self.conflicts.remove(&id);
         let Reply::Found(_) = reply else { return };
+
         let age = |at: Micros| now.0.saturating_sub(at.0);
         let is_recent = |at: Micros| age(at) < self.request_timeout.0;
         let previous = previous.filter(|(_, at)| is_recent(*at));
+
+        // The table is bounded. If recent conflicts fill it, this one is not remembered.
         if self.conflicts.len() >= MAX_CONTENDERS {
             self.conflicts.retain(|_, (_, at)| is_recent(*at));
         }
         if self.conflicts.len() < MAX_CONTENDERS {
             self.conflicts.insert(id, (previous.map_or(1, |(count, _)| count + 1), now));
         }
+
         // One conflict does not show that the contender retries, or how long that takes.
         let Some((count, at)) = previous else { return };
+
+        // The reservation lasts twice as long as the last attempt took, and longer with each further conflict.
         let duration = (2 * age(at)).saturating_mul(count.into());
         let until = Micros(now.0 + duration.min(self.request_timeout.0 / TIMEOUT_DIVISOR));
         let reservation = Reservation { key: command.key.clone(), holder: contender, until };
@@ -123,8 +132,8 @@ mod tests {
     fn after_conflicts(times_ms: &[u64]) -> Turns<u8> {
         let mut turns = Turns::new(Micros::from_millis(1_000));
         for at in times_ms {
-            let outcome = (&guarded("k")[0], &Reply::Found(None));
-            turns.on_reply((SLOT, 7), outcome, Micros::from_millis(*at));
+            let [command] = guarded("k");
+            turns.on_reply(SLOT, 7, &command, &Reply::Found(None), Micros::from_millis(*at));
         }
         turns
     }

@@ -1,11 +1,11 @@
-//! Admission: which of the requested changes a member proposes now. They must pass [the capacity rule](super::capacity), and
-//! only a few processes may join at a time.
+//! Admission: which of the requested changes a member proposes now. They must pass [the capacity
+//! rule](super::capacity), and only a few processes may join at a time.
 //!
 //! While the ring is joint, a request needs a majority of a slot's new owners, and joiners are among them. Joiners are
 //! admitted only as long as the other new owners are a majority, so that their loss alone costs no slot its quorum.
 //!
-//! The limit is a count, and does not depend on where tokens lie: it still holds when an eviction moves two joiners into
-//! one owner set. It restricts what a member proposes. A ring with more joiners is valid, and members accept it.
+//! The limit is a count, and does not depend on where tokens lie: it still holds when an eviction moves two joiners
+//! into one owner set. It restricts what a member proposes. A ring with more joiners is valid, and members accept it.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,8 @@ impl Ring {
             admission.admitted.remove(&change);
             overflow.is_provisional |= may_fit_together;
 
-            // A joiner that is gone must not stay in the ring. If the rest of its change needs it, all of it is cancelled.
+            // A joiner that is gone must not stay in the ring. If the rest of its change needs it, all of it is
+            // cancelled.
             if self.drops_joiner(&change) {
                 admission.admitted.insert(Change::Cancel(self.epoch()));
             } else {
@@ -100,10 +101,12 @@ impl Ring {
                 && self.allows(change).is_ok()
         };
         let mut joins: Vec<&Change> = changes.iter().filter(is_pending).collect();
+
         // A joint ring admits only a replacement, and checks the limit itself.
         if self.is_joint() || joins.len() <= 1 {
             return self.after_with(changes, joiners, is_synced);
         }
+
         // Each leave, eviction and replacement may take a member out of the new owner sets.
         let departs = |(id, member): &(&NodeId, &Member)| {
             changes.iter().any(|change| match change {
@@ -113,6 +116,7 @@ impl Ring {
             })
         };
         let staying = self.members().iter().filter(|member| !departs(member)).count();
+
         let deferred = joins.split_off(max_joiners(staying, self.replication()).min(joins.len()));
         let admitted = changes.iter().filter(|change| !deferred.contains(change));
         self.after_with(&admitted.cloned().collect(), joiners, is_synced)
@@ -158,10 +162,12 @@ mod tests {
                 let before = ring(members, replication);
                 let mut changes = joins(5);
                 changes.extend(other);
+
                 let joint = before.proposal(&changes, &JoinerPlacements::new(), false).unwrap();
                 let context = format!("N={members} R={replication} {changes:?}");
                 assert!(before.may_be_followed_by(&joint), "{context}");
                 assert!(joiners(&joint) > 0, "{context}");
+
                 for owners in joint.owner_sets() {
                     let is_unavoidable = owners.new_set().len() <= 2 && joiners(&joint) == 1;
                     let has_quorum = has_quorum_without_joiners(&joint, owners);

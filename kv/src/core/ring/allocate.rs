@@ -32,6 +32,7 @@ const TARGET_IMBALANCE: f64 = 1.03;
 pub fn initial(members: usize, size: u16) -> Vec<Vec<Slot>> {
     let per_member = TOKENS_PER_MEMBER.min(usize::from(size) / members);
     let count = per_member * members;
+
     // Every round has the same rounding error, so the same members always get an extra slot. With many members that is
     // a large part of a share, so each round is then offset differently.
     let skewed = members > MAX_UNSKEWED_MEMBERS;
@@ -42,6 +43,7 @@ pub fn initial(members: usize, size: u16) -> Vec<Vec<Slot>> {
         let end = (turn * usize::from(size) + skew * per_member) / count;
         Slot(u16::try_from(end.min(usize::from(size)) - 1).expect("below the ring's size"))
     };
+
     (0..members).map(|member| (0..per_member).map(|round| token(round, member)).collect()).collect()
 }
 
@@ -84,9 +86,11 @@ pub fn check_room(
     if given > limit {
         return Err(RingError::TooManyMembers { given, limit, size });
     }
+
     if replication == 0 {
         return Err(RingError::Replication { replication, members: given });
     }
+
     let taken: usize = members.values().map(|member| member.tokens.len()).sum();
     let free = usize::from(size).saturating_sub(taken);
     if free < joining { Err(RingError::Full { size, free, joining }) } else { Ok(()) }
@@ -99,6 +103,7 @@ fn layout(members: &BTreeMap<NodeId, Member>, size: u16) -> Result<Layout, RingE
         if !member.tokens.iter().all(|token| layout.take(*token)) {
             return Err(RingError::Tokens(*id));
         }
+
         match member.state {
             MemberState::Leaving | MemberState::Evicted => {}
             MemberState::Active | MemberState::Joining => {
@@ -115,6 +120,7 @@ fn layout(members: &BTreeMap<NodeId, Member>, size: u16) -> Result<Layout, RingE
 /// Returns the layout with one more member, which gets between one and `max_tokens` tokens.
 fn with_joiner(layout: &Layout, replication: usize, max_tokens: usize) -> Layout {
     let mut best: Option<(f64, Layout)> = None;
+
     // Without capacity for more tokens, the later attempts would repeat the earlier ones.
     for (tokens, evenness) in ATTEMPTS
         .into_iter()
@@ -124,6 +130,7 @@ fn with_joiner(layout: &Layout, replication: usize, max_tokens: usize) -> Layout
         let shares = candidate.shares(replication.min(candidate.members()));
         let mean = shares.iter().sum::<usize>() as f64 / shares.len() as f64;
         let imbalance = shares.into_iter().max().unwrap_or_default() as f64 / mean;
+
         if best.as_ref().is_none_or(|(best_imbalance, _)| imbalance <= *best_imbalance) {
             best = Some((imbalance, candidate));
         }
@@ -131,7 +138,9 @@ fn with_joiner(layout: &Layout, replication: usize, max_tokens: usize) -> Layout
             break;
         }
     }
-    best.expect("at least one attempt ran").1
+
+    let (_, layout) = best.expect("at least one attempt ran");
+    layout
 }
 
 /// Places a joiner's tokens greedily, each where it improves the balance most.
@@ -139,17 +148,21 @@ fn try_joiner(layout: &Layout, replication: usize, tokens: usize, evenness: f64)
     let mut layout = layout.clone();
     let joiner = layout.add_member();
     let members = layout.members();
+
     // If every member owns every slot, any tokens are balanced; all that matters is to leave good gaps for later
     // joiners.
     let owned_by_all = replication >= members;
     let depth = replication.min(members - 1).max(1);
     let gaps = evenness * (depth - 1) as f64 + if owned_by_all { 4.0 } else { 0.0 };
     let weights = Weights { firsts: 1.0, gaps };
+
+    // The search splits the gap between two tokens, so an empty ring needs a first one.
     if layout.tokens().is_empty() {
         let last = layout.size() - 1;
         let steps = layout.free_near(0, last, layout.size()).unwrap_or(0);
         layout.insert(steps, joiner);
     }
+
     for placed in layout.tokens_of(joiner).len()..tokens {
         // The target grows with each token up to the full share, so that no early token takes so much that later ones
         // have nothing to balance.
@@ -193,6 +206,7 @@ mod tests {
         });
         let leaving = members(vec![vec![Slot(3)]], MemberState::Leaving);
         let replaced = hash(&join(&leaving, 1, 1, 64).unwrap());
+
         assert_eq!(first, [0x8697_5753_5f77_f14d, 0x7489_34d8_d938_933d, 0x10d2_bf06_a717_7e23]);
         assert_eq!(
             joined,
@@ -214,6 +228,7 @@ mod tests {
         assert_eq!(join(&three, 3, 3, 8), Err(full));
         assert!(matches!(join(&three, 6, 3, 8), Err(RingError::TooManyMembers { .. })));
         assert!(matches!(join(&three, 1, 0, 8), Err(RingError::Replication { .. })));
+
         let twice = active(vec![vec![Slot(1)], vec![Slot(1)]]);
         assert_eq!(join(&twice, 1, 1, 8), Err(RingError::Tokens(NodeId(2))));
         let outside = active(vec![vec![Slot(8)]]);

@@ -1,8 +1,9 @@
 //! Membership changes: the legal transitions between rings, and the members that must agree and report.
 //!
 //! A final ring is followed by a joint ring whose old replica sets are the final ring's, or by a final ring that
-//! differs only in addresses, features or limits. A joint ring is followed by its final ring, by the old ring (a cancellation), or
-//! by a joint ring with the same old sets, so that a member that dies during a change can be evicted or replaced.
+//! differs only in addresses, features or limits. A joint ring is followed by its final ring, by the old ring (a
+//! cancellation), or by a joint ring with the same old sets, so that a member that dies during a change can be evicted
+//! or replaced.
 
 use std::{
     borrow::Cow,
@@ -13,8 +14,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    JoinerPlacements, Member, MemberState, Placement, Ring, RingError, allocate,
-    value::{RingValue, Sections},
+    JoinerPlacements, Member, MemberState, Placement, Ring, RingError, allocate, value::RingValue,
     zones::Side,
 };
 use crate::core::types::{Ballot, Epoch, NodeId};
@@ -137,6 +137,7 @@ impl Ring {
         let is_leave = matches!(change, Change::Leave(_));
         let any_leaving =
             || self.members().values().any(|member| member.state == MemberState::Leaving);
+
         match change {
             Change::Join(joiner) if self.is_join_cancelled(joiner.instance) => {
                 Err(ChangeError::GivenUp)
@@ -210,8 +211,8 @@ impl Ring {
         self.begin_change(changes, joiners).or_else(|| self.next(self.with_clients(changes)?).ok())
     }
 
-    /// Returns the placement that a joiner gets, or `None` if it lacks a zone that the ring requires. A ring without zones
-    /// ignores the joiner's.
+    /// Returns the placement that a joiner gets, or `None` if it lacks a zone that the ring requires. A ring without
+    /// zones ignores the joiner's.
     pub(super) fn placement_for(
         &self,
         joiner: &Joiner,
@@ -266,10 +267,13 @@ impl Ring {
     /// Returns the joint ring that follows this final ring.
     fn begin_change(&self, changes: &BTreeSet<Change>, joiners: &JoinerPlacements) -> Option<Ring> {
         let mut ring = Cow::Borrowed(self);
+        // Each change is checked against the ring that the earlier ones have produced, because changes that are allowed
+        // alone may not be allowed together.
         for change in changes {
             if ring.reflects(change) || ring.allows(change).is_err() {
                 continue;
             }
+
             let mut members = ring.members().clone();
             let mut sections = ring.value.sections.clone();
             match change {
@@ -279,16 +283,21 @@ impl Ring {
                         ring = Cow::Owned(next);
                         continue;
                     }
-                    // A joiner that goes to another zone, or has another weight, still evicts the member at its address.
+
+                    // A joiner that goes to another zone, or has another weight, still evicts the member at its
+                    // address.
                     let displaced = members.iter().filter(|(id, m)| joiner.displaces(**id, m));
                     for id in displaced.map(|(id, _)| *id).collect::<Vec<_>>() {
                         mark_departing(&mut members, id, MemberState::Evicted);
                     }
+
+                    // Only zones and weights need the balancer.
                     let tokens = if ring.has_placements() || placement != Placement::default() {
                         ring.tokens_for(&members, &placement)
                     } else {
                         allocate::join(&members, 1, ring.replication(), ring.size()).ok()?.pop()?
                     };
+
                     sections.placements.insert(ring.value.next_id, placement);
                     let Joiner { address, client, instance, .. } = joiner.clone();
                     let state = MemberState::Joining;
@@ -302,12 +311,15 @@ impl Ring {
                 }
                 Change::Cancel(_) | Change::Client(..) => {}
             }
+
             // Only the members of this intermediate ring are used, so the epoch advances just once.
             if let Ok(next) = ring.successor(members, sections) {
                 ring = Cow::Owned(next);
             }
         }
-        // A change that exceeds the ring's capacity is rejected when it is requested, not here.
+
+        // All changes become one joint ring, whose old side is this ring. A change that exceeds the ring's capacity is
+        // rejected when it is requested, not here.
         let RingValue { members, sections, .. } = ring.is_joint().then_some(&ring.value)?;
         self.successor(members.clone(), sections.clone()).ok()
     }
@@ -332,9 +344,12 @@ impl Ring {
         joiners: &JoinerPlacements,
         is_synced: bool,
     ) -> Option<Ring> {
+        // A cancellation returns to the old members. Every write that was acknowledged on the joint ring has met its
+        // level among them too.
         if changes.contains(&Change::Cancel(self.epoch())) {
             return self.settled(Side::Old);
         }
+
         if let Some(next) = self.replacement_during_change(changes, joiners) {
             return Some(next);
         }
@@ -345,6 +360,7 @@ impl Ring {
             if ring.reflects(&Change::Evict(gone)) || ring.allows(&Change::Evict(gone)).is_err() {
                 continue;
             }
+
             let mut members = ring.members().clone();
             mark_departing(&mut members, gone, MemberState::Evicted);
             ring.restore_predecessor(gone, &mut members);
@@ -353,9 +369,13 @@ impl Ring {
                 ring = Cow::Owned(next);
             }
         }
+
         if ring.members() != self.members() {
             return self.next(ring.members().clone()).ok();
         }
+
+        // Only when every required member has reported does a majority of each new set hold all quorum writes, so that
+        // the old sets can go.
         is_synced.then(|| self.settled(Side::New))?
     }
 
@@ -365,19 +385,21 @@ impl Ring {
         let count = |of: &Members| of.values().filter(|member| member.state.is_new()).count();
         let stay = count(members);
         let replication = self.replication();
+
         // If there were already fewer than R members, all of them hold every key, so leaves proceed unless no member
         // would remain.
         let must_revert = count(before) >= replication || members.len() < before.len() || stay == 0;
         let missing =
             if stay < count(before) && must_revert { replication.saturating_sub(stay) } else { 0 };
+
         let leaving = members.values_mut().filter(|member| member.state == MemberState::Leaving);
         for member in leaving.take(missing) {
             member.state = MemberState::Active;
         }
     }
 
-    /// Returns the members of this joint ring that `changes` evict. A process that requests to join evicts the member at its
-    /// address only if the change waits for that member, and must then wait until the ring is final.
+    /// Returns the members of this joint ring that `changes` evict. A process that requests to join evicts the member
+    /// at its address only if the change waits for that member, and must then wait until the ring is final.
     fn evicted_by(&self, changes: &BTreeSet<Change>) -> BTreeSet<NodeId> {
         let mut gone = BTreeSet::new();
         for change in changes {
@@ -409,44 +431,6 @@ impl Ring {
         self.settle(members.map(active).collect(), side).ok()
     }
 
-    /// Returns whether, without these members, every slot keeps enough old replicas for a new replica to pull from. If
-    /// not, no change that replaces them can complete.
-    pub fn can_lose(&self, gone: &BTreeSet<NodeId>) -> bool {
-        self.owner_sets().all(|owners| {
-            let remaining = owners.members(owners.old()).filter(|node| !gone.contains(node));
-            remaining.count() >= owners.pull_quorum()
-        })
-    }
-
-    /// Returns the ring that an operator forces on the surviving node `me`, after the permanent loss of a majority of
-    /// the members or of too many replicas of some slot. The ring is final, omits the members in `gone`, and has an
-    /// epoch that none of their decisions can reach. Data that only they held is lost; anti-entropy spreads the rest.
-    pub fn forced(&self, me: NodeId, gone: &BTreeSet<NodeId>) -> Result<Ring, ChangeError> {
-        const FORCED_AHEAD: u64 = 1_000;
-        if let Some(unknown) = gone.iter().find(|node| !self.members().contains_key(node)) {
-            return Err(ChangeError::NoMember(*unknown));
-        }
-        let stays = |(id, member): &(&NodeId, &Member)| {
-            // `me` stays even if it was evicted: the members that evicted it may now be gone.
-            !gone.contains(id) && (**id == me || member.state != MemberState::Evicted)
-        };
-        let active = |(id, member): (&NodeId, &Member)| {
-            (*id, Member { state: MemberState::Active, ..member.clone() })
-        };
-        let mut members: Members = self.members().iter().filter(stays).map(active).collect();
-        self.apply_inherited_tokens(&mut members);
-        if self.is_majority(&members.keys().copied().collect()) && self.can_lose(gone) {
-            return Err(ChangeError::NoNeed);
-        }
-        let epoch = Epoch(self.epoch().0 + FORCED_AHEAD);
-        let given_up = self.cancelled_joins_with(&members);
-        // A rebalance is abandoned, because only its old side is sure to have the data.
-        let sections = Sections { targets: BTreeMap::new(), ..self.value.sections.clone() };
-        Ok(RingValue { epoch, members, given_up, sections, ..self.value }
-            .normalized()
-            .try_into()?)
-    }
-
     /// Returns the members with these peer addresses, or `None` if nothing changes or the ring is joint.
     pub(crate) fn with_peer_addresses(&self, moved: &BTreeMap<NodeId, String>) -> Option<Members> {
         if moved.is_empty() || self.is_joint() {
@@ -454,7 +438,9 @@ impl Ring {
         }
         let mut members = self.members().clone();
         for (id, member) in &mut members {
-            moved.get(id).inspect(|address| member.address.clone_from(address));
+            if let Some(address) = moved.get(id) {
+                member.address.clone_from(address);
+            }
         }
         (members != *self.members()).then_some(members)
     }
@@ -463,10 +449,12 @@ impl Ring {
     /// only that any two majorities intersect. If it also required a majority of the new members, a change whose new
     /// members die could not even be cancelled.
     pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
-        let old = self.members().iter().filter(|(_, member)| member.state.is_old());
-        let (count, votes) = old.fold((0, 0), |(count, votes), (id, _)| {
-            (count + 1, votes + usize::from(nodes.contains(id)))
-        });
+        let mut count = 0;
+        let mut votes = 0;
+        for (id, _) in self.members().iter().filter(|(_, member)| member.state.is_old()) {
+            count += 1;
+            votes += usize::from(nodes.contains(id));
+        }
         votes > count / 2
     }
 }

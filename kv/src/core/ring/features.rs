@@ -1,7 +1,7 @@
 //! Cluster features: what a ring decision has switched on, because every member supports it.
 //!
-//! The features are encoded in one number with the replication factor, in the bits above it. A ring without any thus has the
-//! bytes of the first release, and a release rejects a ring with a feature that it does not know.
+//! The features are encoded in one number with the replication factor, in the bits above it. A ring without any thus
+//! has the bytes of the first release, and a release rejects a ring with a feature that it does not know.
 
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;

@@ -140,8 +140,10 @@ impl Layout {
                 inside[member(end)] += 1;
                 end += 1;
             }
+
             let is_none = distinct < depth || inside[joiner] > 0;
             losers.push((!is_none).then(|| member(end - 1)));
+
             inside[member(first)] -= 1;
             distinct -= usize::from(inside[member(first)] == 0);
         }

@@ -1,4 +1,5 @@
-//! The ring: an immutable value that lists the members with their tokens and zones, and so determines each slot's replicas.
+//! The ring: an immutable value that lists the members with their tokens and zones, and so determines each slot's
+//! replicas.
 //!
 //! Source: DeCandia et al., "Dynamo" (2007), section 4.2, for the ring and its virtual nodes. The old and new replica
 //! sets of a joint ring follow Ongaro and Ousterhout, "Raft" (2014), section 6.
@@ -8,6 +9,7 @@ pub mod allocate;
 pub(crate) mod capacity;
 mod change;
 mod features;
+mod forced;
 mod layout;
 mod member;
 mod owners;
@@ -105,6 +107,7 @@ impl TryFrom<RingValue> for Ring {
 
     fn try_from(value: RingValue) -> Result<Self, RingError> {
         value.check()?;
+
         let (sets, table) = value.derive();
         let mut hasher = Xxh3::new();
         value.hash(&mut hasher);
@@ -115,6 +118,8 @@ impl TryFrom<RingValue> for Ring {
         let fingerprint = hasher.finish();
         let zones = NodeMap::default();
         let ring = Self { value, fingerprint, sets, table, old_members, is_joint, states, zones };
+
+        // Zones are looked up through the ring, so their index is added last.
         let mut firsts = BTreeMap::new();
         let first_in_zone = |id| Some((id, *firsts.entry(ring.zone_of(id)?).or_insert(id)));
         let zones = ring.states.keys().filter_map(first_in_zone).collect();
@@ -141,6 +146,7 @@ impl Ring {
         if let Some(duplicate) = addresses.iter().find(|address| !seen.insert(*address)) {
             return Err(RingError::Address(duplicate.clone()));
         }
+
         let mut members = BTreeMap::new();
         for (index, (address, tokens)) in
             addresses.iter().zip(allocate::initial(count, size)).enumerate()
@@ -151,6 +157,8 @@ impl Ring {
             let member = Member { address, client: String::new(), instance: 0, state, tokens };
             members.insert(id, member);
         }
+
+        // Every initial member derives the same id from the same flags, without a message.
         let identity = format!("{size}/{replication}/{}", addresses.join(","));
         let cluster = ClusterId(xxh3_64(identity.as_bytes()));
         RingValue::first(cluster, members, replication, size).try_into()
@@ -303,8 +311,9 @@ impl Ring {
     /// Returns the distinct replica sets, each with its number of slots.
     pub(crate) fn set_sizes(&self) -> Vec<(&Owners, usize)> {
         let mut sizes = Vec::from_iter(self.owner_sets().map(|owners| (owners, 0)));
-        for set in self.table.iter() {
-            sizes[usize::from(*set)].1 += 1;
+        for set in &self.table {
+            let (_, slots) = &mut sizes[usize::from(*set)];
+            *slots += 1;
         }
         sizes
     }
@@ -358,6 +367,7 @@ mod tests {
         let mut fewer = ring.members().clone();
         fewer.remove(&NodeId(3));
         assert!(!ring.may_be_followed_by(&ring.next(fewer).unwrap()));
+
         let mut elsewhere = ring.members().clone();
         elsewhere.get_mut(&NodeId(3)).unwrap().client = "host3:8".into();
         let next = ring.next(elsewhere).unwrap();
@@ -373,6 +383,7 @@ mod tests {
             tokens.extend(member.tokens.iter().map(|token| (*token, *id)));
         }
         tokens.sort();
+
         for slot in (0..RING_SIZE).step_by(97).chain([RING_SIZE - 1]) {
             let after = tokens.iter().filter(|(token, _)| token.0 >= slot);
             let mut expected: Vec<NodeId> = Vec::new();
@@ -406,6 +417,7 @@ mod tests {
         members.get_mut(&NodeId(3)).unwrap().state = MemberState::Leaving;
         members.get_mut(&NodeId(4)).unwrap().state = MemberState::Joining;
         let joint = base.next(members).unwrap();
+
         assert!(joint.is_joint());
         assert_eq!(joint.epoch(), Epoch(2));
         for slot in 0..RING_SIZE {
@@ -444,6 +456,7 @@ mod tests {
         let join = Change::Join(Joiner::new("host4:7", 4));
         let next = first.after(&BTreeSet::from([join]), false).unwrap();
         assert!(first.may_be_followed_by(&next));
+
         let mutations: [fn(&mut RingValue); 6] = [
             |value| value.cluster.0 ^= 1,
             |value| value.policy = features::Policy::new(2),
@@ -452,6 +465,7 @@ mod tests {
             |value| value.epoch.0 -= 1,
             |value| value.given_up.push(7),
         ];
+
         for mutate in mutations {
             let mut value = next.value.clone();
             mutate(&mut value);
@@ -467,9 +481,11 @@ mod tests {
             let gone = gone.iter().copied().map(NodeId).collect();
             base.forced(NodeId(3), &gone)
         };
+
         let ring = forced(&[1, 2]).unwrap();
         assert_eq!((ring.epoch(), ring.is_joint()), (Epoch(1_001), false));
         assert_eq!(ring.members().keys().collect::<Vec<_>>(), [&NodeId(3)]);
+
         assert_eq!(forced(&[1]), Err(ChangeError::NoNeed));
         assert_eq!(forced(&[1, 9]), Err(ChangeError::NoMember(NodeId(9))));
         assert_eq!(forced(&[1, 2, 3]), Err(ChangeError::Ring(RingError::NoMembers)));
@@ -492,6 +508,7 @@ mod tests {
         let both = ring(4, 3).after(&changes.clone().into(), false).unwrap();
         let [leave, evict] = changes.map(|change| BTreeSet::from([change]));
         let one_by_one = ring(4, 3).after(&leave, false).unwrap().after(&evict, false).unwrap();
+
         for ring in [both, one_by_one] {
             let states: Vec<MemberState> =
                 ring.members().values().map(|member| member.state).collect();
@@ -509,10 +526,12 @@ mod tests {
             let mut changes: BTreeSet<Change> = (1..=leaves).map(leave).collect();
             changes.extend((0..joins).map(|at| join(&format!("new{at}:1"), 7 + at)));
             let joint = ring(3, replication).after(&changes, false).unwrap();
+
             let states = |ring: &Ring, state: MemberState| {
                 ring.members().values().filter(|member| member.state == state).count()
             };
             assert_eq!(states(&joint, MemberState::Leaving), leaves as usize);
+
             let died = [Change::Evict(NodeId(4))].into();
             assert!(joint.is_due(&died, false));
             let next = joint.after(&died, false).unwrap();
@@ -537,6 +556,7 @@ mod tests {
         let ring = ring(3, 2);
         let bytes = postcard::to_stdvec(&ring).unwrap();
         assert_eq!(postcard::from_bytes::<Ring>(&bytes).unwrap(), ring);
+
         let mut value = ring.value;
         value.members.get_mut(&NodeId(1)).unwrap().tokens.push(Slot(RING_SIZE));
         let bytes = postcard::to_stdvec(&value).unwrap();

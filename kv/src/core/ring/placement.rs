@@ -52,14 +52,16 @@ impl<'a> TokenSearch<'a> {
         fraction: f64,
         weights: Weights,
     ) -> Self {
-        let excess = |depth: usize| {
+        let excess_at = |depth: usize| {
             let fair = (layout.size() * depth) as f64 / layout.members() as f64;
             let mut excess: Vec<f64> =
                 layout.shares(depth).into_iter().map(|share| share as f64 - fair).collect();
             excess[joiner] += fair * (1.0 - fraction);
             excess
         };
-        let (excess, excess_firsts) = (excess(depth), excess(1));
+
+        let excess = excess_at(depth);
+        let excess_firsts = excess_at(1);
         let losers = layout.losers(depth, joiner);
         Self { layout, joiner, depth, weights, excess, excess_firsts, losers }
     }
@@ -72,11 +74,13 @@ impl<'a> TokenSearch<'a> {
             losers: Vec::new(),
             last_seen_in: vec![usize::MAX; members],
         };
+
         let mut best: Option<(bool, f64, usize)> = None;
         for gap in 0..self.layout.tokens().len() {
             if self.layout.gap(gap) < 2 {
                 continue;
             }
+
             self.walk_back(gap, &mut takeover);
             let gains = self.losers[gap].is_some() || !takeover.losers.is_empty();
             if let Some((cost, slot)) = self.in_gap(gap, &takeover)
@@ -84,6 +88,8 @@ impl<'a> TokenSearch<'a> {
             {
                 best = Some((gains, cost, slot));
             }
+
+            // The buffers are reused for the next gap.
             for loser in takeover.losers.drain(..) {
                 takeover.lost[loser] = 0.0;
             }
@@ -97,6 +103,8 @@ impl<'a> TokenSearch<'a> {
         let mut index = gap;
         for _ in 0..self.layout.tokens().len() {
             index = self.layout.before(index);
+            // The walk ends at a token of the joiner, which already replicates the slots before it, or after R other
+            // members, beyond which a slot's replicas are complete.
             let member = self.layout.tokens()[index].member;
             if member == self.joiner {
                 return;
@@ -108,6 +116,7 @@ impl<'a> TokenSearch<'a> {
             if others == self.depth {
                 return;
             }
+
             if let Some(loser) = self.losers[index] {
                 if takeover.lost[loser] == 0.0 {
                     takeover.losers.push(loser);
@@ -125,6 +134,7 @@ impl<'a> TokenSearch<'a> {
         let loser = self.losers[gap];
         let gained: f64 = takeover.losers.iter().map(|loser| takeover.lost[*loser]).sum();
         let joiner = self.excess[self.joiner] + gained;
+
         // The cost of taking x slots of the gap is square * x² + linear * x + a constant.
         let mut square = 2.0 * self.weights.gaps;
         let mut linear = -2.0 * self.weights.gaps * width as f64;
@@ -137,10 +147,13 @@ impl<'a> TokenSearch<'a> {
             square += 2.0 * self.weights.firsts;
             linear += 2.0 * self.weights.firsts * difference;
         }
+
+        // Take the free slot nearest to the minimum of the parabola.
         let optimum = if square > 0.0 { -linear / (2.0 * square) } else { width as f64 / 2.0 };
         let optimum = (optimum.clamp(1.0, (width - 1) as f64) + 0.5) as usize;
         let from = self.layout.tokens()[self.layout.before(gap)].at;
         let steps = self.layout.free_near(from, optimum, width)?;
+
         let x = steps as f64;
         let change = |excess: f64, by: f64| by * (2.0 * excess + by);
         let others: f64 = (takeover.losers.iter())

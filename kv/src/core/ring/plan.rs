@@ -57,6 +57,7 @@ pub fn grow(
         let members = members.map(|(tokens, id)| (NodeId(id), member(tokens)));
         first(members.collect(), replication, size)?
     };
+
     let mut steps = vec![PlanStep { nodes: from, shares: shares(&ring), moved: None }];
     for id in (1..).skip(from).take(to.saturating_sub(from)) {
         let joint = joined(&ring, NodeId(id))?;
@@ -78,6 +79,7 @@ pub fn random_max_over_mean(nodes: usize, tokens: usize, replications: &[usize])
             let point = |token| xxh3_64(format!("{draw}/{node}/{token}").as_bytes());
             points.extend((0..tokens).map(|token| (point(token), node)));
         }
+
         points.sort_unstable();
         for (sum, replication) in sums.iter_mut().zip(replications) {
             *sum += random_share(&points, nodes, *replication);
@@ -92,10 +94,13 @@ fn random_share(points: &[(u64, usize)], nodes: usize, replication: usize) -> f6
     let mut shares = vec![0.0; nodes];
     let mut seen = vec![usize::MAX; nodes];
     let mut before = points.last().map_or(0, |point| point.0);
+
     for (first, (point, _)) in points.iter().enumerate() {
         // A single point owns the entire ring.
         let gap = if points.len() == 1 { u64::MAX } else { point.wrapping_sub(before) } as f64;
         before = *point;
+
+        // The gap before a point belongs to the next `depth` distinct members.
         let mut found = 0;
         for (_, node) in points[first..].iter().chain(&points[..first]) {
             if seen[*node] != first {
@@ -108,6 +113,7 @@ fn random_share(points: &[(u64, usize)], nodes: usize, replication: usize) -> f6
             }
         }
     }
+
     let mean = shares.iter().sum::<f64>() / nodes as f64;
     shares.into_iter().fold(0.0, f64::max) / mean
 }

@@ -15,15 +15,18 @@ impl RingValue {
     pub(super) fn derive(&self) -> (Vec<Arc<Owners>>, Vec<u16>) {
         let old = TokenRing::new(self, Side::Old);
         let new = self.is_joint().then(|| TokenRing::new(self, Side::New));
+
         let tokens = old.tokens.iter().chain(new.iter().flat_map(|new| &new.tokens));
         // The ring wraps around: the slots after the last token belong to the first.
         let mut ends = Vec::from_iter(tokens.map(|(at, _)| at.0).chain([self.size - 1]));
         ends.sort_unstable();
         ends.dedup();
+
         let mut sets: Vec<Arc<Owners>> = Vec::new();
         // Deduplicate the sets by hash, with linear probing on collisions. Hashes are cheaper to compare than sets.
         let mut set_by_hash: BTreeMap<u64, u16> = BTreeMap::new();
         let mut table = Vec::with_capacity(usize::from(self.size));
+
         for end in ends {
             let owners = owners_of(Slot(end), &old, new.as_ref());
             let mix = |hash: u64, id: &NodeId| hash.wrapping_mul(0x9e37_79b9) ^ u64::from(id.0);
@@ -40,6 +43,7 @@ impl RingValue {
                     }
                 }
             };
+
             table.resize(usize::from(end) + 1, set);
         }
         (sets, table)
@@ -51,6 +55,8 @@ fn owners_of(slot: Slot, old: &TokenRing, new: Option<&TokenRing>) -> Owners {
     let mut all = old.replicas(slot);
     let old: NodeSet = (0..all.len()).collect();
     let Some(new) = new else { return Owners { all, old, new: old } };
+
+    // The new replicas that are not old ones go to the end of the list.
     let position = |id| {
         all.iter().position(|known| *known == id).unwrap_or_else(|| {
             all.push(id);
@@ -77,6 +83,7 @@ impl TokenRing {
             tokens.extend(seat.tokens.iter().map(|at| (*at, member)));
         }
         tokens.sort_unstable();
+
         let rule = Rule::new(seats.clone().map(|seat| seat.placement), ring.policy.factor());
         Self { ids: seats.map(|seat| seat.id).collect(), tokens, rule }
     }

@@ -1,7 +1,7 @@
 //! The serialized part of a ring, and its validation.
 //!
-//! A ring with [`Feature::Sections`] is followed by a list of tagged, length-prefixed sections. Any other ring has the bytes
-//! of the first release.
+//! A ring with [`Feature::Sections`] is followed by a list of tagged, length-prefixed sections. Any other ring has the
+//! bytes of the first release.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -171,11 +171,21 @@ impl RingValue {
         let next_id = members.keys().max().map_or(NodeId(1), |id| NodeId(id.0 + 1));
         let epoch = Epoch(1);
         let policy = Policy::new(replication);
-        let (given_up, limits, sections) = Default::default();
-        Self { cluster, epoch, size, policy, next_id, members, given_up, limits, sections }
+        Self {
+            cluster,
+            epoch,
+            size,
+            policy,
+            next_id,
+            members,
+            given_up: Vec::new(),
+            limits: Limits::default(),
+            sections: Sections::default(),
+        }
     }
 
-    /// Drops default placements and what concerns former members from the sections, and announces the rest in the policy.
+    /// Drops default placements and what concerns former members from the sections, and announces the rest in the
+    /// policy.
     pub fn normalized(mut self) -> Self {
         let Sections { placements, targets } = &mut self.sections;
         placements.retain(|id, it| self.members.contains_key(id) && it != Placement::DEFAULT);
@@ -211,6 +221,7 @@ impl RingValue {
             let given = self.members.len();
             return Err(RingError::TooManyMembers { given, limit, size: self.size });
         }
+
         // Leave headroom, so that later epochs cannot overflow.
         if self.epoch > MAX_EPOCH {
             return Err(RingError::Epoch(self.epoch));
@@ -221,6 +232,8 @@ impl RingValue {
         if self.given_up.len() > knob!(MAX_CANCELLED_JOINS) {
             return Err(RingError::GivenUp);
         }
+
+        // Each slot needs a replica on both sides.
         let has = |in_set: fn(MemberState) -> bool| self.members.values().any(|m| in_set(m.state));
         if !has(MemberState::is_old) || !has(MemberState::is_new) {
             return Err(RingError::NoMembers);
@@ -228,17 +241,22 @@ impl RingValue {
         if let Some(id) = self.members.keys().find(|id| **id >= self.next_id || !id.is_valid()) {
             return Err(RingError::Id(*id));
         }
+
         let replication = self.policy.factor();
         let members = self.members.len();
         if replication == 0 || replication > MAX_MEMBERS {
             return Err(RingError::Replication { replication, members });
         }
+
         let Sections { placements, targets } = &self.sections;
         if let Some(id) =
             placements.keys().chain(targets.keys()).find(|id| !self.members.contains_key(id))
         {
             return Err(RingError::Id(*id));
         }
+
+        // The members' own tokens are distinct. A target may repeat the tokens of a member that leaves, so the new side
+        // is checked separately.
         self.check_tokens(self.members.iter().map(|(id, member)| (*id, &member.tokens[..])))?;
         if !targets.is_empty() {
             self.check_tokens(self.seats(Side::New).map(|seat| (seat.id, seat.tokens)))?;
@@ -257,6 +275,7 @@ impl RingValue {
             let slot = taken.get_mut(usize::from(token.0));
             slot.is_some_and(|taken| !std::mem::replace(taken, true))
         };
+
         for (id, tokens) in members {
             // Each token costs a replica lookup, so an unbounded number would let a peer's ring keep this node busy.
             if tokens.len() > max_tokens {

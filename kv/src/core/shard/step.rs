@@ -4,7 +4,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use super::{
     config::Input,
-    state::{Pending, Shard, handovers::Handovers, pulls::Pulls},
+    state::{Pending, Shard, handovers::Handovers, pulls::Pulls, scans::ScanTarget},
 };
 use crate::core::{
     compat::Payload,
@@ -20,12 +20,14 @@ impl Shard {
     pub fn start(&mut self, env: &mut impl Env) {
         self.anti_entropy.last_tick = env.uptime();
         self.clock.begin(env.uptime());
+
         if self.config.sync_every.0 > 0 {
             env.set_timer(ShardTimer::Sync, self.config.sync_every);
         }
         if self.config.gc_grace.0 > 0 {
             env.set_timer(ShardTimer::Collect, self.config.sync_every);
         }
+
         if self.guard.is_on() {
             self.guard.check_for_jump(env);
             if self.config.shard == 0 {
@@ -33,6 +35,8 @@ impl Shard {
             }
             env.set_timer(ShardTimer::Probe, self.next_probe_delay());
         }
+
+        // A restart may have interrupted transfers, and recovered hints and values with a TTL.
         self.begin_transfers(env);
         self.arm_hint_timer(env);
         self.schedule_expiry(env);
@@ -55,12 +59,14 @@ impl Shard {
 
     /// Handles one input.
     pub fn handle(&mut self, input: Input, env: &mut impl Env) {
+        // Requests that wait in a batch began before this input, so their messages leave first.
         self.send_batches(env);
+
         match input {
             Input::Request(id, slot, request) => self.request(id, slot, request, env),
             Input::List(id, slot, from) => {
                 if !self.reject_if_busy(id, env) {
-                    self.scan((id, slot, from), env);
+                    self.scan(ScanTarget { request: id, slot, from }, env);
                 }
             }
             Input::KeyRequest(from, slot, Message { epoch, body }) => {
@@ -75,6 +81,8 @@ impl Shard {
             Input::Paused => self.on_pause(env),
             Input::GivenUp(requests) => self.on_abandoned(&requests, env),
         }
+
+        // The input may have detached answered puts from their batches.
         self.limit_detached_puts(env);
     }
 
@@ -94,6 +102,7 @@ impl Shard {
     #[doc(hidden)]
     pub fn handle_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
         self.on_batches(messages, env);
+
         for (from, Message { epoch, body }) in messages {
             match body.payload() {
                 Payload::BatchAck(encoded) => {
@@ -133,13 +142,12 @@ impl Shard {
         if self.reject_if_busy(id, env) {
             return;
         }
+
         match request {
-            Request::Put { key, value, level } => self.put(id, (key, slot), value, level, env),
-            Request::Get { key, level, at_least } => {
-                self.get(id, (key, slot), level, at_least, env)
-            }
+            Request::Put { key, value, level } => self.put(id, key, slot, value, level, env),
+            Request::Get { key, level, at_least } => self.get(id, key, slot, level, at_least, env),
             Request::Restore { key, record, level } => {
-                self.put_restored(id, (key, slot), record, level, env);
+                self.put_restored(id, key, slot, record, level, env);
             }
         }
     }
@@ -155,7 +163,7 @@ impl Shard {
             ShardBody::ProbeReply { shard: _, sent, now } => {
                 self.on_probe_reply(from, sent, now, env)
             }
-            ShardBody::Delta { slot, records } => self.on_delta((from, epoch), slot, records, env),
+            ShardBody::Delta { slot, records } => self.on_delta(from, epoch, slot, records, env),
             // All other messages require equal epochs.
             ShardBody::KeyAnswer(answer) => {
                 if self.check_epoch(from, epoch, None, env) {
@@ -176,7 +184,9 @@ impl Shard {
     }
 
     fn on_key_answer(&mut self, from: NodeId, answer: KeyAnswer, env: &mut impl Env) {
+        // A replica sends an ordinary response to an item of a batch if an acknowledgement cannot express it.
         self.detach_op(answer.op(), env);
+
         match answer {
             KeyAnswer::Written { op, again, newer } => {
                 self.on_write_ack(from, op, again, newer, env);
@@ -211,12 +221,12 @@ impl Shard {
             SlotsRequest::Pull { lacks } => self.on_pull_request(from, shard, lacks, env),
             SlotsRequest::Offer { offers } => self.on_offer(from, shard, offers, env),
             SlotsRequest::Tombstones { round, slots } => {
-                self.on_gc_query(from, (shard, round), slots, env);
+                self.on_gc_query(from, shard, round, slots, env);
             }
             SlotsRequest::Collect { slots } => self.on_purge_request(from, slots, env),
             SlotsRequest::Hints { records } => self.on_hints(from, shard, records, env),
-            SlotsRequest::List { op, slot, from: place } => {
-                self.on_scan_request(from, shard, (op, slot, place), env);
+            SlotsRequest::List { op, slot, from: position } => {
+                self.on_scan_request(from, shard, op, slot, position, env);
             }
         }
     }
@@ -227,7 +237,7 @@ impl Shard {
                 self.on_root_digest(from, pass, (part, parts), digest, env);
             }
             SlotsAnswer::Differ { pass, part, parts, groups, slots } => {
-                self.on_slot_digests(from, pass, (part, parts), (groups, slots), env);
+                self.on_slot_digests(from, pass, (part, parts), groups, slots, env);
             }
             SlotsAnswer::Newer { pass, parts } => self.on_versions_response(from, pass, parts, env),
             SlotsAnswer::Pulled { of, parts } => self.on_pull_response(from, of, parts, env),
@@ -293,6 +303,8 @@ impl Shard {
         self.pulls = Pulls::for_ring(&self.ring, &self.config);
         self.handovers = Handovers::for_ring(&self.ring, &self.config, &self.store);
         self.has_reported_synced = false;
+
+        // If the timer is armed, its next round starts the new transfers.
         if !self.is_transfer_timer_armed {
             self.transfer_round(env);
         }
@@ -300,6 +312,8 @@ impl Shard {
             // A leaving node sends its hints without waiting for the timer.
             self.hint_round(env);
         }
+
+        // This shard may have nothing to transfer.
         self.report_if_synced(env);
     }
 
@@ -307,6 +321,7 @@ impl Shard {
     fn transfer_round(&mut self, env: &mut impl Env) {
         self.pull_round(env);
         self.handover_round(env);
+
         self.is_transfer_timer_armed = !self.pulls.is_empty() || self.handovers.len() > 0;
         if self.is_transfer_timer_armed {
             let is_only_dropping = self.pulls.is_empty() && self.handovers.is_handed_over();
@@ -317,6 +332,8 @@ impl Shard {
 
     /// Reports to the topology, once per joint ring, that this shard's transfers are complete.
     pub(super) fn report_if_synced(&mut self, env: &mut impl Env) {
+        // A new replica must have pulled before the ring becomes final, or a quorum of the new set could miss a write.
+        // A leaving member must have handed over, since it may hold the only copy of a write at ONE.
         let state = self.ring.states().get(self.config.node);
         let is_leaving = state == Some(MemberState::Leaving);
         let has_handed_over = !is_leaving || self.has_handed_over();
@@ -335,30 +352,43 @@ impl Shard {
         if ring.epoch() <= self.ring.epoch() {
             return;
         }
+
+        // The items of a batch are counted against the previous ring's replicas, so they must be detached before the
+        // ring changes.
         self.detach_all(|_, _| true, env);
         self.ring = ring;
+
+        // The results of anti-entropy and the confirmations of a GC round hold only for the previous replicas.
         let ring = &self.ring;
         self.guard.retain(|node| ring.has(node));
         self.anti_entropy.adopt(ring, self.config.node);
         self.gc.round = None;
+
         // Probe now, so that writes are not rejected until the next probe tick.
         if self.guard.is_on() && !self.has_measured_clocks() {
             self.probe(env);
         }
+
+        // Only responses from the current epoch count toward a quorum, so each request collects them again.
         for (op, pending) in std::mem::take(&mut self.pending) {
             env.note(Counter::Restarted);
             match pending {
                 Pending::Put(put) => self.restart_put(op, put, env),
                 Pending::Get(get) => self.restart_get(op, get, env),
-                Pending::Scan(list) => self.restart_scan(op, &list, env),
+                Pending::Scan(scan) => self.restart_scan(op, &scan, env),
             }
         }
+
         self.begin_transfers(env);
     }
 
+    /// Handles the hedge timer: resends the requests that are overdue.
     fn sweep_hedge(&mut self, env: &mut impl Env) {
         let Some(before) = self.hedge.fired() else { return };
+
+        // This detaches the overdue items of batches, so the loop below hedges them too.
         self.hedge_batches(before, env);
+
         let mut pending = std::mem::take(&mut self.pending);
         let mut completed = Vec::new();
         for (op, pending) in pending.range_mut(..before) {
@@ -371,33 +401,41 @@ impl Shard {
                     }
                 }
                 Pending::Get(get) => self.hedge_get(*op, get, env),
-                Pending::Scan(list) => self.hedge_scan(*op, list, env),
+                Pending::Scan(scan) => self.hedge_scan(*op, scan, env),
             }
         }
         self.pending = pending;
+
         for op in completed {
             if let Some(Pending::Put(put)) = self.pending.remove(&op) {
                 self.complete_or_reissue(op, put, env);
             }
         }
+
         let next = self.next_op;
         let is_idle = self.in_flight() == 0;
         let period = self.hedge_after();
         self.hedge.rearm(next, is_idle, period, env);
     }
 
+    /// Handles the timeout timer, for the operations that were in flight when it was armed.
     fn sweep_timeout(&mut self, env: &mut impl Env) {
         let Some(before) = self.timeout.fired() else { return };
         self.detach_all(|first, _| first < before, env);
+
+        // Operation ids increase, so those below `before` have had at least a full timeout.
         let young = self.pending.split_off(&before);
         for (_, pending) in std::mem::replace(&mut self.pending, young) {
             self.fail(&pending, env);
         }
+
+        // The wait for the remaining acknowledgements of answered puts ends too. Each silent replica gets a hint.
         let young = self.hints.trailing.split_off(&before);
         for (_, put) in std::mem::replace(&mut self.hints.trailing, young) {
             self.hints.trailing_bytes -= put.bytes();
             self.hint(&put, env);
         }
+
         let is_idle = self.pending.is_empty()
             && self.hints.trailing.is_empty()
             && self.batches.all.is_empty();
@@ -424,6 +462,7 @@ impl Shard {
             |_, batch| batch.items.iter().any(|item| requests.contains(&item.request)),
             env,
         );
+
         let is_among = |pending: &mut Pending| requests.contains(&pending.request());
         let abandoned: Vec<_> = self.pending.extract_if(.., |_, p| is_among(p)).collect();
         for (op, pending) in abandoned {
@@ -437,6 +476,7 @@ impl Shard {
         }
     }
 
+    /// Times out a request. A put with a version may be on some replicas already, so the others get hints.
     fn fail(&mut self, pending: &Pending, env: &mut impl Env) {
         pending.reply_timed_out(env);
         if let Pending::Put(put) = pending {

@@ -25,8 +25,9 @@ impl Topology {
         &self.memory
     }
 
-    /// Replaces the members' reports, and the set of those that are down. Returns the leaves and evictions that an operator
-    /// has requested and that turn out not to fit. They are dropped, so that none starts by surprise long afterwards.
+    /// Replaces the members' reports, and the set of those that are down. Returns the leaves and evictions that an
+    /// operator has requested and that turn out not to fit. They are dropped, so that none starts by surprise long
+    /// afterwards.
     pub(crate) fn report_memory(
         &mut self,
         reports: BTreeMap<NodeId, MemoryReport>,

@@ -33,6 +33,8 @@ impl Topology {
         if !self.is_member() {
             return;
         }
+
+        // Each of these members has reported since the pause that it knows no newer ring.
         let era = confirmation.era;
         let epoch = self.ring.epoch();
         if self.ring.is_majority(&confirmation.confirmed_by) {
@@ -41,11 +43,13 @@ impl Topology {
             env.confirmed(era, epoch);
             return;
         }
+
         let silent =
             self.ring.members().keys().filter(|node| !confirmation.confirmed_by.contains(node));
         for node in silent {
             self.send(*node, TopologyBody::IsNewest { era }, env);
         }
+
         if !self.confirm_armed {
             self.confirm_armed = true;
             env.set_timer(TopologyTimer::Confirm, self.config.fetch_every);
@@ -59,6 +63,7 @@ impl Topology {
         else {
             return;
         };
+
         confirmation.confirmed_by.insert(from);
         if self.ring.is_majority(&confirmation.confirmed_by) {
             self.request_confirmations(env);

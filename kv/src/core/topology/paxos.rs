@@ -2,7 +2,7 @@
 //! preceding ring.
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001). An acceptor journals its promises and acceptances before it responds.
-//! An acceptor that hears of no outcome proposes the accepted ring again.
+//! An acceptor that learns of no outcome proposes the accepted ring again.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -33,14 +33,17 @@ impl Topology {
             || self.admitted_ring().is_some()
     }
 
+    /// Returns this member's own choice for the next ring. It is proposed only if no promise reports an accepted one.
     fn proposed_ring(&self) -> Option<Ring> {
         if let Some(requested) = self.admitted_ring() {
             return Some(Ring::clone(requested));
         }
+
         // Addresses come first: a joiner replaces the member at its address.
         if let Some(members) = self.ring.with_peer_addresses(&self.moved) {
             return self.ring.next(members).ok();
         }
+
         let (changes, is_synced) = self.changes_to_propose();
         if changes.is_empty() && !is_synced {
             None
@@ -56,20 +59,21 @@ impl Topology {
 
     /// Starts a proposal if a change is due, unless one is in progress or the proposer must wait for its turn.
     pub(super) fn propose(&mut self, env: &mut impl TopologyEnv) {
-        let Proposer { phase, timer_armed: waits, timer_is_stale: is_stale, backs_off, .. } =
-            &self.proposer;
-        let is_idle = *phase == Phase::Idle && !backs_off && (!waits || *is_stale);
+        // A timer of this epoch means that the proposer is waiting for its turn, and `retry` decides when that comes.
+        let Proposer { phase, timer_armed, timer_is_stale, backs_off, .. } = &self.proposer;
+        let is_idle = *phase == Phase::Idle && !backs_off && (!timer_armed || *timer_is_stale);
         if is_idle && self.is_member() && self.is_due() {
             self.prepare(env);
         }
     }
 
-    /// Handles the proposer's timer by retrying with a higher ballot. A proposer that has heard a rival since the timer
-    /// was armed skips a turn, so that dueling proposers do not livelock.
+    /// Handles the proposer's timer by retrying with a higher ballot. A proposer that has seen a rival's ballot since
+    /// the timer was armed skips a turn, so that dueling proposers do not livelock.
     pub(super) fn retry(&mut self, env: &mut impl TopologyEnv) {
         self.proposer.timer_armed = false;
         self.proposer.timer_is_stale = false;
         let skips_turn = std::mem::take(&mut self.proposer.backs_off);
+
         if !self.has_proposal() {
             self.proposer.phase = Phase::Idle;
         } else if skips_turn {
@@ -79,16 +83,22 @@ impl Topology {
         }
     }
 
+    /// Starts phase 1: requests the members' promises for a new ballot.
     fn prepare(&mut self, env: &mut impl TopologyEnv) {
+        // The ballot exceeds every round that this member has seen, and its node id makes it unique. The member's own
+        // promise is journaled, so the round keeps rising after a restart.
         let promised = self.acceptor.promised.map_or(0, |ballot| ballot.round);
         let round = self.proposer.round.max(promised).saturating_add(1);
         let ballot = Ballot { round, node: self.config.node };
         env.note(Counter::Proposed);
         self.proposer.round = round;
         self.proposer.phase = Phase::Preparing { ballot, promised: BTreeSet::new(), best: None };
+
         // A timer that is already armed would fire too early for this proposal.
         self.proposer.backs_off = self.proposer.timer_armed;
         self.arm_proposer(env);
+
+        // The proposer is an acceptor too, and gives its own promise without a message.
         self.broadcast(|| Paxos::Prepare { ballot }, env);
         self.promise(ballot, env);
         let accepted = self.acceptor.accepted.clone();
@@ -102,6 +112,7 @@ impl Topology {
         }
         self.proposer.timer_armed = true;
         self.proposer.attempts = self.proposer.attempts.saturating_add(1);
+
         let base = self.config.propose_every.0;
         let max_jitter = base << self.proposer.attempts.min(6);
         let id = u64::from(self.config.node.0);
@@ -115,6 +126,8 @@ impl Topology {
         if self.acceptor.promised.is_some_and(|promised| promised > ballot) {
             return false;
         }
+
+        // A repeated `Prepare` needs no second journal entry.
         if self.acceptor.promised != Some(ballot) {
             self.acceptor.promised = Some(ballot);
             self.persist_acceptor(env);
@@ -131,6 +144,9 @@ impl Topology {
         if !self.is_member() {
             return;
         }
+
+        // The promise reports the ring that this acceptor has accepted, because that ring may be chosen. The acceptor
+        // also yields to the proposer, rather than preempt it with a ballot of its own.
         let body = if self.promise(ballot, env) {
             self.back_off(env);
             Paxos::Promise { ballot, accepted: self.acceptor.accepted.clone() }
@@ -152,7 +168,7 @@ impl Topology {
         Paxos::Refused { ballot, promised: self.acceptor.promised.unwrap_or(ballot) }
     }
 
-    /// Handles a `Promise` as the proposer.
+    /// Handles a `Promise` as the proposer. With a majority of them, it starts phase 2.
     pub(super) fn promised(
         &mut self,
         from: NodeId,
@@ -161,9 +177,13 @@ impl Topology {
         env: &mut impl TopologyEnv,
     ) {
         let Phase::Preparing { ballot, promised, best } = &mut self.proposer.phase else { return };
+        // A promise for an earlier ballot does not bind the acceptor for this one.
         if *ballot != response_ballot {
             return;
         }
+
+        // Of the accepted proposals, only the one with the highest ballot matters. If any was chosen, this majority
+        // includes one of its acceptors, and every later ballot has proposed the same ring.
         promised.insert(from);
         if accepted.as_ref().map(|(ballot, _)| *ballot) > best.as_ref().map(|(ballot, _)| *ballot) {
             *best = accepted;
@@ -171,6 +191,7 @@ impl Topology {
         if !self.ring.is_majority(promised) {
             return;
         }
+
         // An accepted proposal may already be chosen, so it must be proposed in place of any other.
         let best = best.take().map(|(_, ring)| ring);
         if best.is_some() {
@@ -180,6 +201,8 @@ impl Topology {
             self.proposer.phase = Phase::Idle;
             return;
         };
+
+        // Phase 2: request the members' acceptance, and give this member's own.
         let accepted = BTreeSet::new();
         self.proposer.phase =
             Phase::Accepting { ballot: response_ballot, ring: ring.clone(), accepted };
@@ -194,6 +217,8 @@ impl Topology {
         if self.acceptor.promised.is_some_and(|promised| promised > ballot) {
             return false;
         }
+
+        // An acceptance is also a promise. Otherwise a delayed proposal with a lower ballot could replace this one.
         self.acceptor = Acceptor { promised: Some(ballot), accepted: Some((ballot, ring)) };
         self.persist_acceptor(env);
         true
@@ -207,9 +232,11 @@ impl Topology {
         ring: Arc<Ring>,
         env: &mut impl TopologyEnv,
     ) {
+        // Acceptors check the transition themselves, so no ring is chosen that breaks the overlap of quorums.
         if !self.is_member() || !self.ring.may_be_followed_by(&ring) {
             return;
         }
+
         let body = if self.accept(ballot, ring, env) {
             // Arm the timer, so that this acceptor drives the decision if the proposer dies.
             self.back_off(env);
@@ -231,6 +258,8 @@ impl Topology {
         if *ballot != response_ballot {
             return;
         }
+
+        // The ring is chosen once a majority has accepted it under one ballot.
         accepted.insert(from);
         if self.ring.is_majority(accepted) {
             let ring = ring.clone();
@@ -241,6 +270,8 @@ impl Topology {
     /// Adopts the decided ring, and sends it to all old and new members.
     fn decided(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
         env.note(Counter::RingDecided);
+
+        // A member that misses this message fetches the ring when it sees the new epoch.
         let mut all: BTreeSet<NodeId> = self.ring.members().keys().copied().collect();
         all.extend(ring.members().keys());
         all.remove(&self.config.node);

@@ -18,10 +18,12 @@ impl Topology {
         if self.ring.reflects(&change) {
             return;
         }
+
         if let Change::Join(joiner) = &change {
             if self.ring.is_join_cancelled(joiner.instance) {
                 return;
             }
+
             // Of two processes at one address, the latest to make a request is the live one.
             let is_same_address =
                 |c: &Change| matches!(c, Change::Join(j) if j.address == joiner.address);
@@ -30,12 +32,14 @@ impl Topology {
                 return;
             }
         }
+
         if let Change::Client(node, _) = &change {
             // A member announces a new address when it has moved.
             let is_same_member =
                 |c: &Change| matches!(c, Change::Client(member_id, _) if member_id == node);
             self.pending.retain(|wanted, _| !is_same_member(wanted));
         }
+
         self.pending.insert(change, self.ring.epoch());
         // Each member may have one replacement beyond the limit.
         assert_bound!(
@@ -73,6 +77,7 @@ impl Topology {
     pub(super) fn wanted_changes(&self) -> BTreeSet<Change> {
         let mut changes = self.evictions();
         changes.extend(self.dropped_joiners().map(Change::Evict));
+
         // A join requested before this ring was decided may come from an earlier process at the address of the current
         // joiner.
         let is_late = |change: &Change, requested_at: Epoch| {
@@ -82,6 +87,7 @@ impl Topology {
         let others =
             self.pending.iter().filter(|(change, requested_at)| !is_late(change, **requested_at));
         changes.extend(others.map(|(change, _)| change.clone()));
+
         // The ring may have gained zones since a join was requested.
         changes.retain(|change| !self.ring.lacks_zone(change, &self.joiner_placements));
         changes
@@ -101,6 +107,7 @@ impl Topology {
             return BTreeSet::new();
         }
         let members = self.ring.members();
+
         // A join may fail, so joiners normally do not count as replacements. But a change that waits for a dead active
         // member can complete only by evicting it; in that case live joiners count.
         let is_active =
@@ -115,21 +122,21 @@ impl Topology {
             MemberState::Leaving | MemberState::Evicted => false,
         };
         let stay = members.iter().filter(stays).count();
+
         // Evict no active member if some slot would keep too few replicas, because the change could not complete.
         let mut spare = if self.ring.can_lose(&self.gone) {
             stay.saturating_sub(self.ring.replication())
         } else {
             0
         };
+
         let is_due = |node: &&NodeId| match members.get(node).map(|member| member.state) {
             Some(MemberState::Active) if !self.ring.zone_can_replace(**node, &self.gone) => false,
-            Some(MemberState::Active) => match spare {
-                0 => false,
-                _ => {
-                    spare -= 1;
-                    true
-                }
-            },
+            Some(MemberState::Active) if spare == 0 => false,
+            Some(MemberState::Active) => {
+                spare -= 1;
+                true
+            }
             Some(MemberState::Joining | MemberState::Leaving) => true,
             Some(MemberState::Evicted) | None => false,
         };

@@ -17,13 +17,16 @@ impl Topology {
         if epoch != self.ring.epoch() {
             return;
         }
+
         joint.shards_done.insert(shard);
         let is_reporter = joint.reporters.contains(&self.config.node);
         // The register machine reports like one more shard.
         let machines =
             usize::from(self.config.shards) + usize::from(self.ring.has_conditional_writes());
-        let all = joint.shards_done.len() == machines;
-        if all && is_reporter && joint.reports.is_none() {
+        let is_done = joint.shards_done.len() == machines;
+
+        // The member reports once all its machines are done. The timer repeats the report until the ring changes.
+        if is_done && is_reporter && joint.reports.is_none() {
             joint.reports = Some(0);
             joint.synced.insert(self.config.node);
             self.report(env);
@@ -36,11 +39,14 @@ impl Topology {
         if self.is_released() {
             return;
         }
+
         let (reports, body) = match &mut self.role {
             Role::Joint(Joint { reports: Some(reports), .. }) => (reports, TopologyBody::Synced),
             Role::NonMember(out) => (&mut out.reports, TopologyBody::RingRequest),
             Role::Joint(Joint { reports: None, .. }) | Role::Stable => return,
         };
+
+        // Successive reports go to different members, so that one of them is up.
         let first = *reports * knob!(REPORT_FANOUT);
         *reports = reports.wrapping_add(1);
         let me = self.config.node;
@@ -51,6 +57,7 @@ impl Topology {
                 self.send(to, body.clone(), env);
             }
         }
+
         if !self.report_armed {
             self.report_armed = true;
             env.set_timer(TopologyTimer::Report, self.config.report_every);

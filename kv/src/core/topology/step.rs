@@ -23,9 +23,12 @@ pub(super) const PENDING_EPOCHS: u64 = 1;
 impl Topology {
     /// Starts the state machine.
     pub fn start(&mut self, env: &mut impl TopologyEnv) {
+        // A ring that this member accepted before a restart may be chosen, with no one left to announce it. The timer
+        // makes this member propose it again.
         if self.acceptor.accepted.is_some() {
             self.back_off(env);
         }
+
         if !self.is_member() {
             self.report(env);
         }
@@ -49,6 +52,8 @@ impl Topology {
             TopologyInput::Install(ring) => self.adopt(ring, env),
             TopologyInput::Paused(era) => self.paused(era, env),
         }
+
+        // Any input may have made a change due.
         self.propose(env);
     }
 
@@ -164,6 +169,7 @@ impl Topology {
         if epoch < known || epoch == self.ring.epoch() {
             return;
         }
+
         // The most recent sender is the most likely to be alive.
         let is_first = self.newer_epoch.replace((epoch, from)).is_none();
         if is_first {
@@ -186,11 +192,14 @@ impl Topology {
         env: &mut impl TopologyEnv,
     ) {
         let Message { epoch, body } = message;
+
+        // A node that has left counts the members that have its ring, to learn when it may exit.
         if let Role::NonMember(out) = &mut self.role
             && epoch >= self.ring.epoch()
         {
             out.informed.insert(from);
         }
+
         match body {
             TopologyBody::RingRequest => {
                 self.send(from, TopologyBody::Ring(self.ring.clone()), env);
@@ -261,23 +270,34 @@ impl Topology {
         if identity(&ring) != identity(&self.ring) || ring.epoch() <= self.ring.epoch() {
             return;
         }
+
         if self.newer_epoch.is_some_and(|(epoch, _)| epoch <= ring.epoch()) {
             self.newer_epoch = None;
         }
+
+        // These requests, and the progress of any change, belong to the previous ring.
         self.moved.clear();
         self.requested = None;
         self.ring = ring.clone();
         self.role = Role::for_ring(&ring, self.config.node);
+
+        // A pending change survives only while it is recent, not yet made, and still allowed. Otherwise a change that
+        // was cancelled could come back.
         let is_fresh = |requested_at: Epoch| ring.epoch().0 <= requested_at.0 + PENDING_EPOCHS;
         self.pending.retain(|change, requested_at| {
             is_fresh(*requested_at) && !ring.reflects(change) && ring.allows(change).is_ok()
         });
         self.forced_evictions.retain(|node| self.pending.contains_key(&Change::Evict(*node)));
+
+        // The next ring is a new instance of Paxos, with no promises yet.
         self.acceptor = Acceptor::default();
         self.proposer.reset();
         if !self.is_member() {
             self.report(env);
         }
+
+        // The ring is journaled before the shards get it, so that a restart cannot return to an epoch that they have
+        // fenced.
         env.persist(Entry::Ring(ring.clone()));
         env.publish(ring);
         self.restart_confirmation(env);

@@ -1,7 +1,7 @@
 //! The capacity rule: a ring change may start only if every member that gains slots has the memory for them.
 //!
-//! A member holds its old and its new slots until the change completes. That is its *peak*. Members report only the size
-//! of their whole dataset, so a slot counts as large as the average slot of its fullest replica.
+//! A member holds its old and its new slots until the change completes. That is its *peak*. Members report only the
+//! size of their whole dataset, so a slot counts as large as the average slot of its fullest replica.
 //!
 //! A peak may reach 90% of the member's limit, which leaves room for writes and for uneven slots. If the member takes
 //! over from one that is fuller, it may become as full as that one, up to its limit. Otherwise a nearly full cluster
@@ -20,8 +20,8 @@ use crate::core::types::{Epoch, NodeId, Slot};
 /// The percentage of its limit up to which a change may fill a member.
 pub(crate) const MAX_FILL_PERCENT: u64 = 90;
 const MAX_FILL: f64 = MAX_FILL_PERCENT as f64 / 100.0;
-/// The fraction of its limit by which a member may end up fuller than the one that it takes over from. A replacement can
-/// have a few more slots than its predecessor.
+/// The fraction of its limit by which a member may end up fuller than the one that it takes over from. A replacement
+/// can have a few more slots than its predecessor.
 const FILL_TOLERANCE: f64 = 0.01;
 
 /// A member's report on its memory.
@@ -75,7 +75,8 @@ pub(crate) struct Overflow {
     /// All members that would be too full, and a limit that suffices for each of them.
     pub(crate) members: BTreeSet<NodeId>,
     pub(crate) sufficient_limit: u64,
-    /// The members that would gain slots but are down. The peaks include their eviction, without which the change cannot end.
+    /// The members that would gain slots but are down. The peaks include their eviction, without which the change
+    /// cannot end.
     pub(crate) also_evicted: BTreeSet<NodeId>,
     /// Whether the change may fit once the members have finished the transfers of the last one.
     pub(crate) is_provisional: bool,

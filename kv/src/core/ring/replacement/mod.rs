@@ -1,11 +1,12 @@
 //! Replacements: a process that joins at a dead member's address takes over that member's slots.
 //!
-//! No data then moves between the other members, so the change waits for none of them. That matters when several members of
-//! one zone are lost.
+//! No data then moves between the other members, so the change waits for none of them. That matters when several
+//! members of one zone are lost.
 //!
-//! The two members cannot have the same tokens, because a ring's tokens are distinct. In an extended ring, the joiner gets
-//! its predecessor's as a target, which counts only on the new side. Any other ring must stay readable by earlier releases.
-//! There the joiner's tokens are one slot further on, which gives it those slots too, and changes nothing else.
+//! The two members cannot have the same tokens, because a ring's tokens are distinct. In an extended ring, the joiner
+//! gets its predecessor's as a target, which counts only on the new side. Any other ring must stay readable by earlier
+//! releases. There the joiner's tokens are one slot further on, which gives it those slots too, and changes nothing
+//! else.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,14 +31,16 @@ impl Ring {
         found.map(|(id, _)| *id)
     }
 
-    /// Returns the placement that a joiner's options mean in this ring. What they leave open comes from its predecessor.
+    /// Returns the placement that a joiner's options mean in this ring. What they leave open comes from its
+    /// predecessor.
     #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn placement_from(&self, joiner: &Joiner, options: &PlacementOptions) -> Placement {
         let PlacementOptions { zone, interim_zone, weight } = options;
         let inherited = self.predecessor_of(joiner).map(|id| self.new_placement_of(id));
         let inherited_zone = inherited.and_then(|placement| placement.zone.as_ref());
 
-        // The options stay the same after the rebalance that ends the interim, so the ring must show which zone they mean.
+        // The options stay the same after the rebalance that ends the interim, so the ring must show which zone they
+        // mean.
         let has_members = |zone| self.states().keys().any(|id| self.zone_of(id) == Some(zone));
         let has_started = zone.as_ref().is_some_and(has_members);
         let interim_zone =
@@ -48,8 +51,8 @@ impl Ring {
         Placement::new(zone.cloned(), weight.unwrap_or_default())
     }
 
-    /// Returns the next ring, in which a joiner takes over from its predecessor. Returns `None` if it has none, or asks for
-    /// another zone or weight.
+    /// Returns the next ring, in which a joiner takes over from its predecessor. Returns `None` if it has none, or asks
+    /// for another zone or weight.
     pub(super) fn with_replacement(&self, joiner: &Joiner, placement: &Placement) -> Option<Ring> {
         let predecessor = self.predecessor_of(joiner)?;
         if self.new_placement_of(predecessor) != placement {
@@ -98,8 +101,8 @@ impl Ring {
         self.successor(members, sections).ok()
     }
 
-    /// Returns the successor of this joint ring in which one of the joiners in `changes` takes over from a member that the
-    /// change waits for, or that it removes. Other replacements wait until the ring is final.
+    /// Returns the successor of this joint ring in which one of the joiners in `changes` takes over from a member that
+    /// the change waits for, or that it removes. Other replacements wait until the ring is final.
     pub(super) fn replacement_during_change(
         &self,
         changes: &BTreeSet<Change>,
@@ -132,8 +135,8 @@ impl Ring {
         }
     }
 
-    /// Gives a place back to the member that a dropped joiner was replacing. Its slots would otherwise move to the other
-    /// members, and the next attempt could not inherit its zone and weight.
+    /// Gives a place back to the member that a dropped joiner was replacing. Its slots would otherwise move to the
+    /// other members, and the next attempt could not inherit its zone and weight.
     pub(super) fn restore_predecessor(
         &self,
         joiner: NodeId,

@@ -1,8 +1,8 @@
 //! Token allocation for rings with zones or weights.
 //!
-//! Each step places one token where it lowers a cost most: the sum of the squares of the members' relative deviations from
-//! their entitlements. A token takes part of its own gap, and the entire earlier gaps whose walks reach it before the replica
-//! that it displaces. So the cost within one gap is quadratic, and its minimum has a closed form.
+//! Each step places one token where it lowers a cost most: the sum of the squares of the members' relative deviations
+//! from their entitlements. A token takes part of its own gap, and the entire earlier gaps whose walks reach it before
+//! the replica that it displaces. So the cost within one gap is quadratic, and its minimum has a closed form.
 
 use std::ops::AddAssign;
 
@@ -84,7 +84,7 @@ impl Goal {
             let walk = tokens[gap..].iter().chain(&tokens[..gap]);
             self.rule.select(walk.map(|token| token.member), &mut picks);
             let width = layout.gap(gap) as f64;
-            for pick in picks.iter() {
+            for pick in &picks {
                 excess[pick.member] += width;
             }
             visit(&picks);
@@ -99,20 +99,19 @@ impl Goal {
     }
 
     /// Adds, for each gap, the change in cost if `member` gets a token there. It aims at `fraction` of its target.
-    fn add_costs(
-        &self,
-        layout: &Layout,
-        (member, fraction): (usize, f64),
-        costs: &mut [Quadratic],
-    ) {
+    fn add_costs(&self, layout: &Layout, member: usize, fraction: f64, costs: &mut [Quadratic]) {
+        // For each gap, find the replica that the member would displace there.
         let mut displaced = Vec::with_capacity(costs.len());
         let mut excess = self.excess(layout, |picks| {
             let is_replica = picks.iter().any(|pick| pick.member == member);
             displaced.push(if is_replica { None } else { self.rule.displaced_by(member, picks) });
         });
         excess[member] += self.targets[member] * (1.0 - fraction);
+
+        // Deviations count relative to the target. `change` is the change in cost if a member's share grows by `by`.
         let scale = |member: usize| self.importance / (self.targets[member] * self.targets[member]);
         let change = |member: usize, by: f64| scale(member) * by * (2.0 * excess[member] + by);
+
         // The earlier gaps that a token would take: the last gap from which it does, the loser, and the width.
         let reach = |gap: usize| {
             displaced[gap].map(|pick| (gap + pick.distance, pick.member, layout.gap(gap) as f64))
@@ -121,12 +120,16 @@ impl Goal {
             Some((last.checked_sub(displaced.len())?, loser, width))
         };
         let mut taken = Vec::from_iter((0..costs.len()).filter_map(reach).filter_map(wrapped));
+
+        // Sweep the gaps in ring order. `taken` starts with those that reach around the end of the ring.
         let mut lost = vec![0.0; excess.len()];
         for (gap, cost) in costs.iter_mut().enumerate() {
             taken.retain(|(last, ..)| *last >= gap);
-            for (_, loser, width) in taken.iter() {
+            for (_, loser, width) in &taken {
                 lost[*loser] += width;
             }
+
+            // The earlier gaps add a constant. Only the part that the token takes of its own gap varies.
             let gained: f64 = taken.iter().map(|(.., width)| width).sum();
             let mut added = Quadratic { constant: change(member, gained), ..Quadratic::default() };
             if let Some(Pick { member: loser, .. }) = displaced[gap] {
@@ -137,6 +140,7 @@ impl Goal {
             for (_, loser, _) in &taken {
                 added.constant += change(*loser, -std::mem::take(&mut lost[*loser]));
             }
+
             *cost += added;
             taken.extend(reach(gap));
         }
@@ -148,10 +152,13 @@ impl Balancer {
         let mut layout = Layout::new(size);
         for seat in seats {
             let member = layout.add_member();
-            for token in seat.tokens.iter() {
+            for token in seat.tokens {
                 layout.insert(token.0.into(), member);
             }
         }
+
+        // The goals are the shares as a replica, as first replica and, with fewer than R zones, as the only replica in
+        // a zone.
         let weights = Vec::from_iter(seats.iter().map(|it| f64::from(it.placement.weight.get())));
         let goal = |rule, importance| Goal::new(rule, &weights, size, importance);
         let rule = Rule::new(seats.iter().map(|seat| seat.placement), replication);
@@ -160,6 +167,7 @@ impl Balancer {
         let firsts = Rule::of_zones(vec![0; seats.len()], 1);
         let mut goals = vec![goal(rule, 1.0), goal(firsts, FIRSTS_IMPORTANCE)];
         goals.extend(may_gain_zones.then(|| goal(one_in_each_zone, MORE_ZONES_IMPORTANCE)));
+
         let tokens = (TOKENS_PER_MEMBER * seats.len()).min(size.into()) as f64;
         let total: f64 = weights.iter().sum();
         let count = |weight: &f64| {
@@ -175,6 +183,7 @@ impl Balancer {
         }
         let joiner = self.layout.members() - 1;
         self.place_first(joiner);
+
         // A joiner takes slots only from the members just behind its tokens, so fewer tokens would overdraw them.
         let count = self.token_counts[joiner].max(TOKENS_PER_MEMBER / 2);
         let mut best: Option<(f64, Vec<Slot>)> = None;
@@ -184,6 +193,7 @@ impl Balancer {
             for pass in 0..count.min(MAX_PASSES) {
                 attempt.move_token(joiner, pass);
             }
+
             let deviation = attempt.max_deviation();
             if best.as_ref().is_none_or(|(lowest, _)| deviation < *lowest) {
                 best = Some((deviation, attempt.layout.tokens_of(joiner)));
@@ -192,7 +202,9 @@ impl Balancer {
                 break;
             }
         }
-        best.expect("at least one attempt ran").1
+
+        let (_, tokens) = best.expect("at least one attempt ran");
+        tokens
     }
 
     /// Returns how far the shares are from their entitlements at most, as a fraction of those.
@@ -203,6 +215,8 @@ impl Balancer {
     /// Returns each member's tokens, after moving as few as bring every share within the tolerance.
     pub fn rebalance(&mut self) -> Vec<Vec<Slot>> {
         let members = 0..self.layout.members();
+
+        // A member with over half more tokens than its weight calls for drops the surplus, evenly around the ring.
         for member in members.clone() {
             let tokens = self.layout.tokens_of(member);
             let wanted = self.token_counts[member];
@@ -211,12 +225,16 @@ impl Balancer {
                 self.layout.remove(tokens[turn * tokens.len() / surplus]);
             }
         }
+
+        // A member that lacks over a third of its tokens gets them.
         for member in members.clone() {
             let wanted = self.token_counts[member];
             if 3 * self.layout.tokens_of(member).len() < 2 * wanted {
                 self.grow(member, wanted, 1.0 + self.goals[0].deviations(&self.layout)[member]);
             }
         }
+
+        // Then the members that are off move one token per pass, until none is off or the moves are used up.
         let mut moves = 0..MAX_MOVES;
         for pass in 0..MAX_PASSES {
             let binding = self.goals.iter().filter(|goal| goal.importance > FIRSTS_IMPORTANCE);
@@ -226,6 +244,7 @@ impl Balancer {
                 self.move_token(member, pass);
             }
         }
+
         members.map(|member| self.layout.tokens_of(member)).collect()
     }
 
@@ -236,8 +255,8 @@ impl Balancer {
         self.layout.insert(steps, member);
     }
 
-    /// Adds tokens up to `count`. The member's share rises evenly from the fraction `from` of its entitlement, so that it takes
-    /// from many members.
+    /// Adds tokens up to `count`. The member's share rises evenly from the fraction `from` of its entitlement, so that
+    /// it takes from many members.
     fn grow(&mut self, member: usize, count: usize, from: f64) {
         let missing = count.saturating_sub(self.layout.tokens_of(member).len());
         for turn in 1..=missing {
@@ -259,9 +278,11 @@ impl Balancer {
     fn place(&mut self, member: usize, fraction: f64) {
         let layout = &self.layout;
         let mut costs = vec![Quadratic::default(); layout.tokens().len()];
-        for goal in self.goals.iter() {
-            goal.add_costs(layout, (member, fraction), &mut costs);
+        for goal in &self.goals {
+            goal.add_costs(layout, member, fraction, &mut costs);
         }
+
+        // In each gap, take the free slot nearest to the minimum of the parabola.
         let mean = self.goals[0].targets.iter().sum::<f64>() / layout.members() as f64;
         let evenness = 2.0 * GAPS_IMPORTANCE / (mean * mean);
         let in_gap = |(gap, mut cost): (usize, Quadratic)| {
@@ -273,8 +294,9 @@ impl Balancer {
             let x = steps as f64;
             Some((cost.constant + x * (cost.square * x + cost.linear), layout.after(from, steps)))
         };
+
         let candidates = costs.into_iter().enumerate().filter_map(in_gap);
-        if let Some((_, slot)) = candidates.min_by(|one, other| one.0.total_cmp(&other.0)) {
+        if let Some((_, slot)) = candidates.min_by(|(one, _), (other, _)| one.total_cmp(other)) {
             self.layout.insert(slot, member);
         }
     }

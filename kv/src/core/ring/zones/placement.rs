@@ -12,7 +12,8 @@ const MAX_WEIGHT: u8 = 100;
 
 /// The name of a failure domain, such as a rack or an availability zone.
 ///
-/// It has 1 to 63 ASCII letters, digits, `-`, `_` and `.`. Parsing drops surrounding spaces, and converts to lower case.
+/// It has 1 to 63 ASCII letters, digits, `-`, `_` and `.`. Parsing drops surrounding spaces, and converts to lower
+/// case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Zone(Arc<str>);

@@ -91,13 +91,14 @@ impl Ring {
         self.value.sections.targets.keys().any(|id| self.members()[id].state.is_old())
     }
 
-    /// Returns whether the ring has ever had zones, weights, a rebalance or raised limits. Releases up to 0.1.1 reject it.
+    /// Returns whether the ring has ever had zones, weights, a rebalance or raised limits. Releases up to 0.1.1 reject
+    /// it.
     pub fn is_extended(&self) -> bool {
         self.value.policy.has(Feature::Sections)
     }
 
-    /// Returns the joint ring that gives these members their placements, and every member its entitlement. Returns `None` if
-    /// the ring already does.
+    /// Returns the joint ring that gives these members their placements, and every member its entitlement. Returns
+    /// `None` if the ring already does.
     ///
     /// # Errors
     ///
@@ -112,6 +113,7 @@ impl Ring {
         if let Some(unknown) = placements.keys().find(|node| !self.has(**node)) {
             return Err(ReconfigurationError::NoMember(*unknown));
         }
+
         let before = Vec::from_iter(self.value.seats(Side::Old));
         let mut seats = before.clone();
         for seat in &mut seats {
@@ -122,12 +124,16 @@ impl Ring {
         if (1..seats.len()).contains(&without_zone.len()) {
             return Err(ReconfigurationError::WithoutZone(without_zone));
         }
+
+        // New placements always need a ring change, but moving tokens alone must be worth the transfer.
         let mut balancer = Balancer::new(&seats, self.replication(), self.size());
         let deviation = balancer.max_deviation();
         let tokens = balancer.rebalance();
         if seats == before && deviation - balancer.max_deviation() < MIN_IMPROVEMENT {
             return Ok(None);
         }
+
+        // The targets form the new side of the joint ring, and the old side stays as it is.
         let mut sections = self.value.sections.clone();
         for ((before, seat), tokens) in before.into_iter().zip(seats).zip(tokens) {
             if before != (Seat { tokens: &tokens, ..seat }) {
@@ -152,6 +158,7 @@ impl Ring {
         if self.is_joint() {
             return Err(ReconfigurationError::Changing);
         }
+
         let next = self.next(self.members().clone())?.value;
         let policy = next.policy.with(Feature::Sections);
         Ok(Some(RingValue { policy, limits, ..next }.try_into()?))
@@ -197,17 +204,19 @@ impl Ring {
         shares
     }
 
-    /// Returns the number of slots to which each member of [`Ring::shares`] is entitled: its weight's part of what its zone
-    /// holds, and at most one full copy.
+    /// Returns the number of slots to which each member of [`Ring::shares`] is entitled: its weight's part of what its
+    /// zone holds, and at most one full copy.
     pub fn entitlements(&self) -> BTreeMap<NodeId, f64> {
         let shares = self.shares();
         let size = f64::from(self.size());
         let placements = self.value.seats(Side::New).map(|seat| seat.placement);
         let (rule, weights) = self.rule_and_weights(placements);
+
         let mut copies = vec![0.0; rule.zones()];
         for (zone, slots) in rule.zone_of().iter().zip(shares.values()) {
             copies[*zone] += *slots as f64 / size;
         }
+
         let parts = entitlement::of_members(&rule, &weights, &copies);
         shares.into_keys().zip(parts.into_iter().map(|part| part * size)).collect()
     }

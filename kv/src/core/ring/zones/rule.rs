@@ -1,7 +1,8 @@
 //! The placement rule.
 //!
-//! Walk the ring from a slot, and list the distinct members as they appear. A member's *rank* is the number of earlier members
-//! of its zone. The replicas are the first R by rank, and then by position. With one zone, or none, they are the R successors.
+//! Walk the ring from a slot, and list the distinct members as they appear. A member's *rank* is the number of earlier
+//! members of its zone. The replicas are the first R by rank, and then by position. With one zone, or none, they are
+//! the R successors.
 
 use std::ops::RangeInclusive;
 
@@ -46,9 +47,11 @@ impl Rule {
     /// Like [`Rule::new`], from the index of each member's zone. The indexes have no gaps.
     pub fn of_zones(zone_of: Vec<usize>, replication: usize) -> Self {
         let mut sizes = vec![0; zone_of.iter().max().map_or(0, |last| last + 1)];
-        for zone in zone_of.iter() {
+        for zone in &zone_of {
             sizes[*zone] += 1;
         }
+
+        // Take entire ranks while they fit in a replica set. The rest of the set comes from the next rank.
         let replicas = replication.min(zone_of.len());
         let below = |rank: usize| sizes.iter().map(|size| rank.min(*size)).sum::<usize>();
         let full_ranks = (0..=replicas).take_while(|rank| below(*rank) <= replicas).last();
@@ -83,13 +86,16 @@ impl Rule {
         let mut seen = NodeSet::EMPTY;
         let mut extra = self.extra;
         let mut ranks = [0_u8; 1 << u8::BITS];
+
         for (distance, member) in walk.enumerate() {
             if !seen.insert(member) {
                 continue;
             }
+
             let earlier = &mut ranks[self.zone_of[member]];
             let rank = usize::from(*earlier);
             *earlier += 1;
+
             if rank < self.full_ranks || rank == self.full_ranks && extra > 0 {
                 extra -= usize::from(rank == self.full_ranks);
                 picks.push(Pick { member, rank, distance });
@@ -100,8 +106,8 @@ impl Rule {
         }
     }
 
-    /// Returns the replica that `member` displaces with any token before that replica's. It is the last one in ring order
-    /// without which every zone stays within its [copies](Rule::copies).
+    /// Returns the replica that `member` displaces with any token before that replica's. It is the last one in ring
+    /// order without which every zone stays within its [copies](Rule::copies).
     pub fn displaced_by(&self, member: usize, picks: &[Pick]) -> Option<Pick> {
         let held = |zone| picks.iter().filter(|pick| self.zone_of[pick.member] == zone).count();
         let own = self.zone_of[member];

@@ -23,7 +23,8 @@ pub struct ZoneLoss {
     pub slots_without_quorum: usize,
     /// The number of slots without another old replica.
     pub slots_lost: usize,
-    /// Whether the other members are a majority. They need one to change the ring, and to resume after a pause or a restart.
+    /// Whether the other members are a majority. They need one to change the ring, and to resume after a pause or a
+    /// restart.
     pub keeps_majority: bool,
 }
 
@@ -52,6 +53,7 @@ impl Ring {
                     slots_lost += slots;
                 }
             }
+
             let others = self.states().keys().filter(|id| !members.contains(id)).collect();
             let zone = zone.clone();
             let keeps_majority = self.is_majority(&others);
@@ -60,15 +62,15 @@ impl Ring {
         self.members_by_zone().into_iter().map(loss).collect()
     }
 
-    /// Returns whether the ring has zones and, whichever of them is lost, every slot keeps its quorum and a majority of the
-    /// members remains.
+    /// Returns whether the ring has zones and, whichever of them is lost, every slot keeps its quorum and a majority of
+    /// the members remains.
     pub fn survives_zone_loss(&self) -> bool {
         let is_survived = |loss: &ZoneLoss| loss.slots_without_quorum == 0 && loss.keeps_majority;
         self.has_zones() && self.zone_losses().iter().all(is_survived)
     }
 
-    /// Returns the active members of the zones that are having an outage: more than half of them are among `down`. A cluster
-    /// in one zone has none.
+    /// Returns the active members of the zones that are having an outage: more than half of them are among `down`. A
+    /// cluster in one zone has none.
     pub(crate) fn members_in_outage(&self, down: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let zones = self.members_by_zone();
         let has_several = zones.len() > 1;
@@ -80,12 +82,13 @@ impl Ring {
         in_outage.flatten().collect()
     }
 
-    /// Returns whether the rest of a member's zone, without the members in `gone`, can hold as many replicas of each slot as
-    /// the zone does now. In a cluster with at most one zone it always can.
+    /// Returns whether the rest of a member's zone, without the members in `gone`, can hold as many replicas of each
+    /// slot as the zone does now. In a cluster with at most one zone it always can.
     pub(crate) fn zone_can_replace(&self, node: NodeId, gone: &BTreeSet<NodeId>) -> bool {
         if !self.has_zones() {
             return true;
         }
+
         let seats = Vec::from_iter(self.value.seats(Side::New));
         let rule = Rule::new(seats.iter().map(|seat| seat.placement), self.replication());
         let zones = seats.iter().map(|seat| seat.id).zip(rule.zone_of());

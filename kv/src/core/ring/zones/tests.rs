@@ -201,6 +201,7 @@ fn entitlement_is_a_part_of_the_zone_and_at_most_one_copy() {
         let ring = rebalanced(&plain(placements.len(), 3, 1_200), placements);
         Vec::from_iter(ring.entitlements().into_values().map(|slots| slots.round() as usize))
     };
+
     let by_zone = [placement(0, 1), placement(0, 3), placement(1, 9), placement(2, 1)];
     assert_eq!(entitlements(&by_zone), [300, 900, 1_200, 1_200]);
     assert_eq!(
@@ -213,6 +214,7 @@ fn entitlement_is_a_part_of_the_zone_and_at_most_one_copy() {
 fn weight_change_moves_little_more_than_it_must_and_a_second_rebalance_nothing() {
     let ring = zoned(&[0, 1, 2, 0, 1, 2, 0, 1, 2], 3);
     let joint = rebalancing(&ring, &[placement(0, 2)]).unwrap();
+
     let moved =
         joint.set_sizes().into_iter().map(|(owners, slots)| owners.pullers().count() * slots);
     let needed = usize::from(RING_SIZE) / 2 - usize::from(RING_SIZE) / 3;
@@ -224,8 +226,10 @@ fn weight_change_moves_little_more_than_it_must_and_a_second_rebalance_nothing()
 fn rebalance_keeps_the_old_replicas_until_it_completes_or_is_cancelled() {
     let ring = plain(6, 3, 256);
     let joint = rebalancing(&ring, &[0, 0, 1, 1, 2, 2].map(|zone| placement(zone, 1))).unwrap();
+
     let done = then(&joint, &[], true);
     let cancelled = then(&joint, &[Change::Cancel(joint.epoch())], false);
+
     for slot in (0..256).map(Slot) {
         let owners = joint.owners(slot);
         assert!(owners.members(owners.old()).eq(ring.owners(slot).all().iter().copied()));
@@ -235,12 +239,15 @@ fn rebalance_keeps_the_old_replicas_until_it_completes_or_is_cancelled() {
         );
         assert_eq!(cancelled.owners(slot), ring.owners(slot));
     }
+
     assert!(!cancelled.has_zones());
     assert!(cancelled.is_extended());
     assert!(!joint.reporters().is_empty());
+
     let mut shortcut = done.value.clone();
     shortcut.epoch = joint.epoch();
     assert!(!ring.may_be_followed_by(&shortcut.try_into().unwrap()));
+
     let evicted = then(&then(&joint, &[Change::Evict(NodeId(1))], false), &[], true);
     assert!(evicted.survives_zone_loss());
     assert!(!evicted.has(NodeId(1)));
@@ -291,9 +298,11 @@ fn zone_loss_is_computed_from_the_replica_sets() {
 fn outage_takes_most_of_a_zone_and_a_replacement_comes_from_the_same_zone() {
     let ring = zoned(&[0, 0, 0, 1, 1, 2], 3);
     let ids = |ids: &[u32]| BTreeSet::from_iter(ids.iter().copied().map(NodeId));
+
     assert_eq!(ring.members_in_outage(&ids(&[1, 4])), ids(&[]));
     assert_eq!(ring.members_in_outage(&ids(&[1, 2, 6])), ids(&[1, 2, 3, 6]));
     assert_eq!(zoned(&[0; 4], 3).members_in_outage(&ids(&[1, 2, 3])), ids(&[]));
+
     assert_eq!(
         [1, 4, 6].map(|id| ring.zone_can_replace(NodeId(id), &ids(&[id]))),
         [true, true, false]
@@ -306,6 +315,7 @@ fn limits_only_rise_and_keep_the_cluster_id() {
     let ring = plain(3, 3, 64);
     let limits = Limits { key: 50, value: 1_000 };
     let raised = ring.with_raised_limits(limits).unwrap().unwrap();
+
     assert!(ring.may_be_followed_by(&raised));
     assert!(raised.is_extended());
     assert!(!raised.is_joint());
@@ -313,9 +323,11 @@ fn limits_only_rise_and_keep_the_cluster_id() {
         (raised.cluster(), raised.limits(), raised.members()),
         (ring.cluster(), limits, ring.members())
     );
+
     assert_eq!(raised.with_raised_limits(limits), Ok(None));
     let lower = Limits { key: 60, value: 999 };
     assert_eq!(raised.with_raised_limits(lower), Err(ReconfigurationError::Lowered(limits)));
+
     let mut lowered = raised.next(raised.members().clone()).unwrap().value;
     lowered.limits = lower;
     assert!(!raised.may_be_followed_by(&lowered.try_into().unwrap()));
@@ -328,14 +340,17 @@ fn sections_keep_their_bytes_and_unknown_ones_are_rejected() {
     let released = postcard::to_stdvec(&value).unwrap();
     value.sections.placements = BTreeMap::from([(NodeId(1), placement(7, 2))]);
     value.sections.targets = BTreeMap::from([(NodeId(1), (placement(8, 3), vec![Slot(1)]))]);
+
     let ring = Ring::try_from(value.normalized()).unwrap();
     let mut bytes = postcard::to_stdvec(&ring).unwrap();
+
     let sections = b"\x02\x01\x07\x01\x01\x01\x02z7\x02\x02\x09\x01\x01\x01\x02z8\x03\x01\x01";
     // The policy has grown by two bytes.
     assert_eq!(bytes[released.len() + 2..], sections[..]);
     assert_eq!(canonical::decode::<Ring>(&bytes).unwrap(), ring);
     assert_eq!(serde_json::from_value::<Ring>(serde_json::to_value(&ring).unwrap()).unwrap(), ring);
     assert_eq!(ring.members()[&NodeId(1)].state, MemberState::Active);
+
     bytes[released.len() + 3] = 9;
     assert!(canonical::decode::<Ring>(&bytes).is_err());
 }

@@ -1,5 +1,5 @@
-//! Batched coordination: the requests that arrive together share one message to each replica, one acknowledgement and one
-//! pending entry.
+//! Batched coordination: the requests that arrive together share one message to each replica, one acknowledgement and
+//! one pending entry.
 //!
 //! Each request still begins where it stands among the inputs, with its version and its local read or write. Only its
 //! messages wait, until the node sends the batch or the shard gets an input that is no request.
@@ -43,9 +43,14 @@ impl Shard {
         let me = self.config.node;
         let owners = self.ring.owners(slot);
         let is_owner = owners.position(me).is_some();
+
+        // A batch counts acknowledgements in one replica set, and a joint ring has two. A key's only replica has no
+        // peer to send a batch to.
         if self.ring.is_joint() || owners.are_only(me) {
             return Some(request);
         }
+
+        // A coordinator that is a replica responds in this step, so it needs one acknowledgement fewer.
         let missing = (request.level().count_of(owners.all().len()) - usize::from(is_owner)) as u8;
         let item = |key, record, horizon| Item {
             request: id,
@@ -57,21 +62,27 @@ impl Shard {
             needs_record: false,
             is_restore: false,
         };
+
         match request {
             Request::Put { key, value, level }
                 if level != Level::Linearizable && fits_in_batch(value.as_ref()) =>
             {
                 let record = Record { version: self.first_version(id, env)?, value };
+
+                // If the local store refuses the record, the put may have to be reissued or rejected, which only the
+                // general path does.
                 if is_owner
                     && !self.store_if_newest(slot, &RecordRef::of(key.as_bytes(), &record), env)
                 {
-                    self.put_versioned(id, (key, slot), record, level, env);
+                    self.put_versioned(id, key, slot, record, level, env);
                     return None;
                 }
+
+                // At ONE and SESSION, the local write meets the level. The other replicas still get the record.
                 if missing == 0 {
                     env.reply(id, Reply::Written(record.version));
                 }
-                self.push_item(item(key, Some(record), Timestamp(0)), (true, level));
+                self.push_item(item(key, Some(record), Timestamp(0)), true, level);
             }
             // Anything but the common case is left to the general path, before this one has stored the record.
             Request::Restore { key, record, level }
@@ -83,19 +94,21 @@ impl Shard {
                 if !self.store_if_newest(slot, &RecordRef::of(key.as_bytes(), &record), env) {
                     return Some(Request::Restore { key, record, level });
                 }
+
                 let restore = Item { is_restore: true, ..item(key, Some(record), Timestamp(0)) };
-                self.push_item(restore, (true, level));
+                self.push_item(restore, true, level);
                 env.count_event(Event::BatchItemRestored, 1);
             }
+            // Without a record of its own to compare, the coordinator fetches one.
             Request::Get { key, level, at_least: None } if !is_owner => {
                 let fetch = Item { needs_record: true, ..item(key, None, Timestamp(0)) };
-                self.push_item(fetch, (false, level));
+                self.push_item(fetch, false, level);
             }
             Request::Get { key, level, at_least: None } if level.is_majority() => {
                 // A replica that agrees sends no value, so its size does not matter.
                 let record = self.store.get_in(slot, key.as_bytes());
                 let horizon = self.horizon_of(slot, record.as_ref());
-                self.push_item(item(key, record, horizon), (false, level));
+                self.push_item(item(key, record, horizon), false, level);
             }
             other => return Some(other),
         }
@@ -103,7 +116,8 @@ impl Shard {
     }
 
     #[inline(always)]
-    fn push_item(&mut self, item: Item, (is_write, level): (bool, Level)) {
+    fn push_item(&mut self, item: Item, is_write: bool, level: Level) {
+        // A batch has one level, and one bit for each item. If the open one cannot take this item, another begins.
         let open = &mut self.batches.open[usize::from(is_write)];
         let mut capacity = INITIAL_ITEMS;
         if let Some(closed) =
@@ -112,21 +126,19 @@ impl Shard {
             capacity = capacity.max(closed.items.len());
             self.batches.closed.push(closed);
         }
-        let batch = open.get_or_insert_with(|| {
-            let items = Vec::with_capacity(capacity);
-            let shares = Vec::new();
-            Batch {
-                is_write,
-                level,
-                items,
-                shares,
-                attached: 0,
-                unanswered: 0,
-                zone_local: 0,
-                bytes: 0,
-                hedges: 0,
-            }
+
+        let batch = open.get_or_insert_with(|| Batch {
+            is_write,
+            level,
+            items: Vec::with_capacity(capacity),
+            shares: Vec::new(),
+            attached: 0,
+            unanswered: 0,
+            zone_local: 0,
+            bytes: 0,
+            hedges: 0,
         });
+
         let bit = 1 << batch.items.len();
         batch.attached |= bit;
         batch.unanswered |= if item.missing > 0 { bit } else { 0 };
@@ -166,22 +178,24 @@ impl Shard {
         unsent.all(|batch| batch.attached == batch.unanswered)
     }
 
+    /// Sends each replica its share of a batch, and tracks the batch as in flight.
     fn send_batch(&mut self, mut batch: Batch, env: &mut impl Env) {
+        // Each item gets an operation id of its own, under which it continues if it is detached.
         let first = self.next_op;
         let count = batch.items.len();
         self.next_op = first.plus(count);
         env.count_event(Event::BatchSent, 1);
         env.count_event(Event::BatchItemSent, count);
+
         // Each item is encoded once, whatever the number of its replicas.
-        let mut encoded = Vec::with_capacity(
-            count * size_of::<Key>() * 3 + if batch.is_write { batch.bytes } else { 0 },
-        );
+        let record_bytes = if batch.is_write { batch.bytes } else { 0 };
+        let mut encoded = Vec::with_capacity(count * size_of::<Key>() * 3 + record_bytes);
         let turn = env.uptime().0 / PEER_ROTATION.0;
         let mut peers = Vec::new();
         let mut ends = [0; MAX_BATCH_ITEMS + 1];
         for (index, item) in batch.items.iter().enumerate() {
             let key = item.key.as_bytes();
-            match &item.record {
+            let batch_item = match &item.record {
                 Some(record) if batch.is_write => {
                     BatchItem::write(index as u8, RecordRef::of(key, record))
                 }
@@ -193,50 +207,66 @@ impl Shard {
                     key,
                     request: ItemRequest::Read(held.as_ref().map(|it| it.version)),
                 },
-            }
-            .encode(&mut encoded);
+            };
+            batch_item.encode(&mut encoded);
             ends[index + 1] = encoded.len() as u32;
+
+            // A write goes to all replicas, and a read only to as many as its level needs.
             self.rank_peers(item.slot, turn, &mut peers);
             if !batch.is_write {
                 peers.sort_unstable_by_key(|(rank, _)| *rank);
                 peers.truncate(item.missing.into());
             }
-            if item.needs_record && peers.len() > 1 && self.is_zone_peer(peers[0].1) {
+
+            // A fetch goes first to a replica in this zone alone, so that the value crosses no zone. The others
+            // confirm its version afterwards.
+            if item.needs_record
+                && let [(_, nearest), _, ..] = peers[..]
+                && self.is_zone_peer(nearest)
+            {
                 peers.truncate(1);
                 batch.zone_local |= 1 << index;
             }
+
             for &(_, peer) in &peers {
                 Share::of(peer, &mut batch.shares).sent |= 1 << index;
             }
         }
+
         let header = BatchHeader { first, shards: self.config.shards };
         for share in &batch.shares {
             let items = indices(share.sent)
                 .map(|index| &encoded[ends[index] as usize..ends[index + 1] as usize]);
             self.send(share.peer, Body::tagged_with(MessageTag::Batch, &header, items), env);
         }
+
         let last = first.plus(count - 1);
         let unanswered = batch.unanswered;
         self.batches.bytes += batch.bytes;
         self.batches.all.insert(first, batch);
+
         if unanswered != 0 {
             let hedge_after = self.hedge_after();
             self.hedge.register(last, hedge_after, env);
         }
         self.timeout.register(last, self.config.request_timeout, env);
+
+        // Without hints, nothing waits for the remaining acknowledgements of a write that has its reply.
         if self.config.max_hints == 0 {
             self.batches.release(first, !unanswered);
         }
         self.limit_trailing_batches(env);
     }
 
-    /// Lists the other replicas of a slot, with their ranks. The reads of one turn prefer the same peers: responsive ones, and
-    /// among them those in this zone.
+    /// Lists the other replicas of a slot, with their ranks. The reads of one turn prefer the same peers: responsive
+    /// ones, and among them those in this zone.
     #[inline]
     pub(super) fn rank_peers(&self, slot: Slot, turn: u64, peers: &mut Vec<(u64, NodeId)>) {
         const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
         let me = self.config.node;
         let salt = (turn + u64::from(me.0)).wrapping_mul(MIX) >> 32;
+
+        // The rank sorts by class, in its top two bits, and then by a hash of the peer that changes with each turn.
         peers.clear();
         for peer in self.ring.owners(slot).all().iter().filter(|peer| **peer != me) {
             let mixed = (salt ^ u64::from(peer.0).wrapping_mul(MIX)).wrapping_mul(MIX);
@@ -257,6 +287,7 @@ impl Shard {
     ) -> u64 {
         let mut batch = self.batches.all.get_mut(&first);
         let bytes_before = batch.as_ref().map_or(0, |batch| batch.bytes);
+
         let mut agreed = 0;
         let mut others = Vec::new();
         for (index, fetched) in responses {
@@ -269,6 +300,8 @@ impl Shard {
             }
         }
         self.batches.bytes += batch.map_or(0, |batch| batch.bytes) - bytes_before;
+
+        // A response that differs may call for read repair, so its item continues as an ordinary get.
         for (op, record, horizon) in others {
             self.detach_op(op, env);
             self.on_read_response(from, op, record, horizon, env);
@@ -278,13 +311,17 @@ impl Shard {
 
     /// Handles a replica's acknowledgement of a batch.
     pub(crate) fn on_batch_ack(&mut self, from: NodeId, ack: BatchAck, env: &mut impl Env) {
+        // As after any empty response, later writes must be newer than the tombstones that the replica has purged.
         self.clock.observe(ack.horizon, env);
+
         let mut detached = ack.items;
         if let Some(batch) =
             self.batches.all.get_mut(&ack.first).filter(|batch| batch.is_write == ack.is_write)
             && let Some(share) = batch.shares.iter_mut().find(|share| share.peer == from)
         {
             detached &= !batch.attached;
+
+            // An acknowledgement may be duplicated, and a replica must count only once for each item.
             let fresh = ack.items & batch.attached & share.sent & !share.acknowledged;
             share.acknowledged |= fresh;
             for index in indices(fresh & batch.unanswered) {
@@ -301,17 +338,22 @@ impl Shard {
                     }
                 }
             }
+
             // An answered write stays until every replica has it, because it may still become a hint.
             let awaited =
                 batch.shares.iter().fold(0, |all, share| all | share.sent & !share.acknowledged);
-            let kept = batch.unanswered
-                | if batch.is_write && self.config.max_hints > 0 { awaited } else { 0 };
+            let may_become_hints = batch.is_write && self.config.max_hints > 0;
+            let kept = batch.unanswered | if may_become_hints { awaited } else { 0 };
             let fetched = fresh & batch.zone_local;
             self.batches.release(ack.first, !kept);
+
+            // A replica in this zone has returned these records, so the others can confirm their versions.
             if fetched != 0 {
                 self.confirm_items(ack.first, fetched, from, env);
             }
         }
+
+        // For an item that was detached in the meantime, the bit stands for the ordinary response.
         for op in indices(detached).map(|index| ack.first.plus(index)) {
             if ack.is_write {
                 self.on_write_ack(from, op, false, None, env)
@@ -329,6 +371,7 @@ impl Shard {
             }
             Some(Pending::Get(_) | Pending::Put(_) | Pending::Scan(_)) | None => None,
         };
+
         match first.map(|first| first.record.clone()) {
             // The acknowledgement has the highest horizon of several slots, which must not count as this slot's.
             Some(record) => self.on_read_response(from, op, record, Timestamp(0), env),
@@ -345,9 +388,9 @@ impl Shard {
             let awaited = batch.shares.iter().filter(is_awaited).map(|share| share.peer);
             self.should_hedge(self.overdue_ticks(batch.hedges + 1, awaited), 0, batch.is_write)
         };
-        for (first, items, is_due) in
-            Vec::from_iter(waiting.map(|(first, batch)| (*first, batch.unanswered, is_due(batch))))
-        {
+        let waiting = waiting.map(|(first, batch)| (*first, batch.unanswered, is_due(batch)));
+
+        for (first, items, is_due) in Vec::from_iter(waiting) {
             if is_due {
                 self.detach(first, items, env);
             } else if let Some(batch) = self.batches.all.get_mut(&first) {

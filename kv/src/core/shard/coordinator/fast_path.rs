@@ -73,10 +73,12 @@ impl Shard {
         if !request.is_local_to(self.config.node, self.ring.owners(slot)) {
             return None;
         }
+
         if value.is_none() {
             let found = self.store.find(slot, key).and_then(|record| record.value_at(env.now()));
             return Some(LocalOutcome::Found(found));
         }
+
         let version = self.issue_version(env).ok()?;
         let record = RecordRef { key, version, value, deadline: None };
         // At or below the GC horizon, an absent key may have had a newer tombstone.

@@ -1,5 +1,5 @@
-//! Read coordination. A get queries as many replicas as its level needs, and returns the newest record. If the responses
-//! of a quorum read differ, it first runs a [read repair](super::read_repair).
+//! Read coordination. A get queries as many replicas as its level needs, and returns the newest record. If the
+//! responses of a quorum read differ, it first runs a [read repair](super::read_repair).
 //!
 //! At ONE and SESSION, one replica is queried. At SESSION its response counts only if it is at least as new as what the
 //! connection has seen; otherwise the next replica is tried, until none is left.
@@ -20,28 +20,32 @@ use crate::core::{
 };
 
 impl Shard {
+    /// Starts a get. At SESSION, `at_least` is the version that the connection has seen.
     pub(crate) fn get(
         &mut self,
         request: RequestId,
-        (key, slot): (Key, Slot),
+        key: Key,
+        slot: Slot,
         level: Level,
         at_least: Option<Version>,
         env: &mut impl Env,
     ) {
         let op = self.issue_op();
         let owners = self.ring.owners(slot);
+
+        // A key's only replica has no peer to query or to repair.
         if owners.are_only(self.config.node) && at_least.is_none() {
             return reply_found(request, self.store.get_in(slot, key.as_bytes()), env);
         }
+
         let phase = GetPhase::querying(owners.clone());
-        let verified_upto = Timestamp::default();
         let get = Get {
             request,
             key,
             slot,
             level,
             at_least,
-            verified_upto,
+            verified_upto: Timestamp::default(),
             phase,
             is_zone_local: false,
             hedges: 0,
@@ -66,9 +70,12 @@ impl Shard {
         self.begin_read_round(op, Get { phase, verified_upto, hedges: 0, ..get.clone() }, env);
     }
 
+    /// Queries the replicas of a get that has no responses yet.
     fn begin_read_round(&mut self, op: OpId, mut get: Get, env: &mut impl Env) {
         let me = self.config.node;
         get.is_zone_local = false;
+
+        // A coordinator that is a replica responds first, without a message. That may already meet the level.
         let is_owner = match &get.phase {
             GetPhase::Querying { answered, .. } => answered.owners().position(me).is_some(),
             GetPhase::Repairing { .. } => false,
@@ -81,6 +88,9 @@ impl Shard {
         if self.advance_get(op, &mut get, env) {
             return;
         }
+
+        // Query only as many replicas as the level still needs, starting in this zone if possible. If one of them is
+        // silent, the hedge timer reaches the others.
         if let GetPhase::Querying { answered, .. } = &get.phase {
             let first =
                 answered.missing().position(|it| self.is_zone_peer(it)).unwrap_or(first_choice(op));
@@ -100,18 +110,23 @@ impl Shard {
         horizon: Timestamp,
         env: &mut impl Env,
     ) {
-        self.clock.observe(record.as_ref().map_or(horizon, |r| r.version.timestamp), env);
+        // Later writes of this shard must be newer than what it has read, or than the tombstones that the replica has
+        // purged. The first phase of a LINEARIZABLE put needs nothing else from the response.
+        self.clock.observe(record.as_ref().map_or(horizon, |record| record.version.timestamp), env);
+
         let mut get = match self.pending.remove(&op) {
             Some(Pending::Get(get)) => get,
             Some(Pending::Put(put)) => return self.on_version_response(from, op, put, env),
-            Some(Pending::Scan(list)) => {
-                self.pending.insert(op, Pending::Scan(list));
+            Some(Pending::Scan(scan)) => {
+                self.pending.insert(op, Pending::Scan(scan));
                 return;
             }
             None => return env.note(Counter::LateAnswer),
         };
+
         Self::add_read_response(&mut get, ReadResponse { from, record, horizon }, env);
         if !self.advance_get(op, &mut get, env) {
+            // The replica in this zone has responded, so the others need only confirm its version.
             if std::mem::take(&mut get.is_zone_local) {
                 self.confirm_get(op, &get, env);
             }
@@ -140,15 +155,23 @@ impl Shard {
     pub(super) fn advance_get(&mut self, op: OpId, get: &mut Get, env: &mut impl Env) -> bool {
         match &mut get.phase {
             GetPhase::Querying { answered, answers } => {
+                // Any two majorities intersect. So once a majority has responded, the newest record among the responses
+                // is at least as new as every quorum write that was acknowledged before the read began.
                 if !answered.meets_for_read(get.level) {
                     return false;
                 }
                 let newest = newest(answers, answered.owners());
+
+                // A session must not go back behind what it has seen.
                 if get.level == Level::Session
                     && newest.as_ref().map(|record| record.version) < get.at_least
                 {
                     return self.query_next_replica(op, get, env);
                 }
+
+                // One replica may have returned a value just before it received the tombstone, and another nothing just
+                // after purging it. That looks like a write that the second has missed, and a repair would resurrect
+                // the value. So read again: a replica that still has the value then proves that it was not deleted.
                 if get.level.is_majority()
                     && let Some(upto) =
                         suspect_horizon(answers, answered.owners(), newest.as_ref(), env.now())
@@ -157,7 +180,9 @@ impl Shard {
                     self.read_again(get, upto, env);
                     return true;
                 }
-                // In the common case all responses agree. They already meet the level, so no repair is needed.
+
+                // In the common case all responses agree. They already meet the level, so no repair is needed. ONE and
+                // SESSION never repair.
                 let mut all = answers.iter();
                 if !get.level.is_majority()
                     || all.all(|answer| answer.has(newest.as_ref(), env.now()))
@@ -165,6 +190,9 @@ impl Shard {
                     reply_found(get.request, newest, env);
                     return true;
                 }
+
+                // The responses differ, so the newest record may be on a minority only, and a later read could miss it.
+                // It may be returned only once a majority is known to hold it.
                 let (holders, stale): (Vec<&ReadResponse>, Vec<&ReadResponse>) =
                     answers.iter().partition(|answer| answer.has(newest.as_ref(), env.now()));
                 let mut holding = Tally::new(answered.owners().clone());
@@ -176,6 +204,7 @@ impl Shard {
                     reply_found(get.request, newest, env);
                     return true;
                 };
+
                 env.note(Counter::ReadRepaired);
                 let stale = stale.iter().map(|answer| answer.from).collect();
                 self.begin_read_repair(op, get, record, holding, stale, env)
@@ -188,6 +217,7 @@ impl Shard {
     /// whether the operation is finished.
     fn query_next_replica(&self, op: OpId, get: &Get, env: &mut impl Env) -> bool {
         let GetPhase::Querying { answered, answers } = &get.phase else { return false };
+
         // Every response is empty, with a GC horizon that covers the version seen.
         let is_purged = |seen: Version| {
             let mut all = answers.iter();
@@ -198,6 +228,7 @@ impl Shard {
             env.reply(get.request, Reply::Found(None));
             return true;
         }
+
         match answered.next_old(first_choice(op)) {
             Some(owner) => {
                 env.note(Counter::SessionBehind);
@@ -225,6 +256,7 @@ impl Shard {
                 self.overdue_ticks(get.hedges, holding.missing())
             }
         };
+
         let bytes = match &get.phase {
             // The first hedge is early, to reach other replicas. Later ones allow time for a large response.
             GetPhase::Querying { .. } if ticks == 1 => 0,
@@ -235,6 +267,7 @@ impl Shard {
         if !self.should_hedge(ticks, bytes, is_write) {
             return;
         }
+
         match &get.phase {
             GetPhase::Querying { answered, .. } => {
                 env.note(Counter::ReadHedged);

@@ -30,25 +30,33 @@ use crate::core::{
 };
 
 impl Shard {
+    /// Starts a put, which is a delete if it has no value.
     pub(crate) fn put(
         &mut self,
         request: RequestId,
-        (key, slot): (Key, Slot),
+        key: Key,
+        slot: Slot,
         value: Option<Value>,
         level: Level,
         env: &mut impl Env,
     ) {
         let op = self.issue_op();
         let owners = self.ring.owners(slot).clone();
+
+        // A key's only replica meets every level by its own write.
         if owners.are_only(self.config.node) {
             let Some(version) = self.first_version(request, env) else { return };
             let record = Record { version, value };
             if let Ok(None) = self.store_write(slot, &key, &record, Timestamp(0), env) {
                 return env.reply(request, Reply::Written(version));
             }
+
             // The store has a newer version or rejected the record, so take the general path.
-            return self.put_versioned(request, (key, slot), record, level, env);
+            return self.put_versioned(request, key, slot, record, level, env);
         }
+
+        // Only LINEARIZABLE pays a round trip to learn the replicas' versions first. The other levels trust the clock,
+        // and QUORUM and ALL reissue the write if that was wrong.
         let phase = PutPhase::Querying { value, answered: Tally::new(owners) };
         let put = Put { request, key, slot, level, phase, hedges: 0 };
         if level == Level::Linearizable {
@@ -62,7 +70,8 @@ impl Shard {
     pub(super) fn put_versioned(
         &mut self,
         request: RequestId,
-        (key, slot): (Key, Slot),
+        key: Key,
+        slot: Slot,
         record: Record,
         level: Level,
         env: &mut impl Env,
@@ -77,7 +86,8 @@ impl Shard {
     pub(crate) fn put_restored(
         &mut self,
         request: RequestId,
-        (key, slot): (Key, Slot),
+        key: Key,
+        slot: Slot,
         record: Record,
         level: Level,
         env: &mut impl Env,
@@ -87,6 +97,7 @@ impl Shard {
             env.reply(request, Reply::Failed(Failure::Clock(clock_check)));
             return;
         }
+
         let acknowledged = Tally::new(self.ring.owners(slot).clone());
         // A restore is never reissued, so newer records win.
         let phase = PutPhase::Writing {
@@ -116,6 +127,7 @@ impl Shard {
         // Reset the backoff: peers that learn of the ring slightly later drop what is sent now.
         put.hedges = 0;
         let may_reissue = put.may_reissue();
+
         match &mut put.phase {
             PutPhase::Querying { answered, .. } => {
                 *answered = empty_tally;
@@ -148,6 +160,7 @@ impl Shard {
         }
     }
 
+    /// Runs the first phase of a LINEARIZABLE put, which reads the versions of a majority.
     fn query_versions(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         if let PutPhase::Querying { answered, .. } = &mut put.phase {
             // This node's clock is already past every version that it stores, so no lookup is needed.
@@ -157,6 +170,7 @@ impl Shard {
                 return;
             }
         }
+
         self.send_put(op, &put, env);
         self.track_pending(op, Pending::Put(put), env);
     }
@@ -175,6 +189,9 @@ impl Shard {
             self.pending.insert(op, Pending::Put(put));
             return;
         };
+
+        // Once a majority has responded, the clock is past every quorum write that was acknowledged before this put
+        // began. The version that it issues next outranks them all, so no reissue is needed.
         answered.count(from);
         if answered.meets(put.level) {
             put.hedges = 0;
@@ -201,10 +218,13 @@ impl Shard {
     /// Issues a version above all that this shard has seen, provided that the clock is trusted.
     #[inline]
     pub(crate) fn issue_version(&mut self, env: &mut impl Env) -> Result<Version, ClockError> {
+        // A jump of the wall clock invalidates the measurements of the peers' clocks. Probing at once shortens the time
+        // in which writes are refused.
         if self.guard.check_for_jump(env) {
             env.note(Counter::ClockJumped);
             self.probe(env);
         }
+
         self.guard.check_write(self.peer_count(), &self.clock, env)?;
         Ok(Version { timestamp: self.clock.issue(env), node: self.config.node })
     }
@@ -212,6 +232,7 @@ impl Shard {
     /// Assigns the first version and starts the write phase.
     fn write(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let Some(version) = self.first_version(put.request, env) else { return };
+
         if let PutPhase::Querying { value, answered } = &mut put.phase {
             let record = Record { version, value: value.take() };
             let owners = answered.owners();
@@ -223,8 +244,12 @@ impl Shard {
         self.begin_writing(op, put, env);
     }
 
+    /// Runs one attempt of the write phase: stores the record here, and sends it to the replicas that have not
+    /// acknowledged it.
     fn begin_writing(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let me = self.config.node;
+
+        // A coordinator that is a replica acknowledges like any other, and that includes reporting a newer version.
         if let PutPhase::Writing { record, acknowledged, attempt } = &put.phase
             && acknowledged.owners().position(me).is_some()
         {
@@ -237,6 +262,9 @@ impl Shard {
                 Err(TooLate) => {}
             }
         }
+
+        // All replicas get the record, even if the level is already met. The level decides only when the client gets
+        // its reply.
         self.send_put(op, &put, env);
         if put.is_acknowledged() {
             self.complete_or_reissue(op, put, env)
@@ -255,9 +283,11 @@ impl Shard {
         newer: Option<Version>,
         env: &mut impl Env,
     ) {
+        // A reissue takes its version from the clock, which must therefore pass every version that is reported.
         if let Some(newer) = newer {
             self.clock.observe(newer.timestamp, env);
         }
+
         let is_complete = match self.pending.get_mut(&op) {
             Some(Pending::Put(put)) => {
                 if !put.acknowledge(from, again, newer.is_some()) {
@@ -268,11 +298,13 @@ impl Shard {
             Some(Pending::Get(get)) => get.on_repair_ack(from, env),
             Some(Pending::Scan(_)) => false,
             None => {
+                // The client has its reply, but the acknowledgement still saves the replica a hint.
                 env.note(Counter::LateAnswer);
                 self.on_trailing_ack(from, op, again);
                 false
             }
         };
+
         if is_complete && let Some(Pending::Put(put)) = self.pending.remove(&op) {
             self.complete_or_reissue(op, put, env);
         }
@@ -295,11 +327,18 @@ impl Shard {
     /// far ahead.
     pub(crate) fn complete_or_reissue(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
         let PutPhase::Writing { record, acknowledged, attempt } = &mut put.phase else { return };
+
+        // No counted replica has a newer version, or this attempt may not be reissued. The put stays until the
+        // remaining replicas acknowledge it, or get hints.
         if *attempt != Attempt::Superseded {
             env.reply(put.request, Reply::Written(record.version));
             self.track_trailing(op, put, env);
             return;
         }
+
+        // The newer version may belong to a write that was acknowledged before this one began, and this one must win.
+        // Write the same value again, and collect a new quorum: the acknowledgements so far cover only the first
+        // version.
         env.note(Counter::WriteReissued);
         record.version.timestamp = self.clock.issue_next(env);
         *acknowledged = Tally::new(acknowledged.owners().clone());
@@ -319,6 +358,7 @@ impl Shard {
         if !acknowledged.missing().any(|owner| owner == me) {
             return false;
         }
+
         let result = self.store_write(put.slot, &put.key, record, Timestamp(0), env);
         result.is_ok_and(|newer| put.acknowledge(me, true, newer.is_some()))
             && put.is_acknowledged()
@@ -330,12 +370,14 @@ impl Shard {
         let (PutPhase::Querying { answered: tally, .. }
         | PutPhase::Writing { acknowledged: tally, .. }) = &put.phase;
         let ticks = self.overdue_ticks(put.hedges, tally.missing());
+
         let bytes = match &put.phase {
             PutPhase::Querying { .. } if ticks == 1 => 0,
             // The responses carry the entire record.
             PutPhase::Querying { .. } => self.largest_record(),
             PutPhase::Writing { record, .. } => record.bytes(&put.key),
         };
+
         if self.should_hedge(ticks, bytes, put.is_writing()) {
             env.note(match put.phase {
                 PutPhase::Querying { .. } => Counter::VersionsHedged,

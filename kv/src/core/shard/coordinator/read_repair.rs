@@ -19,7 +19,8 @@ use crate::core::{
 };
 
 impl Shard {
-    /// Writes `record` to the `stale` replicas. `holding` counts those that have it. Returns whether the get is finished.
+    /// Writes `record` to the `stale` replicas. `holding` counts those that have it. Returns whether the get is
+    /// finished.
     pub(super) fn begin_read_repair(
         &mut self,
         op: OpId,
@@ -30,6 +31,8 @@ impl Shard {
         env: &mut impl Env,
     ) -> bool {
         let me = self.config.node;
+
+        // The local write needs no message, and counts toward the majority at once.
         if stale.contains(&me) {
             if self.store_write(get.slot, &get.key, &record, get.verified_upto, env).is_err() {
                 // This node adopted a higher GC horizon since its own response. Nothing would retry the local write, so
@@ -39,9 +42,15 @@ impl Shard {
             }
             holding.count(me);
         }
+
+        // `verified_upto` travels with the record, so that a replica accepts it even below its GC horizon if this read
+        // has shown that it was not deleted.
         for node in stale.into_iter().filter(|node| *node != me) {
             self.send(node, get.repair_request(op, &record), env);
         }
+
+        // The repair is a new round trip, so its backoff starts over. The local write may already have completed the
+        // majority.
         get.hedges = 0;
         get.phase = GetPhase::Repairing { record, holding };
         self.advance_get(op, get, env)

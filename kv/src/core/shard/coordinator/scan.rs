@@ -12,33 +12,36 @@ use crate::core::{
     record::Listed,
     shard::state::{
         Pending, Shard,
-        scans::{Outcome, Scan},
+        scans::{Outcome, Scan, ScanTarget},
     },
     time::Timestamp,
-    types::{NodeId, OpId, RequestId, Slot},
+    types::{NodeId, OpId, Slot},
 };
 
 impl Shard {
     /// Scans a slot from a hash position.
-    pub(crate) fn scan(&mut self, target: (RequestId, Slot, u32), env: &mut impl Env) {
+    pub(crate) fn scan(&mut self, target: ScanTarget, env: &mut impl Env) {
         let op = self.issue_op();
         self.begin_scan_round(op, target, Timestamp::default(), env);
     }
 
     /// Restarts a scan on the current ring.
     pub(crate) fn restart_scan(&mut self, op: OpId, scan: &Scan, env: &mut impl Env) {
-        let target = (scan.request, scan.slot, scan.from);
-        self.begin_scan_round(op, target, Timestamp::default(), env);
+        self.begin_scan_round(op, scan.target(), Timestamp::default(), env);
     }
 
     fn begin_scan_round(
         &mut self,
         op: OpId,
-        target: (RequestId, Slot, u32),
+        target: ScanTarget,
         verified_upto: Timestamp,
         env: &mut impl Env,
     ) {
-        let mut scan = Scan::new(target, self.ring.owners(target.1).clone(), verified_upto);
+        let ScanTarget { request, slot, from } = target;
+        let owners = self.ring.owners(slot).clone();
+        let mut scan = Scan::new((request, slot, from), owners, verified_upto);
+
+        // A coordinator that is a replica responds first, without a message.
         let me = self.config.node;
         if scan.answered.owners().position(me).is_some() {
             scan.add_response(me, self.scan_page(scan.slot, scan.from, env.now()));
@@ -46,6 +49,7 @@ impl Shard {
         if self.advance_scan(&scan, env) {
             return;
         }
+
         let owners = scan.answered.select_replicas(Level::Quorum, first_choice(op), &self.silent);
         self.send_scan(op, &scan, owners, env);
         self.track_pending(op, Pending::Scan(scan), env);
@@ -60,7 +64,7 @@ impl Shard {
             Some(Outcome::Recheck(upto)) => {
                 env.note(Counter::ReadDoubted);
                 let op = self.issue_op();
-                self.begin_scan_round(op, (scan.request, scan.slot, scan.from), upto, env);
+                self.begin_scan_round(op, scan.target(), upto, env);
             }
         }
         true
@@ -86,6 +90,7 @@ impl Shard {
         scan.hedges += 1;
         let ticks = self.overdue_ticks(scan.hedges, scan.answered.missing());
         let resend_ticks = self.config.request_timeout.0 / 3 / self.hedge_after().0.max(1);
+
         // Retry early a few times, because the replica may learn of our ring slightly later.
         let is_soon = matches!(ticks, 1 | 4 | 16);
         if is_soon || ticks > 0 && u64::from(ticks).is_multiple_of(resend_ticks.max(2)) {
@@ -99,7 +104,9 @@ impl Shard {
         &self,
         from: NodeId,
         shard: u16,
-        (op, slot, position): (OpId, Slot, u32),
+        op: OpId,
+        slot: Slot,
+        position: u32,
         env: &mut impl Env,
     ) {
         if slot.0 < self.ring.size() && self.owns(slot, env) {
@@ -107,6 +114,7 @@ impl Shard {
             let is_clock_trusted =
                 self.guard.check_write(self.peer_count(), &self.clock, env).is_ok();
             let now = if is_clock_trusted { env.now() } else { Timestamp::default() };
+
             let listed = self.scan_page(slot, position, now);
             let answer = SlotsAnswer::Listed { op, listed };
             self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
@@ -128,6 +136,7 @@ impl Shard {
                 return env.note(Counter::LateAnswer);
             }
         };
+
         scan.add_response(from, listed);
         if !self.advance_scan(&scan, env) {
             self.pending.insert(op, Pending::Scan(scan));

@@ -1,5 +1,6 @@
-//! Zone-local reads: a coordinator that is not a replica fetches the record from a replica in its own zone, and then sends
-//! the others only its version, as a coordinator that is a replica does. No value crosses zones unless the replicas disagree.
+//! Zone-local reads: a coordinator that is not a replica fetches the record from a replica in its own zone, and then
+//! sends the others only its version, as a coordinator that is a replica does. No value crosses zones unless the
+//! replicas disagree.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -36,8 +37,8 @@ impl Shard {
             && !self.avoided().contains(&peer)
     }
 
-    /// Sets the members that reads avoid because they seem slow. If this node is among them, its whole zone may merely be far
-    /// from the others, and it still prefers that zone.
+    /// Sets the members that reads avoid because they seem slow. If this node is among them, its whole zone may merely
+    /// be far from the others, and it still prefers that zone.
     pub(crate) fn set_slow(&mut self, mut slow: Arc<BTreeSet<NodeId>>) {
         let me = self.config.node;
         if self.ring.has_zones() && slow.contains(&me) {
@@ -46,7 +47,7 @@ impl Shard {
         self.slow = slow;
     }
 
-    /// Asks the other replicas to confirm the records that `source` has returned for items of a batch.
+    /// Requests that the other replicas confirm the records that `source` has returned for items of a batch.
     pub(super) fn confirm_items(
         &mut self,
         first: OpId,
@@ -55,6 +56,8 @@ impl Shard {
         env: &mut impl Env,
     ) {
         let Some(mut batch) = self.batches.all.remove(&first) else { return };
+
+        // Each item goes to as many further replicas as its level still needs.
         let turn = env.uptime().0 / PEER_ROTATION.0;
         let mut peers = Vec::new();
         let mut requests = NodeMap::<Vec<u8>>::default();
@@ -71,8 +74,10 @@ impl Shard {
                 requests.insert(peer, encoded);
             }
         }
+
         batch.zone_local &= !items;
         self.batches.all.insert(first, batch);
+
         for (peer, items) in requests {
             self.send_items(peer, first, &items, env);
         }
@@ -83,6 +88,7 @@ impl Shard {
         let GetPhase::Querying { answered, answers } = &get.phase else { return };
         let Some(response) = answers.first() else { return };
         env.count_event(Event::ZoneLocalRead, 1);
+
         let mut encoded = Vec::new();
         comparison(0, &get.key, response.record.as_ref()).encode(&mut encoded);
         for peer in answered.select_replicas(get.level, first_choice(op), self.avoided()) {

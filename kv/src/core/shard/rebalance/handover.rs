@@ -24,6 +24,8 @@ impl Shard {
         for rounds in self.handovers.offered.values_mut() {
             *rounds += 1;
         }
+
+        // A node with an unanswered offer gets another only every few rounds, in case that offer was lost.
         if !self.handovers.slots.is_empty() {
             let outstanding = &self.handovers.offered;
             let is_due = |node: &NodeId| {
@@ -32,17 +34,18 @@ impl Shard {
             let due: BTreeSet<NodeId> = self.ring.states().keys().filter(is_due).collect();
             self.offer_to(&due, env);
         }
+
         self.drop_batch(env);
     }
 
     /// Offers the next few slots to those of their replicas that are in `due`.
     fn offer_to(&mut self, due: &BTreeSet<NodeId>, env: &mut impl Env) {
         let mut offers: BTreeMap<NodeId, (usize, Vec<Offer>)> = BTreeMap::new();
+
         // Slots that wait only for silent members go last, so that they do not starve the others.
         let slots = self.handovers.slots.iter();
         let first = slots.clone().filter(|entry| self.can_progress(entry));
-        let last = slots;
-        let last = last.filter(|entry| !self.can_progress(entry));
+        let last = slots.filter(|entry| !self.can_progress(entry));
         for (slot, handover) in first.chain(last).take(self.config.bounds.slots_offered) {
             let owners = self.ring.owners(*slot);
             for node in owners.members(self.recipients(owners)).filter(|node| due.contains(node)) {
@@ -52,11 +55,15 @@ impl Shard {
                 if is_among(handover.confirmed) || *count >= self.config.bounds.versions_offered {
                     continue;
                 }
+
+                // Offer the digest first. After a pull it is nearly always equal, and no versions need to be listed.
                 if !is_among(handover.differ) {
                     *count += 1;
                     offers.push(Offer::Whole(*slot, self.store.digest(*slot)));
                     continue;
                 }
+
+                // The digests differ, so offer the page after the last one that this replica has confirmed.
                 let after = handover.after.get(&node).cloned();
                 let (versions, is_last) =
                     self.store.versions(*slot, after.as_ref(), self.config.page);
@@ -68,6 +75,7 @@ impl Shard {
                 offers.push(Offer::Some(Range { slot: *slot, after, upto, versions }));
             }
         }
+
         for (node, (_, offers)) in offers {
             if offers.is_empty() {
                 continue;
@@ -99,18 +107,20 @@ impl Shard {
         env: &mut impl Env,
     ) {
         let mut wants: Vec<Want> = Vec::new();
-        let mut is_early: bool = false;
+        let mut is_early = false;
         for offer in offers {
             let slot = offer.slot();
             let is_known = slot.0 < self.ring.size();
             if !is_known || self.ring.owners(slot).position(self.config.node).is_none() {
                 continue;
             }
+
             // A pending pull is about to fetch the same records. The peer offers the slot again later.
             if self.pulls.is_pending(slot, self.ring.owners(slot), self.config.node) {
                 is_early = true;
                 continue;
             }
+
             wants.push(match offer {
                 Offer::Whole(slot, digest) => {
                     let differs = digest != self.store.digest(slot);
@@ -119,6 +129,8 @@ impl Shard {
                 Offer::Some(range) => self.wanted_from_offer(from, range),
             });
         }
+
+        // Even an empty response shows the peer that this node is not silent.
         if !wants.is_empty() || is_early {
             let answer = SlotsAnswer::Wanted { wants };
             self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
@@ -130,6 +142,8 @@ impl Shard {
         let Range { slot, after, upto, versions } = range;
         let is_vouched_for = self.is_handed_over_by(from, slot);
         self.store.prefetch(versions.iter().map(|(key, _)| (slot, key.as_bytes())));
+
+        // A record that a purged tombstone may have deleted is wanted only from a node that can vouch for it.
         let lacks = |(key, version): &(Key, Version)| {
             self.store.version(key.as_bytes()).is_none_or(|held| held < *version)
                 && (is_vouched_for || !self.may_be_purged(slot, key, *version))
@@ -149,31 +163,39 @@ impl Shard {
         self.handovers.offered.remove(&from);
         let mut has_progressed = false;
         let mut bytes_left = self.max_bytes_per_response();
+
         for Want { slot, after, upto, differs, keys } in wants {
+            // A response counts only if it is for the page at which this replica's cursor stands.
             let mut slots = std::mem::take(&mut self.handovers.slots);
             if let Some(handover) = slots.get_mut(&slot)
                 && handover.after.get(&from) == after.as_ref()
             {
                 let at = self.ring.owners(slot).position(from);
+
                 // A duplicate response must not trigger another offer.
                 if differs {
                     has_progressed |= at.is_some_and(|at| handover.differ.insert(at));
                 } else if !keys.is_empty() {
-                    for _ in keys.iter() {
+                    // Sending the records confirms nothing. The page is offered again, until the replica lacks none.
+                    for _ in &keys {
                         env.note(Counter::RecordHandedOver);
                     }
                     self.send_records(from, (slot, &keys), &mut bytes_left, env);
                 } else if let Some(upto) = upto {
-                    // Otherwise the page was offered before a restart, and responses to our digest would not match its
-                    // cursor.
+                    // The replica has the entire page, so its cursor advances. The exception is a page that was offered
+                    // before a restart: responses to our digest would not match that cursor.
                     if at.is_some_and(|at| handover.differ.contains(at)) {
                         has_progressed = true;
                         handover.after.insert(from, upto);
                     }
                 } else if let Some(at) = at {
+                    // The digests are equal, or the replica has the last page.
                     has_progressed |= handover.confirmed.insert(at);
                     handover.after.remove(&from);
                 }
+
+                // This node may hold the only copy of a write at ONE, so it keeps the slot until every recipient has
+                // all of it.
                 let owners = self.ring.owners(slot);
                 let recipients = self.recipients(owners);
                 if handover.confirmed.and(recipients) == recipients {
@@ -183,6 +205,7 @@ impl Shard {
             }
             self.handovers.slots = slots;
         }
+
         if has_progressed {
             self.offer_to(&BTreeSet::from([from]), env);
         }
@@ -217,6 +240,7 @@ impl Shard {
         while let Some(slot) = self.handovers.drops.first().copied().filter(|_| budget > 0) {
             let keys = self.store.drop_some(slot, budget);
             budget -= keys.len();
+
             if self.store.count(slot) == 0 {
                 self.handovers.drops.remove(&slot);
                 env.note(Counter::SlotDropped);

@@ -32,21 +32,20 @@ impl Shard {
     /// ones.
     pub(crate) fn pull_round(&mut self, env: &mut impl Env) {
         self.clear_leftovers(env);
+
         for rounds in self.pulls.requested.values_mut() {
             *rounds += 1;
         }
         self.pulls.rounds = self.pulls.rounds.wrapping_add(1);
         if self.pulls.rounds.is_multiple_of(SILENT_ROUNDS) {
             // Some responses may have been lost.
-            for (_, pull) in self.pulls.slots.iter_mut() {
+            for (_, pull) in &mut self.pulls.slots {
                 pull.requested = NodeSet::default();
             }
         }
-        self.send_pulls(
-            (usize::MAX, usize::MAX),
-            |rounds| rounds.is_none_or(|n| n % SILENT_ROUNDS == 0),
-            env,
-        );
+
+        let is_due = |rounds: Option<u32>| rounds.is_none_or(|n| n % SILENT_ROUNDS == 0);
+        self.send_pulls(usize::MAX, usize::MAX, is_due, env);
     }
 
     /// Follows a response with requests to the idle replicas. Each slot is requested from one replica at a time,
@@ -63,20 +62,23 @@ impl Shard {
         } else {
             usize::MAX
         };
-        self.send_pulls((slots, 1), |rounds| rounds.is_none(), env);
+        self.send_pulls(slots, 1, |rounds| rounds.is_none(), env);
     }
 
     /// Requests up to `max_slots` slots, each from up to `max_sources` old replicas. `is_due` selects the replicas by
     /// the age in rounds of their unanswered request, if any.
     fn send_pulls(
         &mut self,
-        (max_slots, max_sources): (usize, usize),
+        max_slots: usize,
+        max_sources: usize,
         is_due: impl Fn(Option<u32>) -> bool,
         env: &mut impl Env,
     ) {
         if self.pulls.slots.is_empty() {
             return;
         }
+
+        // Each old replica that is due gets one request, which lists all the slots to pull from it.
         let rounds = |node: &NodeId| self.pulls.requested.get(node).copied();
         let members = self.ring.states().iter();
         let others = members.filter(|(id, state)| state.is_old() && *id != self.config.node);
@@ -85,6 +87,9 @@ impl Shard {
         if lacks.is_empty() {
             return;
         }
+
+        // A slot's sources are the replicas that its quorum still needs, except those that are not due or already have
+        // a request for it. Thousands of slots share their replicas and their progress, so both steps are memoized.
         let mut slots = std::mem::take(&mut self.pulls.slots);
         let mut due_and_silent = memoize_by_owners(&self.ring, |owners| {
             let due = owners.positions(|id| *id != self.config.node && is_due(rounds(id)));
@@ -94,11 +99,14 @@ impl Shard {
             let (due, silent) = due_and_silent(slot);
             pull.sources(slot, owners, silent, max_sources).and(due).without(pull.requested)
         });
+
+        // The digest lets a replica with the same records respond without sending any.
         let limit = slots.len().min(max_slots);
         let open = slots.iter_mut().filter(|(_, pull)| pull.details.clearing.is_none());
         let open = open.take(self.config.bounds.slots_pulled);
-        let to_ask = open.map(|(slot, pull)| (*slot, sources_of(*slot, pull), pull));
-        for (slot, sources, pull) in to_ask.filter(|(_, of, _)| !of.is_empty()).take(limit) {
+        let candidates = open.map(|(slot, pull)| (*slot, sources_of(*slot, pull), pull));
+        let to_request = candidates.filter(|(_, sources, _)| !sources.is_empty());
+        for (slot, sources, pull) in to_request.take(limit) {
             pull.requested = pull.requested.or(sources);
             let digest = self.store.digest(slot);
             let begun = self.pull_attempt_id(pull);
@@ -111,6 +119,8 @@ impl Shard {
         }
         drop(sources_of);
         self.pulls.slots = slots;
+
+        // A repeated request keeps the age of the first, so that the replica stays silent until it responds.
         for (node, lacks) in lacks.into_iter().filter(|(_, lacks)| !lacks.is_empty()) {
             match self.pulls.requested.get(&node) {
                 Some(_) => env.note(Counter::PullHedged),
@@ -135,15 +145,20 @@ impl Shard {
         lacks: Vec<SlotPull>,
         env: &mut impl Env,
     ) {
+        // The request is from this shard's epoch, so every earlier epoch is already fenced here. The response therefore
+        // covers every write that this replica will ever acknowledge on an earlier ring.
         let mut parts = Vec::with_capacity(lacks.len().min(self.config.bounds.slots_pulled));
         let mut budget = self.message_budget(self.config.page);
         let me = self.config.node;
         let mut is_ours =
             memoize_by_owners(&self.ring, |owners| owners.is_old(me) && owners.is_new(from));
+
         for SlotPull { slot, after, digest, begun } in lacks {
             if slot.0 >= self.ring.size() || !is_ours(slot) {
                 continue;
             }
+
+            // The horizon stands for the purged tombstones, so it is part of the slot even if the digests are equal.
             let horizon = self.gc.horizon(slot);
             if digest == self.store.digest(slot) {
                 // Thousands of these are built in a row. `extend` constructs each in place, which `push` does not.
@@ -158,6 +173,7 @@ impl Shard {
                 parts.extend(once_with(empty_part));
                 continue;
             }
+
             let (records, is_last) = self.store.page(slot, after.as_ref(), &mut budget);
             if !is_last {
                 env.note(Counter::PullPaged);
@@ -167,6 +183,7 @@ impl Shard {
                 break;
             }
         }
+
         if !parts.is_empty() {
             let answer = SlotsAnswer::Pulled { of: (self.config.shard, self.config.shards), parts };
             self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
@@ -184,23 +201,29 @@ impl Shard {
         if pull.details.clearing.is_some() {
             return false;
         }
+
+        // Nothing needs clearing if this node has already applied that horizon, or is an old replica, which holds no
+        // value that a purged tombstone deleted.
         let is_unfinished = self.gc.unfinished.contains_key(&slot);
         if (horizon <= self.gc.horizon(slot) && !is_unfinished) || self.is_old_owner(slot) {
             return true;
         }
+
         let horizon = horizon.max(self.gc.horizon(slot));
         // Versions issued here from now on must be above the horizon.
         self.clock.observe(horizon, env);
+
         // Records that arrived since the request may be below the horizon too, and were not checked against it.
         let is_clear = self.store.count(slot) == 0;
         if is_clear {
             self.purge_up_to(slot, horizon, Vec::new(), env);
         } else {
-            let clears = Some(Clearing { upto: horizon, after: None });
+            // The pull starts over under a new attempt id, because the clearing also drops records that are still
+            // valid, and responses in flight were compared with them.
+            let clearing = Some(Clearing { upto: horizon, after: None });
             let begun = pull.details.restarts + 1;
             *pull = Pull::default();
-            *pull.details =
-                PullDetails { clearing: clears, restarts: begun, ..PullDetails::default() };
+            *pull.details = PullDetails { clearing, restarts: begun, ..PullDetails::default() };
             self.pulls.clearing += 1;
         }
         is_clear
@@ -211,6 +234,7 @@ impl Shard {
         if self.pulls.clearing == 0 {
             return;
         }
+
         let mut budget = self.config.bounds.pages * self.config.short_page();
         let mut slots = std::mem::take(&mut self.pulls.slots);
         for (slot, pull) in slots.iter_mut().filter(|(_, pull)| pull.details.clearing.is_some()) {
@@ -219,6 +243,7 @@ impl Shard {
             else {
                 continue;
             };
+
             let (versions, is_last) = self.store.versions(*slot, after.as_ref(), budget);
             budget -= versions.len();
             *after = versions.last().map(|(key, _)| key.clone());
@@ -227,6 +252,8 @@ impl Shard {
             if !keys.is_empty() {
                 env.note(Counter::LeftoversForgotten);
             }
+
+            // The horizon is journaled only with the last page, so that a restart in between clears the slot again.
             self.purge_page(*slot, *upto, keys, is_last, env);
             if is_last {
                 pull.details.clearing = None;
@@ -248,6 +275,7 @@ impl Shard {
         let before = self.pulls.len();
         let clearing = self.pulls.clearing;
         let mut has_progressed = false;
+
         let mut slots = std::mem::take(&mut self.pulls.slots);
         let mut last = 0;
         let mut is_complete = vec![false; slots.len()];
@@ -255,6 +283,9 @@ impl Shard {
             let Some(index) = index_of(slot, &slots, last) else { continue };
             last = index;
             let (_, pull) = &mut slots[index];
+
+            // A page counts only if it belongs to this attempt and continues where the last one from that replica
+            // ended. Otherwise the pull could complete with a gap.
             if !is_complete[index]
                 && (self.pull_attempt_id(pull), pull.details.after.get(&from))
                     == (begun, after.as_ref())
@@ -266,13 +297,18 @@ impl Shard {
                 if let Some((key, _)) = records.last() {
                     pull.details.after.insert(from, key.clone());
                 }
+
+                // An old replica vouches for its records, so they bypass the horizon check.
                 for (key, record) in records {
                     if slot_of(key.as_bytes(), self.ring.size()) == slot {
                         self.merge(slot, key, record, env);
                     }
                 }
+
+                // The slot is complete once enough old replicas have sent their last page to intersect every majority.
+                // One of them then had each acknowledged quorum write.
                 let owners = self.ring.owners(slot);
-                if let (true, Some(at)) = (is_last, owners.position(from)) {
+                if is_last && let Some(at) = owners.position(from) {
                     pull.done.insert(at);
                     if !pull.details.after.is_empty() {
                         pull.details.after.remove(&from);
@@ -281,6 +317,8 @@ impl Shard {
                 is_complete[index] = pull.is_done(owners);
             }
         }
+
+        // Queued slots take the place of the complete ones.
         let mut is_complete = is_complete.into_iter();
         slots.retain(|_| is_complete.next() == Some(false));
         self.pulls.slots = slots;
@@ -288,13 +326,16 @@ impl Shard {
         if self.pulls.len() < before {
             env.note(Counter::SlotsPulled);
         }
+
         // Start clearing now. Waiting for the next round each time would dominate the duration of a join.
         if self.pulls.clearing > clearing {
             self.clear_leftovers(env);
             has_progressed = true;
         }
+
         if has_progressed {
-            self.continue_pull(parts.len(), of.1, env);
+            let (_, shards) = of;
+            self.continue_pull(parts.len(), shards, env);
         }
         self.report_if_synced(env);
     }

@@ -53,22 +53,27 @@ impl Shard {
     /// Handles the anti-entropy timer: abandons unresponsive passes, resumes throttled ones, and begins a pass with the
     /// next peer.
     pub(crate) fn anti_entropy_tick(&mut self, env: &mut impl Env) {
+        // The peers have gone on during a pause, so earlier results no longer show that this node is caught up.
         if self.has_paused(env.uptime()) {
             self.anti_entropy.reset();
         }
         self.anti_entropy.last_tick = env.uptime();
+
         for pass in self.anti_entropy.passes.values_mut() {
             pass.silent_ticks += u32::from(pass.is_waiting());
             pass.credit = knob!(IDLE_EXCHANGES);
         }
-        let AntiEntropyState { passes, missing: lacked, .. } = &mut self.anti_entropy;
+
+        // A silent peer loses its last result too, since it may have taken writes that this node lacks.
+        let AntiEntropyState { passes, missing, .. } = &mut self.anti_entropy;
         passes.retain(|peer, pass| {
             let is_alive = !fires!(ABANDON_AFTER_TICKS, pass.silent_ticks >= ABANDON_AFTER_TICKS);
             if !is_alive {
-                lacked.remove(peer);
+                missing.remove(peer);
             }
             is_alive
         });
+
         let peers: Vec<NodeId> = self.anti_entropy.passes.keys().copied().collect();
         for peer in peers {
             self.resume_pass(peer, env);
@@ -97,12 +102,14 @@ impl Shard {
         {
             return;
         }
-        let AntiEntropyState { peers, passes_started: begun, passes, missing: lacked, .. } =
-            &self.anti_entropy;
-        let turn = usize::try_from(*begun).unwrap_or_default();
+
+        // The pass counter rotates the starting point, so that every peer gets its turn.
+        let AntiEntropyState { peers, passes_started, passes, missing, .. } = &self.anti_entropy;
+        let turn = usize::try_from(*passes_started).unwrap_or_default();
         let mut next = (0..peers.len()).map(|at| peers[(turn + at) % peers.len()]);
-        let is_next = |peer: &NodeId| !passes.contains_key(peer) && is_wanted(lacked.get(peer));
+        let is_next = |peer: &NodeId| !passes.contains_key(peer) && is_wanted(missing.get(peer));
         let Some(peer) = next.find(is_next) else { return };
+
         self.anti_entropy.passes_started += 1;
         let number = self.round_id(self.anti_entropy.passes_started);
         self.anti_entropy.passes.insert(peer, Pass::new(number));
@@ -113,15 +120,22 @@ impl Shard {
     pub(crate) fn advance_pass(&mut self, peer: NodeId, env: &mut impl Env) {
         let Some(mut pass) = self.anti_entropy.passes.remove(&peer) else { return };
         let is_clean = self.anti_entropy.missing.get(&peer) == Some(&0);
+
+        // The pass is complete once every shard of the peer has reported, and every slot that differed has been
+        // compared. Its count is a result only if it has skipped no slot.
         if pass.has_all_diffs && pass.slots.is_empty() {
             if !pass.has_deferred {
                 self.anti_entropy.missing.insert(peer, pass.missing);
             }
             // Move straight on to a peer that has no result yet, instead of waiting one tick for each.
-            self.begin_pass(|lacked| lacked.is_none(), env);
+            self.begin_pass(|missing| missing.is_none(), env);
             return;
         }
-        if !pass.slots.is_empty() && pass.requested.is_empty() && !(is_clean && pass.credit == 0) {
+
+        // One exchange is in flight at a time. If the last pass found nothing, the differences are probably writes in
+        // flight, and a pass that has used up its credit waits for the next tick.
+        let is_throttled = is_clean && pass.credit == 0;
+        if !pass.slots.is_empty() && pass.requested.is_empty() && !is_throttled {
             pass.credit = pass.credit.saturating_sub(1);
             self.send_ranges(peer, &mut pass, env);
         }
@@ -137,6 +151,8 @@ impl Shard {
         {
             let (versions, is_last) = self.store.versions(*slot, after.as_ref(), budget);
             budget -= versions.len();
+            // A range without an upper bound extends to the end of the slot, so the peer also returns the keys beyond
+            // our last one.
             let upto = versions.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
             pass.requested.insert(*slot);
             ranges.push(Range { slot: *slot, after: after.clone(), upto, versions });
@@ -144,6 +160,7 @@ impl Shard {
                 break;
             }
         }
+
         if ranges.iter().any(|range| range.upto.is_some()) || ranges.len() < pass.slots.len() {
             env.note(Counter::SyncPaged);
         }
@@ -172,6 +189,7 @@ impl Shard {
                 }
             })
             .collect();
+
         let answer = SlotsAnswer::Newer { pass, parts };
         self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
     }
@@ -181,12 +199,17 @@ impl Shard {
         if budget.is_exhausted() {
             return RangeDiff::nothing(range, false);
         }
+
         let Range { slot, after, upto, versions } = range;
         let theirs: BTreeMap<Key, Version> = versions.into_iter().collect();
+
         // Each local record either has an entry in `theirs` or consumes budget, which bounds how many need reading.
         let limit = theirs.len() + budget.records;
         let (ours, is_all) = self.store.versions(slot, after.as_ref(), limit);
         let is_in_range = |key: &Key| upto.as_ref().is_none_or(|upto| key <= upto);
+
+        // Collect the records that the peer lacks, or has in an older version. `reached` is the last key that has been
+        // dealt with, in case the budget ends first.
         let mut reached = after.clone();
         let mut records = Vec::new();
         let mut is_truncated = !is_all;
@@ -202,21 +225,26 @@ impl Shard {
                 }
                 let Some(record) = self.store.get(key) else { continue };
                 budget.take(record.bytes(key));
-                // Expiry is not journaled, so a restart can bring back a value whose tombstone the peer has purged. The peer
-                // gets the tombstone from a later pass.
+                // Expiry is not journaled, so a restart can bring back a value whose tombstone the peer has purged. The
+                // peer gets the tombstone from a later pass.
                 if !record.has_expired(now) {
                     records.push((key.clone(), record));
                 }
             }
             reached = Some(key.clone());
         }
+
+        // The response names the part of the range that was compared, and the peer resumes after it.
         let upto = if is_truncated { reached } else { upto };
         let is_compared =
             |key: &Key| !is_truncated || upto.as_ref().is_some_and(|upto| key <= upto);
+
         // Do not request records that one of our own passes is about to fetch.
         let mut passes = self.anti_entropy.passes.values();
         let is_being_fetched =
             passes.any(|pass| pass.is_fetching() && pass.slots.contains_key(&slot));
+
+        // Request the records that this replica lacks, or has in an older version.
         let lacks = |(key, version): &(&Key, &Version)| {
             !is_being_fetched
                 && is_compared(key)
@@ -225,6 +253,7 @@ impl Shard {
                 && !self.may_be_purged(slot, key, **version)
         };
         let want = theirs.iter().filter(lacks).map(|(key, _)| key.clone()).collect();
+
         let is_last = !is_truncated && upto.is_none();
         RangeDiff { slot, after, upto, is_last, records, want }
     }
@@ -238,20 +267,26 @@ impl Shard {
         parts: Vec<RangeDiff>,
         env: &mut impl Env,
     ) {
+        // A response to another pass is still merged, but leaves the current pass as it is.
         let pass = self.anti_entropy.passes.remove(&from);
         let (mut pass, other) = match pass {
             Some(pass) if pass.number == number => (Some(pass), None),
             other => (None, other),
         };
+
         let mut bytes_left = self.max_bytes_per_response();
         for RangeDiff { slot, after, upto, is_last, records, want } in parts {
             if !self.handles_slot(slot) || !self.shares(slot, from) {
                 continue;
             }
+
+            // The peer vouches for its records only if they answer the request that is in flight. A purge defers the
+            // slot, so that request was sent after any purge here, and the records may bypass the horizon.
             let cursor = pass.as_mut().and_then(|pass| pass.slots.get_mut(&slot));
             let is_awaited = cursor.is_some_and(|cursor| cursor.after == after);
             let (merged, lacked) = self.merge_synced(slot, records, is_awaited, env);
             let sent = self.send_records(from, (slot, &want), &mut bytes_left, env);
+
             // A duplicate response is merged, but does not advance the pass.
             let Some(pass) = pass.as_mut().filter(|_| is_awaited) else { continue };
             let Some(cursor) = pass.slots.get_mut(&slot) else { continue };
@@ -263,6 +298,8 @@ impl Shard {
             if is_last {
                 pass.slots.remove(&slot);
             }
+
+            // Missing records count at once, so that this node does not pass for caught up until the pass ends.
             if lacked > 0 {
                 self.anti_entropy.missing.insert(from, pass.missing);
             }
@@ -282,7 +319,8 @@ impl Shard {
     /// is joint.
     pub(crate) fn on_delta(
         &mut self,
-        (from, epoch): (NodeId, Epoch),
+        from: NodeId,
+        epoch: Epoch,
         slot: Slot,
         records: Vec<(Key, Record)>,
         env: &mut impl Env,
@@ -305,10 +343,12 @@ impl Shard {
         let mut merged = 0;
         let mut lacked = 0;
         for (key, record) in records {
+            // Without a replica that vouches for it, a record below the horizon may be one that was deleted.
             if !is_vouched_for && self.may_be_purged(slot, &key, record.version) {
                 env.note(Counter::TooLate);
                 continue;
             }
+
             // Ignore a key that does not hash to the slot that the message names.
             if slot_of(key.as_bytes(), self.ring.size()) == slot
                 && self.merge(slot, &key, &record, env)
@@ -354,6 +394,7 @@ impl Shard {
                 settled += usize::from(self.is_settled(record.version, env));
                 records.push((key.clone(), record));
             }
+
             if !records.is_empty() {
                 self.send(to, ShardBody::Delta { slot, records }, env);
                 messages += 1;

@@ -24,8 +24,8 @@ use crate::core::{
 type ShardIndex = (u16, u16);
 
 /// Returns whether a slot maps to a shard.
-fn belongs_to_shard(slot: Slot, (part, parts): ShardIndex) -> bool {
-    parts > 0 && slot.0 % parts == part
+fn belongs_to_shard(slot: Slot, (shard, shards): ShardIndex) -> bool {
+    shards > 0 && slot.0 % shards == shard
 }
 
 impl Shard {
@@ -45,8 +45,11 @@ impl Shard {
     /// Returns the group digests over the slots shared with a peer's shard.
     pub(crate) fn groups_shared(&self, peer: NodeId, theirs: ShardIndex) -> [u64; GROUPS] {
         let (shard, shards) = self.part();
+        let (their_shard, their_shards) = theirs;
+
+        // The store maintains the digests of all its slots. They serve if the peer's shard has each of those too.
         let covers_our_shard =
-            theirs.1 > 0 && shards % theirs.1 == 0 && shard % theirs.1 == theirs.0;
+            their_shards > 0 && shards % their_shards == 0 && shard % their_shards == their_shard;
         if covers_our_shard && self.shares_all(peer) {
             *self.store.groups()
         } else {
@@ -95,10 +98,12 @@ impl Shard {
         if self.is_catching_up(env) {
             return;
         }
+
         let digest = root_digest(&self.groups_shared(from, theirs));
         let (part, parts) = self.part();
         let answer = SlotsAnswer::Digest { pass, part, parts, digest };
-        self.send(from, ShardBody::SlotsAnswer { shard: theirs.0, answer }, env);
+        let (shard, _) = theirs;
+        self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
     }
 
     /// Handles the root digest of a peer's shard, and sends our group digests if it differs.
@@ -113,10 +118,13 @@ impl Shard {
         if !self.awaits_digests(from, pass, theirs) {
             return;
         }
+
+        // Equal roots end the comparison with this shard of the peer, which is the common case.
         let groups = self.groups_shared(from, theirs);
         if root_digest(&groups) == digest {
             return self.add_differing_slots(from, theirs, BTreeMap::new(), env);
         }
+
         let (part, parts) = theirs;
         let shards = self.config.shards;
         let request = SlotsRequest::Groups { shards, pass, part, parts, groups: groups.to_vec() };
@@ -135,16 +143,22 @@ impl Shard {
         if self.is_catching_up(env) {
             return;
         }
+
         let ours = (0u8..).zip(self.groups_shared(from, theirs));
         let differing = ours.filter(|(index, ours)| groups.get(usize::from(*index)) != Some(ours));
         let groups: Vec<u8> = differing.map(|(index, _)| index).collect();
+
+        // Empty slots are left out, and the peer takes an absent one for empty. The counts let it estimate how far
+        // behind it is.
         let slots = groups.iter().flat_map(|group| self.slots_shared(*group, from, theirs));
         let count = |slot: Slot| u32::try_from(self.store.count(slot)).unwrap_or(u32::MAX);
         let slots = slots.map(|slot| (slot, self.store.digest(slot), count(slot)));
         let slots = slots.filter(|(_, _, count)| *count > 0).collect();
+
         let (part, parts) = self.part();
         let answer = SlotsAnswer::Differ { pass, part, parts, groups, slots };
-        self.send(from, ShardBody::SlotsAnswer { shard: theirs.0, answer }, env);
+        let (shard, _) = theirs;
+        self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
     }
 
     /// Handles a peer shard's slot digests for the groups that differ.
@@ -153,12 +167,16 @@ impl Shard {
         from: NodeId,
         pass: u64,
         theirs: ShardIndex,
-        (groups, slots): (Vec<u8>, Vec<(Slot, u64, u32)>),
+        groups: Vec<u8>,
+        slots: Vec<(Slot, u64, u32)>,
         env: &mut impl Env,
     ) {
         if !self.awaits_digests(from, pass, theirs) {
             return;
         }
+
+        // Visit every shared slot of the groups, not just the listed ones: a slot that is empty at the peer differs
+        // too, if it has records here.
         let peer_slots: BTreeMap<Slot, (u64, u32)> =
             slots.into_iter().map(|(slot, digest, count)| (slot, (digest, count))).collect();
         let mut differing = BTreeMap::new();
@@ -166,11 +184,12 @@ impl Shard {
             for slot in self.slots_shared(group, from, theirs) {
                 let (digest, count) = peer_slots.get(&slot).copied().unwrap_or_default();
                 if digest != self.store.digest(slot) {
-                    let more = (count as usize).saturating_sub(self.store.count(slot)) as u64;
-                    differing.insert(slot, Cursor { after: None, surplus: more });
+                    let surplus = (count as usize).saturating_sub(self.store.count(slot)) as u64;
+                    differing.insert(slot, Cursor { after: None, surplus });
                 }
             }
         }
+
         if !differing.is_empty() {
             env.note(Counter::SlotDiffered);
         }
@@ -179,30 +198,36 @@ impl Shard {
 
     /// Returns whether a pass is waiting to learn which slots of a peer's shard differ.
     fn awaits_digests(&self, from: NodeId, number: u64, theirs: ShardIndex) -> bool {
-        let is_part = theirs.0 < theirs.1 && may_share(self.part(), theirs);
+        let (shard, shards) = theirs;
+        let is_relevant = shard < shards && may_share(self.part(), theirs);
+
         let pass = self.anti_entropy.passes.get(&from).filter(|pass| pass.number == number);
         let has_reported =
-            |pass: &Pass| pass.peer_shards == theirs.1 && pass.reported_shards.contains(&theirs.0);
-        is_part && pass.is_some_and(|pass| !has_reported(pass))
+            |pass: &Pass| pass.peer_shards == shards && pass.reported_shards.contains(&shard);
+        is_relevant && pass.is_some_and(|pass| !has_reported(pass))
     }
 
     /// Adds the differing slots of a peer's shard to the pass, and continues it.
     fn add_differing_slots(
         &mut self,
         from: NodeId,
-        (part, parts): ShardIndex,
+        (their_shard, their_shards): ShardIndex,
         slots: BTreeMap<Slot, Cursor>,
         env: &mut impl Env,
     ) {
-        let shards = self.config.shards;
         let Some(pass) = self.anti_entropy.passes.get_mut(&from) else { return };
-        if pass.peer_shards != parts {
-            pass.peer_shards = parts;
+
+        // If the peer has restarted with another number of shards, the earlier reports cover other slots.
+        if pass.peer_shards != their_shards {
+            pass.peer_shards = their_shards;
             pass.reported_shards.clear();
         }
-        pass.reported_shards.insert(part);
+
+        // Only the peer's shards that can share a slot with this one report.
+        let relevant_shards = their_shards / gcd(self.config.shards, their_shards);
+        pass.reported_shards.insert(their_shard);
         pass.silent_ticks = 0;
-        pass.has_all_diffs = pass.reported_shards.len() == usize::from(parts / gcd(shards, parts));
+        pass.has_all_diffs = pass.reported_shards.len() == usize::from(relevant_shards);
         pass.slots.extend(slots);
         self.advance_pass(from, env);
     }

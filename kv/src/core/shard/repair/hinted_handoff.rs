@@ -39,6 +39,9 @@ impl Shard {
         if self.config.max_hints == 0 || put.is_complete() {
             return;
         }
+
+        // While a replica is down, every put to it trails. At the limits, the oldest become hints without waiting for
+        // the timeout.
         let limit = self.config.max_in_flight.max(1);
         self.hints.trailing_bytes += put.bytes();
         let is_full = |hints: &Hints| {
@@ -50,6 +53,7 @@ impl Shard {
             self.hints.trailing_bytes -= oldest.bytes();
             self.hint(&oldest, env);
         }
+
         self.hints.trailing.insert(op, put);
         self.timeout.register(op, self.config.request_timeout, env);
     }
@@ -77,14 +81,15 @@ impl Shard {
             let Batches { attached, unanswered, bytes, .. } = shard.batches;
             attached - unanswered > shard.config.max_in_flight || bytes > knob!(MAX_TRAILING_BYTES)
         };
+
         while is_full(self)
             && let Some((first, batch)) = self.batches.all.first_key_value()
         {
+            // The oldest batch is dissolved: its answered writes become hints, and its other items go on alone.
             let first = *first;
             let answered = batch.attached & !batch.unanswered;
-            for request in
-                Vec::from_iter(indices(answered).map(|index| self.request_of(batch, index)))
-            {
+            let requests = indices(answered).map(|index| self.request_of(batch, index));
+            for request in Vec::from_iter(requests) {
                 if let Pending::Put(put) = request {
                     self.hint(&put, env);
                 }
@@ -111,6 +116,9 @@ impl Shard {
         if self.config.max_hints == 0 || self.is_hint_expired(version, env) {
             return;
         }
+
+        // If the store has this record or a newer one, the hint needs only the version. Otherwise it keeps the record,
+        // which may exist nowhere else.
         let held = self.store.version(put.key.as_bytes());
         let hint = if held.is_some_and(|held| held >= version) {
             // A leaving node hands over the slot, including this record, so no hint is needed.
@@ -121,6 +129,7 @@ impl Shard {
         } else {
             Hint::Kept(record.clone())
         };
+
         let me = self.config.node;
         for owner in acknowledged.missing().filter(|owner| *owner != me) {
             self.store_hint(owner, &put.key, &hint, env);
@@ -131,6 +140,7 @@ impl Shard {
     fn store_hint(&mut self, owner: NodeId, key: &Key, hint: &Hint, env: &mut impl Env) {
         let before = self.hints.get(owner, key).map(Hint::version);
         let is_full = self.hints.weight() >= self.config.max_hints;
+
         if is_full && self.hints.would_grow(owner, key, hint) {
             // No bookkeeping is needed: the slot's digests differ until the replica has the record.
             env.note(Counter::HintRefused);
@@ -181,6 +191,9 @@ impl Shard {
             return;
         };
         *pages -= 1;
+
+        // Every page starts at the first hint, because a hint stays until it is acknowledged. A lost page is thus sent
+        // again.
         let me = self.config.node;
         let mut finished = Vec::new();
         let mut batches = HintBatches::new();
@@ -189,6 +202,7 @@ impl Shard {
             if budget.is_exhausted() {
                 break;
             }
+
             if self.is_hint_expired(hint.version(), env) {
                 env.note(Counter::HintExpired);
                 finished.push(key.clone());
@@ -198,6 +212,7 @@ impl Shard {
                 finished.push(key.clone());
                 continue;
             };
+
             budget.take(record.bytes(key));
             if to.contains(&me) {
                 finished.push(key.clone());
@@ -206,14 +221,18 @@ impl Shard {
                 batches.entry(node).or_default().push((key.clone(), record.clone()));
             }
         }
+
+        // This node may have become a replica of a key, and then delivers the hint to its own store.
         for (key, record) in batches.remove(&me).into_iter().flatten() {
             env.note(Counter::HintRerouted);
             let slot = self.ring.slot_of(key.as_bytes());
             _ = self.store_write(slot, &key, &record, Timestamp(0), env);
         }
+
         for (node, records) in batches {
             self.send_slots_request(node, SlotsRequest::Hints { records }, env);
         }
+
         self.drop_hints(owner, finished, env);
     }
 
@@ -229,6 +248,8 @@ impl Shard {
             // Anti-entropy or the handover of the slot delivers the record.
             Hint::Held(_) => None,
             Hint::Kept(record) if goes_to_target => Some((record.clone(), vec![owner])),
+            // The target is not a replica any more, or this node is leaving. The record may exist nowhere else, so it
+            // goes to the new replicas.
             Hint::Kept(record) => {
                 let owners = self.ring.owners(self.ring.slot_of(key.as_bytes()));
                 let all: Vec<NodeId> = owners.members(owners.new_set()).collect();
@@ -272,6 +293,7 @@ impl Shard {
                     keys.push(key.clone());
                 }
             }
+
             for page in keys.chunks(self.config.short_page()) {
                 self.drop_hints(owner, page.to_vec(), env);
             }
@@ -281,7 +303,7 @@ impl Shard {
 
     fn drop_hints(&mut self, owner: NodeId, keys: Vec<Key>, env: &mut impl Env) {
         if !keys.is_empty() {
-            for key in keys.iter() {
+            for key in &keys {
                 self.hints.remove(owner, key);
             }
             env.persist(Entry::hints_dropped(owner, keys));
@@ -305,6 +327,7 @@ impl Shard {
                 versions.push((key, record.version));
             }
         }
+
         if !versions.is_empty() {
             let answer = SlotsAnswer::Taken { versions };
             self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
@@ -319,6 +342,8 @@ impl Shard {
         env: &mut impl Env,
     ) {
         for owner in self.hints.owners() {
+            // An acknowledgement of an older version does not complete a hint that was replaced in the meantime. A
+            // rerouted hint is complete once any replica has it.
             let is_delivered = |(key, version): &&(Key, Version)| {
                 self.hints.get(owner, key).is_some_and(|hint| hint.version() <= *version)
                     && (owner == from || !self.goes_to_target(owner, key))
@@ -331,6 +356,8 @@ impl Shard {
                 self.send_hints(owner, env);
             }
         }
+
+        // A leaving node may have been waiting only for these hints.
         self.report_if_synced(env);
     }
 

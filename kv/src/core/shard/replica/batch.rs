@@ -1,5 +1,5 @@
-//! The replica's side of a batch: it stores each record straight from the message, compares versions or returns records,
-//! and acknowledges them together.
+//! The replica's side of a batch: it stores each record straight from the message, compares versions or returns
+//! records, and acknowledges them together.
 
 use crate::core::{
     compat::{MessageTag, Payload},
@@ -14,11 +14,23 @@ use crate::core::{
     types::{NodeId, OpId, Slot},
 };
 
+/// An item of a peer's batch that concerns this shard.
+#[derive(Clone, Copy)]
+struct ReceivedItem<'a> {
+    /// The index of the message that carried it.
+    message: usize,
+    /// The operation id of its batch.
+    first: OpId,
+    slot: Slot,
+    item: BatchItem<'a>,
+}
+
 impl Shard {
-    /// Serves batches. One from another epoch is dropped; the coordinator detaches its items, and they are fenced one by
-    /// one.
+    /// Serves batches. One from another epoch is dropped; the coordinator detaches its items, and they are fenced one
+    /// by one.
     pub(crate) fn on_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
-        let mut items: Vec<(usize, OpId, Slot, BatchItem<'_>)> = Vec::new();
+        // Decode all messages first, so that the cache misses of their records overlap.
+        let mut items: Vec<ReceivedItem<'_>> = Vec::new();
         for (number, (_, message)) in messages.iter().enumerate() {
             let Payload::Batch(batch) = message.body.payload() else { continue };
             let Some((header, all)) = batch.decode() else { continue };
@@ -30,20 +42,28 @@ impl Shard {
                 });
                 continue;
             }
-            let all = all.map(|item| (number, header.first, self.ring.slot_of(item.key), item));
+
+            let all = all.map(|item| ReceivedItem {
+                message: number,
+                first: header.first,
+                slot: self.ring.slot_of(item.key),
+                item,
+            });
             // A peer with another number of shards sends items for several of ours.
-            items.extend(
-                all.filter(|(_, _, slot, _)| slot.0 % self.config.shards == self.config.shard),
-            );
+            items.extend(all.filter(|it| it.slot.0 % self.config.shards == self.config.shard));
         }
-        self.store.prefetch(items.iter().map(|(_, _, slot, item)| (*slot, item.key)));
+        self.store.prefetch(items.iter().map(|it| (it.slot, it.item.key)));
+
         let mut fetched = Vec::new();
-        for batch in items.chunk_by(|left, right| left.0 == right.0) {
-            let (number, first, _, item) = batch[0];
-            let from = messages[number].0;
+        for batch in items.chunk_by(|left, right| left.message == right.message) {
+            let ReceivedItem { message, first, item, .. } = batch[0];
+            let (from, _) = messages[message];
             let is_write = item.record().is_some();
             let mut ack = BatchAck { first, items: 0, is_write, horizon: Timestamp(0) };
-            for (_, _, slot, item) in batch {
+
+            // The common cases share one acknowledgement. Any other item is served as the request that it stands for,
+            // and gets a response of its own.
+            for ReceivedItem { slot, item, .. } in batch {
                 let is_owner = self.ring.owners(*slot).position(self.config.node).is_some();
                 let is_fetch = matches!(item.request, ItemRequest::Fetch);
                 if is_owner
@@ -57,6 +77,7 @@ impl Shard {
                     self.on_key_request(from, *slot, item.to_request(first), env);
                 }
             }
+
             if ack.items != 0 || !fetched.is_empty() {
                 self.send(from, Body::tagged_with(MessageTag::BatchAck, &ack, [&fetched[..]]), env);
                 fetched.clear();
@@ -82,10 +103,13 @@ impl Shard {
         ack: &mut BatchAck,
         env: &mut impl Env,
     ) -> bool {
+        // A write that loses needs a response of its own, because the coordinator may have to reissue it.
         let ItemRequest::Read(theirs) = item.request else {
             return ack.is_write
                 && item.record().is_some_and(|record| self.store_if_newest(slot, &record, env));
         };
+
+        // A read is acknowledged only if the versions are equal. Otherwise the coordinator needs the record.
         let ours = self.store.version_in(slot, item.key);
         if ours.is_none() {
             ack.horizon = ack.horizon.max(self.gc.horizon(slot));

@@ -55,8 +55,8 @@ impl Shard {
         }
     }
 
-    /// Expires one version of a key ahead of the sweep, if it is due. A replica must do so before it confirms the tombstone.
-    /// Otherwise a peer with a slower clock could purge that tombstone, and then read the value from here.
+    /// Expires one version of a key ahead of the sweep, if it is due. A replica must do so before it confirms the
+    /// tombstone. Otherwise a peer with a slower clock could purge that tombstone, and then read the value from here.
     pub(super) fn expire_now(&mut self, key: &Key, version: Version, env: &mut impl Env) {
         let Some(record) = self.store.get(key) else { return };
         if record.version == version && record.has_expired(env.now()) {
@@ -70,12 +70,14 @@ impl Shard {
         let mut budget = self.store.expiring().clamp(knob!(MIN_STEP_WORK), MAX_STEP_WORK);
         let before = self.expired;
         let mut is_complete = false;
+
         while budget > 0 && !is_complete {
             let expired_now;
             (expired_now, is_complete) = self.store.expire(knob!(BATCH), env.now());
             self.expired += expired_now;
             budget = budget.saturating_sub(knob!(BATCH) + expired_now * EXPIRY_COST);
         }
+
         if self.expired > before {
             env.note(Counter::Expired);
         }

@@ -28,6 +28,7 @@ impl Shard {
         if !self.owns(slot, env) {
             return;
         }
+
         let answer = match request {
             KeyRequest::Write { op, again, key, record, sure_upto } => {
                 match self.store_write(slot, &key, &record, sure_upto, env) {
@@ -58,6 +59,8 @@ impl Shard {
         verified_upto: Timestamp,
         env: &mut impl Env,
     ) -> Result<Option<Version>, TooLate> {
+        // The key is absent, and the record is old enough for a purged tombstone to have deleted it. Storing it could
+        // resurrect the value.
         if self.gc.horizon(slot) > verified_upto && self.may_be_purged(slot, key, record.version) {
             env.note(Counter::TooLate);
             // An absent key is equivalent to this tombstone, so a delete succeeds. But a previously acknowledged delete
@@ -70,6 +73,7 @@ impl Shard {
                 Err(TooLate)
             };
         }
+
         // A result that builds on the record does not count as newer, or the write would be reissued over it.
         let is_newer = |held: &Version| held.origin() > record.version;
         if self.merge(slot, key, record, env) {
@@ -103,6 +107,7 @@ impl Shard {
         record: &Record,
         env: &mut impl Env,
     ) -> bool {
+        // The clock stays ahead of every stored version, so that a write coordinated here outranks them.
         self.clock.observe(record.version.timestamp, env);
         let won = self.store.merge(slot, key.as_bytes(), record);
         if won {

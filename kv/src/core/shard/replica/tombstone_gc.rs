@@ -1,8 +1,9 @@
 //! Tombstone GC: purges a tombstone once every replica of its slot has it.
 //!
 //! Tombstones cannot be kept forever, but purging them by age alone lets a replica that missed the delete resurrect the
-//! value. So a tombstone older than `gc_grace` is purged by agreement, in two steps. The slot's first replica asks the
-//! others whether they hold the tombstone or something newer. If all do, it purges the tombstone and instructs them to.
+//! Tombstones cannot be kept forever, but purging them by age alone lets a replica that missed the delete resurrect the
+//! value. So a tombstone older than `gc_grace` is purged by agreement, in two steps. The slot's first replica queries
+//! whether the others hold the tombstone or something newer. If all do, it purges the tombstone and instructs them to.
 //! A replica that is down blocks GC of its slots for as long as it is down.
 //!
 //! The deleted value may still arrive, in a delayed message, from a former replica or from a backup. So a purge
@@ -56,6 +57,7 @@ impl Shard {
         if let Some(round) = &mut self.gc.round {
             round.waited += 1;
         }
+
         let is_abandoned =
             self.gc.round.as_ref().is_some_and(|round| self.should_abandon_round(round));
         let after = if fires!(ABANDON_AFTER_TICKS, is_abandoned) {
@@ -73,6 +75,7 @@ impl Shard {
         } else {
             self.gc_pass_interval()
         };
+
         env.set_timer(ShardTimer::Collect, after);
     }
 
@@ -99,21 +102,28 @@ impl Shard {
         Micros(self.config.gc_grace.0 / PASSES_PER_GRACE).max(self.config.sync_every)
     }
 
-    /// Asks the other replicas to confirm the next batch of tombstones. Returns false if the pass is over, or if GC
-    /// cannot run now.
+    /// Requests that the other replicas confirm the next batch of tombstones. Returns false if the pass is over, or if
+    /// GC cannot run now.
     fn begin_gc_round(&mut self, env: &mut impl Env) -> bool {
+        // On a joint ring, the old replicas vouch for the records that they send to new ones, which is sound only while
+        // nothing is purged. An untrusted clock cannot decide what is old enough.
         if self.ring.is_joint() || !self.is_clock_trusted(env) {
             return false;
         }
+
         let (slots, read) = self.next_gc_candidates(env.now());
         if slots.is_empty() {
             self.gc.effort = 0;
             return self.gc.next.is_some();
         }
+
+        // The round's id keeps a late response to an earlier round from confirming these tombstones.
         self.gc.rounds += 1;
         let number = self.round_id(self.gc.rounds);
         self.send_gc_queries(number, &slots, env);
         self.gc.round = Some(Round { number, slots, waited: 0, read, purged: 0 });
+
+        // A slot without other replicas needs no confirmation.
         self.purge_confirmed(env);
         true
     }
@@ -125,16 +135,21 @@ impl Shard {
         let mut slots = BTreeMap::new();
         let mut budget = size;
         let mut bytes = 0;
+
+        // Resume where the last round has stopped. `gc.next` stays empty if this round reaches the last slot.
         let (from, mut after) = self.gc.next.take().unwrap_or((Slot(0), None));
         for slot in self.store.slots_with_tombstones().into_iter().filter(|slot| *slot >= from) {
             if !self.drives_gc(slot) {
                 continue;
             }
+
             let after = after.take().filter(|_| slot == from);
             if budget == 0 || bytes >= knob!(MAX_ROUND_BYTES) {
                 self.gc.next = Some((slot, after));
                 break;
             }
+
+            // Every record that is read counts toward the budget, even if it is not a tombstone or not yet due.
             let (found, mut upto) = self.store.tombstones(slot, after.as_ref(), budget);
             budget -= self.store.count(slot).min(budget);
             let is_due =
@@ -151,6 +166,8 @@ impl Shard {
             if !tombstones.is_empty() {
                 slots.insert(slot, GcCandidates { tombstones, answered: Default::default() });
             }
+
+            // The slot has more records, so the next round continues in it.
             if upto.is_some() {
                 self.gc.next = Some((slot, upto));
                 break;
@@ -194,20 +211,27 @@ impl Shard {
     pub(crate) fn on_gc_query(
         &mut self,
         from: NodeId,
-        (shard, round): (u16, u64),
+        shard: u16,
+        round: u64,
         mut slots: Vec<SlotTombstones>,
         env: &mut impl Env,
     ) {
         slots.retain(|(slot, _)| self.shares_final(*slot, from));
+
+        // A confirmation promises that this replica never returns the value again. So a value that has expired must
+        // become its tombstone first.
         for (key, version) in slots.iter().flat_map(|(_, tombstones)| tombstones) {
             self.expire_now(key, *version, env);
         }
 
         let lacks = |slot: Slot, key: &Key, version: Version| match self.store.get(key) {
+            // An expired value and its tombstone have one version, and this replica's clock may be behind.
             Some(stored) if stored.version == version => !stored.is_gone(env.now()),
             Some(stored) => stored.version < version,
+            // An absent key counts as the tombstone only if the horizon already rejects the deleted value.
             None => !self.may_be_purged(slot, key, version),
         };
+
         let mut slots_with_purges = Vec::new();
         let slots: Vec<(Slot, Vec<Key>)> = slots
             .into_iter()
@@ -221,12 +245,14 @@ impl Shard {
                 (slot, lacking.map(|(key, _)| key).collect())
             })
             .collect();
+
         // Responses to earlier anti-entropy requests may contain values that those tombstones deleted.
         for pass in self.anti_entropy.passes.values_mut() {
-            for slot in slots_with_purges.iter() {
+            for slot in &slots_with_purges {
                 pass.defer(*slot);
             }
         }
+
         if !slots.is_empty() {
             let answer = SlotsAnswer::Held { round, slots };
             self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
@@ -249,6 +275,8 @@ impl Shard {
         let Some(round) = self.gc.round.as_mut().filter(|round| round.number == number) else {
             return;
         };
+
+        // One replica that lacks a tombstone may still hold the value, so that tombstone waits for a later pass.
         for (slot, lacks) in slots {
             let Some(candidates) = round.slots.get_mut(&slot) else { continue };
             let Some(at) = self.ring.owners(slot).position(from) else { continue };
@@ -259,6 +287,7 @@ impl Shard {
             }
             candidates.answered.insert(at);
         }
+
         self.purge_confirmed(env);
         if self.has_gc_backlog() {
             self.begin_gc_round(env);
@@ -270,11 +299,15 @@ impl Shard {
     fn purge_confirmed(&mut self, env: &mut impl Env) {
         let Some(mut round) = self.gc.round.take() else { return };
         let mut per_owner: BTreeMap<NodeId, Vec<SlotTombstones>> = BTreeMap::new();
+
+        // A majority is not enough: any replica without the tombstone could bring the value back. This node is the one
+        // that has not responded.
         let is_confirmed = |slot: &Slot, candidates: &mut GcCandidates| {
             candidates.answered.len() + 1 >= self.ring.owners(*slot).all().len()
         };
         let confirmed: Vec<(Slot, GcCandidates)> =
             round.slots.extract_if(.., is_confirmed).collect();
+
         for (slot, GcCandidates { tombstones, .. }) in confirmed {
             if tombstones.is_empty() {
                 continue;
@@ -285,9 +318,13 @@ impl Shard {
             self.purge_tombstones(slot, &tombstones, env);
             round.purged += tombstones.len();
         }
+
+        // A lost purge request is harmless. That replica keeps its tombstones, and the horizon here stands for them.
         for (owner, slots) in per_owner {
             self.send_slots_request(owner, SlotsRequest::Collect { slots }, env);
         }
+
+        // At the end of the round, its yield decides the size of the next.
         if !round.slots.is_empty() {
             self.gc.round = Some(round);
         } else if round.purged * BACKLOG_RATIO < round.read {
@@ -320,6 +357,8 @@ impl Shard {
         let Some(last) = purgeable.iter().map(|(_, version)| version.timestamp).max() else {
             return;
         };
+
+        // The horizon rises to the newest of these tombstones, and from then on stands for all of them.
         let keys: Vec<Key> = purgeable.into_iter().map(|(key, _)| key.clone()).collect();
         env.note(Counter::TombstonesCollected);
         self.purge_up_to(slot, last, keys, env);
@@ -350,10 +389,12 @@ impl Shard {
             self.store.remove(slot, key.as_bytes());
         }
         self.gc.raise_horizon(slot, horizon);
+
         // Responses to earlier anti-entropy requests may contain values that the tombstones deleted.
         for pass in self.anti_entropy.passes.values_mut() {
             pass.defer(slot);
         }
+
         let journaled_horizon = if is_last {
             self.gc.unfinished.remove(&slot);
             self.gc.horizon(slot)

@@ -135,6 +135,8 @@ impl Pass {
 
 /// Returns whether two shards, each given as its index and its node's shard count, can have a slot in common.
 pub(crate) fn may_share((shard, shards): (u16, u16), (other, others): (u16, u16)) -> bool {
+    // A slot maps to the shard `slot % shards`. By the Chinese remainder theorem, some number has both remainders
+    // exactly if they agree modulo the greatest common divisor.
     let common = gcd(shards, others);
     common > 0 && shard % common == other % common
 }

@@ -74,13 +74,17 @@ impl Batch {
         if self.is_write || self.attached >> index & 1 == 0 {
             return false;
         }
+
         let item = &mut self.items[index];
+        // The first response is the reference with which the later ones must agree.
         let (version, horizon) = fetched.summary();
         if std::mem::take(&mut item.needs_record) {
             item.record = fetched.record();
             item.horizon = horizon;
             self.bytes += item.record.as_ref().map_or(0, |record| record.bytes(&item.key));
         }
+
+        // Empty responses agree only if their horizons do, because a read resolves an absent record by its horizon.
         item.record.as_ref().map(|record| record.version) == version && item.horizon == horizon
     }
 }
@@ -103,6 +107,8 @@ pub(crate) struct Batches {
 impl Batches {
     /// Returns the batch to which an operation is attached, and its index there.
     pub(crate) fn find(&self, op: OpId) -> Option<(OpId, usize)> {
+        // The items of a batch have consecutive operation ids, so only the last batch that starts at or before `op` can
+        // hold it.
         let (first, batch) =
             self.all.range(..=op).next_back().filter(|(first, _)| first.shard == op.shard)?;
         let index = usize::try_from(op.sequence - first.sequence)
@@ -114,10 +120,12 @@ impl Batches {
     /// Takes items out of a batch, and drops the batch if none is left.
     pub(crate) fn release(&mut self, first: OpId, items: u64) {
         let Some(batch) = self.all.get_mut(&first) else { return };
+
         self.attached -= (batch.attached & items).count_ones() as usize;
         self.unanswered -= (batch.unanswered & items).count_ones() as usize;
         batch.attached &= !items;
         batch.unanswered &= !items;
+
         if batch.attached == 0 {
             self.bytes -= batch.bytes;
             self.all.remove(&first);

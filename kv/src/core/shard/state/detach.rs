@@ -1,5 +1,5 @@
-//! Detaching: a batch covers only the common case, in which every replica stores the records or agrees. For anything else an
-//! item becomes the put or get that it would have been on its own, under the same operation id.
+//! Detaching: a batch covers only the common case, in which every replica stores the records or agrees. For anything
+//! else an item becomes the put or get that it would have been on its own, under the same operation id.
 
 use super::{
     Pending, Shard,
@@ -44,6 +44,7 @@ impl Shard {
             let op = first.plus(index);
             let is_answered = batch.unanswered >> index & 1 == 0;
             match self.request_of(batch, index) {
+                // An answered write waits only for its remaining acknowledgements, and may become a hint.
                 Pending::Put(put) if is_answered => {
                     self.hints.trailing_bytes += put.bytes();
                     self.hints.trailing.insert(op, put);
@@ -51,6 +52,7 @@ impl Shard {
                 pending => drop(self.pending.insert(op, pending)),
             }
         }
+
         self.batches.release(first, items);
     }
 
@@ -60,6 +62,9 @@ impl Shard {
             batch.items[index].clone();
         let level = batch.level;
         let hedges = batch.hedges;
+
+        // Replay the acknowledgements into a tally. This node responded first if it is a replica, and otherwise the
+        // tally ignores it.
         let peers = batch
             .shares
             .iter()
@@ -68,12 +73,16 @@ impl Shard {
         let mut tally = Tally::new(self.ring.owners(slot).clone());
         let responders: Vec<_> =
             [self.config.node].into_iter().chain(peers).filter(|node| tally.count(*node)).collect();
+
         if let Some(record) = record.clone().filter(|_| batch.is_write) {
             let attempt =
                 if is_restore { Attempt::Restored(NodeSet::default()) } else { Attempt::First };
             let phase = PutPhase::Writing { record, acknowledged: tally, attempt };
             return Pending::Put(Put { request, key, slot, level, phase, hedges });
         }
+
+        // A replica acknowledges a read only if it agrees with the first response, so each counts as having returned
+        // that record.
         let answers = responders
             .into_iter()
             .map(|from| ReadResponse { from, record: record.clone(), horizon })

@@ -19,8 +19,8 @@ impl Shard {
         Micros(after.min(self.config.request_timeout.0 / 3))
     }
 
-    /// Returns how many of a request's hedge ticks count, given the peers that it waits for. The timer follows the nearest
-    /// peers, so a request to a distant zone skips its first ticks.
+    /// Returns how many of a request's hedge ticks count, given the peers that it waits for. The timer follows the
+    /// nearest peers, so a request to a distant zone skips its first ticks.
     #[inline]
     pub(in crate::core::shard) fn overdue_ticks(
         &self,
@@ -31,6 +31,7 @@ impl Shard {
         if round_trip == 0 {
             return ticks;
         }
+
         let tick = self.hedge_after().0.max(1);
         let skipped = self.hedge_delay(round_trip).0.saturating_sub(tick) / tick;
         ticks.saturating_sub(u32::try_from(skipped).unwrap_or(u32::MAX))
@@ -47,13 +48,16 @@ impl Shard {
         /// The assumed throughput of a shared link.
         const BYTES_PER_MICRO: u64 = 10;
         let after = self.hedge_after().0.max(1);
+
         // The measured round trip includes no fsync, while the configured default allows for both.
         let fsync_allowance =
             if is_write { self.config.hedge_after.0.saturating_sub(after) } else { 0 };
         let transit_ticks = (bytes as u64 / BYTES_PER_MICRO + fsync_allowance) / after;
         let overdue_ticks = u64::from(nth).saturating_sub(transit_ticks);
+
         // A large payload backs off in units of its own transfer time.
         let unit = 1 + bytes as u64 / BYTES_PER_MICRO / after;
+        // Resend at the start of the units 1, 2, 4, 8 and so on.
         let units = overdue_ticks.checked_sub(1).filter(|ticks| ticks.is_multiple_of(unit));
         units.is_some_and(|ticks| (ticks / unit + 1).is_power_of_two())
     }

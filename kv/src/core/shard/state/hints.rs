@@ -100,6 +100,7 @@ impl Hints {
             count += hints.len();
             held += hints.iter().map(|(key, hint)| bytes(key, hint)).sum::<usize>();
         }
+
         assert_eq!(self.count, count, "the hint count is wrong");
         assert_eq!(self.bytes, held, "the hint byte count is wrong");
         assert!(self.is_armed || self.is_empty(), "hints are waiting without a timer");

@@ -56,7 +56,7 @@ impl Pending {
         match self {
             Self::Put(put) => put.request,
             Self::Get(get) => get.request,
-            Self::Scan(list) => list.request,
+            Self::Scan(scan) => scan.request,
         }
     }
 
@@ -414,11 +414,13 @@ impl Shard {
     pub fn check_requests(&self) {
         assert!(self.in_flight() <= self.config.max_in_flight, "too many requests in flight");
         self.assert_state_bounds();
+
         if let Some((last, _)) = self.pending.last_key_value() {
             assert!(*last < self.next_op, "a pending operation id was never issued");
             assert!(self.timeout.before.is_some(), "a pending request has no timeout timer");
             assert!(self.hedge.before.is_some(), "a pending request has no hedge timer");
         }
+
         assert!(
             self.hints.trailing.is_empty() || self.timeout.before.is_some(),
             "a trailing put has no timeout timer"
@@ -432,6 +434,7 @@ impl Shard {
                 || self.hedge.before.is_some(),
             "a batch has no hedge timer"
         );
+
         self.hints.check(self.config.node);
     }
 }

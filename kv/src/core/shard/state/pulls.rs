@@ -79,9 +79,11 @@ impl Pulls {
 
     /// Activates queued slots as active ones complete. A ring change may queue thousands.
     pub(crate) fn activate_queued(&mut self, ring: &Ring, config: &ShardConfig) {
+        // A slot that is being cleared sends no request, so it does not count toward the limit.
         let open = self.slots.len() - self.clearing;
         let capacity = config.bounds.slots_pulled.saturating_sub(open).min(self.queued);
         self.slots.reserve(capacity);
+
         for (slot, done) in slots_to_pull(ring, config, self.next).take(capacity) {
             self.next = slot.0.saturating_add(config.shards);
             self.queued -= 1;
@@ -93,6 +95,7 @@ impl Pulls {
     /// other shards respond separately.
     pub(crate) fn on_response(&mut self, ring: &Ring, from: NodeId, (shard, shards): (u16, u16)) {
         self.requested.remove(&from);
+
         let mut position = memoize_by_owners(ring, |owners| owners.position(from));
         for (slot, pull) in &mut self.slots {
             if let Some(at) = position(*slot)
@@ -123,7 +126,8 @@ impl Pulls {
 #[inline]
 pub(crate) fn index_of(slot: Slot, slots: &[(Slot, Pull)], guess: usize) -> Option<usize> {
     const NEAR: usize = 8;
-    let near = (guess..slots.len()).take(knob!(NEAR)).find(|at| slots[*at].0 == slot);
+    let is_at = |at: &usize| matches!(slots[*at], (other, _) if other == slot);
+    let near = (guess..slots.len()).take(knob!(NEAR)).find(is_at);
     near.or_else(|| slots.binary_search_by_key(&slot, |(slot, _)| *slot).ok())
 }
 
@@ -137,9 +141,23 @@ pub(crate) fn memoize_by_owners<T: Copy>(
         let owners = ring.owners(slot);
         match last {
             Some((same, result)) if Arc::ptr_eq(same, owners) => result,
-            _ => last.insert((owners, compute(owners))).1,
+            _ => {
+                let result = compute(owners);
+                last = Some((owners, result));
+                result
+            }
         }
     }
+}
+
+/// A result of [`memoize_by_progress`], with the arguments for which it holds.
+#[derive(Clone, Copy)]
+struct Memo {
+    owners: *const Owners,
+    first_source: usize,
+    done: NodeSet,
+    requested: NodeSet,
+    result: NodeSet,
 }
 
 /// Memoizes a function of a slot's replicas, its first source, and its pull's `done` and `requested` sets. Neighboring
@@ -149,21 +167,27 @@ pub(crate) fn memoize_by_progress(
     mut compute: impl FnMut(Slot, &Owners, &Pull) -> NodeSet,
 ) -> impl FnMut(Slot, &Pull) -> NodeSet {
     const TURNS: usize = 8;
-    let mut cache = [None; TURNS];
+    let mut memos: [Option<Memo>; TURNS] = [None; TURNS];
     let mut count = memoize_by_owners(ring, |owners| owners.old().len());
+
     move |slot, pull| {
+        // The first source rotates from slot to slot, so a single memo would always miss.
         let owners = ring.owners(slot);
         let first_source = first_source(slot, count(slot));
-        let cache = &mut cache[first_source % TURNS];
-        let this = (Arc::as_ptr(owners), first_source);
-        match cache {
-            Some((that, done, requested, result))
-                if *that == this && *done == pull.done && *requested == pull.requested =>
-            {
-                *result
-            }
-            _ => cache.insert((this, pull.done, pull.requested, compute(slot, owners, pull))).3,
+        let memo = &mut memos[first_source % TURNS];
+        if let Some(memo) = memo
+            && memo.owners == Arc::as_ptr(owners)
+            && memo.first_source == first_source
+            && memo.done == pull.done
+            && memo.requested == pull.requested
+        {
+            return memo.result;
         }
+
+        let result = compute(slot, owners, pull);
+        let Pull { done, requested, .. } = *pull;
+        *memo = Some(Memo { owners: Arc::as_ptr(owners), first_source, done, requested, result });
+        result
     }
 }
 
@@ -192,6 +216,7 @@ impl Pull {
         if !owners.pulls(node) {
             return None;
         }
+
         // An old replica counts as one of its own sources.
         let own = owners.position(node).filter(|at| owners.old().contains(*at));
         let pull = Self { done: own.into_iter().collect(), ..Self::default() };
@@ -214,6 +239,7 @@ impl Pull {
         limit: usize,
     ) -> NodeSet {
         let missing = (owners.pull_quorum() - self.done.and(owners.old()).len()).min(limit);
+
         // The old replicas come first in the replica list.
         let old = owners.old().len();
         let mut at = first_source(slot, old);
@@ -227,6 +253,7 @@ impl Pull {
             }
             at = if at + 1 == old { 0 } else { at + 1 };
         }
+
         // A silent replica may still respond, so it is requested along with its substitutes.
         if count < missing { owners.old().without(self.done) } else { sources }
     }

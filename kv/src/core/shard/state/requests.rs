@@ -96,10 +96,16 @@ impl Put {
     pub(crate) fn acknowledge(&mut self, from: NodeId, again: bool, newer: bool) -> bool {
         let may_reissue = self.may_reissue();
         let PutPhase::Writing { acknowledged, attempt, .. } = &mut self.phase else { return false };
-        // A restore has one version, so the acknowledgement of its item in a batch counts too.
+
+        // `again` names the attempt. A late acknowledgement of the first version does not show that the replica has the
+        // second, so it must not count. A restore has one version, so the acknowledgement of its item in a batch counts
+        // too.
         if again != attempt.is_last() && !matches!(attempt, Attempt::Restored(_)) {
             return false;
         }
+
+        // A newer version only marks the put. The reissue waits until the level is met, so that it outranks what any of
+        // the counted replicas has reported.
         acknowledged.count(from);
         if newer && may_reissue && *attempt == Attempt::First {
             *attempt = Attempt::Superseded;
@@ -128,11 +134,14 @@ impl Put {
         else {
             return true;
         };
+
         if let Some(at) = acknowledged.owners().position(by)
             && acknowledged.owners().old().contains(at)
         {
             rejected_by.insert(at);
         }
+
+        // The restore can still succeed if the replicas that have not rejected it would meet the level.
         let mut best_case = acknowledged.clone();
         for (at, owner) in acknowledged.owners().all().iter().enumerate() {
             if !rejected_by.contains(at) {

@@ -23,6 +23,7 @@ pub(crate) fn newest(responses: impl Iterator<Item = ReplicaResponse> + Clone) -
     let valid_version = |response: &ReplicaResponse| {
         response.version.filter(|version| response.is_old || version.timestamp > horizon)
     };
+
     let versions = responses
         .enumerate()
         .filter_map(|(index, response)| Some((valid_version(&response)?, index)));

@@ -1,7 +1,7 @@
 //! Round-trip times to each peer, and from them the distance of each zone.
 //!
-//! A peer that answers late may be distant, and then a hedge only costs traffic, or slow, and then a hedge helps. The nearest
-//! member of its zone distinguishes the two cases.
+//! A peer that answers late may be distant, and then a hedge only costs traffic, or slow, and then a hedge helps. The
+//! nearest member of its zone distinguishes the two cases.
 
 use crate::core::{node_map::NodeMap, ring::Ring, types::NodeId};
 
@@ -22,6 +22,7 @@ impl RoundTrips {
         if !ring.has_zones() {
             return;
         }
+
         let mut samples = self.samples.get(peer).unwrap_or([micros; SAMPLES]);
         samples.rotate_right(1);
         samples[0] = micros;

@@ -15,6 +15,15 @@ use crate::core::{
     types::{Key, NodeId, RequestId, Slot},
 };
 
+/// A client's request for one page of a slot. It stays the same in every round of the scan.
+#[derive(Clone, Copy)]
+pub(crate) struct ScanTarget {
+    pub(crate) request: RequestId,
+    pub(crate) slot: Slot,
+    /// The hash position at which the scan starts.
+    pub(crate) from: u32,
+}
+
 /// A scan in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Scan {
@@ -64,11 +73,16 @@ impl Scan {
         Self { request, slot, from, answered, responses, verified_upto, next: None, hedges: 0 }
     }
 
+    pub(crate) fn target(&self) -> ScanTarget {
+        ScanTarget { request: self.request, slot: self.slot, from: self.from }
+    }
+
     /// Adds a replica's response, unless it is a duplicate.
     pub(crate) fn add_response(&mut self, from: NodeId, listed: Listed) {
         if !self.answered.count(from) {
             return;
         }
+
         let keys = listed.keys.into_iter();
         let keys = keys.map(|(key, version, is_live)| (key, (version, is_live))).collect();
         let is_old = self.answered.owners().is_old(from);
@@ -82,9 +96,13 @@ impl Scan {
         if !self.answered.meets(Level::Quorum) {
             return None;
         }
+
         let is_known =
             |key: &&Key| self.next.is_none_or(|next| scan_position(key.as_bytes()) < next);
         let keys = self.responses.iter().flat_map(|response| response.keys.keys()).filter(is_known);
+
+        // Resolve each key as a read would. A value that a purged tombstone may have deleted makes the entire page
+        // suspect, unless an earlier round has verified its timestamp.
         let mut live = Vec::new();
         let mut recheck_horizon = None;
         for key in keys.collect::<BTreeSet<&Key>>() {
@@ -94,10 +112,11 @@ impl Scan {
                 recheck_horizon.max(upto.filter(|_| version.timestamp > self.verified_upto));
             live.push(key.clone());
         }
-        Some(
-            recheck_horizon
-                .map_or(Outcome::Reply(Reply::Listed(live, self.next)), Outcome::Recheck),
-        )
+
+        Some(match recheck_horizon {
+            Some(horizon) => Outcome::Recheck(horizon),
+            None => Outcome::Reply(Reply::Listed(live, self.next)),
+        })
     }
 
     /// Returns a key's newest version if it is live. Replicas' clocks may disagree on whether a value has expired; it

@@ -20,8 +20,10 @@ fn latest_join_request_from_an_address_wins() {
     for instance in [9, 7] {
         world.nodes[0].request_change(join("x:1", instance));
     }
+
     world.step(1, TopologyInput::Gone(BTreeSet::new()));
     world.settle(&[1, 2, 3]);
+
     assert_eq!(
         instances(world.nodes[0].ring(), "x:1"),
         [7],
@@ -33,6 +35,7 @@ fn latest_join_request_from_an_address_wins() {
 fn decided_ring_is_sent_to_the_joiner() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(join("x:1", 9)));
+
     let mut recipients = BTreeSet::new();
     while !world.in_flight.is_empty() {
         let (from, to, message) = world.in_flight.remove(0);
@@ -43,6 +46,7 @@ fn decided_ring_is_sent_to_the_joiner() {
             world.step(to.0, TopologyInput::Message(from, message));
         }
     }
+
     assert_eq!(recipients, [2, 3, 4].into());
 }
 
@@ -52,6 +56,7 @@ fn restarted_joiner_replaces_itself_in_joint_ring() {
     world.step(1, TopologyInput::Change(join("x:1", 9)));
     world.settle(&[1, 2, 3]);
     assert!(world.nodes[0].ring().is_joint());
+
     world.step(2, TopologyInput::Change(join("x:1", 7)));
     world.settle(&[1, 2, 3]);
     for _ in 0..10 {
@@ -62,6 +67,7 @@ fn restarted_joiner_replaces_itself_in_joint_ring() {
             }
         }
     }
+
     assert_eq!(instances(world.nodes[0].ring(), "x:1"), [7]);
 }
 
@@ -70,9 +76,11 @@ fn stale_join_request_does_not_displace_current_joiner() {
     let mut world = World::new(3, &ring(3, 2));
     // n2 holds the request of an earlier process, which has died.
     world.nodes[1].request_change(join("x:1", 9));
+
     world.step(1, TopologyInput::Change(join("x:1", 7)));
     world.settle(&[1, 2, 3]);
     assert_eq!(instances(world.nodes[1].ring(), "x:1"), [7]);
+
     world.step(2, TopologyInput::Gone(BTreeSet::new()));
     world.settle(&[1, 2, 3]);
     assert_eq!(instances(world.nodes[1].ring(), "x:1"), [7]);
@@ -84,7 +92,9 @@ fn pending_join_limit_does_not_block_operator_changes() {
     for n in 0..200 {
         topology.request_change(join(&format!("x{n}:1"), n + 1));
     }
+
     assert_eq!(topology.pending.len(), MAX_PENDING_JOINS);
+
     topology.request_change(Change::Leave(NodeId(2)));
     assert!(topology.pending.contains_key(&Change::Leave(NodeId(2))));
 }
@@ -96,11 +106,13 @@ fn pending_join_limit_exempts_one_replacement_per_member() {
     for n in 100..300 {
         topology.request_change(join(&format!("x{n}:1"), n));
     }
+
     // A restarted joiner, and an active member that lost its disk.
     for replacement in [join("node4:1", 5), join("node2:1", 6)] {
         topology.request_change(replacement.clone());
         assert!(topology.pending.contains_key(&replacement));
     }
+
     let alias = Joiner { replaces: [NodeId(4)].into(), ..Joiner::new("alias:1", 7) };
     topology.request_change(Change::Join(alias));
     assert_eq!(topology.pending.len(), MAX_PENDING_JOINS + 2);
@@ -121,10 +133,13 @@ fn eviction_does_not_count_joiner_as_replacement() {
     world.step(1, TopologyInput::Change(join("x:1", 9)));
     world.settle(&[1, 2, 3]);
     assert!(world.nodes[0].ring().is_joint());
+
     world.step(1, TopologyInput::Gone([NodeId(3)].into()));
     assert!(world.nodes[0].evictions().is_empty());
+
     world.step(1, TopologyInput::Gone([NodeId(4)].into()));
     assert_eq!(world.nodes[0].evictions(), [Change::Evict(NodeId(4))].into());
+
     // The same holds if both are down at once.
     world.step(1, TopologyInput::Gone([NodeId(3), NodeId(4)].into()));
     assert_eq!(world.nodes[0].evictions(), [Change::Evict(NodeId(4))].into());
@@ -146,8 +161,10 @@ fn proposer_admits_one_of_several_joiners_at_replication_three() {
     for n in 1..=3 {
         world.nodes[0].request_change(join(&format!("x{n}:1"), n));
     }
+
     world.step(1, TopologyInput::Gone(BTreeSet::new()));
     world.settle(&[1, 2, 3]);
+
     assert_eq!(world.nodes[2].ring().members().len(), 4);
 }
 
@@ -155,10 +172,13 @@ fn proposer_admits_one_of_several_joiners_at_replication_three() {
 fn joiner_that_withdraws_is_dropped_and_the_leave_goes_on() {
     let joint = after(&ring(4, 3), &[join("x:1", 9), Change::Leave(NodeId(4))]);
     let mut world = World::new(5, &joint);
+
     world.step(1, TopologyInput::Withdraw(join("x:1", 9)));
     assert!(world.in_flight.is_empty(), "only the joiner itself withdraws");
+
     world.step(5, TopologyInput::Withdraw(join("x:1", 9)));
     world.settle(&[1, 2, 3, 4, 5]);
+
     let ring = world.nodes[0].ring();
     assert!(ring.is_join_cancelled(9));
     assert!(joint.may_be_followed_by(ring));

@@ -114,6 +114,7 @@ impl World {
             self.armed[at].remove(timer);
         }
         self.nodes[at].handle(input, &mut effects);
+
         for timer in effects.timers {
             assert!(self.armed[at].insert(timer), "{timer:?} is armed twice");
         }
@@ -172,6 +173,7 @@ fn sender_with_older_epoch_is_sent_current_ring() {
     {
         assert!(!body.has_ring());
         let mut world = World::new(3, &next);
+
         world.step(1, TopologyInput::Message(NodeId(2), Message { epoch: first.epoch(), body }));
         let [(_, NodeId(2), reply)] = &world.in_flight[..] else { panic!("{:?}", world.in_flight) };
         assert!(reply.body.has_ring());
@@ -204,7 +206,9 @@ fn proposer_without_majority_retries_later() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
     world.settle(&[1]);
+
     assert_eq!(world.epoch(1), 1);
+
     world.fire(1, TopologyTimer::Propose);
     world.settle(&[1, 3]);
     assert_eq!((world.epoch(1), world.epoch(3)), (2, 2));
@@ -218,15 +222,18 @@ fn departed_node_is_released_once_majority_has_its_ring() {
     let joint = after(&first, &[Change::Leave(NodeId(3))]);
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     let mut world = World::new(3, &joint);
+
     world.step(3, TopologyInput::Install(last));
     world.in_flight.clear();
     assert!(!world.nodes[2].is_member());
     assert!(!world.nodes[2].is_released());
+
     for _ in 0..3 {
         world.fire(3, TopologyTimer::Report);
         world.settle(&[1, 3]);
     }
     assert!(!world.nodes[2].is_released(), "one of two is not a majority");
+
     for _ in 0..2 {
         world.fire(3, TopologyTimer::Report);
         world.settle(&[1, 2, 3]);
@@ -239,13 +246,16 @@ fn departed_node_is_released_once_majority_has_its_ring() {
 fn accepted_ring_is_decided_after_its_proposer_dies() {
     let mut world = World::new(3, &ring(3, 1));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+
     // n2 promises and accepts the ring, but its `Accepted` never reaches n1.
     for (from, to) in [(1, 2), (2, 1), (1, 2)] {
         world.deliver(from, to);
     }
     world.in_flight.clear();
+
     world.step(3, TopologyInput::Change(Change::Leave(NodeId(2))));
     world.settle(&[2, 3]);
+
     let ring = world.nodes[2].ring();
     let leaves = ring.members().iter().filter(|(_, member)| !member.state.is_new());
     assert_eq!((ring.epoch(), leaves.map(|(id, _)| id.0).collect()), (Epoch(2), vec![3]));
@@ -258,9 +268,11 @@ fn ring_is_fetched_from_most_recent_sender() {
     let joint = after(&first, &[Change::Leave(NodeId(2))]);
     let mut world = World::new(3, &first);
     world.step(3, TopologyInput::Install(joint));
+
     world.step(1, TopologyInput::Seen(NodeId(2), Epoch(2)));
     world.settle(&[1, 3]);
     assert_eq!(world.epoch(1), 1);
+
     world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
     world.fire(1, TopologyTimer::Fetch);
     world.settle(&[1, 3]);
@@ -272,14 +284,17 @@ fn ring_is_fetched_from_most_recent_sender() {
 fn proposer_skips_a_turn_after_hearing_a_rival() {
     let mut world = World::new(3, &ring(3, 2));
     world.step(1, TopologyInput::Change(Change::Leave(NodeId(3))));
+
     // n2 promises, and receives nothing more.
     let prepare = world.in_flight.iter().position(|(_, to, _)| *to == NodeId(2)).unwrap();
     let (from, to, message) = world.in_flight.remove(prepare);
     world.step(to.0, TopologyInput::Message(from, message));
     world.step(2, TopologyInput::Change(Change::Leave(NodeId(3))));
     world.in_flight.clear();
+
     world.fire(2, TopologyTimer::Propose);
     assert!(world.in_flight.is_empty(), "n2 heard n1 propose after its timer was armed");
+
     world.fire(2, TopologyTimer::Propose);
     assert!(!world.in_flight.is_empty());
 }
@@ -290,10 +305,12 @@ fn cancel_applies_only_to_its_epoch() {
     let first = ring(3, 1);
     let joint = after(&first, &[Change::Evict(NodeId(3))]);
     let mut world = World::new(2, &joint);
+
     world.step(1, TopologyInput::Change(Change::Cancel(Epoch(2))));
     world.settle(&[1, 2]);
     assert_eq!((world.epoch(1), world.nodes[0].ring().is_joint()), (3, false));
     assert_eq!(*world.nodes[0].ring().members(), *first.members());
+
     world.step(1, TopologyInput::Change(Change::Evict(NodeId(3))));
     world.step(1, TopologyInput::Change(Change::Cancel(Epoch(2))));
     world.settle(&[1, 2]);
@@ -317,12 +334,14 @@ fn joiner_removed_in_same_proposal_is_omitted() {
     let join = |instance| Change::Join(Joiner::new("node4:1", instance));
     let both: BTreeSet<Change> = [join(1), join(2)].into();
     let joint = first.after(&both, false).unwrap();
+
     let joining = |ring: &Ring| {
         let all = ring.members().iter().filter(|(_, m)| m.state == MemberState::Joining);
         all.map(|(id, _)| *id).collect::<Vec<_>>()
     };
     assert_eq!(joining(&joint), [NodeId(5)], "ids are not reused");
     assert!(first.may_be_followed_by(&joint));
+
     let leaves: BTreeSet<Change> = [join(1), Change::Leave(NodeId(4))].into();
     assert_eq!(first.after(&leaves, false), None, "nothing is left to change");
 }
@@ -333,7 +352,9 @@ fn duplicate_join_request_adds_one_member() {
     let join = Change::Join(Joiner::new("node4:1", 4));
     let twice: BTreeSet<Change> = [join.clone()].into();
     let joint = after(&ring(3, 1), &[join]);
+
     assert_eq!(joint.after(&twice, false), None);
+
     let done = joint.after(&twice, true).unwrap();
     assert!(!done.is_joint());
     assert!(done.members().contains_key(&NodeId(4)));
@@ -345,10 +366,12 @@ fn duplicate_join_request_adds_one_member() {
 fn concurrent_evictions_keep_the_last_member() {
     let joint = after(&ring(3, 1), &[Change::Evict(NodeId(2))]);
     let rest: BTreeSet<Change> = [1, 3].map(|n| Change::Evict(NodeId(n))).into();
+
     let next = joint.after(&rest, false).unwrap();
     assert!(joint.may_be_followed_by(&next));
     let stays = next.members().iter().filter(|(_, member)| member.state.is_new());
     assert_eq!(stays.map(|(id, _)| *id).collect::<Vec<_>>(), [NodeId(3)]);
+
     assert_eq!(next.after(&rest, false), None, "the last one stays");
     assert!(!next.after(&rest, true).unwrap().is_joint());
 }
@@ -361,11 +384,13 @@ fn pending_change_expires_after_two_epochs() {
     let join = Change::Join(Joiner::new("node4:1", 7));
     world.step(1, TopologyInput::Change(join));
     world.in_flight.clear();
+
     for _ in 0..=PENDING_EPOCHS {
         ring = Arc::new(ring.next(ring.members().clone()).unwrap());
         world.step(1, TopologyInput::Install(ring.clone()));
         world.in_flight.clear();
     }
+
     world.fire(1, TopologyTimer::Propose);
     assert!(world.in_flight.is_empty());
 }
@@ -377,13 +402,16 @@ fn pending_change_is_dropped_after_cancellation_elsewhere() {
     let mut world = World::new(3, &ring(3, 1));
     world.step(1, leave());
     world.in_flight.clear();
+
     world.step(2, leave());
     world.settle(&[2, 3]);
     assert_eq!((world.epoch(1), world.epoch(2), world.epoch(3)), (1, 2, 2));
+
     world.step(2, TopologyInput::Change(Change::Cancel(Epoch(2))));
     world.settle(&[2, 3]);
     let cancelled = world.nodes[1].ring().clone();
     assert_eq!((cancelled.epoch(), cancelled.is_joint()), (Epoch(3), false));
+
     world.step(1, TopologyInput::Install(cancelled));
     world.settle(&[1, 2, 3]);
     world.fire(1, TopologyTimer::Propose);
@@ -396,18 +424,23 @@ fn pending_change_is_dropped_after_cancellation_elsewhere() {
 fn pending_change_is_dropped_once_disallowed() {
     let first = ring(4, 3);
     let mut world = World::new(4, &first);
+
     world.step(2, TopologyInput::Change(Change::Leave(NodeId(2))));
     world.in_flight.clear();
+
     let joint = after(&first, &[Change::Leave(NodeId(1))]);
     world.step(2, TopologyInput::Install(joint.clone()));
+
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     let join = Change::Join(Joiner::new("node5:1", 7));
     let joins = after(&last, &[join]);
     let joined = Arc::new(joins.after(&BTreeSet::new(), true).unwrap());
     assert!(joined.allows(&Change::Leave(NodeId(2))).is_ok());
+
     for ring in [last, joins, joined] {
         world.step(2, TopologyInput::Install(ring));
     }
+
     world.in_flight.clear();
     if world.armed[1].contains(&TopologyTimer::Propose) {
         world.fire(2, TopologyTimer::Propose);
@@ -422,9 +455,11 @@ fn acceptor_ignores_illegal_successor_ring() {
     let joint = after(&first, &[Change::Leave(NodeId(3))]);
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     let mut world = World::new(2, &first);
+
     let ballot = Ballot { round: 1, node: NodeId(2) };
     let skipping = Message { epoch: Epoch(1), body: Paxos::Accept { ballot, ring: last }.into() };
     world.step(1, TopologyInput::Message(NodeId(2), skipping));
+
     assert!(world.in_flight.is_empty());
     assert_eq!(*world.nodes[0].acceptor(), Acceptor::default());
 }
@@ -437,6 +472,7 @@ fn ring_with_different_size_replication_or_limits_is_ignored() {
     let addresses: Vec<String> = (1..=3).map(|n| format!("node{n}:1")).collect();
     let default_limits = Limits::default();
     let longer = Limits { value: 1_000, ..default_limits };
+
     for (name, replication, size, limits) in [
         ("size", 2, 8, default_limits),
         ("replication", 3, RING_SIZE, default_limits),
@@ -448,10 +484,12 @@ fn ring_with_different_size_replication_or_limits_is_ignored() {
         other["epoch"] = 2.into();
         other["cluster"] = value["cluster"].clone();
         let other: Ring = serde_json::from_value(other).unwrap();
+
         let body = TopologyBody::Ring(Arc::new(other));
         world.step(1, TopologyInput::Message(NodeId(2), Message { epoch: Epoch(2), body }));
         assert_eq!(epoch(world.nodes[0].ring()), Epoch(1), "{name}");
     }
+
     value["epoch"] = u64::MAX.into();
     let error = serde_json::from_value::<Ring>(value).unwrap_err().to_string();
     assert!(error.contains("epoch 18446744073709551615 exceeds the maximum of 4611"), "{error}");
@@ -462,8 +500,10 @@ fn fetch_abandons_peer_that_claims_nonexistent_epoch() {
     let mut world = World::new(1, &ring(3, 2));
     world.step(1, TopologyInput::Seen(NodeId(2), Epoch(1_000_000)));
     world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
+
     world.fire(1, TopologyTimer::Fetch);
     world.step(1, TopologyInput::Seen(NodeId(3), Epoch(2)));
+
     world.in_flight.clear();
     world.fire(1, TopologyTimer::Fetch);
     let asked: Vec<NodeId> = world.in_flight.iter().map(|(_, to, _)| *to).collect();
@@ -475,15 +515,18 @@ fn fetch_abandons_peer_that_claims_nonexistent_epoch() {
 fn latest_announced_client_address_wins() {
     let mut world = World::new(3, &ring(3, 2));
     let announce = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
+
     world.step(1, TopologyInput::Change(Change::Client(NodeId(2), "node2:9".into())));
     world.step(1, announce("node1:9"));
     world.in_flight.clear();
     world.step(1, announce("node1:8"));
     world.in_flight.clear();
+
     world.fire(1, TopologyTimer::Propose);
     world.settle(&[1, 2, 3]);
     let client = |node| world.nodes[1].ring().members()[&NodeId(node)].client.clone();
     assert_eq!([1, 2].map(client), ["node1:8", "node2:9"]);
+
     let both: BTreeSet<Change> =
         ["node1:7", "node1:8"].map(|at| Change::Client(NodeId(1), at.into())).into();
     let ring = world.nodes[1].ring();
@@ -515,10 +558,12 @@ fn departed_node_polls_members_round_robin() {
     let last = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
     let mut world = World::new(10, &joint);
     world.step(10, TopologyInput::Install(last));
+
     world.in_flight.clear();
     for _ in 0..3 {
         world.fire(10, TopologyTimer::Report);
     }
+
     let mut asked: Vec<u32> = world.in_flight.iter().map(|(_, to, _)| to.0).collect();
     asked.sort_unstable();
     assert_eq!(asked, Vec::from_iter(1..=9));
@@ -541,10 +586,13 @@ fn stale_timer_does_not_preempt_next_proposal() {
     let moves_to = |address: &str| TopologyInput::Change(Change::Client(NodeId(1), address.into()));
     world.step(1, moves_to("node1:8"));
     world.settle(&[1, 2, 3]);
+
     world.step(1, moves_to("node1:9"));
     assert!(!std::mem::take(&mut world.in_flight).is_empty(), "the proposal starts at once");
+
     world.fire(1, TopologyTimer::Propose);
     assert!(world.in_flight.is_empty(), "the responses may still be in flight");
+
     world.fire(1, TopologyTimer::Propose);
     assert!(!world.in_flight.is_empty());
 }
