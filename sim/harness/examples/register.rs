@@ -1,30 +1,66 @@
-//! The ABD register (Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995) with a bug:
-//! reads skip the write-back, so a later read of another majority can return an older value. The program finds, shrinks
-//! and reports the bug; `--help` lists its commands. With `mended` as its first argument, reads write back.
-use std::{collections::BTreeMap, process::ExitCode};
+//! A replicated register with a bug, which this program finds, shrinks and reports. `--help` lists its commands.
+//!
+//! The protocol is ABD (Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995). Every
+//! node is a replica, and coordinates the requests of its clients in two phases:
+//!
+//! 1. **Query** a majority for the newest value.
+//! 2. **Store** a value at a majority. A write stores its own under a higher version, and a read writes back the one
+//!    that it has found.
+//!
+//! Any two majorities share a node, so a query sees every store that has completed.
+//!
+//! The bug is that reads skip the write-back. With `mended` as the program's first argument, they write back.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    process::ExitCode,
+};
 
 use harness::{
-    Input, Io, Node, Sim,
+    Input, Io, Node, NodeId, RequestId, Sim,
     specs::{Register, RegisterRequest},
 };
 
-/// A value with its version: a counter, the id of the write that breaks ties, and the value.
-type Versioned = (u64, u64, u64);
-
-/// Each message names its request. A request first queries a majority, and then stores a value at a majority.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Message {
-    Query(u64),
-    Found(u64, Versioned),
-    Store(u64, Versioned),
-    Stored(u64, Versioned),
+/// A value with its version. Comparisons follow the order of the fields, so the greater of two is the newer.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Versioned {
+    counter: u64,
+    /// The request that wrote the value. It orders concurrent writes that have chosen the same counter.
+    writer: RequestId,
+    value: u64,
 }
 
+// The story of a failure shows messages and records by their `Debug` output, so it is kept short.
+impl fmt::Debug for Versioned {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at v{}.{}", self.value, self.counter, self.writer)
+    }
+}
+
+/// A message between a coordinator and a replica. `Found` answers `Query`, and `Stored` answers `Store`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Message {
+    Query(RequestId),
+    Found(RequestId, Versioned),
+    Store(RequestId, Versioned),
+    Stored(RequestId, Versioned),
+}
+
+/// The progress of a request. Responses are kept by sender, because the network may duplicate them.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Phase {
+    Query { request: RegisterRequest, responses: BTreeMap<NodeId, Versioned> },
+    Store { acknowledged: BTreeSet<NodeId> },
+}
+
+/// A node. `Sim` needs none of these derives; they let `Model` explore the same node.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Abd {
+    /// The newest value that this replica has stored.
     stored: Versioned,
-    /// The requests in flight. `None` once the query is done; with the responses to the current phase, by sender.
-    requests: BTreeMap<u64, (Option<RegisterRequest>, BTreeMap<u32, Versioned>)>,
+    /// The requests that this node coordinates. A crash loses them.
+    requests: BTreeMap<RequestId, Phase>,
 }
 
 impl Node for Abd {
@@ -33,58 +69,106 @@ impl Node for Abd {
     type Spec = Register;
 
     fn start(_: &mut Io<Self>, recovered: Vec<Versioned>) -> Self {
-        Self { stored: recovered.into_iter().max().unwrap_or_default(), requests: BTreeMap::new() }
+        let stored = recovered.into_iter().max().unwrap_or_default();
+        Self { stored, requests: BTreeMap::new() }
     }
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
-        let (from, id, value, is_query) = match input {
-            Input::Request(id, request) => {
-                self.requests.insert(id, (Some(request), BTreeMap::new()));
-                return io.broadcast(Message::Query(id));
-            }
-            Input::Message(from, Message::Query(id)) => {
-                return io.send_after_sync(from, Message::Found(id, self.stored));
-            }
-            Input::Message(from, Message::Store(id, value)) => {
-                if value > self.stored {
-                    self.stored = value;
-                    io.append(value);
-                }
-                return io.send_after_sync(from, Message::Stored(id, value));
-            }
-            Input::Message(from, Message::Found(id, value)) => (from, id, value, true),
-            Input::Message(from, Message::Stored(id, value)) => (from, id, value, false),
-            Input::Timer(_) | Input::Synced(_) => return,
-        };
-        let in_phase = self.requests.get_mut(&id).filter(|phase| phase.0.is_some() == is_query);
-        let Some((_, responses)) = in_phase else { return };
-        responses.insert(from, value);
-        if responses.len() < io.majority() {
-            return;
+        match input {
+            Input::Request(id, request) => self.begin_query(id, request, io),
+            Input::Message(from, message) => match message {
+                Message::Query(id) => self.on_query(from, id, io),
+                Message::Found(id, found) => self.on_found(from, id, found, io),
+                Message::Store(id, offered) => self.on_store(from, id, offered, io),
+                Message::Stored(id, stored) => self.on_stored(from, id, stored, io),
+            },
+            Input::Timer(_) | Input::Synced(_) => {}
         }
-        let (request, responses) = self.requests.remove(&id).expect("the request is in flight");
-        let newest = responses.into_values().max().expect("a majority has responded");
-        let to_store = match request {
-            Some(RegisterRequest::Write(value)) => (newest.0 + 1, id, value),
-            Some(RegisterRequest::Read) if io.has_flag("write back") => newest,
-            Some(RegisterRequest::Read) | None => return io.reply(id, newest.2),
-        };
-        self.requests.insert(id, (None, BTreeMap::new()));
-        io.broadcast(Message::Store(id, to_store));
     }
 
     fn status(&self) -> Option<String> {
-        Some(format!("holds {} at version {}", self.stored.2, self.stored.0))
+        Some(format!("holds {} at version {}", self.stored.value, self.stored.counter))
+    }
+}
+
+// The steps of a request, in order.
+impl Abd {
+    /// The coordinator asks every replica, itself included, for its value.
+    fn begin_query(&mut self, id: RequestId, request: RegisterRequest, io: &mut Io<Self>) {
+        self.requests.insert(id, Phase::Query { request, responses: BTreeMap::new() });
+        io.broadcast(Message::Query(id));
+    }
+
+    /// A replica reports its value, once a crash can no longer lose it.
+    fn on_query(&self, from: NodeId, id: RequestId, io: &mut Io<Self>) {
+        io.send_after_sync(from, Message::Found(id, self.stored));
+    }
+
+    /// The coordinator waits for the values of a majority, and then chooses what to store.
+    fn on_found(&mut self, from: NodeId, id: RequestId, found: Versioned, io: &mut Io<Self>) {
+        // A response may arrive after its phase has ended.
+        let Some(Phase::Query { request, responses }) = self.requests.get_mut(&id) else { return };
+        responses.insert(from, found);
+        if responses.len() < io.majority() {
+            return;
+        }
+
+        let newest = *responses.values().max().expect("a majority has responded");
+        match *request {
+            RegisterRequest::Write(value) => {
+                let next = Versioned { counter: newest.counter + 1, writer: id, value };
+                self.begin_store(id, next, io);
+            }
+            RegisterRequest::Read if io.has_flag("write back") => self.begin_store(id, newest, io),
+            // The bug. `newest` may come from an unfinished write that only a minority has stored. A later read can
+            // then query a majority that lacks it, and return an older value.
+            RegisterRequest::Read => self.finish(id, newest.value, io),
+        }
+    }
+
+    /// The coordinator offers a value to every replica.
+    fn begin_store(&mut self, id: RequestId, offered: Versioned, io: &mut Io<Self>) {
+        self.requests.insert(id, Phase::Store { acknowledged: BTreeSet::new() });
+        io.broadcast(Message::Store(id, offered));
+    }
+
+    /// A replica keeps the newer of the two values. It acknowledges once that one is durable, whichever it is.
+    fn on_store(&mut self, from: NodeId, id: RequestId, offered: Versioned, io: &mut Io<Self>) {
+        if offered > self.stored {
+            self.stored = offered;
+            io.append(offered);
+        }
+        io.send_after_sync(from, Message::Stored(id, offered));
+    }
+
+    /// The coordinator waits for a majority to acknowledge. Every later query then finds this value or a newer one.
+    fn on_stored(&mut self, from: NodeId, id: RequestId, stored: Versioned, io: &mut Io<Self>) {
+        let Some(Phase::Store { acknowledged }) = self.requests.get_mut(&id) else { return };
+        acknowledged.insert(from);
+        if acknowledged.len() >= io.majority() {
+            self.finish(id, stored.value, io);
+        }
+    }
+
+    /// The coordinator replies to its client.
+    fn finish(&mut self, id: RequestId, value: u64, io: &mut Io<Self>) {
+        self.requests.remove(&id);
+        io.reply(id, value);
     }
 }
 
 fn main() -> ExitCode {
     let mut arguments: Vec<String> = std::env::args().collect();
+
     // A number alone replays that seed.
     if arguments.len() == 2 && arguments[1].parse::<u64>().is_ok() {
         arguments.splice(1..1, ["replay", "--seed"].map(String::from));
     }
-    let is_mended = arguments.extract_if(.., |argument| argument == "mended").count() > 0;
-    let sim = Sim::<Abd>::new().nodes(3..=5).seeds(5_000);
-    if is_mended { sim.flag("write back") } else { sim }.main_with(arguments)
+
+    let mut sim = Sim::<Abd>::new().nodes(3..=5).seeds(5_000);
+    if arguments.iter().any(|argument| argument == "mended") {
+        arguments.retain(|argument| argument != "mended");
+        sim = sim.flag("write back");
+    }
+    sim.main_with(arguments)
 }
