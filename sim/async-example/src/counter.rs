@@ -44,16 +44,19 @@ impl Primary {
     /// Serves `POST /KEY`, which increments, and `GET /KEY`. The body is the count.
     async fn handle(self, request: Request<Incoming>) -> Result<Response<String>, Infallible> {
         let count = self.apply(request.uri().path(), request.method() == Method::POST);
+        // A read waits too, because the count may include increments that are not yet durable.
         self.env.sync().await;
         Ok(Response::new(count.to_string()))
     }
 
+    /// Returns the count. A retry of an increment gets the result of its first attempt.
     fn apply(&self, key: &str, is_increment: bool) -> usize {
         let mut increments = self.increments.lock().expect("lock is not poisoned");
         if let Some(index) = increments.iter().position(|earlier| earlier == key) {
             self.env.sometimes("a retry is recognized", true);
             return index + 1;
         }
+
         if is_increment {
             increments.push(key.to_owned());
             self.env.append(key.to_owned());
@@ -64,9 +67,12 @@ impl Primary {
 
 impl HttpCounter {
     async fn forward(&self, method: Method, key: u64) -> Result<u64, Box<dyn Error>> {
-        let request = Request::builder().method(method).uri(format!("http://n{PRIMARY}/{key:x}"));
-        let response = self.client.request(request.body(String::new())?).await?;
-        Ok(str::from_utf8(&response.collect().await?.to_bytes())?.parse()?)
+        let uri = format!("http://n{PRIMARY}/{key:x}");
+        let request = Request::builder().method(method).uri(uri).body(String::new())?;
+
+        let response = self.client.request(request).await?;
+        let body = response.collect().await?.to_bytes();
+        Ok(str::from_utf8(&body)?.parse()?)
     }
 }
 
@@ -83,17 +89,22 @@ impl Service for HttpCounter {
             let handler = tower::service_fn(move |request| primary.clone().handle(request));
             tokio::spawn(listener.serve_http(handler));
         }
-        Self { client: Client::builder(TokioExecutor::new()).build(env.connector()), env }
+
+        let client = Client::builder(TokioExecutor::new()).build(env.connector());
+        Self { env, client }
     }
 
     async fn request(&self, request: CounterRequest) -> Result<u64, Refusal> {
         let method = if request == CounterRequest::Increment { Method::POST } else { Method::GET };
         let mut key = self.env.seed();
+
+        // An attempt that fails may still have taken effect, so the outcome is unknown if all do.
         for _ in 0..ATTEMPTS {
-            if let Ok(Ok(count)) = timeout(ATTEMPT_TIMEOUT, self.forward(method.clone(), key)).await
-            {
+            let attempt = self.forward(method.clone(), key);
+            if let Ok(Ok(count)) = timeout(ATTEMPT_TIMEOUT, attempt).await {
                 return Ok(count);
             }
+
             sleep(BACKOFF).await;
             if self.env.has_flag(NEW_KEY_FOR_RETRY) {
                 key = self.env.seed();

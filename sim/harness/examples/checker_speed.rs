@@ -40,17 +40,23 @@ fn generate(operations: u64) -> Vec<Operation> {
     let mut random = Random::new(1, "history");
     let mut state = Kv::default();
     let mut history = Vec::new();
+
     for time in LATENCY..LATENCY + operations {
         let key = format!("key{:02}", random.random_range(0..KEYS));
-        let request =
-            match (random.random_range(0..10_u32), state.apply(&KvRequest::Get(key.clone()))) {
-                (0..4, _) => KvRequest::Get(key),
-                (4..8, _) => KvRequest::Put(key, time),
-                (8, KvResponse::Value(current)) => KvRequest::Cas(key, current, time),
-                _ => KvRequest::Cas(key, None, time),
-            };
+        let kind = random.random_range(0..10_u32);
+        let current = state.apply(&KvRequest::Get(key.clone()));
+        let request = match (kind, current) {
+            (0..4, _) => KvRequest::Get(key),
+            (4..8, _) => KvRequest::Put(key, time),
+            (8, KvResponse::Value(current)) => KvRequest::Cas(key, current, time),
+            _ => KvRequest::Cas(key, None, time),
+        };
+
+        // Half of the operations with an unknown outcome take effect.
         let is_known = random.random_bool(0.98);
-        let response = (is_known || random.random_bool(0.5)).then(|| state.apply(&request));
+        let takes_effect = is_known || random.random_bool(0.5);
+        let response = takes_effect.then(|| state.apply(&request));
+
         let invoked = time - random.random_range(0..LATENCY);
         let completed = time + random.random_range(0..LATENCY);
         let completion = response.filter(|_| is_known).map(|response| (completed, response));
@@ -69,9 +75,11 @@ fn measure(name: &str, history: &[Operation]) -> io::Result<Verdict> {
             completion: completion.as_ref().map(|(time, response)| (*time, response)),
         })
         .collect();
+
     let start = Instant::now();
     let verdict = check(&entries, DEFAULT_BUDGET);
     let elapsed = start.elapsed();
+
     let summary = match &verdict {
         Verdict::Linearizable => "linearizable".to_owned(),
         Verdict::Violation { key, window, .. } => {
@@ -86,8 +94,10 @@ fn measure(name: &str, history: &[Operation]) -> io::Result<Verdict> {
 fn main() -> io::Result<ExitCode> {
     let Options { operations } = Options::parse();
     writeln!(io::stdout(), "{operations} operations on {KEYS} keys")?;
+
     let mut history = generate(operations);
     let legal = measure("legal history", &history)?;
+
     // The worst case: a read that finds nothing, after all writes to the last key to be checked.
     let end = operations + 2 * LATENCY;
     let request = KvRequest::Get(format!("key{:02}", KEYS - 1));
@@ -97,6 +107,7 @@ fn main() -> io::Result<ExitCode> {
         completion: Some((end + 1, KvResponse::Value(None))),
     });
     let stale = measure("one stale read", &history)?;
+
     let is_correct = legal == Verdict::Linearizable && matches!(stale, Verdict::Violation { .. });
     Ok(if is_correct { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

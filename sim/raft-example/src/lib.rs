@@ -49,14 +49,22 @@ impl Record {
     }
 }
 
+/// A `Ready` that awaits an fsync.
+struct UnsyncedReady {
+    /// The log position that must be durable.
+    position: u64,
+    /// The number by which raft-rs knows it.
+    number: u64,
+}
+
 /// A replica of the map.
 pub struct RaftKv<const BUG: u8 = NO_BUG> {
     raw: RawNode<MemStorage>,
     map: Kv,
     /// The requests applied so far. The network can duplicate a forwarded proposal, which then has two entries.
     applied: BTreeSet<RequestId>,
-    /// The number of each `Ready` that awaits an fsync, after the log position that it needs.
-    unsynced: VecDeque<(u64, u64)>,
+    /// Oldest first.
+    unsynced: VecDeque<UnsyncedReady>,
     /// The position of the last record appended.
     appended: u64,
 }
@@ -67,11 +75,13 @@ impl<const BUG: u8> Node for RaftKv<BUG> {
     type Spec = Kv;
 
     fn start(io: &mut Io<Self>, recovered: Vec<Record>) -> Self {
+        // raft-rs reads from storage in memory, which a restart rebuilds from the durable records.
         let voters: Vec<u64> = io.nodes().map(u64::from).collect();
         let storage = MemStorage::new_with_conf_state((voters, []));
-        for record in recovered.iter() {
+        for record in &recovered {
             record.write_to(&storage);
         }
+
         let config = Config {
             heartbeat_tick: HEARTBEAT_TICKS,
             election_tick: ELECTION_TICKS,
@@ -79,6 +89,7 @@ impl<const BUG: u8> Node for RaftKv<BUG> {
             ..Config::new(io.id().into())
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
+
         io.set_timer(0, TICK);
         Self {
             raw: RawNode::new(&config, storage, &logger).expect("the configuration is valid"),
@@ -97,9 +108,12 @@ impl<const BUG: u8> Node for RaftKv<BUG> {
             Input::Timer(_) => self.tick(io),
             Input::Synced(_) => {}
         }
+
+        // Report completed fsyncs, and do what raft-rs asks for, until neither leads to more work.
         loop {
-            while let Some((_, number)) = self.unsynced.pop_front_if(|(at, _)| *at <= io.synced()) {
-                self.raw.on_persist_ready(number);
+            let synced = io.synced();
+            while let Some(ready) = self.unsynced.pop_front_if(|ready| ready.position <= synced) {
+                self.raw.on_persist_ready(ready.number);
             }
             if !self.raw.has_ready() {
                 break;
@@ -137,6 +151,7 @@ impl<const BUG: u8> RaftKv<BUG> {
         if BUG == LOCAL_READ && Kv::is_read_only(request) && self.leader_term().is_some() {
             return io.reply(id, self.map.apply(request));
         }
+
         let data = serde_json::to_vec(&(id, request)).expect("a request serializes");
         if self.raw.propose(Vec::new(), data).is_err() {
             io.reject(id);
@@ -153,13 +168,18 @@ impl<const BUG: u8> RaftKv<BUG> {
         io.set_timer(0, TICK);
     }
 
+    /// Carries out one `Ready`, the batch of effects that raft-rs asks for.
     fn handle_ready(&mut self, io: &mut Io<Self>) {
         let mut ready = self.raw.ready();
+
+        // One record holds the entries and the hard state, so that a crash keeps both or neither.
         let record = Record { entries: ready.take_entries(), hard_state: ready.hs().cloned() };
         if !record.entries.is_empty() || record.hard_state.is_some() {
             record.write_to(self.raw.store());
             self.appended = io.append(record);
         }
+
+        // Some messages may leave at once. Votes and acknowledgments promise that the record is durable, so they wait.
         for message in ready.take_messages() {
             io.send(message.to as NodeId, message);
         }
@@ -169,6 +189,8 @@ impl<const BUG: u8> RaftKv<BUG> {
                 _ => io.send_after_sync(message.to as NodeId, message),
             }
         }
+
+        // Every replica applies and replies, but only the reply of the client's node counts.
         // A new leader's first entry is empty.
         for entry in ready.take_committed_entries().iter().filter(|entry| !entry.data.is_empty()) {
             let (id, request) = serde_json::from_slice(&entry.data).expect("an entry is a request");
@@ -176,7 +198,9 @@ impl<const BUG: u8> RaftKv<BUG> {
                 io.reply(id, self.map.apply(&request));
             }
         }
-        self.unsynced.push_back((self.appended, ready.number()));
+
+        // raft-rs goes on without waiting for the fsync, which `step` reports to it later.
+        self.unsynced.push_back(UnsyncedReady { position: self.appended, number: ready.number() });
         self.raw.advance_append_async(ready);
         self.raw.advance_apply();
     }

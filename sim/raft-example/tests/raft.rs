@@ -26,12 +26,14 @@ fn find<const BUG: u8>(report: &str) -> Box<Failure> {
     let buggy = buggy.directory(directory.path());
     let failure = buggy.run().expect_err("the bug is found");
     println!("{failure}");
+
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(report);
     fs::copy(failure.report.as_ref().expect("there is a report"), kept).unwrap();
 
     let scenario = failure.scenario.as_ref().expect("the scenario is saved");
     let requests = fs::read_to_string(scenario).unwrap().matches("client:").count();
     assert!((1..=10).contains(&requests), "{requests} of 120 requests remain");
+
     assert_eq!(buggy.replay(scenario).unwrap_err().violation.property, failure.violation.property);
     let correct = sim::<NO_BUG>().directory(directory.path());
     correct.replay(scenario).expect("the correct node passes the same scenario");
@@ -67,6 +69,7 @@ fn unseeded_election_timeouts_are_reported_as_nondeterministic() {
         let directory = tempfile::tempdir().unwrap();
         let sim = sim::<UNSEEDED>().seeds(4).directory(directory.path());
         let failure = sim.run().expect_err("a nondeterministic system never passes");
+
         println!("{failure}");
         assert_eq!(failure.violation.property, "determinism");
     }

@@ -47,6 +47,7 @@ impl Rpc {
         let id = self.last_call.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         self.calls.lock().expect("lock is not poisoned").insert(id, sender);
+
         match call {
             Call::Query => (encode(QUERY, id, (0, 0)), answer),
             Call::Store(value) => (encode(STORE, id, value), answer),
@@ -58,11 +59,14 @@ impl Rpc {
         let word = |index: usize| u64::from_le_bytes(datagram.as_chunks().0[index]);
         let id = word(1);
         let value = (word(2), word(3));
+
         let call = match word(0) {
             QUERY => Call::Query,
             STORE => Call::Store(value),
+            // An answer completes its call.
             _ => {
-                let _ = self.calls.lock().expect("lock is not poisoned").remove(&id)?.send(value);
+                let caller = self.calls.lock().expect("lock is not poisoned").remove(&id)?;
+                let _ = caller.send(value);
                 return None;
             }
         };

@@ -50,7 +50,8 @@ fn compare(unit: &str, engines: &[Engine]) -> f64 {
             rates.push(run() as f64 / (cpu_seconds() - start));
         }
     }
-    for rates in rates.iter_mut() {
+
+    for rates in &mut rates {
         rates.sort_by(f64::total_cmp);
     }
     let median = |engine: usize| rates[engine][ROUNDS / 2];
@@ -77,10 +78,17 @@ fn harness_runs() -> u64 {
         .flag(HEARTBEATS);
     let sim =
         sim.requests(WORKLOAD.requests as u32).duration(WORKLOAD.duration).max_latency(MAX_LATENCY);
-    let sim = sim.message_loss(false).message_duplication(false);
-    let sim = sim.without_fault("clogged link").without_fault("stalled fsync");
-    let faults = <FaultName as strum::VariantArray>::VARIANTS;
-    passed(faults.iter().fold(sim, |sim, fault| sim.without(*fault)).run()).swept.seeds
+
+    let mut sim = sim
+        .message_loss(false)
+        .message_duplication(false)
+        .without_fault("clogged link")
+        .without_fault("stalled fsync");
+    for fault in <FaultName as strum::VariantArray>::VARIANTS {
+        sim = sim.without(*fault);
+    }
+
+    passed(sim.run()).swept.seeds
 }
 
 fn peer_runs(run: fn(u64, Workload) -> u64) -> u64 {
@@ -92,8 +100,8 @@ fn peer_runs(run: fn(u64, Workload) -> u64) -> u64 {
 
 fn harness_states() -> u64 {
     let model = Model::<Replayed<Server>>::new().nodes(NODES);
-    passed(model.request(1, RegisterRequest::Write(1)).request(2, RegisterRequest::Read).run())
-        .states as u64
+    let model = model.request(1, RegisterRequest::Write(1)).request(2, RegisterRequest::Read);
+    passed(model.run()).states as u64
 }
 
 fn main() -> ExitCode {
@@ -106,8 +114,10 @@ fn main() -> ExitCode {
         ("Model", harness_states),
         ("stateright", || on_stateright::explore(NATIVE_TRANSITIONS) as u64),
     ];
+
     let runs = compare("runs", &simulators);
     let states = compare("states", &checkers);
+
     let is_met = runs >= TARGET_TO_TURMOIL && states >= TARGET_TO_STATERIGHT;
     let verdict = if is_met { "met" } else { "MISSED" };
     println!(

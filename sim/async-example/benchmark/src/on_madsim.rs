@@ -36,9 +36,11 @@ impl Platform for Host {
 async fn node(id: NodeId, seed: u64, workload: Workload) -> u64 {
     let socket = Endpoint::bind(address(id)).await.expect("the port is free");
     let host = Arc::new(Host { rpc: Rpc::default(), socket });
-    let server = host.clone();
+
     let beating = host.clone();
     spawn_local(async move { beating.rpc.replica.heartbeat(&*beating, id).await });
+
+    let server = host.clone();
     spawn_local(async move {
         let mut datagram = Datagram::default();
         while let Ok((_, from)) = server.socket.recv_from(TAG, &mut datagram).await {
@@ -47,6 +49,7 @@ async fn node(id: NodeId, seed: u64, workload: Workload) -> u64 {
             }
         }
     });
+
     let client = spawn_local(async move {
         host.sleep(crate::MAX_LATENCY).await;
         host.rpc.client(&*host, id, seed, workload).await
@@ -59,6 +62,7 @@ pub fn run(seed: u64, workload: Workload) -> u64 {
     let mut config = Config::default();
     config.net.send_latency = Duration::from_micros(100)..crate::MAX_LATENCY;
     let runtime = Runtime::with_seed_and_config(seed, config);
+
     let start =
         |id| runtime.create_node().ip(address(id).ip()).build().spawn(node(id, seed, workload));
     let clients: Vec<_> = (1..=NODES).map(start).collect();

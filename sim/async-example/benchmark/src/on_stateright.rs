@@ -43,21 +43,23 @@ struct Server {
 }
 
 impl Server {
+    /// Ends a phase. With three nodes, this one and the first peer to answer are a majority.
     fn on_answer(&self, state: &mut State, index: usize, value: Versioned, out: &mut Out<Self>) {
         let request = &mut state.requests[index];
         if request.is_storing {
-            let Request { id, client, write, value, .. } = state.requests.remove(index);
-            let read = || RegisterMsg::GetOk(id, char::from(value.1 as u8));
+            let Request { id, client, write, value: (_, value), .. } = state.requests.remove(index);
+            let read = || RegisterMsg::GetOk(id, char::from(value as u8));
             return out.send(client, write.map_or_else(read, |_| RegisterMsg::PutOk(id)));
         }
+
         let newest = request.value.max(value);
-        request.value = request.write.map_or(newest, |value| (newest.0 + 1, value.into()));
+        let (counter, _) = newest;
+        request.value = request.write.map_or(newest, |value| (counter + 1, value.into()));
         request.is_storing = true;
         state.stored = state.stored.max(request.value);
-        out.broadcast(
-            &self.peers,
-            &RegisterMsg::Internal(Internal::Call(request.id, Call::Store(request.value))),
-        );
+
+        let store = Internal::Call(request.id, Call::Store(request.value));
+        out.broadcast(&self.peers, &RegisterMsg::Internal(store));
     }
 }
 
@@ -101,6 +103,7 @@ impl Actor for Server {
             }
             RegisterMsg::PutOk(_) | RegisterMsg::GetOk(..) => return,
         };
+
         let request = Request { id, client: from, write, value: state.stored, is_storing: false };
         state.to_mut().requests.push(request);
         out.broadcast(&self.peers, &RegisterMsg::Internal(Internal::Call(id, Call::Query)));
@@ -127,6 +130,7 @@ pub fn explore(transitions: usize) -> usize {
         .target_state_count(transitions)
         .spawn_bfs()
         .join();
+
     checker.assert_no_discovery("linearizable");
     checker.unique_state_count()
 }

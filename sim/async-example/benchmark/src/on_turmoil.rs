@@ -27,10 +27,8 @@ struct Host {
 impl Platform for Host {
     async fn call(&self, to: NodeId, call: Call) -> Versioned {
         let (datagram, answer) = self.rpc.begin(call);
-        self.socket
-            .send_to(&datagram, (self.addresses[to as usize - 1], PORT))
-            .await
-            .expect("it is sent");
+        let address = (self.addresses[to as usize - 1], PORT);
+        self.socket.send_to(&datagram, address).await.expect("it is sent");
         answer.await.expect("the node runs")
     }
 
@@ -46,6 +44,7 @@ pub fn run(seed: u64, workload: Workload) -> u64 {
         .simulation_duration(workload.duration * 10)
         .max_message_latency(crate::MAX_LATENCY)
         .build();
+
     let answered = Rc::new(Cell::new(0));
     let finished = Rc::new(Cell::new(0));
     for id in 1..=NODES {
@@ -58,15 +57,18 @@ pub fn run(seed: u64, workload: Workload) -> u64 {
                 let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
                 let addresses = (1..=NODES).map(|id| turmoil::lookup(format!("n{id}"))).collect();
                 let host = Rc::new(Host { rpc: Rpc::default(), socket, addresses });
-                let client = host.clone();
+
                 let beating = host.clone();
                 spawn_local(async move { beating.rpc.replica.heartbeat(&*beating, id).await });
+
+                let client = host.clone();
                 spawn_local(async move {
                     client.sleep(crate::MAX_LATENCY).await;
                     let count = client.rpc.client(&*client, id, seed, workload).await;
                     answered.update(|answered| answered + count);
                     finished.update(|finished| finished + 1);
                 });
+
                 let mut datagram = Datagram::default();
                 loop {
                     let (_, from) = host.socket.recv_from(&mut datagram).await?;
@@ -77,6 +79,7 @@ pub fn run(seed: u64, workload: Workload) -> u64 {
             }
         });
     }
+
     while finished.get() < NODES {
         sim.step().expect("no host fails");
     }

@@ -50,13 +50,15 @@ impl Replica {
         id: NodeId,
         request: RegisterRequest,
     ) -> u64 {
-        let newest = self.quorum(platform, id, Call::Query).await;
-        let value = match request {
-            RegisterRequest::Read => newest,
-            RegisterRequest::Write(value) => (newest.0 + 1, value),
+        let (counter, newest) = self.quorum(platform, id, Call::Query).await;
+
+        // A read writes back what it has found, so that no later read returns an older value.
+        let (counter, value) = match request {
+            RegisterRequest::Read => (counter, newest),
+            RegisterRequest::Write(value) => (counter + 1, value),
         };
-        self.quorum(platform, id, Call::Store(value)).await;
-        value.1
+        self.quorum(platform, id, Call::Store((counter, value))).await;
+        value
     }
 
     pub async fn heartbeat(&self, platform: &impl Platform, id: NodeId) {

@@ -57,9 +57,10 @@ impl<S: CarriesRpc + Service<Record = Record>> Replica<S> {
                 RpcResponse::Append(self.raft.append_entries(request).await.expect(RUNS))
             }
             Rpc::Vote(request) => RpcResponse::Vote(self.raft.vote(request).await.expect(RUNS)),
-            Rpc::Snapshot(vote, snapshot) => RpcResponse::Snapshot(
-                self.raft.install_full_snapshot(vote, snapshot).await.expect(RUNS).vote,
-            ),
+            Rpc::Snapshot(vote, snapshot) => {
+                let response = self.raft.install_full_snapshot(vote, snapshot).await.expect(RUNS);
+                RpcResponse::Snapshot(response.vote)
+            }
         }
     }
 

@@ -107,10 +107,8 @@ impl Server {
                 raft.change_membership_if(change, false, [is_latest]).await?
             }
             Call::Remove(node) => {
-                self.env.sometimes(
-                    "a leader removes itself",
-                    node == self.id() && self.replica.leader_term().is_some(),
-                );
+                let is_leader_itself = node == self.id() && self.replica.leader_term().is_some();
+                self.env.sometimes("a leader removes itself", is_leader_itself);
                 raft.change_membership(ChangeMembers::RemoveVoters([node].into()), false).await?
             }
         };
@@ -156,6 +154,7 @@ impl Service for Server {
             Err(error) => error,
         };
 
+        // A leader reports its error. Any other server sends the caller on.
         let leader = self.replica.raft.server_metrics().borrow_watched().current_leader;
         if leader == Some(self.id()) {
             Some(Answer::Failed(error.to_string()))

@@ -67,7 +67,9 @@ struct State {
     purged: Option<LogIdOf<Types>>,
     snapshot: Option<Snapshot>,
     /// The state machine, which a restart rebuilds from the snapshot and the entries.
-    machine: (SnapshotMetaOf<Types>, Machine),
+    machine: Machine,
+    /// The last entry and the last membership that `machine` has applied.
+    applied: SnapshotMetaOf<Types>,
 }
 
 impl State {
@@ -110,30 +112,35 @@ impl<S: Service<Record = Record>> Storage<S> {
                 LogIdOf::<Types>::new(CommittedLeaderIdOf::<Types> { term: 0, node_id: 0 }, 0);
             state.apply(Record::Entry(EntryOf::<Types>::new_membership(log_id, members)));
         }
+
         for record in records {
             state.apply(record);
         }
+
+        // The state machine restarts from the snapshot. openraft applies the later entries again.
         if let Some(Snapshot { meta, snapshot }) = state.snapshot.clone() {
             env.sometimes("a node restarts from a snapshot", true);
-            state.machine = (meta, snapshot);
+            state.applied = meta;
+            state.machine = snapshot;
         }
         Self { env, state: Arc::new(Mutex::new(state)) }
     }
 
     pub(super) fn contents(&self) -> Kv {
-        let (_, machine) = &self.lock().machine;
-        machine.contents().clone()
+        self.lock().machine.contents().clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("lock is not poisoned")
     }
 
+    /// Appends a record and applies it, without waiting for its fsync.
     fn write(&self, record: Record) {
         self.env.append(record.clone());
         self.lock().apply(record);
     }
 
+    /// Like `write`, but returns once the record is durable.
     async fn persist(&self, record: Record) -> io::Result<()> {
         self.write(record);
         self.env.sync().await;
@@ -182,10 +189,13 @@ impl<S: Service<Record = Record>> RaftLogStorage<Types> for Storage<S> {
         for entry in entries {
             self.write(Record::Entry(entry));
         }
+
         if self.env.has_flag(EARLY_ACKNOWLEDGEMENT) {
             flushed.io_completed(Ok(()));
             return Ok(());
         }
+
+        // openraft goes on at once, and learns of the fsync through the callback.
         let durable = self.env.sync();
         tokio::spawn(async {
             durable.await;
@@ -208,8 +218,10 @@ impl<S: Service<Record = Record>> RaftSnapshotBuilder<Types> for Storage<S> {
     type SnapshotData = Machine;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let (meta, snapshot) = self.lock().machine.clone();
-        let snapshot = Snapshot { meta, snapshot };
+        let snapshot = {
+            let state = self.lock();
+            Snapshot { meta: state.applied.clone(), snapshot: state.machine.clone() }
+        };
         self.persist(Record::Snapshot(snapshot.clone())).await?;
         Ok(snapshot)
     }
@@ -222,8 +234,8 @@ impl<S: Service<Record = Record>> RaftStateMachine<Types> for Storage<S> {
     async fn applied_state(
         &mut self,
     ) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
-        let meta = self.lock().machine.0.clone();
-        Ok((meta.last_log_id, meta.last_membership))
+        let applied = self.lock().applied.clone();
+        Ok((applied.last_log_id, applied.last_membership))
     }
 
     async fn apply<E>(&mut self, mut entries: E) -> io::Result<()>
@@ -231,16 +243,18 @@ impl<S: Service<Record = Record>> RaftStateMachine<Types> for Storage<S> {
         E: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let (meta, contents) = &mut self.lock().machine;
-            meta.last_log_id = Some(entry.log_id);
+            let State { machine, applied, .. } = &mut *self.lock();
+            applied.last_log_id = Some(entry.log_id);
+
             let response = match entry.payload {
-                EntryPayload::Normal(command) => Some(contents.apply(&command)),
+                EntryPayload::Normal(command) => Some(machine.apply(&command)),
                 EntryPayload::Membership(members) => {
-                    meta.last_membership = StoredMembership::new(meta.last_log_id, members);
+                    applied.last_membership = StoredMembership::new(applied.last_log_id, members);
                     None
                 }
                 EntryPayload::Blank => None,
             };
+
             if let Some(responder) = responder {
                 responder.send(response);
             }
@@ -258,7 +272,8 @@ impl<S: Service<Record = Record>> RaftStateMachine<Types> for Storage<S> {
         contents: Machine,
     ) -> io::Result<()> {
         self.env.sometimes("a follower installs a snapshot", true);
-        self.lock().machine = (meta.clone(), contents.clone());
+        self.lock().applied = meta.clone();
+        self.lock().machine = contents.clone();
         self.persist(Record::Snapshot(Snapshot { meta: meta.clone(), snapshot: contents })).await
     }
 

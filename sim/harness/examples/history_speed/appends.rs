@@ -78,6 +78,7 @@ pub fn generate(seed: u64, length: usize, staleness: f64) -> Vec<Operation> {
     }
     history.sort_by_key(|operation| operation.effect);
 
+    // Execute the operations in the order of their effects.
     let mut values = vec![Text::default(); KEYS];
     for (number, operation) in history.iter_mut().enumerate() {
         let key: usize = operation.request.key.parse().expect("keys are numbers");
@@ -87,7 +88,9 @@ pub fn generate(seed: u64, length: usize, staleness: f64) -> Vec<Operation> {
             && number > length / 2
             && random.random_bool(staleness)
         {
-            value.truncate(value[..value.len() / 2].rfind(' ').map_or(0, |space| space + 1));
+            // Keep the whole appends in the first half of the value.
+            let last_space = value[..value.len() / 2].rfind(' ');
+            value.truncate(last_space.map_or(0, |space| space + 1));
         }
     }
     history
