@@ -26,9 +26,13 @@ async fn main() -> Result<()> {
     if let Some(address) = Options::parse().address {
         return tour(&address).await;
     }
+
+    // Port 0 lets the system choose a free port.
     let peer = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let mut node = EmbeddedServer::start(Settings::new("127.0.0.1:0", peer.to_string()));
-    tour(&node.ready().await?.to_string()).await?;
+    let address = node.ready().await?;
+
+    tour(&address.to_string()).await?;
     node.stop().await?;
     Ok(())
 }
@@ -61,6 +65,7 @@ async fn tour(address: &str) -> Result<()> {
             println!("outcome unknown: {reason}; visible: {}", value.as_deref() == Some(b"Io"));
         }
     }
+
     linearizable.delete("example:moon").await?;
     Ok(())
 }

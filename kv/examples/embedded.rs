@@ -25,16 +25,20 @@ async fn main() -> Result<()> {
     let mut node = EmbeddedServer::start(settings.clone());
     let address = node.ready().await?;
     println!("serving Redis clients at {address}");
+
     let client = Client::connect(&[address], ClientConfig::default()).await?;
     client.put("planet", "Jupiter").await?;
+
     // Finishes the requests in flight, then shuts down.
     node.stop().await?;
 
     let mut node = EmbeddedServer::start(settings);
-    let client = Client::connect(&[node.ready().await?], ClientConfig::default()).await?;
+    let address = node.ready().await?;
+    let client = Client::connect(&[address], ClientConfig::default()).await?;
     let value = client.get("planet").await?.unwrap_or_default();
     ensure!(value == b"Jupiter", "the write did not survive the restart");
     println!("after a restart, planet = {}", value.escape_ascii());
+
     node.stop().await?;
     Ok(())
 }

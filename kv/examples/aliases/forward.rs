@@ -18,6 +18,7 @@ pub fn to(subcommand: &str) -> io::Result<()> {
     let (Some(profile), Some(target)) = (profile, alias.ancestors().nth(3)) else {
         return Err(io::Error::other("not in a target directory; use `cargo run --example bench`"));
     };
+
     let manifest = env::var_os("ORRERY_BENCH_MANIFEST")
         .unwrap_or_else(|| concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml").into());
     let mut cargo = cargo::cargo();
@@ -26,6 +27,7 @@ pub fn to(subcommand: &str) -> io::Result<()> {
     if profile != "debug" {
         cargo.arg("--profile").arg(profile);
     }
+
     let error = cargo.args(["--", subcommand]).args(env::args_os().skip(1)).exec();
     Err(io::Error::other(format!("failed to run cargo: {error}")))
 }

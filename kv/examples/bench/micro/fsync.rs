@@ -32,12 +32,19 @@ const PAGE: usize = 4096;
 /// File size in pages.
 const PAGES: usize = 512;
 
-/// Methods of making a write durable: name, open flags, and whether fdatasync follows.
-const METHODS: [(&str, OFlags, bool); 4] = [
-    ("fdatasync", OFlags::empty(), true),
-    ("O_DSYNC", OFlags::DSYNC, false),
-    ("O_DIRECT, fdatasync", OFlags::DIRECT, true),
-    ("O_DIRECT, O_DSYNC", OFlags::DIRECT.union(OFlags::DSYNC), false),
+/// A way to make a write durable.
+struct Method {
+    name: &'static str,
+    flags: OFlags,
+    /// Whether fdatasync follows each write.
+    syncs: bool,
+}
+
+const METHODS: [Method; 4] = [
+    Method { name: "fdatasync", flags: OFlags::empty(), syncs: true },
+    Method { name: "O_DSYNC", flags: OFlags::DSYNC, syncs: false },
+    Method { name: "O_DIRECT, fdatasync", flags: OFlags::DIRECT, syncs: true },
+    Method { name: "O_DIRECT, O_DSYNC", flags: OFlags::DIRECT.union(OFlags::DSYNC), syncs: false },
 ];
 
 fn cpu() -> Duration {
@@ -56,6 +63,7 @@ fn measure(file: &File, size: usize, syncs: bool, writes: u16) -> io::Result<(f6
     let memory = vec![b'x'; size + PAGE];
     let start = memory.as_ptr().align_offset(PAGE);
     let bytes = &memory[start..start + size];
+
     let begin = Instant::now();
     let before = cpu();
     for index in 0..usize::from(writes) {
@@ -64,6 +72,7 @@ fn measure(file: &File, size: usize, syncs: bool, writes: u16) -> io::Result<(f6
             file.sync_data()?;
         }
     }
+
     let per_write = |total: Duration| total.as_secs_f64() * 1e6 / f64::from(writes);
     Ok((per_write(begin.elapsed()), per_write(cpu() - before)))
 }
@@ -75,20 +84,23 @@ pub fn run(options: Options) -> Result<()> {
     let mut file = File::create(&path)?;
     file.write_all(&vec![0; PAGES * PAGE])?;
     file.sync_all()?;
+
     let mut out = io::stdout();
     writeln!(out, "medians of {rounds} rounds, {writes} writes each")?;
     writeln!(out, "{:<22} {:>7} {:>9} {:>9}", "", "bytes", "us", "CPU us")?;
+
     for size in [PAGE, 16 * PAGE] {
         let mut measured = vec![Vec::new(); METHODS.len()];
         for _ in 0..rounds {
-            for ((_, flags, syncs), measured) in METHODS.iter().zip(&mut measured) {
+            for (method, measured) in METHODS.iter().zip(&mut measured) {
                 // Some file systems do not support O_DIRECT.
-                if let Ok(file) = open(&path, *flags) {
-                    measured.push(measure(&file, size, *syncs, writes)?);
+                if let Ok(file) = open(&path, method.flags) {
+                    measured.push(measure(&file, size, method.syncs, writes)?);
                 }
             }
         }
-        for ((name, ..), measured) in METHODS.iter().zip(measured) {
+
+        for (Method { name, .. }, measured) in METHODS.iter().zip(measured) {
             if measured.is_empty() {
                 writeln!(out, "{name:<22} is not supported here")?;
                 continue;

@@ -33,6 +33,7 @@ pub struct Options {
 fn grow_ring(replication: usize) -> Ring {
     let addresses: Vec<String> = (1..=3).map(|n| format!("host{n}:17001")).collect();
     let mut ring = Ring::form(&addresses, replication.min(3), RING_SIZE).expect("a small ring");
+
     for id in 4..=MEMBERS {
         let mut members = ring.members().clone();
         let tokens =
@@ -72,9 +73,9 @@ fn medians(rounds: u16, mut subject: impl FnMut(), mut baseline: impl FnMut()) -
         work();
         start_time.elapsed().as_nanos() as f64
     };
-    let (a, b): (Vec<f64>, Vec<f64>) =
+    let (subjects, baselines): (Vec<f64>, Vec<f64>) =
         (0..rounds).map(|_| (time(&mut subject), time(&mut baseline))).unzip();
-    (median(a), median(b))
+    (median(subjects), median(baselines))
 }
 
 pub fn run(options: Options) -> Result<()> {
@@ -82,6 +83,7 @@ pub fn run(options: Options) -> Result<()> {
     let mut out = io::stdout();
     let keys: Vec<String> = (0..KEYS).map(|n| format!("user:{n:08}")).collect();
     writeln!(out, "{MEMBERS} members, medians of {rounds} rounds")?;
+
     for replication in [3, 5] {
         let ring = at_replication(&grow_ring(replication), replication);
         let tokens: BTreeMap<Slot, NodeId> = (ring.members().iter())
@@ -109,6 +111,7 @@ pub fn run(options: Options) -> Result<()> {
                 black_box(walk(&tokens, slot_of(black_box(key), RING_SIZE), replication));
             }
         };
+
         let per_key = |total: f64| total / KEYS as f64;
         let (subject, baseline) = medians(rounds, lookup, hash);
         let subject = per_key(subject);
@@ -118,6 +121,7 @@ pub fn run(options: Options) -> Result<()> {
             "  key to owners   {subject:>9.1} ns  {:>6.2} of the CRC alone ({baseline:.1} ns)",
             subject / baseline
         )?;
+
         let (subject, baseline) = medians(rounds, lookup, tree);
         let subject = per_key(subject);
         let baseline = per_key(baseline);
@@ -143,6 +147,7 @@ pub fn run(options: Options) -> Result<()> {
             "  owner table     {subject:>9.1} us  {:>6.2} of one walk per slot ({baseline:.1} us)",
             subject / baseline
         )?;
+
         let join = || {
             black_box(
                 allocate::join(ring.members(), 1, replication, RING_SIZE)

@@ -120,15 +120,17 @@ impl Cluster {
         let new =
             |id| Shard::new(config.shard(NodeId(id), 0), ring.clone(), WRITTEN, Incarnation(1));
         let mut shards: Vec<Shard> = (1..=4).map(new).collect();
+
         let version = Version { timestamp: WRITTEN, node: NodeId(1) };
         let record = Record { version, value: Some(Value::trusted(&[b'x'; 100])) };
         for key in (0..records).map(|number| Key::trusted(&format!("key:{number:012}"))) {
             if ring.slot_of(key.as_bytes()).0.is_multiple_of(SHARDS) {
-                for shard in shards[..3].iter_mut() {
+                for shard in &mut shards[..3] {
                     shard.restore(&key, &record);
                 }
             }
         }
+
         let mut world = World::default();
         for (node, shard) in (1..).zip(&mut shards) {
             world.node = node;
@@ -143,11 +145,13 @@ impl Cluster {
             Input::Timer(timer) => format!("timer {timer:?}").to_lowercase(),
             _ => "new ring".into(),
         };
+
         let world = &mut self.world;
         let begin = Instant::now();
         world.node = node;
         self.shards[node as usize - 1].handle(input, world);
         self.steps.push((name, begin.elapsed()));
+
         world.journal.clear();
         for (after, node, input) in world.effects.drain(..) {
             world.queued += 1;
@@ -175,13 +179,15 @@ fn run_once(records: u32) -> Result<Vec<(String, Duration)>> {
     let mut ring = Arc::new(Ring::form(&members, 3, RING_SIZE)?);
     let mut cluster = Cluster::new(&ring, records);
     let before = cluster.shards[0].counts();
+
     for change in [Change::Join(Joiner::new("d:1", 1)), Change::Leave(NodeId(1))] {
         for (changes, is_synced) in [(BTreeSet::from([change]), false), (BTreeSet::new(), true)] {
-            ring =
-                Arc::new(ring.after(&changes, is_synced).ok_or("the change produced no new ring")?);
+            let next = ring.after(&changes, is_synced).ok_or("the change produced no new ring")?;
+            ring = Arc::new(next);
             cluster.adopt(&ring);
         }
     }
+
     if cluster.shards[1..].iter().all(|shard| shard.counts() == before) {
         Ok(cluster.steps)
     } else {
@@ -193,14 +199,16 @@ pub fn run(options: Options) -> Result<()> {
     let Options { records, turns } = options;
     let mut fastest = run_once(records)?;
     for _ in 1..turns {
-        for (one, other) in fastest.iter_mut().zip(run_once(records)?) {
-            one.1 = one.1.min(other.1);
+        for ((_, best), (_, duration)) in fastest.iter_mut().zip(run_once(records)?) {
+            *best = duration.min(*best);
         }
     }
+
     let mut kinds: BTreeMap<String, Vec<Duration>> = BTreeMap::new();
     for (name, duration) in fastest {
         kinds.entry(name).or_default().push(duration);
     }
+
     let mut out = io::stdout();
     writeln!(
         out,
@@ -211,6 +219,7 @@ pub fn run(options: Options) -> Result<()> {
         "{:<20} {:>8} {:>10} {:>10} {:>10}",
         "", "steps", "median us", "longest us", "total ms"
     )?;
+
     for (name, mut times) in kinds {
         times.sort_unstable();
         let micros = |at: usize| times[at].as_secs_f64() * 1e6;

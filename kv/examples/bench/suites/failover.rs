@@ -33,7 +33,8 @@ fn measure(client: &mut Client, time: Duration) -> Result<[Vec<f64>; 2]> {
         client.call(args)?;
         latencies[number % 2].push(sent.elapsed().as_secs_f64() * 1e6);
     }
-    for latencies in latencies.iter_mut() {
+
+    for latencies in &mut latencies {
         latencies.sort_by(f64::total_cmp);
     }
     Ok(latencies)
@@ -60,6 +61,7 @@ pub fn run(options: Options) -> Result<()> {
     let mut cluster = Server::orrery(&binary()?, 3, None, &[])?;
     let mut client = Client::connect(cluster.port())?;
     print_phase("all members up", measure(&mut client, time)?)?;
+
     cluster.kill_last();
     print_phase("one killed", measure(&mut client, time)?)?;
     print_phase("failure detected", measure(&mut client, time)?)

@@ -46,11 +46,13 @@ impl Cluster {
         let all: [u16; 8] = free_ports()?;
         let [clients, peers] = [0, 4].map(|at| [all[at], all[at + 1], all[at + 2], all[at + 3]]);
         let mut cluster = Self { binary: binary.to_path_buf(), clients, peers, nodes: Vec::new() };
+
         let members = peers[..3].iter().map(|port| format!("127.0.0.1:{port}"));
         let members = members.collect::<Vec<_>>().join(",");
         for node in 0..3 {
             cluster.add(node, &["--initial-cluster", &members])?;
         }
+
         for port in &clients[..3] {
             // A node serves only after it has checked its peers' clocks.
             wait_until("a node accepts writes", || {
@@ -127,6 +129,7 @@ fn join(binary: &Path, keys: u64, tag: Option<u32>) -> Result<Option<String>> {
         Some(tag) => cluster.fill(keys, |key| format!("{{tag{tag}}}{key}"))?,
         None => cluster.fill(keys, |key| format!("key-{key}"))?,
     }
+
     let stop = AtomicBool::new(false);
     let port = cluster.clients[1];
     let (latencies, start_time, joined, cpu) = std::thread::scope(|scope| -> Result<_> {
@@ -140,21 +143,26 @@ fn join(binary: &Path, keys: u64, tag: Option<u32>) -> Result<Option<String>> {
             wait_until("the fourth node has joined", || {
                 cluster.ring(1).is_ok_and(|(members, joint)| members == 4 && !joint)
             })?;
+
             let joined = start_time.elapsed();
             wait_until("the old owners have dropped their slots", || {
                 (0..3).all(|node| cluster.info(node, "slots_to_hand_over").is_ok_and(|n| n == 0))
             })?;
             Ok((start_time, joined, cluster.cpu() - cpu))
         };
+
+        // The writer must stop even if the change has failed, or the scope would never end.
         let changed = change();
         stop.store(true, Ordering::Relaxed);
         let latencies = writer.join().map_err(|_| "the writer panicked")??;
         let (start_time, joined, cpu) = changed?;
         Ok((latencies, start_time, joined, cpu))
     })?;
+
     if tag.is_some() && cluster.info(3, "records")? < keys {
         return Ok(None);
     }
+
     let part = |is_before: bool| {
         latencies
             .iter()
@@ -164,6 +172,7 @@ fn join(binary: &Path, keys: u64, tag: Option<u32>) -> Result<Option<String>> {
     };
     let (p99, max) = p99_and_max(part(true));
     let (p99_during, max_during) = p99_and_max(part(false));
+
     let layout = if tag.is_some() { "one tag" } else { "spread" };
     let total = latencies.last().map_or(Duration::ZERO, |(at, _)| *at - start_time);
     Ok(Some(format!(
@@ -182,13 +191,16 @@ fn catch_up(
 ) -> Result<(u64, Duration, f64)> {
     let cluster = Cluster::start(binary)?;
     let before = cluster.info(2, "records")?;
+
     cluster.nodes[2].signal(Signal::STOP)?;
     let filled = cluster.fill(count, name);
     sleep(SETTLE_TIME);
     cluster.nodes[2].signal(Signal::CONT)?;
     filled?;
+
     let start_time = Instant::now();
     let cpu = cluster.cpu();
+
     // The node closes connections that were opened while it was paused.
     let mut present = None;
     wait_until("the resumed node replies", || {
@@ -196,6 +208,7 @@ fn catch_up(
         present.is_some()
     })?;
     let present = present.ok_or("the resumed node did not report its record count")?;
+
     wait_until("the resumed node has caught up", || {
         cluster.info(2, "records").is_ok_and(|records| records >= before + count)
     })?;
@@ -217,6 +230,7 @@ pub fn run(options: Options) -> Result<()> {
         out,
         "   keys                    s         s       s         p99   worst        p99    worst"
     )?;
+
     for keys in options.keys {
         // The fourth node receives three quarters of the slots, so try several tags.
         let lines = (0..8).map(|tag| join(&binary, keys, Some(tag)));
@@ -224,6 +238,7 @@ pub fn run(options: Options) -> Result<()> {
         writeln!(out, "{}", line.ok_or("no tag's slot moved to the new node")??)?;
         writeln!(out, "{}", join(&binary, keys, None)?.ok_or("no keys moved to the new node")?)?;
     }
+
     let count = options.lacking;
     writeln!(out, "catch-up of a node that was paused during {count} QUORUM writes:")?;
     for (layout, tag) in [("spread", ""), ("one tag", "{tag}")] {

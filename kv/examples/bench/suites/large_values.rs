@@ -84,6 +84,7 @@ impl Nodes {
                 "1073741824",
             ]);
         };
+
         self.running().insert(node, Process::start("orrery", &mut command)?);
         Ok(())
     }
@@ -113,6 +114,7 @@ async fn small_requests(client: &Client, stop: Arc<AtomicBool>) -> Result<(Vec<u
                 if stop.load(Relaxed) {
                     break;
                 }
+
                 let key = format!("small {number} {}", round % 100);
                 let began = Instant::now();
                 let done = match round % 2 {
@@ -125,6 +127,7 @@ async fn small_requests(client: &Client, stop: Arc<AtomicBool>) -> Result<(Vec<u
             (times, errors)
         }
     };
+
     let tasks: Vec<_> = (0..CLIENTS).map(|number| tokio::spawn(one(number))).collect();
     let mut all = Vec::new();
     let mut errors = 0;
@@ -152,8 +155,10 @@ async fn phase(
         stop_clients.store(true, Relaxed);
         done.map(|()| began.elapsed())
     });
+
     let (times, errors) = small_requests(client, stop).await?;
     let elapsed = action.await??;
+
     let at = |per_mille: usize| {
         times.get(times.len() * per_mille / 1_000).map_or(f64::NAN, |t| *t as f64 / 1e3)
     };
@@ -187,6 +192,7 @@ async fn large_values(client: &Client, options: &Options, is_write: bool) -> Res
                 }
             }
         };
+
         let tasks: Vec<_> = chunk.iter().map(|number| tokio::spawn(one(*number))).collect();
         for task in tasks {
             wrong += usize::from(!task.await??);
@@ -206,28 +212,38 @@ pub async fn run(options: Options) -> Result<()> {
     let nodes =
         Nodes { binary, directory: directory.path().into(), clients, peers, durability, running };
     let nodes = Arc::new(nodes);
-    (0..NODES - 1).try_for_each(|node| nodes.start(node))?;
-    clients[..NODES - 1].iter().try_for_each(|port| wait_until_serving("a node", *port))?;
+
+    for node in 0..NODES - 1 {
+        nodes.start(node)?;
+    }
+    for port in &clients[..NODES - 1] {
+        wait_until_serving("a node", *port)?;
+    }
+
     let seeds = clients.map(|port| format!("127.0.0.1:{port}"));
     let config = ClientConfig { deadline: Duration::from_secs(30), ..ClientConfig::default() };
     let client = Client::connect(&seeds, config).await?;
     large_values(&client, &options, true).await?;
+
     print_line(&format!("{} values of {} bytes, on three nodes", options.values, options.size))?;
     print_line(&format!(
         "{:<43} {:>8} {:>9} {:>9} {:>9} {:>7} {:>6}",
         "small requests, in ms", "count", "median", "p99", "p99.9", "errors", "ratio"
     ))?;
+
     let idle = move || {
         std::thread::sleep(Duration::from_secs(options.seconds));
         Ok(())
     };
     let before = Some(phase("before", &client, None, idle).await?);
+
     let cluster = nodes.clone();
     let joins = move || {
         cluster.start(NODES - 1)?;
         wait_until("the node has its data", || cluster.is_caught_up(NODES - 1, NODES))
     };
     phase("while a fourth node joins", &client, before, joins).await?;
+
     let cluster = nodes.clone();
     let restart = move || {
         drop(cluster.running().remove(&0));
@@ -236,6 +252,7 @@ pub async fn run(options: Options) -> Result<()> {
         wait_until("the node has caught up", || cluster.is_caught_up(0, NODES))
     };
     phase("while one is killed and restarts", &client, before, restart).await?;
+
     let cluster = nodes.clone();
     let backup = move || {
         let mut command = Command::new(&cluster.binary);
@@ -245,7 +262,9 @@ pub async fn run(options: Options) -> Result<()> {
         if done.success() { Ok(()) } else { Err("orrery backup failed".into()) }
     };
     phase("while a backup is taken", &client, before, backup).await?;
+
     phase("after", &client, before, idle).await?;
+
     let wrong = large_values(&client, &options, false).await?;
     print_line(&format!("large values that are missing or changed: {wrong}"))?;
     if wrong == 0 { Ok(()) } else { Err("large values are missing or changed".into()) }

@@ -48,6 +48,7 @@ impl Cluster {
         let clients = [a, b, c];
         let peers = [d, e, f];
         let list = peers.map(|port| format!("127.0.0.1:{port}")).join(",");
+
         let binary = binary()?;
         let mut nodes = Vec::new();
         for (stderr, (client, peer)) in stderr.into_iter().zip(clients.iter().zip(&peers)) {
@@ -61,6 +62,7 @@ impl Cluster {
                 .spawn()?;
             nodes.push(Process(node));
         }
+
         for client in clients {
             wait_until_serving("a node", client)?;
         }
@@ -72,6 +74,7 @@ impl Cluster {
         let stop = AtomicBool::new(false);
         let ok = AtomicU64::new(0);
         let should_stop = || stop.load(Ordering::Relaxed);
+
         scope(|scope| {
             let mut work = Vec::new();
             for writer in 0..WRITERS {
@@ -81,20 +84,20 @@ impl Cluster {
                     scope.spawn(move || write(self.clients[writer % 3], writer, ok, should_stop)),
                 );
             }
-            for (port, bytes) in self.clients.iter().map(|port| (*port, &b"*1\r\n$-7\r\n"[..])) {
-                scope.spawn(move || storm(port, bytes, bad, should_stop));
+
+            for port in self.clients {
+                scope.spawn(move || storm(port, b"*1\r\n$-7\r\n", bad, should_stop));
             }
-            for (port, bytes) in
-                self.peers.iter().map(|port| (*port, &b"GET / HTTP/1.1\r\n\r\n"[..]))
-            {
-                scope.spawn(move || storm(port, bytes, bad, should_stop));
+            for port in self.peers {
+                scope.spawn(move || storm(port, b"GET / HTTP/1.1\r\n\r\n", bad, should_stop));
             }
+
             sleep(slice);
             stop.store(true, Ordering::Relaxed);
-            work.into_iter().try_for_each(|work| match work.join() {
-                Ok(done) => done,
-                Err(_) => Err("a writer panicked".into()),
-            })
+            for writer in work {
+                writer.join().map_err(|_| "a writer panicked")??;
+            }
+            Result::Ok(())
         })?;
         Ok(ok.load(Ordering::Relaxed))
     }
@@ -105,6 +108,7 @@ impl Cluster {
             if let Some(status) = node.0.try_wait()? {
                 return Err(format!("node {number} exited under load: {status}").into());
             }
+
             node.signal(Signal::TERM)?;
             wait_until(&format!("node {number} exits"), || {
                 matches!(node.0.try_wait(), Ok(Some(_)))
@@ -157,6 +161,7 @@ fn storm(port: u16, bytes: &[u8], bad: &AtomicU64, should_stop: impl Fn() -> boo
 fn full_pipe() -> Result<(PipeReader, Stdio)> {
     let (reader, mut writer) = io::pipe()?;
     rustix::io::ioctl_fionbio(&writer, true)?;
+
     loop {
         match writer.write(b"nobody reads this\n") {
             Ok(_) => {}
@@ -164,6 +169,7 @@ fn full_pipe() -> Result<(PipeReader, Stdio)> {
             Err(error) => return Err(error.into()),
         }
     }
+
     rustix::io::ioctl_fionbio(&writer, false)?;
     Ok((reader, writer.into()))
 }
@@ -174,6 +180,7 @@ pub fn run(options: Options) -> Result<()> {
     let (_unread, unread) = full_pipe()?;
     let bad_logs = Cluster::start("info", [full.into(), closed.into(), unread])?;
     let quiet = Cluster::start("off", [Stdio::null(), Stdio::null(), Stdio::null()])?;
+
     let mut totals = [0, 0];
     let mut ratios = Vec::new();
     let bad = AtomicU64::new(0);
@@ -183,6 +190,7 @@ pub fn run(options: Options) -> Result<()> {
         totals = [totals[0] + counts[0], totals[1] + counts[1]];
         ratios.push(counts[0] as f64 / counts[1] as f64);
     }
+
     let bad = bad.load(Ordering::Relaxed);
     let elapsed = start_time.elapsed().as_secs_f64();
     let mut out = io::stdout();
@@ -192,6 +200,7 @@ pub fn run(options: Options) -> Result<()> {
         "two clusters of 3 nodes, {seconds} s each in turn; {:.0} invalid connections per second",
         bad as f64 / elapsed
     )?;
+
     let [broken_rate, quiet_rate] = totals.map(|total| total as f64 / seconds);
     writeln!(out, "log on a full disk, a closed pipe, an unread pipe: {broken_rate:>9.0} SET/s")?;
     writeln!(out, "quiet log:                                         {quiet_rate:>9.0} SET/s")?;
@@ -201,6 +210,7 @@ pub fn run(options: Options) -> Result<()> {
         broken_rate / quiet_rate,
         median(ratios)
     )?;
+
     for (name, port) in ["full", "closed", "unread"].iter().zip(bad_logs.clients) {
         let (_, info) = Client::connect(port)?.request(&["INFO", "stats"])?;
         let lost = info.lines().find_map(|line| line.strip_prefix("log_lines_dropped:"));
@@ -210,6 +220,7 @@ pub fn run(options: Options) -> Result<()> {
             lost.unwrap_or("not reported")
         )?;
     }
+
     bad_logs.shut_down()?;
     quiet.shut_down()?;
     writeln!(out, "no node crashed or hung, and all shut down cleanly")?;

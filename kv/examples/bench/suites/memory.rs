@@ -51,6 +51,7 @@ fn for_each_record(port: u16, records: u32, command: impl Fn(u32) -> Vec<String>
 fn measure(server: &Server, options: &Options) -> Result<Measurement> {
     let key = |number: u32| format!("key:{number:012}");
     let empty = server.memory()?;
+
     let mut clients = Vec::new();
     for _ in 0..options.connections {
         let mut client = Client::connect(server.port())?;
@@ -59,10 +60,12 @@ fn measure(server: &Server, options: &Options) -> Result<Measurement> {
     }
     let connected = server.memory()?;
     drop(clients);
+
     for_each_record(server.port(), options.records, |number| {
         vec!["SET".into(), key(number), format!("{number:0100}")]
     })?;
     let full = server.memory()?;
+
     for_each_record(server.port(), options.records, |number| vec!["DEL".into(), key(number)])?;
     sleep(Duration::from_secs(options.wait));
     Ok(Measurement { empty, connected, full, deleted: server.memory()? })
@@ -71,14 +74,17 @@ fn measure(server: &Server, options: &Options) -> Result<Measurement> {
 pub fn run(options: Options) -> Result<()> {
     require(&options.against, &options.against)?;
     raise_file_limit(u64::from(options.connections) + 100)?;
+
     let [client, peer, redis] = free_ports()?;
     let mut orrery = Command::new(binary()?);
     orrery.args(["serve", "--in-memory", "--client", &format!("127.0.0.1:{client}")]);
     // Purge tombstones after a second instead of a day.
     orrery.args(["--peer", &format!("127.0.0.1:{peer}"), "--gc-grace", "1"]);
+
     let mut baseline = Command::new(&options.against);
     baseline.args(["--port", &redis.to_string(), "--save", "", "--appendonly", "no"]);
     baseline.args(["--maxclients", &(options.connections + 100).to_string()]);
+
     let orrery = measure(&Server::start("orrery", orrery, client)?, &options)?;
     let baseline = measure(&Server::start(&options.against, baseline, redis)?, &options)?;
 
@@ -88,6 +94,7 @@ pub fn run(options: Options) -> Result<()> {
     writeln!(out, "{connections} idle connections, then {records} records of 16 and 100 bytes")?;
     let other = options.against.trim_end_matches("-server");
     writeln!(out, "{:<28} {:>9} {other:>9} {:>9}", "", "orrery", "ratio")?;
+
     let record_count = f64::from(options.records);
     let rows: [(&str, Figure, f64); 6] = [
         ("MB, empty", |usage| usage.empty, 1e6),

@@ -28,12 +28,14 @@ fn scrape(address: &str) -> std::io::Result<()> {
     let mut response = String::new();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
     stream.read_to_string(&mut response)?;
+
     let has_metrics = response.contains("\norrery_commands_total{");
     has_metrics.then_some(()).ok_or(std::io::Error::other("the scrape returned no metrics"))
 }
 
 pub fn run(Options { pairs, baseline }: &Options) -> Result<()> {
     require("redis-benchmark", "redis-tools")?;
+
     let [http] = free_ports()?;
     let program = binary()?;
     let http = format!("127.0.0.1:{http}");
@@ -41,6 +43,7 @@ pub fn run(Options { pairs, baseline }: &Options) -> Result<()> {
         &Server::orrery(&program, 1, None, &[ONE_WORKER, &["--http", &http]].concat())?,
         &Server::orrery(baseline.as_ref().unwrap_or(&program), 1, None, ONE_WORKER)?,
     ];
+
     let (is_running, stopped) = mpsc::channel::<()>();
     let scraper = thread::spawn(move || {
         scrape(&http)?;
@@ -49,8 +52,10 @@ pub fn run(Options { pairs, baseline }: &Options) -> Result<()> {
         }
         std::io::Result::Ok(())
     });
+
     pairs.print_heading("one thread per server")?;
     pairs.compare_plain("scraped / no HTTP", servers, &["set", "get"], 2_000_000)?;
+
     drop(is_running);
     Ok(scraper.join().map_err(|_| "the scraper panicked")??)
 }

@@ -90,7 +90,10 @@ impl Options {
         commands: &[&'static str],
         operations: u32,
     ) -> Result<()> {
-        servers.iter().try_for_each(|server| fill(server, 0..self.keys()))?;
+        for server in servers {
+            fill(server, 0..self.keys())?;
+        }
+
         for workload in commands.iter().map(|command| test(command, PIPELINE, Some(self.keys()))) {
             let once = |side: usize| {
                 let has_replicas = servers[side].ports.len() > 1;
@@ -109,12 +112,13 @@ impl Options {
         once: impl Fn(usize) -> Result<Measurement>,
     ) -> Result<()> {
         let rounds = self.rounds(once)?;
-        let rate = medians(&rounds, |it| it.rate);
-        let cpu = medians(&rounds, |it| it.cpu_us);
+        let (rate, baseline_rate, rate_ratio) = medians(&rounds, |it| it.rate);
+        let (cpu, baseline_cpu, cpu_ratio) = medians(&rounds, |it| it.cpu_us);
+
         let mut out = io::stdout();
         write!(out, "{name:<22}{workload:<21}")?;
-        write!(out, " {:>9.0} {:>9.0} {:>6.2}", rate.0, rate.1, rate.2)?;
-        Ok(writeln!(out, " {:>8.2} {:>8.2} {:>5.2}", cpu.0, cpu.1, cpu.2)?)
+        write!(out, " {rate:>9.0} {baseline_rate:>9.0} {rate_ratio:>6.2}")?;
+        Ok(writeln!(out, " {cpu:>8.2} {baseline_cpu:>8.2} {cpu_ratio:>5.2}")?)
     }
 }
 

@@ -62,31 +62,41 @@ fn strings(strings: &[&str]) -> Vec<String> {
     strings.iter().map(ToString::to_string).collect()
 }
 
-/// Returns a node's view of the ring: the epoch, whether a change is in progress, and the members.
-fn ring(port: u16) -> Result<(u64, bool, Vec<String>)> {
+/// A node's view of the ring.
+struct RingView {
+    epoch: u64,
+    /// Whether a change is in progress.
+    is_joint: bool,
+    members: Vec<String>,
+}
+
+fn ring(port: u16) -> Result<RingView> {
     let ring = Client::connect(port)?.ring()?;
     let members = ring["members"].as_array().ok_or("no members")?;
     let ids = members.iter().filter_map(|member| member["id"].as_str().map(String::from));
     let epoch = ring["epoch"].as_u64().ok_or("no epoch")?;
-    Ok((epoch, ring["joint"] == true, ids.collect()))
+    Ok(RingView { epoch, is_joint: ring["joint"] == true, members: ids.collect() })
 }
 
-/// Runs redis-benchmark once, and returns operations per second and p99 in milliseconds. The inner error is the first
-/// error reply, at which redis-benchmark aborts.
-fn benchmark(
-    port: u16,
-    test: &str,
-    operations: u32,
-) -> Result<std::result::Result<(f64, f64), String>> {
+/// The result of one run of redis-benchmark.
+struct Run {
+    /// Operations per second.
+    rate: f64,
+    p99_ms: f64,
+}
+
+/// Runs redis-benchmark once. The inner error is the first error reply, at which redis-benchmark aborts.
+fn benchmark(port: u16, test: &str, operations: u32) -> Result<std::result::Result<Run, String>> {
     let port = port.to_string();
     let run = operations.to_string();
     let args = ["-p", &port, "-t", test, "-n", &run, "-P", "16", "-r", "100000", "--csv"];
     let done = Command::new("redis-benchmark").args(args).output()?;
+
     let text = String::from_utf8_lossy(&done.stdout);
     let all = [&done.stdout[..], &done.stderr].concat();
     let error = String::from_utf8_lossy(&all).lines().last().unwrap_or_default().to_string();
     match parse_redis_benchmark(&text) {
-        Some(measured) => Ok(Ok(measured)),
+        Some((rate, p99_ms)) => Ok(Ok(Run { rate, p99_ms })),
         None if error.contains("Error from server") => Ok(Err(error)),
         None => Err(format!("redis-benchmark -t {test}: {error}").into()),
     }
@@ -102,6 +112,7 @@ fn write(writer: u64, ports: [u16; 2], stop: &AtomicBool, ok: &AtomicU64) -> (Ve
         if stop.load(Ordering::Relaxed) {
             return (acked, failed);
         }
+
         let target = value as usize % 2;
         let key = value as usize % acked.len();
         let client = match clients[target].take() {
@@ -114,6 +125,7 @@ fn write(writer: u64, ports: [u16; 2], stop: &AtomicBool, ok: &AtomicU64) -> (Ve
             let reply = client.request(&["SET", &name, &text])?;
             Ok((client, reply))
         });
+
         match result {
             Ok((client, (kind, _))) => {
                 clients[target] = Some(client);
@@ -156,7 +168,8 @@ fn count_preloaded(port: u16, keys: u64) -> Result<u64> {
         let get = |key: &u64| strings(&["GET", &format!("fill-{key}")]);
         client.send(&keys.iter().map(get).collect::<Vec<_>>())?;
         for key in keys {
-            found += u64::from(client.read_reply()?.1 == format!("{key:0>50}"));
+            let (_, value) = client.read_reply()?;
+            found += u64::from(value == format!("{key:0>50}"));
         }
     }
     Ok(found)
@@ -172,8 +185,8 @@ struct Setup {
     binary: PathBuf,
 }
 
-/// The rate and p99 of each run in a phase, for SET and for GET.
-type Phase = [Vec<(f64, f64)>; 2];
+/// The runs of a phase, for SET and for GET.
+type Phase = [Vec<Run>; 2];
 
 const PHASES: [&str; 4] = ["before", "while n4 joins", "while n1 leaves", "after"];
 
@@ -197,6 +210,7 @@ impl Setup {
         let first = self.port(1).to_string();
         let args = strings(&["dev", "--nodes", "3", "--port", &first, "--in-memory"]);
         let mut cluster = start(&self.binary, &args)?;
+
         let mut has_exited = || !cluster.is_running();
         wait_until("n3 listens", || has_exited() || Client::connect(self.port(3)).is_ok())?;
         if has_exited() {
@@ -204,6 +218,7 @@ impl Setup {
                 "the cluster did not start; if a port is taken, choose others with --port".into()
             );
         }
+
         for node in 1..=3 {
             wait_until_serving(&format!("n{node}"), self.port(node))?;
         }
@@ -221,7 +236,8 @@ impl Setup {
 
     /// Waits for a stable ring of at least this epoch, and returns the seconds since `start_time`.
     fn wait_for(&self, epoch: u64, start_time: Instant) -> Result<f64> {
-        let is_stable = || ring(self.port(2)).is_ok_and(|(now, joint, _)| now >= epoch && !joint);
+        let is_stable =
+            || ring(self.port(2)).is_ok_and(|ring| ring.epoch >= epoch && !ring.is_joint);
         wait_until(&format!("the ring reaches epoch {epoch}"), is_stable)?;
         Ok(start_time.elapsed().as_secs_f64())
     }
@@ -251,14 +267,21 @@ impl Setup {
     /// Measures all phases. Returns the fourth node.
     fn change(&self, trial: &mut Trial) -> Result<Graceful> {
         let [before, joins, leaves, after] = &mut trial.phases;
-        (0..self.options.runs).try_for_each(|_| self.measure(before))?;
+        for _ in 0..self.options.runs {
+            self.measure(before)?;
+        }
+
         let start_time = Instant::now();
         let fourth = self.fourth()?;
         trial.join = self.measure_until(3, start_time, joins)?;
+
         let start_time = Instant::now();
         Client::connect(self.port(2))?.request(&["RING", "LEAVE", "n1"])?;
         trial.leave = self.measure_until(5, start_time, leaves)?;
-        (0..self.options.runs).try_for_each(|_| self.measure(after))?;
+
+        for _ in 0..self.options.runs {
+            self.measure(after)?;
+        }
         Ok(fourth)
     }
 
@@ -274,6 +297,7 @@ impl Setup {
     fn trial(&self) -> Result<Trial> {
         let mut trial = Trial { idle_join: self.idle_join()?, ..Trial::default() };
         let _cluster = self.cluster()?;
+
         let stop = AtomicBool::new(false);
         let ok = AtomicU64::new(0);
         let ports = [2, 3].map(|n| self.port(n));
@@ -288,16 +312,18 @@ impl Setup {
                 writers.into_iter().map(|w| w.join().map_err(|_| "a writer panicked".into()));
             Ok((acked.collect::<Result<Vec<_>>>()?, fourth?))
         })?;
+
         let mut lost = 0;
         for (writer, (acked, _)) in (0..).zip(&acked) {
             for node in 2..=4 {
                 lost += retry(|| missing(self.port(node), writer, acked))?;
             }
         }
+
         let keys = self.options.keys;
         let ok = ok.into_inner();
         let found = retry(|| count_preloaded(self.port(4), keys))?;
-        let (_, _, members) = retry(|| ring(self.port(4)))?;
+        let members = retry(|| ring(self.port(4)))?.members;
         let failed: u64 = acked.iter().map(|(_, failed)| failed).sum();
         print_line(&format!(
             "members {}; n4 finds {found} of {keys} records; {ok} concurrent writes were acknowledged and {failed} failed; {lost} are missing",
@@ -315,7 +341,7 @@ impl Setup {
 fn line(trials: &[Trial], phase: usize) -> String {
     let mut line = format!("{:<15}", PHASES[phase]);
     for (test, name) in ["SET", "GET"].into_iter().enumerate() {
-        let both = |figure: fn(&(f64, f64)) -> f64| {
+        let both = |figure: fn(&Run) -> f64| {
             let median_of = |trial: &Trial, at: usize| {
                 median(trial.phases[at][test].iter().map(figure).collect())
             };
@@ -325,11 +351,11 @@ fn line(trials: &[Trial], phase: usize) -> String {
                 median(ratios.collect()),
             )
         };
-        let rate = both(|run| run.0);
-        let p99 = both(|run| run.1);
+
+        let (rate, rate_ratio) = both(|run| run.rate);
+        let (p99, p99_ratio) = both(|run| run.p99_ms);
         line += &format!(
-            "  {name} {:>7.0}/s ({:.2}), p99 {:>4.1} ms ({:.2})",
-            rate.0, rate.1, p99.0, p99.1
+            "  {name} {rate:>7.0}/s ({rate_ratio:.2}), p99 {p99:>4.1} ms ({p99_ratio:.2})"
         );
     }
     line
@@ -340,10 +366,15 @@ pub fn run(options: Options) -> Result<()> {
     let keys = options.keys;
     let count = options.trials;
     let setup = Setup { options, binary: binary()? };
+
     print_line(&format!("3 nodes, R = 3, {keys} records of 50 characters"))?;
     let trials = (0..count).map(|_| setup.trial()).collect::<Result<Vec<_>>>()?;
+
     print_line(&format!("medians of {count} trials; ratios to the first phase in parentheses"))?;
-    (0..PHASES.len()).try_for_each(|phase| print_line(&line(&trials, phase)))?;
+    for phase in 0..PHASES.len() {
+        print_line(&line(&trials, phase))?;
+    }
+
     let median_of = |figure: fn(&Trial) -> f64| median(trials.iter().map(figure).collect());
     let join = median_of(|t| t.join);
     let idle = median_of(|t| t.idle_join);

@@ -92,6 +92,7 @@ fn settle(server: &Server) -> Result<()> {
         else {
             return false;
         };
+
         // Allow two ticks per process. Redis rewrites its log in a child process, which its own CPU time does not show.
         now - std::mem::replace(&mut previous, now) <= 20_000.0 * server.ports.len() as f64
             && !info.contains("aof_rewrite_in_progress:1")
@@ -114,11 +115,13 @@ pub(super) fn measure(
     command.args(["-n", &operations.to_string()]);
     command.args(test.keys.iter().flat_map(|keys| ["-r".into(), keys.to_string()]));
     let output = command.output()?;
+
     let text = String::from_utf8_lossy(&output.stdout);
     let error = || {
         format!("redis-benchmark printed {text:?}, {:?}", String::from_utf8_lossy(&output.stderr))
     };
     let (rate, p99_ms) = parse_redis_benchmark(&text).ok_or_else(error)?;
+
     if has_backlog {
         settle(server)?;
     }
@@ -141,11 +144,13 @@ pub(super) fn fill(server: &Server, numbers: Range<u32>) -> Result<()> {
 fn start(options: &Options, directory: &Path) -> Result<Vec<Server>> {
     let [client, peer, redis, limit] = free_ports()?;
     let threads = options.threads.to_string();
+
     let mut orrery = Command::new(binary()?);
     orrery.args(["serve", "--client", &format!("127.0.0.1:{client}")]);
     orrery.args(["--peer", &format!("127.0.0.1:{peer}"), "--workers", &threads]);
     let mut baseline = Command::new("redis-server");
     baseline.args(["--port", &redis.to_string(), "--save", "", "--io-threads", &threads]);
+
     let levels = match options.durability {
         Durability::Memory => None,
         Durability::Interval => Some(("interval", "everysec")),
@@ -158,6 +163,7 @@ fn start(options: &Options, directory: &Path) -> Result<Vec<Server>> {
         orrery.arg("--in-memory");
         baseline.args(["--appendonly", "no"]);
     }
+
     let mut servers = vec![
         Server::start("orrery", orrery, client)?,
         Server::start("redis-server", baseline, redis)?,
@@ -186,11 +192,14 @@ fn row(test: Test, rounds: &[Vec<Measurement>]) -> String {
             median_of(&|r| figure(&r[0]) / figure(&r[1])),
         )
     };
-    let rate = compare(|m| m.rate);
-    let cpu = compare(|m| m.cpu_us);
-    let p99 = compare(|m| m.p99_ms);
-    let mut row = format!("{:<20}{:>8.0} {:>9.0} {:>5.2}", test.label(), rate.0, rate.1, rate.2);
-    row += &format!(" {:>8.2} {:>6.2} {:>6.2} {:>6.2} {:>6.2}", cpu.0, cpu.1, cpu.2, p99.0, p99.1);
+
+    let (rate, redis_rate, rate_ratio) = compare(|measured| measured.rate);
+    let (cpu, redis_cpu, cpu_ratio) = compare(|measured| measured.cpu_us);
+    let (p99, redis_p99, _) = compare(|measured| measured.p99_ms);
+    let mut row = format!("{:<20}{rate:>8.0} {redis_rate:>9.0} {rate_ratio:>5.2}", test.label());
+    row += &format!(" {cpu:>8.2} {redis_cpu:>6.2} {cpu_ratio:>6.2} {p99:>6.2} {redis_p99:>6.2}");
+
+    // The third server, if there is one, is `limit`.
     if rounds.iter().all(|round| round.len() > 2) {
         let rate = median_of(&|r| r[2].rate / r[1].rate);
         let cpu = median_of(&|r| r[2].cpu_us / r[1].cpu_us);
@@ -203,6 +212,7 @@ pub fn run(options: Options) -> Result<()> {
     if let Some(port) = options.limit {
         return null_server::serve(port, Some(options.threads.into()));
     }
+
     let (pairs, operations) =
         if options.quick { (1, 20_000) } else { (options.pairs, options.operations) };
     let is_on_disk = options.durability != Durability::Memory;
@@ -214,27 +224,34 @@ pub fn run(options: Options) -> Result<()> {
         let names: Vec<String> = all.iter().map(|test| test.label()).collect();
         return Err(format!("no test matches --only; the tests are: {}", names.join(", ")).into());
     }
+
     require("redis-server", "redis-server")?;
     require("redis-benchmark", "redis-tools")?;
     let directory = tempfile::tempdir_in(".")?;
     let servers = start(&options, directory.path())?;
+
     let mut out = io::stdout();
-    let mut filled = 0;
     let load = format!("redis-benchmark -c 50 -d {VALUE}");
     writeln!(out, "{load}, threads per server: {}, medians of {pairs} pairs", options.threads)?;
     if !is_on_disk {
         writeln!(out, "limit is a server that only parses and replies")?;
     }
     writeln!(out, "{:22} {HEADER}", "")?;
+
+    let mut filled = 0;
     for test in tests {
         let keys = test.keys.unwrap_or(1).min(if options.quick { 1_000 } else { u32::MAX });
-        servers.iter().try_for_each(|server| fill(server, filled..keys))?;
+        for server in &servers {
+            fill(server, filled..keys)?;
+        }
         filled = filled.max(keys);
+
         // Run fewer operations in the slower configurations.
         let slower = if test.pipeline == 1 { 8 } else { 1 } * if is_on_disk { 4 } else { 1 };
         let once = |server| measure(server, &[], test, operations / slower, is_on_disk);
         let round = |_| servers.iter().map(once).collect::<Result<Vec<_>>>();
-        writeln!(out, "{}", row(test, &(0..pairs).map(round).collect::<Result<Vec<_>>>()?))?;
+        let rounds = (0..pairs).map(round).collect::<Result<Vec<_>>>()?;
+        writeln!(out, "{}", row(test, &rounds))?;
     }
     Ok(())
 }

@@ -62,6 +62,7 @@ pub fn run(Options { parts, pairs, workers }: &Options) -> Result<()> {
     let directory = tempfile::tempdir_in(".")?;
     let workers = workers.to_string();
     let suite = Suite { pairs, program: &program, directory: directory.path(), workers: &workers };
+
     pairs.print_heading(&format!("QUORUM, R = 3, workers per node: {workers}"))?;
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         match part {
@@ -108,7 +109,10 @@ impl Suite<'_> {
     fn wait(&self) -> Result<()> {
         let servers = [self.orrery(3, None)?, self.valkey(&[])?];
         let keys = self.pairs.keys();
-        servers.iter().try_for_each(|server| fill(server, 0..keys))?;
+        for server in &servers {
+            fill(server, 0..keys)?;
+        }
+
         let label = test("set", PIPELINE, Some(keys)).label();
         self.pairs.compare("orrery / WAIT 1", &label, |side| {
             let value = "x".repeat(VALUE);
@@ -134,6 +138,7 @@ impl Suite<'_> {
         ] {
             let server = self.orrery(nodes, data)?;
             fill(&server, 0..keys)?;
+
             self.pairs.compare("alternating / grouped", name, |side| {
                 // The number of SETs that precede their GETs.
                 let group = [1, PIPELINE as usize / 2][side];
@@ -169,7 +174,10 @@ impl Suite<'_> {
     fn keys(&self) -> Result<()> {
         let keys = [self.pairs.keys() * 10, self.pairs.keys()];
         let servers = [self.orrery(3, None)?, self.orrery(3, None)?];
-        servers.iter().zip(keys).try_for_each(|(server, keys)| fill(server, 0..keys))?;
+        for (server, keys) in servers.iter().zip(keys) {
+            fill(server, 0..keys)?;
+        }
+
         for command in ["set", "get"] {
             let workloads = keys.map(|keys| test(command, PIPELINE, Some(keys)));
             let operations = self.pairs.operations(500_000);

@@ -25,11 +25,13 @@ fn start(directory: &Path) -> Result<(Server, Server, u16)> {
         command.current_dir(directory).args(arguments.split(' '));
         command
     };
+
     let program = binary()?.canonicalize()?;
     if !command(&program, "certs --dir .").stdout(Stdio::null()).status()?.success() {
         return Err("orrery certs failed".into());
     }
     fs::write(directory.join("users.acl"), USERS)?;
+
     let ours = format!(
         "serve --in-memory --workers 1 --client 127.0.0.1:{client} --peer 127.0.0.1:{peer} --acl-file users.acl \
          --tls-ca ca.crt --tls-cert localhost.crt --tls-key localhost.key --client-tls optional"
@@ -38,6 +40,7 @@ fn start(directory: &Path) -> Result<(Server, Server, u16)> {
         "--bind 127.0.0.1 --port {redis} --tls-port {redis_tls} --aclfile users.acl --tls-auth-clients no \
          --tls-cert-file localhost.crt --tls-key-file localhost.key --save"
     );
+
     let mut baseline = command("redis-server".as_ref(), &theirs);
     baseline.arg("");
     let orrery = Server::start("orrery", command(&program, &ours), client)?;
@@ -47,11 +50,14 @@ fn start(directory: &Path) -> Result<(Server, Server, u16)> {
 pub fn run(options: &Options) -> Result<()> {
     let keys = options.keys();
     let operations = options.operations(1_000_000);
+
     require("redis-server", "redis-server")?;
     require("redis-benchmark", "redis-tools")?;
     let directory = tempfile::tempdir()?;
     let (orrery, redis, redis_tls) = start(directory.path())?;
-    [&orrery, &redis].into_iter().try_for_each(|server| fill(server, 0..keys))?;
+    fill(&orrery, 0..keys)?;
+    fill(&redis, 0..keys)?;
+
     let user = ["--user", "bench", "-a", "bench"].map(String::from).to_vec();
     let ca = directory.path().join("ca.crt").display().to_string();
     let tls = [user.clone(), vec!["--tls".into(), "--cacert".into(), ca]].concat();
@@ -60,11 +66,14 @@ pub fn run(options: &Options) -> Result<()> {
         ("user / no user", [(&orrery, user), (&orrery, Vec::new())]),
         ("TLS / redis with TLS", [(&orrery, tls), (&redis, tls_of_redis)]),
     ];
+
     options.print_heading("one thread per server")?;
     for (name, sides) in &comparisons {
         for workload in ["set", "get"].map(|command| test(command, 16, Some(keys))) {
-            let once =
-                |side: usize| measure(sides[side].0, &sides[side].1, workload, operations, false);
+            let once = |side: usize| {
+                let (server, flags) = &sides[side];
+                measure(server, flags, workload, operations, false)
+            };
             options.compare(name, &workload.label(), once)?;
         }
     }

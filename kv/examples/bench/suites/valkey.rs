@@ -28,25 +28,22 @@ pub fn run(Options { pairs }: &Options) -> Result<()> {
     if !has_valkey()? {
         return Ok(());
     }
+
     let directory = tempfile::tempdir_in(".")?;
     let flags = [ONE_WORKER, &["--max-value", "64KiB"]].concat();
     let servers = [
         Server::orrery(&binary()?, 1, None, &flags)?,
         Server::redis(VALKEY, 0, directory.path(), &[])?,
     ];
+
     pairs.print_heading("orrery / valkey in memory, one thread per server")?;
     let counters = [None, Some(pairs.keys())]
         .map(|keys| ("counters", test("incr", PIPELINE, keys), 1_000_000));
     // The SETs come first, so that every GET finds a value.
-    let large = [("set", 1), ("set", PIPELINE), ("get", 1), ("get", PIPELINE)].map(
-        |(command, pipeline)| {
-            (
-                "32 KiB values",
-                test(command, pipeline, Some(LARGE_KEYS)).with_value(LARGE_VALUE),
-                40_000,
-            )
-        },
-    );
+    let large = [("set", 1), ("set", PIPELINE), ("get", 1), ("get", PIPELINE)]
+        .map(|(command, pipeline)| test(command, pipeline, Some(LARGE_KEYS)))
+        .map(|workload| ("32 KiB values", workload.with_value(LARGE_VALUE), 40_000));
+
     for (name, workload, operations) in counters.into_iter().chain(large) {
         let once = |side: usize| {
             measure(&servers[side], &[], workload, pairs.operations(operations), false)

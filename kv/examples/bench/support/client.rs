@@ -22,7 +22,7 @@ impl Client {
     /// Sends commands in one write.
     pub fn send(&mut self, commands: &[Vec<String>]) -> Result<()> {
         let mut out = Vec::new();
-        for args in commands.iter() {
+        for args in commands {
             kv::resp::codec::reply::command(&mut out, args);
         }
         Ok(self.0.get_mut().write_all(&out)?)
@@ -34,6 +34,7 @@ impl Client {
         if self.0.read_line(&mut line)? == 0 {
             return Err("the server closed the connection".into());
         }
+
         let kind = line.chars().next().unwrap_or(' ');
         let rest = line[1..].trim_end().to_string();
         match (kind, rest.parse::<i64>()) {
@@ -73,6 +74,7 @@ impl Client {
             if batch.is_empty() {
                 return Ok(());
             }
+
             self.send(&batch)?;
             for _ in &batch {
                 if let ('-', error) = self.read_reply()? {

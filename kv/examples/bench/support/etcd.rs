@@ -59,12 +59,14 @@ impl Connection {
         let put = field(2, &strings(&[key, new]));
         let range = field(1, &strings(&[key]));
         let request = [field(1, &compare), field(2, &put), field(3, &range)].concat();
+
         let reply = self.call(&self.methods.txn, &request).await?;
         let response = reply.get(FRAME_HEADER..).and_then(|message| find(message, 3));
         let response = response.ok_or("etcd returned no result of the transaction")?;
         if find(response, 2).is_some() {
             return Ok(old.into());
         }
+
         // The response to Range (1), its first key (2), and the value (5).
         let value = [1, 2, 5].into_iter().try_fold(response, find);
         Ok(str::from_utf8(value.ok_or_else(|| format!("etcd has no value for {key}"))?)?.into())
@@ -76,12 +78,14 @@ impl Connection {
         let mut requests = self.requests.clone().ready().await?;
         let (response, mut body) = requests.send_request(request.body(())?, false)?;
         body.send_data(frame(message)?, true)?;
+
         let mut stream = response.await?.into_body();
         let mut bytes = Vec::new();
         while let Some(data) = stream.data().await.transpose()? {
             stream.flow_control().release_capacity(data.len())?;
             bytes.extend_from_slice(&data);
         }
+
         let trailers = stream.trailers().await?.unwrap_or_default();
         match trailers.get("grpc-status").map(|status| status.as_bytes()) {
             Some(b"0") => Ok(bytes),

@@ -52,6 +52,8 @@ impl Batch {
     /// Sends the commands, checks the replies, and empties the batch. Returns the rest of the last line.
     pub async fn exchange(&mut self, stream: &mut TcpStream) -> Result<String> {
         stream.write_all(&self.commands).await?;
+
+        // Read whole lines until the expected bytes are complete, or the replies differ from them.
         let mut replies = Vec::with_capacity(self.expected.len() + 32);
         while !replies.ends_with(b"\n")
             || (replies.len() < self.expected.len() && self.expected.starts_with(&replies))
@@ -60,6 +62,7 @@ impl Batch {
                 return Err("the connection was closed".into());
             }
         }
+
         let Some(rest) = replies.strip_prefix(&*self.expected) else {
             return Err(format!("unexpected reply: {:?}", String::from_utf8_lossy(&replies)).into());
         };
@@ -77,6 +80,7 @@ pub async fn drive(
 ) -> Result<Measurement> {
     let before = server.cpu_us()?;
     let begin = Instant::now();
+
     let mut tasks = JoinSet::from_iter(clients);
     let mut latencies = Vec::new();
     while let Some(finished) =
@@ -84,6 +88,7 @@ pub async fn drive(
     {
         latencies.extend(finished??);
     }
+
     let done = (latencies.len() as u64 * batch_size) as f64;
     let rate = done / begin.elapsed().as_secs_f64();
     let cpu_us = server.cpu_us()? - before;
@@ -100,6 +105,7 @@ pub fn pipelines(
 ) -> Result<Measurement> {
     let batches = u64::from(operations) / batch_size;
     let next = Arc::new(AtomicU64::new(0));
+
     let client = |mut stream| {
         let next = next.clone();
         let encode = encode.clone();
@@ -111,6 +117,7 @@ pub fn pipelines(
                 if number >= batches {
                     return Ok(latencies);
                 }
+
                 encode(&mut batch, number);
                 let sent = Instant::now();
                 batch.exchange(&mut stream).await?;
@@ -118,6 +125,7 @@ pub fn pipelines(
             }
         }
     };
+
     block_on(async {
         let mut streams = Vec::new();
         for _ in 0..connections {

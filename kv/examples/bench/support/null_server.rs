@@ -17,6 +17,7 @@ pub fn serve(port: u16, workers: Option<usize>) -> Result<()> {
     let workers = workers.unwrap_or(cores.saturating_sub(1).max(1));
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build()?;
+
     runtime.block_on(async move {
         let listener = TcpListener::bind(("127.0.0.1", port)).await?;
         loop {
@@ -38,11 +39,13 @@ async fn serve_connection(mut stream: TcpStream) -> Result<()> {
     let mut read = Vec::new();
     let mut replies = Vec::new();
     let mut value = Vec::new();
+
     loop {
         read.reserve(READ_SIZE);
         if stream.read_buf(&mut read).await? == 0 {
             return Ok(());
         }
+
         let mut at = 0;
         while let Parsed::Command(length) = parser.parse(&read[at..])? {
             let args = parser.args(&read[at..]);
@@ -62,6 +65,7 @@ async fn serve_connection(mut stream: TcpStream) -> Result<()> {
             }
             at += length;
         }
+
         read.drain(..at);
         stream.write_all(&replies).await?;
         replies.clear();

@@ -19,12 +19,14 @@ pub fn binary() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("ORRERY_BIN") {
         return Ok(path.into());
     }
+
     // The path is TARGET/PROFILE/examples/bench.
     let example = std::env::current_exe()?;
     let ancestor =
         |levels| example.ancestors().nth(levels).ok_or("not in a target directory; set ORRERY_BIN");
     let profile = ancestor(2)?;
     let target = ancestor(3)?;
+
     let status = super::cargo::cargo()
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["build", "--quiet", "-p", "kv", "--bin", "orrery", "--target-dir"])
@@ -78,12 +80,15 @@ pub fn raise_file_limit(needed: u64) -> Result<()> {
 pub fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
     const PORTS: RangeInclusive<u16> = 61_000..=u16::MAX;
     static NEXT: AtomicUsize = AtomicUsize::new(0);
+
     // Concurrent benchmarks start at different offsets.
     let start = std::process::id() as usize * 257;
     let next = |_| PORTS.clone().nth((start + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS.len());
+
     // The UDP port of the same number stays bound until exit, so that no other benchmark takes the port before its server.
     let reserve = |port: &u16| UdpSocket::bind(("127.0.0.1", *port)).map(std::mem::forget).is_ok();
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+
     let mut free = PORTS.filter_map(next).filter(reserve).filter(is_free);
     let mut ports = [0; COUNT];
     for port in &mut ports {

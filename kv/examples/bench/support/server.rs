@@ -36,6 +36,7 @@ impl Server {
         let ports = allocate_ports(nodes)?;
         let peers = allocate_ports(nodes)?;
         let peers: Vec<String> = peers.into_iter().map(local).collect();
+
         let mut processes = Vec::new();
         for (port, peer) in ports.iter().zip(&peers) {
             let mut command = Command::new(program);
@@ -51,6 +52,7 @@ impl Server {
             };
             processes.push(Process::start("orrery", &mut command)?);
         }
+
         let server = Self { processes, ports }.serving("orrery")?;
         let reaches_all = |port: u16| {
             let mut client = Client::connect(port)?;
@@ -69,6 +71,7 @@ impl Server {
         let peers = free_ports::<3>()?;
         let url = |port: u16| format!("http://{}", local(port));
         let all = peers.map(|port| format!("m{port}={}", url(port))).join(",");
+
         let mut processes = Vec::new();
         for (client, peer) in ports.into_iter().zip(peers) {
             let mut command = Command::new("etcd");
@@ -92,6 +95,7 @@ impl Server {
             let directory = directory.join(&port);
             fs::create_dir(&directory)?;
             command.args(["--bind", "127.0.0.1", "--port", &port, "--save", ""]).args(flags);
+
             // A replica that falls behind must not be disconnected.
             command.args(["--client-output-buffer-limit", "replica", "0", "0", "0"]);
             command.args(["--repl-diskless-sync-delay", "0", "--dir"]).arg(directory);
@@ -100,6 +104,7 @@ impl Server {
             }
             processes.push(Process::start(program, &mut command)?);
         }
+
         let server = Self { processes, ports }.serving(program)?;
         let mut client = Client::connect(server.port())?;
         let replicas = replicas.to_string();
@@ -111,7 +116,9 @@ impl Server {
     }
 
     fn serving(self, name: &str) -> Result<Self> {
-        self.ports.iter().try_for_each(|port| wait_until_serving(name, *port))?;
+        for port in &self.ports {
+            wait_until_serving(name, *port)?;
+        }
         Ok(self)
     }
 

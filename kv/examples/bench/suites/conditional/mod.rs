@@ -57,6 +57,7 @@ pub fn run(options: &Options) -> Result<()> {
     let program = binary()?;
     let directory = tempfile::tempdir_in(".")?;
     let data = directory.path();
+
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         match (part, baseline) {
             (Part::Incr, _) => increment(pairs, &program, data)?,
@@ -84,6 +85,7 @@ fn increment(pairs: &pairs::Options, program: &Path, directory: &Path) -> Result
         Server::orrery(program, 1, None, ONE_WORKER)?,
         Server::redis("redis-server", 0, directory, &[])?,
     ];
+
     pairs.print_heading("INCR in memory, one thread per server")?;
     for workload in [None, Some(pairs.keys())].map(|keys| test("incr", PIPELINE, keys)) {
         let operations = pairs.operations(1_000_000);
@@ -104,6 +106,7 @@ fn delete(pairs: &pairs::Options, program: &Path, data: &Path) -> Result<()> {
         let start = || Server::orrery(program, nodes, data, ONE_WORKER);
         compare_deletes(pairs, name, [(start()?, "DEL"), (start()?, "UNLINK")], keys)?;
     }
+
     if has_valkey()? {
         let ours = Server::orrery(program, 3, None, ONE_WORKER)?;
         let sides = [(ours, "DEL"), (Server::redis(VALKEY, 2, data, &[])?, "DEL")];
@@ -119,8 +122,8 @@ fn compare_deletes(
     keys: u32,
 ) -> Result<()> {
     pairs.compare(name, &format!(" -P {PIPELINE}"), |side| {
-        let server = &sides[side].0;
-        let command = sides[side].1;
+        let (server, command) = &sides[side];
+        let command = *command;
         fill(server, 0..pairs.operations(keys))?;
         pairs.pipelines(server, keys, move |batch: &mut Batch, number| {
             for key in (number * u64::from(PIPELINE)..).take(PIPELINE as usize).map(load::key) {
@@ -134,6 +137,7 @@ fn counters(pairs: &pairs::Options, programs: [&Path; 2]) -> Result<()> {
     require("redis-benchmark", "redis-tools")?;
     let [ours, baseline] = programs.map(|it| Server::orrery(it, 3, None, ONE_WORKER));
     let servers = [ours?, baseline?];
+
     pairs.print_heading("this build / the baseline in memory, one worker per node")?;
     for (keys, operations) in [(Some(pairs.keys()), 100_000), (None, 200_000)] {
         let workload = test("incr", PIPELINE, keys);
@@ -180,6 +184,7 @@ fn memory(pairs: &pairs::Options, programs: [&Path; 2]) -> Result<()> {
         fill(&server, 0..records)?;
         Ok(server.memory()?.saturating_sub(empty) as f64 / f64::from(records))
     })?;
+
     let (ours, baseline, ratio) = medians(&rounds, |bytes| *bytes);
     print_line(&format!(
         "resident bytes per record of 16 and 100 bytes, with {records} records: \

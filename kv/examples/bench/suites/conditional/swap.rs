@@ -65,19 +65,20 @@ impl Connection {
         let old = expected.to_string();
         let new = (expected + 1).to_string();
         let mut batch = Batch::default();
+
         let found = match self {
             Self::Increment(stream) => {
-                return Ok((
-                    true,
-                    batch.push(&["INCR", key], ":").exchange(stream).await?.parse()?,
-                ));
+                let value = batch.push(&["INCR", key], ":").exchange(stream).await?.parse()?;
+                return Ok((true, value));
             }
             Self::Swap(stream) => {
+                // The expected reply includes the value's first digit, so the rest is the distance from `ZERO`.
                 batch.push(&["SET", key, &new, "IFEQ", &old, "GET"], "$10\r\n1");
                 ZERO + batch.exchange(stream).await?.parse::<u64>()?
             }
             Self::Etcd(etcd) => etcd.swap(key, &old, &new).await?.parse()?,
         };
+
         Ok(if found == expected { (true, found + 1) } else { (false, found) })
     }
 }
@@ -106,10 +107,12 @@ async fn client(
     let mut latencies = Vec::new();
     let mut key = HOT_KEY.to_string();
     let mut value = ZERO;
+
     while Instant::now() < end {
         if let Some(spread) = &spread {
             (key, value) = spread.next();
         }
+
         let begin = Instant::now();
         let mut is_done = false;
         // A turn must be completed, or later turns would expect the wrong value.
@@ -157,10 +160,12 @@ async fn measure(
 pub fn compare(pairs: &pairs::Options, servers: &[Server; 2], clients: usize) -> Result<()> {
     let keys = u64::from(pairs.keys()) / 2;
     let time = pairs.time(Duration::from_millis(1_500));
+
     block_on(etcd::wait_for_leader(servers[1].port()))?;
     block_on(create_counters(&servers[0], Method::Swap, keys))?;
     block_on(create_counters(&servers[1], Method::Etcd, keys))?;
     let spreads = [(); 2].map(|()| Spread { keys, turns: Arc::default() });
+
     pairs.print_heading(&format!("successful increments, 3 members on disk, {clients} clients"))?;
     for (workload, is_spread) in [(&*format!("{keys} keys"), true), ("one key", false)] {
         for (name, method) in

@@ -54,8 +54,17 @@ enum Trial {
 const KEY: usize = 16;
 const VALUE: usize = 100;
 
-/// Wall time and CPU time in seconds, for Orrery and for Redis.
-type Pair = ((f64, f64), (f64, f64));
+/// The time that a restart takes, in seconds.
+struct Restart {
+    wall: f64,
+    cpu: f64,
+}
+
+/// One restart of each server.
+struct Pair {
+    orrery: Restart,
+    redis: Restart,
+}
 
 /// Returns the key with this number, and a value that encodes the round.
 fn record(number: u64, round: u64) -> [String; 2] {
@@ -101,14 +110,15 @@ fn write(port: u16, numbers: impl Iterator<Item = u64>, round: u64) -> Result<()
     Client::connect(port)?.pipeline(500, numbers.map(set))
 }
 
-/// Restarts a killed server. Returns the wall time and CPU time until its first reply, in seconds.
-fn time_restart(name: &str, command: Command, port: u16, key: &str) -> Result<(f64, f64)> {
+/// Restarts a killed server, and returns the time until its first reply.
+fn time_restart(name: &str, command: Command, port: u16, key: &str) -> Result<Restart> {
     let begin = Instant::now();
     let server = Server::start(name, command, port)?;
-    let elapsed = begin.elapsed().as_secs_f64();
+    let wall = begin.elapsed().as_secs_f64();
     let cpu = server.cpu_us()? / 1e6;
+
     match Client::connect(port)?.request(&["GET", key])? {
-        ('$', _) => Ok((elapsed, cpu)),
+        ('$', _) => Ok(Restart { wall, cpu }),
         reply => Err(format!("{name} has lost {key}: {reply:?}").into()),
     }
 }
@@ -120,6 +130,7 @@ fn recovery(pairs: u16, records: u64) -> Result<()> {
     let orrery_dir = directory.path().join("ours");
     let redis_dir = directory.path();
     let orrery = || orrery([client, peer], &orrery_dir);
+
     for (name, command, port) in
         [("orrery", orrery()?, client), ("redis-server", redis(port, redis_dir), port)]
     {
@@ -128,27 +139,33 @@ fn recovery(pairs: u16, records: u64) -> Result<()> {
         // Give both servers time to fsync.
         std::thread::sleep(Duration::from_secs(2));
     }
+
     let last = &record(records - 1, 0)[0];
     let mut measured = Vec::new();
     for _ in 0..pairs {
         let orrery = time_restart("orrery", orrery()?, client, last)?;
-        measured.push((orrery, time_restart("redis-server", redis(port, redis_dir), port, last)?));
+        let redis = time_restart("redis-server", redis(port, redis_dir), port, last)?;
+        measured.push(Pair { orrery, redis });
     }
+
     let median_of = |figure: fn(&Pair) -> f64| median(measured.iter().map(figure).collect());
     print_line(&format!(
         "startup with {records} records of {KEY} and {VALUE} characters, {pairs} pairs"
     ))?;
     print_line(&format!(
         "seconds  orrery {:.2}  redis-server {:.2}",
-        median_of(|p| p.0.0),
-        median_of(|p| p.1.0)
+        median_of(|pair| pair.orrery.wall),
+        median_of(|pair| pair.redis.wall)
     ))?;
     print_line(&format!(
         "CPU      orrery {:.2}  redis-server {:.2}",
-        median_of(|p| p.0.1),
-        median_of(|p| p.1.1)
+        median_of(|pair| pair.orrery.cpu),
+        median_of(|pair| pair.redis.cpu)
     ))?;
-    print_line(&format!("wall time ratio: {:.2}", median_of(|p| p.0.0 / p.1.0)))
+    print_line(&format!(
+        "wall time ratio: {:.2}",
+        median_of(|pair| pair.orrery.wall / pair.redis.wall)
+    ))
 }
 
 /// Returns the disk usage of a directory, in bytes.
@@ -158,9 +175,12 @@ fn disk_usage(directory: &Path) -> Result<u64> {
     let mut directories: Vec<PathBuf> = vec![directory.into()];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory)? {
-            let (entry, blocks) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;
-            bytes += blocks.blocks() * 512;
-            directories.extend(blocks.is_dir().then_some(entry));
+            let entry = entry?;
+            let metadata = entry.metadata()?;
+            bytes += metadata.blocks() * 512;
+            if metadata.is_dir() {
+                directories.push(entry.path());
+            }
         }
     }
     Ok(bytes)
@@ -171,6 +191,7 @@ fn space(keys: u64, writes: u64) -> Result<()> {
     let directory = tempfile::tempdir_in(".")?;
     let server = Server::start("orrery", orrery([client, peer], directory.path())?, client)?;
     write(client, 0..keys, 0)?;
+
     let before = server.cpu_us()?;
     let begin = Instant::now();
     let mut peak = 0;
@@ -182,6 +203,7 @@ fn space(keys: u64, writes: u64) -> Result<()> {
     }
     let cpu = (server.cpu_us()? - before) / writes as f64;
     let seconds = begin.elapsed().as_secs_f64();
+
     let mut settled = disk_usage(directory.path())?;
     wait_until("the data directory stops changing", || {
         std::thread::sleep(Duration::from_secs(1));
@@ -189,6 +211,7 @@ fn space(keys: u64, writes: u64) -> Result<()> {
             std::mem::replace(&mut settled, disk_usage(directory.path()).unwrap_or_default());
         before == settled
     })?;
+
     let live = keys * (KEY + VALUE) as u64;
     let peak = peak as f64 / live as f64;
     let settled = settled as f64 / live as f64;

@@ -61,6 +61,7 @@ impl Connection {
         if cluster.is_etcd {
             return Ok(Self::Etcd(etcd::Connection::open(port).await?));
         }
+
         let mut stream = connect(port).await?;
         let mut batch = Batch::default();
         batch.push(&["CONSISTENCY", "READ", level, "WRITE", level], "+OK\r\n");
@@ -83,6 +84,7 @@ impl Connection {
                 (Self::Orrery(_), Request::Get) => _ = batch.push(&["GET", &key], &found),
             }
         }
+
         match self {
             Self::Orrery(stream) => batch.exchange(stream).await.map(drop),
             Self::Etcd(_) => Ok(()),
@@ -93,13 +95,15 @@ impl Connection {
 /// Runs client `number` of `clients` on its own keys. Returns the latency of each batch.
 async fn client(
     mut connection: Connection,
-    (number, clients): (u64, u64),
+    number: u64,
+    clients: u64,
     batch_size: u64,
     load: Load,
     begin: Instant,
 ) -> Result<Vec<Duration>> {
     let keys_per_client = (load.keys / clients).max(1);
     let key = |index: u64| (number * keys_per_client + index % keys_per_client) % load.keys;
+
     let mut latencies = Vec::new();
     while begin.elapsed() < load.time {
         let first = latencies.len() as u64 * batch_size;
@@ -112,6 +116,7 @@ async fn client(
             // A late timer is not the server's fault.
             since = if due > since { Instant::now() } else { due };
         }
+
         connection.execute(load.request, (first..first + batch_size).map(key)).await?;
         latencies.push(since.elapsed());
     }
@@ -125,6 +130,7 @@ async fn measure(cluster: &Cluster, load: Load) -> Result<Measurement> {
     } else {
         (1, load.pipeline as u64)
     };
+
     let mut connections = Vec::new();
     for port in cluster.server.ports.iter().cycle().take(CONNECTIONS) {
         let first = Connection::open(cluster, *port, load.level).await?;
@@ -136,10 +142,10 @@ async fn measure(cluster: &Cluster, load: Load) -> Result<Measurement> {
         }
         connections.push(first);
     }
+
     let clients = connections.len() as u64;
     let begin = Instant::now();
-    let start =
-        |(number, connection)| client(connection, (number, clients), batch_size, load, begin);
+    let start = |(number, connection)| client(connection, number, clients, batch_size, load, begin);
     drive(&cluster.server, batch_size, (0..).zip(connections).map(start)).await
 }
 
@@ -164,6 +170,7 @@ async fn row(clusters: &[Cluster], load: Load, pairs: u16) -> Result<f64> {
         }
         rounds.push(round);
     }
+
     let median_of = |figure: &dyn Fn(&[Measurement]) -> Option<f64>| {
         median(rounds.iter().filter_map(|round| figure(round)).collect())
     };
@@ -173,14 +180,15 @@ async fn row(clusters: &[Cluster], load: Load, pairs: u16) -> Result<f64> {
             median_of(&|round| round.get(1).map(figure)),
         )
     };
-    let rate = both(|m| m.rate);
-    let cpu = both(|m| m.cpu_us);
-    let p99 = both(|m| m.p99_ms);
+    let (rate, etcd_rate) = both(|measured| measured.rate);
+    let (cpu, etcd_cpu) = both(|measured| measured.cpu_us);
+    let (p99, etcd_p99) = both(|measured| measured.p99_ms);
     let ratio = median_of(&|round| Some(round[0].rate / round.get(1)?.rate));
+
     let request = if load.request == Request::Put { "put" } else { "get" };
     let mode = load.rate.map_or(format!("{} in flight", load.pipeline), |_| "fixed rate".into());
-    let rates = format!("{:>9.0} {:>7.0} {ratio:>6.1}", rate.0, rate.1);
-    let costs = format!("{:>8.1} {:>6.1} {:>8.2} {:>6.2}", cpu.0, cpu.1, p99.0, p99.1);
+    let rates = format!("{rate:>9.0} {etcd_rate:>7.0} {ratio:>6.1}");
+    let costs = format!("{cpu:>8.1} {etcd_cpu:>6.1} {p99:>8.2} {etcd_p99:>6.2}");
     print_line(&format!("{request} {:<13} {mode:<13}{rates} {costs}", load.level))?;
     Ok(median_of(&|round| round.last().map(|measured| measured.rate)))
 }
@@ -195,15 +203,18 @@ pub async fn compare(pairs: u16, pipelines: &[u16], time: Duration) -> Result<()
         etcd::wait_for_leader(server.port()).await?;
         clusters.push(Cluster { server, is_etcd: true });
     }
+
     let keys = if time < Duration::from_secs(1) { KEYS / 100 } else { KEYS };
     for cluster in &clusters {
         fill(cluster, keys).await?;
     }
+
     print_line(&format!(
         "three members on disk, {CONNECTIONS} connections, medians of {pairs} pairs"
     ))?;
     print_line(&format!("{:31}     requests per second   CPU us per op       p99 in ms", ""))?;
     print_line(&format!("{:31}   orrery    etcd  ratio   orrery   etcd   orrery   etcd", ""))?;
+
     for request in [Request::Put, Request::Get] {
         let base = Load { request, level: "QUORUM", pipeline: 1, rate: None, keys, time };
         let mut best: f64 = 1.0;
@@ -212,6 +223,7 @@ pub async fn compare(pairs: u16, pipelines: &[u16], time: Duration) -> Result<()
                 best = best.max(row(&clusters, Load { level, pipeline, ..base }, pairs).await?);
             }
         }
+
         // Use enough clients that no request waits for a connection.
         row(&clusters, Load { pipeline: 4, rate: Some(best / 2.0), ..base }, pairs).await?;
     }

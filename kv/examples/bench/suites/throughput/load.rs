@@ -45,6 +45,7 @@ impl Batch {
         let key = format!("key:{:0>DIGITS$}", 0);
         let value = "x".repeat(load.value);
         let mut batch = Self { bytes: Vec::new(), keys: Vec::new(), replies: Vec::new() };
+
         for _ in 0..load.pipeline {
             let begin = batch.bytes.len();
             let reply = match (protocol, load.is_get) {
@@ -66,6 +67,7 @@ impl Batch {
                     format!("VA {}\r\n{value}\r\n", load.value)
                 }
             };
+
             let command = &batch.bytes[begin..];
             let at = command.windows(4).position(|part| part == b"key:").unwrap_or_default();
             batch.keys.push(begin + at + 4);
@@ -86,6 +88,7 @@ impl Batch {
     /// Sends the batch, and checks the replies.
     async fn request(&self, stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Result<()> {
         stream.write_all(&self.bytes).await?;
+
         buffer.clear();
         while buffer.len() < self.replies.len() {
             let read = tokio::time::timeout(REPLY_TIMEOUT, stream.read_buf(buffer));
@@ -137,6 +140,7 @@ pub async fn run(
 ) -> Result<(u64, Vec<Duration>)> {
     let batch = Batch::new(protocol, &load);
     let end = Instant::now() + time;
+
     let mut tasks = JoinSet::new();
     for (seed, mut stream) in (0..).zip(streams) {
         let mut batch = batch.clone();
@@ -155,6 +159,7 @@ pub async fn run(
             Result::Ok(latencies)
         });
     }
+
     let mut all = Vec::new();
     while let Some(latencies) = tasks.join_next().await {
         all.extend(latencies??);

@@ -113,6 +113,7 @@ pub fn run(options: Options) -> Result<()> {
     if let Some(port) = options.limit {
         return null_server::serve(port, None);
     }
+
     // Each of up to 1,000 connections needs a file descriptor.
     raise_file_limit(2_000)?;
     let (turns, time) = if options.quick {
@@ -122,11 +123,15 @@ pub fn run(options: Options) -> Result<()> {
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut report = Report::new(turns, time);
+
     let (servers, missing) = servers::all()?;
-    missing.iter().try_for_each(|error| print_line(&format!("SKIPPED: {error}")))?;
-    servers
-        .iter()
-        .try_for_each(|server| print_line(&format!("{}: {}", server.name, server.version)))?;
+    for error in &missing {
+        print_line(&format!("SKIPPED: {error}"))?;
+    }
+    for server in &servers {
+        print_line(&format!("{}: {}", server.name, server.version))?;
+    }
+
     let parts = if options.parts.is_empty() { &Parameter::ALL } else { &options.parts[..] };
     // Start the servers once. They are idle while another one is measured.
     let mut running =
@@ -142,6 +147,7 @@ pub fn run(options: Options) -> Result<()> {
                 _ => Vec::new(),
             };
             let running = if cluster.is_empty() { &mut running } else { &mut cluster };
+
             for is_get in [false, true] {
                 let load = part.load(*value, is_get);
                 let figures = runtime.block_on(compare(running, load, turns, time))?;
@@ -151,6 +157,7 @@ pub fn run(options: Options) -> Result<()> {
             }
         }
     }
+
     report.versions = servers.iter().map(|s| (s.name.into(), s.version.clone())).collect();
     report.write(&options.out)?;
     let directory = options.out.display();
@@ -166,15 +173,19 @@ async fn compare(
     turns: u16,
     time: Duration,
 ) -> Result<Vec<(&'static str, Figures)>> {
-    for server in running.iter_mut().filter(|_| load.is_get) {
-        server.fill(load).await?;
+    if load.is_get {
+        for server in &mut *running {
+            server.fill(load).await?;
+        }
     }
+
     let mut all = vec![Vec::new(); running.len()];
     for _ in 0..turns {
         for (server, figures) in running.iter_mut().zip(&mut all) {
             figures.push(server.measure(load, time).await?);
         }
     }
+
     let medians = |figures: Vec<Figures>| {
         let median_of = |figure: fn(&Figures) -> f64| median(figures.iter().map(figure).collect());
         Figures {

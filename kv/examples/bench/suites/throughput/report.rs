@@ -81,6 +81,7 @@ impl Report {
         let model = model.and_then(|line| line.split(": ").nth(1)).unwrap_or("not known");
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
+
         let rows = self.rows.iter().flat_map(|row| {
             row.figures.iter().map(|(server, figures)| {
                 json!({
@@ -94,6 +95,7 @@ impl Report {
             .iter()
             .map(|(name, version)| (name.clone(), version.clone().into()))
             .collect();
+
         Ok(json!({
             "unix_seconds": since.as_secs(),
             "machine": {
@@ -108,6 +110,7 @@ impl Report {
     fn plot(&self, unit: &str, figure: fn(&Figures) -> f64) -> String {
         let mut parts: Vec<&str> = self.rows.iter().map(|row| row.part).collect();
         parts.dedup();
+
         let panel = |is_get: bool, part: &str| {
             let rows =
                 || self.rows.iter().filter(move |row| row.is_get == is_get && row.part == part);
@@ -121,19 +124,22 @@ impl Report {
                     }
                 }
             }
+
             let values = || rows().map(|row| row.value as f64);
-            let points = || curves.iter().flat_map(|curve| &curve.points).map(|point| point.1);
+            let points = || curves.iter().flat_map(|curve| &curve.points).map(|&(_, y)| y);
             let min = points().fold(f64::MAX, f64::min);
             let max = points().fold(0.0, f64::max);
             let from = values().fold(f64::MAX, f64::min);
             let to = values().fold(1.0, f64::max);
             let x = Axis { name: part.into(), from, to, is_log: to >= 10.0 };
+
             // On a log scale, equal distances are equal ratios.
             let from = min.max(0.001);
             let to = max.max(0.001);
             let y = Axis { name: unit.into(), from, to, is_log: true };
             Panel { title: if is_get { "GET" } else { "SET" }.into(), x, y, curves }
         };
+
         let panels =
             [false, true].into_iter().flat_map(|get| parts.iter().map(move |part| (get, *part)));
         let panels: Vec<Panel> = panels.map(|(is_get, part)| panel(is_get, part)).collect();

@@ -39,6 +39,7 @@ pub fn all() -> Result<(Vec<Server>, Vec<String>)> {
         Server { name: "orrery", version, protocol: Protocol::Redis, program: orrery },
         Server { name: "limit", version: limit, protocol: Protocol::Redis, program: this_program },
     ];
+
     let mut missing = Vec::new();
     for (name, protocol, install) in OTHERS {
         match self::version(name) {
@@ -85,6 +86,7 @@ impl Running {
             ports.push(client);
             peers.push(format!("127.0.0.1:{peer}"));
         }
+
         let mut processes = Vec::new();
         for (port, peer) in ports.iter().zip(&peers) {
             let mut command = Command::new(&server.program);
@@ -112,11 +114,13 @@ impl Running {
                     command.args(["--save", "", "--appendonly", "no", "--port", &port.to_string()]);
                 }
             }
+
             processes.push(match server.name {
                 "orrery" => Process::start_logging_errors(&mut command)?,
                 name => Process::start(name, &mut command)?,
             });
         }
+
         let name = server.name;
         let protocol = server.protocol;
         let running = Self { name, protocol, processes, ports, filled: (0, 0) };
@@ -147,14 +151,18 @@ impl Running {
     }
 
     pub async fn measure(&mut self, load: Load, time: Duration) -> Result<Figures> {
-        if !load.is_get && load.value != self.filled.1 {
+        // Writes of another size spoil the preload.
+        let (_, filled_size) = self.filled;
+        if !load.is_get && load.value != filled_size {
             self.filled = (0, 0);
         }
+
         let streams = load::connect_all(&self.ports, load).await?;
         let before = self.cpu_us()?;
         let begin = std::time::Instant::now();
         let done = load::run(self.protocol, streams, load, time).await;
         let (count, mut latencies) = done.map_err(|error| format!("{}: {error}", self.name))?;
+
         let seconds = begin.elapsed().as_secs_f64();
         let cpu_us = (self.cpu_us()? - before) / count as f64;
         Ok(Figures { rate: count as f64 / seconds, cpu_us, p99_ms: p99_ms(&mut latencies) })
