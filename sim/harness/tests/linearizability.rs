@@ -46,6 +46,7 @@ fn generate<S: Spec>(
     unknown: f64,
     bugs: f64,
 ) -> Vec<Operation<S>> {
+    // Choose when each operation is invoked, and when it takes effect, if ever.
     let mut history: Vec<Operation<S>> = Vec::new();
     let mut effects = Vec::new();
     for unique in 1..=length {
@@ -57,6 +58,8 @@ fn generate<S: Spec>(
         }
         history.push((S::generate(random, unique), invoked, None));
     }
+
+    // Execute them in the order of their effects.
     effects.sort_unstable();
     let mut states = vec![S::default()];
     for (time, index, is_known) in effects {
@@ -68,9 +71,11 @@ fn generate<S: Spec>(
                 state.apply(&S::generate(random, unique));
             }
         }
-        let response = state.apply(&history[index].0);
+
+        let (request, _, completion) = &mut history[index];
+        let response = state.apply(request);
         states.push(state);
-        history[index].2 = is_known.then(|| (time + random.random_range(0..6_u64), response));
+        *completion = is_known.then(|| (time + random.random_range(0..6_u64), response));
     }
     history
 }
@@ -95,6 +100,7 @@ fn oracle<S: Spec>(history: &[Operation<S>]) -> bool {
         events.extend(completion.iter().map(|(time, response)| (*time, Some(response), thread)));
     }
     events.sort_by_key(|&(time, response, _)| (time, response.is_some()));
+
     let mut tester = LinearizabilityTester::new(Reference(S::default()));
     for (_, response, thread) in events {
         match response {
@@ -109,7 +115,8 @@ fn oracle<S: Spec>(history: &[Operation<S>]) -> bool {
 fn forgetting_others<S: Spec>(history: &[Operation<S>], window: &[usize]) -> Vec<Operation<S>> {
     let mut history = history.to_vec();
     for index in (0..history.len()).filter(|index| !window.contains(index)) {
-        history[index].2 = None;
+        let (_, _, completion) = &mut history[index];
+        *completion = None;
     }
     history
 }
@@ -119,9 +126,11 @@ fn agrees_with_stateright<S: Spec>() {
     let mut legal = 0;
     let mut illegal = 0;
     let mut with_unknown = 0;
+
     for seed in 0..2_500 {
         let history = generate::<S>(&mut Random::new(seed, "history"), 3 + seed % 4, 0.25, 0.6);
-        with_unknown += u32::from(history.iter().any(|operation| operation.2.is_none()));
+        with_unknown += u32::from(history.iter().any(|(_, _, completion)| completion.is_none()));
+
         match (verdict::<S>(&history), oracle::<S>(&history)) {
             (Verdict::Linearizable, true) => legal += 1,
             (Verdict::Violation { window, .. }, false) => {
@@ -136,6 +145,7 @@ fn agrees_with_stateright<S: Spec>() {
             }
         }
     }
+
     println!(
         "{}: {legal} legal, {illegal} illegal, {with_unknown} with unknown outcomes",
         std::any::type_name::<S>()
@@ -178,6 +188,7 @@ fn decides_long_histories<S: Spec>() {
             other => panic!("{}, seed {seed}: {other:?}", std::any::type_name::<S>()),
         }
     }
+
     windows.sort_unstable();
     println!("{}: windows of {windows:?}", std::any::type_name::<S>());
     assert!(windows.len() >= 15);
@@ -213,12 +224,10 @@ fn overwritten_value_window_has_both_writes_and_the_read() {
     let mut history: Vec<Operation<Register>> = Vec::new();
     for value in 1..=20 {
         history.push((Write(value), value * 4, Some((value * 4 + 1, value))));
-        history.push((
-            Read,
-            value * 4 + 2,
-            Some((value * 4 + 3, if value == 15 { 14 } else { value })),
-        ));
+        let found = if value == 15 { 14 } else { value };
+        history.push((Read, value * 4 + 2, Some((value * 4 + 3, found))));
     }
+
     let explanation = "Read returned 14, but the specification allows only 15 there.";
     assert_eq!(violation::<Register>(&history), (vec![26, 28, 29], explanation.to_owned()));
 }
@@ -226,12 +235,12 @@ fn overwritten_value_window_has_both_writes_and_the_read() {
 #[test]
 fn explanation_lists_the_responses_of_every_legal_position() {
     let mut history = vec![(Write(1), 2, Some((3, 1))), (Read, 1, Some((9, 99)))];
-    assert_eq!(
-        violation::<Register>(&history).1,
-        "Read returned 99, but the specification allows only 0 or 1 there."
-    );
+    let (_, explanation) = violation::<Register>(&history);
+    assert_eq!(explanation, "Read returned 99, but the specification allows only 0 or 1 there.");
+
     history.extend((2..9).map(|value| (Write(value), 4, None)));
-    assert!(violation::<Register>(&history).1.contains("such as"));
+    let (_, explanation) = violation::<Register>(&history);
+    assert!(explanation.contains("such as"));
 }
 
 #[test]
@@ -259,6 +268,7 @@ fn two_holders_of_a_lock_are_a_violation() {
         violation::<Lock>(&[acquired(1, 0), acquired(2, 2)]),
         (vec![0, 1], explanation.to_owned())
     );
+
     let release = (LockRequest::Release(1), 2, None);
     assert_eq!(verdict::<Lock>(&[acquired(1, 0), release, acquired(2, 3)]), Verdict::Linearizable);
 }
@@ -285,6 +295,7 @@ fn exhausted_budget_is_undecided_unless_another_key_fails() {
     };
     let mut history: Vec<Operation<Kv>> = (0..50).map(put).collect();
     assert_eq!(check(&entries::<Kv>(&history), 20), Verdict::Undecided { key: "a".into() });
+
     history.push((KvRequest::Get("b".into()), 0, Some((1, KvResponse::Value(Some(3))))));
     let found = check(&entries::<Kv>(&history), 20);
     assert!(
@@ -327,6 +338,7 @@ fn generated_compare_and_set_both_succeeds_and_fails_often() {
     let mut state = Kv::default();
     let mut written = 0;
     let mut total = 0;
+
     for unique in 1..=2_000 {
         let request = Kv::generate(&mut random, unique);
         let response = state.apply(&request);
@@ -335,6 +347,7 @@ fn generated_compare_and_set_both_succeeds_and_fails_often() {
             written += u32::from(response == KvResponse::Written);
         }
     }
+
     assert!(written * 5 > total, "{written} of {total}");
     assert!(written * 2 < total, "{written} of {total}");
 }
@@ -344,6 +357,7 @@ fn reads_observe_without_changing<S: Spec>() {
     let observe = |state: &S| {
         S::final_reads().iter().map(|read| state.clone().apply(read)).collect::<Vec<_>>()
     };
+
     let mut random = Random::new(1, "requests");
     let mut state = S::default();
     for unique in 1..=200 {
@@ -353,6 +367,7 @@ fn reads_observe_without_changing<S: Spec>() {
         assert!(!S::is_read_only(&request) || state == before, "{request:?}");
         assert_eq!(observe(&state) == observe(&before), state == before, "{request:?}");
     }
+
     assert!(S::final_reads().iter().all(S::is_read_only));
 }
 

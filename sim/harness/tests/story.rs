@@ -53,7 +53,7 @@ impl Protocol for Broadcast {
 fn scenario(fates: &[Fate]) -> ScenarioOf<System> {
     let mut scenario = register::scenario(1, 3);
     scenario.faults.clear();
-    for operation in scenario.operations.iter_mut() {
+    for operation in &mut scenario.operations {
         operation.node = 1;
     }
     let sent = (0..).zip(fates).map(|(after, fate)| Sent { from: 1, to: 2, after, fate: *fate });
@@ -76,6 +76,7 @@ fn scheduled_messages_are_shown_however_many_follow() {
     let fates =
         [Fate::Twice(10, 20), Fate::Lost, Fate::HeldBack(900), Fate::Arrives(3_000_000_000)];
     let scenario = scenario(&fates);
+
     let story = story(&scenario, &failed(&scenario, 30), 200);
     assert!(story.contains("earlier messages omitted"), "{story}");
     let shown = lines_with(&story, "network");
@@ -97,6 +98,7 @@ fn annotations_change_no_hash_and_need_a_schedule() {
     let kept = run::<System>(&scenario, true);
     let hashed = run::<System>(&scenario, false);
     assert_eq!((kept.hash, hashed.told.len()), (hashed.hash, 0));
+
     let all: Vec<_> = kept.told.iter().filter_map(|(_, event)| Annotation::of(event)).collect();
     assert!(all.iter().any(|it| matches!(it, Annotation::Append { position: 1, .. })));
     assert!(all.iter().any(|it| matches!(it, Annotation::Fsync { .. })));
@@ -107,6 +109,7 @@ fn annotations_change_no_hash_and_need_a_schedule() {
 fn journal_lines_follow_the_key_through_fsync_and_compaction() {
     let scenario = scenario(&[]);
     let mut verdict = failed(&scenario, 0);
+
     let append = |position, text: &str| Annotation::Append { node: 2, position, text: text.into() };
     let events = [
         append(1, "\"other\" = 1"),
@@ -118,6 +121,7 @@ fn journal_lines_follow_the_key_through_fsync_and_compaction() {
     ];
     verdict.told = events.map(|event| (1, event.into_event())).into();
     verdict.told.push((1, StoryEvent::Stopped(2, 1)));
+
     let story = story(&scenario, &verdict, 200);
     let shown: Vec<&str> = lines_with(&story, "journal").iter().map(|line| &line[22..]).collect();
     let expected = [
@@ -134,10 +138,12 @@ fn journal_lines_follow_the_key_through_fsync_and_compaction() {
 fn notes_and_statuses_are_capped_escaped_and_never_json() {
     let scenario = scenario(&[]);
     let mut verdict = failed(&scenario, 0);
+
     let notes = (0..20).map(|n| Annotation::Note { node: 1, text: format!("note\n{n}") });
     let statuses = ["leader", "leader", "follower"];
     let statuses = statuses.map(|text| Annotation::Status { node: 2, text: text.into() });
     verdict.told = notes.chain(statuses).map(|event| (1, event.into_event())).collect();
+
     let story = story(&scenario, &verdict, 200);
     assert_eq!([lines_with(&story, "note").len(), lines_with(&story, "status").len()], [16, 2]);
     for text in ["Earlier lines omitted: 4 note.", "n1: note\\n19\n", "n2: follower\n"] {
@@ -151,6 +157,7 @@ fn story_of_a_scheduled_scenario_names_no_seed() {
     let scenario = scenario(&[]);
     let verdict = failed(&scenario, 0);
     assert!(story(&scenario, &verdict, 200).starts_with("scenario: 3 nodes"));
+
     let story = story_of_file(Path::new("small.ron"), &scenario, &verdict, 200);
     assert!(story.starts_with("scenario small.ron: 3 nodes"), "{story}");
 }

@@ -52,9 +52,11 @@ async fn retrying_client(client: Client<Counter>) -> HostResult {
     } else {
         client.seed() >> 1
     };
+
     loop {
         let operation = client.next().await;
         key += 1;
+
         let count = loop {
             let call = client.call_service::<Database>(database, (key, *operation.request()));
             match timeout(RPC_TIMEOUT, call).await {

@@ -68,6 +68,7 @@ impl Service for Guarded {
                 spawn_local(receiver);
             }
         }
+
         if env.has_flag("in another task") {
             let guards = std::mem::take(&mut guards);
             spawn_local(async move {

@@ -24,9 +24,11 @@ impl Service for Monitor {
     async fn start(env: Env<Self>, _: Vec<()>) -> Self {
         let (_, server) = tonic_health::server::health_reporter();
         tokio::spawn(env.listen(50_051).unwrap().serve_http(server));
+
         let peer = env.id() % env.nodes().end() + 1;
         let endpoint = Endpoint::try_from(format!("http://n{peer}:50051")).unwrap();
         let mut client = HealthClient::new(endpoint.connect_with_connector_lazy(env.connector()));
+
         let is_peer_healthy = Rc::new(Cell::new(false));
         let result = is_peer_healthy.clone();
         tokio::task::spawn_local(async move {

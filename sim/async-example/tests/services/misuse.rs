@@ -40,6 +40,7 @@ impl Faulty {
     async fn make_mistake(&self) {
         let env = &self.env;
         let is = |flag| self.env.has_flag(flag);
+
         if is("hash order") {
             env.send(2, format!("{:?}", (0..9).collect::<HashSet<u32>>()));
         } else if is("thread_rng") {
@@ -74,6 +75,7 @@ impl Faulty {
     async fn run_away(&self) {
         let env = &self.env;
         let is = |flag| self.env.has_flag(flag);
+
         while is("spin") {
             tokio::task::yield_now().await;
         }
@@ -89,6 +91,7 @@ impl Faulty {
         while is("bytes") {
             env.append("x".repeat(100_000));
         }
+
         if is("streams") {
             let _listener = env.listen(1);
             let mut streams = Vec::new();
@@ -101,6 +104,7 @@ impl Faulty {
                 write_without_pause(env, length).await;
             }
         }
+
         if is("block") {
             std::thread::sleep(Duration::from_secs(3_600));
         }
@@ -131,12 +135,15 @@ impl Service for Faulty {
         if self.env.id() != 1 {
             return Err(Refusal::Rejected);
         }
+
         self.make_mistake().await;
         self.run_away().await;
+
         if request == CounterRequest::Increment {
             self.count.update(|count| count + 1);
             self.env.append(String::new());
         }
+
         let count = self.count.get();
         self.env.sync().await;
         Ok(count)

@@ -31,6 +31,7 @@ async fn exchange(env: &Env<Echo>, size: usize) -> io::Result<()> {
     let mut random = env.random();
     let sent: Vec<u8> =
         (0..size).map(|_| random.random_range(b'a' as u32..=b'z' as u32) as u8).collect();
+
     let stream = env.connect(env.id() % env.nodes().end() + 1, PORT).await?;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut received = Vec::new();
@@ -39,12 +40,14 @@ async fn exchange(env: &Env<Echo>, size: usize) -> io::Result<()> {
         writer.shutdown().await
     };
     let result = tokio::try_join!(write, reader.read_to_end(&mut received));
+
     // An echo that fails closes its stream early.
     assert!(sent.starts_with(&received), "the bytes were lost, repeated or reordered");
     result?;
     if received.len() < size {
         return Err(ErrorKind::UnexpectedEof.into());
     }
+
     env.sometimes("a large exchange completes", size == LARGE);
     Ok(())
 }
@@ -64,6 +67,7 @@ impl Service for Echo {
                 tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
             }
         });
+
         let is_working = Rc::new(Cell::new(false));
         let result = is_working.clone();
         spawn_local(async move {
@@ -120,11 +124,13 @@ impl Service for Leaky {
             refused.to_string(),
             "the stream to n1 has failed: nothing listens on that port"
         );
+
         if !recovered.is_empty() {
             let error = LEAKED.take().unwrap().write_all(b"late").await.unwrap_err();
             assert_eq!(error.to_string(), "n1 has crashed, which closed all its streams");
             env.sometimes("a stream is used after a crash", true);
         }
+
         let _listener = env.listen(PORT).unwrap();
         LEAKED.set(Some(env.connect(env.id(), PORT).await.unwrap()));
         env.append(());

@@ -31,15 +31,18 @@ impl Node for Lww {
         match input {
             Input::Request(id, request) => {
                 if let Write(value) = request {
+                    let (latest, _) = self.0;
                     let time = if io.has_flag("counts only its own writes") {
                         io.synced()
                     } else {
-                        self.0.0
+                        latest
                     };
                     self.0 = self.0.max((time + 1, value));
                     io.append(self.0);
                 }
-                io.reply_after_sync(id, self.0.1);
+
+                let (_, value) = self.0;
+                io.reply_after_sync(id, value);
             }
             Input::Message(_, (time, _))
                 if io.has_flag("keeps its own on a tie") && time == self.0.0 => {}
@@ -65,8 +68,10 @@ fn crdt_converges_only_if_it_gossips_and_its_merge_commutes() {
             .request(1, Write(1))
             .request(2, Write(2))
     };
+
     sim(|sim| seeds(sim).tolerates(1)).unwrap();
     model(|model| states(model).timeouts(2).tolerates(1)).unwrap();
+
     for flag in ["never gossips", "keeps its own on a tie"] {
         assert_story(sim(|sim| seeds(sim).flag(flag)), "convergence", "the replicas differ");
         assert_story(model(|model| states(model).flag(flag)), "convergence", "the replicas differ");
@@ -81,6 +86,7 @@ fn replicas_must_not_converge_on_a_loss() {
             node.0.0 > 0 || !acknowledged.iter().any(|it| matches!(it, Write(_)))
         })
     };
+
     sim(durable).unwrap();
     assert_story(sim(|sim| durable(sim).flag("forgets")), "lost write", "n1");
     assert_story(
@@ -96,6 +102,7 @@ fn story_says_converged_only_after_a_comparison() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/accidents/format-2.ron");
         sim.linearizability_budget(None).replay(path).unwrap()
     };
+
     assert!(!story(Sim::new().flag("never gossips")).contains("converged"));
     assert!(story(Sim::<Lww>::new().converges(|node| node.0)).contains("converged"));
 }
@@ -137,8 +144,10 @@ fn system_without_clients_reaches_its_goal_and_goes_quiet() {
     let states = |model: Model<_>| {
         model.eventually("all known", knows_all).goes_quiet(5 * INTERVAL).timeouts(1).losses(1)
     };
+
     sim(seeds).unwrap();
     model(states).unwrap();
+
     for (flag, text) in [("never retries", "\"all known\" is false"), ("never stops", "quiet")] {
         assert_story(sim(|sim| seeds(sim).flag(flag)), "convergence", text);
         assert_story(model(|model| states(model).flag(flag)), "convergence", text);

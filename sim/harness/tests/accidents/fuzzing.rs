@@ -31,10 +31,8 @@ impl Node for Fragile {
 
     fn start(io: &mut Io<Self>, _: Vec<u64>) -> Self {
         if io.has_flag("nondeterministic") {
-            io.send(
-                1,
-                Message::Answer(RequestId::MAX, OUTSIDE_STATE.fetch_add(1, Ordering::Relaxed)),
-            );
+            let outside = OUTSIDE_STATE.fetch_add(1, Ordering::Relaxed);
+            io.send(1, Message::Answer(RequestId::MAX, outside));
         }
         Self(BTreeSet::new())
     }
@@ -67,6 +65,7 @@ fn fuzzer_injects_only_the_enabled_faults_and_its_failures_replay() {
     let sim =
         || Sim::<Fragile>::new().requests(30).directory(dir.path()).step_timeout(STEP_TIMEOUT);
     fuzz(&sim().without_crashes().message_duplication(false)).unwrap();
+
     for (sim, property) in [
         (sim().without_crashes(), "invariant"),
         (sim().message_duplication(false), "linearizability"),
@@ -75,6 +74,7 @@ fn fuzzer_injects_only_the_enabled_faults_and_its_failures_replay() {
         assert_eq!(failure.violation.property, property, "{failure}");
         let has_location = failure.to_string().contains(&format!("The panic is at {}:", file!()));
         assert_eq!(has_location, property == "invariant", "{failure}");
+
         assert!(failure.report.unwrap().exists());
         assert!(failure.replay.unwrap().ends_with(" cargo test"));
         let scenario = failure.scenario.unwrap();

@@ -94,6 +94,7 @@ impl Node for Stream {
         if let Input::Message(from, number) = input {
             return assert_eq!(number, next(&mut self.received, from), "out of sequence");
         }
+
         for peer in io.nodes() {
             io.send(peer, next(&mut self.sent, peer));
         }
@@ -113,8 +114,10 @@ fn ordered_links_lose_messages_only_in_a_disconnect_that_both_ends_see() {
     let seeds = |sim: Sim<Stream>| sim.ordered_links(true).aimed_runs(1);
     let states =
         |model: Model<Stream>| model.ordered_links(true).nodes(2).timeouts(3).losses(1).crashes(1);
+
     sim(seeds).unwrap();
     model(states).unwrap();
+
     for result in [
         sim(|sim| seeds(sim).ordered_links(false)).map(drop),
         sim(|sim| seeds(sim).flag("ignores disconnects")).map(drop),

@@ -71,6 +71,7 @@ impl Node for Vault {
         let Input::Request(id, request) = input else { return };
         let before = self.clone();
         self.apply(&request);
+
         if *self != before || request == Request::Ping {
             io.append(self.clone());
             io.reply_after_sync(id, ());

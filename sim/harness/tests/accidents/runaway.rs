@@ -21,6 +21,7 @@ impl Node for Echo {
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
         let Input::Message(from, text) = input else { return };
+
         while io.has_flag("endless step") {
             std::thread::park();
         }
@@ -30,6 +31,7 @@ impl Node for Echo {
         while io.has_flag("endless large sends") {
             io.send(from, text.repeat(100_000));
         }
+
         if io.has_flag("growing message") {
             io.send(from, text.repeat(2));
         } else if io.has_flag("growing loopback") {
@@ -58,6 +60,7 @@ fn endless_step_is_reported_by_both_engines() {
 #[test]
 fn endless_output_is_reported() {
     sim::<Echo>(|sim| sim).unwrap();
+
     for (flag, limit) in [
         ("endless sends", "in one step"),
         ("endless large sends", "in one step"),
@@ -68,6 +71,7 @@ fn endless_output_is_reported() {
         assert!(failure.seed.is_some());
         assert!(failure.violation.what.contains(LAST_INPUT));
     }
+
     let result = sim::<Echo>(|sim| sim.flag("growing loopback").shrink_for(Duration::ZERO));
     assert_fails(result, "misuse", "bytes");
 }

@@ -29,6 +29,7 @@ impl Node for Store {
 
     fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
         let Input::Request(id, request) = input else { return };
+
         let is_broken = !io.has_flag("after a restart") || self.has_recovered;
         let is_rejected = match request {
             KvRequest::Get(_) => false,
@@ -38,6 +39,7 @@ impl Node for Store {
         if io.id() != 1 || is_rejected && is_broken {
             return io.reject(id);
         }
+
         let before = self.map.clone();
         let response = self.map.apply(&request);
         if matches!(response, KvResponse::Mismatch(_)) && io.has_flag("rejects a mismatch") {
@@ -46,12 +48,14 @@ impl Node for Store {
         if matches!(response, KvResponse::Mismatch(_)) && io.has_flag("ignores a mismatch") {
             return;
         }
+
         if io.has_flag("discards writes") {
             self.map = before;
         } else if self.map != before {
             io.sometimes("a write", true);
             io.append(request);
         }
+
         if io.has_flag("waits for a full batch") && response == KvResponse::Written {
             self.batch.push((id, response));
             if self.batch.len() == 3 {
@@ -61,11 +65,10 @@ impl Node for Store {
             }
             return;
         }
+
         io.reply_after_sync(id, response);
-        io.reply_after_sync(
-            id,
-            if io.has_flag("contradicts") { KvResponse::Written } else { response },
-        );
+        let second = if io.has_flag("contradicts") { KvResponse::Written } else { response };
+        io.reply_after_sync(id, second);
     }
 }
 
@@ -111,6 +114,7 @@ fn verdict_lists_what_is_not_checked() {
         let sim = sim.linearizability_budget(None).liveness(None).flag("contradicts");
         sim.flag("ignores a mismatch").without_crashes().without_fault("Clogged Link")
     });
+
     for gap in [
         "linearizability",
         "liveness",
@@ -200,7 +204,9 @@ fn model_reports_a_deadlock_and_a_misspelled_flag() {
     let pair = |model: Model<Exclusion>| model.nodes(2).request(1, Read).request(2, Read);
     model(|model| pair(model).losses(1).crashes(1)).unwrap();
     assert_story(model(|model| pair(model).flag("no tie-break")), "liveness", "deadlock");
+
     let ticking = model(|model| pair(model).flag("no tie-break").flag("ticks"));
     assert!(ticking.unwrap().to_string().contains("deadlock"));
+
     assert_fails(model(|model| pair(model).flag("no tiebreak")), "configuration", "no tiebreak");
 }

@@ -17,12 +17,14 @@ fn defaults_find_the_planted_bugs() {
         let dir = tempdir().unwrap();
         let sim = || Sim::<Raft>::new().nodes(3..=5).directory(dir.path());
         let Err(failure) = sim().flag(bug).shrink_for(Duration::ZERO).run() else { return true };
+
         let property = failure.violation.property;
         println!("{bug}: {property} at seed {:?}", failure.seed);
         assert!(["linearizability", "liveness"].contains(&property), "{failure}");
         sim().replay(failure.scenario.unwrap()).expect("the correct node passes the same plan");
         false
     };
+
     assert_eq!(BUGS.into_iter().filter(is_missed).collect::<Vec<_>>(), [""; 0]);
 }
 
@@ -49,6 +51,7 @@ fn unanimous_commit_does_not_tolerate_a_failure() {
         model.request(1, KvRequest::Put("a".into(), 1)).ordered_links(true)
     };
     model().check();
+
     let simulated = sim().tolerates(1).shrink_for(Duration::from_secs(600)).run().unwrap_err();
     for failure in [simulated, model().flag("unanimous-commit").run().unwrap_err()] {
         let story = failure.to_string();
@@ -65,8 +68,10 @@ fn aimed_faults_shrink_like_plain_ones() {
     let sim = Sim::<Raft>::new().flag("commit-old-term").directory(dir.path());
     // A failure that rests on late duplicates or on a burst of requests needs more of each.
     let sim = sim.without_fault("late duplicate").without_fault("hot spot");
+
     let failure = sim.shrink_for(Duration::from_secs(600)).run().unwrap_err();
     println!("{failure}");
+
     let text = std::fs::read_to_string(failure.scenario.unwrap()).unwrap();
     let [faults, requests] = ["at_us:", "action:"].map(|field| text.matches(field).count());
     assert!((1..=10).contains(&faults), "{text}");

@@ -47,15 +47,18 @@ fn register_bug_is_found_reported_and_replayed_exactly() {
     let seed = (0..1_000).find(fails).expect("a thousand seeds are enough");
     let scenario = register::scenario(seed, 5);
     let verdict = run_buggy(&scenario, true);
+
     assert_eq!(verdict.violation.as_ref().unwrap().property, "NeverBack");
     let trace = story::<Abd>(&scenario, &verdict, 100);
     assert!(trace.starts_with(&format!("seed {seed}: 5 nodes; 100 operations")), "{trace}");
     assert!(trace.contains("FAILED NeverBack: op "), "{trace}");
     assert!(trace.lines().any(|line| line.starts_with('>')), "{trace}");
+
     // The scenario also replays from its serialized form.
     let parsed = Scenario::parse(&scenario.text()).unwrap();
     let again = run_buggy(&parsed, true);
     assert_eq!((again.text, again.hash), (verdict.text, verdict.hash));
+
     // The write-back fixes this scenario.
     assert_eq!(run::<Abd>(&scenario, false).violation, None);
 }
@@ -64,6 +67,7 @@ fn register_bug_is_found_reported_and_replayed_exactly() {
 fn fixed_register_passes_sweep_and_coverage_assertions() {
     let swept = swept(2_000, false);
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
+
     let mut gates = CoverageAssertion::usual();
     gates.push(CoverageAssertion::new(Topic::Operation, "put ok"));
     gates.push(CoverageAssertion::new(Topic::Operation, "get ok"));
@@ -86,6 +90,7 @@ fn script_controls_every_delivery() {
         operation.node = node;
         operation.action = action;
     }
+
     let value = "(1700000000000001, 1)";
     let wire = |from, to, says: String| Wire { from, to, says, after: 0 };
     let write = |to| wire(1, to, format!("Write(0, {value})"));
@@ -105,10 +110,12 @@ fn script_controls_every_delivery() {
         Deliver(wire(3, 1, "Read(1)".into())),
         Deliver(found(1, value)),
     ];
+
     let verdict = run_buggy(&scenario, true);
     assert_eq!(verdict.violation, None, "{}", verdict.text.unwrap());
     let answers: Vec<_> = verdict.history.iter().map(|done| done.outcome.answer()).collect();
     assert_eq!(answers, [Some(&(1_700_000_000_000_001, 1)); 2]);
+
     // A step that cannot be executed is reported.
     scenario.script.push(Deliver(write(3)));
     let violation = run_buggy(&scenario, false).violation.unwrap();
@@ -129,23 +136,28 @@ fn shrinking_is_minimal_and_independent_of_job_count() {
     });
     let scenario = all.find(|candidate| run_buggy(candidate, false).violation.is_some());
     let scenario = scenario.expect("a thousand seeds are enough");
+
     let shrink = |jobs| {
         let budget = Budget { time: Duration::from_secs(600), jobs };
         shrink::<Abd>(&scenario, budget, run_buggy, |_| {}).expect("the scenario fails")
     };
     let one = shrink(1);
     let several = shrink(3);
+
     assert!(one.is_done);
     assert!(several.is_done);
     assert_eq!(one.scenario, several.scenario);
+
     // The minimal case is an in-flight put, a get that observes it, and a get that does not.
     let Scenario { operations, faults, network, .. } = &one.scenario;
     assert!(operations.len() <= 3, "{}", one.scenario.text());
     assert!(faults.is_empty(), "{}", one.scenario.text());
     assert!(network.schedule.as_ref().is_some_and(|schedule| schedule.len() <= 5), "{network:?}");
+
     let parsed = Scenario::parse(&one.scenario.text()).unwrap();
     let violation = run_buggy(&parsed, false).violation.unwrap();
     assert_eq!(violation.property, "NeverBack");
+
     // The fixed nodes pass, so there is nothing to shrink.
     let budget = Budget { time: Duration::from_secs(600), jobs: 1 };
     assert!(harness::low_level::shrink::shrink::<Abd>(&scenario, budget, run, |_| {}).is_none());
@@ -157,12 +169,15 @@ fn silence_and_misuse_fail_with_a_message() {
     let silent = run_flawed(Flaw::Silent, &scenario, false).violation.unwrap();
     assert_eq!(silent.property, "liveness", "{silent}");
     assert!(silent.what.contains("latency of up to"), "{silent}");
+
     let ticket = run_flawed(Flaw::UnknownTicket, &scenario, false).violation.unwrap();
     assert_eq!(ticket.property, "misuse", "{ticket}");
     assert!(ticket.what.contains("ticket 100"), "{ticket}");
+
     let node = run_flawed(Flaw::UnknownNode, &scenario, false).violation.unwrap();
     assert_eq!(node.property, "misuse", "{node}");
     assert!(node.what.contains("to n9"), "{node}");
+
     for (nodes, message) in [(0, "no nodes"), (2, "refers to n3")] {
         let mut scenario = scenario.clone();
         scenario.cluster.nodes = nodes;

@@ -36,6 +36,7 @@ fn invented(seed: u64, _: bool) -> Verdict<System> {
         converged_us: Some(seed % 4),
         ..Verdict::default()
     };
+
     verdict.tally.add(Topic::Note, format!("rare {}", seed % 29));
     verdict.tally.add(Topic::Fault, format!("common {}", seed % 3));
     verdict.tally.add_checks("order", seed % 5);
@@ -86,6 +87,7 @@ fn four_merged_shards_equal_one_sweep_of_the_same_seeds() {
         let single = sweep(&whole, runner, |_| {}).unwrap();
         assert!(single.novelty.pairs() > 0);
         assert!(single.slowest.is_some());
+
         for _ in 0..4 {
             paths.rotate_left(1);
             let merged = shard::merge(&paths).unwrap();
@@ -130,9 +132,11 @@ fn malformed_and_out_of_range_shards_do_not_parse() {
 fn missing_repeated_and_absent_files_are_named() {
     let (dir, paths) = write_shards(&seeds(0, 8), 4, invented);
     assert!(error(&paths[1..3]).ends_with("2.json is one of 4 shards; missing: 1/4, 4/4"));
+
     let copy = dir.path().join("copy.json");
     let with_copy = [&paths[..], std::slice::from_ref(&copy)].concat();
     assert!(error(&with_copy).starts_with(&format!("cannot read {}", copy.display())));
+
     fs::copy(&paths[2], &copy).unwrap();
     let text = error(&with_copy);
     assert!(text.contains("3/4 is repeated"), "{text}");
@@ -146,6 +150,7 @@ fn shard_of_another_build_or_sweep_is_refused() {
     let stopping = Sweep { stop_at_first: true, ..seeds(0, 8) };
     let rebuilt = Identity { build: "def".into(), ..identity() };
     let unset = Identity { settings: [].into(), ..identity() };
+
     for (part, whole, identity, expected) in [
         ("2/2", seeds(0, 8), rebuilt, "the build differs (def and abc)"),
         ("2/2", seeds(0, 8), unset, "the setting nodes differs (unset and 3)"),
@@ -183,6 +188,7 @@ fn short_shard_is_accepted_only_if_a_failure_stopped_it() {
 #[test]
 fn overflowing_counters_are_an_error_instead_of_a_panic() {
     let (_dir, paths) = write_shards(&seeds(0, 8), 2, invented);
+
     let swept = SweepResult { seeds: 4, events: u64::MAX, ..SweepResult::default() };
     shard::write(&paths[1], "2/2".parse().unwrap(), &seeds(0, 8), &identity(), &swept).unwrap();
     assert!(error(&paths).ends_with("its counters overflow"));

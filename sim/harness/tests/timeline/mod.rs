@@ -51,14 +51,17 @@ fn fields(run: &Value, pattern: &Value, field: &str) -> Value {
 fn items_show_the_lost_write_and_each_message_fate() {
     let run = embedded(&page(3, 1, "a"));
     let of = |pattern, field| fields(&run, &pattern, field);
+
     assert_eq!(of(json!({"kind": "write"}), "state"), json!(["ok", "lost"]));
     let marked = json!({"kind": "operation", "relevance": "marked"});
     assert_eq!(of(marked, "lanes"), json!([["c0", "n2"], ["c1", "n3"]]));
+
     let necessary = json!({"kind": "message", "relevance": "marked"});
     assert_eq!(of(necessary, "state"), json!(["lost", "ok", "duplicate"]));
     assert_eq!(of(json!({"kind": "write"}), "relevance"), json!(["unrelated", "normal"]));
     let unrelated = json!({"kind": "message", "relevance": "unrelated"});
     assert_eq!(of(unrelated, "label"), json!(vec!["Gossip"; 5]));
+
     assert_eq!(of(json!({"kind": "down"}), "lanes"), json!([["n1"], ["n2"], ["n3"]]));
     assert_eq!(of(json!({"label": "serving a"}), "lanes"), json!([["n2"]]));
     let crash = &of(json!({"kind": "down"}), "start")[0];
@@ -147,6 +150,7 @@ fn run_without_names_or_a_cycle_embeds_neither() {
 fn chromium_shows_the_violation_and_the_controls_work() {
     let Some(chromium) = tools::chromium() else { return };
     let Some(directory) = tools::installed() else { return };
+
     let (mut scenario, _) = lost_write(3, 1, "a");
     let without_text = html(&scenario, &run::<Store>(&scenario, false));
     scenario.faults.clear();
@@ -165,6 +169,7 @@ fn chromium_shows_the_violation_and_the_controls_work() {
     ] {
         fs::write(directory.join(format!("{name}.html")), page).unwrap();
     }
+
     tools::node(directory, &["browser.js", chromium.to_str().unwrap(), HOSTILE]);
 }
 

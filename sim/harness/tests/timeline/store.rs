@@ -188,6 +188,7 @@ pub(crate) fn lost_write(
     key: &str,
 ) -> (ScenarioOf<Store>, Verdict<Store>) {
     let mut scenario = swarm::scenario(1, nodes, 1, &[Action::Get(key.into())]);
+
     let operation = |client, after_us, node, action| Operation { client, after_us, node, action };
     let write_ms = 100 + earlier * 4;
     let others = (0..earlier).map(|value| operation(2, 1_000, 3, Action::Put("b".into(), value)));
@@ -196,6 +197,7 @@ pub(crate) fn lost_write(
         operation(0, write_ms * 1_000, 2, Action::Put(key.into(), 7)),
         operation(1, (write_ms + 500) * 1_000, 3, Action::Get(key.into())),
     ]);
+
     scenario.cluster.sync_us = (20_000, 20_000);
     scenario.network =
         Network::of(Link { latency_us: (1_000, 1_000), loss: 0, duplicate: 0, reorder: 0 });
@@ -203,16 +205,19 @@ pub(crate) fn lost_write(
         Sent { from: 1, to: 2, after: earlier, fate: Fate::Twice(1_000, 3_000) },
         Sent { from: 1, to: 3, after: 2 * earlier, fate: Fate::Lost },
     ]);
+
     let crash = Fault { at_ms: write_ms + 10, for_ms: 200, kind: FaultKind::CrashAll };
     scenario.faults = vec![crash];
     scenario.cut_off = Vec::new();
     scenario.heal_at_ms = write_ms + 2_000;
+
     // A crash keeps a random part of the unsynced entries.
     let verdict = (0..100).find_map(|seed| {
         scenario.seed = seed;
         Some(run::<Store>(&scenario, true)).filter(|verdict| verdict.violation.is_some())
     });
     let mut verdict = verdict.expect("some crash loses the write");
+
     let status = Annotation::Status { node: 1, text: "primary".into() };
     let remarks = [status.into_event(), StoryEvent::Said("log", format!("n2: serving {key}"))];
     let started = verdict.told.iter().take_while(|(at, _)| *at == 0).count();

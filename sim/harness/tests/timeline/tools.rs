@@ -57,6 +57,7 @@ fn install(directory: &Path) -> Result<(), String> {
     if fs::read_to_string(&stamp).is_ok_and(|stamped| stamped == wanted) {
         return Ok(());
     }
+
     let mut npm = Command::new("npm");
     npm.args(["install", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(directory);
     let output = npm.output().map_err(|error| error.to_string())?;
@@ -64,6 +65,7 @@ fn install(directory: &Path) -> Result<(), String> {
         let error = String::from_utf8_lossy(&output.stderr);
         return Err(error.lines().next().unwrap_or("no error message").to_string());
     }
+
     fs::write(stamp, wanted).map_err(|error| error.to_string())
 }
 

@@ -150,6 +150,7 @@ fn generate(random: &mut Random) -> Vec<Operation> {
             if offset + 1 < OFFSETS && random.random_bool(0.15) {
                 log.push((offset + 1, position));
             }
+
             let offset =
                 if random.random_bool(0.1) { random.random_range(0..OFFSETS) } else { offset };
             let response = LogResponse::Offset(offset);
@@ -165,6 +166,7 @@ fn generate(random: &mut Random) -> Vec<Operation> {
         let is_final = random.random_bool(0.4);
         let start = if is_final { 0 } else { random.random_range(0..=log.len() / 2) };
         let mut entries = log[start..].to_vec();
+
         if !entries.is_empty() {
             let index = random.random_range(0..entries.len());
             match random.random_range(0..10_u32) {
@@ -174,6 +176,7 @@ fn generate(random: &mut Random) -> Vec<Operation> {
                 _ => {}
             }
         }
+
         let read =
             random_operation(random, position, LogRequest::Read, LogResponse::Entries(entries));
         history.push(if is_final { audit(read) } else { read });

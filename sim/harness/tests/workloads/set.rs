@@ -120,19 +120,17 @@ fn generate(random: &mut Random) -> Vec<Operation> {
     let mut set = BTreeSet::new();
     let mut unused = 0..2;
     let mut history = Vec::new();
+
     for position in 0..random.random_range(2..=7_u64) {
         let element = random.random_range(0..2_u64);
         let choice = random.random_range(0..4_u32);
+
         if choice < 2
             && let Some(element) = unused.next()
         {
             set.insert(element);
-            history.push(random_operation(
-                random,
-                position,
-                SetRequest::Add(element),
-                SetResponse::Added,
-            ));
+            let request = SetRequest::Add(element);
+            history.push(random_operation(random, position, request, SetResponse::Added));
         } else if choice == 2 {
             let response =
                 if set.remove(&element) { SetResponse::Removed } else { SetResponse::Absent };

@@ -32,6 +32,7 @@ impl Raft {
         self.role = Role::Candidate { votes: BTreeSet::new() };
         self.set_term_and_vote(self.term + 1, Some(io.id()), io);
         self.reset_election_timer(io);
+
         let last_index = self.log.last_index();
         let last_term = self.log.last_term();
         for peer in peers(io) {
@@ -40,6 +41,7 @@ impl Raft {
                 Message::RequestVote { term: self.term, last_index, last_term },
             );
         }
+
         self.count_vote(io.id(), io);
     }
 
@@ -58,6 +60,7 @@ impl Raft {
         };
         let can_vote = self.voted_for.is_none_or(|node| node == candidate);
         let is_granted = term == self.term && can_vote && is_up_to_date;
+
         if is_granted {
             self.set_term_and_vote(term, Some(candidate), io);
             self.reset_election_timer(io);

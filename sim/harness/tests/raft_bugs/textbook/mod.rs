@@ -70,6 +70,7 @@ impl Node for Raft {
             waiting: BTreeMap::new(),
             timer: 0,
         };
+
         for record in recovered {
             match record {
                 Record::Term { term, voted_for } => (node.term, node.voted_for) = (term, voted_for),
@@ -77,6 +78,7 @@ impl Node for Raft {
                 Record::Truncate { after } => node.log.truncate(after),
             }
         }
+
         node.reset_election_timer(io);
         node
     }
@@ -113,6 +115,7 @@ impl Raft {
         if self.flags.local_read && Kv::is_read_only(&request) {
             return io.reply(id, self.state.apply(&request));
         }
+
         self.propose(Entry { term: self.term, id, request }, io);
         if self.flags.reply_by_index {
             self.waiting.insert(self.log.last_index(), id);
@@ -120,9 +123,11 @@ impl Raft {
     }
 
     fn on_message(&mut self, from: NodeId, message: Message, io: &mut Io<Self>) {
+        // A higher term ends this node's term, whatever the message is.
         if message.term() > self.term {
             self.step_down(message.term(), io);
         }
+
         match message {
             Message::RequestVote { term, last_index, last_term } => {
                 self.on_request_vote(from, term, last_index, last_term, io);

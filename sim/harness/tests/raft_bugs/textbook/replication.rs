@@ -57,6 +57,7 @@ impl Raft {
         let Role::Leader { progress } = &self.role else { return };
         let prev_index = progress[&peer].next_index - 1;
         let Some(prev_term) = self.log.term_at(prev_index) else { return };
+
         let append = AppendEntries {
             term: self.term,
             prev_index,
@@ -77,6 +78,7 @@ impl Raft {
         if term < self.term {
             return self.reject_entries(leader, prev_index, io);
         }
+
         self.role = Role::Follower;
         self.reset_election_timer(io);
 
@@ -119,12 +121,14 @@ impl Raft {
     pub(super) fn on_accepted(&mut self, from: NodeId, index: Index, io: &mut Io<Self>) {
         let Role::Leader { progress } = &mut self.role else { return };
         let Some(node) = progress.get_mut(&from) else { return };
+
         let is_peer = from != io.id();
         let last_index = self.log.last_index();
         let matched = if self.flags.match_entire_log && is_peer { last_index } else { index };
         let has_advanced = index >= node.next_index;
         node.match_index = node.match_index.max(matched);
         node.next_index = node.next_index.max(index + 1);
+
         self.advance_commit_index(io);
         // Only progress triggers the next batch, so that duplicate replies do not multiply messages.
         if is_peer && has_advanced && index < last_index {
@@ -143,10 +147,12 @@ impl Raft {
 
     fn advance_commit_index(&mut self, io: &Io<Self>) {
         let Role::Leader { progress } = &self.role else { return };
+
         let mut matched: Vec<_> = progress.values().map(|node| node.match_index).collect();
         matched.sort_unstable();
         let quorum = if self.flags.unanimous_commit { matched.len() } else { io.majority() };
         let index = matched[matched.len() - quorum];
+
         if self.log.term_at(index) == Some(self.term) || self.flags.commit_old_term {
             self.commit_index = self.commit_index.max(index);
         }
