@@ -29,6 +29,9 @@ impl<S: HasProperties> Run<'_, S> {
             self.world.start(node);
         }
 
+        // A node may exit in its start, or reach a crash point there.
+        self.handle_exits();
+
         self.world.stale = self.scenario.stale;
 
         // A client needs only its first wake-up, because the end of each operation schedules the next.

@@ -6,7 +6,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use harness::fs::{self, File};
+use harness::{
+    Input, Io, NoMessage, Node, Sim,
+    fs::{self, File},
+};
 
 use super::scripted;
 
@@ -103,4 +106,41 @@ fn crash_strikes_between_any_two_operations_of_a_step() {
     };
     let states = states(append, || content().trim_end_matches('0').into());
     assert_eq!(states, set(&["old", "old1", "old12", "old123"]));
+}
+
+/// A run that noticed the exit only at its next event would differ from the plan that lists its aimed faults, whose ends are
+/// events too.
+#[test]
+fn node_that_exits_in_its_first_start_restarts_at_once() {
+    struct Exiting;
+
+    impl Node for Exiting {
+        type Message = NoMessage;
+        type Record = ();
+        type Spec = ();
+
+        fn start(io: &mut Io<Self>, _: Vec<()>) -> Self {
+            let now_us = io.now().as_micros();
+            if let Ok(first) = fs::read_to_string("first start") {
+                let downtime_us = now_us - first.parse::<u128>().unwrap();
+                assert!(downtime_us < 25_000, "the restart took {downtime_us} us");
+                io.sometimes("restarted", true);
+            } else {
+                fs::write("first start", now_us.to_string()).unwrap();
+                harness::exit();
+            }
+            Self
+        }
+
+        fn step(&mut self, _: Input<Self>, _: &mut Io<Self>) {}
+    }
+
+    let directory = tempfile::tempdir().unwrap();
+    let sim = Sim::<Exiting>::new().nodes(1..=1).directory(directory.path());
+    sim.without_crashes()
+        .without_fault("pause")
+        .seeds(5)
+        .aimed_runs(0)
+        .reaches("restarted")
+        .check();
 }
