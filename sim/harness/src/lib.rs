@@ -58,7 +58,7 @@
 //!
 //! | To | Use |
 //! | --- | --- |
-//! | Check an invariant of the cluster after each step | [`Sim::always`], which sees the [`Nodes`] |
+//! | Check an invariant of the cluster after each step | [`Sim::always`], or [`Sim::cluster_always`] for the [`Nodes`] of several roles |
 //! | Explore every order of events in a small cluster | `Model`, with the feature `model` |
 //! | Keep data in files that a crash can tear | [`fs`] |
 //! | Make std's clocks and randomness follow the seed | [`Sim::hooks`], with the [`Hooks`] of the crate `hooks` |

@@ -358,13 +358,14 @@ fn harness_imports_bypass_the_crate_root() {
 /// Code that is generic over a node is compiled again in each user's test, after each edit.
 #[test]
 fn only_the_typed_layer_of_the_harness_is_generic_over_a_node() {
-    const TYPED_LAYER: [&str; 10] = [
+    const TYPED_LAYER: [&str; 11] = [
         "model/boxed_process.rs",
         "model/mod.rs",
         "node/boxed_node.rs",
         "node/interface.rs",
         "node/process.rs",
         "node/service",
+        "sim/builder.rs",
         "sim/cluster.rs",
         "sim/hosts.rs",
         "sim/mod.rs",

@@ -1,6 +1,6 @@
 //! Crash points between file operations: those that a plan lists, and those that a run aims.
 //!
-//! The kind of a crash point is its operation, the file's name without digits, the operation before it, the kinds of
+//! The kind of a crash point is its operation, the file's name without hex digits, the operation before it, the kinds of
 //! operation since the last fsync, and whether the node is recovering. The nth point of a kind is hit with a chance in
 //! proportion to 1/n. So a rename that occurs once gets about as many crashes as a thousand appends do.
 
