@@ -1,44 +1,161 @@
-//! A bug of rusty-leveldb, without the harness: the test tears the log of a real directory by hand.
+//! rusty-leveldb on simulated files, through its `Env`.
 
 use std::{
-    fs::{self, File},
-    path::Path,
+    cell::RefCell,
+    io::{self, Read, Write},
+    os::unix::fs::FileExt as _,
+    path::{Path, PathBuf},
+    rc::Rc,
 };
 
-use rusty_leveldb::{DB, Options};
+use harness::{
+    Input, Io, NoMessage, Node, Sim,
+    fs::{self, File},
+    specs::{Register, RegisterRequest},
+};
+use rusty_leveldb::{
+    DB, Options, Result,
+    env::{Env, FileLock, Logger, RandomAccess},
+    infolog,
+};
 
-/// Opens the database, writes one key, and closes it, which flushes the write.
-fn put(directory: &Path, options: &Options, key: &[u8]) {
-    let mut database = DB::open(directory, options.clone()).unwrap();
-    database.put(key, b"value").unwrap();
-    database.close().unwrap();
+use crate::{minimal_failure, requests};
+
+/// Makes recovery start a new log and a new manifest, where by default it appends to the old ones.
+const NO_REUSE: &str = "no reuse";
+
+/// A file that fsyncs every write. The crate itself never fsyncs, so any power failure would otherwise lose data.
+struct SyncedFile(File);
+
+impl Write for SyncedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_all(bytes)?;
+        self.0.sync_all()?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
-/// Cuts off the last byte of the write-ahead log, as a crash within the last write can.
-fn tear_log(directory: &Path) {
-    let mut paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let path = paths.find(|path| path.extension().is_some_and(|it| it == "log")).unwrap();
-    let log = File::options().write(true).open(path).unwrap();
-    log.set_len(log.metadata().unwrap().len() - 1).unwrap();
+impl RandomAccess for SyncedFile {
+    fn read_at(&self, offset: usize, out: &mut [u8]) -> Result<usize> {
+        Ok(self.0.read_at(out, offset as u64)?)
+    }
 }
 
-/// Returns whether a write that follows the recovery from a torn log survives a clean restart.
-fn keeps_write_after_torn_tail(options: Options) -> bool {
-    let directory = tempfile::tempdir().unwrap();
-    put(directory.path(), &options, b"torn");
-    tear_log(directory.path());
+struct SimulatedEnv;
 
-    put(directory.path(), &options, b"acknowledged");
+impl Env for SimulatedEnv {
+    fn open_sequential_file(&self, path: &Path) -> Result<Box<dyn Read>> {
+        // A killed process may have left a write in the page cache, which recovery must not serve unless it is durable.
+        let file = File::open(path)?;
+        file.sync_all()?;
+        Ok(Box::new(file))
+    }
 
-    DB::open(directory.path(), options).unwrap().get(b"acknowledged").is_some()
+    fn open_random_access_file(&self, path: &Path) -> Result<Box<dyn RandomAccess>> {
+        Ok(Box::new(SyncedFile(File::open(path)?)))
+    }
+
+    fn open_writable_file(&self, path: &Path) -> Result<Box<dyn Write>> {
+        Ok(Box::new(SyncedFile(File::create(path)?)))
+    }
+
+    fn open_appendable_file(&self, path: &Path) -> Result<Box<dyn Write>> {
+        Ok(Box::new(SyncedFile(File::options().create(true).append(true).open(path)?)))
+    }
+
+    fn exists(&self, path: &Path) -> Result<bool> {
+        Ok(fs::exists(path)?)
+    }
+
+    fn children(&self, path: &Path) -> Result<Vec<PathBuf>> {
+        fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().into())).collect()
+    }
+
+    fn size_of(&self, path: &Path) -> Result<usize> {
+        Ok(fs::metadata(path)?.len() as usize)
+    }
+
+    fn delete(&self, path: &Path) -> Result<()> {
+        Ok(fs::remove_file(path)?)
+    }
+
+    fn mkdir(&self, path: &Path) -> Result<()> {
+        Ok(fs::create_dir_all(path)?)
+    }
+
+    fn rmdir(&self, path: &Path) -> Result<()> {
+        Ok(fs::remove_dir_all(path)?)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> Result<()> {
+        Ok(fs::rename(from, to)?)
+    }
+
+    fn lock(&self, _: &Path) -> Result<FileLock> {
+        Ok(FileLock { id: String::new() })
+    }
+
+    fn unlock(&self, _: FileLock) -> Result<()> {
+        Ok(())
+    }
+
+    fn new_logger(&self, _: &Path) -> Result<Logger> {
+        Ok(Logger::new(Box::new(io::sink())))
+    }
+
+    fn micros(&self) -> u64 {
+        0
+    }
+
+    fn sleep_for(&self, _: u32) {}
+}
+
+struct LevelDb(DB);
+
+impl Node for LevelDb {
+    type Message = NoMessage;
+    type Record = ();
+    type Spec = Register;
+
+    fn start(io: &mut Io<Self>, _: Vec<()>) -> Self {
+        let mut options = Options { env: Rc::new(Box::new(SimulatedEnv)), ..Options::default() };
+        options.log = Some(Rc::new(RefCell::new(infolog::Logger(Box::new(io::sink())))));
+        if io.has_flag(NO_REUSE) {
+            options.reuse_logs = false;
+            options.reuse_manifest = false;
+        }
+
+        Self(DB::open("leveldb", options).unwrap())
+    }
+
+    fn step(&mut self, input: Input<Self>, io: &mut Io<Self>) {
+        let Input::Request(id, request) = input else { return };
+        if let RegisterRequest::Write(value) = request {
+            self.0.put(b"register", &value.to_le_bytes()).unwrap();
+            self.0.flush().unwrap();
+        }
+
+        let stored = self.0.get(b"register");
+        io.reply(id, stored.map_or(0, |bytes| u64::from_le_bytes(bytes[..].try_into().unwrap())));
+    }
+}
+
+fn sim() -> Sim<LevelDb> {
+    Sim::new().hooks(hooks::install()).strict_disks(false).requests(10)
 }
 
 #[test]
-fn reused_log_loses_the_write_after_a_torn_tail() {
-    assert!(!keeps_write_after_torn_tail(Options::default()));
+fn reused_log_with_a_torn_tail_loses_a_write() {
+    let failure = minimal_failure(sim());
+    assert_eq!(failure.violation.property, "linearizability", "{failure}");
+    assert!(requests(&failure) <= 5, "{failure}");
 }
 
 #[test]
-fn new_log_keeps_the_write_after_a_torn_tail() {
-    assert!(keeps_write_after_torn_tail(Options { reuse_logs: false, ..Options::default() }));
+fn new_log_after_each_crash_keeps_writes() {
+    sim().flag(NO_REUSE).seeds(40).check();
 }
