@@ -91,7 +91,7 @@ impl RoleOptions {
             || self.program.as_ref().is_some_and(|program| program.is_client)
     }
 
-    /// Returns whether the role's hosts are exempt from every fault, and not only from crashes.
+    /// Returns whether the role's hosts are exempt from the faults of a single node, and not only from crashes.
     pub(crate) fn is_fault_free(&self) -> bool {
         matches!(self.purpose, Purpose::Admin | Purpose::Script)
     }
