@@ -1,11 +1,12 @@
 //! Released paths and names that differ from the documented ones. Programs that use them keep compiling.
 //!
 //! The aliases are hidden from the documentation. A module that has any expands `released_names!` with its own path.
+//! Only the use of a module that is defined here warns: rustc ignores `deprecated` on a re-export.
 
 // Without `deprecated`, cargo-semver-checks reports a hidden path as removed.
 macro_rules! hidden {
     ($($item:item)*) => {
-        $(#[doc(hidden)] #[deprecated(note = "renamed; see src/aliases.rs")] #[allow(deprecated)] $item)*
+        $(#[doc(hidden)] #[deprecated(note = "import from the root of `harness`, or from `harness::low_level`")] #[allow(deprecated)] $item)*
     };
 }
 

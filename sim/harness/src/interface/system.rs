@@ -26,6 +26,9 @@ use crate::{
 };
 
 /// The system under test. Nodes are numbered from 1, and displayed as n1, n2, …
+#[diagnostic::on_unimplemented(
+    note = "a `Node` needs no `System`: it takes `harness::Io`, not the `Io` of `low_level`"
+)]
 pub trait System: Sized + 'static {
     /// Whether a node must reply to each operation exactly once. If true, a duplicate or missing reply is a violation;
     /// otherwise both are ignored.

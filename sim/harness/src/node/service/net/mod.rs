@@ -9,6 +9,8 @@
 //! use tokio::net::{TcpListener, TcpStream};
 //! ```
 //!
+//! `cfg(test)` holds only in unit tests. For a test in `tests/`, switch by a cargo feature of your own instead.
+//!
 //! They work in any task of a simulated node, and are its [streams](crate::service::Stream) under another name. Node 3 has the
 //! address `10.0.0.3`. Its name resolves to that, the name of a role to all its initial nodes, and `localhost` to the node itself.
 //! Every address is IPv4, and `::` and `::1` stand for `0.0.0.0` and `127.0.0.1`.
