@@ -97,10 +97,6 @@ impl Registers {
     /// Submits an empty batch for each register that has kept its contents for a batch's lifetime. Its round completes
     /// the writes of a proposer that has failed, and drops what is no longer needed.
     pub(super) fn empty_idle_registers(&mut self, env: &mut impl RegisterEnv) {
-        if !self.occupied.any(|since| elapsed(*since, env) >= BATCH_LIFETIME) {
-            return;
-        }
-
         let idle =
             self.occupied.iter().filter(|(_, since)| elapsed(**since, env) >= BATCH_LIFETIME);
         let mut bytes = 0;
@@ -123,7 +119,7 @@ impl Registers {
     /// Asserts that a tick has left an idle register only after it has used up one of its budgets.
     pub(super) fn assert_no_idle_register_starves(&self, env: &impl RegisterEnv) {
         let is_idle = |since: &Micros| elapsed(*since, env) >= BATCH_LIFETIME;
-        if !self.occupied.any(is_idle) {
+        if !self.occupied.values().any(is_idle) {
             return;
         }
 

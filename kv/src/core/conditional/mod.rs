@@ -22,7 +22,6 @@ mod float;
 mod latency;
 mod message;
 mod operation;
-mod prefetch;
 mod proposer;
 mod proposers;
 mod slot_map;

@@ -103,12 +103,6 @@ impl<T> SlotMap<T> {
         }
     }
 
-    /// Returns whether any value satisfies a predicate. It reads the values in the order of memory, unlike an
-    /// iteration.
-    pub(super) fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
-        self.entries.iter().any(|(_, value)| predicate(value))
-    }
-
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Slot, &T)> {
         self.starting_at(Slot(0))
     }

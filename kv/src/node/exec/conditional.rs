@@ -77,11 +77,7 @@ impl<P: Ports> Node<P> {
             self.run_direct(inputs, era, times, outputs);
         }
         if !inputs.is_empty() {
-            let begin = |registers: &mut Registers, env: &mut RegisterStep<'_, '_, P>| {
-                registers.prefetch(inputs);
-                env.inputs.extend(inputs.drain(..));
-            };
-            self.step_registers(times, outputs, begin, era);
+            self.step_registers(times, outputs, |_, env| env.inputs.extend(inputs.drain(..)), era);
         }
     }
 
