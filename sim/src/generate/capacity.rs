@@ -6,7 +6,7 @@ use kv::{
     node::config::NodeConfig,
 };
 
-use super::{Fixed, focus::Draft, zones};
+use super::{Fixed, draft::Draft, zones};
 use crate::scenario::{
     Action, Operation, TunedScenario, Tuning,
     capacity::{CapacityDrill, CapacityStep},

@@ -15,8 +15,8 @@ use super::{
     clocks,
     conditional::Workload,
     disk_faults,
+    draft::{Clients, Draft},
     fault_budget::is_fair,
-    focus::{Clients, Draft},
     journal, ring_changes, slow_member,
 };
 use crate::{

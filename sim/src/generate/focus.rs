@@ -10,28 +10,21 @@ use harness::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
-        scenario::version::FileVersion,
-        swarm::{crash_point_and_long_tail, faults, pick, subset},
-        world::network::{Link, Network},
+        swarm::{pick, subset},
     },
 };
-use kv::{
-    core::{quorum::Level, time::Micros},
-    node::config::NodeConfig,
-};
+use kv::core::{quorum::Level, time::Micros};
 use strum::VariantArray;
 
 use super::{
-    bounds, clocks, disk_faults,
-    fault_budget::{is_fair, min_timeout_us},
-    hints, keys, ring_changes, tuning,
-    workload::{self, MANY_KEYS},
+    clocks, disk_faults,
+    draft::{Clients, Draft},
+    fault_budget::is_fair,
+    ring_changes, workload,
 };
 use crate::{
     adapter::journal::JournalSpec,
-    scenario::{
-        Action, ChangeAsked, ChangeKind, Cluster, Operation, TunedCluster, TunedScenario, World,
-    },
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario},
 };
 
 /// A mechanism of the store.
@@ -88,67 +81,7 @@ pub fn scenario(seed: u64) -> TunedScenario {
     std::iter::repeat_with(draw).find(is_fair).expect("most drafts are within the fault budget")
 }
 
-/// A scenario under construction.
-pub(super) struct Draft {
-    pub cluster: TunedCluster,
-    pub link: Link,
-    pub changes: Vec<ChangeAsked>,
-    pub stale: Option<u32>,
-    pub faults: Vec<Fault>,
-    pub operations: Vec<Operation>,
-    /// The duration of the client load.
-    pub load_ms: u64,
-    /// The time for which the run continues after the last fault.
-    pub calm_ms: u64,
-}
-
-/// A group of clients with the same workload.
-pub(super) struct Clients {
-    pub count: u32,
-    pub operations: usize,
-    /// The number of keys. All groups use a prefix of the same list.
-    pub keys: usize,
-    pub levels: Vec<Level>,
-    /// The weights of puts, deletes and gets.
-    pub kinds: (u32, u32, u32),
-}
-
 impl Draft {
-    /// Creates a cluster of three nodes without clients or faults.
-    pub(super) fn quiet(seed: u64, random: &mut Random) -> Self {
-        let mut config = NodeConfig {
-            shards: pick(&[1, 1, 1, 2], random),
-            seed,
-            hedge_after: Micros::from_millis(pick(&[20, 100], random)),
-            detect_every: Micros(0),
-            evict_after: Micros(0),
-            page: pick(&[1, 2, 256, 256], random),
-            ..NodeConfig::default()
-        };
-        let slots = 32;
-        bounds(&mut config, slots, random);
-        hints(&mut config, random);
-        let base = Cluster {
-            world: World::default(),
-            nodes: 3,
-            replication: 3,
-            slots,
-            opened: 0,
-            config,
-            shards: if random.random_bool(0.1) { vec![1, 2, 3] } else { Vec::new() },
-            sync_us: pick(&[(50, 500), (50, 500), (1_000, 10_000)], random),
-            clocks: Vec::new(),
-            journal: None,
-        };
-        let cluster = TunedCluster { base, drill: None, tuning: tuning::of_nodes(seed) };
-        let latency_us = pick(&[(500, 5_000), (100, 20_000)], random);
-        let duplicate = pick(&[0, 0, 100], random);
-        let link = Link { latency_us, loss: 0, duplicate, reorder: 0 };
-        let (changes, faults, operations) = Default::default();
-        let load_ms = pick(&[600, 1_200], random);
-        Self { cluster, link, changes, stale: None, faults, operations, load_ms, calm_ms: 0 }
-    }
-
     fn stress(&mut self, focus: Focus, random: &mut Random) {
         match focus {
             Focus::RingChanges => self.ring_changes(random),
@@ -406,99 +339,12 @@ impl Draft {
         self.add(&Clients { count: 6, operations: 60, keys: 8, levels, kinds: (4, 1, 2) }, random);
     }
 
-    /// Returns the number of nodes, including joiners.
-    pub(super) fn nodes(&self) -> u32 {
-        let joins = self.changes.iter().filter(|change| change.kind == ChangeKind::Join).count();
-        self.cluster.nodes + u32::try_from(joins).expect("the number of joins fits in u32")
-    }
-
-    pub(super) fn node(&self, random: &mut Random) -> u32 {
-        random.random_range(1..=self.nodes())
-    }
-
     /// Makes replicas miss writes or receive them late.
     fn lag(&mut self, random: &mut Random) {
         (self.link.loss, self.link.reorder) = pick(&[(300, 0), (0, 400), (150, 200)], random);
     }
 
-    /// Adds a fault that starts under load and lasts at most the given time. If the ring changes, half of these faults
-    /// start with the first change.
-    pub(super) fn fault(&mut self, kind: FaultKind, max_ms: u64, random: &mut Random) {
-        let at_ms = match self.changes.first() {
-            Some(change) if random.random_bool(0.5) => change.at_ms + random.random_range(0..100),
-            _ => random.random_range(0..self.load_ms),
-        };
-        self.faults.push(Fault { at_ms, for_ms: random.random_range(max_ms / 4..=max_ms), kind });
-    }
-
     fn cut_off(&mut self, max_ms: u64, random: &mut Random) {
         self.fault(FaultKind::Partition(vec![self.node(random)]), max_ms, random);
-    }
-
-    /// Adds a group of clients, and returns their operations.
-    pub(super) fn add(&mut self, clients: &Clients, random: &mut Random) -> &mut [Operation] {
-        let Clients { count, operations, keys, ref levels, kinds } = *clients;
-        let first = self.operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
-        let nodes = self.nodes();
-        let pause_us = self.load_ms * 1_000 * u64::from(count) / operations as u64;
-        let before = self.operations.len();
-        self.operations.extend((before..before + operations).map(|number| Operation {
-            client: first + random.random_range(0..count),
-            // Half of the operations follow the previous one immediately.
-            after_us: pick(&[0, 3], random) * random.random_range(0..=pause_us),
-            node: random.random_range(1..=nodes),
-            action: workload::action(number, &MANY_KEYS[..keys], levels, kinds, random),
-        }));
-        &mut self.operations[before..]
-    }
-
-    /// Adds the features that any scenario may have: keys in one slot, TTLs, long values, and a fault of any kind.
-    pub(super) fn finish(self, random: &mut Random) -> TunedScenario {
-        let nodes = self.nodes();
-        let Self {
-            mut cluster,
-            link,
-            changes,
-            stale,
-            faults: mut all,
-            mut operations,
-            load_ms,
-            calm_ms,
-        } = self;
-        workload::colocate_keys(&mut operations, 0.3, random);
-        keys::place(&mut operations, &cluster, random);
-        workload::expire(&mut operations, load_ms, random);
-        if let Some(longest) = workload::enlarge(&mut operations, random) {
-            cluster.config.limits.value = longest;
-            cluster.config.bounds.bytes_sent = pick(&[100, 1_000, 10_000], random);
-        }
-        if random.random_bool(0.3) {
-            all.extend(faults(cluster.nodes, nodes, load_ms, random).pop());
-        }
-        all.extend(crash_point_and_long_tail(nodes, load_ms, random));
-        // Reorder through a storm, which ends. A link would keep delaying messages after healing, and then any request
-        // could time out.
-        let usual = Link { reorder: 0, ..link };
-        let storm = FaultKind::Storm { loss: 0, duplicate: 0, reorder: link.reorder };
-        all.extend((link.reorder > 0).then_some(Fault { at_ms: 0, for_ms: load_ms, kind: storm }));
-        let network = Network::of(usual);
-        let timeout = Micros(min_timeout_us(&cluster, &network)).max(Micros::from_millis(150));
-        cluster.config.request_timeout = timeout;
-        cluster.config.pause_after = timeout;
-        let ends = all.iter().map(|fault| fault.at_ms + fault.for_ms);
-        TunedScenario {
-            version: FileVersion,
-            seed: cluster.config.seed,
-            heal_at_ms: ends.fold(load_ms, u64::max) + 100 + calm_ms,
-            converge_within_ms: 120_000,
-            cluster,
-            network,
-            changes,
-            stale,
-            cut_off: Vec::new(),
-            operations,
-            faults: all,
-            script: Vec::new(),
-        }
     }
 }

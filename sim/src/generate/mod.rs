@@ -7,6 +7,7 @@
 pub mod capacity;
 mod conditional;
 pub mod dense;
+mod draft;
 pub(crate) mod edge_cases;
 pub mod explore;
 mod fault_budget;

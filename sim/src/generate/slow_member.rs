@@ -12,7 +12,7 @@ use kv::{
     node::config::NodeConfig,
 };
 
-use super::focus::Draft;
+use super::draft::Draft;
 use crate::{
     compat::conditional_key,
     scenario::{Operation, TunedScenario, Tuning, conditional::Op},

@@ -12,7 +12,7 @@ use kv::{
     node::config::NodeConfig,
 };
 
-use super::{Fixed, fault_budget::is_fair, focus::Draft};
+use super::{Fixed, draft::Draft, fault_budget::is_fair};
 use crate::{
     compat::conditional_key,
     scenario::{

@@ -362,7 +362,7 @@ impl<'a> Run<'a> {
         let mut connection = Connection::open(server, &scratch, self.read_timeout(keys)).await?;
         let is_complete = self.read(&mut connection, keys, level).await;
         let data = scratch.take();
-        for violation in data.violation {
+        if let Some(violation) = data.violation {
             self.recorder.violated(violation);
         }
         let is_answered = |op: &Done| op.outcome == Outcome::Unknown(ANSWERED);
@@ -436,7 +436,7 @@ impl<'a> Run<'a> {
                 connection.flush().await;
             }
             let data = scratch.take();
-            for violation in data.violation {
+            if let Some(violation) = data.violation {
                 self.recorder.violated(violation);
             }
             let outcome = data.history.first().map(|op| op.outcome.clone());
@@ -458,7 +458,7 @@ impl<'a> Run<'a> {
                 open.add(&Action::Get(FINAL_WRITE_KEY.into(), Level::Quorum));
                 is_answered = open.flush_with(*behavior).await;
             }
-            for violation in scratch.take().violation {
+            if let Some(violation) = scratch.take().violation {
                 self.recorder.violated(violation);
             }
             if !is_answered {

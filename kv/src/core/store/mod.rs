@@ -8,17 +8,13 @@
 
 mod budget;
 mod cells;
+mod comparison;
 mod expiry;
 mod expiry_index;
 mod hash_index;
 mod invariants;
 mod leaf;
 mod scan;
-
-use std::{
-    fmt,
-    hash::{Hash, Hasher},
-};
 
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64;
@@ -471,31 +467,6 @@ fn record_digest(key_hash: u64, version: Version) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
-}
-
-impl PartialEq for Store {
-    fn eq(&self, other: &Self) -> bool {
-        let same = |cell: RecordRef<'_>| other.get(cell.key) == Some(cell.record());
-        self.len() == other.len() && self.all().all(same)
-    }
-}
-
-impl Eq for Store {}
-
-impl Hash for Store {
-    /// Hashes the digests. They cover keys and versions, and a version identifies one value or its expiry tombstone.
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.digests().hash(state);
-        if self.expiring > 0 {
-            self.expiring.hash(state);
-        }
-    }
-}
-
-impl fmt::Debug for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.records()).finish()
-    }
 }
 
 released_names!(core::store);

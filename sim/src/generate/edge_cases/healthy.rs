@@ -4,7 +4,7 @@ use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
 
 use crate::{
-    generate::focus::{Clients, Draft},
+    generate::draft::{Clients, Draft},
     scenario::{TunedScenario, Tuning, healthy},
 };
 

@@ -13,7 +13,7 @@ use strum::VariantArray;
 
 use super::long_outage::{HUNG_DISK_US, LONGEST_MS, insert_gap};
 use crate::{
-    generate::focus::{Clients, Draft},
+    generate::draft::{Clients, Draft},
     scenario::{ChangeAsked, ChangeKind, Drill, Storage, TunedScenario, edge_cases::GracefulStop},
 };
 

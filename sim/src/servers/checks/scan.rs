@@ -128,7 +128,7 @@ impl Run<'_> {
         let slot = slot_of(key, RING_SIZE);
         let cursor = Cursor { slot, from: 0 }.number().to_string();
         let reply = connection.request(&["SCAN", &cursor, "COUNT", "1"]).await;
-        for violation in scratch.take().violation {
+        if let Some(violation) = scratch.take().violation {
             self.recorder.violated(violation);
         }
         let Reply::Array(reply) = reply? else {

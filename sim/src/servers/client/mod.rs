@@ -241,7 +241,7 @@ impl Connection {
         let ended =
             match timeout(behavior.timeout(self.client_timeout), self.exchange(behavior)).await {
                 Ok(Ok(())) => {
-                    for event in behavior.coverage_event() {
+                    if let Some(event) = behavior.coverage_event() {
                         self.recorder.sometimes(event);
                     }
                     return true;

@@ -80,7 +80,7 @@ pub(super) fn unexpected_exit(node: u32) -> Violation {
 pub(super) fn switch_to_empty_dir(processes: &Processes, node: u32) {
     let mut processes = processes.lock().expect("the lock is not poisoned");
     let data = processes.get_mut(&node).and_then(|one| one.settings.data.as_mut());
-    for data in data {
+    if let Some(data) = data {
         data.as_mut_os_string().push(".empty");
     }
 }

@@ -24,9 +24,9 @@ pub(super) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            copy_directory(&entry.path(), &to.join(entry.file_name()))?
+            copy_directory(&entry.path(), &to.join(entry.file_name()))?;
         } else {
-            drop(fs::copy(entry.path(), to.join(entry.file_name()))?)
+            fs::copy(entry.path(), to.join(entry.file_name()))?;
         }
     }
     Ok(())
