@@ -84,12 +84,22 @@ fn check_summaries(ring: &Ring) -> Result<(), Violation> {
         return wrong("whether it has zones");
     }
 
-    // Within a zone, entitlements follow the weights, up to one full copy.
+    // Entitlements add up to all copies, and none exceeds one.
     let entitlements = ring.entitlements();
+    let copy = f64::from(ring.size());
+    let all_copies = copy * ring.replication().min(new.len()) as f64;
+    if (entitlements.values().sum::<f64>() - all_copies).abs() > TOLERANCE {
+        return wrong("the sum of its entitlements");
+    }
+    if entitlements.values().any(|slots| *slots > copy + TOLERANCE) {
+        return wrong("an entitlement, which exceeds one copy");
+    }
+
+    // Below that limit, they follow the weights within a zone.
     let mut per_weight = BTreeMap::new();
     for (id, Seat { placement, .. }) in &new {
         let weight: f64 = placement.weight.to_string().parse().expect("a weight is a number");
-        if entitlements[id] < f64::from(ring.size()) - TOLERANCE {
+        if entitlements[id] < copy - TOLERANCE {
             let own = entitlements[id] / weight;
             if (*per_weight.entry(&placement.zone).or_insert(own) - own).abs() > TOLERANCE {
                 return wrong("the entitlements of its members");

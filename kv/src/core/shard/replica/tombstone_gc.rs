@@ -1,7 +1,6 @@
 //! Tombstone GC: purges a tombstone once every replica of its slot has it.
 //!
 //! Tombstones cannot be kept forever, but purging them by age alone lets a replica that missed the delete resurrect the
-//! Tombstones cannot be kept forever, but purging them by age alone lets a replica that missed the delete resurrect the
 //! value. So a tombstone older than `gc_grace` is purged by agreement, in two steps. The slot's first replica queries
 //! whether the others hold the tombstone or something newer. If all do, it purges the tombstone and instructs them to.
 //! A replica that is down blocks GC of its slots for as long as it is down.
@@ -76,7 +75,18 @@ impl Shard {
             self.gc_pass_interval()
         };
 
+        probe!(self.assert_gc_round_ends());
         env.set_timer(ShardTimer::Collect, after);
+    }
+
+    /// Asserts that a tick has left no overdue round. Queries are not resent, so one lost message would stop GC.
+    fn assert_gc_round_ends(&self) {
+        let ticks = self.gc.round.as_ref().map_or(0, |round| round.waited);
+        let waited = u64::from(ticks) * self.config.pull_every.0;
+        assert!(
+            ticks < ABANDON_AFTER_TICKS || waited < 2 * self.config.request_timeout.0,
+            "a GC round is stuck: it has waited for {ticks} ticks"
+        );
     }
 
     /// Whether the next round should start without delay.
