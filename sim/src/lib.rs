@@ -5,7 +5,7 @@
 //! check it.
 //!
 //! `cargo sim` builds with `--cfg madsim`, which replaces the process's clocks and random numbers. Without that flag the
-//! node simulation works the same, but the full-server simulation ([`servers`]) is unavailable.
+//! node simulation ignores knobs and probes, and the full-server simulation ([`servers`]) is unavailable.
 
 #[macro_use]
 mod aliases;
