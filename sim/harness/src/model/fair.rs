@@ -13,7 +13,7 @@ use crate::{
         adapter::Adapter,
         auditor::not_quiet,
         boxed_spec::BoxedRequest,
-        checks::STABLE_US,
+        checks::{STABLE_PERIOD, micros},
         context::NodeId,
         process::ProcessInput,
         requests::{always_changes, final_reads, final_writes},
@@ -57,7 +57,7 @@ pub(super) fn settle(transition: &mut Transition<'_>, down: NodeSet) -> Result<(
     }
 
     let needs_service = !down.is_empty() && checks.is_audited();
-    let Some(limit_us) = checks.liveness_us.filter(|_| needs_service) else { return Ok(()) };
+    let Some(limit) = checks.liveness_limit.filter(|_| needs_service) else { return Ok(()) };
 
     // In a replay, the simulation sends the final requests itself.
     schedule.transition.script = None;
@@ -66,7 +66,7 @@ pub(super) fn settle(transition: &mut Transition<'_>, down: NodeSet) -> Result<(
         always_changes(checks.spec(), write, space.requests.iter().map(|it| &it.request))
     });
     for request in read.into_iter().chain(write) {
-        schedule.serve(&request, limit_us)?;
+        schedule.serve(&request, micros(limit))?;
     }
     Ok(())
 }
@@ -134,7 +134,7 @@ impl Schedule<'_, '_> {
     fn converge(&mut self, limit_us: u64) -> Result<(), Violation> {
         let checks = &self.transition.space.checks;
         // Nodes may rightly keep sending to a peer that is down.
-        let quiet_us = checks.quiet_us.filter(|_| self.down.is_empty()).unwrap_or(0);
+        let quiet_period = checks.quiet_period.filter(|_| self.down.is_empty()).unwrap_or_default();
 
         let mut stable_at = None;
         let mut unmet = String::new();
@@ -150,9 +150,10 @@ impl Schedule<'_, '_> {
                 // The goals must outlast the timers that are set, and a few hops of their messages.
                 let last_timer_us =
                     || self.timers().map(|timer| timer.due_us).fold(now_us, u64::max);
-                let stable_us = *stable_at
-                    .get_or_insert_with(|| (last_timer_us() + 8 * HOP_US).min(now_us + STABLE_US));
-                until_us = stable_us.max(self.last_message_us + quiet_us);
+                let stable_us = *stable_at.get_or_insert_with(|| {
+                    (last_timer_us() + 8 * HOP_US).min(now_us + micros(STABLE_PERIOD))
+                });
+                until_us = stable_us.max(self.last_message_us + micros(quiet_period));
 
                 if now_us >= until_us {
                     return Ok(());
@@ -164,7 +165,7 @@ impl Schedule<'_, '_> {
                     );
                     return Err(Violation::new(INCOMPLETE, message));
                 } else if now_us >= stable_us {
-                    unmet = not_quiet(quiet_us);
+                    unmet = not_quiet(quiet_period);
                 }
             }
 

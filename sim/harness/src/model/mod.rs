@@ -14,7 +14,7 @@ use self::{boxed_process::BoxedProcess, checker::Checker, state::ClientRequest};
 use crate::node::{
     boxed_node::{NodeType, agreement, predicate},
     boxed_spec::BoxedRequest,
-    checks::micros,
+    checks::truncate_to_micros,
     context::NodeId,
     failure::Failure,
     interface::{Node, Request},
@@ -192,7 +192,7 @@ impl<N: Node> Model<N> {
 
     /// Requires that the nodes [`eventually`](Self::eventually) send no message for `period`, at most an hour.
     pub fn goes_quiet(mut self, period: Duration) -> Self {
-        self.inner.checks.quiet_us = Some(micros(period));
+        self.inner.checks.quiet_period = Some(truncate_to_micros(period));
         self
     }
 
@@ -206,7 +206,7 @@ impl<N: Node> Model<N> {
     /// Sets the time limit of a [fair schedule](Self::eventually), at most an hour. `None` allows deadlocks, and that no
     /// order answers every request. Default: 30 s.
     pub fn liveness(mut self, limit: Option<Duration>) -> Self {
-        self.inner.checks.liveness_us = limit.map(micros);
+        self.inner.checks.liveness_limit = limit.map(truncate_to_micros);
         self
     }
 

@@ -143,13 +143,13 @@ impl Host {
             context.random = None;
         } else {
             let world = world.0.borrow();
-            context.now_us = world.now_us;
-            context.uptime_us = world.uptime_us;
+            context.now = Duration::from_micros(world.now_us);
+            context.uptime = Duration::from_micros(world.uptime_us);
             context.conditions = world.conditions;
             if self.has_hooks {
                 // Tokio's clock counts whole milliseconds of the run up to the start.
-                let started_us = world.started_us / 1_000 * 1_000;
-                ambient::begin_step(world.now_us, started_us + world.uptime_us);
+                let started = Duration::from_millis(world.started_us / 1_000);
+                ambient::begin_step(context.now, started + context.uptime);
             }
         }
     }

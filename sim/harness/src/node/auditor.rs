@@ -1,11 +1,11 @@
 //! The operator of a cluster of nodes: it waits for the test's goals, and sends the final requests.
 
-use std::{cell::Cell, ops::Range, rc::Rc};
+use std::{cell::Cell, ops::Range, rc::Rc, time::Duration};
 
 use super::{
     adapter::{Adapter, process_at, running_nodes},
     boxed_spec::BoxedRequest,
-    checks::STABLE_US,
+    checks::{STABLE_PERIOD, micros},
     file_export::export_files,
     observer::status_of,
     process::ProcessView,
@@ -34,8 +34,8 @@ pub(crate) const TIMERS: &str = "a node set a timer";
 /// The event of a run in which a node has used its files.
 pub(crate) const FILES: &str = "a node used files";
 
-/// The interval at which a run with a story polls the goals under faults, in microseconds.
-const STORY_POLL_US: u64 = 50_000;
+/// The interval at which a run with a story polls the goals under faults.
+const STORY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The writes among the final requests.
 #[derive(Default)]
@@ -57,23 +57,23 @@ impl FinalWrites {
 struct Traffic {
     messages: u64,
     /// The time of the poll that first saw this number.
-    since_us: u64,
+    since: Duration,
 }
 
 /// The operator of one run.
 pub(crate) struct Auditor {
     seed: u64,
     pub(super) shared: Rc<Shared>,
-    heal_at_us: u64,
+    heal_at: Duration,
     /// The time of the next poll of the goals under faults.
-    next_poll_us: u64,
+    next_poll: Duration,
     cut_off: Vec<u32>,
     /// The hosts that take the requests.
     entry_hosts: Range<u32>,
-    /// The longest time for which a fault has stopped or isolated a node, in microseconds.
-    longest_outage_us: u64,
+    /// The longest time for which a fault has stopped or isolated a node.
+    longest_outage: Duration,
     /// The time since which a goal has been unmet at every poll.
-    unmet_since: Option<u64>,
+    unmet_since: Option<Duration>,
     cluster: Cluster,
     operations: u64,
     writes: FinalWrites,
@@ -82,7 +82,7 @@ pub(crate) struct Auditor {
     /// The index of the first operation of the entire cluster's audit.
     pub(super) audit_from: Cell<usize>,
     /// The time since which the goals have held at every poll of this phase.
-    met_since: Option<u64>,
+    met_since: Option<Duration>,
     /// The goal that was last found unmet.
     last_unmet: String,
     has_relapsed: bool,
@@ -94,11 +94,11 @@ impl HasOperator for Adapter {
 }
 
 impl Auditor {
-    fn record_outage(&mut self, kind: &FaultKind, at_us: u64, for_us: u64) {
+    fn record_outage(&mut self, kind: &FaultKind, start: Duration, planned: Duration) {
         use FaultName::{Crash, CrashAll, Partition, Pause, Stall};
         if matches!(FaultName::from(kind), Crash | CrashAll | Partition | Pause | Stall) {
-            let lasts_us = for_us.min(self.heal_at_us.saturating_sub(at_us));
-            self.longest_outage_us = self.longest_outage_us.max(lasts_us);
+            let outage = planned.min(self.heal_at.saturating_sub(start));
+            self.longest_outage = self.longest_outage.max(outage);
         }
     }
 
@@ -107,7 +107,7 @@ impl Auditor {
         let nodes = running_nodes(&world.hosts, world.at(), |id| !cut_off.contains(id));
         let unmet = self.cluster.checks.unmet_goal(&nodes);
 
-        self.unmet_since = unmet.as_ref().map(|_| self.unmet_since.unwrap_or(world.at()));
+        self.unmet_since = unmet.as_ref().map(|_| self.unmet_since.unwrap_or(world.elapsed()));
         unmet
     }
 
@@ -175,11 +175,11 @@ impl Operator<Adapter> for Auditor {
         let mut auditor = Self {
             seed,
             shared: Shared::new(scenario),
-            next_poll_us: 0,
+            next_poll: Duration::ZERO,
             entry_hosts: cluster.layout().entry_hosts(),
-            heal_at_us: scenario.heal_at_ms * 1_000,
+            heal_at: Duration::from_millis(scenario.heal_at_ms),
             cut_off: scenario.cut_off.clone(),
-            longest_outage_us: 0,
+            longest_outage: Duration::ZERO,
             unmet_since: None,
             cluster,
             operations: scenario.operations.len() as u64,
@@ -193,7 +193,8 @@ impl Operator<Adapter> for Auditor {
         };
 
         for fault in &scenario.faults {
-            auditor.record_outage(&fault.kind, fault.at_ms * 1_000, fault.for_ms * 1_000);
+            let start = Duration::from_millis(fault.at_ms);
+            auditor.record_outage(&fault.kind, start, Duration::from_millis(fault.for_ms));
         }
         auditor
     }
@@ -211,21 +212,22 @@ impl Operator<Adapter> for Auditor {
         let has_goals = self.first_look().is_some();
         if has_goals
             && world.log.keeps_text()
-            && (self.next_poll_us..self.heal_at_us).contains(&world.at())
+            && (self.next_poll..self.heal_at).contains(&world.elapsed())
         {
             // A goal may assume that no node is down.
             if world.hosts.that_go_on().all(|id| world.hosts.node(id).is_some()) {
                 self.poll_goals(world, &self.cut_off.clone());
             }
-            self.next_poll_us = world.at() + STORY_POLL_US;
-            world.wake_operator(self.next_poll_us);
+            self.next_poll = world.elapsed() + STORY_POLL_INTERVAL;
+            world.wake_operator(micros(self.next_poll));
         }
         Vec::new()
     }
 
     fn planned_fault_began(&mut self, fault: &PlannedFault) {
         if let Some(kind) = fault.kind.basic() {
-            self.record_outage(kind, fault.at_us, fault.for_us);
+            let start = Duration::from_micros(fault.at_us);
+            self.record_outage(kind, start, Duration::from_micros(fault.for_us));
         }
     }
 
@@ -255,11 +257,12 @@ impl Operator<Adapter> for Auditor {
             return Some("an administrative step has not ended".into());
         }
 
+        let now = world.elapsed();
         if self.traffic.messages != world.sent_by_nodes {
-            self.traffic = Traffic { messages: world.sent_by_nodes, since_us: world.at() };
+            self.traffic = Traffic { messages: world.sent_by_nodes, since: now };
         }
-        let is_too_soon = |period_us: &u64| world.at() - self.traffic.since_us < *period_us;
-        let missed = self.cluster.checks.quiet_us.filter(is_too_soon);
+        let is_too_soon = |period: &Duration| now - self.traffic.since < *period;
+        let missed = self.cluster.checks.quiet_period.filter(is_too_soon);
 
         self.unsettled_without(world, &[]).or_else(|| missed.map(not_quiet))
     }
@@ -269,11 +272,12 @@ impl Operator<Adapter> for Auditor {
             return None;
         }
 
-        // Goals may hold for a moment by chance, so they must hold at every poll for `STABLE_US`.
+        // Goals may hold for a moment by chance, so they must hold at every poll for `STABLE_PERIOD`.
+        let now = world.elapsed();
         if let Some(unmet) = self.poll_goals(world, cut_off) {
             self.has_relapsed |= self.met_since.take().is_some();
             self.last_unmet = unmet;
-        } else if world.at() - *self.met_since.get_or_insert(world.at()) >= STABLE_US {
+        } else if now - *self.met_since.get_or_insert(now) >= STABLE_PERIOD {
             return None;
         }
 
@@ -282,10 +286,13 @@ impl Operator<Adapter> for Auditor {
             Some(since) if !self.has_relapsed => {
                 format!(
                     "{unmet}. It has been so at every poll since {} into the run",
-                    length(since)
+                    length(micros(since))
                 )
             }
-            _ => format!("the cluster is never stable for {}: at times {unmet}", length(STABLE_US)),
+            _ => format!(
+                "the cluster is never stable for {}: at times {unmet}",
+                length(micros(STABLE_PERIOD))
+            ),
         })
     }
 
@@ -325,7 +332,7 @@ impl Operator<Adapter> for Auditor {
     }
 
     fn audit_limit_us(&self) -> Option<u64> {
-        self.cluster.checks.liveness_us
+        self.cluster.checks.liveness_limit.map(micros)
     }
 
     fn may_redirect(&self, Call(request): &Call) -> bool {
@@ -338,7 +345,7 @@ impl Operator<Adapter> for Auditor {
 
     fn over(&mut self, world: &mut World<Adapter>, _: &[&FaultKind]) {
         let checks = &self.cluster.checks;
-        let quiet = checks.quiet_us.map(|_| "the cluster goes quiet");
+        let quiet = checks.quiet_period.map(|_| "the cluster goes quiet");
         for name in checks.goals.iter().map(|(name, _)| *name).chain(quiet) {
             world.tally.add_checks(format!("eventually {name}"), 1);
         }
@@ -354,7 +361,7 @@ impl Operator<Adapter> for Auditor {
             export_files(world, &self.cluster, directory);
         }
 
-        stats::count_outage(self.longest_outage_us, &mut world.tally);
+        stats::count_outage(self.longest_outage, &mut world.tally);
         self.shared.link.fault_points.borrow().add_to(&mut world.tally);
 
         let at = world.at();
@@ -367,9 +374,12 @@ impl Operator<Adapter> for Auditor {
     }
 }
 
-/// Describes a cluster that has not been without messages for `period_us`.
-pub(crate) fn not_quiet(period_us: u64) -> String {
-    format!("the idle cluster still sends messages, and is never quiet for {}", length(period_us))
+/// Describes a cluster that has not been without messages for `period`.
+pub(crate) fn not_quiet(period: Duration) -> String {
+    format!(
+        "the idle cluster still sends messages, and is never quiet for {}",
+        length(micros(period))
+    )
 }
 
 /// Describes a node's status, and what it waits for.

@@ -25,12 +25,12 @@ use crate::{
 
 /// The name of the goal that compares the replicas.
 pub(crate) const REPLICAS_AGREE: &str = "the replicas agree";
-/// The time for which the goals must keep holding, in microseconds.
-pub(crate) const STABLE_US: u64 = 3_000_000;
-/// The default time limit for a final request, and for the goals, in microseconds.
-const LIVENESS_US: u64 = 30_000_000;
-/// The default time limit for a script, in microseconds.
-const SCRIPT_LIMIT_US: u64 = 60_000_000;
+/// The time for which the goals must keep holding.
+pub(crate) const STABLE_PERIOD: Duration = Duration::from_secs(3);
+/// The default time limit for a final request, and for the goals.
+const DEFAULT_LIVENESS_LIMIT: Duration = Duration::from_secs(30);
+/// The default time limit for a script.
+const DEFAULT_SCRIPT_LIMIT: Duration = Duration::from_secs(60);
 
 const NO_HOOKS: &str = "the hooks have no effect in this program. They need Linux on x86-64 with the GNU C library, and a test \
     program that does not also link madsim under `--cfg madsim`, whose own hooks take their place";
@@ -38,6 +38,11 @@ const NO_HOOKS: &str = "the hooks have no effect in this program. They need Linu
 /// Converts a duration to microseconds, saturating.
 pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Rounds a test's duration down to one that the simulated clock can represent: whole microseconds that fit in a `u64`.
+pub(crate) fn truncate_to_micros(duration: Duration) -> Duration {
+    Duration::from_micros(micros(duration))
 }
 
 /// Runs the test's predicates after a step of `node`. Their panic is a violation.
@@ -60,17 +65,17 @@ pub(crate) struct Checks {
     pub(crate) admin_steps: Vec<(&'static str, ConfigValue)>,
     /// The condition for which the load waits.
     pub(crate) readiness: Option<(&'static str, Predicate)>,
-    pub(crate) script_limit_us: u64,
+    pub(crate) script_limit: Duration,
     pub(crate) always: Vec<(&'static str, Predicate)>,
     pub(crate) sometimes: Vec<(&'static str, Predicate)>,
     /// The checker's budget. `None` turns the check off.
     pub(crate) linearizability: Option<u64>,
-    /// The time limit for each final request, in microseconds. `None` turns the check off.
-    pub(crate) liveness_us: Option<u64>,
+    /// The time limit for each final request. `None` turns the check off.
+    pub(crate) liveness_limit: Option<Duration>,
     pub(crate) every_node_serves: bool,
     pub(crate) goals: Vec<(&'static str, Goal)>,
-    /// The time without messages that an idle cluster must reach, in microseconds.
-    pub(crate) quiet_us: Option<u64>,
+    /// The time without messages that an idle cluster must reach.
+    pub(crate) quiet_period: Option<Duration>,
     /// The number of nodes, of all roles, without which the rest must serve.
     pub(crate) tolerated: u32,
     /// The kinds of request that need not succeed.
@@ -101,14 +106,14 @@ impl Checks {
             configs: Vec::new(),
             admin_steps: Vec::new(),
             readiness: None,
-            script_limit_us: SCRIPT_LIMIT_US,
+            script_limit: DEFAULT_SCRIPT_LIMIT,
             always: Vec::new(),
             sometimes: Vec::new(),
             linearizability: Some(DEFAULT_BUDGET),
-            liveness_us: Some(LIVENESS_US),
+            liveness_limit: Some(DEFAULT_LIVENESS_LIMIT),
             every_node_serves: false,
             goals: Vec::new(),
-            quiet_us: None,
+            quiet_period: None,
             tolerated: 0,
             rejected: Vec::new(),
             keeps_writes: None,
@@ -170,7 +175,7 @@ impl Checks {
 
     /// Returns the time within which a client's operation or an administrative step must end once the faults have healed.
     pub(crate) fn time_limit_us(&self) -> u64 {
-        self.liveness_us.unwrap_or(LIVENESS_US)
+        micros(self.liveness_limit.unwrap_or(DEFAULT_LIVENESS_LIMIT))
     }
 
     /// Returns whether histories are checked for linearizability.
@@ -220,21 +225,22 @@ impl Checks {
 
     /// Returns the time in which the cluster must reach its goals, hold them and go quiet, if the test asks for any of it.
     pub(crate) fn convergence_us(&self) -> Option<u64> {
-        (!self.goals.is_empty() || self.quiet_us.is_some())
-            .then(|| self.time_limit_us() + self.quiet_us.unwrap_or(0).max(STABLE_US))
+        let period = self.quiet_period.unwrap_or_default().max(STABLE_PERIOD);
+        (!self.goals.is_empty() || self.quiet_period.is_some())
+            .then(|| self.time_limit_us() + micros(period))
     }
 
     /// Returns whether the healed cluster gets final requests.
     pub(crate) fn is_audited(&self) -> bool {
-        self.has_clients() && self.liveness_us.is_some()
+        self.has_clients() && self.liveness_limit.is_some()
     }
 
     /// Checks the options, for a cluster of `nodes` nodes whose network may or may not partition.
     pub(crate) fn validate(&self, nodes: u32, has_partitions: bool) -> Result<(), String> {
-        for (name, us) in
-            [("liveness, in ms,", self.liveness_us), ("goes_quiet, in ms,", self.quiet_us)]
+        for (name, duration) in
+            [("liveness, in ms,", self.liveness_limit), ("goes_quiet, in ms,", self.quiet_period)]
         {
-            within(name, us.unwrap_or(0) / 1_000, 0..=3_600_000)
+            within(name, duration.map_or(0, micros) / 1_000, 0..=3_600_000)
                 .map_err(|error| error.to_string())?;
         }
 
@@ -246,7 +252,7 @@ impl Checks {
             return Err(NO_HOOKS.into());
         }
 
-        if self.quiet_us == Some(0) {
+        if self.quiet_period == Some(Duration::ZERO) {
             return Err("goes_quiet needs a period above zero".into());
         }
         if self.keeps_writes.is_some() && self.goals.is_empty() {
@@ -308,7 +314,7 @@ impl Checks {
         let has_clients = self.has_clients();
         [
             (has_clients && !self.checks_history(), "linearizability (`linearizability_budget`)"),
-            (has_clients && self.liveness_us.is_none(), "liveness (`liveness`)"),
+            (has_clients && self.liveness_limit.is_none(), "liveness (`liveness`)"),
             (
                 has_peers && self.tolerated == 0,
                 "no progress was required while a node was down (`tolerates`)",
@@ -318,7 +324,7 @@ impl Checks {
                 "nothing compared the replicas (`converges`)",
             ),
             (
-                has_peers && self.quiet_us.is_none() && !self.has_programs(),
+                has_peers && self.quiet_period.is_none() && !self.has_programs(),
                 "whether an idle cluster stops sending (`goes_quiet`)",
             ),
         ]
@@ -329,7 +335,8 @@ impl Checks {
     pub(crate) fn identity(&self) -> String {
         let predicates = self.always.iter().chain(&self.sometimes).map(|(name, _)| *name);
         let names: Vec<_> = predicates.chain(self.goals.iter().map(|(name, _)| *name)).collect();
-        let limits = [self.linearizability, self.liveness_us, self.quiet_us];
+        let limits =
+            [self.linearizability, self.liveness_limit.map(micros), self.quiet_period.map(micros)];
         let switches = [
             self.every_node_serves,
             self.consistent_replies,

@@ -120,8 +120,9 @@ pub(crate) struct Context {
     pub(crate) incarnation: u32,
     /// The flags that are set, each with whether the node has read it since the last report.
     pub(crate) flags: Vec<(&'static str, Cell<bool>)>,
-    pub(crate) now_us: u64,
-    pub(crate) uptime_us: u64,
+    /// The wall clock, as the time since the Unix epoch.
+    pub(crate) now: Duration,
+    pub(crate) uptime: Duration,
     /// The generator, from its first use on.
     pub(crate) random: Option<Box<Random>>,
     pub(crate) appended: u64,
@@ -158,8 +159,8 @@ impl Context {
             conditions: Conditions::default(),
             incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
-            now_us: 0,
-            uptime_us: 0,
+            now: Duration::ZERO,
+            uptime: Duration::ZERO,
             random: None,
             appended: 0,
             synced: 0,

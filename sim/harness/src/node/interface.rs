@@ -464,12 +464,12 @@ impl<N: Node> Io<N> {
     /// Returns the wall clock, as the time since the Unix epoch. It jumps under
     /// [`Sim::clock_jumps`](crate::Sim::clock_jumps), and is always zero under `Model`.
     pub fn now(&self) -> Duration {
-        Duration::from_micros(self.context.now_us)
+        self.context.now
     }
 
     /// Returns the monotonic clock, as the time since this process started. It is always zero under `Model`.
     pub fn uptime(&self) -> Duration {
-        Duration::from_micros(self.context.uptime_us)
+        self.context.uptime
     }
 
     /// Returns the node's random number generator, which the run's seed determines. Under `Model` it restarts at every

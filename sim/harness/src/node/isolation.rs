@@ -139,7 +139,7 @@ pub(super) fn run_isolated(
         if is_detailed {
             detail_this_thread();
         }
-        ambient::begin_run(seed, START_US);
+        ambient::begin_run(seed, Duration::from_micros(START_US));
         PortableVerdict::of(run())
     };
 

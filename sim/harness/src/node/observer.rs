@@ -1,6 +1,6 @@
 //! The checks and records that follow each step of a node.
 
-use std::{collections::BTreeMap, rc::Rc};
+use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use super::{
     adapter::{Adapter, StepReport, running_nodes},
@@ -40,20 +40,20 @@ pub(crate) struct Observer {
 
 #[derive(Default)]
 struct Restart {
-    first_us: Option<u64>,
+    first: Option<Duration>,
     /// A node that recovers no record cannot detect that it has restarted.
-    with_records_us: Option<u64>,
+    with_records: Option<Duration>,
 }
 
 impl Observer {
     /// Returns the time by which every node had restarted, with records if it has any.
-    pub(super) fn restarted_us(&self, has_records: impl Fn(u32) -> bool) -> Option<u64> {
-        let mut latest_us = 0;
+    pub(super) fn restarted(&self, has_records: impl Fn(u32) -> bool) -> Option<Duration> {
+        let mut latest = Duration::ZERO;
         for (node, restart) in &self.restarts {
-            let at_us = if has_records(*node) { restart.with_records_us } else { restart.first_us };
-            latest_us = latest_us.max(at_us?);
+            let at = if has_records(*node) { restart.with_records } else { restart.first };
+            latest = latest.max(at?);
         }
-        Some(latest_us)
+        Some(latest)
     }
 }
 
@@ -70,10 +70,11 @@ impl Invariant<Adapter> for Observer {
         self.statuses.remove(&node);
 
         // The first start only creates the entry.
+        let now = Duration::from_micros(step.at_us);
         let record = |restart: &mut Restart| {
-            restart.first_us.get_or_insert(step.at_us);
+            restart.first.get_or_insert(now);
             if step.hosts.node(node).is_some_and(|host| host.context().synced > 0) {
-                restart.with_records_us.get_or_insert(step.at_us);
+                restart.with_records.get_or_insert(now);
             }
         };
         self.restarts.entry(node).and_modify(record).or_default();

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
 };
 
 use super::{
@@ -45,11 +46,11 @@ pub(crate) fn success(kind: &str, is_after_restart: bool) -> String {
     format!("{kind} succeeds{when}")
 }
 
-/// Counts the cases of one run. `restarted_us` is the time by which every node had restarted.
+/// Counts the cases of one run. `restarted` is the time by which every node had restarted.
 pub(super) fn count(
     spec: &SpecType,
     history: &[RecordedOperation<Call, BoxedValue>],
-    restarted_us: Option<u64>,
+    restarted: Option<Duration>,
     tally: &mut Tally,
 ) {
     let audit = history.iter().filter(|op| op.client == AUDITOR && op.outcome.answer().is_some());
@@ -58,14 +59,14 @@ pub(super) fn count(
     }
 
     // A placeholder specification may panic.
-    let _ = catch_unwind(AssertUnwindSafe(|| count_cases(spec, history, restarted_us, tally)));
+    let _ = catch_unwind(AssertUnwindSafe(|| count_cases(spec, history, restarted, tally)));
 }
 
 /// Counts which cases a run has tried, and which of them it has shown.
 fn count_cases(
     spec: &SpecType,
     history: &[RecordedOperation<Call, BoxedValue>],
-    restarted_us: Option<u64>,
+    restarted: Option<Duration>,
     tally: &mut Tally,
 ) {
     // The state that the requests so far would leave if they ran one by one, in the order of their starts.
@@ -79,13 +80,14 @@ fn count_cases(
     for (op, kind) in all().filter(|(op, _)| op.outcome != Outcome::Failed("node down")) {
         let request = &op.action.0;
         let response = op.outcome.answer();
+        let invoked = Duration::from_micros(op.invoked_us);
 
         // By then a kind may be rightly refused for good, like the write of a write-once register.
         let kind_can_change = |state: &BoxedState| {
             let similar = all().filter(|(_, other_kind)| *other_kind == kind);
             similar.take(SAMPLES as usize).any(|(other, _)| changes(state, &other.action.0))
         };
-        let is_after_restart = restarted_us.is_some_and(|at| at < op.invoked_us)
+        let is_after_restart = restarted.is_some_and(|at| at < invoked)
             && (response.is_some()
                 || request.is_read_only()
                 || state.as_ref().is_some_and(kind_can_change));
@@ -182,8 +184,8 @@ pub(super) fn count_usage(usage: Usage, tally: &mut Tally) {
 }
 
 /// Counts the longest outage of one run, rounded down to a power of two of milliseconds.
-pub(super) fn count_outage(length_us: u64, tally: &mut Tally) {
-    if let Some(exponent) = (length_us / 1_000).checked_ilog2() {
+pub(super) fn count_outage(length: Duration, tally: &mut Tally) {
+    if let Some(exponent) = length.as_millis().checked_ilog2() {
         tally.add_checks(format!("{OUTAGE}{}", 1_u64 << exponent), 1);
     }
 }

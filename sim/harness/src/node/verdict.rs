@@ -1,6 +1,6 @@
 //! The checks of a finished run of a node, and the wording of its story.
 
-use std::{collections::BTreeSet, panic::resume_unwind};
+use std::{collections::BTreeSet, panic::resume_unwind, time::Duration};
 
 use strum::VariantArray;
 
@@ -184,7 +184,7 @@ pub(crate) struct Evidence {
     history: Vec<RecordedOperationOf<Adapter>>,
     cluster: Cluster,
     /// The time by which every node had restarted.
-    restarted_us: Option<u64>,
+    restarted: Option<Duration>,
     /// A node that lacks an acknowledged write.
     lost_at: Option<u32>,
     /// The index of the first final request to the entire cluster.
@@ -219,7 +219,7 @@ impl HasProperties for Adapter {
         let has_records =
             |node| world.hosts.node(node).is_some_and(|host| host.context().synced > 0);
         let audit_from = auditor.audit_from.get();
-        let restarted_us = world.watch.restarted_us(has_records);
+        let restarted = world.watch.restarted(has_records);
 
         let lost_at = scenario.cluster.checks.keeps_writes.as_ref().and_then(|reflects| {
             let succeeded = history.iter().filter(|op| op.outcome.answer().is_some());
@@ -234,7 +234,7 @@ impl HasProperties for Adapter {
         Evidence {
             history: history.to_vec(),
             cluster: scenario.cluster.clone(),
-            restarted_us,
+            restarted,
             lost_at,
             audit_from,
             usage: final_usage(world, auditor),
@@ -246,7 +246,7 @@ impl Property<Evidence> for HistoryProperty {
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn judge(
         self,
-        Evidence { history, cluster, restarted_us, lost_at, audit_from, usage }: &Evidence,
+        Evidence { history, cluster, restarted, lost_at, audit_from, usage }: &Evidence,
         tally: &mut Tally,
     ) -> Result<(), Violation> {
         let unanswered = history.iter().position(|op| matches!(op.outcome, Outcome::Unknown(_)));
@@ -272,7 +272,7 @@ impl Property<Evidence> for HistoryProperty {
             check_read_back(cluster.checks.spec(), history, *audit_from)?;
         }
 
-        stats::count(cluster.checks.spec(), history, *restarted_us, tally);
+        stats::count(cluster.checks.spec(), history, *restarted, tally);
         stats::count_usage(*usage, tally);
 
         // A workload with a check of its own has no sequential specification.

@@ -7,7 +7,7 @@ use crate::{
     input::fault::FaultName,
     node::{
         boxed_node::{NodeType, agreement, durability, predicate},
-        checks::micros,
+        checks::{micros, truncate_to_micros},
         interface::{Node, Request},
     },
     util::ambient::Hooks,
@@ -234,7 +234,7 @@ impl<N: Node> Sim<N> {
     /// Requires that the healed and idle cluster eventually sends no message for `period`, at most an hour. Choose one above
     /// the node's longest retry interval. By default it may send forever.
     pub fn goes_quiet(mut self, period: Duration) -> Self {
-        self.inner.checks.quiet_us = Some(micros(period));
+        self.inner.checks.quiet_period = Some(truncate_to_micros(period));
         self
     }
 
@@ -270,7 +270,7 @@ impl<N: Node> Sim<N> {
     /// Sets the simulated time, at most an hour, within which each final request must succeed after healing. `None` turns
     /// the check off. Default: 30 s.
     pub fn liveness(mut self, limit: Option<Duration>) -> Self {
-        self.inner.checks.liveness_us = limit.map(micros);
+        self.inner.checks.liveness_limit = limit.map(truncate_to_micros);
         self
     }
 

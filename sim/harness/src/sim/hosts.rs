@@ -6,7 +6,7 @@ use super::{Sim, role::Role};
 use crate::{
     node::{
         boxed_spec::SpecType,
-        checks::micros,
+        checks::truncate_to_micros,
         context::NodeId,
         interface::Node,
         service::{
@@ -81,7 +81,7 @@ impl<N: Node> Sim<N> {
 
     /// Sets the simulated time, at most an hour, within which a script must end. Default: 60 s.
     pub fn script_limit(mut self, limit: Duration) -> Self {
-        self.inner.checks.script_limit_us = micros(limit);
+        self.inner.checks.script_limit = truncate_to_micros(limit);
         self
     }
 

@@ -27,6 +27,7 @@ use crate::{
         adapter::Adapter,
         aimed_run::{self, LONG_OUTAGE},
         auditor::{FILES, TIMERS},
+        checks::micros,
         escapes,
         failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
         role::{self, Purpose},
@@ -146,7 +147,11 @@ impl Simulation {
             within("clients", *clients, 1..=100)?;
             within("requests", *operations, min_requests..=10_000)?;
             within("warm_up, in ms,", self.settings.warm_up_ms, 0..=600_000)?;
-            within("script_limit, in ms,", self.checks.script_limit_us / 1_000, 1..=3_600_000)?;
+            within(
+                "script_limit, in ms,",
+                micros(self.checks.script_limit) / 1_000,
+                1..=3_600_000,
+            )?;
             within("duration, in ms,", *load_ms, 100..=600_000)?;
             within("client_timeout, in ms,", client_timeout_us / 1_000, 1..=60_000)?;
             within("clock_drift, in ppm,", self.settings.drift_ppm, 0..=100_000)?;

@@ -39,8 +39,8 @@ pub enum Escape {
 #[derive(Clone, Copy)]
 pub(crate) struct Ambient {
     seed: u64,
-    wall_us: u64,
-    monotonic_us: u64,
+    wall: Duration,
+    monotonic: Duration,
     /// Each step has a stream of its own, so a library that draws once in a process disturbs no later step.
     steps: u64,
     draws: u64,
@@ -67,14 +67,14 @@ fn update<T>(change: impl FnOnce(&mut Ambient) -> T) -> Option<T> {
 #[doc(hidden)]
 #[inline]
 pub fn wall_clock() -> Option<Duration> {
-    Some(Duration::from_micros(AMBIENT.get()?.wall_us))
+    Some(AMBIENT.get()?.wall)
 }
 
 /// Like [`wall_clock`], for the monotonic clock.
 #[doc(hidden)]
 #[inline]
 pub fn monotonic_clock() -> Option<Duration> {
-    Some(MONOTONIC_ORIGIN + Duration::from_micros(AMBIENT.get()?.monotonic_us))
+    Some(MONOTONIC_ORIGIN + AMBIENT.get()?.monotonic)
 }
 
 /// Returns the next random bytes of the run, or `None` outside a run with hooks.
@@ -115,8 +115,9 @@ pub(crate) fn record_escapes(new: impl IntoIterator<Item = Escape>) {
 }
 
 /// Makes this thread, which must be new, follow a seed.
-pub(crate) fn begin_run(seed: u64, wall_us: u64) {
-    let ambient = Ambient { seed, wall_us, monotonic_us: 0, steps: 0, draws: 0, is_in_node: false };
+pub(crate) fn begin_run(seed: u64, wall: Duration) {
+    let ambient =
+        Ambient { seed, wall, monotonic: Duration::ZERO, steps: 0, draws: 0, is_in_node: false };
     AMBIENT.set(Some(ambient));
     // std draws the keys of a thread's hash maps once.
     let _ = RandomState::new();
@@ -132,10 +133,10 @@ pub(crate) fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
 }
 
 /// Begins a step of a node with these clocks.
-pub(crate) fn begin_step(wall_us: u64, monotonic_us: u64) {
+pub(crate) fn begin_step(wall: Duration, monotonic: Duration) {
     update(|ambient| {
         let steps = ambient.steps + 1;
-        *ambient = Ambient { wall_us, monotonic_us, steps, draws: 0, is_in_node: true, ..*ambient };
+        *ambient = Ambient { wall, monotonic, steps, draws: 0, is_in_node: true, ..*ambient };
     });
 }
 
@@ -161,7 +162,7 @@ pub(crate) fn exempt<T>(action: impl FnOnce() -> T) -> T {
 pub(crate) fn hooks_work() -> bool {
     const WALL: Duration = Duration::from_secs(1);
     let probe = || {
-        begin_run(0, WALL.as_micros() as u64);
+        begin_run(0, WALL);
         (SystemTime::now(), RandomState::new().hash_one(0))
     };
     let [first, second] = [(); 2].map(|()| std::thread::spawn(probe).join().ok());

@@ -5,6 +5,7 @@ use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     rc::Rc,
+    time::Duration,
 };
 
 use strum::VariantArray as _;
@@ -177,6 +178,11 @@ impl<S: HasInvariants> World<S> {
     /// Returns the current time, in microseconds since the run began.
     pub fn at(&self) -> u64 {
         self.at
+    }
+
+    /// Returns the time since the run began.
+    pub(crate) fn elapsed(&self) -> Duration {
+        Duration::from_micros(self.at)
     }
 
     /// Returns the cluster configuration.

@@ -1,23 +1,32 @@
 //! The times by which clients, administrative steps and scripts must end.
 
+use std::time::Duration;
+
 use super::{CurrentStep, Director, NodeRun, SCRIPT};
-use crate::{check::violation::Violation, node::role::Purpose, run::LIVENESS, util::text::length};
+use crate::{
+    check::violation::Violation,
+    node::{checks::micros, role::Purpose},
+    run::LIVENESS,
+    util::text::length,
+};
 
 impl Director<'_> {
     /// Returns the oldest operation of the test's own clients after healing, with the time by which it must end.
-    fn client_deadline(&self, run: &NodeRun<'_>) -> Option<(usize, u64)> {
+    fn client_deadline(&self, run: &NodeRun<'_>) -> Option<(usize, Duration)> {
         let healed_at = run.healed_at().filter(|_| self.checks.has_role_for(Purpose::Client))?;
         let index = run.oldest_pending()?;
-        Some((index, healed_at.max(run.history()[index].invoked_us) + self.checks.time_limit_us()))
+        let start_us = healed_at.max(run.history()[index].invoked_us);
+        Some((index, Duration::from_micros(start_us + self.checks.time_limit_us())))
     }
 
-    fn step_deadline_us(&self, run: &NodeRun<'_>) -> Option<u64> {
-        self.current_step.as_ref().and(run.healed_at()).map(|at| at + self.checks.time_limit_us())
+    fn step_deadline(&self, run: &NodeRun<'_>) -> Option<Duration> {
+        let healed_at = self.current_step.as_ref().and(run.healed_at())?;
+        Some(Duration::from_micros(healed_at + self.checks.time_limit_us()))
     }
 
     /// Fails if a client's operation, the current administrative step or the script has run past its deadline.
     pub(super) fn check_deadlines(&self, run: &NodeRun<'_>) -> Result<(), Violation> {
-        let is_past = |deadline_us: u64| run.world().at() >= deadline_us;
+        let is_past = |deadline: Duration| run.world().elapsed() >= deadline;
         let limit = || length(self.checks.time_limit_us());
 
         if let Some((index, _)) = self.client_deadline(run).filter(|(_, at)| is_past(*at)) {
@@ -43,7 +52,7 @@ impl Director<'_> {
         }
 
         if let Some(CurrentStep { step, last_error }) = &self.current_step
-            && self.step_deadline_us(run).is_some_and(is_past)
+            && self.step_deadline(run).is_some_and(is_past)
         {
             let error = last_error.as_deref().unwrap_or("none");
             let message = format!(
@@ -54,14 +63,14 @@ impl Director<'_> {
             return Err(Violation::new(LIVENESS, message));
         }
 
-        if let Some(deadline_us) = self.script_deadline_us.filter(|at| is_past(*at)) {
+        if let Some(deadline) = self.script_deadline.filter(|at| is_past(*at)) {
             let cause = self.waits.first().map_or_else(
                 || "It waits in its own code; look for an await without a timeout".into(),
                 |wait| format!("It waits until {:?}", wait.name),
             );
             let message = format!(
                 "the script has not ended after {} (`script_limit`). {cause}",
-                length(deadline_us)
+                length(micros(deadline))
             );
             return Err(Violation::new(SCRIPT, message));
         }
@@ -70,19 +79,19 @@ impl Director<'_> {
 
     /// Makes sure that the run has an instant at the next deadline or step, even if the cluster is idle.
     pub(super) fn schedule_wake(&mut self, run: &mut NodeRun<'_>) {
-        let now_us = run.world().at();
-        let step_at_us = self.steps.front().map(|step| step.at_ms * 1_000);
+        let now = run.world().elapsed();
+        let step_at = self.steps.front().map(|step| Duration::from_millis(step.at_ms));
         let times = [
-            step_at_us.filter(|at| *at > now_us || self.wake_at_us.is_none()),
+            step_at.filter(|at| *at > now || self.wake_at.is_none()),
             self.client_deadline(run).map(|(_, at)| at),
-            self.step_deadline_us(run),
-            self.script_deadline_us,
+            self.step_deadline(run),
+            self.script_deadline,
         ];
 
-        let Some(next_us) = times.into_iter().flatten().min() else { return };
-        if self.wake_at_us.is_none_or(|at| at <= now_us || next_us < at) {
-            self.wake_at_us = Some(next_us);
-            run.world_mut().wake_operator(next_us.max(now_us));
+        let Some(next) = times.into_iter().flatten().min() else { return };
+        if self.wake_at.is_none_or(|at| at <= now || next < at) {
+            self.wake_at = Some(next);
+            run.world_mut().wake_operator(micros(next.max(now)));
         }
     }
 }

@@ -7,6 +7,7 @@ mod steps;
 use std::{
     collections::{BTreeMap, VecDeque},
     rc::Rc,
+    time::Duration,
 };
 
 use super::{
@@ -78,11 +79,11 @@ pub(super) struct Director<'a> {
     /// The number of commands that scripts and administrative steps have given.
     commands: u64,
     /// The time by which the script must end, while it runs.
-    script_deadline_us: Option<u64>,
+    script_deadline: Option<Duration>,
     /// The number of events in the log when the conditions were last polled, unless one has been added since.
     polled_events: Option<u64>,
     /// The time of the latest wake-up that has been scheduled.
-    wake_at_us: Option<u64>,
+    wake_at: Option<Duration>,
 }
 
 impl<'a> Director<'a> {
@@ -119,9 +120,9 @@ impl<'a> Director<'a> {
             requests: Vec::new(),
             ended_sessions: BTreeMap::new(),
             commands: 0,
-            script_deadline_us: has_script.then_some(checks.script_limit_us),
+            script_deadline: has_script.then_some(checks.script_limit),
             polled_events: None,
-            wake_at_us: None,
+            wake_at: None,
         };
         director.prepare(run, 0);
         director.schedule_wake(run);
@@ -234,7 +235,7 @@ impl<'a> Director<'a> {
                 result.map_err(|error| {
                     Violation::new(SCRIPT, format!("n{host} returned an error: {error}"))
                 })?;
-                self.script_deadline_us = None;
+                self.script_deadline = None;
                 run.world_mut().tally.add_checks(SCRIPT, 1);
                 run.heal_now();
             }

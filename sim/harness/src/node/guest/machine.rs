@@ -55,12 +55,12 @@ impl Machine<'_> {
 
     /// Returns the monotonic clock, as the time since the process started.
     pub fn uptime(&self) -> Duration {
-        Duration::from_micros(self.context.uptime_us)
+        self.context.uptime
     }
 
     /// Returns the wall clock, as the time since the Unix epoch.
     pub fn now(&self) -> Duration {
-        Duration::from_micros(self.context.now_us)
+        self.context.now
     }
 
     /// Returns the node's files.

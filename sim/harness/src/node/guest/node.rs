@@ -71,7 +71,7 @@ impl Stack {
 
     /// Moves the clock, and delivers a message with the segments that are due on the loopback interface.
     fn receive(&mut self, message: Option<(NodeId, Payload<(), ()>)>, context: &Context) {
-        let now = Duration::from_micros(context.uptime_us);
+        let now = context.uptime;
         let table = &mut *self.network.0.lock();
         // No task waits on a guest's sockets.
         let wakers = &mut Vec::new();
@@ -96,7 +96,7 @@ impl Stack {
         deadline: Option<Duration>,
         context: &mut Context,
     ) -> Result<Vec<(NodeId, Message)>, Violation> {
-        let now = Duration::from_micros(context.uptime_us);
+        let now = context.uptime;
         let table = &mut *self.network.0.lock();
 
         let mut packets = Vec::new();

@@ -150,7 +150,7 @@ impl<S: Service> Instance<S> {
     /// Takes the wall clock and the faults of the next step, and whether it needs notes.
     pub(super) fn prepare(&mut self, context: &Context) {
         let mut state = self.dispatcher.env.lock();
-        state.now = Duration::from_micros(context.now_us);
+        state.now = context.now;
         state.keeps_notes = context.keeps_notes;
 
         self.dispatcher.env.sockets.lock().is_fragmenting = context.conditions.fragmentation > 0;

@@ -15,7 +15,7 @@ impl Timers {
         // An earlier timer causes a step, which sets this one if it is still needed.
         if self.0.first().is_none_or(|earliest| tag < *earliest) {
             self.0.insert(tag);
-            context.set_timer(tag, Duration::from_micros(tag.saturating_sub(context.uptime_us)));
+            context.set_timer(tag, Duration::from_micros(tag).saturating_sub(context.uptime));
         }
     }
 
