@@ -93,7 +93,7 @@ impl Node for Abd {
 
 // The steps of a request, in order.
 impl Abd {
-    /// The coordinator asks every replica, itself included, for its value.
+    /// The coordinator queries every replica, itself included, for its value.
     fn begin_query(&mut self, id: RequestId, request: RegisterRequest, io: &mut Io<Self>) {
         self.requests.insert(id, Phase::Query { request, responses: BTreeMap::new() });
         io.broadcast(Message::Query(id));

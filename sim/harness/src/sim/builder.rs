@@ -315,7 +315,7 @@ impl<N: Node> Sim<N> {
     }
 
     /// Sets whether a sweep goes on after a failure. It then shrinks up to 10 distinct failures, and lists the later ones in
-    /// [`Failure::others`]. Failures are distinct if they violate different properties, or panic at different lines. Default:
+    /// [`Failure::others`](crate::Failure::others). Failures are distinct if they violate different properties, or panic at different lines. Default:
     /// `false`.
     pub fn keep_going(mut self, enabled: bool) -> Self {
         self.inner.keeps_going = enabled;

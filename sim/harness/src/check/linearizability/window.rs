@@ -53,7 +53,7 @@ pub(super) fn explain<S: StateMachine>(
     // The remainder is for the causes, which are cheap to find and must not be starved by the minimization.
     let remainder = std::mem::replace(&mut trials.budget, budget);
 
-    // Forget every response that the contradiction does not need. Where the state records the order of its writes, as a
+    // Drop every response that the contradiction does not need. Where the state records the order of its writes, as a
     // list does, forgetting the reads leaves a factorial number of states. No budget suffices for that, so a trial that
     // is far costlier than the verdict ends the minimization.
     trials.max_steps = MIN_TRIAL_STEPS.max(steps.saturating_mul(2));
@@ -152,7 +152,7 @@ impl<'a, S: StateMachine> Trials<'a, S> {
                 split = split.saturating_sub(group.len() - split + 1);
             }
 
-            // Forget each chunk entirely if that is possible, and otherwise try its halves, the older one first.
+            // Drop each chunk entirely if that is possible, and otherwise try its halves, the older one first.
             let mut chunks = vec![&group[split..]];
             while let Some(chunk) = chunks.pop() {
                 if !self.forget(&mut kept, chunk) && chunk.len() > 1 {

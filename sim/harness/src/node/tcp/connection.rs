@@ -260,7 +260,7 @@ impl Connection {
             Body::Data(ack, offset, bytes) => {
                 self.owes_ack = true;
                 self.reassemble(offset, bytes, wakers);
-                // Nobody will read these bytes.
+                // These bytes will never be read.
                 if self.is_orphan && !self.unread.is_empty() {
                     self.abort();
                 }

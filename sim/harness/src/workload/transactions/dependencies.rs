@@ -61,7 +61,7 @@ pub(super) fn add_inferred(versions: &Versions<'_>, graph: &mut Graph) {
         element: Some(id),
     };
 
-    // Write dependencies (ww): the appends that nobody read follow the last element that was read.
+    // Write dependencies (ww): the appends that no transaction read follow the last element that was read.
     for Sighted { id, element, .. } in sighted(versions) {
         if !successors.contains_key(&Version { key: element.key, last: Some(id) })
             && let Some(tail) = tails.get(&element.key)
@@ -198,7 +198,7 @@ fn classify(cycle: &[Edge]) -> &'static str {
 
 /// Returns an append of the cycle that was probably overwritten, in which case the cycle is only a symptom.
 ///
-/// An append that nobody read is assumed to come last. If that breaks snapshot isolation, a lost update is the better
+/// An append that no transaction read is assumed to come last. If that breaks snapshot isolation, a lost update is the better
 /// name in two cases: the cycle is G0 or G1c, which read committed would have reported if it were certain, or a final
 /// read has other elements instead.
 fn overwritten<'v>(versions: &'v Versions<'_>, cycle: &[Edge]) -> Option<&'v Element> {
@@ -235,7 +235,7 @@ fn describe(versions: &Versions<'_>, &Edge { from, to, kind, element }: &Edge) -
         Kind::Read => format!("op {from} appended {value} to key {key}, and op {to} read it"),
         Kind::Anti => format!("op {from} read key {key} without {value}, which op {to} appended"),
         _ => {
-            // An append that nobody read has no parent, so the other transaction's last append stands in for it.
+            // An append that no transaction read has no parent, so the other transaction's last append stands in for it.
             let earlier = match sighting.and_then(|sighting| sighting.parent) {
                 Some(parent) => versions.elements[parent].value,
                 None => last_append(&versions.history[from], key).unwrap_or_default(),
