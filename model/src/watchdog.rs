@@ -34,7 +34,7 @@ impl Watchdog {
     pub(crate) fn wait(&mut self, interval: Duration, generated: usize, distinct: usize) {
         let growth = resident_bytes().unwrap_or(0).saturating_sub(self.initial_memory);
         if let Some(what) = self.poll(interval, generated, distinct, growth) {
-            text::tell(&format!("FAILED {RUNAWAY}: the model {} {what}", self.model));
+            text::print_stderr(&format!("FAILED {RUNAWAY}: the model {} {what}", self.model));
             std::process::exit(1);
         }
         std::thread::sleep(interval);

@@ -395,7 +395,7 @@ pub fn gates(only: Option<Level>) -> Vec<CoverageAssertion> {
         Never(_) => false,
     };
     let mut gates = CoverageAssertion::all();
-    gates.extend(harness::low_level::journal::gates());
+    gates.extend(harness::low_level::journal::coverage_assertions());
     for level in Level::EVERY.iter().filter(|level| is_used(level)) {
         let name = |kind: &str, outcome_name: &str| format!("{kind} {level} {outcome_name}");
         for kind in ["put", "delete", "get"] {

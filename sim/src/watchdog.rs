@@ -117,7 +117,7 @@ fn poll_forever() {
             let Some(what) = run.poll(memory, max_growth) else { continue };
             match reporter {
                 Some(report) => report(run.seed, &what),
-                None => text::tell(&format!("seed {} FAILED {RUNAWAY}: {what}", run.seed)),
+                None => text::print_stderr(&format!("seed {} FAILED {RUNAWAY}: {what}", run.seed)),
             }
             std::process::exit(1);
         }

@@ -99,7 +99,7 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
-            text::tell(&format!("error: {error:#}"));
+            text::print_stderr(&format!("error: {error:#}"));
             ExitCode::from(2)
         }
     }
@@ -120,7 +120,7 @@ fn serve(name: &str, address: &str) -> Result<()> {
     // stateright exits silently if it cannot listen, so check first.
     std::net::TcpListener::bind(address)
         .with_context(|| format!("cannot listen at {address}; choose another with --address"))?;
-    text::tell(&format!("serving {name} at http://{address}; Ctrl-C stops it"));
+    text::print_stderr(&format!("serving {name} at http://{address}; Ctrl-C stops it"));
     match model {
         AnyModel::Cluster(model) => drop(model.checker().serve(address)),
         AnyModel::Conditional(model) => drop(model.checker().serve(address)),
@@ -142,7 +142,10 @@ fn replay_witness(file: &Path, json: bool) -> Result<bool> {
     let name = &witness.model;
     let steps = witness.steps.len();
     if let Some(step) = witness.steps.get(followed) {
-        text::tell(&format!("stopped at step {}, which is not enabled: {step}", followed + 1));
+        text::print_stderr(&format!(
+            "stopped at step {}, which is not enabled: {step}",
+            followed + 1
+        ));
     }
     let verdict = if violated.is_empty() {
         "no property is violated in these steps".into()
@@ -204,7 +207,7 @@ fn print_latest(all: &[Summary], names: &[&'static str], verbose: bool) -> Resul
         text::print(&as_line(latest.name, &[latest], &verdict(latest)))?;
     }
     for path in &latest.violated {
-        text::tell(&format!("  {}\n    {}", path.property, path.story.join("\n    ")));
+        text::print_stderr(&format!("  {}\n    {}", path.property, path.story.join("\n    ")));
     }
     let line_of = |name: &'static str| match name.split_once('-') {
         Some((family, _)) if names.len() > MAX_LINES => family,
@@ -226,13 +229,13 @@ fn print_latest(all: &[Summary], names: &[&'static str], verbose: bool) -> Resul
 /// Writes the witness of the first violation, if there is one.
 fn save(all: &[Summary], file: &Path) -> Result<()> {
     let Some((name, path)) = all.iter().find_map(|it| Some((it.name, it.violated.first()?))) else {
-        text::tell(&format!("no violation, so {} was not written", file.display()));
+        text::print_stderr(&format!("no violation, so {} was not written", file.display()));
         return Ok(());
     };
     let witness = Witness::new(name, path.property, &path.story[..path.steps]);
     std::fs::write(file, witness.to_string())
         .with_context(|| format!("failed to write {}", file.display()))?;
-    text::tell(&format!("saved the path: cargo model replay {}", file.display()));
+    text::print_stderr(&format!("saved the path: cargo model replay {}", file.display()));
     Ok(())
 }
 
@@ -240,7 +243,7 @@ fn save(all: &[Summary], file: &Path) -> Result<()> {
 fn explore_one(model: AnyModel, position: &str, threads: usize, cli: &Cli) -> Result<Summary> {
     let (name, about, known) = model.heading();
     if cli.verbose && !cli.json {
-        text::tell(&format!("{name}: {about} …"));
+        text::print_stderr(&format!("{name}: {about} …"));
     }
     let bar = if cli.json { ProgressBar::hidden() } else { ProgressBar::new(known as u64) };
     let style = "{prefix} {wide_bar} {human_pos}/{human_len} states, {per_sec} {msg}";
@@ -347,7 +350,11 @@ fn write(explored: &Explored, dir: &Path, json: bool) -> Result<()> {
         std::fs::write(&file, scenario.text())
             .with_context(|| format!("failed to write {}", file.display()))?;
         if !json {
-            text::tell(&format!("  {}: cargo sim replay {}", path.property, file.display()));
+            text::print_stderr(&format!(
+                "  {}: cargo sim replay {}",
+                path.property,
+                file.display()
+            ));
         }
     }
     Ok(())

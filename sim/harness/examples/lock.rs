@@ -15,7 +15,7 @@ use harness::{
         property::{HasProperties, Property},
         scenario::{self, Plain, Scenario},
         search::search,
-        story::narrator::{self, Narrated},
+        story::narrator::{self, HasNarrator},
         swarm,
         system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
         tally::Tally,
@@ -301,7 +301,7 @@ impl Property<Vec<Operation>> for LockProperty {
     }
 }
 
-impl<const JOURNALED: bool> Narrated for Lock<JOURNALED> {
+impl<const JOURNALED: bool> HasNarrator for Lock<JOURNALED> {
     type Narrator = narrator::Plain;
 }
 

@@ -30,6 +30,9 @@ macro_rules! released_names {
         pub use crate::model::{Exploration, Model};
         pub use crate::sim::{Sim, summary::Summary};
     } };
+    (breed) => { hidden! {
+        pub use self::Breedable as Bred;
+    } };
     (disk) => { hidden! {
         pub use self::Extent as Place;
     } };
@@ -47,6 +50,7 @@ macro_rules! released_names {
     } };
     (journal) => { hidden! {
         pub use self::OpenError as Unopened;
+        pub use self::coverage_assertions as gates;
     } };
     (log) => { hidden! {
         pub use self::StoryEvent as Happened;
@@ -86,6 +90,13 @@ macro_rules! released_names {
     } };
     (shrink) => { hidden! {
         pub use self::ShrinkResult as Shrunk;
+        pub use self::Shrinkable as Simpler;
+    } };
+    (story::narrator) => { hidden! {
+        pub use self::HasNarrator as Narrated;
+    } };
+    (swarm) => { hidden! {
+        pub use self::corruption as rot;
     } };
     (sweep) => { hidden! {
         pub use self::SweepResult as Swept;
@@ -95,6 +106,9 @@ macro_rules! released_names {
     } };
     (tally) => { hidden! {
         pub use self::CoverageAssertion as Gate;
+    } };
+    (text) => { hidden! {
+        pub use self::print_stderr as tell;
     } };
     (trace) => { hidden! {
         pub use self::StepCause as Given;

@@ -13,7 +13,7 @@ use crate::{
         order::{StartedOperation, overtaken},
         violation::Violation,
     },
-    explore::{shrink::Simpler, swarm},
+    explore::{shrink::Shrinkable, swarm},
     input::scenario::{self, Plain, Scenario},
     interface::system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
     record::{
@@ -24,7 +24,7 @@ use crate::{
         operator::{HasOperator, Idle},
         property::{HasProperties, Property},
     },
-    story::narrator::{self, Narrated},
+    story::narrator::{self, HasNarrator},
     world::{World, invariant::HasInvariants},
 };
 
@@ -186,7 +186,7 @@ impl<V: Clone + Debug + Ord> Property<Vec<RecordedOperation<Action, V>>> for Pro
     }
 }
 
-impl<P: Protocol> Simpler for Register<P> {
+impl<P: Protocol> Shrinkable for Register<P> {
     fn simpler_clusters(setup: &Plain, named: u32) -> Vec<Plain> {
         let nodes = setup.nodes - 1;
         let clocks = Vec::new();
@@ -196,7 +196,7 @@ impl<P: Protocol> Simpler for Register<P> {
     }
 }
 
-impl<P: Protocol> Narrated for Register<P> {
+impl<P: Protocol> HasNarrator for Register<P> {
     type Narrator = narrator::Plain;
 }
 

@@ -70,7 +70,7 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
-            text::tell(&format!("error: {error:#}"));
+            text::print_stderr(&format!("error: {error:#}"));
             ExitCode::from(2)
         }
     }
@@ -140,7 +140,7 @@ fn test_mutants(
                 result.verdicts.push((engine.name, verdict));
             }
             if !result.is_caught() {
-                bar.suspend(|| text::tell(&format!("survived: {}", result.mutant.name())));
+                bar.suspend(|| text::print_stderr(&format!("survived: {}", result.mutant.name())));
             }
             lock(cache).note(&result.mutant, &result.verdicts)?;
             lock(&results).push(result);

@@ -144,7 +144,9 @@ impl Options {
             Some(0) => Ok(true),
             Some(1) => {
                 let command = format!("{} --with {} --", self.command(), bug.id);
-                text::tell(&format!("to replay with the bug, replace `cargo sim` by `{command}`"));
+                text::print_stderr(&format!(
+                    "to replay with the bug, replace `cargo sim` by `{command}`"
+                ));
                 Ok(false)
             }
             _ => bail!("the simulator failed ({status})"),
@@ -165,7 +167,9 @@ impl Options {
                 search.run(engine)
             };
             if let Err(error) = &found {
-                bar.suspend(|| text::tell(&format!("{}, {}: {error:#}", bug.id, engine.name())));
+                bar.suspend(|| {
+                    text::print_stderr(&format!("{}, {}: {error:#}", bug.id, engine.name()))
+                });
             }
             (engine, found.ok())
         };
@@ -179,7 +183,7 @@ impl Options {
         let result = BugResult { id, title, source, outcome, may_fail, no_replay };
         if !self.quick {
             // A search is slow, so report each one as it finishes, even without a terminal.
-            bar.suspend(|| text::tell(&report::line(&result)));
+            bar.suspend(|| text::print_stderr(&report::line(&result)));
         }
         result
     }
@@ -192,7 +196,7 @@ impl Options {
         if self.quick && !missed.is_empty() {
             let command = self.command();
             let missed = missed.join(",");
-            text::tell(&format!("to search for new witnesses: {command} --only {missed}"));
+            text::print_stderr(&format!("to search for new witnesses: {command} --only {missed}"));
         }
         if self.json {
             text::print(&format!("{:#}", report::json(results, engines, is_full_run)))?;
@@ -219,13 +223,14 @@ impl Options {
 fn build(programs: &mut Programs, needed: BTreeSet<Program>, bar: &ProgressBar) -> Result<()> {
     bar.set_message("compiling");
     programs.build(needed, |name| {
-        bar.suspend(|| text::tell(&format!("building `{name}` with the bugs")))
+        bar.suspend(|| text::print_stderr(&format!("building `{name}` with the bugs")))
     })
 }
 
 fn check(programs: &Programs) -> Result<bool> {
-    text::tell("checking the tree with all bugs");
-    let compiles = programs.check().inspect_err(|error| text::tell(&format!("{error:#}"))).is_ok();
+    text::print_stderr("checking the tree with all bugs");
+    let compiles =
+        programs.check().inspect_err(|error| text::print_stderr(&format!("{error:#}"))).is_ok();
     text::print(if compiles {
         "verdict: all patches compile"
     } else {

@@ -131,7 +131,7 @@ pub fn compare(
             }
         }
         if !as_json {
-            text::tell(&cost.line());
+            text::print_stderr(&cost.line());
         }
         all.push(cost);
     }

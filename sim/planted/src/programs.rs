@@ -75,7 +75,7 @@ impl Programs {
         fs::create_dir_all(&tree).with_context(|| tree.display().to_string())?;
         let lock = File::create(tree.with_file_name("lock"))?;
         if lock.try_lock().is_err() {
-            text::tell("waiting for another `cargo sim bugs` to finish");
+            text::print_stderr("waiting for another `cargo sim bugs` to finish");
             lock.lock()?;
         }
         tree::lay(root, &tree, &files)?;

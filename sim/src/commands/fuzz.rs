@@ -50,7 +50,7 @@ pub fn cluster(input: &[u8]) {
         if let Err(error) =
             shrink::plan_command(world, &plan, Budget { time, jobs: 1 }, None, false)
         {
-            text::tell(&format!("error: {error:#}"));
+            text::print_stderr(&format!("error: {error:#}"));
         }
         panic::set_hook(hook);
     }

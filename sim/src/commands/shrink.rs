@@ -75,7 +75,7 @@ pub fn plan_command(
     );
     bar.finish_and_clear();
     let Some(shrunk) = shrunk else {
-        text::tell("no property is violated: nothing to shrink");
+        text::print_stderr("no property is violated: nothing to shrink");
         if json {
             text::print(r#"{ "violation": null }"#)?;
         }

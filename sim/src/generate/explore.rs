@@ -2,7 +2,7 @@
 
 use harness::low_level::{
     hunt::{Hunt, HuntResult},
-    shrink::{Budget, ShrinkResult, Simpler, shrink_tuned},
+    shrink::{Budget, ShrinkResult, Shrinkable, shrink_tuned},
 };
 
 use super::fault_budget::is_fair;

@@ -29,7 +29,7 @@ use harness::{
     low_level::{
         fault::Fault,
         scenario::version::FileVersion,
-        swarm::{cut_off, faults, full_disk, network, pick, rot, slow_disk, subset},
+        swarm::{corruption, cut_off, faults, full_disk, network, pick, slow_disk, subset},
         world::{
             clock::ClockSpec,
             network::{Link, Network},
@@ -412,7 +412,7 @@ fn disk_faults(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Vec<
 /// In some seeds, corrupts one member's journal, provided that no other disk is lost and every key has another replica.
 fn rot_within_budget(cluster: &Cluster, changes: &[ChangeAsked], load_ms: u64) -> Option<Fault> {
     let random = &mut Random::new(cluster.config.seed, "rot");
-    may_rot(cluster, changes).then(|| rot(cluster.nodes, load_ms, random)).flatten()
+    may_rot(cluster, changes).then(|| corruption(cluster.nodes, load_ms, random)).flatten()
 }
 
 /// In some seeds, allows few hints, and in some makes them expire early.

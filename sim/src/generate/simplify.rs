@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use harness::low_level::{breed::Bred, shrink::Simpler};
+use harness::low_level::{breed::Breedable, shrink::Shrinkable};
 use kv::{
     core::{ring::RING_SIZE, time::Micros},
     node::config::NodeConfig,
@@ -17,7 +17,7 @@ use crate::{
 
 const SHORT_KEYS: [&str; 3] = ["a", "b", "c"];
 
-impl Bred for Store {
+impl Breedable for Store {
     fn make_unique(action: &mut Action, number: usize) {
         if let Some(value) = action.value_mut() {
             *value = format!("v{number}");
@@ -25,7 +25,7 @@ impl Bred for Store {
     }
 }
 
-impl Simpler for Store {
+impl Shrinkable for Store {
     fn is_fair(scenario: &Scenario) -> bool {
         generate::is_fair(&tuned(scenario))
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use harness::{
     Outcome,
     low_level::{
-        story::narrator::{Message as Delivery, Narrated, Narrator},
+        story::narrator::{HasNarrator, Message as Delivery, Narrator},
         text::quoted,
     },
 };
@@ -38,7 +38,7 @@ const MAX_LINK_LINES: usize = 3;
 /// The maximum number of records that the description of a necessary message lists.
 const MAX_RECORDS: usize = 8;
 
-impl Narrated for Store {
+impl HasNarrator for Store {
     type Narrator = StoreNarrator;
     const CHANGE: &str = "ring change";
     const BEHIND: &str = "receives no ring updates until the faults heal";

@@ -2,14 +2,14 @@
 //!
 //! No search of the harness uses it, because it finds bugs no sooner than fresh scenarios do.
 
-use super::shrink::Simpler;
+use super::shrink::Shrinkable;
 use crate::{input::scenario::Operation, interface::system::ScenarioOf, util::random::Random};
 
 /// The number of attempts at a valid child, before falling back to the parent with a new seed.
 const MAX_ATTEMPTS: usize = 20;
 
 /// A system whose scenarios can be mutated and crossed over.
-pub trait Bred: Simpler {
+pub trait Breedable: Shrinkable {
     /// Makes the value that an action writes unique, using the operation's `number`, if the system requires that.
     fn make_unique(action: &mut Self::Action, number: usize) {
         let _ = (action, number);
@@ -17,7 +17,7 @@ pub trait Bred: Simpler {
 }
 
 /// Returns a mutation of `one` that may include parts of `other`.
-pub fn breed<S: Bred>(
+pub fn breed<S: Breedable>(
     one: &ScenarioOf<S>,
     other: &ScenarioOf<S>,
     random: &mut Random,
@@ -42,7 +42,7 @@ pub fn breed<S: Bred>(
 }
 
 /// Applies one random mutation.
-fn change<S: Bred>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mut Random) {
+fn change<S: Breedable>(child: &mut ScenarioOf<S>, other: &ScenarioOf<S>, random: &mut Random) {
     match random.random_range(0..10_u32) {
         // Change only the seed, which mostly changes the order of messages.
         0 | 1 => child.seed = random.random_range(0..u64::MAX),
@@ -76,7 +76,7 @@ fn mix<T: Clone>(list: &mut Vec<T>, other: &[T], random: &mut Random) {
 }
 
 /// Replaces a suffix of the child's operations with a suffix of the other scenario's.
-fn splice_operations<S: Bred>(
+fn splice_operations<S: Breedable>(
     child: &mut ScenarioOf<S>,
     other: &ScenarioOf<S>,
     random: &mut Random,
@@ -94,7 +94,7 @@ fn splice_operations<S: Bred>(
 }
 
 /// Moves a fault to start at, or just after, the start or end of a fault or the time of a change.
-fn align_fault<S: Bred>(child: &mut ScenarioOf<S>, random: &mut Random) {
+fn align_fault<S: Breedable>(child: &mut ScenarioOf<S>, random: &mut Random) {
     let faults = child.faults.iter().flat_map(|fault| [fault.at_ms, fault.at_ms + fault.for_ms]);
     let moments: Vec<u64> = faults.chain(child.changes.iter().map(|change| change.at_ms)).collect();
     if child.faults.is_empty() {
@@ -105,3 +105,5 @@ fn align_fault<S: Bred>(child: &mut ScenarioOf<S>, random: &mut Random) {
     let index = random.random_range(0..child.faults.len());
     child.faults[index].at_ms = at.min(child.heal_at_ms.saturating_sub(1));
 }
+
+released_names!(breed);

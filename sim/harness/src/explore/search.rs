@@ -6,7 +6,7 @@ use super::sweep::{Sweep, caught, is_nondeterministic, sweep};
 use crate::{
     interface::system::ScenarioOf,
     run::run,
-    story::{narrator::Narrated, story},
+    story::{narrator::HasNarrator, story},
     util::text::{print, width},
 };
 
@@ -16,7 +16,7 @@ use crate::{
 /// # Errors
 ///
 /// Fails if stdout cannot be written.
-pub fn search<S: Narrated>(
+pub fn search<S: HasNarrator>(
     seeds: Range<u64>,
     scenario: impl Fn(u64) -> ScenarioOf<S> + Sync,
     replay: &str,

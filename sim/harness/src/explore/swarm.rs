@@ -281,7 +281,7 @@ pub fn restarts(nodes: u32, load_ms: u64, random: &mut Random) -> Vec<Fault> {
 }
 
 /// In some seeds, generates corruption of one node's disk. The caller decides whether the system supports it.
-pub fn rot(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
+pub fn corruption(nodes: u32, load_ms: u64, random: &mut Random) -> Option<Fault> {
     if !random.random_bool(0.4) {
         return None;
     }
@@ -323,3 +323,5 @@ fn maybe_fault(
         Fault { at_ms, for_ms: random.random_range(50..=load_ms / 2), kind }
     })
 }
+
+released_names!(swarm);

@@ -128,7 +128,7 @@ pub enum Sometimes {
 ///
 /// [`Sometimes::TailCut`] is excluded, because it occurs in only one of several hundred runs. The journal's own tests
 /// must cover it.
-pub fn gates() -> Vec<CoverageAssertion> {
+pub fn coverage_assertions() -> Vec<CoverageAssertion> {
     let name = |name: &Sometimes| CoverageAssertion::new(Topic::Event, <&str>::from(name));
     let asserted = Sometimes::VARIANTS.iter().filter(|event| **event != Sometimes::TailCut);
     asserted.map(name).collect()

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     check::violation::Violation,
-    explore::shrink::Simpler,
+    explore::shrink::Shrinkable,
     input::{clock::START_US, scenario::Setup as _},
     interface::{
         segment::SegmentSummary,
@@ -420,7 +420,7 @@ impl System for Adapter {
     }
 }
 
-impl Simpler for Adapter {
+impl Shrinkable for Adapter {
     fn simpler_clusters(setup: &Cluster, named: u32) -> Vec<Cluster> {
         let nodes = setup.nodes - 1;
         let fewer = (nodes >= named.max(setup.checks.min_nodes) && setup.roles.is_empty())

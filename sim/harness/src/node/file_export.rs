@@ -15,7 +15,7 @@ pub(super) fn export_files(world: &World<Adapter>, cluster: &Cluster, directory:
         let Some(volume) = world.volume(node).filter(Volume::is_used) else { continue };
         let target = directory.join(name);
         if let Err(error) = export_directory(&volume, "", &target) {
-            text::tell(&format!("failed to write {}: {error}", target.display()));
+            text::print_stderr(&format!("failed to write {}: {error}", target.display()));
         }
     }
 }

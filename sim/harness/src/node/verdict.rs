@@ -31,7 +31,7 @@ use crate::{
         LIVENESS, LOST_WRITE, Verdict,
         property::{HasProperties, Property},
     },
-    story::narrator::{self, Narrated, Narrator},
+    story::narrator::{self, HasNarrator, Narrator},
     workload::{Anomaly, LINEARIZABILITY, UNDECIDED},
     world::{INVARIANT, MISUSE, World},
 };
@@ -315,7 +315,7 @@ impl NodeNarrator {
     }
 }
 
-impl Narrated for Adapter {
+impl HasNarrator for Adapter {
     type Narrator = NodeNarrator;
 }
 

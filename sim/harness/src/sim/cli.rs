@@ -184,7 +184,7 @@ impl Simulation {
         let printed = match result {
             Ok(printed) => printed,
             Err(failure) if failure.violation.property == CONFIGURATION => {
-                text::tell(&format!("error: {}", failure.violation.what));
+                text::print_stderr(&format!("error: {}", failure.violation.what));
                 return ExitCode::from(2);
             }
             Err(failure) => {

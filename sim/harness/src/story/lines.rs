@@ -9,7 +9,7 @@ use super::{
     },
     faults::Faults,
     journal::Journals,
-    narrator::{Message, Narrated, Narrator as _, is_about},
+    narrator::{HasNarrator, Message, Narrator as _, is_about},
     operation::{Caller, response},
 };
 use crate::{
@@ -47,7 +47,7 @@ struct SentMessage<'a, M> {
 }
 
 /// The state of the conversion of a run's events into lines.
-struct LineBuilder<'a, S: Narrated> {
+struct LineBuilder<'a, S: HasNarrator> {
     scenario: &'a ScenarioOf<S>,
     verdict: &'a Verdict<S>,
     narrator: &'a mut S::Narrator,
@@ -84,7 +84,7 @@ struct LineBuilder<'a, S: Narrated> {
 }
 
 /// Builds the lines of a run's story.
-pub fn lines<S: Narrated>(
+pub fn lines<S: HasNarrator>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
     narrator: &mut S::Narrator,
@@ -151,7 +151,7 @@ pub fn lines<S: Narrated>(
 
 /// Returns whether a run failed to make progress or to end. Its story repeats itself, and no operation shows the
 /// violation.
-pub fn is_about_progress<S: Narrated>(verdict: &Verdict<S>) -> bool {
+pub fn is_about_progress<S: HasNarrator>(verdict: &Verdict<S>) -> bool {
     verdict.violation.as_ref().is_some_and(|violation| {
         let properties = [LIVENESS, S::CONVERGENCE, LOST_WRITE, RUNAWAY, STEP_LIMIT];
         violation.key.is_none() && properties.contains(&violation.property)
@@ -159,7 +159,7 @@ pub fn is_about_progress<S: Narrated>(verdict: &Verdict<S>) -> bool {
 }
 
 /// Returns whether an operation is one of a scenario so small that, if it was shrunk, the failure needs them all.
-fn is_necessary<S: Narrated>(scenario: &ScenarioOf<S>, client: u32) -> bool {
+fn is_necessary<S: HasNarrator>(scenario: &ScenarioOf<S>, client: u32) -> bool {
     client != AUDITOR && scenario.operations.len() <= MAX_OPERATIONS
 }
 
@@ -184,18 +184,18 @@ pub fn phase_text(name: &str, has_converged: bool) -> Option<&str> {
     })
 }
 
-fn necessary_id<S: Narrated>(event: &StoryEvent<S>) -> Option<u64> {
+fn necessary_id<S: HasNarrator>(event: &StoryEvent<S>) -> Option<u64> {
     let Annotation::Necessary { message } = Annotation::of(event)? else { return None };
     Some(message)
 }
 
-fn arrival_id<S: Narrated>(event: &StoryEvent<S>) -> Option<u64> {
+fn arrival_id<S: HasNarrator>(event: &StoryEvent<S>) -> Option<u64> {
     let (StoryEvent::Arrived(id) | StoryEvent::ArrivedNowhere(id)) = event else { return None };
     Some(*id)
 }
 
 /// Selects the most recent operations up to the last marked one, plus related ones. Also returns the number omitted.
-fn select_operations<S: Narrated>(
+fn select_operations<S: HasNarrator>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
     narrator: &S::Narrator,
@@ -220,7 +220,7 @@ fn select_operations<S: Narrated>(
     (shown, omitted_operations)
 }
 
-impl<'a, S: Narrated> LineBuilder<'a, S> {
+impl<'a, S: HasNarrator> LineBuilder<'a, S> {
     fn push_line(&mut self, at_us: u64, label: impl Into<String>, text: impl Into<String>) {
         self.lines.push(Line::new(at_us, label, text));
     }

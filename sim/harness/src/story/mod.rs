@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use self::{
     abridge::{Lines, NECESSARY},
     lines::{is_about_progress, lines},
-    narrator::{Narrated, Narrator as _},
+    narrator::{HasNarrator, Narrator as _},
 };
 use crate::{
     events::annotation::Annotation,
@@ -39,7 +39,11 @@ const MAX_PROGRESS_LINES: usize = 56;
 ///
 /// The header names the scenario's seed, unless the scenario has a network schedule, which no seed reproduces. For a
 /// scenario that was shrunk or edited, prefer [`story_of_file`].
-pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width: usize) -> String {
+pub fn story<S: HasNarrator>(
+    scenario: &ScenarioOf<S>,
+    verdict: &Verdict<S>,
+    width: usize,
+) -> String {
     let origin = match scenario.network.schedule {
         Some(_) => "scenario".into(),
         None => format!("seed {}", scenario.seed),
@@ -48,7 +52,7 @@ pub fn story<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>, width:
 }
 
 /// Like [`story`], but the header names the scenario's file instead of a seed.
-pub fn story_of_file<S: Narrated>(
+pub fn story_of_file<S: HasNarrator>(
     file: &Path,
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
@@ -57,7 +61,7 @@ pub fn story_of_file<S: Narrated>(
     format_story(&format!("scenario {}", file.display()), scenario, verdict, width)
 }
 
-fn format_story<S: Narrated>(
+fn format_story<S: HasNarrator>(
     origin: &str,
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
@@ -89,7 +93,7 @@ fn format_story<S: Narrated>(
 }
 
 /// Returns each node's final state, if a violation has no operations to show it.
-fn final_states<S: Narrated>(verdict: &Verdict<S>) -> Vec<String> {
+fn final_states<S: HasNarrator>(verdict: &Verdict<S>) -> Vec<String> {
     let is_wanted = verdict.violation.as_ref().is_some_and(|it| it.operations.is_empty());
     let annotations = verdict.told.iter().rev().map_while(|(_, event)| Annotation::of(event));
     // The edges of a cycle follow the final states.
@@ -107,7 +111,7 @@ fn final_states<S: Narrated>(verdict: &Verdict<S>) -> Vec<String> {
 }
 
 /// Lays out a story: the header, the remarks, the lines, the final states and the violation.
-fn layout<S: Narrated>(
+fn layout<S: HasNarrator>(
     header: &str,
     lines: &Lines,
     states: &[String],
@@ -195,7 +199,7 @@ fn remarks(lines: &Lines) -> Vec<String> {
 }
 
 /// Describes the scenario and the run, for the header.
-fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
+fn summary<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
     let count = |count: usize, what: &str| match count {
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
@@ -235,7 +239,7 @@ fn summary<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Strin
 }
 
 /// Returns the last notes of a run, each on a new line, for an error that has no story.
-pub(crate) fn last_notes<S: Narrated>(verdict: &Verdict<S>, cluster: &S::Setup) -> String {
+pub(crate) fn last_notes<S: HasNarrator>(verdict: &Verdict<S>, cluster: &S::Setup) -> String {
     const MAX_NOTES: usize = 10;
     let names = cluster.node_names();
 
@@ -252,7 +256,7 @@ pub(crate) fn last_notes<S: Narrated>(verdict: &Verdict<S>, cluster: &S::Setup) 
 }
 
 /// Returns the violation and the history of a run as JSON.
-pub fn json<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Value {
+pub fn json<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Value {
     let violation = verdict.violation.as_ref().map(|violation| {
         let held = verdict.held.iter().map(|(node, held)| S::held_json(*node, held));
         json!({

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// A system whose runs can be printed as stories.
-pub trait Narrated: HasProperties {
+pub trait HasNarrator: HasProperties {
     /// The formatter. Use [`Plain`] if the `Debug` output of the system's values is readable enough.
     type Narrator: Narrator<Self>;
     /// The noun for one administrative operation, in a story's header.
@@ -155,3 +155,5 @@ pub(crate) fn is_about<S: HasProperties>(
 ) -> bool {
     key.is_none_or(|key| operation.action.key() == key)
 }
+
+released_names!(story::narrator);

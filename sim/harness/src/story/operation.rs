@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::narrator::{Narrated, Narrator as _};
+use super::narrator::{HasNarrator, Narrator as _};
 use crate::{
     interface::system::RecordedOperationOf, record::history::Outcome, run::clients::AUDITOR,
 };
@@ -16,7 +16,10 @@ pub(super) enum Caller {
 }
 
 impl Caller {
-    pub(super) fn of<S: Narrated>(op: &RecordedOperationOf<S>, client_hosts: &Range<u32>) -> Self {
+    pub(super) fn of<S: HasNarrator>(
+        op: &RecordedOperationOf<S>,
+        client_hosts: &Range<u32>,
+    ) -> Self {
         if client_hosts.contains(&op.node) {
             Self::Host { node: op.node, is_audit: op.client == AUDITOR }
         } else {
@@ -44,7 +47,10 @@ impl Caller {
 }
 
 /// Describes the outcome of an operation.
-pub(super) fn response<S: Narrated>(op: &RecordedOperationOf<S>, narrator: &S::Narrator) -> String {
+pub(super) fn response<S: HasNarrator>(
+    op: &RecordedOperationOf<S>,
+    narrator: &S::Narrator,
+) -> String {
     match &op.outcome {
         Outcome::Ok(answer) => narrator.answer(op, answer),
         Outcome::Failed(reason) => format!("failed: {reason}"),

@@ -24,7 +24,7 @@ pub fn print(text: &str) -> std::io::Result<()> {
 }
 
 /// Prints a status line to stderr. Ignores write errors, because the result and the exit code do not depend on it.
-pub fn tell(line: &str) {
+pub fn print_stderr(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
@@ -173,6 +173,8 @@ pub(crate) fn abridged(value: &dyn std::fmt::Debug, max_bytes: usize) -> String 
     }
     prefix.text
 }
+
+released_names!(text);
 
 #[cfg(test)]
 mod tests {

@@ -15,7 +15,7 @@ use harness::{
         property::HasProperties,
         run::Verdict,
         scenario::{Plain, Setup},
-        story::narrator::{self, Narrated},
+        story::narrator::{self, HasNarrator},
         swarm,
         system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
         tally::Tally,
@@ -118,7 +118,7 @@ impl HasProperties for Roles {
     }
 }
 
-impl Narrated for Roles {
+impl HasNarrator for Roles {
     type Narrator = narrator::Plain;
 }
 

@@ -13,7 +13,7 @@ use harness::{
         property::{HasProperties, Property},
         run::{Verdict, run},
         scenario::{self, Operation, Plain},
-        story::narrator::{self, Narrated, Narrator},
+        story::narrator::{self, HasNarrator, Narrator},
         swarm,
         system::{Input, Io, RecordedOperationOf, ScenarioOf, System},
         tally::Tally,
@@ -176,7 +176,7 @@ impl Narrator<Store> for WithoutGossip {
     }
 }
 
-impl Narrated for Store {
+impl HasNarrator for Store {
     type Narrator = WithoutGossip;
 }
 

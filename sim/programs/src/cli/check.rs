@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use harness::low_level::text::tell;
+use harness::low_level::text::print_stderr;
 use serde_json::json;
 
 use super::arguments::Check;
@@ -40,7 +40,7 @@ pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
 /// Writes the page of a violation, and returns its path. The verdict stands even if the page cannot be written.
 fn draw(report: &Report, name: &str, path: &Path) -> Option<PathBuf> {
     if let Err(error) = fs::write(path, report.html(name)?) {
-        tell(&format!("warning: cannot write {}: {error}; set --html", path.display()));
+        print_stderr(&format!("warning: cannot write {}: {error}; set --html", path.display()));
         return None;
     }
     Some(path.to_owned())

@@ -25,7 +25,7 @@ pub fn main() -> ExitCode {
     };
 
     outcome.unwrap_or_else(|error| {
-        harness::low_level::text::tell(&format!("error: {error}"));
+        harness::low_level::text::print_stderr(&format!("error: {error}"));
         ExitCode::from(2)
     })
 }

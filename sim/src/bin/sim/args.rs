@@ -285,7 +285,7 @@ impl WhichArgs {
         let fitted = world.fit_tuned((*scenario).clone());
         if self.file.is_some() && parts(&fitted) < all {
             let count = all - parts(&fitted);
-            text::tell(&format!(
+            text::print_stderr(&format!(
                 "full servers do not support {count} of this file's faults and changes; skipping them"
             ));
         }

@@ -121,7 +121,7 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
-            text::tell(&format!("error: {error:#}"));
+            text::print_stderr(&format!("error: {error:#}"));
             ExitCode::from(2)
         }
     }

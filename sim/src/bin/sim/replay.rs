@@ -67,12 +67,12 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
         && verdict.violation.is_none()
         && verdict.tally.count(Topic::Fault, drill) == 0
     {
-        text::tell(&format!(
+        text::print_stderr(&format!(
             "note: the drill ({drill}) did not run: it needs enough full servers with disks, and a ring that cannot change"
         ));
     }
     if let Some(reason) = generate::unfair(&scenario) {
-        text::tell(&format!(
+        text::print_stderr(&format!(
             "note: this scenario exceeds the fault budget, so no guarantee applies: {reason}"
         ));
     }

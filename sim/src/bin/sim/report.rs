@@ -141,7 +141,7 @@ impl Report<'_> {
             for Part { settings, swept, .. } in self.parts {
                 failed_seeds::keep(&list, &swept.failed, &settings.flags(), SystemTime::now())?;
             }
-            text::tell(&format!("added the failing seeds to {}", list.display()));
+            text::print_stderr(&format!("added the failing seeds to {}", list.display()));
             let budget = Budget { time: SHRINK_TIMEOUT, jobs: sweep.jobs };
             shrink::plan_command(
                 settings.world(),

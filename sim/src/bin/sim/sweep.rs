@@ -163,7 +163,7 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
         let Sweep { from, jobs, .. } = config;
         let last = from + last_offset;
         let kind = if args.mix_scale().is_some() { &*flags } else { "" };
-        text::tell(&format!("simulating seeds {from} to {last}{kind}, {jobs} at a time"));
+        text::print_stderr(&format!("simulating seeds {from} to {last}{kind}, {jobs} at a time"));
     }
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} seeds, {per_sec}, {eta} left";
     bar.set_style(ProgressStyle::with_template(style).context("the progress bar's template")?);
@@ -181,7 +181,10 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
         {
             // Report immediately, in case the user interrupts the sweep.
             bar.suspend(|| {
-                text::tell(&format!("seed {seed} FAILED {}", catalog::label(violation.property)))
+                text::print_stderr(&format!(
+                    "seed {seed} FAILED {}",
+                    catalog::label(violation.property)
+                ))
             });
         }
         verdict

@@ -15,7 +15,7 @@ use crate::{
 pub(super) type TunedPlan<S, C> = Plan<C, <S as System>::Action, <S as System>::Wish>;
 
 /// A system whose scenarios can be shrunk.
-pub trait Simpler: System {
+pub trait Shrinkable: System {
     /// Returns whether a scenario is within the system's fault budget, so that its guarantees apply. A violation
     /// outside the budget, such as after losing a majority, does not indicate a bug.
     fn is_fair(scenario: &ScenarioOf<Self>) -> bool {
@@ -124,7 +124,7 @@ pub(super) fn renumbered<C: Clone, A: Clone, W: Clone>(
 }
 
 /// Returns simplifications of a scenario, the most aggressive first.
-pub(super) fn simpler<S: Simpler, C: Setup>(
+pub(super) fn simpler<S: Shrinkable, C: Setup>(
     scenario: &TunedPlan<S, C>,
     simpler_clusters: fn(&C, u32) -> Vec<C>,
 ) -> Vec<TunedPlan<S, C>> {

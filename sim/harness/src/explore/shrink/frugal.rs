@@ -1,7 +1,7 @@
 //! Shrinking for runs that are slow. Its budget is a number of runs, and it tries the cuts that gain the most for one run first.
 
 use super::{
-    candidates::{Simpler, TunedPlan, independent_operations},
+    candidates::{Shrinkable, TunedPlan, independent_operations},
     shrinker::{Budget, ShrinkResult, Shrinker},
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 const LATE_SEEDS: u64 = 3;
 
 /// Like [`shrink_plan`](super::shrink_plan), within about `max_runs` runs.
-pub(crate) fn shrink_frugally<S: HasProperties + Simpler>(
+pub(crate) fn shrink_frugally<S: HasProperties + Shrinkable>(
     plan: &PlanOf<S>,
     budget: Budget,
     max_runs: usize,
@@ -51,7 +51,7 @@ where
     Some(shrinker.best)
 }
 
-impl<S: HasProperties + Simpler, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
 where
     TunedPlan<S, C>: Sync + Send,
     R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,

@@ -23,7 +23,7 @@ mod shrinker;
 
 pub(crate) use self::shrinker::is_same_failure;
 pub use self::{
-    candidates::Simpler,
+    candidates::Shrinkable,
     shrinker::{Budget, ShrinkResult},
 };
 use self::{
@@ -39,7 +39,7 @@ use crate::{
 
 /// Shrinks a failing scenario. `run` runs a scenario; its second argument is `keep_text`. `progress` receives each
 /// improvement. Returns `None` if the scenario does not fail.
-pub fn shrink<S: HasProperties + Simpler>(
+pub fn shrink<S: HasProperties + Shrinkable>(
     scenario: &ScenarioOf<S>,
     budget: Budget,
     run: impl Fn(&ScenarioOf<S>, bool) -> Verdict<S> + Sync,
@@ -59,7 +59,7 @@ where
 }
 
 /// Like [`shrink`], for a plan. If it aims faults, first call [`pinned`](crate::low_level::run::pinned).
-pub fn shrink_plan<S: HasProperties + Simpler>(
+pub fn shrink_plan<S: HasProperties + Shrinkable>(
     scenario: &PlanOf<S>,
     budget: Budget,
     run: impl Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
@@ -72,8 +72,8 @@ where
 }
 
 /// Like [`shrink_plan`], for a cluster that has [further settings](crate::low_level::run::Run::tune) beside the
-/// system's setup. `is_fair` and `simpler_clusters` replace the methods of [`Simpler`].
-pub fn shrink_tuned<S: HasProperties + Simpler, C: Setup>(
+/// system's setup. `is_fair` and `simpler_clusters` replace the methods of [`Shrinkable`].
+pub fn shrink_tuned<S: HasProperties + Shrinkable, C: Setup>(
     scenario: &TunedPlan<S, C>,
     budget: Budget,
     is_fair: fn(&TunedPlan<S, C>) -> bool,

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{
-    candidates::{Simpler, TunedPlan, has_few_operations, renumbered, simpler},
+    candidates::{Shrinkable, TunedPlan, has_few_operations, renumbered, simpler},
     shrinker::{ShrinkResult, Shrinker},
 };
 use crate::{
@@ -17,7 +17,7 @@ struct ListAccess<C, A, W> {
     remove: fn(&mut Plan<C, A, W>, Range<usize>),
 }
 
-impl<S: HasProperties + Simpler, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
 where
     TunedPlan<S, C>: Sync + Send,
     R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::candidates::{Simpler, TunedPlan};
+use super::candidates::{Shrinkable, TunedPlan};
 use crate::{
     check::violation::Violation,
     explore::sweep::caught,
@@ -75,7 +75,7 @@ pub(super) struct Shrinker<'a, S: HasProperties, C, R, P> {
     pub(super) max_runs: usize,
 }
 
-impl<'a, S: HasProperties + Simpler, C: Setup, R, P> Shrinker<'a, S, C, R, P>
+impl<'a, S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'a, S, C, R, P>
 where
     TunedPlan<S, C>: Sync + Send,
     R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,

@@ -19,7 +19,7 @@ use crate::{
         abridge::DIRECTIVES,
         journal::Journals,
         lines::phase_text,
-        narrator::{Message, Narrated, Narrator as _},
+        narrator::{HasNarrator, Message, Narrator as _},
         operation::{Caller, response},
     },
     util::text::length,
@@ -52,7 +52,7 @@ struct UnsyncedEntry {
 }
 
 /// The state of the conversion. Numbers of type `usize` in its collections are indices into `items`.
-struct Builder<'a, S: Narrated> {
+struct Builder<'a, S: HasNarrator> {
     verdict: &'a Verdict<S>,
     narrator: &'a mut S::Narrator,
     client_hosts: Range<u32>,
@@ -78,7 +78,7 @@ struct Builder<'a, S: Narrated> {
 }
 
 /// Builds the items of a run.
-pub(super) fn items<S: Narrated>(
+pub(super) fn items<S: HasNarrator>(
     verdict: &Verdict<S>,
     narrator: &mut S::Narrator,
     client_hosts: Range<u32>,
@@ -119,7 +119,7 @@ pub(super) fn items<S: Narrated>(
     builder.items
 }
 
-impl<'a, S: Narrated> Builder<'a, S> {
+impl<'a, S: HasNarrator> Builder<'a, S> {
     fn point(&self, text: &str) -> Point {
         Point { order: self.now.order, at: self.now.at, text: clipped(text) }
     }

@@ -7,7 +7,7 @@ use crate::{
     events::{annotation::Annotation, log::StoryEvent},
     run::Verdict,
     story::{
-        narrator::{Narrated, Narrator as _},
+        narrator::{HasNarrator, Narrator as _},
         operation::response,
     },
     util::names::with_node_names,
@@ -43,7 +43,7 @@ pub(super) struct Vertex {
 }
 
 /// Returns the cycle of a run, if it has one.
-pub(super) fn cycle<S: Narrated>(
+pub(super) fn cycle<S: HasNarrator>(
     verdict: &Verdict<S>,
     narrator: &S::Narrator,
     node_names: &[String],

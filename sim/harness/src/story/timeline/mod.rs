@@ -11,7 +11,7 @@ mod item;
 use serde_json::{Value, json};
 
 use super::{
-    narrator::{Narrated, Narrator as _},
+    narrator::{HasNarrator, Narrator as _},
     story,
 };
 use crate::{
@@ -37,7 +37,7 @@ const SCRIPTS: [&str; 5] = [
 
 /// Formats a run as an HTML page that loads nothing else. The verdict must come from a run with `keep_text`; otherwise
 /// the diagram is empty, and the page says so.
-pub fn html<S: Narrated>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
+pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
     let mut narrator = S::Narrator::new(verdict);
     let names = scenario.cluster.node_names();
 
@@ -72,7 +72,11 @@ fn page(run: &Value) -> String {
 }
 
 /// Describes the violation for the top of the page, or returns `null`.
-fn violation<S: Narrated>(verdict: &Verdict<S>, narrator: &S::Narrator, names: &[String]) -> Value {
+fn violation<S: HasNarrator>(
+    verdict: &Verdict<S>,
+    narrator: &S::Narrator,
+    names: &[String],
+) -> Value {
     let Some(violation) = &verdict.violation else { return Value::Null };
     let key = violation.key.as_deref().unwrap_or_default();
     let held = verdict.held.iter().map(|(node, held)| (node, narrator.held(key, held)));
