@@ -1,13 +1,13 @@
 //! The contents of a register, and the computation of the next contents from batches of commands.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     command::Command,
     operation::max_value_bytes,
-    small_map::{self, SmallMap},
+    small_map::{SmallList, SmallMap},
 };
 use crate::core::{
     env::Reply,
@@ -52,10 +52,8 @@ type AppliedBatch = (Timestamp, Option<Arc<[Reply]>>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Contents {
     /// The results that are not known to be on a majority.
-    #[serde(with = "small_map")]
     pub(super) pending: SmallMap<Key, Record>,
     /// Each coordinator's last batch.
-    #[serde(with = "small_map")]
     pub(super) applied: SmallMap<Process, AppliedBatch>,
     /// Batches with ids up to this one are refused.
     pub(super) floor: Timestamp,
@@ -178,9 +176,9 @@ impl Contents {
             return None;
         }
 
-        let mut changed = BTreeSet::new();
+        let mut changed = SmallMap::new();
         let mut size = BatchSize::default();
-        let mut replies = Vec::with_capacity(batch.commands.len());
+        let mut replies = SmallList::with_capacity(batch.commands.len());
         for command in &batch.commands {
             // The coordinator submits the commands without a reply again, in another batch.
             if !size.has_capacity_for(command, &at.limits) {
@@ -190,7 +188,7 @@ impl Contents {
             let key = &command.key;
             let current = newest(&self.pending, &command.key);
             // A batch leaves one result for each key.
-            let own = current.as_ref().filter(|_| changed.contains(key));
+            let own = current.as_ref().filter(|_| changed.contains_key(key));
             let next = own.map_or_else(|| at.version_after(current.as_ref()), |it| it.version);
 
             // A guarded command whose key has changed writes nothing. Its reply is filled in below.
@@ -205,7 +203,7 @@ impl Contents {
             let (result, reply) = command.run(current, next, &at.limits);
             size.add(command, before.max(value_bytes(result.as_ref())), &at.limits);
             if let Some(result) = result {
-                changed.insert(key.clone());
+                changed.insert(key.clone(), ());
                 self.pending.insert(key.clone(), result);
             }
             replies.push(Some(reply));

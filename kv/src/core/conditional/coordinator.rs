@@ -9,6 +9,7 @@ use super::{
     env::RegisterEnv,
     message::RegisterBody,
     operation::max_value_bytes,
+    small_map::SmallList,
     state::{
         Assignment, MAX_BATCH_COMMANDS, QueuedCommand, Registers, Submission, client_of, elapsed,
         max_message_bytes,
@@ -110,8 +111,8 @@ impl Registers {
         // only if the proposer splits batches.
         let proposer = self.proposer_of(slot, env);
         let limits = self.ring.limits();
-        let mut requests = Vec::new();
-        let mut commands = Vec::new();
+        let mut requests = SmallList::new();
+        let mut commands = Vec::with_capacity(queued.len().min(knob!(MAX_BATCH_COMMANDS)));
         let mut may_overflow = false;
         let mut bytes = 0;
         let mut max_result_bytes = 0;

@@ -12,7 +12,7 @@
 //! completes one round per round trip, for all batches that wait. After any setback the proposer drops its state, and
 //! the coordinators submit again.
 
-use std::{collections::VecDeque, mem, sync::Arc};
+use std::{mem, sync::Arc};
 
 use super::{
     backoff::Backoff,
@@ -20,7 +20,7 @@ use super::{
     env::RegisterEnv,
     message::{Ballot, Proposal, RegisterBody, Round},
     proposers::{Answer, ChosenRound, Phase, Proposer, WaitingBatch, Write},
-    small_map::SmallMap,
+    small_map::{SmallList, SmallMap},
     state::{Purpose, REQUEST_PREFIX, Registers, ShardRequest, elapsed, max_message_bytes},
     turns::Turns,
 };
@@ -79,7 +79,7 @@ impl Registers {
             contents: Arc::default(),
             waiting: SmallMap::new(),
             writes: SmallMap::new(),
-            chosen: VecDeque::new(),
+            chosen: SmallList::new(),
         };
         self.request_votes(slot, &proposer, env);
         Box::new(proposer)
@@ -245,7 +245,8 @@ impl Registers {
     fn advance(&mut self, slot: Slot, mut proposer: Box<Proposer>, env: &mut impl RegisterEnv) {
         // A client gets its reply only when a majority has stored the results, so that every later quorum read finds
         // them.
-        while let Some(round) = proposer.chosen.pop_front_if(|round| round.unwritten.is_empty()) {
+        let written = proposer.chosen.iter().take_while(|round| round.unwritten.is_empty()).count();
+        for round in proposer.chosen.drain(..written) {
             for Answer { coordinator, id, replies } in round.answers {
                 let answer = RegisterBody::Answer(slot, coordinator, id, replies);
                 self.send(coordinator.node, answer, env);
@@ -299,11 +300,11 @@ impl Registers {
         &mut self,
         slot: Slot,
         proposer: &mut Proposer,
-        answers: Vec<Answer>,
+        answers: SmallList<Answer>,
         env: &mut impl RegisterEnv,
     ) {
         let mut unwritten = SmallMap::new();
-        for (key, record) in &proposer.contents.pending {
+        for (key, record) in proposer.contents.pending.iter() {
             let version = record.version;
 
             // A result may stay pending for several rounds, and is written only once. A restore keeps its version, so
@@ -324,7 +325,7 @@ impl Registers {
         }
 
         // The answers wait for all pending records, because a reply may rest on the result of an earlier round.
-        proposer.chosen.push_back(ChosenRound { unwritten, answers });
+        proposer.chosen.push(ChosenRound { unwritten, answers });
     }
 
     /// Sends a read or a write to the slot's shard. `on_reply` gets the outcome.
@@ -382,7 +383,7 @@ impl Proposer {
         slot: Slot,
         turns: &mut Turns<Process>,
         uptime: Micros,
-    ) -> Vec<Answer> {
+    ) -> SmallList<Answer> {
         let mut contents = Contents::clone(&self.contents);
         contents.expire(at);
 
@@ -392,7 +393,7 @@ impl Proposer {
         };
         for (key, record) in contents.pending.iter().filter(|(key, it)| is_written(key, it)) {
             // A read that began before the write ended may have missed it.
-            for (_, waiting) in &mut self.waiting {
+            for waiting in self.waiting.values_mut() {
                 waiting.learn(key, record.clone());
             }
         }
@@ -402,12 +403,13 @@ impl Proposer {
         // Run the holder of a reservation first, and then the oldest batches, so that no coordinator starves.
         let is_holder = |it: &Batch| turns.holder(slot, &it.commands) == Some(it.coordinator);
         let batches = self.waiting.values().map(|waiting| &*waiting.batch);
-        let mut order = Vec::from_iter(batches.map(|it| (!is_holder(it), it.id, it.coordinator)));
+        let mut order =
+            SmallList::from_iter(batches.map(|it| (!is_holder(it), it.id, it.coordinator)));
         order.sort_unstable();
 
         // Each batch sees the results of those before it. One that `run` skips gets no answer, and its coordinator
         // resends it or times out.
-        let mut answers = Vec::new();
+        let mut answers = SmallList::new();
         for (_, id, coordinator) in order {
             if contents.pending_bytes() < max_message_bytes()
                 && self.waiting[&coordinator].is_ready(slot, turns, at.now)

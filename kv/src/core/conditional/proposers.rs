@@ -1,13 +1,13 @@
 //! The state of the proposers of this node, one for each slot in which it holds or prepares a ballot.
 
-use std::{collections::VecDeque, ops::Index, sync::Arc};
+use std::{ops::Index, sync::Arc};
 
 use super::{
     backoff::Backoff,
     contents::{Batch, Contents, Process},
     message::{Proposal, Round},
     slot_map::SlotMap,
-    small_map::SmallMap,
+    small_map::{SmallList, SmallMap},
 };
 use crate::core::{
     env::Reply,
@@ -94,7 +94,7 @@ pub(super) struct Proposer {
     /// The write of each pending record that a round has chosen.
     pub(super) writes: SmallMap<Key, Write>,
     /// The replies of chosen rounds that wait for writes, oldest first.
-    pub(super) chosen: VecDeque<ChosenRound>,
+    pub(super) chosen: SmallList<ChosenRound>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -104,7 +104,7 @@ pub(super) enum Phase {
     /// The ballot is held, and no round is in progress.
     Idle,
     /// Collecting votes for a round with these replies.
-    Accepting(Tally, Vec<Answer>),
+    Accepting(Tally, SmallList<Answer>),
 }
 
 /// The replies to a batch, which are sent once its results are on a majority.
@@ -138,5 +138,5 @@ pub(super) struct Write {
 pub(super) struct ChosenRound {
     /// The round's pending records that no majority is known to have.
     pub(super) unwritten: SmallMap<Key, Version>,
-    pub(super) answers: Vec<Answer>,
+    pub(super) answers: SmallList<Answer>,
 }

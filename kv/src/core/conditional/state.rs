@@ -14,6 +14,7 @@ use super::{
     message::{Ballot, Register, RegisterBody, RegisterMessage},
     proposers::Proposers,
     slot_map::SlotMap,
+    small_map::SmallList,
     turns::Turns,
 };
 use crate::core::{
@@ -90,7 +91,7 @@ pub(super) struct Assignment {
 pub(super) struct Submission {
     pub(super) batch: Arc<Batch>,
     /// The request of each command in the batch, and the uptime at which it arrived.
-    pub(super) requests: Vec<(RequestId, Micros)>,
+    pub(super) requests: SmallList<(RequestId, Micros)>,
     /// Whether the results could exceed a message, so that only a proposer that splits batches may get it.
     pub(super) may_overflow: bool,
     /// The uptime at which the batch was formed.

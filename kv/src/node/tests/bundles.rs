@@ -109,7 +109,7 @@ fn pipeline_of_deletes_keeps_its_cost() {
 
     // These depend on the standard library too, so they have a margin of a tenth.
     assert!(plain_allocations <= 97, "{plain_allocations}");
-    assert!(allocations <= 1_480, "{allocations}");
+    assert!(allocations <= 1_250, "{allocations}");
 }
 
 fn pull(slot: u16) -> Vec<u8> {
