@@ -50,9 +50,7 @@ impl Program {
                 let args = "-p kv --no-default-features --test interleavings";
                 ("interleavings", Build::LOOM, "build", args)
             }
-            Self::UnitTests => {
-                ("kv", Build::UNIT, "test", "-p kv --no-default-features --lib --no-run")
-            }
+            Self::UnitTests => ("kv", Build::UNIT, "test", "-p kv --lib --no-run"),
         }
     }
 }
