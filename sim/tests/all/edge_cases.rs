@@ -52,3 +52,11 @@ fn oracle_allows_for_the_limits_and_the_story_abridges_values() {
     let story = replay("--seed 41000085 --focused --world full", Path::new("."));
     assert!(story.len() < 50_000, "{} bytes", story.len());
 }
+
+/// This scenario allows fewer requests in flight than one SCAN sends.
+#[cfg(madsim)]
+#[test]
+fn scan_check_accepts_busy_under_a_low_request_limit() {
+    let regressions = Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions");
+    replay("joiner_write_after_clock_correction.ron --world full", &regressions);
+}

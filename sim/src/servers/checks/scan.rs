@@ -30,6 +30,8 @@ use crate::{
 
 /// The number of attempts within which a healthy node must complete a scan.
 const MAX_ATTEMPTS: u32 = 50;
+/// The number of requests that a connection may have in flight, all of which one SCAN may use.
+const MAX_SCAN_REQUESTS: usize = 512;
 
 /// The keys that SCAN returned at one node for a range of slots.
 struct Listing {
@@ -102,8 +104,8 @@ impl Run<'_> {
                     continue 'nodes;
                 }
                 tries += 1;
-                // SCAN requests several slots at a time, which this limit rejects.
-                if self.scenario.cluster.config.max_in_flight == 1 {
+                // SCAN requests several slots at a time, which a node with a lower limit may rightly reject.
+                if self.scenario.cluster.config.max_in_flight < MAX_SCAN_REQUESTS {
                     return Ok(());
                 }
                 if tries == MAX_ATTEMPTS {
