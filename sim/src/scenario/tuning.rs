@@ -244,6 +244,15 @@ impl Tuning {
         Ok(())
     }
 
+    /// Returns the nodes that the faults of this tuning name.
+    #[doc(hidden)]
+    pub fn faulty_nodes(&self) -> impl Iterator<Item = u32> {
+        let stopped = self.graceful_stops.iter().map(|stop| stop.node);
+        let moved = self.moved_address.map(|moved| moved.node);
+        let link_ends = self.lost_messages.iter().flat_map(|lost| [lost.from, lost.to]);
+        stopped.chain(moved).chain(link_ends.flatten())
+    }
+
     /// Returns a node's placement in the first rebalance, if there is one.
     pub(crate) fn first_placement(&self, node: u32) -> Option<Placement> {
         self.reconfigurations.iter().find_map(|it| it.kind.placement(node))

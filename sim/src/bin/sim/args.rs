@@ -275,21 +275,42 @@ impl WhichArgs {
             );
             servers::check_commands(&scenario)?;
         }
-        let parts = |scenario: &TunedScenario| {
-            scenario.faults.len()
-                + scenario.changes.len()
-                + scenario.cut_off.len()
-                + usize::from(scenario.stale.is_some())
-        };
-        let all = parts(&scenario);
+
         let fitted = world.fit_tuned((*scenario).clone());
-        if self.file.is_some() && parts(&fitted) < all {
-            let count = all - parts(&fitted);
-            text::print_stderr(&format!(
-                "full servers do not support {count} of this file's faults and changes; skipping them"
-            ));
+        if self.file.is_some() {
+            report_skipped_parts(&scenario, &fitted);
         }
         Ok((world, scenario.with_scenario(fitted)))
+    }
+}
+
+/// Prints a note on each part of a file that has no effect in the scenario that runs.
+fn report_skipped_parts(file: &TunedScenario, fitted: &TunedScenario) {
+    let faults = |scenario: &TunedScenario| {
+        scenario.faults.len()
+            + scenario.changes.len()
+            + scenario.cut_off.len()
+            + usize::from(scenario.stale.is_some())
+    };
+    for (what, count) in [
+        ("faults and changes", faults(file).saturating_sub(faults(fitted))),
+        ("operations", file.operations.len().saturating_sub(fitted.operations.len())),
+    ] {
+        if count > 0 {
+            text::print_stderr(&format!(
+                "full servers do not support {count} of this file's {what}; skipping them"
+            ));
+        }
+    }
+
+    // This is not an error, because shrinking may remove such a node. Each change may add one.
+    let nodes = 1..=file.cluster.nodes as usize + file.changes.len();
+    if let Some(node) =
+        file.cluster.tuning.faulty_nodes().find(|node| !nodes.contains(&(*node as usize)))
+    {
+        text::print_stderr(&format!(
+            "note: a fault in cluster.tuning refers to node {node}, which does not exist; skipping it"
+        ));
     }
 }
 

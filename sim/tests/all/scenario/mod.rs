@@ -335,6 +335,21 @@ fn replay_reports_unsupported_parts_of_a_file() {
     let (code, stderr) = replay("full", &|edited| edited.faults.push(long_tail.clone()));
     assert_eq!(code, Some(0), "{stderr}");
     assert!(stderr.contains("do not support 1 of this file's faults"), "{stderr}");
+
+    let increment = Action::Put("conditional:a".into(), "incr".into(), Level::Quorum);
+    let (_, stderr) = replay("full", &|edited| edited.operations[0].action = increment.clone());
+    assert!(stderr.contains("do not support 1 of this file's operations"), "{stderr}");
+
+    for tuning in [
+        r#"{"graceful_stops": [{"node": 9, "at_ms": 1, "for_ms": 1}]}"#,
+        r#"{"moved_address": {"node": 9, "at_ms": 1, "for_ms": 1}}"#,
+        r#"{"lost_messages": {"kind": "RingPromise", "from": 1, "to": 9, "at_ms": 1, "for_ms": 1}}"#,
+    ] {
+        let (_, stderr) =
+            replay("node", &|edited| edited.cluster.tuning = serde_json::from_str(tuning).unwrap());
+        assert!(stderr.contains("refers to node 9, which does not exist"), "{tuning}: {stderr}");
+    }
+
     let kill = |node| ChangeAsked { at_ms: 100, kind: ChangeKind::Kill(node) };
     let (_, stderr) = replay("node", &|edited| edited.changes = [1, 2, 3].map(kill).into());
     assert!(stderr.contains("exceeds the fault budget"), "{stderr}");
