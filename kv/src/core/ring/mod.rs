@@ -43,6 +43,7 @@ pub(crate) use self::zones::placement::JoinerPlacements;
 use self::{
     features::Feature,
     member::MAX_CANCELLED_JOINS,
+    table::{ReplicaTable, ranges},
     value::{RingValue, Sections},
 };
 use crate::core::{
@@ -61,6 +62,8 @@ pub struct Ring {
     /// The distinct replica sets; `table` maps each slot to one of them. Both are derived, and not part of equality.
     sets: Vec<Arc<Owners>>,
     table: Vec<u16>,
+    /// The slots after which the replicas may change, in order. The last one is the ring's last slot.
+    range_ends: Vec<u16>,
     /// The number of members that are not joining.
     old_members: usize,
     is_joint: bool,
@@ -108,7 +111,7 @@ impl TryFrom<RingValue> for Ring {
     fn try_from(value: RingValue) -> Result<Self, RingError> {
         value.check()?;
 
-        let (sets, table) = value.derive();
+        let ReplicaTable { sets, table, range_ends } = value.derive();
         let mut hasher = Xxh3::new();
         value.hash(&mut hasher);
         let states: NodeMap<_> =
@@ -117,7 +120,17 @@ impl TryFrom<RingValue> for Ring {
         let is_joint = value.is_joint();
         let fingerprint = hasher.finish();
         let zones = NodeMap::default();
-        let ring = Self { value, fingerprint, sets, table, old_members, is_joint, states, zones };
+        let ring = Self {
+            value,
+            fingerprint,
+            sets,
+            table,
+            range_ends,
+            old_members,
+            is_joint,
+            states,
+            zones,
+        };
 
         // Zones are looked up through the ring, so their index is added last.
         let mut firsts = BTreeMap::new();
@@ -311,9 +324,10 @@ impl Ring {
     /// Returns the distinct replica sets, each with its number of slots.
     pub(crate) fn set_sizes(&self) -> Vec<(&Owners, usize)> {
         let mut sizes = Vec::from_iter(self.owner_sets().map(|owners| (owners, 0)));
-        for set in &self.table {
-            let (_, slots) = &mut sizes[usize::from(*set)];
-            *slots += 1;
+        for (end, length) in ranges(&self.range_ends) {
+            let set = self.table[usize::from(end.0)];
+            let (_, slots) = &mut sizes[usize::from(set)];
+            *slots += length;
         }
         sizes
     }

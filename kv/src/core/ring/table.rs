@@ -9,10 +9,23 @@ use super::{
 };
 use crate::core::types::{NodeId, Slot};
 
+/// The derived fields of a ring that have the same names.
+pub(super) struct ReplicaTable {
+    pub(super) sets: Vec<Arc<Owners>>,
+    pub(super) table: Vec<u16>,
+    pub(super) range_ends: Vec<u16>,
+}
+
+/// Returns the last slot and the length of each range. `ends` must be strictly ascending.
+pub(super) fn ranges(ends: &[u16]) -> impl Iterator<Item = (Slot, usize)> {
+    let starts = [0].into_iter().chain(ends.iter().map(|end| end + 1));
+    ends.iter().zip(starts).map(|(end, start)| (Slot(*end), usize::from(end - start) + 1))
+}
+
 impl RingValue {
     /// Returns the distinct replica sets, and a table that maps each slot to one of them. Replicas change only at
     /// tokens, so the slots between two tokens share one set.
-    pub(super) fn derive(&self) -> (Vec<Arc<Owners>>, Vec<u16>) {
+    pub(super) fn derive(&self) -> ReplicaTable {
         let old = TokenRing::new(self, Side::Old);
         let new = self.is_joint().then(|| TokenRing::new(self, Side::New));
 
@@ -27,7 +40,7 @@ impl RingValue {
         let mut set_by_hash: BTreeMap<u64, u16> = BTreeMap::new();
         let mut table = Vec::with_capacity(usize::from(self.size));
 
-        for end in ends {
+        for &end in &ends {
             let owners = owners_of(Slot(end), &old, new.as_ref());
             let mix = |hash: u64, id: &NodeId| hash.wrapping_mul(0x9e37_79b9) ^ u64::from(id.0);
             let mut hash = owners.all.iter().fold(0, mix);
@@ -46,7 +59,7 @@ impl RingValue {
 
             table.resize(usize::from(end) + 1, set);
         }
-        (sets, table)
+        ReplicaTable { sets, table, range_ends: ends }
     }
 }
 

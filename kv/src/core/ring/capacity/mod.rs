@@ -14,8 +14,8 @@ use std::{
     sync::Arc,
 };
 
-use super::{Change, MemberState, Owners, Ring};
-use crate::core::types::{Epoch, NodeId, Slot};
+use super::{Change, MemberState, Owners, Ring, table::ranges};
+use crate::core::types::{Epoch, NodeId};
 
 /// The percentage of its limit up to which a change may fill a member.
 pub(crate) const MAX_FILL_PERCENT: u64 = 90;
@@ -109,17 +109,21 @@ impl Ring {
         &'a self,
         other: &'a Ring,
     ) -> Vec<(&'a Arc<Owners>, &'a Arc<Owners>, usize)> {
+        let mut ends = [&*self.range_ends, &*other.range_ends].concat();
+        ends.sort();
+        ends.dedup();
+
         let mut runs: Vec<(&Arc<Owners>, &Arc<Owners>, usize)> = Vec::new();
-        for slot in (0..self.size()).map(Slot) {
+        for (slot, slots) in ranges(&ends) {
             let ours = self.owners(slot);
             let theirs = other.owners(slot);
             match runs.last_mut() {
                 Some((before, after, length))
                     if Arc::ptr_eq(before, ours) && Arc::ptr_eq(after, theirs) =>
                 {
-                    *length += 1;
+                    *length += slots;
                 }
-                _ => runs.push((ours, theirs, 1)),
+                _ => runs.push((ours, theirs, slots)),
             }
         }
         runs

@@ -3,7 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::ring::{Joiner, JoinerPlacements, Placement, RING_SIZE, Weight};
+use crate::core::{
+    ring::{Joiner, JoinerPlacements, Placement, RING_SIZE, Weight},
+    types::Slot,
+};
 
 /// The size of every slot in these tests.
 pub(crate) const SLOT_BYTES: u64 = 1_000;
@@ -248,6 +251,23 @@ proptest! {
         }
         for (_, overflow) in admission.held_back {
             prop_assert!(overflow.peak >= limit * 9 / 10, "{:?}", overflow);
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn counts_by_range_match_counts_by_slot(members in 1..6_usize, size in 16..2_000_u16) {
+        let ring = plain(members, size);
+        let next = plain(members + 1, size);
+
+        let runs = ring.paired_with(&next).into_iter();
+        let by_range = runs.flat_map(|(before, after, length)| vec![(before, after); length]);
+        let by_slot = slots(&ring).map(|slot| (ring.owners(slot), next.owners(slot)));
+        prop_assert!(by_range.eq(by_slot));
+
+        for (owners, count) in ring.set_sizes() {
+            prop_assert_eq!(count, slots(&ring).filter(|slot| **ring.owners(*slot) == *owners).count());
         }
     }
 }
