@@ -23,6 +23,8 @@ const MAX_FILL: f64 = MAX_FILL_PERCENT as f64 / 100.0;
 /// The fraction of its limit by which a member may end up fuller than the one that it takes over from. A replacement
 /// can have a few more slots than its predecessor.
 const FILL_TOLERANCE: f64 = 0.01;
+/// The fill at which advice aims. It leaves room for the estimates to change while the members restart.
+const ADVISED_FILL: f64 = MAX_FILL - 2.0 * FILL_TOLERANCE;
 
 /// A member's report on its memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -72,7 +74,7 @@ pub(crate) struct Overflow {
     pub(crate) member: NodeId,
     pub(crate) peak: u64,
     pub(crate) limit: u64,
-    /// All members that would be too full, and a limit that suffices for each of them.
+    /// All members that would be too full or nearly so, and a limit that suffices for each of them.
     pub(crate) members: BTreeSet<NodeId>,
     pub(crate) sufficient_limit: u64,
     /// The members that would gain slots but are down. The peaks include their eviction, without which the change
@@ -178,6 +180,7 @@ impl<'a> Forecast<'a> {
     /// A member that gains slots would be too full.
     pub(crate) fn check(&self, next: &Ring) -> Result<(), Overflow> {
         let mut peaks = self.peaks(next);
+        let mut possible_peaks = Vec::from_iter(peaks.clone());
 
         // The change waits for the members that gain slots. If some are down, it can end only by evicting them.
         let mut also_evicted = self.gainers(next);
@@ -185,6 +188,7 @@ impl<'a> Forecast<'a> {
         let evictions = also_evicted.iter().copied().map(Change::Evict).collect();
         if let Some(without_them) = next.after(&evictions, false) {
             for (id, peak) in self.peaks(&without_them) {
+                possible_peaks.push((id, peak));
                 if peak.is_too_high() {
                     peaks.insert(id, peak);
                 }
@@ -196,7 +200,12 @@ impl<'a> Forecast<'a> {
             peaks.iter().max_by(|(_, one), (_, other)| one.fill().total_cmp(&other.fill()));
         let Some((member, peak)) = fullest else { return Ok(()) };
 
-        let highest = peaks.values().map(Peak::total_bytes).max().unwrap_or(0);
+        // A member may fit only because it takes over from a fuller one, whose limit the operator is about to raise. So the
+        // advice also covers those that only just fit.
+        possible_peaks
+            .retain(|(_, peak)| peak.allowed_bytes.is_some() && peak.fill() > ADVISED_FILL);
+        let highest = possible_peaks.iter().map(|(_, peak)| peak.total_bytes()).max().unwrap_or(0);
+
         let fits_without_leftovers =
             peaks.values().all(|peak| Some(peak.bytes) <= peak.allowed_bytes);
         // A member drops a slot only once all of its new replicas have confirmed it.
@@ -210,8 +219,8 @@ impl<'a> Forecast<'a> {
             member: *member,
             peak: peak.total_bytes(),
             limit: peak.limit,
-            members: peaks.keys().copied().collect(),
-            sufficient_limit: (highest as f64 / (MAX_FILL - 2.0 * FILL_TOLERANCE)) as u64,
+            members: possible_peaks.iter().map(|(id, _)| *id).collect(),
+            sufficient_limit: (highest as f64 / ADVISED_FILL) as u64,
             also_evicted,
             is_provisional: !is_stuck && (fits_without_leftovers || self.densities.is_empty()),
         })

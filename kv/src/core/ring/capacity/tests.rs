@@ -90,6 +90,35 @@ fn eviction_that_overfills_a_zone_mate_names_it_and_a_limit_that_suffices() {
     assert_eq!(check(&ring, eviction, &memory), Ok(()));
 }
 
+/// In a rebalance a member can both gain and lose slots. With a higher limit it is less full, so those that take over from
+/// it may hold less.
+#[test]
+fn advice_also_names_members_that_only_just_fit() {
+    let ring = plain(6, 512);
+    let placements = ring.states().keys().zip("aabbcc".chars().map(|zone| placement(zone, 1)));
+    let next = ring.rebalanced(&placements.collect()).unwrap().unwrap();
+
+    for percent in 85..100 {
+        let mut memory = filled(&ring, 10);
+        for (id, slots) in next.held_slots() {
+            memory.limits.insert(id, slots as u64 * SLOT_BYTES * 100 / percent);
+        }
+        memory.limits.insert(NodeId(1), memory.reports[&NodeId(1)].bytes);
+
+        let overflow = Forecast::new(&ring, &memory).check(&next).unwrap_err();
+        for id in overflow.members {
+            let before = memory.limits.insert(id, overflow.sufficient_limit).unwrap();
+            assert!(before <= overflow.sufficient_limit, "{id} at {percent}%");
+        }
+
+        // The data may grow a little while the members restart.
+        for report in memory.reports.values_mut() {
+            report.bytes += report.bytes / 100;
+        }
+        assert_eq!(Forecast::new(&ring, &memory).check(&next), Ok(()), "at {percent}%");
+    }
+}
+
 #[test]
 fn every_kind_of_change_has_the_same_margin() {
     let ring = zoned("aabbcc");
@@ -253,9 +282,7 @@ proptest! {
             prop_assert!(overflow.peak >= limit * 9 / 10, "{:?}", overflow);
         }
     }
-}
 
-proptest! {
     #[test]
     fn counts_by_range_match_counts_by_slot(members in 1..6_usize, size in 16..2_000_u16) {
         let ring = plain(members, size);
