@@ -64,7 +64,7 @@ pub fn plan_command(
     let shrunk = shrink_plan(
         scenario,
         budget,
-        |candidate, keep| world.run_plan(candidate, keep),
+        |candidate, keep| world.run_plan(&as_replayed(world, candidate), keep),
         |shrunk| {
             // Save the best result so far, in case the process is interrupted.
             let _ = file::replace(&save, &file(shrunk, &commit));
@@ -74,13 +74,15 @@ pub fn plan_command(
         },
     );
     bar.finish_and_clear();
-    let Some(shrunk) = shrunk else {
+    let Some(mut shrunk) = shrunk else {
         text::print_stderr("no property is violated: nothing to shrink");
         if json {
             text::print(r#"{ "violation": null }"#)?;
         }
         return Ok(true);
     };
+
+    shrunk.scenario = as_replayed(world, &shrunk.scenario);
     file::replace(&save, &file(&shrunk, &commit))?;
     let verdict = world.run_plan(&shrunk.scenario, true);
     let base = untuned(&shrunk.scenario);
@@ -107,6 +109,16 @@ pub fn plan_command(
         text::print(&summary(world, scenario, &shrunk, &save))?;
     }
     Ok(false)
+}
+
+/// Returns the plan that `replay` runs for a saved one. It restores the settings that full servers need, such as the size of
+/// the journal, if shrinking has removed them.
+fn as_replayed(world: World, plan: &Plan) -> Plan {
+    if plan.cluster.world == world {
+        plan.with_scenario(world.fit_tuned(TunedScenario::clone(plan)))
+    } else {
+        plan.clone()
+    }
 }
 
 /// Runs a scenario, and writes its report: one self-contained HTML page.

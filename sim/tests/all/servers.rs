@@ -15,7 +15,7 @@ use pipes::{Link, Network};
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::{TunedScenario, untuned},
+    scenario::{TunedScenario, Tuning, untuned},
     system::{Answer, Done, Store},
 };
 
@@ -64,6 +64,38 @@ fn full_server_logs_are_identical_across_processes() {
         let other = fs::read_to_string(dir.path().join(format!("seed-{seed}.log"))).unwrap();
         same(&first, &other, &format!("seed {seed}, in a sweep in another process"));
     }
+}
+
+#[test]
+fn shrunk_scenario_is_the_one_that_replay_runs() {
+    // Over such slow links, the cluster cannot start in time.
+    let text = include_str!("../../regressions/capacity_advice_omits_a_member.ron");
+    let mut scenario = TunedScenario::parse(text).unwrap();
+    scenario.network.usual.latency_us = (400_000, 400_000);
+    scenario.converge_within_ms = 1_000;
+    scenario.cluster.nodes = 3;
+    scenario.cluster.tuning = Tuning::default();
+    let config = &mut scenario.cluster.config;
+    config.request_timeout.0 = 10_000_000;
+    config.pause_after.0 = 10_000_000;
+    config.detect_every.0 = 0;
+    config.evict_after.0 = 0;
+
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("failing.ron"), scenario.text()).unwrap();
+    let log_hash = |args: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
+        let output = command.current_dir(&dir).args(args).arg("--json").output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let json: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        json["log_hash"].as_str().unwrap().to_owned()
+    };
+    let shrunk_hash = log_hash(&["shrink", "failing.ron", "--save", "shrunk.ron"]);
+    assert_eq!(log_hash(&["replay", "shrunk.ron"]), shrunk_hash);
+
+    let saved = fs::read_to_string(dir.path().join("shrunk.ron")).unwrap();
+    let saved = TunedScenario::parse(&saved).unwrap();
+    assert_eq!(World::Full.fit_tuned(saved.clone()).text(), saved.text());
 }
 
 #[test]
