@@ -139,6 +139,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(crate::core::tests::cases(256))]
+
         #[test]
         fn small_map_behaves_and_encodes_as_a_btree_map(
             entries in vec((0..6_u8, any::<u8>()), 0..6),

@@ -16,6 +16,7 @@ mod owners;
 mod placement;
 pub mod plan;
 mod progress;
+mod ranges;
 pub(crate) mod replacement;
 mod slot;
 mod succession;
@@ -43,7 +44,7 @@ pub(crate) use self::zones::placement::JoinerPlacements;
 use self::{
     features::Feature,
     member::MAX_CANCELLED_JOINS,
-    table::{ReplicaTable, ranges},
+    ranges::{ReplicaTable, ranges},
     value::{RingValue, Sections},
 };
 use crate::core::{

@@ -4,23 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     NodeSet, Owners,
+    ranges::ReplicaTable,
     value::RingValue,
     zones::{Rule, Side},
 };
 use crate::core::types::{NodeId, Slot};
-
-/// The derived fields of a ring that have the same names.
-pub(super) struct ReplicaTable {
-    pub(super) sets: Vec<Arc<Owners>>,
-    pub(super) table: Vec<u16>,
-    pub(super) range_ends: Vec<u16>,
-}
-
-/// Returns the last slot and the length of each range. `ends` must be strictly ascending.
-pub(super) fn ranges(ends: &[u16]) -> impl Iterator<Item = (Slot, usize)> {
-    let starts = [0].into_iter().chain(ends.iter().map(|end| end + 1));
-    ends.iter().zip(starts).map(|(end, start)| (Slot(*end), usize::from(end - start) + 1))
-}
 
 impl RingValue {
     /// Returns the distinct replica sets, and a table that maps each slot to one of them. Replicas change only at

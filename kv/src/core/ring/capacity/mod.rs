@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Change, MemberState, Owners, Ring, table::ranges};
+use super::{Change, MemberState, Owners, Ring, ranges::ranges};
 use crate::core::types::{Epoch, NodeId};
 
 /// The percentage of its limit up to which a change may fill a member.
