@@ -76,6 +76,32 @@ fn tool() -> Option<PathBuf> {
     Some(tool)
 }
 
+/// The tool compares supertraits by name, and so takes a renamed one for a new one. Each of these is the released
+/// supertrait, whose old name is an alias.
+const RENAMED_SUPERTRAITS: [&str; 4] = [
+    "trait harness::operator::Operated gained HasInvariants in ",
+    "trait harness::story::narrator::Narrated gained HasProperties in ",
+    "trait harness::breed::Bred gained Shrinkable in ",
+    "trait harness::property::Judged gained HasOperator in ",
+];
+
+fn lists_only_renamed_supertraits(report: &str) -> bool {
+    let Some((_, findings)) = report.split_once("Failed in:") else { return false };
+    let mut lines = findings.lines().map(str::trim).filter(|line| !line.is_empty());
+    lines.all(|line| RENAMED_SUPERTRAITS.iter().any(|known| line.starts_with(known)))
+}
+
+#[test]
+fn other_findings_are_not_taken_for_renamed_supertraits() {
+    let renamed = format!("Failed in:\n  {}file a.rs:1\n", RENAMED_SUPERTRAITS[0]);
+    assert!(lists_only_renamed_supertraits(&renamed));
+
+    let other = "Failed in:\n  trait harness::operator::Operated gained Send in file a.rs:1\n";
+    for report in ["", other, &format!("{renamed}{other}"), &format!("{other}{renamed}")] {
+        assert!(!lists_only_renamed_supertraits(report), "{report}");
+    }
+}
+
 #[test]
 #[ignore = "installs cargo-semver-checks; run by `cargo verify --long`"]
 fn public_api_has_no_breaking_change_since_any_release() {
@@ -86,16 +112,26 @@ fn public_api_has_no_breaking_change_since_any_release() {
         let baseline = baseline(&tree);
         for name in CRATES {
             // Version numbers do not decide: a 0.x release may break anything, and the tool would then run no check.
-            let status = Command::new(&tool)
-                .args(["semver-checks", "--release-type", "minor", "--baseline-rustdoc"])
+            let output = Command::new(&tool)
+                .args([
+                    "semver-checks",
+                    "--color=never",
+                    "--release-type",
+                    "minor",
+                    "--baseline-rustdoc",
+                ])
                 .arg(json(&baseline, name))
                 .arg("--current-rustdoc")
                 .arg(json(&CURRENT, name))
                 .stdin(Stdio::null())
-                .status();
-            if status.expect("the tool runs").success() {
+                .stderr(Stdio::inherit())
+                .output()
+                .expect("the tool runs");
+            let report = String::from_utf8_lossy(&output.stdout);
+            if output.status.success() || lists_only_renamed_supertraits(&report) {
                 println!("{name} is compatible with {}", release.commit);
             } else {
+                println!("{report}");
                 broken.push(format!("{name} since {}", release.commit));
             }
         }
