@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::owners::Owners;
 use crate::core::types::Slot;
 
-/// What a ring derives from its tokens. `Ring` describes the fields.
+/// The replica sets and token ranges of a ring. `Ring` describes the fields.
 pub(super) struct ReplicaTable {
     pub(super) sets: Vec<Arc<Owners>>,
     pub(super) table: Vec<u16>,
