@@ -9,6 +9,7 @@
 mod joiners;
 mod suspects;
 mod swim;
+mod zones;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -132,6 +133,8 @@ pub struct Detector {
     down_since: BTreeMap<NodeId, Micros>,
     /// The members that SWIM has not heard of, and since when they have been expected.
     expected: BTreeMap<NodeId, Micros>,
+    /// When each member's latest message arrived, if the ring has zones.
+    last_heard: BTreeMap<NodeId, Micros>,
     /// The members whose links are down.
     cut: BTreeSet<NodeId>,
     /// The unresponsive members, as last reported to the shards.
@@ -166,6 +169,7 @@ impl Detector {
             suspect_since: BTreeMap::new(),
             down_since: BTreeMap::new(),
             expected: BTreeMap::new(),
+            last_heard: BTreeMap::new(),
             cut: BTreeSet::new(),
             silent: BTreeSet::new(),
             gone: BTreeSet::new(),
@@ -247,6 +251,7 @@ impl Detector {
                 debug_assert!(changed.is_ok(), "the periodic settings do not change");
                 self.suspects.rebuild(ring, self.config.node);
                 self.down_since.retain(|node, _| ring.members().contains_key(node));
+                self.last_heard.retain(|node, _| ring.members().contains_key(node));
                 self.gone.retain(|node| ring.members().contains_key(node));
                 self.cut.retain(|node| ring.members().contains_key(node));
             }
@@ -271,6 +276,10 @@ impl Detector {
         let Some((to, _)) = addressee_and_updates(bytes) else {
             return env.note(Counter::GossipRefused);
         };
+
+        if self.ring.has_zones() {
+            self.last_heard.insert(from, env.uptime());
+        }
         self.renew_if_superseded(to, env);
         self.drive(env, |swim, runtime| swim.handle_data(bytes, runtime));
     }
@@ -444,6 +453,7 @@ impl Detector {
             // However short the timeout, a member that has not been heard of yet gets the time to connect.
             now.0.saturating_sub(since.0) >= timeout + stagger
                 && self.liveness(**node) == Health::Down
+                && !self.may_be_in_zone_outage(**node, **since)
         };
         let gone: BTreeSet<NodeId> =
             self.down_since.iter().filter(is_gone).map(|(node, _)| *node).collect();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::core::{
-    ring::{Change, RING_SIZE},
+    ring::{Change, Placement, RING_SIZE, Weight},
     time::Timestamp,
 };
 
@@ -655,4 +655,49 @@ fn isolated_member_reports_no_joiner_as_dead() {
     }
     cluster.advance(LONG, &[1]);
     assert_eq!(cluster.world.dead_joiners, []);
+}
+
+/// Returns a cluster for each of many probe orders, with the shortest `evict_after`. Its zones are n1 and n2, n3 and n4,
+/// and n5 and n6. All members have heard of each other.
+fn zoned_clusters() -> impl Iterator<Item = Cluster> {
+    let placements = (1..=6_u32).map(|node| {
+        let zone = format!("z{}", node.div_ceil(2)).parse().unwrap();
+        (NodeId(node), Placement::new(Some(zone), Weight::default()))
+    });
+    let joint = ring(6).rebalanced(&placements.collect()).unwrap().unwrap();
+    let zoned = Arc::new(joint.after(&BTreeSet::new(), true).unwrap());
+
+    (0..200).map(move |seed| {
+        let mut cluster = Cluster::new(6);
+        for detector in &mut cluster.detectors {
+            let config = DetectorConfig { seed, evict_after: Micros(1), ..detector.config };
+            *detector = Detector::new(config, zoned.clone(), Incarnation(1));
+            detector.start(&mut cluster.world);
+        }
+        cluster.advance(Micros(10_000), &[1, 2, 3, 4, 5, 6]);
+        cluster
+    })
+}
+
+#[test]
+fn zone_outage_reports_no_member_gone_in_any_probe_order() {
+    let mut late_probes = 0;
+    for mut cluster in zoned_clusters() {
+        for _ in 0..20 * TICKS_PER_PERIOD {
+            cluster.advance(Micros(PERIOD.0 / TICKS_PER_PERIOD), &[1, 2, 3, 4]);
+            assert!(cluster.gone.iter().all(BTreeSet::is_empty), "{:?}", cluster.gone);
+
+            let zone = [5, 6].map(|of| cluster.health(of, 1));
+            late_probes += u32::from(zone.contains(&Health::Down) && zone.contains(&Health::Alive));
+        }
+    }
+    assert!(late_probes > 0, "no member was down before the other was suspected");
+}
+
+#[test]
+fn dead_member_of_a_live_zone_is_reported_gone() {
+    for mut cluster in zoned_clusters() {
+        cluster.advance(Micros(25_000), &[1, 2, 3, 4, 5]);
+        assert_eq!(cluster.gone[..5], vec![BTreeSet::from([NodeId(6)]); 5]);
+    }
 }
