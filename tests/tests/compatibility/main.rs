@@ -14,7 +14,6 @@ mod gossip;
 mod journal;
 mod messages;
 mod newest_tokio;
-mod programs;
 mod protocol_text;
 mod release;
 mod released_data;

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 
-/// A released commit. Its data sample and its frozen program are in the directory of that name.
+/// A released commit. Directories of that name have its data sample, here, and its frozen program, in `tests/frozen`.
 #[derive(Clone, Copy)]
 pub struct Release {
     pub commit: &'static str,
@@ -28,6 +28,11 @@ pub fn workspace() -> &'static Path {
 /// Returns the path of a file in this test's directory.
 pub fn fixture(path: &str) -> PathBuf {
     workspace().join("tests/tests/compatibility").join(path)
+}
+
+/// Returns the path of a file in the package of the frozen programs.
+fn frozen(path: &str) -> PathBuf {
+    workspace().join("tests/frozen").join(path)
 }
 
 /// Returns a directory under `target/releases`, which it creates if needed.
@@ -53,10 +58,12 @@ pub fn rustc(flag: &str) -> String {
 }
 
 impl Release {
-    /// Returns the files of its frozen program, relative to this test's directory.
+    /// Returns the files of its frozen program, relative to their package.
     fn program_files(self) -> Vec<String> {
-        let files = ["program.rs", "service.rs"].map(|name| format!("{}/{name}", self.commit));
-        files.into_iter().filter(|file| fixture(file).exists()).collect()
+        let entries = fs::read_dir(frozen(self.commit)).into_iter().flatten();
+        let names = entries.map(|entry| entry.unwrap().file_name());
+        let files = names.map(|name| format!("{}/{}", self.commit, name.display()));
+        files.filter(|file| file.ends_with(".rs")).collect()
     }
 
     /// Exports the sources if needed. If git lacks the commit, reports `check` as skipped and returns `None`.
@@ -143,7 +150,7 @@ impl Tree {
         let features = self.harness_features();
         let target = |file: &String| {
             let name = file.trim_end_matches(".rs").replace('/', "-");
-            format!(r#"{{ name = "program-{name}", path = {:?} }}"#, fixture(file))
+            format!(r#"{{ name = "program-{name}", path = {:?} }}"#, frozen(file))
         };
         let programs = Vec::from_iter(self.release.program_files().iter().map(target)).join(", ");
 
@@ -205,7 +212,8 @@ fn each_version_is_higher_than_the_one_before() {
 
 #[test]
 fn each_frozen_program_is_compiled_against_the_working_tree() {
-    let users = [fixture("programs.rs"), workspace().join("sim/async-example/Cargo.toml")];
+    let users =
+        [frozen("main.rs"), frozen("common.rs"), workspace().join("sim/async-example/Cargo.toml")];
     let text = users.map(|path| fs::read_to_string(path).unwrap()).concat();
 
     for release in RELEASES {

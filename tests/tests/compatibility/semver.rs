@@ -139,7 +139,7 @@ fn public_api_has_no_breaking_change_since_any_release() {
     assert!(broken.is_empty(), "{TOOL} rejects the changes to {broken:?}: see above");
 }
 
-/// Shows that each program uses only what its release had. `programs.rs` compiles them against the working tree.
+/// Shows that each program uses only what its release had. `tests/frozen` compiles them against the working tree.
 #[test]
 #[ignore = "type-checks the releases; run by `cargo verify --long`"]
 fn frozen_programs_compile_against_their_release() {

@@ -1,6 +1,6 @@
-//! The frozen program of each release, against the working tree.
+//! The parts of the frozen programs that need neither `programs` nor `hooks`.
 //!
-//! The `compatibility` test runs them. This file is also an example of the package `model`, where a build with
+//! The `frozen` test runs them. This file is also an example of the package `model`, where a build with
 //! `--cfg madsim` compiles their parts that need `sim` and `model`.
 
 #![allow(clippy::needless_for_each, clippy::match_bool, reason = "the programs are frozen")]
