@@ -74,6 +74,8 @@ const PROBE_PREFIX: &str = "probe of ";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The reads that a check sends at once.
 const READS_PER_BATCH: usize = 8;
+/// From this `max_in_flight` on, a healthy node must have the capacity for every command of a check.
+const AMPLE_IN_FLIGHT: usize = 1_024;
 /// A client drops its connection after this many request timeouts without a reply.
 const TIMEOUT_FACTOR: u32 = 3;
 /// The step limit of an ordinary run, in writes to its streams.

@@ -9,8 +9,10 @@ use std::{
 use harness::Violation;
 use kv::{
     core::{
+        env::Failure,
         quorum::Level,
         ring::{RING_SIZE, slot_of},
+        types::Slot,
     },
     resp::command::scan::Cursor,
 };
@@ -20,7 +22,7 @@ use crate::{
     properties::Property,
     scenario::Action,
     servers::{
-        FINAL_WRITE_KEY, POLL_INTERVAL, PROBE_PREFIX, Run,
+        AMPLE_IN_FLIGHT, FINAL_WRITE_KEY, POLL_INTERVAL, PROBE_PREFIX, Run,
         client::{Connection, reply_parser::Reply},
         coverage::Sometimes,
         oracle,
@@ -30,8 +32,6 @@ use crate::{
 
 /// The number of attempts within which a healthy node must complete a scan.
 const MAX_ATTEMPTS: u32 = 50;
-/// The number of requests that a connection may have in flight, all of which one SCAN may use.
-const MAX_SCAN_REQUESTS: usize = 512;
 
 /// The keys that SCAN returned at one node for a range of slots.
 struct Listing {
@@ -41,6 +41,22 @@ struct Listing {
 }
 
 impl Listing {
+    /// Reads a node's reply to a SCAN that started at the slot `first`.
+    fn parse(node: u32, first: u16, reply: &Reply) -> Option<Self> {
+        let Reply::Array(parts) = reply else { return None };
+        let [Reply::Bulk(next), Reply::Array(keys)] = &parts[..] else { return None };
+
+        let keys = keys.iter().map(|key| match key {
+            Reply::Bulk(key) => Some(key.clone()),
+            _ => None,
+        });
+        let end = match next.parse::<u64>().ok()? {
+            0 => RING_SIZE,
+            next => u16::try_from(next >> 32).ok()?,
+        };
+        Some(Self { node, slots: first..end, keys: keys.collect::<Option<_>>()? })
+    }
+
     /// Checks P18, given the values that QUORUM reads returned before and after the scan. Values with an expiry time
     /// are exempt, because each node judges expiry by its own clock.
     fn check(
@@ -70,88 +86,110 @@ impl Listing {
     }
 }
 
+/// Returns whether a node has rightly rejected a SCAN, which requests several slots at once, for its low request limit.
+fn is_over_request_limit(reply: Option<&Reply>, max_in_flight: usize) -> bool {
+    let busy = Reply::Error(Failure::Busy.to_string());
+    max_in_flight < AMPLE_IN_FLIGHT && reply == Some(&busy)
+}
+
 impl Run<'_> {
     /// Scans some slots at each node, which must return exactly the keys that have a value.
     pub(crate) async fn check_scans(&self) -> Result<(), Violation> {
         let mut keys = self.keys();
         keys.push(FINAL_WRITE_KEY.into());
-        let with_deadline =
+
+        let expiring =
             self.scenario.operations.iter().filter_map(|operation| match &operation.action {
                 Action::PutFor(key, value, ..) => Some((key.as_str(), value.as_str())),
                 _ => None,
             });
-        let with_deadline: BTreeSet<(&str, &str)> = with_deadline.collect();
-        'nodes: for node in self.cluster.nodes() {
-            let live = async || {
-                let values = self.get(node, &keys, Level::Quorum).await?;
-                let live = keys.iter().zip(values).filter_map(|(key, value)| Some((key, value?)));
-                Some(live.map(|(key, value)| (key.clone(), value)).collect::<BTreeMap<_, _>>())
-            };
-            let mut tries = 0;
-            let (before, (slots, listed), after) = loop {
-                // Alternate the start: on a slow network, a scan from an absent key may time out before it finds the
-                // next one.
-                let first = if tries % 2 == 0 { &*keys[0] } else { FINAL_WRITE_KEY };
-                // The order matters: values may expire meanwhile, but none is added.
-                let before = live().await;
-                let listed = self.scan(node, first).await;
-                let after = live().await;
-                if let (Some(before), Some(listed), Some(after)) = (before, listed, after) {
-                    break (before, listed, after);
-                }
-                // A leaving node may have exited since the last attempt.
-                if self.cluster.server(node).is_none() {
-                    continue 'nodes;
-                }
-                tries += 1;
-                // SCAN requests several slots at a time, which a node with a lower limit may rightly reject.
-                if self.scenario.cluster.config.max_in_flight < MAX_SCAN_REQUESTS {
-                    return Ok(());
-                }
-                if tries == MAX_ATTEMPTS {
-                    return Err(Violation::new(
-                        "liveness",
-                        format!("SCAN keeps failing at n{node}"),
-                    ));
-                }
-                sleep(POLL_INTERVAL).await;
-            };
-            Listing { node, slots, keys: listed }.check(&before, &after, &with_deadline)?;
-            self.recorder.sometimes(Sometimes::Listed);
+        let expiring: BTreeSet<(&str, &str)> = expiring.collect();
+
+        for node in self.cluster.nodes() {
+            self.check_scan(node, &keys, &expiring).await?;
         }
         Ok(())
     }
 
-    /// Scans at a node, starting at a key's slot. Returns the slots covered and their keys.
-    async fn scan(&self, node: u32, key: &str) -> Option<(Range<u16>, BTreeSet<String>)> {
+    /// Checks one node. Only its exit or its request limit excuses it from completing a scan.
+    async fn check_scan(
+        &self,
+        node: u32,
+        keys: &[String],
+        expiring: &BTreeSet<(&str, &str)>,
+    ) -> Result<(), Violation> {
+        let max_in_flight = self.scenario.cluster.config.max_in_flight;
+
+        for attempt in 0..MAX_ATTEMPTS {
+            // Alternate the start: on a slow network, a scan from an absent key may time out before it finds the
+            // next one.
+            let first = if attempt % 2 == 0 { &*keys[0] } else { FINAL_WRITE_KEY };
+            let slot = slot_of(first, RING_SIZE);
+
+            // The order matters: values may expire meanwhile, but none is added.
+            let before = self.live_values(node, keys).await;
+            let reply = self.scan(node, slot).await;
+            let after = self.live_values(node, keys).await;
+
+            let listing = reply.as_ref().and_then(|reply| Listing::parse(node, slot.0, reply));
+            if let (Some(before), Some(listing), Some(after)) = (before, listing, after) {
+                listing.check(&before, &after, expiring)?;
+                self.recorder.sometimes(Sometimes::Listed);
+                return Ok(());
+            }
+
+            // A leaving node may have exited since the last attempt.
+            let has_exited = self.cluster.server(node).is_none();
+            if has_exited || is_over_request_limit(reply.as_ref(), max_in_flight) {
+                return Ok(());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Err(Violation::new("liveness", format!("SCAN keeps failing at n{node}")))
+    }
+
+    /// Reads keys at QUORUM, and returns those that have a value.
+    async fn live_values(&self, node: u32, keys: &[String]) -> Option<BTreeMap<String, String>> {
+        let values = self.get(node, keys, Level::Quorum).await?;
+        let live = keys.iter().zip(values).filter_map(|(key, value)| Some((key.clone(), value?)));
+        Some(live.collect())
+    }
+
+    /// Sends a node a SCAN that starts at a slot, and returns the reply if one arrives.
+    async fn scan(&self, node: u32, slot: Slot) -> Option<Reply> {
         let scratch = Arc::new(Recorder::new(false));
         let mut connection =
             Connection::open(self.cluster.server(node)?, &scratch, self.timeout).await?;
-        let slot = slot_of(key, RING_SIZE);
+
         let cursor = Cursor { slot, from: 0 }.number().to_string();
         let reply = connection.request(&["SCAN", &cursor, "COUNT", "1"]).await;
         if let Some(violation) = scratch.take().violation {
             self.recorder.violated(violation);
         }
-        let Reply::Array(reply) = reply? else {
-            return None;
-        };
-        let [Reply::Bulk(next), Reply::Array(keys)] = &reply[..] else { return None };
-        let keys = keys.iter().map(|key| match key {
-            Reply::Bulk(key) => Some(key.clone()),
-            _ => None,
-        });
-        let end_slot = match next.parse::<u64>().ok()? {
-            0 => RING_SIZE,
-            next => u16::try_from(next >> 32).ok()?,
-        };
-        Some((slot.0..end_slot, keys.collect::<Option<_>>()?))
+        reply
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn request_limit_excuses_only_busy_and_only_if_it_is_low() {
+        let busy = Reply::Error(Failure::Busy.to_string());
+        assert!(is_over_request_limit(Some(&busy), 1));
+        assert!(!is_over_request_limit(Some(&busy), AMPLE_IN_FLIGHT));
+        assert!(!is_over_request_limit(None, 1));
+
+        for reply in [
+            Reply::Error(Failure::Timeout.to_string()),
+            Reply::Error("BUSY the data directory is lost".into()),
+            Reply::Array(Vec::new()),
+        ] {
+            assert!(!is_over_request_limit(Some(&reply), 1), "{reply:?}");
+            assert!(Listing::parse(1, 0, &reply).is_none(), "{reply:?}");
+        }
+    }
 
     #[test]
     fn scan_that_omits_or_invents_a_key_violates_p18() {

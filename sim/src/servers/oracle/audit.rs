@@ -22,7 +22,9 @@ use super::{
 };
 use crate::{
     scenario::Storage,
-    servers::{client::reply_parser::Reply, coverage::Sometimes, recorder::wall_us},
+    servers::{
+        AMPLE_IN_FLIGHT, client::reply_parser::Reply, coverage::Sometimes, recorder::wall_us,
+    },
 };
 
 const QUORUM: (Level, Level) = (Level::Quorum, Level::Quorum);
@@ -45,7 +47,8 @@ type Copies = BTreeMap<String, Vec<Backed>>;
 impl Oracle {
     /// Audits the cluster, once it has converged.
     pub async fn audit(&mut self) -> Result<(), Violation> {
-        let has_room = self.setup.config.max_in_flight >= 1_024 && !self.has_any(&LOSSY_KNOBS);
+        let has_room =
+            self.setup.config.max_in_flight >= AMPLE_IN_FLIGHT && !self.has_any(&LOSSY_KNOBS);
         let may_list_all = has_room && !self.has_any(&SLOW_LISTING_KNOBS);
         self.is_healthy = has_room && self.timing.fits_plain_request() && self.cluster.ring_stays();
         if self.load.is_none() {
