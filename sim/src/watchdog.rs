@@ -175,11 +175,20 @@ pub fn resident_bytes() -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use std::{hint::black_box, process::Command};
+    use std::{hint::black_box, io::Write as _, process::Command};
 
     use super::*;
 
     const CHILD: &str = "WATCHDOG_CHILD";
+
+    /// Returns whether the watchdog can read the state of its process, and otherwise reports the test as skipped.
+    fn can_observe_process() -> bool {
+        let has_proc = resident_bytes().is_some();
+        if !has_proc {
+            writeln!(std::io::stderr(), "SKIPPED: the watchdog needs /proc").unwrap();
+        }
+        has_proc
+    }
 
     /// Runs `body` under the watchdog in a copy of the calling test, and returns the copy's standard error.
     fn failure_of(limits: Limits, body: fn()) -> String {
@@ -204,7 +213,7 @@ mod tests {
 
     #[test]
     fn deadlock_fails() {
-        if resident_bytes().is_none() {
+        if !can_observe_process() {
             return;
         }
         let limits = Limits { blocked: Duration::from_millis(300), ..Limits::of_scale(1) };
@@ -218,7 +227,7 @@ mod tests {
 
     #[test]
     fn leak_fails() {
-        if resident_bytes().is_none() {
+        if !can_observe_process() {
             return;
         }
         let limits = Limits { memory: 16 * MIB, ..Limits::of_scale(1) };

@@ -1,6 +1,6 @@
 //! Checks that the other tests have reached every place in `kv/src` that takes a lock.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs, io::Write as _, path::Path};
 
 use crate::support::search::{is_complete_run, summary};
 use kv::node::sync::lock_sites;
@@ -56,9 +56,8 @@ fn find_sites(root: &Path, path: &Path, sites: &mut Vec<Site>) {
 #[test]
 fn loom_tests_reach_every_lock_site() {
     if !is_complete_run() {
-        return println!(
-            "SKIPPED: the reach of the tests is checked only by `cargo loom` without a filter"
-        );
+        let reason = "the reach of the tests is checked only by `cargo loom` without a filter";
+        return writeln!(std::io::stderr(), "SKIPPED: {reason}").unwrap();
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut sites = Vec::new();

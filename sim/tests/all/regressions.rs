@@ -1,6 +1,6 @@
 //! Regression scenarios: one file in `sim/regressions` for each bug found, named after the bug.
 
-use std::{fs, path::Path};
+use std::{fs, io::Write as _, path::Path};
 
 use harness::low_level::story::story;
 use sim::{
@@ -17,7 +17,7 @@ fn regression_scenarios_pass() {
         let scenario = Plan::parse(&fs::read_to_string(&path).unwrap())
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if cfg!(not(madsim)) && scenario.cluster.world == World::Full {
-            println!("SKIPPED: {} needs --cfg madsim", path.display());
+            writeln!(std::io::stderr(), "SKIPPED: {} needs --cfg madsim", path.display()).unwrap();
             continue;
         }
         let verdict = scenario.cluster.world.run_plan(&scenario, true);

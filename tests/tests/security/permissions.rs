@@ -110,7 +110,7 @@ fn every_command_is_checked_for_every_user_as_in_redis() {
     }
     match redis {
         Some(_) => assert!(compared > checked * 3 / 4, "{compared} of {checked}"),
-        None => println!("SKIPPED: comparison of permissions: Redis 7.0 is not installed"),
+        None => tests::skip("comparison of permissions: Redis 7.0 is not installed"),
     }
     println!("{checked} cases on both paths; {compared} of them equal to redis-server");
 }

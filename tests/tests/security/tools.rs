@@ -149,8 +149,8 @@ fn secure_development_cluster_prints_commands_that_work() {
         let redis_cli = dev.line("Try: ").unwrap().replacen("Try: ", "", 1);
         assert_eq!(run(&(redis_cli + " ACL WHOAMI")), "admin\n");
     } else {
-        println!(
-            "SKIPPED: the redis-cli command of `orrery dev --secure`: redis-cli with TLS is not installed"
+        tests::skip(
+            "the redis-cli command of `orrery dev --secure`: redis-cli with TLS is not installed",
         );
     }
     dev.signal(Signal::INT);

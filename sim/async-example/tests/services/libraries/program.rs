@@ -1,5 +1,7 @@
 //! hyper's client, as async code, against a server that is an unmodified program.
 
+use std::io::Write as _;
+
 use harness::{
     service::{Client, HostResult, Refusal},
     specs::{Counter, CounterRequest},
@@ -55,7 +57,8 @@ async fn client(client: Client<Counter>) -> HostResult {
 #[test]
 fn async_clients_drive_a_program_and_find_what_a_restart_loses() {
     if programs::unsupported().is_some() || !std::path::Path::new(PYTHON).exists() {
-        return eprintln!("SKIPPED: this test needs {PYTHON} on Linux for x86-64");
+        let reason = format!("a program as a server needs {PYTHON} on Linux for x86-64");
+        return writeln!(std::io::stderr(), "SKIPPED: {reason}").unwrap();
     }
 
     let server = Program::new(PYTHON).args(["-B", "server.py"]).file("server.py", SERVER);
