@@ -3,4 +3,5 @@
 //! `cargo verify --all` runs the tests whose names begin with `unmodified_`, and `--long` those with `long_`.
 
 mod failures;
+mod released;
 mod repetition;

@@ -9,7 +9,7 @@ use std::{
 use super::{
     check::STALE_READ,
     clusters::with_client,
-    command::{Directory, can_run, find, skip},
+    command::{Directory, can_run, find},
 };
 
 /// A broken counter, which logs markup and a terminal's escape sequence.
@@ -26,7 +26,7 @@ done
 fn rendered(page: &Path) -> Option<String> {
     let installed = || ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(find);
     let Some(chromium) = env::var_os("CHROMIUM").map(PathBuf::from).or_else(installed) else {
-        skip("the browser test needs chromium on the PATH, or its path in CHROMIUM");
+        crate::skip("the browser test needs chromium on the PATH, or its path in CHROMIUM");
         return None;
     };
 

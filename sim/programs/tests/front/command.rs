@@ -2,7 +2,6 @@
 
 use std::{
     env, fs,
-    io::Write as _,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -10,17 +9,19 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub(super) struct Directory(TempDir);
+use crate::skip;
+
+pub(crate) struct Directory(TempDir);
 
 #[derive(Debug)]
-pub(super) struct Output {
-    pub(super) code: i32,
-    pub(super) stdout: String,
-    pub(super) stderr: String,
+pub(crate) struct Output {
+    pub(crate) code: i32,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
 /// Returns whether a test that runs these programs can run here, and otherwise reports it as skipped.
-pub(super) fn can_run(programs: &[&str]) -> bool {
+pub(crate) fn can_run(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| find(program).is_none());
     let missing = missing.map(|program| format!("{program} is not on the PATH"));
     let Some(reason) = programs::unsupported().map(str::to_owned).or(missing) else { return true };
@@ -29,43 +30,38 @@ pub(super) fn can_run(programs: &[&str]) -> bool {
     false
 }
 
-/// Writes to stderr directly, because the test runner captures the output of passing tests.
-pub(super) fn skip(reason: &str) {
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-}
-
-pub(super) fn find(program: &str) -> Option<PathBuf> {
+pub(crate) fn find(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path).map(|directory| directory.join(program)).find(|file| file.is_file())
 }
 
 impl Directory {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
 
-    pub(super) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+    pub(crate) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.0.path().join(name)
     }
 
-    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) {
         fs::write(self.path(name), content).unwrap();
     }
 
-    pub(super) fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap()
     }
 
     /// Replaces a text that a file must have.
     #[track_caller]
-    pub(super) fn edit(&self, name: &str, from: &str, to: &str) {
+    pub(crate) fn edit(&self, name: &str, from: &str, to: &str) {
         let text = self.read(name);
         assert!(text.contains(from), "{name} lacks {from:?}");
         self.write(name, text.replace(from, to));
     }
 
     /// Runs the program with arguments that are separated by spaces.
-    pub(super) fn run(&self, arguments: &str) -> Output {
+    pub(crate) fn run(&self, arguments: &str) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_orrery-sim"));
         command.args(arguments.split(' ')).current_dir(&self.0).env("COLUMNS", "160");
 
@@ -80,19 +76,19 @@ impl Directory {
 
 impl Output {
     #[track_caller]
-    pub(super) fn exits_with(self, code: i32) -> Self {
+    pub(crate) fn exits_with(self, code: i32) -> Self {
         assert_eq!(self.code, code, "{}\n{}", self.stdout, self.stderr);
         self
     }
 
     /// Asserts that there is no verdict, and that the error contains `text`.
     #[track_caller]
-    pub(super) fn assert_error(self, text: &str) {
+    pub(crate) fn assert_error(self, text: &str) {
         let stderr = self.exits_with(2).stderr;
         assert!(stderr.contains(text), "expected {text:?} in: {stderr}");
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 }

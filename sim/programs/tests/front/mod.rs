@@ -4,7 +4,7 @@ mod anomalies;
 mod browser;
 mod check;
 mod clusters;
-mod command;
+pub(crate) mod command;
 mod config;
 mod examples;
 mod history;

@@ -52,6 +52,7 @@ fn rdrand_is_hidden_or_reported() {
     } else {
         let not_checked = Test::of(probe("identity")).sim.doctor().unwrap().not_checked;
         assert!(not_checked.iter().any(|line| line.contains("RDRAND")), "{not_checked:?}");
+        crate::skip("hiding RDRAND needs a processor that can trap CPUID (`cpuid_fault`)");
     }
 }
 

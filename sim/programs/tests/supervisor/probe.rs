@@ -15,9 +15,7 @@ use tempfile::TempDir;
 macro_rules! require_support {
     () => {
         if let Some(reason) = programs::unsupported() {
-            use std::io::Write as _;
-            let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-            return;
+            return $crate::skip(reason);
         }
     };
 }
