@@ -20,7 +20,7 @@
 //!
 //! // One node, which takes requests on port 6379. With `everysec`, a power failure loses a write, and the test fails.
 //! let redis = Program::new("redis-server").args(["--appendonly", "yes", "--appendfsync", "always"]);
-//! programs::cluster().role(redis.serving("redis", 1..=1, 6379, protocol)).check();
+//! programs::cluster().workload(KeyValue::default()).role(redis.serving("redis", 1..=1, 6379, protocol)).check();
 //! # Ok::<(), programs::protocol::TemplateError>(())
 //! ```
 //!
