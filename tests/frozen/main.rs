@@ -3,3 +3,5 @@
 //! A `service.rs` needs the harness's feature `async`, and so is an example of `sim/async-example`.
 
 mod common;
+#[path = "7922b694/linux.rs"]
+mod linux_7922b694;

@@ -19,7 +19,32 @@ pub struct Release {
 pub const V0_1_0: Release = Release { commit: "4475b2b", version: "0.1.0" };
 pub const V0_1_1: Release = Release { commit: "97f7b88", version: "0.1.1" };
 pub const V0_1_2: Release = Release { commit: "c9aa626", version: "0.1.2" };
-pub const RELEASES: [Release; 3] = [V0_1_0, V0_1_1, V0_1_2];
+pub const V0_2_0: Release = Release { commit: "7922b694", version: "0.2.0" };
+pub const RELEASES: [Release; 4] = [V0_1_0, V0_1_1, V0_1_2, V0_2_0];
+
+/// A crate whose API is released.
+#[derive(Clone, Copy)]
+pub struct Crate {
+    pub name: &'static str,
+    directory: &'static str,
+    /// The compiler flags that its users pass.
+    pub flags: &'static str,
+}
+
+pub const MADSIM: &str = "--cfg madsim";
+pub const CRATES: [Crate; 6] = [
+    Crate { name: "kv", directory: "kv", flags: "" },
+    Crate { name: "harness", directory: "sim/harness", flags: "" },
+    Crate { name: "programs", directory: "sim/programs", flags: "" },
+    Crate { name: "hooks", directory: "sim/hooks", flags: "" },
+    Crate { name: "sim", directory: "sim", flags: MADSIM },
+    Crate { name: "model", directory: "model", flags: MADSIM },
+];
+
+/// Returns the names of those crates that are built with these flags.
+pub fn names_with_flags(crates: &[Crate], flags: &str) -> Vec<&'static str> {
+    crates.iter().filter(|it| it.flags == flags).map(|it| it.name).collect()
+}
 
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
@@ -75,9 +100,9 @@ impl Release {
         }
         let lookup = git().args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).output();
         if !lookup.is_ok_and(|lookup| lookup.status.success()) {
-            println!(
-                "SKIPPED: {check}: git cannot find commit {commit}; use a full clone, or run `git fetch --unshallow`"
-            );
+            tests::skip(&format!(
+                "{check}: git cannot find commit {commit}; use a full clone, or run `git fetch --unshallow`"
+            ));
             return None;
         }
         // The rename makes the export atomic.
@@ -120,6 +145,12 @@ impl Tree {
         directory(self.release.commit)
     }
 
+    /// Returns the released crates that it has.
+    pub fn crates(&self) -> Vec<Crate> {
+        let exists = |it: &Crate| self.sources.join(it.directory).join("Cargo.toml").exists();
+        CRATES.into_iter().filter(exists).collect()
+    }
+
     /// Waits for the builds of other trees, and prepares one of this tree.
     pub fn build(&self) -> Build {
         let lock = File::create(directory("build").join("lock")).unwrap();
@@ -143,11 +174,21 @@ impl Tree {
         harness["features"].as_object().unwrap().keys().cloned().collect()
     }
 
+    /// Returns the lines of a manifest that depend on its crates with these flags.
+    fn dependencies(&self, flags: &str) -> String {
+        let line = |Crate { name, directory, .. }| {
+            let path = self.sources.join(directory);
+            let features = if name == "harness" { self.harness_features() } else { Vec::new() };
+            format!("{name} = {{ path = {path:?}, features = {features:?} }}\n")
+        };
+        self.crates().into_iter().filter(|it| it.flags == flags).map(line).collect()
+    }
+
     fn user_manifest(&self) -> String {
-        let [kv, harness, sim, model] =
-            ["kv", "sim/harness", "sim", "model"].map(|path| self.sources.join(path));
         let name = self.release.commit;
-        let features = self.harness_features();
+        let plain = self.dependencies("");
+        let simulated = self.dependencies(MADSIM);
+
         let target = |file: &String| {
             let name = file.trim_end_matches(".rs").replace('/', "-");
             format!(r#"{{ name = "program-{name}", path = {:?} }}"#, frozen(file))
@@ -160,11 +201,9 @@ impl Tree {
             test = [{programs}]
             profile.dev = {{ debug = false, incremental = false }}
             [dependencies]
-            kv.path = {kv:?}
-            harness = {{ path = {harness:?}, features = {features:?} }}
+            {plain}
             [target.'cfg(madsim)'.dependencies]
-            sim.path = {sim:?}
-            model.path = {model:?}
+            {simulated}
             "#
         )
     }

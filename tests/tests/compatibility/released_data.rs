@@ -27,7 +27,7 @@ use tests::{
 use crate::{
     golden::unhex,
     journal::entries,
-    release::{Release, V0_1_0, V0_1_1, V0_1_2},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0},
     upgrade::{assert_disabled, assert_enabled, journal_format, upgrade},
 };
 
@@ -53,7 +53,10 @@ const CONDITIONAL: Sample = Sample {
     max_value: "1048576",
     clock_ms: Some(1_798_405_200_000),
 };
-const ZONED: Sample = Sample { release: V0_1_2, clock_ms: Some(1_798_571_400_000), ..CONDITIONAL };
+const ZONED: [Sample; 2] = [
+    Sample { release: V0_1_2, clock_ms: Some(1_798_571_400_000), ..CONDITIONAL },
+    Sample { release: V0_2_0, clock_ms: Some(1_798_743_600_000), ..CONDITIONAL },
+];
 
 /// The value and the PEXPIRETIME of each key.
 type Contents = BTreeMap<Vec<u8>, (Option<Vec<u8>>, i64)>;
@@ -86,6 +89,8 @@ struct Released {
 
 impl Released {
     fn unpack(sample: Sample) -> Self {
+        println!("the sample of {}", sample.release.commit);
+
         let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis().cast_signed();
         let offset = sample.clock_ms.map_or(0, |clock_ms| clock_ms - now_ms);
         let clock_offset = format!("--clock-offset-ms={offset}");
@@ -318,8 +323,13 @@ fn released_backup_with_conditional_writes_restores_every_key_and_continues_its_
 
 #[test]
 fn released_data_with_zones_serves_every_key_and_keeps_its_placement_and_limits() {
+    for sample in ZONED {
+        assert_opens_with_zones(&Released::unpack(sample));
+    }
+}
+
+fn assert_opens_with_zones(released: &Released) {
     let _lock = lock_ports(CLIENT_PORTS);
-    let released = Released::unpack(ZONED);
     for data in MEMBERS.map(|member| released.path(&format!("n{member}"))) {
         succeeds(&["check", &data]);
         assert_eq!(journal_format(Path::new(&data)), 6);
@@ -339,6 +349,8 @@ fn released_data_with_zones_serves_every_key_and_keeps_its_placement_and_limits(
 
 #[test]
 fn released_backup_of_a_cluster_with_zones_restores_every_key_and_continues_its_counters() {
-    let cluster = Released::unpack(ZONED).restore();
-    assert_continued(&mut cluster.session(0));
+    for sample in ZONED {
+        let cluster = Released::unpack(sample).restore();
+        assert_continued(&mut cluster.session(0));
+    }
 }

@@ -9,8 +9,8 @@ use std::{
 use tests::process::cargo;
 
 use crate::{
-    api::{CRATES, CURRENT, MADSIM, document, json},
-    release::{RELEASES, Tree, run, rustc, workspace},
+    api::{CURRENT, document, json},
+    release::{Crate, MADSIM, RELEASES, Tree, names_with_flags, run, rustc, workspace},
 };
 
 const TOOL: &str = "cargo-semver-checks";
@@ -18,14 +18,12 @@ const TOOL: &str = "cargo-semver-checks";
 const TOOL_VERSION: &str = "0.51.0";
 const CHECK: &str = "API comparison";
 
-/// The crates, by the compiler flags that their users pass.
-const BUILDS: [(&str, [&str; 2]); 2] = [("", ["kv", "harness"]), (MADSIM, ["sim", "model"])];
-
 /// Returns the directory with a release's rustdoc JSON, which only a new toolchain changes.
 fn baseline(tree: &Tree) -> PathBuf {
     let toolchain = rustc("--version").replace(' ', "-").replace(['(', ')'], "");
     let directory = tree.directory().join(format!("api-{toolchain}"));
-    if CRATES.iter().all(|name| json(&directory, name).exists()) {
+    let crates = tree.crates();
+    if crates.iter().all(|it| json(&directory, it.name).exists()) {
         return directory;
     }
 
@@ -35,10 +33,11 @@ fn baseline(tree: &Tree) -> PathBuf {
     // An interrupted run may have left another tree's output.
     let _ = fs::remove_dir_all(&output);
 
-    for (flags, crates) in BUILDS {
+    for flags in ["", MADSIM] {
+        let names = names_with_flags(&crates, flags);
         let mut cargo = build.cargo("doc", flags);
-        cargo.args(crates.map(|name| format!("--package={name}")));
-        document(cargo, flags, &crates, &output, &directory);
+        cargo.args(names.iter().map(|name| format!("--package={name}")));
+        document(cargo, flags, &names, &output, &directory);
     }
     directory
 }
@@ -70,7 +69,7 @@ fn tool() -> Option<PathBuf> {
         let log = String::from_utf8_lossy(&install.stderr);
         let cause =
             log.lines().find(|line| line.starts_with("error")).unwrap_or("no error message");
-        println!("SKIPPED: {CHECK}: cannot install {TOOL} {TOOL_VERSION}: {cause}");
+        tests::skip(&format!("{CHECK}: cannot install {TOOL} {TOOL_VERSION}: {cause}"));
         return None;
     }
     Some(tool)
@@ -110,7 +109,7 @@ fn public_api_has_no_breaking_change_since_any_release() {
         let Some(tree) = release.tree(CHECK) else { continue };
         let Some(tool) = tool() else { break };
         let baseline = baseline(&tree);
-        for name in CRATES {
+        for Crate { name, .. } in tree.crates() {
             // Version numbers do not decide: a 0.x release may break anything, and the tool would then run no check.
             let output = Command::new(&tool)
                 .args([

@@ -14,11 +14,7 @@ use std::{
 
 use tests::process::cargo;
 
-use crate::release::{directory, fixture, run, workspace};
-
-/// The crates whose API is released.
-pub const CRATES: [&str; 4] = ["kv", "harness", "sim", "model"];
-pub const MADSIM: &str = "--cfg madsim";
+use crate::release::{CRATES, Crate, MADSIM, directory, fixture, names_with_flags, run, workspace};
 
 const RUSTDOC_FLAGS: &str = "-Z unstable-options --output-format=json --document-private-items \
     --document-hidden-items --cap-lints=allow";
@@ -26,7 +22,6 @@ const RUSTDOC_FLAGS: &str = "-Z unstable-options --output-format=json --document
 /// A run of `cargo doc` in the workspace. Its packages and flags are those of a lint step of `cargo verify`, so that it finds
 /// most dependencies already checked.
 struct Pass {
-    crates: [&'static str; 2],
     build_directory: &'static str,
     arguments: &'static str,
     flags: &'static str,
@@ -34,14 +29,12 @@ struct Pass {
 
 const PASSES: [Pass; 2] = [
     Pass {
-        crates: ["kv", "harness"],
         build_directory: "target",
         // Naming an example gives the dependencies their test features.
         arguments: "--workspace --example client",
         flags: "",
     },
     Pass {
-        crates: ["sim", "model"],
         build_directory: "target/sim",
         arguments: "-p sim -p pipes -p model --config target.'cfg(all())'.rustflags=['--cfg','madsim']",
         flags: MADSIM,
@@ -63,7 +56,8 @@ pub static CURRENT: LazyLock<PathBuf> = LazyLock::new(|| {
         cargo.arg("--target-dir").arg(target.path());
         cargo.env("CARGO_BUILD_BUILD_DIR", workspace().join(pass.build_directory));
 
-        document(cargo, pass.flags, &pass.crates, &target.path().join("doc"), &current);
+        let crates = names_with_flags(&CRATES, pass.flags);
+        document(cargo, pass.flags, &crates, &target.path().join("doc"), &current);
     }
     current
 });
@@ -100,10 +94,10 @@ fn lines(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-#[ignore = "documents four crates; run by `cargo verify --all`"]
+#[ignore = "documents the released crates; run by `cargo verify --all`"]
 fn public_api_matches_its_listing() {
     let mut stale = Vec::new();
-    for name in CRATES {
+    for Crate { name, .. } in CRATES {
         let json = serde_json::from_slice(&fs::read(json(&CURRENT, name)).unwrap()).unwrap();
         let actual = listing::of(&json);
         let path = fixture(&format!("api/{name}.txt"));

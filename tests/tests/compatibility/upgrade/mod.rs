@@ -19,7 +19,7 @@ use tests::{
 
 use self::counters::Counters;
 use crate::{
-    release::{Release, V0_1_0, V0_1_1, V0_1_2},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0},
     released_data::backup_lines,
 };
 
@@ -286,10 +286,9 @@ fn rolling_upgrade_from_97f7b88_and_rollback_lose_no_plain_or_conditional_write(
     roll_with_counters(&mut cluster, V0_1_1, &old, expected);
 }
 
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_c9aa626_and_rollback_keep_writes_zones_weights_and_limits() {
-    let Some(old) = V0_1_2.binary("rolling upgrade") else { return };
+/// Upgrades and rolls back a cluster to which the release has given zones, weights and raised limits.
+fn roll_with_zones(release: Release) {
+    let Some(old) = release.binary("rolling upgrade") else { return };
     let (mut cluster, expected) = start(&old);
     for command in [
         "rebalance --zone n1=a --zone n2=b --zone n3=c --weight n2=3",
@@ -301,7 +300,7 @@ fn rolling_upgrade_from_c9aa626_and_rollback_keep_writes_zones_weights_and_limit
     }
     assert_eq!(journal_format(&cluster.data(0)), 6);
 
-    roll_with_counters(&mut cluster, V0_1_2, &old, expected);
+    roll_with_counters(&mut cluster, release, &old, expected);
 
     // n2 runs the release again, and the others the current build.
     let large_write = format!("SET {} {}", "k".repeat(100), "v".repeat(8_192));
@@ -311,4 +310,16 @@ fn rolling_upgrade_from_c9aa626_and_rollback_keep_writes_zones_weights_and_limit
         session.wait_for("CONSISTENCY WRITE ALL", "OK");
         session.wait_for(&large_write, "OK");
     }
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_c9aa626_and_rollback_keep_writes_zones_weights_and_limits() {
+    roll_with_zones(V0_1_2);
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_7922b694_and_rollback_keep_writes_zones_weights_and_limits() {
+    roll_with_zones(V0_2_0);
 }
