@@ -38,6 +38,28 @@ const PARTS: [(&str, u64); 15] = [
 /// The maximum number of rounds of further seeds, while a coverage assertion is unmet.
 const MAX_EXTRA_ROUNDS: u64 = 8;
 
+/// A sample of the mix has one in this many of its seeds.
+const SAMPLE_DIVISOR: u64 = 10;
+
+/// How much of the mix runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Size {
+    /// The first seeds of each part, which are too few for the coverage assertions.
+    Sample,
+    /// This many times the seeds of each part.
+    Times(u64),
+}
+
+impl Size {
+    /// Returns the number of seeds of a part that normally has `seeds`.
+    fn scale(self, seeds: u64) -> u64 {
+        match self {
+            Self::Sample => seeds.div_ceil(SAMPLE_DIVISOR),
+            Self::Times(factor) => seeds * factor,
+        }
+    }
+}
+
 /// The state of some coverage assertions.
 pub struct Coverage {
     pub required: usize,
@@ -63,17 +85,17 @@ pub struct Part {
     pub swept: SweepResult,
 }
 
-/// Runs the parts one after the other, each with `scale` times its seeds. `base` has the other parameters.
+/// Runs the parts one after the other. `base` has the other parameters.
 pub fn run(
     base: &Sweep,
-    scale: u64,
+    size: Size,
     run_seeds: impl Fn(&Settings, &Sweep) -> Result<SweepResult>,
 ) -> Result<Vec<Part>> {
     let mut parts = Vec::new();
     for (flags, seeds) in PARTS {
         let settings =
             Settings::try_parse_from(["sim"].into_iter().chain(flags.split_whitespace()))?;
-        let sweep = Sweep { seeds: seeds * scale, ..base.clone() };
+        let sweep = Sweep { seeds: size.scale(seeds), ..base.clone() };
         let swept = run_seeds(&settings, &sweep)?;
         let must_stop = base.stop_at_first && !swept.failed.is_empty();
         parts.push(Part { settings, sweep, swept });
@@ -82,8 +104,8 @@ pub fn run(
         }
     }
 
-    // A search for the first failure is not judged on coverage.
-    if !base.stop_at_first {
+    // Neither a sample nor a search for the first failure is judged on coverage.
+    if size != Size::Sample && !base.stop_at_first {
         complete_coverage(&mut parts, run_seeds)?;
     }
     Ok(parts)
@@ -127,10 +149,10 @@ fn extra_seeds(seeds: u64) -> u64 {
 }
 
 /// Returns the maximum number of seeds of a part.
-pub fn max_seeds(scale: u64) -> u64 {
+pub fn max_seeds(size: Size) -> u64 {
     PARTS
         .iter()
-        .map(|(_, seeds)| seeds * scale + MAX_EXTRA_ROUNDS * extra_seeds(*seeds))
+        .map(|(_, seeds)| size.scale(*seeds) + MAX_EXTRA_ROUNDS * extra_seeds(*seeds))
         .max()
         .unwrap_or(0)
 }

@@ -44,6 +44,8 @@ pub struct Format {
 pub enum Scope {
     /// All seeds, from one process or from merged shards.
     Whole,
+    /// A sample of the mix. It leaves coverage to the entire mix.
+    Sample,
     /// One shard. It leaves coverage and shrinking to the merge.
     Shard(Shard),
 }
@@ -108,6 +110,12 @@ impl Report<'_> {
         if !failed.is_empty() {
             return (false, format!("{} of {seeds} seeds failed", failed.len()));
         }
+        if self.scope == Scope::Sample {
+            return (
+                true,
+                "no seed of the sample failed; only the entire mix checks coverage".into(),
+            );
+        }
         if let Scope::Shard(shard) = self.scope {
             return (
                 true,
@@ -133,9 +141,9 @@ impl Report<'_> {
             .flat_map(|part| part.swept.failed.iter().map(move |failed| (part, failed)))
     }
 
-    /// Prints the replay commands. For an entire sweep, first records the failing seeds and shrinks the first.
+    /// Prints the replay commands. Except for a shard, first records the failing seeds and shrinks the first.
     fn print_failures(&self) -> Result<()> {
-        let shrunk = self.failures().next().filter(|_| self.scope == Scope::Whole);
+        let shrunk = self.failures().next().filter(|_| !matches!(self.scope, Scope::Shard(_)));
         if let Some((Part { settings, sweep, .. }, first)) = shrunk {
             let list = failed_seeds::file("failed-seeds.tsv")?;
             for Part { settings, swept, .. } in self.parts {

@@ -24,7 +24,7 @@ use sim::{
 
 use crate::{
     args::{Settings, jobs_or_cores},
-    mix::{self, Part},
+    mix::{self, Part, Size},
     report::{Format, Report, Scope},
 };
 
@@ -32,6 +32,21 @@ use crate::{
 const DEFAULT_SEEDS: u64 = 400;
 /// The refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
+/// The options that do not apply to the mix.
+const SINGLE_KIND_OPTIONS: [&str; 12] = [
+    "seeds",
+    "logs",
+    "shard",
+    "world",
+    "nodes",
+    "replication",
+    "ops",
+    "level",
+    "focused",
+    "aimed",
+    "zones",
+    "edge_cases",
+];
 
 #[derive(Args)]
 pub struct SweepArgs {
@@ -40,8 +55,11 @@ pub struct SweepArgs {
     seeds: Option<u64>,
     /// Run the mix with this many times its seeds. Combines with --from and --fresh.
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u64).range(1..=100_000))]
-    #[arg(conflicts_with_all = ["seeds", "logs", "shard", "world", "nodes", "replication", "ops", "level", "focused", "aimed", "zones", "edge_cases"])]
+    #[arg(conflicts_with_all = SINGLE_KIND_OPTIONS)]
     mix: Option<u64>,
+    /// Run a tenth of the mix, without its coverage assertions. Combines with --from and --fresh.
+    #[arg(long, conflicts_with_all = SINGLE_KIND_OPTIONS, conflicts_with_all = ["mix", "dense"])]
+    sample: bool,
     /// The first seed [default: 0].
     #[arg(long)]
     from: Option<u64>,
@@ -70,12 +88,16 @@ pub struct SweepArgs {
 }
 
 impl SweepArgs {
-    /// Returns the scale of the mix, unless an option selects a single kind of scenario.
-    fn mix_scale(&self) -> Option<u64> {
+    /// Returns the size of the mix, unless an option selects a single kind of scenario.
+    fn mix_size(&self) -> Option<Size> {
+        if self.sample {
+            return Some(Size::Sample);
+        }
+
         let selects_seeds = self.seeds.is_some() || self.from.is_some() || self.fresh;
         let is_single =
             selects_seeds || self.settings.selects() || self.logs.is_some() || self.shard.is_some();
-        self.mix.or((!is_single).then_some(1))
+        self.mix.or((!is_single).then_some(1)).map(Size::Times)
     }
 
     /// Returns the entire sweep, of which a shard runs a part. With `--fresh`, each day has its own million seeds.
@@ -84,7 +106,7 @@ impl SweepArgs {
             (true, Ok(now)) => now.as_secs() / 86_400 * 1_000_000,
             _ => self.from.unwrap_or(0),
         };
-        let seeds = self.mix_scale().map_or(self.seeds.unwrap_or(DEFAULT_SEEDS), mix::max_seeds);
+        let seeds = self.mix_size().map_or(self.seeds.unwrap_or(DEFAULT_SEEDS), mix::max_seeds);
         ensure!(
             !self.fresh || self.shard.is_none(),
             "shards that start on different days would disagree on --fresh; give every shard --from {from} instead"
@@ -117,9 +139,10 @@ pub fn run(args: &SweepArgs) -> Result<bool> {
     let whole = args.whole()?;
     let settings = &args.settings;
     settings.check()?;
-    if let Some(scale) = args.mix_scale() {
-        let parts = mix::run(&whole, scale, |settings, sweep| run_seeds(args, settings, sweep))?;
-        return Report { parts: &parts, scope: Scope::Whole }.print(&args.format);
+    if let Some(size) = args.mix_size() {
+        let parts = mix::run(&whole, size, |settings, sweep| run_seeds(args, settings, sweep))?;
+        let scope = if size == Size::Sample { Scope::Sample } else { Scope::Whole };
+        return Report { parts: &parts, scope }.print(&args.format);
     }
     let (swept, scope) = match args.shard.zip(args.out.as_deref()) {
         None => (run_seeds(args, settings, &whole)?, Scope::Whole),
@@ -162,7 +185,7 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
     if !args.format.json {
         let Sweep { from, jobs, .. } = config;
         let last = from + last_offset;
-        let kind = if args.mix_scale().is_some() { &*flags } else { "" };
+        let kind = if args.mix_size().is_some() { &*flags } else { "" };
         text::print_stderr(&format!("simulating seeds {from} to {last}{kind}, {jobs} at a time"));
     }
     let style = "{elapsed_precise} {wide_bar} {pos}/{len} seeds, {per_sec}, {eta} left";
@@ -174,7 +197,7 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
     let reported = Mutex::new(BTreeSet::new());
     let run_seed = |seed: u64, keep_text| {
         // A failure is reported as text, so rendering it must be tested before there is one.
-        let keep_text = keep_text || args.mix_scale().is_some() && seed.is_multiple_of(16);
+        let keep_text = keep_text || args.mix_size().is_some() && seed.is_multiple_of(16);
         let verdict = settings.world().run_plan(&settings.scenario(seed), keep_text);
         if let Some(violation) = &verdict.violation
             && reported.lock().expect("lock is not poisoned").insert(seed)
