@@ -48,12 +48,12 @@ fn run_random_inputs(target: fn(&[u8]), runs: u32) {
 
 #[test]
 fn corrupt_journals_are_recovered_or_rejected() {
-    run_random_inputs(tests::fuzz::journal, 6_000);
+    run_random_inputs(tests::fuzz::journal, 600);
 }
 
 #[test]
 fn random_changes_yield_valid_ring_transitions() {
-    run_random_inputs(tests::fuzz::ring, 2_000);
+    run_random_inputs(tests::fuzz::ring, 200);
 }
 
 #[test]
@@ -73,6 +73,14 @@ fn mutated_acl_files_are_rejected_or_list_as_themselves() {
 
 #[test]
 fn pipeline_replies_match_sequential_execution() {
+    run_random_inputs(tests::fuzz::session, 400);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn random_input_campaign_passes() {
+    run_random_inputs(tests::fuzz::journal, 6_000);
+    run_random_inputs(tests::fuzz::ring, 2_000);
     run_random_inputs(tests::fuzz::session, 2_000);
 }
 
@@ -229,7 +237,18 @@ fn wire_seed_corpus_matches_the_current_protocol() {
 }
 
 #[test]
-fn wire_decoder_survives_any_truncation_or_byte_mutation() {
+fn wire_decoder_survives_any_truncation_or_bit_flip() {
+    check_wire_mutations(&[0, 1, 2, 4, 8, 16, 32, 64, 128, u8::MAX]);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn wire_decoder_campaign_survives_any_byte_mutation() {
+    check_wire_mutations(&Vec::from_iter(0..=u8::MAX));
+}
+
+/// Decodes each prefix of valid encodings, and each encoding with the bits of a mask flipped in one byte.
+fn check_wire_mutations(masks: &[u8]) {
     let address = "node1:17001".to_string();
     let cluster = ring().cluster();
     let from = NodeId(1);
@@ -258,8 +277,8 @@ fn wire_decoder_survives_any_truncation_or_byte_mutation() {
         for offset in 0..bytes.len() {
             tests::fuzz::wire(&bytes[..offset]);
             let mut changed = bytes.clone();
-            for byte in 0..=u8::MAX {
-                changed[offset] = byte;
+            for mask in masks {
+                changed[offset] = bytes[offset] ^ mask;
                 tests::fuzz::wire(&changed);
             }
         }

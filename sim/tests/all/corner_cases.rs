@@ -104,7 +104,17 @@ fn crash_at_every_point_of_put_delete_and_join() {
 
 #[test]
 fn joins_grow_cluster_beyond_twenty_peers() {
-    for seed in 0..5 {
+    check_twenty_joins(1);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn join_campaign_passes() {
+    check_twenty_joins(5);
+}
+
+fn check_twenty_joins(seeds: u64) {
+    for seed in 0..seeds {
         let mut scenario = fault_free(seed, 3, 200);
         // The ring needs enough slots for every member's tokens.
         scenario.cluster.slots = 1_024;
@@ -118,22 +128,42 @@ fn joins_grow_cluster_beyond_twenty_peers() {
 
 #[test]
 fn two_owners_are_replaced_concurrently_under_message_loss() {
+    check_replacements(10);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn replacement_campaign_passes() {
+    check_replacements(50);
+}
+
+fn check_replacements(seeds: u64) {
     use ChangeKind::{Join, Leave};
     let mut released = 0;
-    for seed in 0..50 {
+    for seed in 0..seeds {
         let mut scenario = fault_free(seed, 5, 200);
         scenario.network.usual.loss = 300;
         let to_request = |kind| ChangeAsked { at_ms: scenario.heal_at_ms / 4, kind };
         scenario.changes = [Join, Join, Leave(1), Leave(2)].map(to_request).into();
         released += assert_passes(&scenario).tally.count(Topic::Event, "a member was released");
     }
-    assert!(released > 50, "only {released} of 100 members left");
+    assert!(released > seeds, "only {released} of {} members left", 2 * seeds);
 }
 
 #[test]
 fn repeated_restarts_during_one_way_partition() {
+    check_restarts(10);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn restart_campaign_passes() {
+    check_restarts(50);
+}
+
+fn check_restarts(seeds: u64) {
     let mut restarts = 0;
-    for seed in 0..50 {
+    for seed in 0..seeds {
         let mut scenario = fault_free(seed, 3, 200);
         let for_ms = scenario.heal_at_ms / 2;
         let crash = |index: u64| Fault {
@@ -146,7 +176,11 @@ fn repeated_restarts_during_one_way_partition() {
         scenario.faults.push(Fault { at_ms: 100, for_ms, kind: one_way });
         restarts += assert_passes(&scenario).tally.count(Topic::Event, Sometimes::Restarted.into());
     }
-    assert!(restarts > 1_000, "only {restarts} of 2000 restarts recovered journal entries");
+    assert!(
+        restarts > 20 * seeds,
+        "only {restarts} of {} restarts recovered journal entries",
+        40 * seeds
+    );
 }
 
 /// Returns whether a dense scenario is one of those for P20, whose only fault makes one member slow.
@@ -167,11 +201,22 @@ fn idle_coordinator_remembers_a_slow_member() {
 
 #[test]
 fn slow_member_does_not_slow_the_others_under_any_gray_failure() {
+    check_gray_failures(6);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn slow_member_campaign_passes() {
+    check_gray_failures(1);
+}
+
+/// Runs one in `stride` of eight scenarios, each with twice the delay of the one before.
+fn check_gray_failures(stride: usize) {
     let scenarios = (0..1_000).map(generate::dense::scenario).filter(has_slow_member);
     let scenarios: Vec<_> = scenarios.take(8).collect();
     assert_eq!(scenarios.len(), 8);
 
-    for (index, mut scenario) in scenarios.into_iter().enumerate() {
+    for (index, mut scenario) in scenarios.into_iter().enumerate().step_by(stride) {
         let fault = scenario.faults.remove(0);
         let node = fault.kind.nodes()[0];
         let others = Vec::from_iter((1..=scenario.cluster.nodes).filter(|it| *it != node));

@@ -14,7 +14,6 @@ use sim::{
     runner::nodes::run,
 };
 
-const SEEDS: u64 = 50;
 /// The seeds of each sweep that two processes compare.
 const COMPARED_SEEDS: u64 = 4;
 
@@ -31,14 +30,24 @@ pub fn same(one: &str, other: &str, context: &str) {
 
 #[test]
 fn logs_are_identical_across_threads_and_processes() {
+    compare_threads_and_processes(6);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn determinism_campaign_of_nodes_passes() {
+    compare_threads_and_processes(50);
+}
+
+fn compare_threads_and_processes(seeds: u64) {
     let dir = tempfile::tempdir().unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_sim"))
-        .args(["--seeds", &SEEDS.to_string(), "--jobs", "3", "--logs"])
+        .args(["--seeds", &seeds.to_string(), "--jobs", "3", "--logs"])
         .arg(dir.path())
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    for seed in 0..SEEDS {
+    for seed in 0..seeds {
         let first = log(seed);
         assert!(first.lines().count() > 20, "the log of seed {seed} is nearly empty");
         same(&first, &log(seed), &format!("seed {seed}, rerun on the same thread"));

@@ -20,16 +20,30 @@ use sim::{
 };
 use strum::{VariantArray as _, VariantNames as _};
 
-proptest! {
-    #![proptest_config(Config { cases: 300, failure_persistence: None, rng_seed: RngSeed::Fixed(15), ..Config::default() })]
+#[test]
+fn plans_from_arbitrary_bytes_are_valid_and_pass() {
+    check_arbitrary_plans(20);
+}
 
-    #[test]
-    fn plans_from_arbitrary_bytes_are_valid_and_pass(input in vec(any::<u8>(), 0..300)) {
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn arbitrary_plan_campaign_passes() {
+    check_arbitrary_plans(300);
+}
+
+fn check_arbitrary_plans(cases: u32) {
+    let config = Config {
+        cases,
+        failure_persistence: None,
+        rng_seed: RngSeed::Fixed(15),
+        ..Config::default()
+    };
+    proptest!(config, |(input in vec(any::<u8>(), 0..300))| {
         let plan = fuzz::plan(&input);
         prop_assert!(plan.check().is_ok());
         prop_assert_eq!(unfair(&plan), None);
         prop_assert_eq!(plan.cluster.world.run_plan(&plan, false).violation, None);
-    }
+    });
 }
 
 fn random_input(seed: u64, length: usize) -> Vec<u8> {
@@ -39,10 +53,21 @@ fn random_input(seed: u64, length: usize) -> Vec<u8> {
 
 #[test]
 fn released_decoder_accepts_most_inputs_and_its_scenarios_pass() {
+    check_released_decoder(10);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn released_decoder_campaign_passes() {
+    check_released_decoder(1);
+}
+
+/// Decodes 300 inputs, and runs one in `stride` of their scenarios.
+fn check_released_decoder(stride: usize) {
     let inputs = (0..300).map(|seed| random_input(seed, 2 * seed as usize));
     let decoded: Vec<_> = inputs.filter_map(|input| from_bytes::scenario(&input)).collect();
     assert!(decoded.len() > 150, "{} of 300 inputs decoded to scenarios", decoded.len());
-    for scenario in decoded {
+    for scenario in decoded.into_iter().step_by(stride) {
         assert_eq!(run_caught(&scenario, false).violation, None, "{}", scenario.text());
     }
 }

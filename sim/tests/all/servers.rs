@@ -21,8 +21,6 @@ use sim::{
 
 use crate::determinism::same;
 
-const SEEDS: u64 = 20;
-
 fn log(seed: u64) -> String {
     let scenario = World::Full.fit_tuned(generate::scenario(seed, &Fixed::default()));
     World::Full.run_tuned(&scenario, true).text.unwrap()
@@ -53,11 +51,21 @@ fn oracle_forbids_conditional_timeouts_as_far_as_the_request_timeout_allows() {
 
 #[test]
 fn full_server_logs_are_identical_across_processes() {
+    compare_reruns(2);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn determinism_campaign_of_full_servers_passes() {
+    compare_reruns(20);
+}
+
+fn compare_reruns(seeds: u64) {
     let dir = tempfile::tempdir().unwrap();
     let logs = dir.path().display().to_string();
     let sweep = ["--world", "full", "--jobs", "3", "--logs", &logs, "--seeds"];
-    sim(&[&sweep[..], &[&SEEDS.to_string()]].concat());
-    for seed in 0..SEEDS {
+    sim(&[&sweep[..], &[&seeds.to_string()]].concat());
+    for seed in 0..seeds {
         let first = log(seed);
         assert!(first.lines().count() > 20, "the log of seed {seed} is nearly empty");
         same(&first, &log(seed), &format!("seed {seed}, rerun on the same thread"));

@@ -39,9 +39,19 @@ fn reduce_randomly(scenario: &mut TunedScenario, random: &mut Random) {
 
 #[test]
 fn scenario_subset_within_fault_budget_passes() {
+    check_subsets(30);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn scenario_subset_campaign_passes() {
+    check_subsets(150);
+}
+
+fn check_subsets(seeds: u64) {
     let mut checked = 0;
     let mut random = Random::new(0, "parts");
-    for seed in 0..150 {
+    for seed in 0..seeds {
         let mut scenario = generate::scenario(seed, &generate::Fixed::default());
         assert!(is_fair(&scenario), "seed {seed} exceeds the fault budget before reduction");
         reduce_randomly(&mut scenario, &mut random);
@@ -52,7 +62,7 @@ fn scenario_subset_within_fault_budget_passes() {
             assert_eq!(violation, None, "{}", scenario.text());
         }
     }
-    assert!(checked > 75, "{checked} of 150 scenarios are within the fault budget");
+    assert!(checked > seeds / 2, "{checked} of {seeds} scenarios are within the fault budget");
 }
 
 /// The shrinker enlarges the ring, which must not turn a real violation of P1 into a transfer that merely needs more time.

@@ -214,20 +214,35 @@ mod tests {
 
     #[test]
     fn joins_keep_balance_and_move_about_a_fair_share() {
+        check_joins(3, 1, 100);
         for replication in [1, 3, 5] {
             for from in [1, 3] {
-                let steps = grow(replication, from, 100, RING_SIZE).unwrap();
-                assert_eq!(steps.len(), 101 - from);
-                for step in steps {
-                    let context = format!("R={replication} from {from} at {}", step.nodes);
-                    assert!(step.max_over_mean() <= 1.05, "{context}: {}", step.max_over_mean());
-                    let moved = step.moved_over_fair().unwrap_or(0.0);
-                    assert!(moved <= 1.10, "{context}: moved {moved}");
-                    let mean = f64::from(RING_SIZE) * replication.min(step.nodes) as f64
-                        / step.nodes as f64;
-                    assert!((step.mean() - mean).abs() < 1e-6, "{context}");
-                }
+                check_joins(replication, from, 25);
             }
+        }
+    }
+
+    #[test]
+    #[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+    fn join_campaign_grows_to_a_hundred_members_at_each_replication_factor() {
+        for replication in [1, 3, 5] {
+            for from in [1, 3] {
+                check_joins(replication, from, 100);
+            }
+        }
+    }
+
+    fn check_joins(replication: usize, from: usize, to: usize) {
+        let steps = grow(replication, from, to, RING_SIZE).unwrap();
+        assert_eq!(steps.len(), to + 1 - from);
+        for step in steps {
+            let context = format!("R={replication} from {from} at {}", step.nodes);
+            assert!(step.max_over_mean() <= 1.05, "{context}: {}", step.max_over_mean());
+            let moved = step.moved_over_fair().unwrap_or(0.0);
+            assert!(moved <= 1.10, "{context}: moved {moved}");
+            let mean =
+                f64::from(RING_SIZE) * replication.min(step.nodes) as f64 / step.nodes as f64;
+            assert!((step.mean() - mean).abs() < 1e-6, "{context}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness::{Input, Io, Node};
+use harness::{Input, Io, Node, Sim};
 
 use super::{assert_fails, assert_story, model, sim};
 
@@ -59,7 +59,17 @@ fn endless_step_is_reported_by_both_engines() {
 
 #[test]
 fn endless_output_is_reported() {
-    sim::<Echo>(|sim| sim).unwrap();
+    check_endless_output(|sim| sim.shrink_for(Duration::ZERO));
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn endless_output_campaign_also_shrinks_each_failure() {
+    check_endless_output(|sim| sim);
+}
+
+fn check_endless_output(configure: fn(Sim<Echo>) -> Sim<Echo>) {
+    sim(configure).unwrap();
 
     for (flag, limit) in [
         ("endless sends", "in one step"),
@@ -67,7 +77,7 @@ fn endless_output_is_reported() {
         ("growing message", "MiB"),
         ("doubling traffic", "pending"),
     ] {
-        let failure = assert_story(sim::<Echo>(|sim| sim.flag(flag)), "runaway", limit);
+        let failure = assert_story(sim(|sim| configure(sim).flag(flag)), "runaway", limit);
         assert!(failure.seed.is_some());
         assert!(failure.violation.what.contains(LAST_INPUT));
     }

@@ -35,7 +35,8 @@ fn correct_node_passes_with_a_node_down() {
 }
 
 #[test]
-fn correct_node_passes_the_defaults() {
+#[ignore = "repeats the test above with more seeds; run by `cargo verify --long`"]
+fn correct_node_passes_the_default_campaign() {
     Sim::<Raft>::new().directory(tempdir().unwrap().path()).check();
 }
 

@@ -165,9 +165,19 @@ fn rebalance_brings_every_share_within_a_tenth_of_its_entitlement() {
 
 #[test]
 fn join_moves_data_only_to_the_joiner_and_shares_stay_within_a_tenth_or_return_there() {
+    check_joins_up_to(30);
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
+fn join_campaign_grows_each_pattern_to_a_hundred_members() {
+    check_joins_up_to(100);
+}
+
+fn check_joins_up_to(max_members: usize) {
     for (name, pattern) in PATTERNS {
         let mut ring = rebalanced(&plain(3, 3, RING_SIZE), &Vec::from_iter((0..3).map(pattern)));
-        for members in 3..100 {
+        for members in 3..max_members {
             let joint = joining(&ring, pattern(members));
             assert_eq!(gainers_and_losers(&joint)[0], [NodeId(members as u32 + 1)].into());
             ring = then(&joint, &[], true);
