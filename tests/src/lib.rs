@@ -13,7 +13,6 @@ mod aliases;
 mod cargo;
 pub mod cluster;
 pub mod damage;
-pub mod documents;
 pub mod fuzz;
 pub mod history;
 pub mod http;
@@ -27,6 +26,8 @@ pub mod rings;
 pub mod rolling;
 pub mod session;
 pub mod simulation;
+
+pub use source_checks::documents;
 
 /// Reports that a test is skipped. Unlike the output of `println!`, this is not captured, so `cargo verify` shows it.
 pub fn skip(reason: &str) {

@@ -780,6 +780,7 @@ const NOT_RUN: &[&str] = &[
     "cargo test -p harness",
     "cargo test -p raft-example",
     "cargo verify --all",
+    "cargo verify --all --list",
     "cargo verify --long",
     "cargo verify --only model",
     "cargo verify --only processes",
@@ -824,7 +825,7 @@ const NEED_REDIS: [&str; 9] = [
 ];
 
 #[test]
-fn entries_match_the_documented_commands() {
+fn manual_commands_match_the_entries() {
     let known: BTreeSet<&str> =
         all().map(|entry| entry.documented).chain(NOT_RUN.iter().copied()).collect();
     let shown = commands();

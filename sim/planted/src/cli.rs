@@ -271,16 +271,9 @@ fn select<'a>(bugs: &'a [Bug], only: &[String]) -> Result<Vec<&'a Bug>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::combine::Combined;
 
     fn all() -> Vec<Bug> {
         patch::read(&root().unwrap().join(PATCHES)).unwrap()
-    }
-
-    #[test]
-    fn every_patch_applies_to_the_shared_tree() {
-        let combined = Combined::of(&root().unwrap(), &all()).unwrap();
-        assert!(combined.numbers.contains_key("canary"));
     }
 
     /// Only a blind set may rely on the defaults.

@@ -13,7 +13,8 @@ use syn::{
 };
 
 use crate::{
-    patch::{self, Bug, Kind},
+    diff,
+    patch::{Bug, Kind},
     tree::VARIABLE,
 };
 
@@ -58,7 +59,7 @@ impl Combined {
         for (number, bug) in (1..).zip(bugs) {
             let Kind::Patch(patch, _) = &bug.kind else { continue };
             let context = || format!("the patch of {}", bug.id);
-            for (name, after) in patch::patched(root, patch).with_context(context)? {
+            for (name, after) in diff::patched(root, patch).with_context(context)? {
                 let before = fs::read_to_string(root.join(&name)).with_context(|| name.clone())?;
                 let of_file = changed_bodies(&before, &after).with_context(context)?;
                 let of_file = of_file.with_context(|| {

@@ -6,6 +6,7 @@
 mod cargo;
 mod cli;
 mod combine;
+mod diff;
 mod engine;
 mod hunts;
 mod libtest;

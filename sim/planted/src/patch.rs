@@ -1,4 +1,4 @@
-//! Bug files: parsing their headers and applying their patches.
+//! Bug files: their headers and their patches.
 //!
 //! A `.patch` file starts with header lines of the form `# name: …`:
 //!
@@ -14,15 +14,11 @@
 //!
 //! An `.absent` file has `title`, `source`, and `why` the design rules the bug out.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Component, Path},
-};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use super::{engine::Engine, tree};
+use super::engine::Engine;
 
 const HEADERS: [&str; 7] = ["title", "source", "engine", "may fail", "models", "no replay", "why"];
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -144,48 +140,10 @@ fn engines(listed: &str) -> Result<Vec<Engine>> {
     listed.split(',').map(parsed).collect()
 }
 
-/// Applies a patch in memory, and returns the path and new contents of each file that it changes.
-pub fn patched(root: &Path, patch: &str) -> Result<Vec<(String, String)>> {
-    let mut files = Vec::new();
-    for part in split_by_file(patch) {
-        let diff = diffy::Patch::from_str(&part).context("cannot parse the patch")?;
-        let name = diff.modified().context("the patch names no file")?;
-        let name = name.strip_prefix("b/").unwrap_or(name).to_string();
-        let path = Path::new(&name);
-        ensure!(
-            path.components().all(|part| matches!(part, Component::Normal(_)))
-                && tree::COPIED.iter().any(|copied| path.starts_with(copied)),
-            "{name} is not a source file of the workspace"
-        );
-        let before = fs::read_to_string(root.join(&name)).with_context(|| name.clone())?;
-        let after = diffy::apply(&before, &diff).with_context(|| {
-            format!("{name} has changed; update the patch, since all bugs share one build")
-        })?;
-        files.push((name, after));
-    }
-    ensure!(!files.is_empty(), "the patch is empty");
-    Ok(files)
-}
-
-fn split_by_file(patch: &str) -> Vec<String> {
-    let mut parts: Vec<String> = Vec::new();
-    // `git diff` puts these lines between two files.
-    let is_preamble = |line: &&str| line.starts_with("diff ") || line.starts_with("index ");
-    for line in patch.trim_end_matches(['\r', '\n']).lines().filter(|line| !is_preamble(line)) {
-        if line.starts_with("--- ") {
-            parts.push(String::new());
-        }
-        if let Some(part) = parts.last_mut() {
-            part.push_str(line);
-            part.push('\n');
-        }
-    }
-    parts
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::diff::patched;
 
     const DIFF: &str = "--- a/kv/a.rs\n+++ b/kv/a.rs\n@@ -1 +1 @@\n-one\n+two\n";
 

@@ -9,6 +9,8 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
+pub use crate::diff::COPIED;
+
 /// The environment variable with the number of the enabled bug.
 pub const VARIABLE: &str = "PLANTED";
 
@@ -16,10 +18,6 @@ pub const VARIABLE: &str = "PLANTED";
 /// run for minutes, so they keep the normal profile.
 const FAST_BUILD: [&str; 3] =
     ["profile.release.opt-level=1", "profile.release.debug=0", "profile.release.lto='off'"];
-
-/// The parts of the workspace that are copied.
-pub const COPIED: [&str; 8] =
-    ["Cargo.toml", "Cargo.lock", "rustfmt.toml", ".cargo", "kv", "sim", "model", "tests"];
 
 /// The directory of the patches, which are not part of the build.
 pub const PATCHES: &str = "sim/bugs";

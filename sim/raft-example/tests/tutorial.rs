@@ -69,19 +69,21 @@ fn counter_is_linearizable_in_every_order() {
 
 #[allow(clippy::print_stdout, reason = "the test runner captures the output")]
 mod page {
+    use source_checks::documents;
+
     use super::*;
 
-    const README: &str = include_str!("../../../README.md");
-    const PAGE: &str = include_str!("../../../docs/testing/tutorial.md");
-
     #[test]
-    fn simulation_finds_the_bug_and_the_fix_passes_its_regression() {
+    fn manual_shows_the_failure_and_the_pass_after_its_fix() {
+        let readme = documents::read("README.md");
+        let page = documents::read("docs/testing/tutorial.md");
+
         let directory = tempfile::tempdir().unwrap();
         let sim = Sim::<Server>::new().nodes(2..=3).directory(directory.path());
         let failure = sim.run().unwrap_err();
         println!("{failure}");
         assert_eq!(failure.violation.property, "linearizability");
-        let excerpt = README.split("```text\n").nth(1).unwrap().split("```").next().unwrap();
+        let excerpt = readme.split("```text\n").nth(1).unwrap().split("```").next().unwrap();
         let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         for line in excerpt.lines() {
             assert!(
@@ -94,7 +96,7 @@ mod page {
         println!("{summary}");
         assert_eq!(summary.regressions, 1);
         for line in summary.to_string().lines().skip(1) {
-            assert!(words(PAGE).contains(&words(line)), "not on the page: {line}");
+            assert!(words(&page).contains(&words(line)), "not on the page: {line}");
         }
         let failure = fixed.nodes(3..=3).tolerates(1).run().unwrap_err();
         assert!(failure.violation.what.contains("all but n1"), "{failure}");
@@ -120,11 +122,14 @@ mod page {
     }
 
     #[test]
-    fn code_blocks_of_the_page_match_the_tested_code() {
+    fn manual_shows_the_tested_code() {
+        let readme = documents::read("README.md");
+        let page = documents::read("docs/testing/tutorial.md");
+
         let sources =
             [include_str!("tutorial.rs"), include_str!("raft.rs"), include_str!("../src/lib.rs")];
         let blocks: Vec<&str> =
-            [PAGE, README].iter().flat_map(|page| page.split("```rust\n").skip(1)).collect();
+            [&page, &readme].into_iter().flat_map(|page| page.split("```rust\n").skip(1)).collect();
         assert!(!blocks.is_empty());
         // The page shows the tests before the fix.
         let sources = sources.map(|source| {

@@ -108,8 +108,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_match_the_table_of_guarantees() {
-        let page = include_str!("../../../docs/guarantees.md");
+    fn manual_has_a_row_for_each_guarantee() {
+        let page = source_checks::documents::read("docs/guarantees.md");
         let rows: Vec<&str> = page
             .lines()
             .filter(|line| line.starts_with("| P"))

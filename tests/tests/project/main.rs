@@ -1,7 +1,4 @@
-//! The repository itself: its layering, its manual and its size constants.
+//! The reference pages against the store.
 
 mod commands;
-mod layering;
 mod manual;
-mod probes;
-mod sizes;

@@ -44,7 +44,7 @@ fn python_scripts_pass_ruff() {
 
 #[test]
 #[ignore = "installs a linter; run by `cargo verify --all`"]
-fn javascript_passes_eslint() {
+fn node_scripts_pass_eslint() {
     let check = "node node_modules/eslint/bin/eslint.js --max-warnings=0 sources/*/*js";
     lint("eslint", "package.json", NPM_INSTALL, check);
 }

@@ -186,8 +186,8 @@ fn time_limit_interrupts_compilation() {
 }
 
 #[test]
-fn error_after_a_write_reports_the_write() {
-    let page = std::fs::read_to_string(documents::root().join("docs/reference/errors.md")).unwrap();
+fn manual_errors_report_an_earlier_write_of_the_script() {
+    let page = documents::read("docs/reference/errors.md");
     let codes: Vec<_> = page
         .lines()
         .filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` | No |")?.0))

@@ -4,44 +4,47 @@
 mod cargo;
 mod coverage;
 mod fuzz;
+mod inputs;
 mod output;
+mod packages;
 mod run;
+mod stamps;
+mod step;
 mod steps;
+mod summary;
 mod workspace;
 
 use std::{
     collections::BTreeSet,
-    path::Path,
+    env,
     process::ExitCode,
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail};
 use clap::Parser;
-use serde_json::json;
 
 use self::{
-    output::{STATUS, log, print},
-    run::Outcome,
-    steps::{Step, Tier},
+    inputs::Graph,
+    output::{NAME_WIDTH, STATUS, log, print, wrapped_list},
+    stamps::Stamps,
+    step::{Step, Tier},
+    summary::Summary,
     workspace::{OVERRIDES, ROOT},
 };
 
-/// The reasons for skipped checks that the summary shows for each step.
-const MAX_SKIPS_SHOWN: usize = 5;
-
 /// Runs the project's checks, and prints how to rerun those that fail.
 ///
-/// The default tier is for every submission: lints, unit and process tests, the fuzz corpora, the simulation, the small
-/// models and loom.
+/// The default tier has the checks of the source, the unit and doc tests, the tests of orrery-sim, the fuzz corpora, a few real
+/// nodes, and samples of the simulation, the models and loom. A step that has passed runs again only if its inputs change.
 #[derive(Parser)]
 #[command(name = "cargo verify", version)]
 #[command(
     override_usage = "cargo verify [--all | --long | --only <STEP> | --fuzz <TARGET>] [OPTIONS]"
 )]
 struct Cli {
-    /// Run what CI runs: also Python and Node.js clients, third-party tools, async services, the public API, the documented
-    /// commands of the engines, and the lints and docs of every build.
+    /// Run what CI runs: also the lints, every test program, the entire mix, the small models and loom, third-party clients
+    /// and tools, async services, the public API and the documented commands.
     #[arg(long)]
     all: bool,
     /// Run --all, and also the large searches, planted bugs, benchmarks, Rust clients, openraft and tonic, the Debian
@@ -49,9 +52,12 @@ struct Cli {
     /// history and installs tools, all under target/.
     #[arg(long)]
     long: bool,
-    /// Run only this step, of any tier.
+    /// Run only this step, of any tier, or this group of steps.
     #[arg(long, value_name = "STEP")]
     only: Option<String>,
+    /// Also run the steps that have passed with the same inputs. The variable CI has the same effect.
+    #[arg(long, conflicts_with_all = ["coverage", "fuzz"])]
+    force: bool,
     /// Print the steps with their commands, without running them.
     #[arg(long)]
     list: bool,
@@ -75,6 +81,22 @@ struct Cli {
     json: bool,
 }
 
+impl Cli {
+    fn tier(&self) -> Tier {
+        if self.long {
+            Tier::Long
+        } else if self.all {
+            Tier::All
+        } else {
+            Tier::Default
+        }
+    }
+
+    fn ignores_stamps(&self) -> bool {
+        self.force || env::var("CI").is_ok_and(|value| !["", "0", "false"].contains(&&*value))
+    }
+}
+
 fn main() -> ExitCode {
     match verify(&Cli::parse()) {
         Ok(true) => ExitCode::SUCCESS,
@@ -89,114 +111,98 @@ fn main() -> ExitCode {
 /// Returns whether every selected step passed.
 fn verify(cli: &Cli) -> Result<bool> {
     if let Some(target) = &cli.fuzz {
-        return fuzz::run(Path::new(ROOT), target, cli.seconds, cli.verbose);
+        return fuzz::run(&ROOT, target, cli.seconds, cli.verbose);
     }
     if cli.mix {
-        return coverage::of_mix(Path::new(ROOT));
+        return coverage::of_mix(&ROOT);
     }
     if cli.coverage {
-        return coverage::of_all(Path::new(ROOT)).map(|()| true);
+        return coverage::of_all(&ROOT).map(|()| true);
     }
-    let steps = select(cli)?;
+
+    let graph = Graph { packages: packages::read()? };
+    let all = steps::all(&graph);
+    let selected = match &cli.only {
+        Some(name) => named(&all, name)?,
+        None => of_tier(&all, cli.tier()),
+    };
     if cli.list {
-        for step in &steps {
-            let more = match step.commands.len() - 1 {
-                0 => String::new(),
-                count => format!("  # and {count} more, which --verbose shows"),
-            };
-            let first = step.shell(&step.commands[0]) + &more;
-            print(&format!(
-                "{:<12} {}",
-                step.name,
-                if cli.verbose { step.script() } else { first }
-            ));
+        for step in selected {
+            print(&format!("{:<NAME_WIDTH$} {}", step.name, step.script()));
         }
         return Ok(true);
     }
-    for name in OVERRIDES.iter().filter(|name| std::env::var_os(name).is_some()) {
-        log(&format!(
-            "{name} is set; the steps run without it, because it would override their flags"
-        ));
-    }
-    let started = Instant::now();
-    if cli.only.is_none() {
-        log(&format!(
-            "running {} steps; a first run spends most of its time compiling",
-            steps.len()
-        ));
-    }
-    STATUS.enable_steady_tick(Duration::from_millis(200));
-    let results = run::all(&steps, cli.verbose);
-    STATUS.finish_and_clear();
-    Ok(summary(&results, started.elapsed(), cli))
+
+    let stamps = Stamps::new(graph.known());
+    let stamps = stamps.inspect_err(|reason| log(&format!("no step is cached: {reason:#}"))).ok();
+    let trusted = stamps.as_ref().filter(|_| !cli.ignores_stamps());
+    let (cached, stale): (Vec<&Step>, Vec<&Step>) =
+        selected.iter().partition(|step| trusted.is_some_and(|it| is_cached(step, &all, it)));
+    Ok(run_and_report(cli, &cached, &stale, stamps.as_ref()))
 }
 
-fn select(cli: &Cli) -> Result<Vec<Step>> {
-    let mut steps = steps::all()?;
-    if let Some(only) = cli.only.as_deref() {
-        let names: Vec<&str> = steps.iter().map(|step| step.name).collect();
-        ensure!(names.contains(&only), "unknown step {only:?}; choose from {}", names.join(", "));
-        steps.retain(|step| step.name == only || step.part_of.contains(&only));
-    } else if !cli.long {
-        let tier = if cli.all { Tier::All } else { Tier::Default };
-        steps.retain(|step| step.tier <= tier);
+/// Returns the step of this name, and those that are part of it.
+fn named<'a>(all: &'a [Step], name: &str) -> Result<Vec<&'a Step>> {
+    let steps =
+        Vec::from_iter(all.iter().filter(|it| it.name == name || it.part_of.contains(&name)));
+    if steps.is_empty() {
+        let mut names = Vec::from_iter(all.iter().map(|step| step.name.as_str()));
+        let mut groups = BTreeSet::from_iter(all.iter().flat_map(|step| step.part_of).copied());
+        groups.retain(|group| !names.contains(group));
+        names.extend(groups);
+        bail!("unknown step {name:?}; choose from {}", names.join(", "));
     }
     Ok(steps)
 }
 
-/// Prints the summary, and returns whether every step passed.
-fn summary(results: &[(&Step, Outcome)], elapsed: Duration, cli: &Cli) -> bool {
-    let failed = results.iter().filter(|(_, outcome)| !outcome.passed()).count();
-    let skipped: usize = results.iter().map(|(_, outcome)| outcome.skipped.len()).sum();
-    let mut counts = format!("{} passed, {failed} failed", results.len() - failed);
-    if skipped > 0 {
-        counts += &format!(", {skipped} skipped");
-    }
-    let seconds = elapsed.as_secs_f64();
-    let cpu: f64 = results.iter().map(|(_, outcome)| outcome.cpu.as_secs_f64()).sum();
-    if cli.json {
-        let steps: Vec<_> =
-            results.iter().map(|(step, outcome)| step_json(step, outcome)).collect();
-        let all = json!({
-            "steps": steps, "failed": failed, "skipped": skipped, "seconds": seconds,
-            "cpu_seconds": cpu,
-        });
-        print(&format!("{all:#}"));
-        log(&counts);
-    } else {
-        for (step, outcome) in results.iter().filter(|_| cli.verbose) {
-            print(&format!("{}  {}", outcome.line(step.name), step.script()));
-        }
-        for (step, outcome) in results {
-            let reasons = BTreeSet::from_iter(&outcome.skipped);
-            let shown =
-                if cli.verbose { reasons.len() } else { reasons.len().min(MAX_SKIPS_SHOWN) };
-            for line in reasons.iter().take(shown) {
-                print(&format!("{}: {line}", step.name));
-            }
-            if let more @ 1.. = reasons.len() - shown {
-                print(&format!(
-                    "{}: SKIPPED for {more} more reasons, which --verbose shows",
-                    step.name
-                ));
-            }
-        }
-        for (step, outcome) in results {
-            for command in &outcome.failed {
-                print(&format!("{} failed; to rerun it: {command}", step.name));
-            }
-        }
-        print(&format!("{seconds:.1} s in total, {cpu:.1} s of CPU"));
-        print(&counts);
-    }
-    failed == 0
+/// Returns the steps of a tier, without the samples of its other steps.
+fn of_tier(all: &[Step], tier: Tier) -> Vec<&Step> {
+    let is_in_tier = |step: &Step| step.tier <= tier;
+    all.iter().filter(|step| is_in_tier(step) && !is_covered(step, all, is_in_tier)).collect()
 }
 
-/// Formats a step's outcome as JSON.
-fn step_json(step: &Step, outcome: &Outcome) -> serde_json::Value {
-    json!({
-        "step": step.name, "passed": outcome.passed(), "skipped": outcome.skipped,
-        "seconds": outcome.elapsed.as_secs_f64(), "cpu_seconds": outcome.cpu.as_secs_f64(),
-        "command": step.script(),
-    })
+fn is_cached(step: &Step, all: &[Step], stamps: &Stamps) -> bool {
+    stamps.has_passed(step) || is_covered(step, all, |other| stamps.has_passed(other))
+}
+
+/// Returns whether a step is a sample of others, all of which meet a condition.
+fn is_covered(step: &Step, all: &[Step], condition: impl Fn(&Step) -> bool) -> bool {
+    let is_met = |name: &&str| all.iter().any(|other| other.name == *name && condition(other));
+    !step.sample_of.is_empty() && step.sample_of.iter().all(is_met)
+}
+
+/// Runs the stale steps, prints the summary, and returns whether all passed.
+fn run_and_report(cli: &Cli, cached: &[&Step], stale: &[&Step], stamps: Option<&Stamps>) -> bool {
+    let build = Step::build_for(stale);
+    let stale = Vec::from_iter(stale.iter().copied().chain(&build));
+
+    for name in OVERRIDES.iter().filter(|name| env::var_os(name).is_some()) {
+        log(&format!(
+            "{name} is set; the steps run without it, because it would override their flags"
+        ));
+    }
+    if !cached.is_empty() {
+        log(&wrapped_list("cached (--force runs them):", cached.iter().map(|step| &*step.name)));
+    } else if cli.only.is_none() {
+        log(&format!(
+            "running {} steps; a first run spends most of its time compiling",
+            stale.len()
+        ));
+    }
+
+    let started = Instant::now();
+    STATUS.enable_steady_tick(Duration::from_millis(200));
+    let outcomes = run::all(&stale, stamps, cli.verbose);
+    STATUS.finish_and_clear();
+
+    let summary = Summary { cached, stale: &stale, outcomes, elapsed: started.elapsed() };
+    if cli.json {
+        summary.print_json();
+    } else {
+        summary.print_text(cli.verbose);
+        if cli.only.is_none() && cli.tier() == Tier::Default {
+            print("the lints and the remaining tests are in `cargo verify --all`, which CI runs");
+        }
+    }
+    summary.failed() == 0
 }

@@ -1,10 +1,14 @@
 //! Runs steps in their lanes.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io::{self, Read as _, Seek as _},
     process::{Child, Stdio},
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -13,15 +17,18 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use crate::{
     cargo::cargo,
-    output::{log, update_status},
-    steps::{Lane, Step},
+    output::{NAME_WIDTH, log, update_status},
+    stamps::{self, Stamps},
+    step::{Lane, Step, Tier},
     workspace::{OVERRIDES, ROOT},
 };
 
 /// The marker that a test prints when it is skipped.
 const SKIPPED: &str = "SKIPPED";
-/// The commands of one step that run at once. Tests of real processes mostly wait.
-const QUEUE_WORKERS: usize = 2;
+/// The niceness of the lanes that yield to the tests that have timeouts. The simulation yields to the others too: it can keep
+/// every core busy, so it should be the one that is left at the end.
+const BACKGROUND_LANES: [(Lane, i32); 4] =
+    [(Lane::SimulationLints, 15), (Lane::Loom, 15), (Lane::Async, 15), (Lane::Simulation, 17)];
 
 /// The result of a step.
 #[derive(Default)]
@@ -45,78 +52,120 @@ impl Outcome {
         let status = if self.passed() { "PASS" } else { "FAIL" };
         let seconds = self.elapsed.as_secs_f64();
         let cpu = self.cpu.as_secs_f64();
-        format!("{status} {name:<12} {seconds:>7.1} s {cpu:>7.1} s of CPU")
+        format!("{status} {name:<NAME_WIDTH$} {seconds:>7.1} s {cpu:>7.1} s of CPU")
     }
 }
 
-/// Runs the lanes in parallel, and returns the outcomes in step order.
-pub fn all(steps: &[Step], verbose: bool) -> Vec<(&Step, Outcome)> {
-    let finished = AtomicUsize::new(0);
-    let run = |(index, step): (usize, &Step)| {
-        if verbose {
-            log(&format!("starting {:<12} {}", step.name, step.script()));
-        }
-        update_status(|running| running.push(step.name));
-        let outcome = run_step(step);
-        update_status(|running| running.retain(|name| *name != step.name));
-        let count = finished.fetch_add(1, Ordering::Relaxed) + 1;
-        log(&format!("[{count:>2}/{}] {}", steps.len(), outcome.line(step.name)));
-        (index, outcome)
-    };
-    let run_lane = |lane| -> Vec<_> {
-        steps.iter().enumerate().filter(|(_, step)| step.lane == lane).map(run).collect()
-    };
-    let mut results: Vec<_> = thread::scope(|scope| {
-        let spawn_lane = |(lane, niceness)| {
-            scope.spawn(move || {
-                // Linux applies this to the thread. Elsewhere all lanes get the same priority.
-                let _ = rustix::process::nice(niceness);
-                run_lane(lane)
-            })
-        };
-        let lanes = Lane::PARALLEL.map(spawn_lane);
-        lanes.into_iter().flat_map(|lane| lane.join().expect("no step panics")).collect()
-    });
-    results.extend(run_lane(Lane::Last));
-    results.sort_by_key(|(index, _)| *index);
-    results.into_iter().map(|(index, outcome)| (&steps[index], outcome)).collect()
+/// Runs steps, and returns their outcomes by name. A step has none if a failure kept it from running.
+pub fn all(steps: &[&Step], stamps: Option<&Stamps>, verbose: bool) -> BTreeMap<String, Outcome> {
+    let run = Run { steps, stamps, verbose, outcomes: Mutex::default() };
+    if run.lane(Lane::Source) && run.parallel_lanes() {
+        run.lane(Lane::Last);
+    }
+    run.outcomes.into_inner().expect("no step panics")
 }
 
-fn run_step(step: &Step) -> Outcome {
-    let started = Instant::now();
-    let mut total = run_command(step, &step.commands[0]);
-    if total.passed() {
-        let next = AtomicUsize::new(1);
-        let drain_queue = || -> Vec<_> {
-            let queue =
-                std::iter::from_fn(|| step.commands.get(next.fetch_add(1, Ordering::Relaxed)));
-            queue.map(|command| run_command(step, command)).collect()
-        };
+struct Run<'a> {
+    steps: &'a [&'a Step],
+    stamps: Option<&'a Stamps>,
+    verbose: bool,
+    outcomes: Mutex<BTreeMap<String, Outcome>>,
+}
+
+impl Run<'_> {
+    /// Runs the lanes of each build directory in a thread. Returns whether the test programs could be built.
+    fn parallel_lanes(&self) -> bool {
+        // A lane that yields also yields to the user's other programs, and hardly advances beside a busy one. The tests of
+        // the default tier do not need that.
+        let must_yield = self.steps.iter().any(|step| {
+            step.tier > Tier::Default && matches!(step.lane, Lane::Tests | Lane::Tools)
+        });
+
         thread::scope(|scope| {
-            let workers = [(); QUEUE_WORKERS].map(|()| scope.spawn(drain_queue));
-            for outcome in workers.into_iter().flat_map(|it| it.join().expect("no step panics")) {
-                total.failed.extend(outcome.failed);
-                total.skipped.extend(outcome.skipped);
-                total.cpu += outcome.cpu;
+            for (lane, niceness) in BACKGROUND_LANES {
+                scope.spawn(move || {
+                    if must_yield {
+                        // Linux applies this to the thread. Elsewhere all lanes get the same priority.
+                        let _ = rustix::process::nice(niceness);
+                    }
+                    self.lane(lane);
+                });
+            }
+
+            self.lane(Lane::Lints);
+            let is_built = self.lane(Lane::Build);
+            if is_built {
+                self.lane(Lane::Tests);
+                self.lane(Lane::Tools);
+            }
+            is_built
+        })
+    }
+
+    /// Runs the steps of a lane, and returns whether all passed.
+    fn lane(&self, lane: Lane) -> bool {
+        let queue = Vec::from_iter(self.steps.iter().filter(|step| step.lane == lane));
+        let next = AtomicUsize::new(0);
+        // The checks of the source mostly use one core, and tests of real processes mostly wait.
+        let workers = if matches!(lane, Lane::Source | Lane::Tests) { 2 } else { 1 };
+
+        thread::scope(|scope| {
+            for _ in 0..workers {
+                scope.spawn(|| {
+                    while let Some(step) = queue.get(next.fetch_add(1, Ordering::Relaxed)) {
+                        self.step(step);
+                    }
+                });
             }
         });
+
+        let outcomes = self.outcomes.lock().expect("no step panics");
+        queue.iter().all(|step| outcomes[&step.name].passed())
     }
-    Outcome { elapsed: started.elapsed(), ..total }
+
+    fn step(&self, step: &Step) {
+        if self.verbose {
+            log(&format!("starting {:<NAME_WIDTH$} {}", step.name, step.script()));
+        }
+        update_status(|running| running.push(step.name.clone()));
+        let outcome = run_commands(step);
+        update_status(|running| running.retain(|name| *name != step.name));
+
+        if let Some(stamps) = self.stamps {
+            if !outcome.passed() || !outcome.skipped.is_empty() {
+                stamps::revoke(step);
+            } else if let Err(error) = stamps.record_pass(step) {
+                log(&format!("cannot remember that {} passed: {error:#}", step.name));
+            }
+        }
+
+        let mut outcomes = self.outcomes.lock().expect("no step panics");
+        let count = outcomes.len() + 1;
+        log(&format!("[{count:>2}/{}] {}", self.steps.len(), outcome.line(&step.name)));
+        outcomes.insert(step.name.clone(), outcome);
+    }
 }
 
-/// Runs a command, and shows its output if it fails.
-fn run_command(step: &Step, args: &str) -> Outcome {
-    let (succeeded, text, cpu) = run_cargo(step, args)
-        .unwrap_or_else(|error| (false, format!("failed to run cargo: {error}"), Duration::ZERO));
-    let mut outcome = Outcome { skipped: skips(&text), cpu, ..Outcome::default() };
-    if !succeeded || !step.evidence.is_in(&text) {
-        log(&text);
-        if succeeded {
-            log("the step did nothing: it ran no test");
+/// Runs the commands of a step, and shows the output of those that fail.
+fn run_commands(step: &Step) -> Outcome {
+    let started = Instant::now();
+    let mut outcome = Outcome::default();
+    for args in &step.commands {
+        let (succeeded, text, cpu) = run_cargo(step, args).unwrap_or_else(|error| {
+            (false, format!("failed to run cargo: {error}"), Duration::ZERO)
+        });
+        outcome.skipped.extend(skips(&text));
+        outcome.cpu += cpu;
+
+        if !succeeded {
+            log(&text);
+            outcome.failed.push(step.shell(args));
+        } else if let Some(missing) = step.evidence.missing_from(&text) {
+            log(&format!("{text}\n{missing}"));
+            outcome.failed.push(step.shell(args));
         }
-        outcome.failed.push(step.shell(args));
     }
-    outcome
+    Outcome { elapsed: started.elapsed(), ..outcome }
 }
 
 /// Returns whether cargo succeeded, its output and its CPU time.
@@ -126,7 +175,7 @@ fn run_cargo(step: &Step, args: &str) -> io::Result<(bool, String, Duration)> {
     let share = |file: &File| file.try_clone().map(Stdio::from);
     let mut command = cargo();
     // The target directories in the arguments are relative to the workspace.
-    command.args(args.split(' ')).current_dir(ROOT);
+    command.args(args.split(' ')).current_dir(&*ROOT);
     command.stdin(Stdio::null()).stdout(share(&output)?).stderr(share(&output)?);
     for name in OVERRIDES {
         command.env_remove(name);

@@ -1,7 +1,13 @@
 //! The workspace, and the compiler flags of its builds.
 
-/// The workspace.
-pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+use std::{env, path::PathBuf, sync::LazyLock};
+
+/// The workspace. The tests of this program set `VERIFY_ROOT` to a copy that they can edit.
+pub static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
+    let own = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+    let root = PathBuf::from(env::var_os("VERIFY_ROOT").unwrap_or_else(|| own.into()));
+    root.canonicalize().unwrap_or(root)
+});
 
 /// The setting that selects the simulated runtime.
 pub const MADSIM: &str = "target.'cfg(all())'.rustflags=['--cfg','madsim']";

@@ -108,10 +108,3 @@ fn released_scenario_gives_no_two_processes_the_same_seeds() {
     std::fs::write(&path, text).unwrap();
     Sim::<Async<Server>>::new().flag("fixed").directory(directory.path()).replay(path).unwrap();
 }
-
-#[test]
-fn page_shows_this_code() {
-    let page = include_str!("../../../../docs/testing/async.md");
-    let (_, block) = page.split_once("```rust\n").unwrap();
-    assert!(include_str!("tutorial.rs").contains(block.split_once("```").unwrap().0));
-}

@@ -3,6 +3,7 @@
 use std::fs::File;
 
 use serde_json::json;
+use source_checks::documents;
 
 use super::command::{Directory, Output};
 
@@ -29,12 +30,12 @@ fn check(workload: &str, content: impl AsRef<[u8]>) -> Output {
 }
 
 #[test]
-fn violation_lists_its_operations_and_writes_a_page() {
+fn manual_shows_the_output_of_a_violation_which_also_writes_a_page() {
     let directory = Directory::new();
     directory.write("history.jsonl", STALE_READ);
 
     let output = directory.run("check history.jsonl --workload key-value").exits_with(1);
-    let documented = include_str!("../../../../docs/reference/orrery-sim.md");
+    let documented = documents::read("docs/reference/orrery-sim.md");
     assert!(documented.contains(STALE_READ));
     assert!(documented.contains(&output.stdout), "{}", output.stdout);
     assert!(directory.read("history.jsonl.html").contains(r#""relevance":"marked""#));

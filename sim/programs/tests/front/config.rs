@@ -1,7 +1,5 @@
 //! Mistakes in the TOML file, and the commands that need no cluster.
 
-use std::collections::BTreeSet;
-
 use super::command::{Directory, Output};
 
 const VALID: &str = r#"[[role]]
@@ -53,21 +51,6 @@ fn windows_file_has_the_same_error_as_a_clean_one() {
     let text = VALID.replace("{value}", "{valeu}");
     let windows = format!("\u{feff}{}\r\n\r\n", text.replace('\n', "\r\n"));
     assert_eq!(run(&windows).exits_with(2).stderr, run(&text).stderr);
-}
-
-#[test]
-fn reference_lists_exactly_the_keys_of_the_schema() {
-    let schema = include_str!("../../src/config/schema.rs");
-    let fields = schema.lines().filter_map(|line| line.strip_prefix("    pub(super) "));
-    let keys = BTreeSet::from_iter(fields.filter_map(|field| Some(field.split_once(':')?.0)));
-
-    let page = include_str!("../../../../docs/reference/orrery-sim.md");
-    let tables = page.split("\n\n").filter(|block| block.starts_with("| Key |"));
-    let cells = tables.flat_map(str::lines).filter_map(|row| row.split('|').nth(1));
-    let spans = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
-    let documented = spans.flat_map(|span| span.trim_matches(['[', ']']).split('.'));
-
-    assert_eq!(BTreeSet::from_iter(documented), keys);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use harness::{
 
 use crate::scenario::TunedScenario;
 
-/// The longest gap. `tests/tests/project/probes.rs` checks that it exceeds the timeouts.
+/// The longest gap. `tests/source/tests/probes.rs` checks that it exceeds the timeouts.
 pub(super) const LONGEST_MS: u64 = 70_000;
 /// The latency of a hung disk.
 pub(super) const HUNG_DISK_US: u64 = 6_000_000;

@@ -193,7 +193,7 @@ fn excessive_clock_skew_is_outside_fault_budget() {
 
 /// A full-server failure would seem fixed if its file were replayed in the node simulation.
 #[test]
-#[cfg_attr(not(madsim), ignore = "full servers need --cfg madsim; `cargo verify` runs it")]
+#[cfg_attr(not(madsim), ignore = "full servers need --cfg madsim; `cargo verify --all` runs it")]
 fn replay_records_its_world_and_never_overwrites_input() {
     let sim = |args: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
@@ -307,7 +307,7 @@ fn unusual_membership_changes_pass() {
 
 /// A request that the servers reject must not count as a violation, and dropped faults must be reported.
 #[test]
-#[cfg_attr(not(madsim), ignore = "full servers need --cfg madsim; `cargo verify` runs it")]
+#[cfg_attr(not(madsim), ignore = "full servers need --cfg madsim; `cargo verify --all` runs it")]
 fn replay_reports_unsupported_parts_of_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("edited.ron");

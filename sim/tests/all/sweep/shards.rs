@@ -17,11 +17,10 @@ use harness::{
 };
 use serde_json::Value;
 use sim::runner::World;
+use source_checks::documents;
 use tempfile::{TempDir, tempdir};
 
 const SIM: &str = env!("CARGO_BIN_EXE_sim");
-const PAGE: &str = include_str!("../../../../docs/verification/distributed-sweeps.md");
-const MANIFEST: &str = include_str!("../../../../docs/verification/sweep-job.yaml");
 
 /// A temporary directory that stands in for the checkout, with the executable in its usual place and on the `PATH`.
 struct Checkout(TempDir);
@@ -172,6 +171,8 @@ fn invalid_options_are_refused_before_any_seed_runs() {
         ("--shard 0/4 --out a", "numbered from 1/4 to 4/4"),
         ("--shard 1/4", "--out"),
         ("--out a", "--shard"),
+        ("--sample --seeds 3", "cannot be used with"),
+        ("--sample --mix 2", "cannot be used with"),
         ("--shard 1/4 --out a --fresh", "give every shard --from"),
         ("--shard 1/4 --out target", "not a regular file"),
         ("replay --seed 1 --log a --html a", "given twice"),
@@ -183,14 +184,16 @@ fn invalid_options_are_refused_before_any_seed_runs() {
 }
 
 #[test]
-fn documented_gnu_parallel_recipe_equals_one_sweep() {
+fn manual_recipe_for_gnu_parallel_equals_one_sweep() {
     let checkout = Checkout::new();
     if !checkout.shell("parallel --version").stdout.starts_with(b"GNU parallel") {
         // Write to stderr directly, because the test runner captures the output of passing tests.
         let message = b"SKIPPED: the GNU parallel recipe, because parallel is not installed\n";
         return std::io::stderr().write_all(message).unwrap();
     }
-    let (_, section) = PAGE.split_once("## GNU parallel\n\n```sh\n").unwrap();
+
+    let page = documents::read("docs/verification/distributed-sweeps.md");
+    let (_, section) = page.split_once("## GNU parallel\n\n```sh\n").unwrap();
     let (recipe, _) = section.split_once("```").unwrap();
     let recipe = recipe.replace("cargo sim", "sim").replace("--seeds 4000", "--seeds 8");
     assert!(checkout.exits(0, &recipe).contains("verdict: all properties held"));
@@ -198,10 +201,11 @@ fn documented_gnu_parallel_recipe_equals_one_sweep() {
 }
 
 #[test]
-fn kubernetes_job_command_runs_every_shard_exactly_once() {
+fn manual_job_for_kubernetes_runs_every_shard_exactly_once() {
+    let manifest = documents::read("docs/verification/sweep-job.yaml");
     let checkout = Checkout::new();
-    let completions = MANIFEST.lines().find_map(|line| line.strip_prefix("  completions: "));
-    let (_, args) = MANIFEST.split_once("- |\n").unwrap();
+    let completions = manifest.lines().find_map(|line| line.strip_prefix("  completions: "));
+    let (_, args) = manifest.split_once("- |\n").unwrap();
     let (script, _) = args.split_once("resources:").unwrap();
     let script = script.replace("--seeds 100000", "--seeds 5").replace("\"/shards/", "\"shards/");
     for index in 0..completions.unwrap().parse::<u32>().unwrap() {

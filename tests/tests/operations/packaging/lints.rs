@@ -9,14 +9,18 @@ use super::tools::{deploy, run};
 
 #[test]
 #[ignore = "installs shellcheck; run by `cargo verify --all`"]
-fn shellcheck_accepts_the_scripts() {
+fn shell_scripts_pass_shellcheck() {
     let Some(shellcheck) = find_or_install("shellcheck", &conda("shellcheck")) else { return };
     let files = WalkDir::new(deploy("")).into_iter().map(|entry| entry.unwrap().into_path());
     let is_script = |path: &_| fs::read(path).is_ok_and(|text| text.starts_with(b"#!/bin/sh"));
     let scripts: Vec<_> = files.filter(is_script).collect();
     assert!(scripts.len() >= 4, "{scripts:?}");
-    let others =
-        ["../fuzz/benchmark.sh", "../tests/tests/servers/clusters/mini-redis.sh"].map(deploy);
+    let others = [
+        "../fuzz/benchmark.sh",
+        "../tests/tests/servers/clusters/mini-redis.sh",
+        "../tests/verify/only-package.sh",
+    ]
+    .map(deploy);
     run(Command::new(shellcheck).args(scripts).args(others));
 }
 

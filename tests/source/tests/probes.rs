@@ -1,15 +1,13 @@
 //! The bounds and the timeouts of `kv` against `bounds.txt` and `timeouts.txt`, from which the mix takes its checklist.
 
-use std::{collections::BTreeSet, fs, path::Path, time::Duration};
+use std::{collections::BTreeSet, fs, time::Duration};
+
+use source_checks::documents::{read, root};
 
 use crate::sizes::{Entry, Sources, constants, kv_sources};
 
 /// A constant or a field of the configuration, with its file.
 type Item = (String, String);
-
-fn read(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap()
-}
 
 fn entries(list: &str) -> Vec<Entry<'_>> {
     list.lines()
@@ -174,7 +172,7 @@ fn longest_outage_outlasts_every_timeout_that_fires() {
 
 #[test]
 fn every_monitor_has_a_planted_bug() {
-    let bugs = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../sim/bugs")).unwrap();
+    let bugs = fs::read_dir(root().join("sim/bugs")).unwrap();
     let names = Vec::from_iter(bugs.map(|bug| bug.unwrap().file_name().into_string().unwrap()));
     let numbers = BTreeSet::from_iter(
         names.iter().filter_map(|name| name.split_once('-')?.0.parse::<u32>().ok()),

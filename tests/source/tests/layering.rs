@@ -4,11 +4,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Mutex, PoisonError},
 };
 
 use petgraph::{algo::tarjan_scc, graphmap::DiGraphMap};
+use source_checks::documents::root;
 use syn::{
     Attribute, ImplItemFn, ItemFn, ItemImpl, ItemMod, ItemUse, UseTree, Visibility,
     spanned::Spanned as _,
@@ -64,7 +65,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
     ),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 15] = [
+const PACKAGES: [&str; 16] = [
     "kv/src",
     "sim/src",
     "sim/harness/src",
@@ -79,6 +80,7 @@ const PACKAGES: [&str; 15] = [
     "sim/async-example/benchmark/src",
     "model/src",
     "tests/src",
+    "tests/source/src",
     "tests/verify/src",
 ];
 /// Crates that the harness and the bug-planting tools must not import: those that they test, and madsim.
@@ -113,10 +115,6 @@ struct SourceFile {
     for_tests: Vec<Module>,
     /// The line where its tests begin.
     tests_at: Option<usize>,
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_path_buf()
 }
 
 fn is_for_tests(attributes: &[Attribute]) -> bool {
@@ -282,7 +280,7 @@ fn files_have_no_import_cycles() {
             .filter(|cycle| cycle.len() > 1)
             .map(|cycle| cycle.into_iter().map(|module| module.join("/")).collect())
             .collect();
-        assert!(cycles.is_empty(), "{dir}: {cycles:?}");
+        assert!(cycles.is_empty(), "import cycles in {dir}: {cycles:?}");
     }
 }
 

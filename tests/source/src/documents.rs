@@ -13,7 +13,12 @@ const EXAMPLE: &str = "--example ";
 
 /// Returns the root of the repository.
 pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("a workspace").into()
+}
+
+/// Returns the text of a file, given its path from the root.
+pub fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 /// Returns the text of every manual page, keyed by its path from the root: the top-level Markdown files and all under
@@ -99,23 +104,4 @@ fn split(text: &str) -> (Vec<String>, String) {
         is_continuation = line.ends_with('\\');
     }
     (blocks, prose)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn commands_are_found_in_blocks_and_between_backquotes() {
-        let text = "Run `cargo\nsim` or `--example x`, not `orrery` or `GET a`.\n\n    orrery serve \\\n        --peer a   # b\n\
-                    \n    no command\n```sh\n$ cargo loom\n```\n";
-        let found = commands_of(text);
-        let expected = [
-            "orrery serve --peer a",
-            "cargo loom",
-            "cargo sim",
-            "cargo run --release -p kv --example x",
-        ];
-        assert_eq!(found, expected);
-    }
 }

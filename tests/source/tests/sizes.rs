@@ -7,6 +7,8 @@ use std::{
     path::Path,
 };
 
+use source_checks::documents::{self, root};
+
 const LIST: &str = "sim/src/scenario/sizes.txt";
 const INTEGERS: [&str; 12] =
     ["u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64", "i128", "isize"];
@@ -122,7 +124,7 @@ fn read_sources(directory: &Path, prefix: &str, sources: &mut Sources) {
 /// Reads the production code of `kv`.
 pub fn kv_sources() -> Sources {
     let mut sources = Sources::new();
-    read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../kv/src"), "", &mut sources);
+    read_sources(&root().join("kv/src"), "", &mut sources);
     sources
 }
 
@@ -152,8 +154,7 @@ fn problems(list: &str, sources: &Sources) -> Vec<String> {
 
 #[test]
 fn every_size_constant_is_shrunk_reached_or_explained() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let problems = problems(&fs::read_to_string(root.join(LIST)).unwrap(), &kv_sources());
+    let problems = problems(&documents::read(LIST), &kv_sources());
     assert!(problems.is_empty(), "update {LIST}, whose header has the format: {problems:#?}");
 }
 

@@ -1,46 +1,26 @@
-//! `cargo verify` itself, with a stub for cargo.
+//! Tiers, the selection of steps, and the summary.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    process::{Command, Stdio},
-};
+use crate::run_with_stub;
 
-/// Runs verify with a shell script as cargo. Returns the exit code, standard output and standard error.
+/// Runs verify on this repository. It finds no git directory, and so leaves the real stamps alone.
 fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
-    let directory = tempfile::tempdir().unwrap();
-    let cargo = directory.path().join("cargo");
-    // Write the script from a child process. If this process had it open for writing while another thread forked,
-    // running it would fail with ETXTBSY.
-    let made = Command::new("sh")
-        .args(["-c", "printf '%s' \"$1\" > \"$0\""])
-        .arg(&cargo)
-        .arg(format!(
-            "#!/bin/sh\n[ \"$1$EXPLORES\" = loom ] && echo 'x: 1 interleavings in 0 s'\n\
-             echo \"test result: ok. ${{TESTS:-10}} passed\"\n{script}\n"
-        ))
-        .status();
-    assert!(made.unwrap().success());
-    fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_verify"))
-        .args(args)
-        .env("CARGO", &cargo)
-        .envs(env.iter().copied())
-        .stdin(Stdio::null())
-        .output()
-        .unwrap();
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (output.status.code(), text(&output.stdout), text(&output.stderr))
+    run_with_stub(script, args, &[env, &[("GIT_DIR", "/dev/null")]].concat())
+}
+
+/// Returns the line with the numbers of steps that passed and failed.
+fn counts(text: &str) -> &str {
+    text.lines().rfind(|line| line.contains(" passed, ")).unwrap_or("")
 }
 
 fn last_line(text: &str) -> &str {
     text.lines().last().unwrap_or("")
 }
 
+/// Returns the number of steps in the default tier, with the build of their test programs.
 fn steps() -> usize {
     let (code, list, _) = verify("exit 1", &["--list"], &[]);
     assert_eq!(code, Some(0));
-    list.lines().count()
+    list.lines().count() + 1
 }
 
 #[test]
@@ -49,7 +29,7 @@ fn failed_step_is_reported_and_later_steps_still_run() {
     let script = r#"case "$*" in *--doc*) printf 'why \377\n' >&2; exit 101;; esac"#;
     let (code, out, stderr) = verify(script, &[], &[]);
     assert_eq!(code, Some(1));
-    assert_eq!(last_line(&out), format!("{} passed, 1 failed", all - 1));
+    assert_eq!(counts(&out), format!("{} passed, 1 failed", all - 1));
     assert!(stderr.contains("why \u{fffd}"), "the step's output is shown: {stderr}");
     let rerun_hint = "doctest failed; to rerun it: cargo test --quiet --no-fail-fast --doc";
     assert!(out.lines().any(|line| line == rerun_hint), "{out}");
@@ -60,7 +40,7 @@ fn steps_run_without_overriding_variables_or_stdin() {
     let all = steps();
     let script = "[ -z \"${RUSTFLAGS+set}\" ] && ! read -r line && [ -f Cargo.lock ]";
     let (code, out, stderr) = verify(script, &[], &[("RUSTFLAGS", "--cfg nothing")]);
-    assert_eq!((code, last_line(&out)), (Some(0), &*format!("{all} passed, 0 failed")), "{stderr}");
+    assert_eq!((code, counts(&out)), (Some(0), &*format!("{all} passed, 0 failed")), "{stderr}");
     assert!(stderr.contains("RUSTFLAGS is set; the steps run without it"), "{stderr}");
 }
 
@@ -96,14 +76,13 @@ fn json_flag_prints_the_result_as_json() {
 
 #[test]
 fn skipped_checks_are_reported_and_do_not_fail() {
-    let script =
-        r#"case "$*" in *"--test partition"*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
+    let script = r#"case "$*" in *"fast --test corpora -- "*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
     let (code, out, _) = verify(script, &[], &[]);
     assert_eq!(code, Some(0));
-    assert_eq!(last_line(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
-    assert!(out.lines().any(|line| line == "processes: SKIPPED: no network"), "{out}");
-    let (code, out, stderr) = verify(script, &["--only", "processes", "--json"], &[]);
-    assert_eq!((code, last_line(&stderr)), (Some(0), "7 passed, 0 failed, 1 skipped"));
+    assert_eq!(counts(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
+    assert!(out.lines().any(|line| line == "test-corpora: SKIPPED: no network"), "{out}");
+    let (code, out, stderr) = verify(script, &["--only", "test-corpora", "--json"], &[]);
+    assert_eq!((code, last_line(&stderr)), (Some(0), "1 passed, 0 failed, 1 skipped"));
     let result: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(result["skipped"], 1);
     assert_eq!(result["steps"][0]["skipped"][0], "SKIPPED: no network");
@@ -115,28 +94,76 @@ fn names(tier: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn each_tier_extends_the_one_before_and_keeps_the_released_steps() {
-    let default = names(&[]);
-    let all = names(&["--all"]);
-    let long = names(&["--long"]);
-    assert!(all.starts_with(&default));
-    assert!(long.starts_with(&all));
+fn released_step_names_still_select_steps() {
+    let released = "format clippy unit doctest processes mix simulation model loom clients tools unmodified \
+        clippy-core doc fuzz api commands sweep-tests clippy-sim doc-sim fuzz-sim patches clippy-loom format-async async \
+        clippy-async sweep-levels model-large sweep hunt servers bugs loom-deep clients-rust campaigns benchmarks \
+        bug-commands standalone package deb manifests upgrade third-party semver async-libs tokio-newest async-flag";
+    let (_, _, error) = verify("true", &["--only", "nothing"], &[]);
+    let (_, choices) = error.trim().split_once("choose from ").unwrap();
+    for name in released.split_whitespace() {
+        assert!(choices.split(", ").any(|choice| choice == name), "{name}");
+    }
 
-    let assert_has = |tier: &[String], names: &str| {
-        for name in names.split_whitespace() {
-            assert!(tier.contains(&name.into()), "{name}");
-        }
-    };
-    assert_has(&default, "format clippy unit doctest processes mix simulation model loom");
-    assert_has(
-        &all,
-        "clients tools commands sweep-tests patches async api fuzz fuzz-sim doc doc-sim \
-         format-async clippy-core clippy-sim clippy-loom clippy-async",
+    assert!(names(&["--only", "unit"]).contains(&"unit-harness".into()));
+    assert!(names(&["--only", "processes"]).contains(&"test-cluster".into()));
+}
+
+#[test]
+fn ci_tier_replaces_the_samples_and_keeps_the_other_steps() {
+    let all = names(&["--all"]);
+    assert!(names(&["--long"]).starts_with(&all));
+
+    let mut replaced = names(&[]);
+    replaced.retain(|name| !all.contains(name));
+    assert_eq!(
+        replaced,
+        ["real-nodes", "mix-sample", "model-sample", "loom-sample", "regressions"]
     );
-    assert_has(
-        &long[all.len()..],
-        "model-large sweep hunt servers bugs loom-deep deb manifests upgrade semver async-flag tokio-newest",
+}
+
+#[test]
+fn default_tier_leaves_the_lints_to_ci_and_says_so() {
+    let script = r#"[ "$1" != clippy ]"#;
+    let (code, out, _) = verify(script, &[], &[]);
+    assert_eq!(code, Some(0));
+    assert!(
+        last_line(&out).contains("lints and the remaining tests are in `cargo verify --all`"),
+        "{out}"
     );
+
+    let (code, out, _) = verify(script, &["--all"], &[]);
+    assert_eq!(code, Some(1));
+    assert_eq!(last_line(&out), counts(&out));
+}
+
+#[test]
+fn failed_source_check_stops_the_run() {
+    for check in ["source-checks", "--all --check"] {
+        let script = format!(r#"case "$*" in *"{check}"*) exit 1;; esac"#);
+        let (code, out, _) = verify(&script, &["--long"], &[]);
+        assert_eq!(code, Some(1));
+        assert_eq!(counts(&out), "2 passed, 1 failed");
+        assert!(out.contains("stopped after that failure"), "{out}");
+    }
+}
+
+#[test]
+fn failed_build_is_reported_once() {
+    let script = r#"case "$*" in *--lib*) exit 1;; esac"#;
+    let (code, out, _) = verify(script, &["--json"], &[]);
+    assert_eq!(code, Some(1));
+
+    let result: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert_eq!(result["failed"], 1);
+    assert!(result["not_run"].as_array().unwrap().contains(&"unit-kv".into()), "{out}");
+}
+
+#[test]
+fn step_fails_if_a_test_that_it_names_is_gone() {
+    let (code, _, stderr) = verify("true", &["--only", "real-nodes"], &[("TESTS", "7")]);
+    assert_eq!(code, Some(1));
+    assert!(stderr.contains("names 8 tests, but ran only 7"), "{stderr}");
 }
 
 #[test]
@@ -150,16 +177,19 @@ fn unknown_tier_lists_the_valid_ones() {
 
 #[test]
 fn queue_runs_every_test_program_and_names_each_that_fails() {
-    let script = r#"case "$*" in *"--test corpora"* | *"--test storage"*) exit 1;; esac"#;
-    let (code, out, _) = verify(script, &[], &[]);
+    let script =
+        r#"case "$*" in *"fast --test corpora -- "* | *"fast --test storage -- "*) exit 1;; esac"#;
+    let (code, out, _) = verify(script, &["--all"], &[]);
     assert_eq!(code, Some(1));
-    assert_eq!(out.matches("processes failed; to rerun it").count(), 2, "{out}");
+    for step in ["test-corpora", "test-storage"] {
+        assert!(out.contains(&format!("{step} failed; to rerun it")), "{out}");
+    }
 }
 
 #[test]
 fn filtered_step_fails_if_no_test_ran() {
     for step in
-        ["model-large", "tools", "api", "benchmarks", "deb", "manifests", "upgrade", "semver"]
+        ["model-large", "reports", "api", "benchmarks", "deb", "manifests", "upgrade", "semver"]
     {
         let (code, out, _) = verify("true", &["--only", step], &[]);
         assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));

@@ -1,0 +1,3 @@
+//! Reads the repository's own files, for the tests that check them.
+
+pub mod documents;

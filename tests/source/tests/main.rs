@@ -1,0 +1,8 @@
+//! The repository as text. These checks compile neither the store nor the harness, so `cargo verify` runs them first.
+
+mod layering;
+mod manual;
+mod patches;
+mod probes;
+mod sizes;
+mod skips;

@@ -1,0 +1,131 @@
+//! The files on which the verdict of a step depends.
+//!
+//! Most follow from cargo's graph of packages, and [`READS`] has the rest. A file that neither accounts for is an input of
+//! every step, so a new kind of file costs time, and never hides a failure.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use crate::packages::{Kind, Package};
+
+/// The manual. Only the tests whose names have `manual_` read it, and the checks of `source` and `project`.
+pub const PAGES: [&str; 4] = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs"];
+
+/// Code that reads or includes files outside its own target and its dependencies, each with those files.
+const READS: &[(&str, &[&str])] = &[
+    ("fuzz/fuzz_targets/raft.rs", &["sim/harness/examples"]),
+    ("kv/examples", &["tests/src/cargo.rs"]),
+    ("sim/async-example/tests/services", &["sim/async-example/tests", "tests/frozen"]),
+    ("sim/harness/examples/raft.rs", &["sim/harness/tests/raft_bugs/textbook"]),
+    ("sim/harness/src", &["sim/harness/examples/async"]),
+    ("sim/harness/tests/main.rs", &["sim/harness/examples"]),
+    ("sim/mutants/src", &["kv/src", "sim/mutants/survivors.txt"]),
+    ("sim/planted/src", &["tests/src/cargo.rs"]),
+    ("sim/programs/src", &["sim/programs/examples"]),
+    ("sim/tests/all", &["fuzz/corpus", "sim/bugs", "sim/regressions"]),
+    ("tests/frozen/common.rs", &["tests/frozen"]),
+    ("tests/src/fuzz/session/tests.rs", &["fuzz/corpus/session"]),
+    // It builds this example with each program, for the sake of its features.
+    ("tests/src/process.rs", &["kv/examples/client.rs"]),
+    ("tests/tests/compatibility", &["tests/frozen"]),
+    ("tests/tests/corpora.rs", &["fuzz/corpus"]),
+    ("tests/tests/operations", &["deploy"]),
+    ("tests/tests/real_clients", &["tests/clients"]),
+    ("tests/tests/verification.rs", &["sim/regressions"]),
+    ("tests/tests/walkthrough.rs", &["kv/examples", "sim/bugs/witnesses", "tests/verify/src"]),
+    ("tests/verify/src", &["tests/src/cargo.rs"]),
+];
+
+/// A set of files and directories, by their paths from the root.
+#[derive(Clone, Default)]
+pub struct Inputs(BTreeSet<PathBuf>);
+
+impl Inputs {
+    pub fn contains(&self, file: &Path) -> bool {
+        // Comparing bytes is several times faster than comparing components.
+        let file = file.as_os_str().as_encoded_bytes();
+        self.0.iter().any(|path| {
+            let rest = file.strip_prefix(path.as_os_str().as_encoded_bytes());
+            matches!(rest, Some([] | [b'/', ..]))
+        })
+    }
+
+    pub fn union(self, other: Self) -> Self {
+        self.with(other.0)
+    }
+
+    /// Adds these paths, and whatever the code in them reads.
+    pub fn with(mut self, paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
+        let mut pending: Vec<PathBuf> = paths.into_iter().map(Into::into).collect();
+        while let Some(path) = pending.pop() {
+            if !self.0.insert(path.clone()) {
+                continue;
+            }
+            for (reader, files) in READS {
+                if Path::new(reader).starts_with(&path) {
+                    pending.extend(files.iter().map(PathBuf::from));
+                }
+            }
+        }
+        self
+    }
+}
+
+/// The packages, from which the inputs of their targets follow.
+pub struct Graph {
+    pub packages: Vec<Package>,
+}
+
+impl Graph {
+    fn package(&self, name: &str) -> &Package {
+        let package = self.packages.iter().find(|package| package.name == name);
+        package.unwrap_or_else(|| panic!("a step names the package {name}, which does not exist"))
+    }
+
+    /// Returns the inputs of a package's library and binaries.
+    pub fn library(&self, name: &str) -> Inputs {
+        let package = self.package(name);
+        let own = ["src", "build.rs"].map(|path| package.directory.join(path));
+        let dependencies = package.dependencies.iter().map(|name| self.library(name));
+        dependencies.fold(Inputs::default().with(own), Inputs::union)
+    }
+
+    /// Returns the inputs of a package's unit and doc tests.
+    pub fn unit_tests(&self, name: &str) -> Inputs {
+        let dependencies = self.package(name).dev_dependencies.iter();
+        dependencies.map(|name| self.library(name)).fold(self.library(name), Inputs::union)
+    }
+
+    /// Returns the inputs of the test programs of this name.
+    pub fn test_program(&self, name: &str) -> Inputs {
+        let mut inputs = Inputs::default();
+        for package in &self.packages {
+            for target in
+                package.targets.iter().filter(|it| it.kind == Kind::Test && it.name == name)
+            {
+                inputs = inputs.union(self.unit_tests(&package.name)).with([&target.sources]);
+            }
+        }
+        inputs
+    }
+
+    /// Returns the inputs of every target of a package.
+    pub fn all_targets(&self, name: &str) -> Inputs {
+        let package = self.package(name);
+        let targets = package.targets.iter().map(|target| &target.sources);
+        self.unit_tests(name).with(targets).with([package.directory.join("examples")])
+    }
+
+    /// Returns the inputs of every target of every package.
+    pub fn all_code(&self) -> Inputs {
+        let packages = self.packages.iter().map(|package| self.all_targets(&package.name));
+        packages.fold(Inputs::default(), Inputs::union)
+    }
+
+    /// Returns all paths whose readers are known.
+    pub fn known(&self) -> Inputs {
+        self.all_code().with(PAGES)
+    }
+}

@@ -1,0 +1,190 @@
+//! A step: the commands of one check, and when and where they run.
+
+use std::{collections::BTreeSet, process::Command, sync::LazyLock};
+
+use crate::inputs::Inputs;
+
+/// A set of steps. Each tier covers those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tier {
+    /// For a newcomer: some of every engine.
+    Default,
+    /// Before a submission, and in CI.
+    All,
+    /// Before a release.
+    Long,
+}
+
+/// A queue of steps. Lanes with different build directories run in parallel; cargo locks each directory.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Lane {
+    /// The checks that compile neither the store nor the harness. They run first, and a failure stops the run.
+    Source,
+    /// The checks of the workspace that generate no code.
+    Lints,
+    /// One build for the next two lanes.
+    Build,
+    /// The test programs of the workspace, which have timeouts.
+    Tests,
+    /// The tests that install or build something, one step at a time.
+    Tools,
+    /// The simulation and the models.
+    Simulation,
+    /// The checks of the simulation that generate no code.
+    SimulationLints,
+    /// loom, which has one thread.
+    Loom,
+    /// The workspace of the async examples.
+    Async,
+    /// Runs after all other lanes, because it needs their build directories, or would starve their tests.
+    Last,
+}
+
+/// A check that passes if all its commands succeed.
+pub struct Step {
+    pub name: String,
+    /// The other names with which `--only` selects the step.
+    pub part_of: &'static [&'static str],
+    /// The steps that together repeat this one, and so replace it in their tier.
+    pub sample_of: &'static [&'static str],
+    pub tier: Tier,
+    pub lane: Lane,
+    /// An environment variable for the commands.
+    pub env: Option<(&'static str, &'static str)>,
+    /// The arguments of cargo, separated by spaces.
+    pub commands: Vec<String>,
+    /// The targets that it needs from [`Lane::Build`], as arguments of cargo.
+    pub targets: Vec<String>,
+    pub evidence: Evidence,
+    pub inputs: Inputs,
+    /// Whether its inputs decide its verdict, so that a pass can be remembered.
+    pub is_repeatable: bool,
+}
+
+/// What each command of a step must print, because a filter or flag that selects no test also succeeds.
+#[derive(Clone, Copy)]
+pub enum Evidence {
+    None,
+    /// At least this many tests passed.
+    PassedTests(usize),
+    Interleavings,
+}
+
+impl Evidence {
+    /// Describes what the output lacks, if anything.
+    pub fn missing_from(self, output: &str) -> Option<String> {
+        let nothing = "the step did nothing: it ran no test";
+        match self {
+            Self::None => None,
+            Self::Interleavings => (!output.contains(" interleavings in ")).then(|| nothing.into()),
+            Self::PassedTests(expected) => match passed_tests(output) {
+                0 => Some(nothing.into()),
+                count if count < expected => {
+                    Some(format!("the step names {expected} tests, but ran only {count}"))
+                }
+                _ => None,
+            },
+        }
+    }
+}
+
+fn passed_tests(output: &str) -> usize {
+    let results = output.split("test result: ok. ").skip(1);
+    results.filter_map(|rest| rest.split(' ').next()?.parse::<usize>().ok()).sum()
+}
+
+impl Step {
+    pub fn new(name: &str, lane: Lane, command: &str, inputs: Inputs) -> Self {
+        Self {
+            name: name.into(),
+            part_of: &[],
+            sample_of: &[],
+            tier: Tier::Default,
+            lane,
+            env: None,
+            commands: vec![command.into()],
+            targets: Vec::new(),
+            evidence: Evidence::None,
+            inputs,
+            is_repeatable: true,
+        }
+    }
+
+    pub fn tests(name: &str, lane: Lane, args: &str, inputs: Inputs) -> Self {
+        let command = format!("test --quiet --no-fail-fast {args}");
+        Self::new(name, lane, &command, inputs).evidence(Evidence::PassedTests(1))
+    }
+
+    pub fn clippy(name: &str, lane: Lane, args: &str, inputs: Inputs) -> Self {
+        Self::new(name, lane, &format!("clippy --quiet {args} -- {}", *LINTS), inputs)
+    }
+
+    /// Returns the step that builds the test programs of several others at once, on all cores and before any test's
+    /// timeout starts.
+    pub fn build_for(steps: &[&Self]) -> Option<Self> {
+        let users = steps.iter().filter(|step| matches!(step.lane, Lane::Tests | Lane::Tools));
+        let users = Vec::from_iter(users.filter(|step| !step.targets.is_empty()));
+        if users.len() < 2 {
+            return None;
+        }
+
+        let targets = BTreeSet::from_iter(users.iter().flat_map(|step| step.targets.clone()));
+        let command = format!("test --quiet --no-run {}", Vec::from_iter(targets).join(" "));
+        Some(Self::new("build", Lane::Build, &command, Inputs::default()).never_cached())
+    }
+
+    pub fn then(mut self, command: &str) -> Self {
+        self.commands.push(command.into());
+        self
+    }
+
+    pub fn part_of(self, part_of: &'static [&'static str]) -> Self {
+        Self { part_of, ..self }
+    }
+
+    pub fn sample_of(self, sample_of: &'static [&'static str]) -> Self {
+        Self { sample_of, ..self }
+    }
+
+    pub fn env(self, name: &'static str, value: &'static str) -> Self {
+        Self { env: Some((name, value)), ..self }
+    }
+
+    pub fn evidence(self, evidence: Evidence) -> Self {
+        Self { evidence, ..self }
+    }
+
+    /// Adds inputs that its targets do not have, such as the sources of a program that it builds and runs.
+    pub fn reading(self, inputs: Inputs) -> Self {
+        Self { inputs: self.inputs.union(inputs), ..self }
+    }
+
+    pub fn never_cached(self) -> Self {
+        Self { is_repeatable: false, ..self }
+    }
+
+    /// Formats one of the commands for a shell.
+    pub fn shell(&self, command: &str) -> String {
+        let env = self.env.map(|(name, value)| format!("{name}='{value}' ")).unwrap_or_default();
+        let quote = |arg: &str| {
+            if arg.contains(['\'', '[', '*']) { format!("\"{arg}\"") } else { arg.to_string() }
+        };
+        format!("{env}cargo {}", command.split(' ').map(quote).collect::<Vec<_>>().join(" "))
+    }
+
+    /// Formats all commands for a shell.
+    pub fn script(&self) -> String {
+        self.commands.iter().map(|command| self.shell(command)).collect::<Vec<_>>().join(" && ")
+    }
+}
+
+/// Clippy's lints fail the check, unless clippy is newer than the version in Cargo.toml: then they are only shown,
+/// because some may be new.
+static LINTS: LazyLock<&str> = LazyLock::new(|| {
+    let version = Command::new("rustc").arg("--version").output().map(|out| out.stdout);
+    let version = String::from_utf8(version.unwrap_or_default()).unwrap_or_default();
+    let minor = version.split('.').nth(1).and_then(|minor| minor.parse::<u32>().ok());
+    let known =
+        env!("CARGO_PKG_RUST_VERSION").split('.').nth(1).and_then(|minor| minor.parse().ok());
+    if minor > known { "-Wclippy::all" } else { "-Dwarnings" }
+});

@@ -1,0 +1,206 @@
+//! Which steps run again after an edit.
+
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use walkdir::WalkDir;
+
+use crate::run_with_stub;
+
+/// The steps that check only the store.
+const STORE_STEPS: &str = "unit-kv unit-tests test-cluster test-server test-storage test-operations \
+                           test-compatibility test-walkthrough clients tools loom clippy-loom clippy-core";
+/// The steps that check the store with the harness.
+const SIMULATION_STEPS: &str = "mix simulation model commands patches clippy-sim fuzz-sim";
+
+/// A repository with our manifests, and an empty file for the root of each target.
+struct Checkout(TempDir);
+
+impl Checkout {
+    fn new() -> Self {
+        let checkout = Self(TempDir::new().unwrap());
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
+        let entries = WalkDir::new(root).min_depth(1).into_iter();
+        for entry in
+            entries.filter_entry(|it| it.file_name() != "target" && it.file_name() != ".git")
+        {
+            let source = entry.unwrap().into_path();
+            let path = source.strip_prefix(root).unwrap().to_string_lossy();
+            if source.ends_with("Cargo.toml") || source.ends_with(".gitignore") {
+                checkout.append(&path, &fs::read_to_string(&source).unwrap());
+            } else if may_be_a_target(&source) {
+                checkout.append(&path, "");
+            }
+        }
+
+        // In a git hook, variables would name the hook's repository.
+        let mut git = Command::new("git");
+        git.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
+        assert!(git.arg("init").arg(checkout.0.path()).output().unwrap().status.success());
+        checkout
+    }
+
+    fn append(&self, path: &str, text: &str) {
+        let path = self.0.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, fs::read_to_string(&path).unwrap_or_default() + text).unwrap();
+    }
+
+    /// Runs verify with a script as cargo, and returns the steps that were not cached.
+    fn run(&self, script: &str, args: &[&str], env: &[(&str, &str)]) -> BTreeSet<String> {
+        let env = [env, &[("VERIFY_ROOT", self.0.path().to_str().unwrap())]].concat();
+        let (_, out, stderr) = run_with_stub(script, &[args, &["--json"]].concat(), &env);
+        let result: Value = serde_json::from_str(&out).expect(&stderr);
+
+        let ran = result["steps"].as_array().unwrap().iter().filter(|it| it["cached"] == false);
+        ran.map(|step| step["step"].as_str().unwrap().into()).collect()
+    }
+
+    fn run_all(&self) -> BTreeSet<String> {
+        self.run("true", &["--all"], &[])
+    }
+
+    fn run_all_after_editing(&self, path: &str) -> BTreeSet<String> {
+        self.append(path, "\n");
+        self.run_all()
+    }
+
+    /// Selects one step, and returns whether it ran.
+    fn runs_mix(&self, script: &str, env: &[(&str, &str)]) -> bool {
+        self.run(script, &["--only", "mix"], env).contains("mix")
+    }
+}
+
+fn may_be_a_target(file: &Path) -> bool {
+    let directory = file.parent().unwrap();
+    let is_in_target_directory = directory.ends_with("src/bin")
+        || directory.ends_with("frozen")
+        || directory.ends_with("tests") && directory.with_file_name("Cargo.toml").exists();
+    file.ends_with("lib.rs")
+        || file.ends_with("main.rs")
+        || is_in_target_directory && file.is_file()
+}
+
+fn set(names: &str) -> BTreeSet<String> {
+    names.split_whitespace().map(String::from).collect()
+}
+
+#[test]
+fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
+    let store = format!("{STORE_STEPS} {SIMULATION_STEPS}");
+    let harness = "unit-harness test-harness test-hooks test-examples";
+    let programs = "unit-programs test-programs unmodified reports test-frozen api doctest";
+    let harness_users = format!("{harness} {programs} {SIMULATION_STEPS} test-disks async");
+
+    let checkout = Checkout::new();
+    let all = checkout.run_all();
+    for (directory, dependents, others) in [
+        (
+            "kv/src",
+            &*format!("{store} test-disks test-frozen unmodified api"),
+            &*format!("{harness} test-programs async"),
+        ),
+        ("sim/harness/src", &harness_users, STORE_STEPS),
+        ("sim/programs/src", programs, &format!("{store} {harness} test-disks")),
+        ("sim/hooks/src", "test-hooks async api", &store),
+        ("sim/raft-example/src", "test-examples", &store),
+        ("sim/async-example/src", "async clippy-async format-async", &store),
+        ("sim/async-example/benchmark/src", "format-async", "async"),
+        ("sim/src", SIMULATION_STEPS, STORE_STEPS),
+        ("sim/pipes/src", SIMULATION_STEPS, STORE_STEPS),
+        ("sim/planted/src", "unit-planted unit-mutants patches", STORE_STEPS),
+        ("sim/mutants/src", "unit-mutants", &store),
+        ("sim/redis-model/src", "mix test-redis-conformance unit-tests", "unit-kv loom"),
+        ("model/src", "model commands api", "mix simulation unit-kv"),
+        ("tests/src", "unit-tests test-cluster test-disks clients fuzz", "unit-kv mix"),
+        ("tests/tests/cluster", "test-cluster", "test-server unit-tests"),
+        ("tests/disks/tests", "test-disks", &store),
+        ("tests/frozen", "test-frozen clippy-sim clippy-async", "mix test-cluster"),
+        ("tests/source/src", "manual manual-sim", "unit-kv mix"),
+        ("tests/verify/src", "unit-verify test-verify", "unit-kv mix"),
+        ("fuzz/corpus", "test-corpora simulation", "unit-kv mix"),
+    ] {
+        let ran = checkout.run_all_after_editing(&format!("{directory}/module.rs"));
+
+        let dependents = set(&format!("format source clippy {dependents}"));
+        assert_eq!(&dependents - &ran, set(""), "cached after an edit to {directory}");
+        assert_eq!(
+            &set(others) - &(&all - &ran),
+            set(""),
+            "not cached after an edit to {directory}"
+        );
+    }
+}
+
+#[test]
+fn edit_to_a_page_reruns_only_its_readers() {
+    let checkout = Checkout::new();
+    checkout.run_all();
+    assert_eq!(checkout.run_all(), set(""));
+
+    let readers = set("source build test-project manual manual-sim");
+    assert_eq!(checkout.run_all_after_editing("README.md"), readers);
+    assert_eq!(checkout.run_all_after_editing("docs/guarantees.md"), readers);
+}
+
+#[test]
+fn unknown_path_manifest_or_toolchain_reruns_every_step() {
+    let checkout = Checkout::new();
+    let all = checkout.run_all();
+    for path in ["sim/new/file", "tests/frozen/Cargo.toml", "Cargo.lock", ".cargo/config.toml"] {
+        assert_eq!(checkout.run_all_after_editing(path), all, "{path}");
+    }
+    assert_eq!(checkout.run("true", &["--all"], &[("RUSTC", env!("CARGO"))]), all);
+}
+
+#[test]
+fn pass_of_the_ci_tier_stands_for_the_default_tier_until_a_sample_fails() {
+    let checkout = Checkout::new();
+    checkout.run("true", &[], &[]);
+    assert!(checkout.run_all().contains("mix"), "a sample does not stand for its step");
+
+    checkout.run_all_after_editing("kv/src/lib.rs");
+    assert_eq!(checkout.run("true", &[], &[]), set(""));
+
+    checkout.run("false", &["--only", "mix-sample", "--force"], &[]);
+    assert_eq!(checkout.run("true", &[], &[]), set("mix-sample"));
+}
+
+#[test]
+fn failure_skip_or_concurrent_edit_leaves_no_stamp() {
+    let checkout = Checkout::new();
+    for script in ["false", "echo 'SKIPPED: no disk'", "touch kv/src/lib.rs"] {
+        checkout.append("kv/src/lib.rs", "\n");
+        assert!(checkout.runs_mix(script, &[]));
+        assert!(checkout.runs_mix("true", &[]), "{script}");
+        assert!(!checkout.runs_mix("true", &[]), "{script}");
+    }
+}
+
+#[test]
+fn force_ci_and_settings_of_the_tests_bypass_a_stamp() {
+    let checkout = Checkout::new();
+    checkout.runs_mix("true", &[]);
+    assert_eq!(checkout.run("true", &["--only", "mix", "--force"], &[]), set("mix"));
+
+    for variable in ["CI", "RENEW_COSTS", "RENEW_COSTS", "HARNESS_SEEDS"] {
+        assert!(checkout.runs_mix("true", &[(variable, "1")]), "{variable}");
+    }
+    assert!(checkout.runs_mix("true", &[]), "a pass with other settings does not count");
+}
+
+#[test]
+fn removed_or_renamed_file_invalidates_a_stamp_and_an_ignored_one_does_not() {
+    let checkout = Checkout::new();
+    checkout.append("kv/src/a.rs", "");
+    checkout.runs_mix("true", &[]);
+    checkout.append("orrery-data/journal", "entry");
+    assert!(!checkout.runs_mix("true", &[]));
+
+    let sources = checkout.0.path().join("kv/src");
+    fs::rename(sources.join("a.rs"), sources.join("b.rs")).unwrap();
+    assert!(checkout.runs_mix("true", &[]));
+    fs::remove_file(sources.join("b.rs")).unwrap();
+    assert!(checkout.runs_mix("true", &[]));
+}
