@@ -52,8 +52,9 @@ impl Inputs {
         })
     }
 
-    pub fn union(self, other: Self) -> Self {
-        self.with(other.0)
+    pub fn union(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self
     }
 
     /// Adds these paths, and whatever the code in them reads.
@@ -79,8 +80,24 @@ pub struct Graph {
 }
 
 impl Graph {
+    fn find(&self, name: &str) -> Option<&Package> {
+        self.packages.iter().find(|package| package.name == name)
+    }
+
+    /// Returns a path dependency whose files are not known, such as a local copy of a published crate.
+    pub fn foreign_dependency(&self) -> Option<&String> {
+        let mut names =
+            self.packages.iter().flat_map(|it| it.dependencies.iter().chain(&it.dev_dependencies));
+        names.find(|name| self.find(name).is_none())
+    }
+
+    fn libraries(&self, dependencies: &[String]) -> Inputs {
+        let ours = dependencies.iter().filter(|name| self.find(name).is_some());
+        ours.map(|name| self.library(name)).fold(Inputs::default(), Inputs::union)
+    }
+
     fn package(&self, name: &str) -> &Package {
-        let package = self.packages.iter().find(|package| package.name == name);
+        let package = self.find(name);
         package.unwrap_or_else(|| panic!("a step names the package {name}, which does not exist"))
     }
 
@@ -88,14 +105,12 @@ impl Graph {
     pub fn library(&self, name: &str) -> Inputs {
         let package = self.package(name);
         let own = ["src", "build.rs"].map(|path| package.directory.join(path));
-        let dependencies = package.dependencies.iter().map(|name| self.library(name));
-        dependencies.fold(Inputs::default().with(own), Inputs::union)
+        self.libraries(&package.dependencies).with(own)
     }
 
     /// Returns the inputs of a package's unit and doc tests.
     pub fn unit_tests(&self, name: &str) -> Inputs {
-        let dependencies = self.package(name).dev_dependencies.iter();
-        dependencies.map(|name| self.library(name)).fold(self.library(name), Inputs::union)
+        self.library(name).union(self.libraries(&self.package(name).dev_dependencies))
     }
 
     /// Returns the inputs of the test programs of this name.

@@ -133,7 +133,7 @@ fn verify(cli: &Cli) -> Result<bool> {
         return Ok(true);
     }
 
-    let stamps = Stamps::new(graph.known());
+    let stamps = Stamps::new(&graph);
     let stamps = stamps.inspect_err(|reason| log(&format!("no step is cached: {reason:#}"))).ok();
     let trusted = stamps.as_ref().filter(|_| !cli.ignores_stamps());
     let (cached, stale): (Vec<&Step>, Vec<&Step>) =

@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::workspace::ROOT;
@@ -62,9 +62,10 @@ fn metadata(manifest: &str) -> Result<Value> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["metadata", "--no-deps", "--format-version=1", "--manifest-path", manifest]);
     let output = cargo.current_dir(&*ROOT).output().context("cannot run cargo")?;
-    serde_json::from_slice(&output.stdout).with_context(|| {
-        format!("cargo metadata failed: {}", String::from_utf8_lossy(&output.stderr))
-    })
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "cargo metadata failed: {}", stderr.trim_end());
+    serde_json::from_slice(&output.stdout).context("cannot read the output of cargo metadata")
 }
 
 fn package(description: &Value, is_default_member: bool) -> Package {
@@ -87,10 +88,10 @@ fn package(description: &Value, is_default_member: bool) -> Package {
 
 fn target(description: &Value) -> Target {
     let kind = match description["kind"][0].as_str() {
-        Some("lib") => Kind::Library,
         Some("bin") => Kind::Binary,
         Some("test") => Kind::Test,
-        _ => Kind::Other,
+        Some("example" | "bench" | "custom-build") => Kind::Other,
+        _ => Kind::Library,
     };
     let mut sources = relative(&description["src_path"]);
     if sources.ends_with("main.rs") || sources.ends_with("lib.rs") {

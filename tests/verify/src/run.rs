@@ -131,12 +131,10 @@ impl Run<'_> {
         let outcome = run_commands(step);
         update_status(|running| running.retain(|name| *name != step.name));
 
-        if let Some(stamps) = self.stamps {
-            if !outcome.passed() || !outcome.skipped.is_empty() {
-                stamps::revoke(step);
-            } else if let Err(error) = stamps.record_pass(step) {
-                log(&format!("cannot remember that {} passed: {error:#}", step.name));
-            }
+        if !outcome.passed() || !outcome.skipped.is_empty() {
+            stamps::revoke(step);
+        } else if let Some(Err(error)) = self.stamps.map(|stamps| stamps.record_pass(step)) {
+            log(&format!("cannot remember that {} passed: {error:#}", step.name));
         }
 
         let mut outcomes = self.outcomes.lock().expect("no step panics");

@@ -10,31 +10,40 @@ use std::{
     fs::{self, File},
     hash::Hash as _,
     io::{self, BufRead as _, BufReader},
-    os::unix::{ffi::OsStrExt as _, fs::PermissionsExt as _},
+    os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
     path::{Path, PathBuf},
     process::Command,
     time::SystemTime,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::{inputs::Inputs, step::Step, workspace::ROOT};
+use crate::{
+    inputs::{Graph, Inputs},
+    step::Step,
+    workspace::ROOT,
+};
 
 const DIRECTORY: &str = "target/verify";
 /// The names of the files that are inputs of every step, wherever they are.
 const MANIFESTS: [&str; 2] = ["Cargo.toml", "Cargo.lock"];
 /// The beginnings of the variables that change what is built or tested.
-const SETTINGS: [&str; 13] = [
-    "CARGO_BUILD_",
+const SETTINGS: &[&str] = &[
+    "CARGO_BUILD_RUST",
+    "CARGO_BUILD_TARGET",
     "CARGO_PROFILE_",
     "CARGO_TARGET_",
+    "CC",
+    "CHROMIUM",
     "HARNESS_",
     "LOOM_",
     "MADSIM_",
     "ORRERY_",
     "PROPTEST_",
     "RAFT_BUG",
+    "RUSTC_",
+    "RUST_MIN_STACK",
     "SEQUENCES",
     "SHRINK_SECONDS",
     "STRESS_SECONDS",
@@ -59,7 +68,12 @@ pub struct Stamps {
 
 impl Stamps {
     /// Reads the working tree. The error is the reason why no pass can be remembered.
-    pub fn new(known: Inputs) -> Result<Self> {
+    pub fn new(graph: &Graph) -> Result<Self> {
+        if let Some(name) = graph.foreign_dependency() {
+            bail!("the path dependency {name} is outside the workspaces");
+        }
+
+        let known = graph.known();
         let mut common = Xxh3::new();
         hash_environment()?.hash(&mut common);
 
@@ -130,7 +144,7 @@ fn hash_environment() -> Result<u128> {
         let name = name.to_string_lossy();
         let is_among = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
         ensure!(!is_among(&UNTRACKED_SETTINGS), "{name} is set");
-        if is_among(&SETTINGS) {
+        if is_among(SETTINGS) {
             name.hash(&mut hasher);
             value.hash(&mut hasher);
         }
@@ -151,7 +165,7 @@ fn list_files() -> Result<Listing> {
     let mut listing = Listing::new();
     for name in output.stdout.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
         let path = Path::new(OsStr::from_bytes(name));
-        if let Ok(metadata) = ROOT.join(path).metadata() {
+        if let Ok(metadata) = ROOT.join(path).symlink_metadata() {
             ensure!(metadata.is_file(), "{path:?} is not a regular file");
             listing.insert(path.into(), metadata.modified()?);
         }
@@ -167,7 +181,14 @@ fn hash_file(path: &Path) -> io::Result<u128> {
     let file = File::open(ROOT.join(path))?;
     let mut hasher = Xxh3::new();
     path.as_os_str().hash(&mut hasher);
-    file.metadata()?.permissions().mode().hash(&mut hasher);
+    let metadata = file.metadata()?;
+    metadata.mode().hash(&mut hasher);
+
+    // Cargo overlooks a file that arrives with an old time, as after `cp -p`. The `touch` that corrects the build must also
+    // invalidate what passed with the stale one.
+    if metadata.mtime() < metadata.ctime() {
+        metadata.mtime().hash(&mut hasher);
+    }
 
     let mut reader = BufReader::new(file);
     while let bytes @ [_, ..] = reader.fill_buf()? {

@@ -1,6 +1,13 @@
 //! Which steps run again after an edit.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    os::unix::fs::symlink,
+    path::Path,
+    process::Command,
+    time::SystemTime,
+};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -202,5 +209,42 @@ fn removed_or_renamed_file_invalidates_a_stamp_and_an_ignored_one_does_not() {
     fs::rename(sources.join("a.rs"), sources.join("b.rs")).unwrap();
     assert!(checkout.runs_mix("true", &[]));
     fs::remove_file(sources.join("b.rs")).unwrap();
+    assert!(checkout.runs_mix("true", &[]));
+}
+
+#[test]
+fn failure_revokes_a_stamp_even_while_nothing_is_cached() {
+    let checkout = Checkout::new();
+    checkout.runs_mix("true", &[]);
+    checkout.runs_mix("false", &[("INSTA_UPDATE", "no")]);
+    assert!(checkout.runs_mix("true", &[]));
+}
+
+#[test]
+fn touching_a_file_with_an_old_time_invalidates_a_stamp() {
+    let checkout = Checkout::new();
+    let file = File::open(checkout.0.path().join("kv/src/lib.rs")).unwrap();
+    file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    checkout.runs_mix("true", &[]);
+    assert!(!checkout.runs_mix("true", &[]));
+
+    checkout.append("kv/src/lib.rs", "");
+    assert!(checkout.runs_mix("true", &[]));
+}
+
+#[test]
+fn link_or_foreign_path_dependency_turns_the_cache_off() {
+    let checkout = Checkout::new();
+    checkout.runs_mix("true", &[]);
+    let link = checkout.0.path().join("kv/src/link.rs");
+    symlink("nowhere", &link).unwrap();
+    assert!(checkout.runs_mix("true", &[]));
+    fs::remove_file(link).unwrap();
+
+    let copy = Checkout(TempDir::new().unwrap());
+    copy.append("Cargo.toml", "[package]\nname = \"copy\"\n");
+    copy.append("src/lib.rs", "");
+    checkout.append("kv/Cargo.toml", &format!("[dependencies.copy]\npath = {:?}\n", copy.0.path()));
+    checkout.runs_mix("true", &[]);
     assert!(checkout.runs_mix("true", &[]));
 }

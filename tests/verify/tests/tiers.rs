@@ -1,10 +1,19 @@
 //! Tiers, the selection of steps, and the summary.
 
+use std::{fs, os::unix::fs::symlink, path::Path};
+
 use crate::run_with_stub;
 
-/// Runs verify on this repository. It finds no git directory, and so leaves the real stamps alone.
+/// Runs verify on links to this repository's files. Without its git directory and its stamps, nothing is cached.
 fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
-    run_with_stub(script, args, &[env, &[("GIT_DIR", "/dev/null")]].concat())
+    let root = tempfile::tempdir().unwrap();
+    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap() {
+        let entry = entry.unwrap();
+        if entry.file_name() != "target" && entry.file_name() != ".git" {
+            symlink(entry.path(), root.path().join(entry.file_name())).unwrap();
+        }
+    }
+    run_with_stub(script, args, &[env, &[("VERIFY_ROOT", root.path().to_str().unwrap())]].concat())
 }
 
 /// Returns the line with the numbers of steps that passed and failed.

@@ -35,7 +35,12 @@ fn correct_node_passes_with_a_node_down() {
 }
 
 #[test]
-#[ignore = "repeats the test above with more seeds; run by `cargo verify --long`"]
+fn correct_node_passes_the_defaults() {
+    Sim::<Raft>::new().seeds(20).directory(tempdir().unwrap().path()).check();
+}
+
+#[test]
+#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
 fn correct_node_passes_the_default_campaign() {
     Sim::<Raft>::new().directory(tempdir().unwrap().path()).check();
 }

@@ -135,7 +135,8 @@ fn default_tier(graph: &Graph) -> Vec<Step> {
     vec![
         Step::new("format", Source, "fmt --all --check", graph.all_code()),
         Step::tests("source", Source, "-p source-checks", graph.known()).part_of(&["processes"]),
-        Step::new("format-async", Source, async_format, graph.all_code()),
+        Step::new("format-async", Source, async_format, graph.all_code())
+            .then("fmt --check --manifest-path fuzz/Cargo.toml"),
         filtered(graph, "real-nodes", Tests, &["cluster", "server"], &real_nodes)
             .evidence(Evidence::PassedTests(REAL_NODE_TESTS.len()))
             .sample_of(&["test-cluster", "test-server"]),
@@ -335,7 +336,8 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         filtered(graph, "clients-rust", Last, &["real_clients"], CLIENT_TESTS)
             .reading(paths([CLIENTS_PAGE]))
             .part_of(&["processes", "clients"]),
-        tests("campaigns", "--tests -- --ignored campaign"),
+        tests("campaigns", "--test * -- --ignored campaign").part_of(&["processes"]),
+        tests("campaigns-unit", "--lib -- --ignored campaign").part_of(&["unit", "campaigns"]),
         // The short runs of the engines that serve plain `cargo test`.
         tests("engines", "--test verification").part_of(&["processes", "commands"]),
         ignored("benchmarks", "walkthrough", "benchmark_").part_of(&["processes", "commands"]),

@@ -1,4 +1,4 @@
-//! The inputs of the steps against what the code reads.
+//! The inputs of the steps against what the code reads, and the steps against the tests that exist.
 
 use std::{
     fs,
@@ -107,6 +107,53 @@ fn steps_have_distinct_names_and_each_sample_is_replaced_in_ci() {
         for name in step.sample_of {
             let tier = steps.iter().find(|it| it.name == *name).map(|it| it.tier);
             assert!(tier == Some(Tier::All), "{} is a sample of {name}", step.name);
+        }
+    }
+}
+
+#[test]
+fn every_package_with_tests_has_a_step() {
+    // Their steps name them, because they need compiler flags.
+    let with_flags = ["sim", "pipes", "model", "async-example"];
+    for package in graph().packages {
+        let files = package.targets.iter().flat_map(|target| rust_files(&target.sources));
+        let has_tests = files.into_iter().any(|(_, text)| text.contains("#[test]"));
+        let has_step = package.is_default_member || with_flags.contains(&package.name.as_str());
+        assert!(has_step || !has_tests, "add {} to the default members", package.name);
+    }
+}
+
+/// Returns whether a command selects an ignored test of a program. It does not consider the command's package.
+fn selects_ignored(command: &str, program: &str, test: &str) -> bool {
+    let Some((targets, options)) = command.split_once(" -- ") else { return false };
+    let has_program =
+        !targets.contains("--test ") || targets.split(' ').any(|it| it == program || it == "*");
+
+    let mut parts = options.split(" --skip ");
+    let filters =
+        Vec::from_iter(parts.next().unwrap().split(' ').filter(|it| !it.starts_with("--")));
+    let matches = filters.is_empty() || filters.iter().any(|filter| test.contains(filter));
+    has_program && options.contains("ignored") && matches && !parts.any(|skip| test.contains(skip))
+}
+
+#[test]
+fn every_ignored_test_has_a_step() {
+    // They write a file or print a measurement on request, and check nothing.
+    let tools = ["benchmark_hooks", "current_build_writes_a_sample", "renew_cluster_corpus"];
+    let graph = graph();
+    let commands = Vec::from_iter(all(&graph).into_iter().flat_map(|step| step.commands));
+
+    for target in graph.packages.iter().flat_map(|package| &package.targets) {
+        for (file, text) in rust_files(&target.sources) {
+            let module = file.with_extension("").to_string_lossy().replace('/', "::");
+            let mut lines = text.lines().map(str::trim);
+            while lines.any(|line| line.starts_with("#[ignore")) {
+                let name =
+                    lines.find_map(|line| line.strip_prefix("fn ")?.split('(').next()).unwrap();
+                let test = format!("{module}::{name}");
+                let has_step = commands.iter().any(|it| selects_ignored(it, &target.name, &test));
+                assert!(has_step || tools.contains(&name), "no step runs {test}");
+            }
         }
     }
 }
