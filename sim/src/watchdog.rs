@@ -185,7 +185,7 @@ mod tests {
     fn can_observe_process() -> bool {
         let has_proc = resident_bytes().is_some();
         if !has_proc {
-            writeln!(std::io::stderr(), "SKIPPED: the watchdog needs /proc").unwrap();
+            writeln!(std::io::stderr(), "SKIPPED: the watchdog needs /proc").expect("an output");
         }
         has_proc
     }

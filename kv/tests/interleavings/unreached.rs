@@ -57,7 +57,7 @@ fn find_sites(root: &Path, path: &Path, sites: &mut Vec<Site>) {
 fn loom_tests_reach_every_lock_site() {
     if !is_complete_run() {
         let reason = "the reach of the tests is checked only by `cargo loom` without a filter";
-        return writeln!(std::io::stderr(), "SKIPPED: {reason}").unwrap();
+        return writeln!(std::io::stderr(), "SKIPPED: {reason}").expect("an output");
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut sites = Vec::new();

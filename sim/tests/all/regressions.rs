@@ -17,7 +17,8 @@ fn regression_scenarios_pass() {
         let scenario = Plan::parse(&fs::read_to_string(&path).unwrap())
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if cfg!(not(madsim)) && scenario.cluster.world == World::Full {
-            writeln!(std::io::stderr(), "SKIPPED: {} needs --cfg madsim", path.display()).unwrap();
+            writeln!(std::io::stderr(), "SKIPPED: {} needs --cfg madsim", path.display())
+                .expect("an output");
             continue;
         }
         let verdict = scenario.cluster.world.run_plan(&scenario, true);

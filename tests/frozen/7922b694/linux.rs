@@ -34,7 +34,7 @@ done
 /// Both crates support the same platforms.
 fn is_supported() -> bool {
     let Some(reason) = programs::unsupported() else { return true };
-    writeln!(std::io::stderr(), "SKIPPED: {reason}").unwrap();
+    writeln!(std::io::stderr(), "SKIPPED: {reason}").expect("an output");
     false
 }
 

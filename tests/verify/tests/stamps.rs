@@ -17,7 +17,7 @@ use crate::run_with_stub;
 
 /// The steps that check only the store.
 const STORE_STEPS: &str = "unit-kv unit-tests test-cluster test-server test-storage test-operations \
-                           test-compatibility test-walkthrough clients tools loom clippy-loom clippy-core";
+                           test-compatibility test-walkthrough clients tools loom clippy-loom";
 /// The steps that check the store with the harness.
 const SIMULATION_STEPS: &str = "mix simulation model commands patches clippy-sim fuzz-sim";
 

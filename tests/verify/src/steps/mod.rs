@@ -228,7 +228,6 @@ fn lints(graph: &Graph) -> Vec<Step> {
     let doc = "doc --quiet --no-deps --workspace --lib --bins --example client";
     vec![
         Step::clippy("clippy", Lints, "--workspace --all-targets", graph.all_code()),
-        Step::clippy("clippy-core", Lints, "-p kv --no-default-features", graph.library("kv")),
         Step::new("doc", Lints, doc, graph.all_code()).env("RUSTDOCFLAGS", "-D warnings"),
         fuzz("fuzz", Lints, "--target-dir target"),
         Step::clippy(
@@ -237,13 +236,6 @@ fn lints(graph: &Graph) -> Vec<Step> {
             &format!("{simulated} --all-targets"),
             simulated_code,
         ),
-        Step::new(
-            "doc-sim",
-            SimulationLints,
-            &format!("doc --quiet --no-deps {simulated}"),
-            graph.library("model"),
-        )
-        .env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),
         fuzz("fuzz-sim", SimulationLints, &simulated_targets).part_of(&["fuzz"]),
         Step::new(
             "patches",
@@ -319,6 +311,8 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
     let ignored = |name, program: &str, filter: &str| {
         tests(name, &format!("--test {program} -- --ignored --nocapture {filter}"))
     };
+    let doc =
+        format!("doc --quiet --no-deps --config {MADSIM} --target-dir target/sim {SIMULATED}");
     let package = "package --quiet --allow-dirty -p harness -p hooks -p programs";
 
     vec![
@@ -342,6 +336,10 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         tests("engines", "--test verification").part_of(&["processes", "commands"]),
         ignored("benchmarks", "walkthrough", "benchmark_").part_of(&["processes", "commands"]),
         ignored("bug-commands", "walkthrough", "planted_").part_of(&["processes", "commands"]),
+        // `clippy-loom` has the same features, and `doc` the same crates, with other flags.
+        Step::clippy("clippy-core", Lints, "-p kv --no-default-features", graph.library("kv")),
+        Step::new("doc-sim", SimulationLints, &doc, graph.library("model"))
+            .env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),
         // The other steps give each package the features that its neighbors enable.
         Step::new("standalone", Last, "check --quiet -p kv", graph.all_code())
             .then("check --quiet -p harness --tests --examples"),

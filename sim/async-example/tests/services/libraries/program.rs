@@ -58,7 +58,7 @@ async fn client(client: Client<Counter>) -> HostResult {
 fn async_clients_drive_a_program_and_find_what_a_restart_loses() {
     if programs::unsupported().is_some() || !std::path::Path::new(PYTHON).exists() {
         let reason = format!("a program as a server needs {PYTHON} on Linux for x86-64");
-        return writeln!(std::io::stderr(), "SKIPPED: {reason}").unwrap();
+        return writeln!(std::io::stderr(), "SKIPPED: {reason}").expect("an output");
     }
 
     let server = Program::new(PYTHON).args(["-B", "server.py"]).file("server.py", SERVER);
