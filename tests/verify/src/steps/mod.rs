@@ -224,8 +224,8 @@ fn lints(graph: &Graph) -> Vec<Step> {
         .union(graph.all_targets("model"));
     let async_code = graph.all_targets("async-example").union(graph.all_targets("async-benchmark"));
 
-    // Naming an example gives the dependencies their test features, so clippy's build is reused.
-    let doc = "doc --quiet --no-deps --workspace --lib --bins --example client";
+    // Naming an example gives the dependencies their test features. The step `api` reuses this build.
+    let doc = "doc --quiet --no-deps --workspace --all-features --lib --bins --example client";
     vec![
         Step::clippy("clippy", Lints, "--workspace --all-targets", graph.all_code()),
         Step::new("doc", Lints, doc, graph.all_code()).env("RUSTDOCFLAGS", "-D warnings"),
