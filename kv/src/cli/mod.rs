@@ -12,6 +12,7 @@ mod units;
 
 use std::{
     ffi::OsString, os::unix::ffi::OsStrExt as _, path::PathBuf, process::ExitCode, sync::LazyLock,
+    time::Duration,
 };
 
 use anyhow::Result;
@@ -68,9 +69,9 @@ enum Command {
         key: OsString,
         /// Value to store [default: all of standard input, unmodified]
         value: Option<OsString>,
-        /// Expire the key after this many seconds.
-        #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
-        ttl: Option<u64>,
+        /// Expire the key after this long, in seconds or with a unit.
+        #[arg(long, value_name = "DURATION", value_parser = units::ttl)]
+        ttl: Option<Duration>,
         #[command(flatten)]
         client: ClientArgs,
     },

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+const DURATION: &str = "a duration (in seconds, or with a unit: ms, s, m, h or d)";
+
 /// The meaning of 0, for an option that accepts it below its range.
 type Zero = Option<&'static str>;
 
@@ -27,13 +29,21 @@ pub fn duration_in(
     max: &'static str,
     zero: Zero,
 ) -> impl Fn(&str) -> Result<Duration, String> + Clone {
-    let kind = "a duration (in seconds, or with a unit: ms, s, m, h or d)";
-    let parse = |text: &str| match text.parse() {
+    move |text| within(text, [min, max], zero, DURATION, parse_duration)
+}
+
+/// Parses a time to live. The node checks its upper limit.
+pub fn ttl(text: &str) -> Result<Duration, String> {
+    let ttl = parse_duration(text.trim()).filter(|ttl| ttl.as_millis() > 0);
+    ttl.ok_or_else(|| format!("expected {DURATION} of at least 1ms"))
+}
+
+fn parse_duration(text: &str) -> Option<Duration> {
+    match text.parse() {
         Ok(seconds) => Some(Duration::from_secs(seconds)),
         // In lower case, or `1M` would be a month.
         Err(_) => humantime::parse_duration(&text.to_lowercase()).ok(),
-    };
-    move |text| within(text, [min, max], zero, kind, parse)
+    }
 }
 
 fn within<T: Default + Ord>(
@@ -63,6 +73,17 @@ mod tests {
         for invalid in ["512", "0.4", "2TiB", "-1", "", "lots", "1e400", "512MiBs"] {
             let error = parse(invalid).unwrap_err();
             assert!(error.ends_with("from 1MiB to 1TiB, or 0 for none"), "{invalid}: {error}");
+        }
+    }
+
+    #[test]
+    fn ttl_takes_units_down_to_a_millisecond() {
+        assert_eq!(
+            ["2", "2m", "1ms"].map(ttl),
+            [2_000, 120_000, 1].map(|ms| Ok(Duration::from_millis(ms)))
+        );
+        for invalid in ["0", "999us", "-1", "soon"] {
+            assert!(ttl(invalid).is_err(), "{invalid}");
         }
     }
 

@@ -16,6 +16,7 @@ use crate::{
     cli::{
         args::NodeArgs,
         client::{Progress, print_diagnostic, print_line},
+        units::duration_in,
     },
     log::Escaped,
 };
@@ -26,8 +27,8 @@ pub struct BackupArgs {
     /// files.
     dir: PathBuf,
     /// Fail if the ring keeps changing, or too many members are unreachable, for this long.
-    #[arg(long, default_value_t = 60, value_name = "SECONDS")]
-    timeout: u32,
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration_in("0s", "50000d", None))]
+    timeout: Duration,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -41,8 +42,7 @@ impl BackupArgs {
 
 /// Takes a backup.
 pub fn run(args: &BackupArgs) -> Result<bool> {
-    let mut reader =
-        ClusterReader::connect(&args.node.connect, Duration::from_secs(args.timeout.into()))?;
+    let mut reader = ClusterReader::connect(&args.node.connect, args.timeout)?;
     let cluster = reader.cluster.clone();
     let conditional_writes = reader.has_conditional_writes;
     let parts = BackupDir::create(&args.dir)?;

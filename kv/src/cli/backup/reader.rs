@@ -184,7 +184,7 @@ impl<'a> ClusterReader<'a> {
                         is_reported = true;
                         print_diagnostic(&format_args!(
                             "retrying for up to {} s: {error:#}",
-                            timeout.as_secs()
+                            timeout.as_secs_f64()
                         ));
                     }
                     std::thread::sleep(RETRY_DELAY);

@@ -1,5 +1,6 @@
 //! `orrery get`, `put`, `del` and `status`, and the output functions that all commands share.
 
+pub(super) mod cause;
 mod connection;
 pub(super) mod escape;
 
@@ -111,7 +112,12 @@ impl<S: Write> Write for Blocking<S> {
 }
 
 /// `orrery put`.
-pub fn put(args: &ClientArgs, key: &[u8], value: Option<&[u8]>, ttl: Option<u64>) -> Result<bool> {
+pub fn put(
+    args: &ClientArgs,
+    key: &[u8],
+    value: Option<&[u8]>,
+    ttl: Option<Duration>,
+) -> Result<bool> {
     let value = match value {
         Some(value) => Cow::Borrowed(value),
         None => {
@@ -127,9 +133,12 @@ pub fn put(args: &ClientArgs, key: &[u8], value: Option<&[u8]>, ttl: Option<u64>
             Cow::Owned(read)
         }
     };
-    let ttl = ttl.map(|seconds| seconds.to_string());
+    let ttl = ttl.map(|ttl| match ttl.subsec_millis() {
+        0 => (b"EX", ttl.as_secs().to_string()),
+        _ => (b"PX", ttl.as_millis().to_string()),
+    });
     let mut command = vec![b"SET", key, &value];
-    command.extend(ttl.iter().flat_map(|seconds| [&b"EX"[..], seconds.as_bytes()]));
+    command.extend(ttl.iter().flat_map(|(unit, count)| [&unit[..], count.as_bytes()]));
     match write(args, &command)? {
         RespValue::Text(text) => {
             show(args, &text, json!({ "key": JsonBytes::new(key), "written": true }))?;

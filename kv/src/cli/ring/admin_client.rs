@@ -13,11 +13,12 @@ use super::status::View;
 use crate::{
     cli::{
         args::NodeArgs,
-        client::{AccessDenied, Connection, error_message, print_diagnostic, print_line},
+        client::{
+            AccessDenied, Connection, cause::Cause, error_message, print_diagnostic, print_line,
+        },
     },
-    core::{ring::ReconfigurationError, types::NodeId},
-    resp::{codec::reply_parser::RespValue, error::MAX_CLIENTS_REACHED},
-    server::{NOT_A_MEMBER_YET, STILL_DROPPING_SLOTS},
+    core::types::NodeId,
+    resp::codec::reply_parser::RespValue,
 };
 
 /// How often the ring is polled, and how often a change is requested again: the node that received the request may have
@@ -62,7 +63,7 @@ impl<'a> AdminClient<'a> {
     fn poll(&mut self) -> Result<PollResult> {
         Ok(match self.request(&["RING"]) {
             Ok(RespValue::Bytes(text)) => PollResult::View(serde_json::from_slice(&text)?),
-            Ok(RespValue::Error(error)) if is_transient(&error) => {
+            Ok(RespValue::Error(error)) if Cause::of(&error) == Some(Cause::NotReady) => {
                 self.connection = None;
                 PollResult::NotReady(error)
             }
@@ -100,9 +101,10 @@ impl<'a> AdminClient<'a> {
             };
 
             before = self.view()?;
-            let is_changing = error.contains(&ReconfigurationError::Changing.to_string());
-            let must_wait = is_changing && (!first.joint || first.awaits_zones)
-                || error.contains(STILL_DROPPING_SLOTS);
+            let must_wait = match Cause::of(&error) {
+                Some(Cause::ChangeInProgress) => !first.joint || first.awaits_zones,
+                cause => cause == Some(Cause::DroppingSlots),
+            };
             if !must_wait || Instant::now() >= deadline {
                 bail!(error_message(RespValue::Error(error)));
             }
@@ -127,13 +129,6 @@ enum PollResult {
     View(Box<View>),
     /// The node is unreachable or not serving yet, for this reason.
     NotReady(String),
-}
-
-/// Returns whether an error reply means that the node is not ready or is out of connections, so that a retry may
-/// succeed.
-fn is_transient(error: &str) -> bool {
-    let reasons = ["LOADING ", MAX_CLIENTS_REACHED.trim_start_matches("ERR "), NOT_A_MEMBER_YET];
-    reasons.iter().any(|reason| error.contains(reason))
 }
 
 /// The reason why a change could not be followed to completion.
@@ -206,7 +201,7 @@ pub fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Resu
             Instant::now() < until,
             "{} is not settled after {} s (--timeout); last status: {}",
             node.args.connect.address(),
-            timeout.as_secs(),
+            timeout.as_secs_f64(),
             reporter.last_line
         );
         sleep(POLL_INTERVAL);

@@ -12,7 +12,7 @@ use super::{
     svg::{self, Axis, Curve, Panel},
 };
 use crate::{
-    cli::{args::NodeArgs, client::print_line},
+    cli::{args::NodeArgs, client::print_line, units::duration_in},
     core::ring::{
         RING_SIZE,
         plan::{self, PlanStep},
@@ -32,13 +32,8 @@ pub struct RingArgs {
     #[arg(long)]
     wait: bool,
     /// With --wait, exit with 1 after this long.
-    #[arg(
-        long,
-        value_name = "SECONDS",
-        default_value_t = 600,
-        value_parser = clap::value_parser!(u32).range(1..=604_800)
-    )]
-    timeout: u32,
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration_in("1ms", "7d", None))]
+    timeout: Duration,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -125,10 +120,7 @@ struct Plan {
 pub fn run(args: &RingArgs) -> Result<bool> {
     match &args.command {
         Some(RingCommand::Plan(args)) => plan(args),
-        None => {
-            let timeout = Duration::from_secs(u64::from(args.timeout));
-            membership::show(&args.node, args.wait.then_some(timeout))
-        }
+        None => membership::show(&args.node, args.wait.then_some(args.timeout)),
     }
 }
 

@@ -21,16 +21,17 @@ use serde::Deserialize;
 use self::{
     conflicts::Side,
     report::{Outcome, Report},
-    window::{Policy, RestoreError, Window, is_from_the_future},
+    window::{Policy, RestoreError, Window},
 };
 use super::format::BackupDir;
 use crate::{
     cli::{
         args::NodeArgs,
         client::{
-            AccessDenied, Connection, Progress, error_message, escape::printable, print_diagnostic,
-            print_line,
+            AccessDenied, Connection, Progress, cause::Cause, error_message, escape::printable,
+            print_diagnostic, print_line,
         },
+        units::duration_in,
     },
     core::{
         quorum::Level,
@@ -52,8 +53,8 @@ pub struct RestoreArgs {
     /// Backup directory.
     dir: PathBuf,
     /// Fail after making no progress for this long.
-    #[arg(long, default_value_t = 60, value_name = "SECONDS")]
-    timeout: u32,
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration_in("0s", "50000d", None))]
+    timeout: Duration,
     /// Write rejected records as new writes: those that predate purged tombstones, and those with a version in the
     /// future.
     #[arg(long = "as-new-writes", alias = "anew")]
@@ -263,7 +264,7 @@ impl Restore<'_> {
         }
         // A lower level asks for a restore although most replicas may be down.
         let needs_quorum = level.is_majority();
-        let timeout = Duration::from_secs(if needs_quorum { (*timeout).into() } else { 0 });
+        let timeout = if needs_quorum { *timeout } else { Duration::ZERO };
         let mut keys = conflicts::find(&node.connect, timeout, parts, now(), progress).or_else(|error| {
             let error = error.context("cannot check that the backup undoes no conditional write (--prefer backup skips this)");
             // A new cluster must be restorable through one address, and without the permission to list records.
@@ -301,7 +302,7 @@ impl Restore<'_> {
 
     /// Restores a window of records, retrying until each has an outcome.
     fn write(&mut self, records: Vec<(Key, Record)>) -> Result<()> {
-        let timeout = Duration::from_secs(self.args.timeout.into());
+        let timeout = self.args.timeout;
         let mut window = Window::new(records);
         let mut last_progress = Instant::now();
         while !window.is_done() {
@@ -318,7 +319,8 @@ impl Restore<'_> {
                     std::thread::sleep(RETRY_DELAY)
                 }
                 Err(RestoreError::Transient(error))
-                    if !self.policy.has_waited && is_from_the_future(&error.to_string()) =>
+                    if !self.policy.has_waited
+                        && Cause::of(&error.to_string()) == Some(Cause::RecordAhead) =>
                 {
                     self.policy.has_waited = true;
                     last_progress = Instant::now();

@@ -5,10 +5,9 @@ use anyhow::{Context as _, Result, anyhow};
 
 use super::report::{Outcome, Report};
 use crate::{
-    cli::client::{Connection, error_message},
+    cli::client::{Connection, cause::Cause, error_message},
     core::{
         record::Record,
-        time::RECORD_AHEAD,
         time::Timestamp,
         types::{Key, Value},
     },
@@ -17,12 +16,6 @@ use crate::{
 
 /// Codes of transient errors: the node is busy, is starting, or cannot reach enough replicas.
 const TRANSIENT: [&str; 6] = ["BUSY", "TIMEOUT", "UNAVAILABLE", "PAUSED", "CLOCK", "LOADING"];
-
-/// Returns whether an error reply rejects a record because its version is ahead of the clocks. Released nodes have no
-/// dedicated error code for that.
-pub fn is_from_the_future(error: &str) -> bool {
-    error.strip_prefix("CLOCK ").is_some_and(|message| message.starts_with(RECORD_AHEAD))
-}
 
 /// The failure of an attempt.
 pub enum RestoreError {
@@ -139,7 +132,9 @@ impl Window {
             }
             let error = error_message(answer);
             // A record from a clock that was ahead must not block the rest of the restore.
-            if error.starts_with("TOOLATE") || (policy.has_waited && is_from_the_future(&error)) {
+            if error.starts_with("TOOLATE")
+                || (policy.has_waited && Cause::of(&error) == Some(Cause::RecordAhead))
+            {
                 merged.push((index, true))
             } else {
                 self.fail(error)
