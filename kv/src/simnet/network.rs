@@ -54,8 +54,8 @@ struct Inner {
     listeners: BTreeMap<SocketAddr, Arc<Backlog>>,
     /// Addresses whose connections are redirected to another host.
     redirects: BTreeMap<SocketAddr, Machine>,
-    /// The number of link changes, with which a timeout detects that a link stayed cut throughout.
-    changes: u64,
+    /// How often each link has been cut, with which a timeout detects that it stayed so throughout.
+    cuts: BTreeMap<(Machine, Machine), u64>,
     pipes: Vec<Weak<Pipe>>,
     /// The connection attempts that wait for a link to heal.
     waiting: Vec<Waker>,
@@ -130,14 +130,13 @@ impl Network {
 
     /// Changes a link in one direction.
     pub fn change(&self, from: Machine, to: Machine, change: impl FnOnce(&mut Link)) {
+        let was_cut = self.links.of(from, to).is_cut;
         let link = self.links.change(from, to, change);
-        let number = {
-            let mut inner = self.inner();
-            inner.changes += 1;
-            inner.changes
-        };
         self.wake_all();
-        if link.is_cut {
+
+        if link.is_cut && !was_cut {
+            let number =
+                *self.inner().cuts.entry((from, to)).and_modify(|cuts| *cuts += 1).or_insert(1);
             madsim::task::spawn(Self::current().reset_after_timeout(from, to, number));
         }
     }
@@ -148,17 +147,14 @@ impl Network {
         for pipe in self.pipes().iter() {
             pipe.expedite();
         }
-        let mut inner = self.inner();
-        inner.clocks.clear();
-        inner.changes += 1;
-        drop(inner);
+        self.inner().clocks.clear();
         self.wake_all();
     }
 
     /// Resets the streams over a link that stays cut for too long.
     async fn reset_after_timeout(self: Arc<Self>, from: Machine, to: Machine, number: u64) {
         sleep(USER_TIMEOUT).await;
-        if self.inner().changes == number || self.links.of(from, to).is_cut {
+        if self.inner().cuts[&(from, to)] == number && self.links.of(from, to).is_cut {
             self.break_streams(from, to);
         }
     }

@@ -79,8 +79,12 @@ fn cut_link_delays_data_and_eventually_resets_the_stream() {
         cut(false);
         other.read_exact(&mut found).await.unwrap();
         assert_eq!(&found, b"hello");
+
+        // The timeout of the first cut passes during the second.
         cut(true);
-        sleep(Duration::from_secs(6)).await;
+        let waits = timeout(Duration::from_millis(4_500), other.read(&mut found)).await;
+        assert!(waits.is_err(), "the stream was reset early");
+        sleep(Duration::from_secs(1)).await;
         let broken = other.read(&mut found).await.unwrap_err();
         assert_eq!(broken.kind(), ErrorKind::ConnectionReset);
     });
