@@ -90,7 +90,10 @@ impl Properties<(&Evidence, &[Done])> for Guarantee {
             | Self::BoundedResends
             | Self::ZonePlacement
             | Self::ZoneSurvival
-            | Self::ChangeCapacity => Ok(()),
+            | Self::ChangeCapacity
+            | Self::Availability
+            | Self::JustifiedChanges
+            | Self::TruthfulReports => Ok(()),
         }
     }
 }

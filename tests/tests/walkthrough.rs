@@ -509,6 +509,12 @@ const SIMULATIONS: &[Entry] = &[
         FEWER,
     ),
     entry(
+        "cargo sim --seeds 400 --runbook",
+        &["cargo sim --seeds 2 --runbook"],
+        Expect::Exits(0),
+        FEWER,
+    ),
+    entry(
         "cargo sim --seeds 400 --edge-cases",
         &["cargo sim --seeds 4 --edge-cases"],
         Expect::Exits(0),

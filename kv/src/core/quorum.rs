@@ -175,9 +175,21 @@ impl Tally {
         first: usize,
         silent: &BTreeSet<NodeId>,
     ) -> Vec<NodeId> {
+        self.select_nearest(level, first, silent, |_| 0)
+    }
+
+    /// Like [`Tally::select_replicas`], but of otherwise equal replicas it prefers the nearer.
+    pub(crate) fn select_nearest(
+        &self,
+        level: Level,
+        first: usize,
+        silent: &BTreeSet<NodeId>,
+        distance: impl Fn(NodeId) -> u8,
+    ) -> Vec<NodeId> {
         let mut missing: Vec<NodeId> = self.missing().collect();
         let offset = first % missing.len().max(1);
         missing.rotate_left(offset);
+        missing.sort_by_key(|node| distance(*node));
         let mut projected = self.clone();
         let mut selected = Vec::new();
         let is_in_both_sets =

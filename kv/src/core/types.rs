@@ -98,6 +98,21 @@ impl fmt::Display for Slot {
 #[serde(transparent)]
 pub struct RequestId(pub u64);
 
+impl RequestId {
+    /// The high half of the ids of the register machine's requests. Clients must use other ids.
+    const PROPOSER_PREFIX: u32 = 0xCA5C_A5CA;
+
+    /// Returns the id of a read or a write on behalf of a conditional command.
+    pub(crate) fn of_proposer(number: u32) -> Self {
+        Self(u64::from(Self::PROPOSER_PREFIX) << u32::BITS | u64::from(number))
+    }
+
+    #[inline]
+    pub(crate) fn is_of_proposer(self) -> bool {
+        self.0 >> u32::BITS == u64::from(Self::PROPOSER_PREFIX)
+    }
+}
+
 /// The id of a coordinator's operation, which replicas echo in their responses.
 ///
 /// It is unique among all operations that a node has ever coordinated.

@@ -39,11 +39,13 @@ const NODE_STAGES: &[Stage] = &[
 ];
 const SERVER_STAGES: &[Stage] = &[
     ("--world full --focused", 0, 100),
+    ("--runbook", 0, 100),
     ("--world full", 0, 20),
     ("--world full --focused --edge-cases", 0, 52),
     ("--world full --focused --zones", 0, 40),
     ("--world full --focused", 100, 900),
     ("--world full", 20, 980),
+    ("--runbook", 100, 900),
 ];
 
 /// The search for one bug.

@@ -54,6 +54,15 @@ pub fn simpler_clusters(cluster: &TunedCluster, max_node: u32) -> Vec<TunedClust
         change(&mut simpler);
         all.push(simpler);
     };
+
+    // The checks of a runbook depend on its cluster, so only steps are removed.
+    if let Some(runbook) = &cluster.tuning.runbook {
+        for index in (0..runbook.steps.len()).rev() {
+            with(&|c| _ = c.tuning.runbook.as_mut().map(|it| it.steps.remove(index)));
+        }
+        return all;
+    }
+
     with(&|c| c.drill = None);
     with(&|c| c.tuning.oracle = false);
     with(&|c| c.tuning.sessions = false);

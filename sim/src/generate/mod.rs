@@ -17,6 +17,8 @@ pub mod from_bytes;
 pub(crate) mod fuzz;
 mod incidents;
 pub(crate) mod keys;
+#[doc(hidden)]
+pub mod runbook;
 pub(super) mod simplify;
 pub(crate) mod slow_member;
 pub(crate) mod tuning;

@@ -23,7 +23,6 @@ pub(super) fn of_nodes(seed: u64) -> Tuning {
 }
 
 /// Extends the tuning of a seed to full servers, which do their own scheduling.
-#[cfg_attr(not(madsim), expect(dead_code, reason = "full servers need madsim"))]
 pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
     use Storage::{Always, Interval, Memory, Unsynced};
     let random = &mut Random::new(seed, "server tuning");
@@ -56,6 +55,7 @@ pub(crate) fn of_servers(seed: u64, mut tuning: Tuning) -> Tuning {
         full_memory: None,
         reconfigurations,
         capacity,
+        runbook: None,
         lost_messages: None,
         graceful_stops: Vec::new(),
         stray_files: false,

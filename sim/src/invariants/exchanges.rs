@@ -24,6 +24,7 @@ pub(super) struct Exchanges {
     nodes: FxHashMap<NodeId, (Rounds, PausedWrites, Votes)>,
     monitors: Monitors,
     gc_grace: Micros,
+    write_lifetime: Micros,
 }
 
 fn broken(node: NodeId) -> impl Fn((&str, String)) -> Violation {
@@ -31,8 +32,13 @@ fn broken(node: NodeId) -> impl Fn((&str, String)) -> Violation {
 }
 
 impl Exchanges {
-    pub(super) fn new(gc_grace: Micros) -> Self {
-        Self { nodes: FxHashMap::default(), monitors: Monitors::default(), gc_grace }
+    pub(super) fn new(config: &kv::node::config::NodeConfig) -> Self {
+        Self {
+            nodes: FxHashMap::default(),
+            monitors: Monitors::default(),
+            gc_grace: config.gc_grace,
+            write_lifetime: Micros(2 * config.request_timeout.0 + config.max_clock_drift.0),
+        }
     }
 
     /// Begins a node's next incarnation.
@@ -65,10 +71,10 @@ impl Exchanges {
         let (rounds, writes, votes) = self.nodes.entry(me).or_default();
         let ports = running.node.ports();
         let now = ports.now();
-        let gc_grace = self.gc_grace;
+        let Self { gc_grace, write_lifetime, .. } = *self;
         let broken = broken(me);
         self.monitors
-            .synced(Step { me, now, gc_grace, rings, rounds }, ports.durable().0)
+            .synced(Step { me, now, gc_grace, write_lifetime, rings, rounds }, ports.durable().0)
             .map_err(&broken)?;
         rounds.has_purged = self.monitors.has_purged;
         for exchange in ports.exchanges().drain(..) {
@@ -79,7 +85,7 @@ impl Exchanges {
                 return Err(broken(("broken promise", problem)));
             }
             self.monitors
-                .check(Step { me, now, gc_grace, rings, rounds }, &exchange)
+                .check(Step { me, now, gc_grace, write_lifetime, rings, rounds }, &exchange)
                 .map_err(&broken)?;
             if let Some(problem) = rounds.check(me, rings, exchange) {
                 return Err(broken(("wrong round", problem)));

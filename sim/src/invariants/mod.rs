@@ -121,7 +121,7 @@ impl Invariant<Store> for StoreWatch {
             quorum_durability,
             deadlines,
             floors: Floors::default(),
-            exchanges: Exchanges::new(setup.config.gc_grace),
+            exchanges: Exchanges::new(&setup.config),
             incarnation_positions,
         };
         (watch, violation)

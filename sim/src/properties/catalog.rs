@@ -42,6 +42,9 @@ pub enum Guarantee {
     ZonePlacement,
     ZoneSurvival,
     ChangeCapacity,
+    Availability,
+    JustifiedChanges,
+    TruthfulReports,
 }
 
 impl Guarantee {

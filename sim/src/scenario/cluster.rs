@@ -6,7 +6,7 @@ use harness::low_level::{
     journal::Disks,
     scenario::{
         Setup,
-        validation::{MAX_US, Validation, within},
+        validation::{MAX_US, Validation, invalid, within},
     },
     world::clock::ClockSpec,
 };
@@ -16,7 +16,7 @@ use kv::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::tuning::{Tuning, is_default};
+use super::tuning::{Storage, Tuning, is_default};
 use crate::adapter::journal::JournalSpec;
 
 /// The simulation that runs a scenario. Both take the same clusters, clients, faults and changes.
@@ -330,9 +330,27 @@ impl Setup for TunedCluster {
             journal.check()?;
         }
         self.shards.iter().try_for_each(|count| within("cluster.shards", *count, 1..=1_024))?;
+        if let Some(runbook) = &self.tuning.runbook {
+            runbook.check(self.nodes)?;
+            check_runbook_cluster(self)?;
+        }
         self.tuning.check()?;
         check_config(&self.config)
     }
+}
+
+fn check_runbook_cluster(cluster: &TunedCluster) -> Validation {
+    let has_detector = cluster.config.detect_every > Micros(0);
+    if cluster.world == World::Full
+        && has_detector
+        && cluster.tuning.server.storage != Storage::Memory
+    {
+        return Ok(());
+    }
+    invalid(
+        "cluster.tuning.runbook needs `world: Full`, a journal, and a detect_every above 0"
+            .to_string(),
+    )
 }
 
 /// The maximum for `hint_for` and `gc_grace`: one year.

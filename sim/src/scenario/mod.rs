@@ -9,6 +9,7 @@ pub mod file;
 pub(crate) mod healthy;
 pub(crate) mod knobs;
 pub(crate) mod reconfiguration;
+pub(crate) mod runbook;
 mod tuning;
 
 use harness::low_level::scenario::{self, ScheduledAdminOperation};

@@ -11,6 +11,7 @@ use super::{
     edge_cases::{GracefulStop, LostMessages},
     knobs,
     reconfiguration::{self, Reconfiguration},
+    runbook::Runbook,
 };
 
 /// Size limits, scheduling and server settings. The default is production's, with one input per step.
@@ -48,6 +49,9 @@ pub struct Tuning {
     /// A memory limit of full servers, and ring changes of the healed cluster once it is filled.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) capacity: Option<CapacityDrill>,
+    /// An operator's commands to full servers, in place of the scenario's operations, faults and changes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) runbook: Option<Runbook>,
     /// A kind of message that the node simulation loses for a while.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) lost_messages: Option<LostMessages>,
@@ -242,6 +246,12 @@ impl Tuning {
             );
         }
         Ok(())
+    }
+
+    /// Returns whether a runbook replaces the scenario's operations, faults and changes.
+    #[doc(hidden)]
+    pub fn has_runbook(&self) -> bool {
+        self.runbook.is_some()
     }
 
     /// Returns the nodes that the faults of this tuning name.

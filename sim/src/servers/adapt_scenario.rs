@@ -128,6 +128,12 @@ fn is_supported(change: ChangeName) -> bool {
 ///
 /// An operation or a limit is out of range. The message names it and the allowed range.
 pub fn check_commands(scenario: &TunedScenario) -> Result<()> {
+    let has_load = scenario.operations.len() + scenario.faults.len() + scenario.changes.len() > 0;
+    ensure!(
+        !has_load || !scenario.cluster.tuning.has_runbook(),
+        "a scenario with a runbook can have no operations, faults or changes"
+    );
+
     let limits = scenario.cluster.config.limits;
     let defaults = Limits::default();
     ensure!(

@@ -14,6 +14,7 @@ use crate::scenario::{Drill, Storage, TunedScenario};
 pub fn ring_stays(scenario: &TunedScenario) -> bool {
     let is_rot = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
     scenario.changes.is_empty()
+        && scenario.cluster.tuning.runbook.is_none()
         && scenario.cluster.config.evict_after == Micros(0)
         && !scenario.faults.iter().any(is_rot)
 }

@@ -17,11 +17,12 @@ mod log_capture;
 mod operator;
 mod oracle;
 mod recorder;
+mod runbook;
 mod stalls;
 mod temp_dir;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::VecDeque,
     path::Path,
     sync::{Arc, atomic::Ordering},
     thread,
@@ -29,21 +30,19 @@ use std::{
 };
 
 use harness::{
-    Outcome, Violation,
+    Violation,
     low_level::{
         fault::{Fault, FaultKind},
         sweep::{caught, thread_cpu},
         tally::Topic,
     },
 };
-use kv::core::quorum::Level;
 use madsim::{
     runtime::Runtime,
     task::{JoinHandle, spawn},
     time::{Instant, sleep, sleep_until},
 };
 use pipes::{Link, Network};
-use strum::VariantArray as _;
 
 pub(crate) use self::adapt_scenario::fit_untuned;
 pub use self::{
@@ -51,18 +50,17 @@ pub use self::{
     coverage::gates,
 };
 use self::{
-    client::{Connection, behavior::Behavior},
     cluster::Cluster,
     coverage::Sometimes,
     faults::Faults,
     operator::Operator,
     oracle::Oracle,
-    recorder::{ANSWERED, Recorder, wall_us},
+    recorder::{Recorder, wall_us},
 };
 use crate::{
     generate::scale_of,
-    scenario::{Action, ChangeKind, Operation, TunedScenario},
-    system::{Done, Happened, Verdict},
+    scenario::{ChangeKind, Operation, TunedScenario},
+    system::{Happened, Verdict},
 };
 
 /// The time within which a cluster must serve after starting or healing.
@@ -72,8 +70,6 @@ const FINAL_WRITE_KEY: &str = "written in the end";
 /// The start of the keys that faults write outside the history.
 const PROBE_PREFIX: &str = "probe of ";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The reads that a check sends at once.
-const READS_PER_BATCH: usize = 8;
 /// From this `max_in_flight` on, a healthy node must have the capacity for every command of a check.
 const AMPLE_IN_FLIGHT: usize = 1_024;
 /// A client drops its connection after this many request timeouts without a reply.
@@ -125,7 +121,11 @@ async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verd
         recorder,
         cluster,
     };
-    let converged = run.execute().await.map_err(|violation| run.recorder.violated(violation)).ok();
+    let ended = match &scenario.cluster.tuning.runbook {
+        Some(runbook) => run.follow(runbook).await.map(|()| None),
+        None => run.execute().await.map(Some),
+    };
+    let converged = ended.map_err(|violation| run.recorder.violated(violation)).ok().flatten();
     run.cluster.audit_journals();
     run.cluster.compatibility.check_first_use();
     let verdict = run.verdict(converged);
@@ -355,145 +355,5 @@ impl<'a> Run<'a> {
         events.retain(|(at, _)| *at < self.scenario.heal_at_ms);
         events.sort_by_key(|(at, _)| *at);
         events
-    }
-
-    /// Reads keys at a node, outside the history. Returns `None` unless every read succeeds.
-    async fn get(&self, node: u32, keys: &[String], level: Level) -> Option<Vec<Option<String>>> {
-        let scratch = Arc::new(Recorder::new(false));
-        let server = self.cluster.server(node)?;
-        let mut connection = Connection::open(server, &scratch, self.read_timeout(keys)).await?;
-        let is_complete = self.read(&mut connection, keys, level).await;
-        let data = scratch.take();
-        if let Some(violation) = data.violation {
-            self.recorder.violated(violation);
-        }
-        let is_answered = |op: &Done| op.outcome == Outcome::Unknown(ANSWERED);
-        (is_complete && data.history.iter().all(is_answered)).then_some(data.values)
-    }
-
-    /// Returns the time for a batch of reads. A server with a small window runs them one after another.
-    fn read_timeout(&self, keys: &[String]) -> Duration {
-        let reads = keys.len().clamp(1, READS_PER_BATCH);
-        self.timeout * u32::try_from(reads).expect("a batch is small")
-    }
-
-    /// Reads keys in batches that are small enough to avoid BUSY.
-    async fn read(&self, connection: &mut Connection, keys: &[String], level: Level) -> bool {
-        for batch in keys.chunks(self.scenario.cluster.config.max_in_flight.min(READS_PER_BATCH)) {
-            for key in batch.iter() {
-                connection.add(&Action::Get(key.clone(), level));
-            }
-            if !connection.flush().await {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Describes a node that fails a read at ALL, if any.
-    async fn read_failure(&self) -> Option<String> {
-        for node in self.cluster.nodes() {
-            if self.get(node, &["is it there?".into()], Level::All).await.is_none() {
-                return Some(format!("n{node} does not serve reads"));
-            }
-        }
-        None
-    }
-
-    /// Describes two nodes that return different values at ONE, if any.
-    async fn divergence(&self) -> Option<String> {
-        let keys = self.keys();
-        let mut first = None;
-        for node in self.cluster.nodes() {
-            let Some(values) = self.get(node, &keys, Level::One).await else {
-                return Some(format!("n{node} does not serve reads"));
-            };
-            let (other, expected) = first.get_or_insert_with(|| (node, values.clone()));
-            let mut all = keys.iter().zip(values.iter().zip(&*expected));
-            if let Some((key, (found, expected))) = all.find(|(_, (found, held))| found != held) {
-                return Some(format!(
-                    "{key:?} is {found:?} at n{node} but {expected:?} at n{other}"
-                ));
-            }
-        }
-        None
-    }
-
-    fn keys(&self) -> Vec<String> {
-        let keys = self.scenario.operations.iter().map(|op| op.action.key().to_string());
-        keys.collect::<BTreeSet<String>>().into_iter().collect()
-    }
-
-    /// Describes a node that fails a write at ALL, if any. If some nodes are `away`, checks the others at QUORUM.
-    async fn write_failure(&self, away: &[u32]) -> Option<String> {
-        let level = if away.is_empty() { Level::All } else { Level::Quorum };
-        for node in self.cluster.nodes().into_iter().filter(|node| !away.contains(node)) {
-            let scratch = Arc::new(Recorder::new(false));
-            let opened = match self.cluster.server(node) {
-                Some(server) => Connection::open(server, &scratch, self.timeout).await,
-                None => None,
-            };
-            if let Some(mut connection) = opened {
-                connection.add(&Action::Put(FINAL_WRITE_KEY.into(), format!("by n{node}"), level));
-                connection.flush().await;
-            }
-            let data = scratch.take();
-            if let Some(violation) = data.violation {
-                self.recorder.violated(violation);
-            }
-            let outcome = data.history.first().map(|op| op.outcome.clone());
-            if outcome != Some(Outcome::Unknown(ANSWERED)) {
-                return Some(format!("a write at n{node} failed: {outcome:?}"));
-            }
-        }
-        None
-    }
-
-    /// Describes a client behavior that misses replies, if any. Under load, that would look like a fault.
-    async fn unanswered_behavior(&self) -> Option<String> {
-        let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
-        // The reply often wins the race against the end of the stream, so one success proves little.
-        for behavior in Behavior::VARIANTS.iter().chain(&[Behavior::HalfClosed; 10]) {
-            let scratch = Arc::new(Recorder::new(false));
-            let mut is_answered = false;
-            if let Some(mut open) = Connection::open(server.clone(), &scratch, self.timeout).await {
-                open.add(&Action::Get(FINAL_WRITE_KEY.into(), Level::Quorum));
-                is_answered = open.flush_with(*behavior).await;
-            }
-            if let Some(violation) = scratch.take().violation {
-                self.recorder.violated(violation);
-            }
-            if !is_answered {
-                return Some(format!("n{} does not reply to a {behavior:?} client", server.1));
-            }
-        }
-        None
-    }
-
-    /// Logs all sections of one node's INFO, so that a field that depends on the real host makes two logs differ. Returns a
-    /// complaint if there is no reply.
-    async fn log_info(&self) -> Option<String> {
-        let node = *self.cluster.nodes().first()?;
-        let info = self.text(node, &["INFO", "everything"]).await;
-        if !info.starts_with("# Server") {
-            return Some(format!("n{node} replies {info:?}"));
-        }
-        for section in info.trim_end().split("\r\n\r\n") {
-            self.recorder.log(format!("n{node} INFO {}", section.replace("\r\n", " ")));
-        }
-        None
-    }
-
-    /// Adds final reads at a node to the history. Returns a complaint if any fails.
-    async fn audit(&self, node: u32) -> Option<String> {
-        let before = self.recorder.operations();
-        let server = self.cluster.server(node)?;
-        let keys = self.keys();
-        let opened = Connection::open(server, &self.recorder, self.read_timeout(&keys)).await;
-        if let Some(mut connection) = opened {
-            self.read(&mut connection, &keys, Level::Quorum).await;
-        }
-        let answered = self.recorder.answered_since(before);
-        (answered < keys.len()).then(|| format!("n{node} served only {answered} reads"))
     }
 }

@@ -139,6 +139,8 @@ fn node_sweeps_are_identical_across_processes() {
 #[cfg(madsim)]
 #[test]
 fn full_server_sweeps_are_identical_across_processes() {
+    compare_processes("--runbook --seeds 5 --jobs JOBS --logs .", &["seed-4.log".into()]);
+
     let logs = compare_sweeps("full").concat();
     for text in ["INFO # Server", " process_id:", " data_folder:", " maxmemory:", " used_cpu_user:"]
     {

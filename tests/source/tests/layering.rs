@@ -56,7 +56,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
     (
         "sim/src",
         "",
-        "adapter coverage reference watchdog < scenario < compat < text < checklist < system < generate properties < invariants operator servers < judge runner < commands story < bin",
+        "adapter coverage reference watchdog < scenario < compat < text < checklist < system < generate properties < invariants operator < servers < judge runner < commands story < bin",
     ),
     (
         "sim/harness/src",

@@ -4,5 +4,6 @@ mod layering;
 mod manual;
 mod patches;
 mod probes;
+mod settings;
 mod sizes;
 mod skips;

@@ -85,6 +85,9 @@ impl Registers {
         }
 
         env.persist_register(slot, Some(&register));
+        if let Some(contents) = register.contents() {
+            self.observe_floor(contents);
+        }
         // The tick empties the registers that stay occupied for too long.
         if register.contents().is_some_and(|contents| !contents.is_empty()) {
             self.occupied.insert(slot, env.uptime());
@@ -109,6 +112,13 @@ impl Registers {
             bytes += contents.map_or(0, |contents| contents.pending_bytes());
 
             self.occupied.insert(slot, env.uptime());
+
+            // Batches may live longer than this interval, and much longer after the clocks have been set back.
+            if contents.is_some_and(|contents| contents.must_stay(env.now(), self.batch_lifetime()))
+            {
+                continue;
+            }
+
             let batch =
                 Batch { coordinator: self.process(), id: Timestamp(0), commands: Vec::new() };
             let proposer = self.proposer_of(slot, env);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     command::Command,
     operation::max_value_bytes,
+    pacer::Pacer,
     small_map::{SmallList, SmallMap},
 };
 use crate::core::{
@@ -16,7 +17,8 @@ use crate::core::{
     types::{Incarnation, Key, Limits, NodeId},
 };
 
-/// A batch is refused once it is this old, so that its replies need not be kept any longer.
+/// A batch is refused once it is this old, or older than a write's lifetime if that is longer. Its replies need not be kept
+/// after that.
 pub(super) const BATCH_LIFETIME: Micros = Micros::from_millis(5_000);
 
 /// Replies beyond this size are not kept in the register. A batch that is submitted again then times out.
@@ -65,6 +67,7 @@ pub(super) struct Circumstances {
     pub now: Timestamp,
     pub gc_grace: Micros,
     pub write_lifetime: Micros,
+    pub batch_lifetime: Micros,
     /// The slot's GC horizon at the proposer.
     pub horizon: Timestamp,
     pub limits: Limits,
@@ -112,6 +115,12 @@ impl Contents {
         self.pending.is_empty() && self.applied.is_empty()
     }
 
+    /// Returns whether a round without commands would have nothing to write or to drop.
+    pub(super) fn must_stay(&self, now: Timestamp, batch_lifetime: Micros) -> bool {
+        self.pending.is_empty()
+            && self.applied.values().all(|(id, _)| id.plus(batch_lifetime) > now)
+    }
+
     /// Returns the approximate size of the pending records, in bytes.
     pub(super) fn pending_bytes(&self) -> usize {
         self.pending.iter().map(|(key, record)| ITEM_OVERHEAD_BYTES + record.bytes(key)).sum()
@@ -139,7 +148,7 @@ impl Contents {
     /// have deleted them.
     pub(super) fn expire(&mut self, at: &Circumstances) {
         // The floor rises as the entries go, so one or the other always keeps a batch from running twice.
-        let too_old = at.ago(BATCH_LIFETIME);
+        let too_old = at.ago(at.batch_lifetime);
         self.floor = self.floor.max(too_old);
         self.applied.retain(|_, (id, _)| !fires!(BATCH_LIFETIME, *id <= too_old));
         self.pending.retain(|_, record| record.version.timestamp >= at.grace_ago(3));
@@ -147,6 +156,8 @@ impl Contents {
 
     /// Runs a batch on the newer of each key's pending record and the one that was read at `read_at` or later. Skips a
     /// batch that has run before, is too old, or must be submitted again. Returns its replies, if they are known.
+    ///
+    /// The caller must have passed the batch through the [`Pacer`].
     pub(super) fn run(
         &mut self,
         batch: &Batch,
@@ -172,7 +183,8 @@ impl Contents {
 
         // If a key is using up its steps too fast, no command runs, and the coordinator resends the batch later.
         let mut records = batch.commands.iter().filter_map(|it| newest(&self.pending, &it.key));
-        if !records.all(|record| at.may_follow(record.version, read_at)) {
+        let is_due = |version| at.may_follow(version, read_at) || Pacer::covers(version, read_at);
+        if !records.all(|record| is_due(record.version)) {
             return None;
         }
 
@@ -278,6 +290,7 @@ mod tests {
             now: Timestamp(0),
             gc_grace: Micros(0),
             write_lifetime: Micros(1_000_000),
+            batch_lifetime: BATCH_LIFETIME,
             horizon: Timestamp(0),
             limits: Limits::default(),
         }

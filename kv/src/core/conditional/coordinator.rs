@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::VecDeque, mem, slice, sync::Arc};
 use super::{
     backoff::Backoff,
     command::{Command, Mode},
-    contents::Batch,
+    contents::{BATCH_LIFETIME, Batch},
     env::RegisterEnv,
     message::RegisterBody,
     operation::max_value_bytes,
@@ -132,8 +132,7 @@ impl Registers {
         env.count_register_event(Event::ConditionalBatchSubmitted, 1);
         env.count_register_event(Event::ConditionalCommandSubmitted, commands.len());
 
-        // Ids increase even if the clock goes back, because a register refuses a batch below the coordinator's last.
-        self.last_batch_id = env.now().max(self.last_batch_id.successor());
+        self.last_batch_id = self.next_batch_id(env.now());
         let batch =
             Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
 
@@ -144,6 +143,20 @@ impl Registers {
             Submission { batch, requests, may_overflow, since, assignment, resend, queued };
         self.submit(slot, &submission, env);
         self.submissions.insert(slot, submission);
+    }
+
+    /// Returns an id that the registers accept, even after the clocks have been set back.
+    fn next_batch_id(&self, now: Timestamp) -> Timestamp {
+        // A register refuses a batch below the coordinator's last.
+        let id = now.max(self.last_batch_id.successor());
+        if self.highest_floor < now {
+            return id;
+        }
+
+        probe!(crate::knobs::reach("clocks: a floor was ahead"));
+
+        // A floor never falls. The margin is for those of the slots that this node does not replicate.
+        id.max(self.highest_floor.plus(BATCH_LIFETIME))
     }
 
     fn backoff(&self, batch: &Batch, env: &impl RegisterEnv) -> Backoff {
@@ -243,7 +256,7 @@ impl Registers {
             // Later batches avoid a proposer that has failed this one.
             let Submission { since, mut assignment, mut resend, .. } = self.submissions[&slot];
             let is_overdue = elapsed(since, env) >= timeout;
-            let must_fail_over = self.must_fail_over(assignment, env);
+            let must_fail_over = self.must_fail_over(slot, assignment, env);
             if is_overdue || must_fail_over {
                 self.failover.skipped_at.insert(assignment.proposer, env.uptime());
             }

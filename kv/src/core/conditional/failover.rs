@@ -20,7 +20,7 @@ use crate::core::{
     types::{NodeId, Slot},
 };
 
-/// A batch goes to another replica after this much silence, or a quarter of the request timeout if that is longer.
+/// A batch goes to another replica after this much silence, but within a quarter to a half of the request timeout.
 const FAILOVER_AFTER: Micros = Micros::from_millis(250);
 
 impl Registers {
@@ -30,7 +30,7 @@ impl Registers {
         // before those the slow ones. The order of the ring breaks ties.
         let rank = |owner: &NodeId| {
             let skipped_at = self.failover.skipped_at.get(owner);
-            let recently = skipped_at.filter(|at| elapsed(**at, env) < BATCH_LIFETIME);
+            let recently = skipped_at.filter(|at| elapsed(**at, env) < self.observation_lifetime());
             (self.silent.contains(owner), recently.copied(), self.slow.contains(owner))
         };
         self.ring.owners(slot).all().iter().copied().min_by_key(rank).expect("a slot has a replica")
@@ -45,14 +45,31 @@ impl Registers {
         owners.len() > 1 && owners.iter().all(is_unreachable)
     }
 
-    /// Returns whether a proposer has been silent for too long since it was assigned a batch.
+    /// Returns the least silence before a failover. A short request timeout must leave time for the next replica, but progress
+    /// reports come only with ticks.
+    fn min_silence(&self) -> Micros {
+        let config = &self.config;
+        FAILOVER_AFTER.min(Micros((config.request_timeout.0 / 2).max(4 * config.tick_every.0)))
+    }
+
+    /// Returns how long a coordinator remembers a proposer's reports and failures: at least as long as it waits for a batch.
+    fn observation_lifetime(&self) -> Micros {
+        BATCH_LIFETIME.max(self.config.request_timeout)
+    }
+
+    /// Returns whether a proposer is known to be unresponsive, or has been silent for too long since it was assigned a batch.
     pub(super) fn must_fail_over(
         &self,
+        slot: Slot,
         Assignment { proposer, since }: Assignment,
         env: &impl RegisterEnv,
     ) -> bool {
+        if self.silent.contains(&proposer) && !self.silent.contains(&self.proposer_of(slot, env)) {
+            return true;
+        }
+
         let heard_at = self.failover.heard_at.get(&proposer).map_or(since, |at| since.max(*at));
-        let timeout = FAILOVER_AFTER.max(Micros(self.config.request_timeout.0 / 4));
+        let timeout = self.min_silence().max(Micros(self.config.request_timeout.0 / 4));
         fires!(FAILOVER_AFTER, elapsed(heard_at, env) >= timeout)
     }
 
@@ -109,12 +126,13 @@ impl Registers {
 
     /// Notifies the coordinators whose batches are in progress here, and drops old observations.
     pub(super) fn report_progress(&mut self, env: &mut impl RegisterEnv) {
-        let is_recent = |_: &NodeId, at: &mut Micros| elapsed(*at, env) < BATCH_LIFETIME;
+        let lifetime = self.observation_lifetime();
+        let is_recent = |_: &NodeId, at: &mut Micros| elapsed(*at, env) < lifetime;
         self.failover.heard_at.retain(is_recent);
         self.failover.skipped_at.retain(is_recent);
 
         // Reports are more frequent than the failover timeout requires, because some may be lost.
-        if elapsed(self.failover.reported_at, env).0 >= FAILOVER_AFTER.0 / 4 {
+        if elapsed(self.failover.reported_at, env).0 >= self.min_silence().0 / 4 {
             self.failover.reported_at = env.uptime();
             let batches = self.proposers.busy.values().flat_map(|proposer| proposer.batches());
             for node in BTreeSet::from_iter(batches.map(|(coordinator, _)| coordinator.node)) {

@@ -110,7 +110,7 @@ pub enum RegisterBody {
     Prepare(Slot, Ballot),
     /// An acceptor has promised the ballot, and has accepted this.
     Promise(Slot, Ballot, Option<Proposal>),
-    /// A proposer requests a vote.
+    /// A proposer requests a vote. A node that is not a replica only learns of the round.
     Accept(Slot, Proposal),
     /// An acceptor has accepted the round.
     Accepted(Slot, Round),

@@ -22,6 +22,7 @@ mod float;
 mod latency;
 mod message;
 mod operation;
+mod pacer;
 mod proposer;
 mod proposers;
 mod slot_map;

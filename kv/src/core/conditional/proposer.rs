@@ -19,9 +19,10 @@ use super::{
     contents::{Batch, Circumstances, Contents, Process},
     env::RegisterEnv,
     message::{Ballot, Proposal, RegisterBody, Round},
+    pacer::Pacer,
     proposers::{Answer, ChosenRound, Phase, Proposer, WaitingBatch, Write},
     small_map::{SmallList, SmallMap},
-    state::{Purpose, REQUEST_PREFIX, Registers, ShardRequest, elapsed, max_message_bytes},
+    state::{Purpose, Registers, ShardRequest, elapsed, max_message_bytes},
     turns::Turns,
 };
 use crate::core::{
@@ -80,6 +81,7 @@ impl Registers {
             waiting: SmallMap::new(),
             writes: SmallMap::new(),
             chosen: SmallList::new(),
+            pacer: Pacer::default(),
         };
         self.request_votes(slot, &proposer, env);
         Box::new(proposer)
@@ -268,6 +270,7 @@ impl Registers {
             }
 
             let at = self.circumstances(env.now(), env.horizon(slot));
+            let learners = self.coordinators_below_floor(slot, &proposer, now);
             let answers = proposer.compute(&at, slot, &mut self.coordinator_turns, env.uptime());
 
             // The round is proposed even if it changes nothing. Only the votes prove that the ballot is still valid,
@@ -275,9 +278,29 @@ impl Registers {
             proposer.phase = Phase::Accepting(Tally::new(self.ring.owners(slot).clone()), answers);
             proposer.resend = Backoff::new(&self.config, proposer.contents.bytes(), env);
             self.request_votes(slot, &proposer, env);
+            for learner in learners {
+                let proposal = (proposer.round, proposer.contents.clone());
+                self.send(learner, RegisterBody::Accept(slot, proposal), env);
+            }
         }
 
         self.proposers.insert(slot, proposer);
+    }
+
+    /// Returns the coordinators that must learn of a floor that is ahead of the clocks. A replica does so as it votes.
+    fn coordinators_below_floor(
+        &self,
+        slot: Slot,
+        proposer: &Proposer,
+        now: Timestamp,
+    ) -> Vec<NodeId> {
+        let floor = proposer.contents.floor;
+        if floor < now {
+            return Vec::new();
+        }
+
+        let refused = proposer.batches().filter(|(_, id)| *id <= floor).map(|(from, _)| from.node);
+        refused.filter(|node| self.ring.owners(slot).position(*node).is_none()).collect()
     }
 
     /// Reads a batch's keys at QUORUM. Read repair leaves each record on a majority before a command depends on it.
@@ -338,7 +361,7 @@ impl Registers {
         env: &mut impl RegisterEnv,
     ) {
         self.last_request = self.last_request.wrapping_add(1);
-        let id = RequestId(u64::from(REQUEST_PREFIX) << u32::BITS | u64::from(self.last_request));
+        let id = RequestId::of_proposer(self.last_request);
         let key = request.key().clone();
         self.requests.insert(id, ShardRequest { slot, ballot, key, purpose });
         env.request(id, slot, request);
@@ -415,6 +438,12 @@ impl Proposer {
                 && self.waiting[&coordinator].is_ready(slot, turns, at.now)
                 && let Some(WaitingBatch { batch, arrived_at, read, .. }) =
                     self.waiting.remove(&coordinator)
+                && self.pacer.admits(
+                    read.values().chain(contents.pending.values()),
+                    arrived_at,
+                    at.write_lifetime,
+                    uptime,
+                )
                 && let Some(replies) = contents.run(&batch, &read, arrived_at, at)
             {
                 if turns.holder(slot, &batch.commands) == Some(coordinator) {

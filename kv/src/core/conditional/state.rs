@@ -8,7 +8,7 @@ use std::{
 use super::{
     backoff::Backoff,
     command::Command,
-    contents::{Batch, Circumstances, Contents, Process},
+    contents::{BATCH_LIFETIME, Batch, Circumstances, Contents, Process},
     env::{RegisterConfig, RegisterEnv},
     latency::LatencyMonitor,
     message::{Ballot, Register, RegisterBody, RegisterMessage},
@@ -28,8 +28,6 @@ use crate::core::{
 const MAX_MESSAGE_BYTES: usize = 512 * 1024;
 /// The approximate size of a register without contents in the journal, in bytes.
 const EMPTY_REGISTER_BYTES: usize = 48;
-/// The high half of the ids of this machine's requests. Clients must use other ids.
-pub(super) const REQUEST_PREFIX: u32 = 0xCA5C_A5CA;
 
 /// The state machine of conditional commands. It is their coordinator for this node's clients, and an acceptor and
 /// possibly the proposer of each slot that this node replicates.
@@ -50,6 +48,8 @@ pub struct Registers {
     pub(super) in_flight: usize,
     pub(super) failover: Failover,
     pub(super) last_batch_id: Timestamp,
+    /// The highest floor of any register that this node has seen.
+    pub(super) highest_floor: Timestamp,
     /// The acceptor's registers, each made at first use.
     pub(super) registers: SlotMap<Register>,
     /// The registers with contents, each with the uptime of its last change.
@@ -139,6 +139,7 @@ impl Registers {
         let is_occupied =
             |register: &Register| register.contents().is_some_and(|it| !it.is_empty());
         let occupied = registers.iter().filter(|(_, register)| is_occupied(register));
+        let floors = registers.values().filter_map(|register| Some(register.contents()?.floor));
 
         Self {
             client_turns: Turns::new(config.request_timeout),
@@ -154,6 +155,7 @@ impl Registers {
             in_flight: 0,
             failover: Failover::default(),
             last_batch_id: Timestamp(0),
+            highest_floor: floors.max().unwrap_or_default(),
             occupied: occupied.map(|(slot, _)| (*slot, Micros(0))).collect(),
             registers: registers.into_iter().collect(),
             proposers: Proposers::new(),
@@ -183,7 +185,7 @@ impl Registers {
     /// Returns whether a request to a shard comes from this machine.
     #[inline]
     pub fn is_own(request: RequestId) -> bool {
-        request.0 >> u32::BITS == u64::from(REQUEST_PREFIX)
+        request.is_of_proposer()
     }
 
     /// Returns the inputs of a round at this time, in a slot with this GC horizon.
@@ -192,7 +194,26 @@ impl Registers {
         // Only another member can have a plain write in flight.
         let write_lifetime =
             if self.ring.members().len() == 1 { Micros(0) } else { write_lifetime };
-        Circumstances { now, gc_grace, write_lifetime, horizon, limits: self.ring.limits() }
+        let batch_lifetime = self.batch_lifetime();
+        Circumstances {
+            now,
+            gc_grace,
+            write_lifetime,
+            batch_lifetime,
+            horizon,
+            limits: self.ring.limits(),
+        }
+    }
+
+    /// Returns the age at which a batch is refused. Its coordinator waits for a request timeout, on a clock that may be
+    /// behind this one.
+    pub(super) fn batch_lifetime(&self) -> Micros {
+        BATCH_LIFETIME.max(self.config.write_lifetime)
+    }
+
+    /// Takes note of the floor of a register.
+    pub(super) fn observe_floor(&mut self, contents: &Contents) {
+        self.highest_floor = self.highest_floor.max(contents.floor);
     }
 
     pub(super) fn process(&self) -> Process {

@@ -73,6 +73,7 @@ impl Registers {
             RegisterBody::Accept(slot, proposal) if self.owns(slot) => {
                 self.on_accept(from, slot, proposal, env)
             }
+            RegisterBody::Accept(_, (_, contents)) => self.observe_floor(&contents),
             RegisterBody::Promise(slot, ballot, accepted) => {
                 self.on_promise(from, slot, ballot, accepted, env)
             }
@@ -82,10 +83,7 @@ impl Registers {
             RegisterBody::Pulled { from: first, registers, next } => {
                 self.on_pulled(from, first, next, registers, env);
             }
-            RegisterBody::Submit(..)
-            | RegisterBody::Answer(..)
-            | RegisterBody::Prepare(..)
-            | RegisterBody::Accept(..) => {}
+            RegisterBody::Submit(..) | RegisterBody::Answer(..) | RegisterBody::Prepare(..) => {}
         }
     }
 

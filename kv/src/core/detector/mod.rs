@@ -16,14 +16,14 @@ use std::{
     sync::Arc,
 };
 
-use foca::{Foca, Identity as _, Member, NoCustomBroadcast, PostcardCodec, State};
+use foca::{Foca, Identity as _, Member, PostcardCodec, State};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 use self::{
     suspects::SuspectIndex,
-    swim::{Effects, SwimIdentity, addressee_and_updates, suspicion_periods, swim_config},
+    swim::{Effects, Swim, SwimIdentity, addressee_and_updates, suspicion_periods, swim_config},
 };
 use crate::core::{
     env::{Clock, Counter, DetectorTimer, Network, Timers, Trace},
@@ -111,8 +111,6 @@ impl Health {
         }
     }
 }
-
-type Swim = Foca<SwimIdentity, PostcardCodec, ChaCha8Rng, NoCustomBroadcast>;
 
 /// SWIM's timers, ordered by their monotonic due time and then by sequence number.
 type SwimTimers = BTreeMap<(Micros, u64), foca::Timer<SwimIdentity>>;
@@ -470,7 +468,7 @@ impl Detector {
         act: impl FnOnce(&mut Swim, &mut Effects) -> Result<(), foca::Error>,
     ) {
         let mut effects = Effects::default();
-        if act(&mut self.swim, &mut effects).is_err() {
+        if swim::run(&mut self.swim, &mut effects, act).is_err() {
             env.note(Counter::GossipRefused);
         }
         self.suspects.refresh(self.swim.iter_membership_state(), (&self.ring, self.config.node));

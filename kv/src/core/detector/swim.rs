@@ -5,7 +5,8 @@ use std::{
     time::Duration,
 };
 
-use foca::{Config, Header, Member, Notification, Runtime};
+use foca::{Config, Foca, Header, Member, NoCustomBroadcast, Notification, PostcardCodec, Runtime};
+use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::core::{canonical, env::Counter, ring::Ring, time::Micros, types::NodeId};
@@ -71,6 +72,25 @@ impl Runtime<SwimIdentity> for Effects {
     fn submit_after(&mut self, timer: foca::Timer<SwimIdentity>, after: Duration) {
         self.timers.push((timer, after));
     }
+}
+
+pub(super) type Swim = Foca<SwimIdentity, PostcardCodec, ChaCha8Rng, NoCustomBroadcast>;
+
+/// Runs an operation of SWIM, and keeps it probing.
+///
+/// After it has renewed its identity, foca waits for a peer's message. If all peers failed just then, they would stay alive in its
+/// view forever. An empty update ends that wait.
+pub(super) fn run(
+    swim: &mut Swim,
+    effects: &mut Effects,
+    act: impl FnOnce(&mut Swim, &mut Effects) -> Result<(), foca::Error>,
+) -> Result<(), foca::Error> {
+    let identity = *swim.identity();
+    let result = act(swim, effects);
+    if *swim.identity() != identity {
+        swim.apply_many(std::iter::empty(), false, effects)?;
+    }
+    result
 }
 
 /// Returns a message's addressee and its number of updates, or `None` if the encoding is not canonical, even if foca's

@@ -567,6 +567,17 @@ fn node_restored_to_earlier_incarnation_renews_its_identity() {
     assert!(cluster.delivered.len() < 5 * baseline, "{} and {baseline}", cluster.delivered.len());
 }
 
+#[test]
+fn node_that_has_just_renewed_its_identity_detects_failures() {
+    let mut cluster = Cluster::new(3);
+    cluster.advance(Micros(10_000), &[1, 2, 3]);
+
+    let later = SwimIdentity { node: NodeId(1), incarnation: 9, revivals: 0 };
+    cluster.detectors[0].renew_if_superseded(later, &mut cluster.world);
+    cluster.advance(LONG, &[1]);
+    assert_eq!([2, 3].map(|of| cluster.health(of, 1)), [Health::Down; 2]);
+}
+
 /// Either half could be the partitioned one.
 #[test]
 fn even_split_reports_no_member_gone() {

@@ -7,6 +7,7 @@ use crate::{
     core::{ring::MemberState, types::NodeId},
     node::sync::atomic::Ordering,
     server::{
+        cluster::zones,
         shared::status::Condition,
         state::{ProcessState, RECONNECT_WINDOW},
     },
@@ -19,6 +20,8 @@ pub enum NotReady {
     Joining,
     /// Peers may not have reconnected yet.
     Connecting,
+    /// The founders are connected, and their zones are not in effect yet.
+    ApplyingZones,
     /// Anti-entropy has yet to confirm that this node has the records of these peers.
     CatchingUp(Vec<NodeId>),
 }
@@ -29,6 +32,7 @@ impl fmt::Display for NotReady {
             Self::Unhealthy(condition) => write!(f, "not serving: {condition}"),
             Self::Joining => f.write_str("joining the cluster"),
             Self::Connecting => f.write_str("waiting for peers to connect"),
+            Self::ApplyingZones => f.write_str("applying the zones and weights of a new cluster"),
             Self::CatchingUp(peers) => {
                 f.write_str("catching up with")?;
                 peers.iter().try_for_each(|peer| write!(f, " {peer}"))
@@ -57,6 +61,12 @@ pub fn check(process: &ProcessState) -> Result<(), NotReady> {
     if server.started.elapsed() < RECONNECT_WINDOW {
         return Err(NotReady::Connecting);
     }
+    if server.awaits_placement.load(Ordering::Acquire)
+        && zones::profiles(&server, &node.ring()).is_ok()
+    {
+        return Err(NotReady::ApplyingZones);
+    }
+
     let down = health::unreachable(&server, &node.ring());
     let peers: Vec<NodeId> = node.lag().peers_to_compare.difference(&down).copied().collect();
     if !peers.is_empty() {

@@ -59,10 +59,10 @@ impl Candidate {
         if *last != Placement::default() {
             profile.weight = Some(last.weight);
         }
-        // A member of its interim zone keeps its options, because its own zone may have started since.
+        // A member of its interim zone keeps its own zone, which may have started since. Any member keeps its
+        // interim zone, because its own may be gone.
         if last.zone.is_some() && last.zone != profile.interim_zone {
             profile.zone.clone_from(&last.zone);
-            profile.interim_zone = None;
         }
         let client = settings.advertised_client_address(process.client_address);
         Self { join: settings.join_request(client, cluster), profile }

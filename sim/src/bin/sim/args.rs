@@ -65,6 +65,9 @@ struct FixedArgs {
     /// graceful stops and stray files instead of that loss.
     #[arg(long)]
     edge_cases: bool,
+    /// Run full servers under any settings, with an operator whose commands overlap, failures and wrong clocks.
+    #[arg(long, conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed", "zones", "edge_cases"])]
+    runbook: bool,
 }
 
 impl FixedArgs {
@@ -82,6 +85,10 @@ impl FixedArgs {
 
     /// Returns the plan of a seed, fitted to a simulation.
     fn plan(&self, seed: u64, world: World) -> Plan {
+        if self.runbook {
+            return World::Full.fit_tuned(generate::runbook::scenario(seed)).into();
+        }
+
         let scenario = self.scenario(seed, world);
         let scenario = if self.edge_cases {
             world.fit_with_edge_cases(scenario)
@@ -114,7 +121,11 @@ pub struct Settings {
 
 impl Settings {
     pub fn world(&self) -> World {
-        self.world.world.unwrap_or_default()
+        self.world.world.unwrap_or(if self.fixed.runbook { World::Full } else { World::Node })
+    }
+
+    pub fn has_runbooks(&self) -> bool {
+        self.fixed.runbook
     }
 
     pub fn fixed(&self) -> Fixed {
@@ -135,6 +146,10 @@ impl Settings {
 
     /// Returns the coverage assertions that show that each option had its effect, even in a few seeds.
     pub fn own_gates(&self) -> Vec<CoverageAssertion> {
+        if self.fixed.runbook {
+            return generate::runbook::gates();
+        }
+
         let FixedArgs { focused, dense, aimed, zones, .. } = self.fixed;
         let is_full = self.world() == World::Full;
         let event = |name: &'static str| CoverageAssertion::new(Topic::Event, name);
@@ -176,6 +191,7 @@ impl Settings {
     pub fn check(&self) -> Result<()> {
         ensure!(!self.fixed.aimed || self.world() == World::Node, "--aimed needs --world node");
         ensure!(!self.fixed.dense || self.world() == World::Node, "--dense needs --world node");
+        ensure!(!self.fixed.runbook || self.world() == World::Full, "--runbook needs --world full");
         Ok(())
     }
 
@@ -186,8 +202,18 @@ impl Settings {
 
     /// Iterates over the name and value of each option that differs from its default.
     fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let FixedArgs { nodes, replication, ops, level, focused, dense, aimed, zones, edge_cases } =
-            self.fixed;
+        let FixedArgs {
+            nodes,
+            replication,
+            ops,
+            level,
+            focused,
+            dense,
+            aimed,
+            zones,
+            edge_cases,
+            runbook,
+        } = self.fixed;
         let world = Some(self.world()).filter(|world| *world != World::default());
         let options = [
             ("nodes", nodes.map(|nodes| nodes.to_string())),
@@ -199,6 +225,7 @@ impl Settings {
             ("aimed", aimed.then(|| SWITCH_ON.to_string())),
             ("zones", zones.then(|| SWITCH_ON.to_string())),
             ("edge-cases", edge_cases.then(|| SWITCH_ON.to_string())),
+            ("runbook", runbook.then(|| SWITCH_ON.to_string())),
             ("world", world.and_then(|world| Some(world.to_possible_value()?.get_name().into()))),
         ];
         options.into_iter().filter_map(|(name, value)| Some((name, value?)))
@@ -247,7 +274,7 @@ pub struct WhichArgs {
     #[arg(long, allow_negative_numbers = true)]
     seed: Option<u64>,
     /// A scenario file.
-    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed", "zones", "edge_cases"])]
+    #[arg(conflicts_with_all = ["nodes", "replication", "ops", "level", "focused", "dense", "aimed", "zones", "edge_cases", "runbook"])]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     world: WorldArgs,
@@ -267,6 +294,10 @@ impl WhichArgs {
         ensure!(
             world == World::Node || scenario.script.is_empty(),
             "a script needs --world node: full servers cannot be stepped"
+        );
+        ensure!(
+            world == World::Full || !scenario.cluster.tuning.has_runbook(),
+            "a runbook needs --world full"
         );
         if world == World::Full {
             ensure!(
@@ -312,6 +343,14 @@ fn report_skipped_parts(file: &TunedScenario, fitted: &TunedScenario) {
             "note: a fault in cluster.tuning refers to node {node}, which does not exist; skipping it"
         ));
     }
+}
+
+/// Parses a duration of at most a day. A bare number counts seconds.
+pub fn time_limit(text: &str) -> Result<Duration> {
+    let limit =
+        text.parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(text))?;
+    ensure!((1..=86_400).contains(&limit.as_secs()), "the limit must be from 1s to 1d");
+    Ok(limit)
 }
 
 pub fn jobs_or_cores(jobs: Option<u16>) -> usize {

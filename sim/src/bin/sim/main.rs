@@ -44,9 +44,9 @@ enum Command {
     Shrink {
         #[command(flatten)]
         which: WhichArgs,
-        /// Time limit in seconds.
-        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-        budget: u64,
+        /// Time limit, in seconds or with a unit.
+        #[arg(long, default_value = "60s", value_parser = args::time_limit)]
+        budget: Duration,
         /// Number of scenarios to run in parallel [default: the number of cores].
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
         jobs: Option<u16>,
@@ -96,7 +96,7 @@ fn main() -> ExitCode {
         Some(Command::Replay(args)) => replay::run(&args),
         Some(Command::Merge(args)) => sweep::merge(&args),
         Some(Command::Shrink { which, budget, jobs, save, json }) => {
-            let budget = Budget { time: Duration::from_secs(budget), jobs: jobs_or_cores(jobs) };
+            let budget = Budget { time: budget, jobs: jobs_or_cores(jobs) };
             which.scenario().and_then(|(world, scenario)| {
                 if let Some(reason) = generate::unfair(&scenario) {
                     anyhow::bail!(

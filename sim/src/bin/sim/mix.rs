@@ -17,7 +17,7 @@ use strum::{VariantArray as _, VariantNames as _};
 use crate::args::Settings;
 
 /// The flags and the number of seeds of each part. Together they take about two minutes on two cores.
-const PARTS: [(&str, u64); 15] = [
+const PARTS: [(&str, u64); 16] = [
     ("", 240),
     ("--dense", 200),
     ("--focused", 1_000),
@@ -32,6 +32,7 @@ const PARTS: [(&str, u64); 15] = [
     ("--world full --focused", 30),
     ("--world full --focused --edge-cases", 52),
     ("--world full", 8),
+    ("--runbook", 60),
     ("--nodes 40 --replication 9", 3),
 ];
 

@@ -95,6 +95,8 @@ impl Report<'_> {
         let gates = if settings.has_capacity_drills() {
             let gate = |event| CoverageAssertion::new(Topic::Event, <&str>::from(event));
             CapacityEvent::VARIANTS.iter().map(gate).collect()
+        } else if settings.has_runbooks() {
+            settings.own_gates()
         } else {
             settings.world().gates(settings.fixed().level)
         };

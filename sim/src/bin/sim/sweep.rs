@@ -33,7 +33,7 @@ const DEFAULT_SEEDS: u64 = 400;
 /// The refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 /// The options that do not apply to the mix.
-const SINGLE_KIND_OPTIONS: [&str; 12] = [
+const SINGLE_KIND_OPTIONS: [&str; 13] = [
     "seeds",
     "logs",
     "shard",
@@ -46,6 +46,7 @@ const SINGLE_KIND_OPTIONS: [&str; 12] = [
     "aimed",
     "zones",
     "edge_cases",
+    "runbook",
 ];
 
 #[derive(Args)]

@@ -34,6 +34,8 @@ pub(in crate::invariants) struct Step<'a> {
     /// Its wall clock.
     pub now: Timestamp,
     pub gc_grace: Micros,
+    /// Twice the request timeout, plus the clock drift.
+    pub write_lifetime: Micros,
     pub rings: &'a Rings,
     pub rounds: &'a Rounds,
 }

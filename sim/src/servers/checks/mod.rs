@@ -2,6 +2,7 @@
 
 pub(super) mod compatibility;
 pub(super) mod durability;
+mod healed;
 pub(super) mod pipeline_order;
 mod resends;
 pub(super) mod scan;

@@ -28,6 +28,12 @@ impl Cluster {
         let drill_limit = self.setup.tuning.capacity.as_ref().map(|drill| drill.max_bytes);
         options.max_memory =
             self.setup.tuning.full_memory.map(|fault| fault.max_bytes).or(drill_limit);
+        if let Some(runbook) = &self.setup.tuning.runbook {
+            options.max_memory =
+                Some(runbook.max_memory.get(node as usize - 1).copied().unwrap_or(0));
+            options.non_atomic_multi = runbook.non_atomic_multi;
+            options.cluster_masters_only = runbook.cluster_masters_only;
+        }
         if let Some(placement) = self.setup.tuning.first_placement(node) {
             options.zone = placement.zone;
             options.weight = Some(placement.weight);

@@ -79,6 +79,7 @@ impl Cluster {
         let first = (1..=scenario.cluster.nodes).map(peer_address);
         let replication = scenario.cluster.replication;
         let server = scenario.cluster.tuning.server;
+        let runbook = scenario.cluster.tuning.runbook.as_ref();
         let settings = Settings {
             client: String::new(),
             peer: String::new(),
@@ -92,8 +93,12 @@ impl Cluster {
                 Storage::Unsynced => Durability::None,
             },
             accept_loss: server.accept_loss,
-            places: ConnectionLimits { clients: 1_000, operators: 4, greetings: 64 },
-            most_client_memory: 64 << 20,
+            places: ConnectionLimits {
+                clients: runbook.and_then(|it| it.max_clients).unwrap_or(1_000),
+                operators: 4,
+                greetings: 64,
+            },
+            most_client_memory: runbook.and_then(|it| it.max_client_memory).unwrap_or(64 << 20),
             lost_lines: kv::log::DroppedLines::default(),
             default_read: server.default_read,
             default_write: server.default_write,

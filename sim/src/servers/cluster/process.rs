@@ -162,9 +162,7 @@ impl ProcessRun {
             Err(_) if pipes::disk().had_faults => recorder.sometimes(Sometimes::EndedWithItsDisk),
             // The joiner was silent for too long, and its error advises a restart.
             Err(_) if fatal == Some(FatalError::JoinCancelled) => {}
-            Err(_)
-                if self.options.max_memory.is_some() && refusals::is_for_memory(&description) =>
-            {
+            Err(_) if refusals::is_for_options(&description, &self.options) => {
                 let mut processes = self.processes.lock().expect("the lock is not poisoned");
                 processes.entry(node).and_modify(|process| process.refusal = Some(description));
             }

@@ -1,4 +1,12 @@
-//! Refusals for lack of memory, as an operator reads them.
+//! Refusals of ring changes, as an operator reads them.
+
+use kv::server::Options;
+
+/// Returns whether an error says that a process cannot join with its memory limit or its interim zone.
+pub fn is_for_options(error: &str, options: &Options) -> bool {
+    options.max_memory.is_some() && is_for_memory(error)
+        || options.interim_zone.is_some() && error.contains("is not one of the cluster's zones")
+}
 
 /// Returns whether an error says that a ring change does not fit.
 pub fn is_for_memory(error: &str) -> bool {

@@ -6,6 +6,7 @@
 mod abandoned_requests;
 mod access_control;
 mod address_change;
+pub(super) mod ballast;
 mod capacity;
 mod client_limits;
 mod clock_skew;

@@ -230,11 +230,11 @@ impl<'a> Forecast<'a> {
     pub(crate) fn peaks(&self, next: &Ring) -> BTreeMap<NodeId, Peak> {
         let runs = self.ring.paired_with(next);
 
+        // A member that has yet to catch up will hold as much of each slot as its fullest replica does.
         let mut held = BTreeMap::<NodeId, f64>::new();
         for (before, _, slots) in &runs {
             for id in before.all() {
-                let density = self.densities.get(id).copied().unwrap_or(self.density_of(before));
-                *held.entry(*id).or_default() += density * *slots as f64;
+                *held.entry(*id).or_default() += self.density_of(before) * *slots as f64;
             }
         }
 
@@ -253,6 +253,7 @@ impl<'a> Forecast<'a> {
         }
 
         let peak_of = |id: NodeId| {
+            let predecessor_bytes = self.predecessors(id, next).filter_map(|it| held.get(&it));
             let held = held.get(&id).copied().unwrap_or(0.0);
             let reported = self.memory.reports.get(&id).map_or(0, |report| report.bytes);
             let limit = self.limit_of(id, next);
@@ -260,7 +261,9 @@ impl<'a> Forecast<'a> {
 
             let allowed_bytes = gain.filter(|_| limit > 0).map(|(_, loser_fill)| {
                 let max_fill = (loser_fill + FILL_TOLERANCE).clamp(MAX_FILL, 1.0);
-                (max_fill * limit as f64) as u64
+                let inherited =
+                    predecessor_bytes.map(|bytes| bytes + FILL_TOLERANCE * limit as f64);
+                inherited.fold(max_fill * limit as f64, f64::max) as u64
             });
             Peak {
                 bytes: (held + gain.map_or(0.0, |(bytes, _)| bytes)).round() as u64,
@@ -270,6 +273,16 @@ impl<'a> Forecast<'a> {
             }
         };
         next.states().keys().map(|id| (id, peak_of(id))).collect()
+    }
+
+    /// Iterates over the members that a joiner replaces with at least their memory limit. It may hold what they did, which
+    /// in a full cluster is slightly above that limit.
+    fn predecessors(&self, joiner: NodeId, next: &Ring) -> impl Iterator<Item = NodeId> {
+        self.ring.states().keys().filter(move |id| {
+            !self.ring.has(joiner)
+                && next.states().get(*id) == Some(MemberState::Evicted)
+                && (1..=self.limit_of(joiner, next)).contains(&self.limit_of(*id, self.ring))
+        })
     }
 
     /// Returns the members to which a successor of the ring gives further slots.

@@ -90,6 +90,28 @@ fn eviction_that_overfills_a_zone_mate_names_it_and_a_limit_that_suffices() {
     assert_eq!(check(&ring, eviction, &memory), Ok(()));
 }
 
+#[test]
+fn member_that_lags_counts_as_full_as_its_fellow_replicas() {
+    let ring = zoned("aabbcc");
+    let mut memory = filled(&ring, 70);
+    memory.reports.get_mut(&NodeId(1)).unwrap().bytes = 0;
+
+    let overflow = check(&ring, Change::Leave(NodeId(2)), &memory).unwrap_err();
+    assert_eq!(overflow.peak, u64::from(RING_SIZE) * SLOT_BYTES);
+}
+
+#[test]
+fn replacement_in_a_full_cluster_needs_the_limit_of_its_predecessor() {
+    let ring = plain(3, 512);
+    let next = joining(&ring, "node2:1", Placement::default());
+    let mut memory = without(filled(&ring, 103), &[2]);
+
+    for (limit, fits) in [(memory.default_limit, true), (memory.default_limit - 1, false)] {
+        memory.joiner_limits.insert(99, limit);
+        assert_eq!(Forecast::new(&ring, &memory).check(&next).is_ok(), fits, "{limit}");
+    }
+}
+
 /// In a rebalance a member can both gain and lose slots. With a higher limit it is less full, so those that take over from
 /// it may hold less.
 #[test]

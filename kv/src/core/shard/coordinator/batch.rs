@@ -89,7 +89,7 @@ impl Shard {
                 if is_owner
                     && missing > 0
                     && fits_in_batch(record.value.as_ref())
-                    && self.check_clock_for(&record, env).is_ok() =>
+                    && self.check_clock_for(id, &record, env).is_ok() =>
             {
                 if !self.store_if_newest(slot, &RecordRef::of(key.as_bytes(), &record), env) {
                     return Some(Request::Restore { key, record, level });
@@ -259,20 +259,21 @@ impl Shard {
     }
 
     /// Lists the other replicas of a slot, with their ranks. The reads of one turn prefer the same peers: responsive
-    /// ones, and among them those in this zone.
+    /// ones, and among them those in this zone, and then in the nearest.
     #[inline]
     pub(super) fn rank_peers(&self, slot: Slot, turn: u64, peers: &mut Vec<(u64, NodeId)>) {
         const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
         let me = self.config.node;
         let salt = (turn + u64::from(me.0)).wrapping_mul(MIX) >> 32;
 
-        // The rank sorts by class, in its top two bits, and then by a hash of the peer that changes with each turn.
+        // The rank sorts by class, in its top two bits, then by distance, and then by a hash that changes with each turn.
         peers.clear();
         for peer in self.ring.owners(slot).all().iter().filter(|peer| **peer != me) {
             let mixed = (salt ^ u64::from(peer.0).wrapping_mul(MIX)).wrapping_mul(MIX);
             let is_remote = self.ring.crosses_zones(me, *peer);
             let class = u64::from(self.avoided().contains(peer)) << 1 | u64::from(is_remote);
-            peers.push((class << 62 | mixed >> 2, *peer));
+            let distance = if is_remote { self.round_trips.distance(*peer) } else { 0 };
+            peers.push((class << 62 | u64::from(distance) << 54 | mixed >> 10, *peer));
         }
     }
 

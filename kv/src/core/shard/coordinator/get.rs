@@ -94,7 +94,8 @@ impl Shard {
         if let GetPhase::Querying { answered, .. } = &get.phase {
             let first =
                 answered.missing().position(|it| self.is_zone_peer(it)).unwrap_or(first_choice(op));
-            for owner in answered.select_replicas(get.level, first, self.avoided()) {
+            for owner in answered.select_nearest(get.level, first, self.avoided(), self.distance())
+            {
                 self.send(owner, KeyRequest::Read { op, key: get.key.clone() }, env);
             }
         }
@@ -112,7 +113,9 @@ impl Shard {
     ) {
         // Later writes of this shard must be newer than what it has read, or than the tombstones that the replica has
         // purged. The first phase of a LINEARIZABLE put needs nothing else from the response.
-        self.clock.observe(record.as_ref().map_or(horizon, |record| record.version.timestamp), env);
+        let newest =
+            record.as_ref().map_or(horizon, |record| record.version.timestamp.max(horizon));
+        self.clock.observe(newest, env);
 
         let mut get = match self.pending.remove(&op) {
             Some(Pending::Get(get)) => get,

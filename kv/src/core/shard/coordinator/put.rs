@@ -82,7 +82,7 @@ impl Shard {
         self.begin_writing(op, Put { request, key, slot, level, phase, hedges: 0 }, env);
     }
 
-    /// Writes a record from a backup to all replicas under its original version.
+    /// Writes a record from a backup, or a conditional command's result, to all replicas under its original version.
     pub(crate) fn put_restored(
         &mut self,
         request: RequestId,
@@ -92,7 +92,7 @@ impl Shard {
         level: Level,
         env: &mut impl Env,
     ) {
-        if let Err(clock_check) = self.check_clock_for(&record, env) {
+        if let Err(clock_check) = self.check_clock_for(request, &record, env) {
             env.note(Counter::ClockRefused);
             env.reply(request, Reply::Failed(Failure::Clock(clock_check)));
             return;
@@ -113,10 +113,17 @@ impl Shard {
     /// Checks that the clock is trusted, and that a record to restore is not too far ahead of it.
     pub(super) fn check_clock_for(
         &self,
+        request: RequestId,
         record: &Record,
         env: &impl Env,
     ) -> Result<(), ClockError> {
         self.guard.check_write(self.peer_count(), &self.clock, env)?;
+
+        // Versions stay ahead after the clocks have been set back. Such a version must not block the result of a conditional
+        // command, which is already decided, nor a record that this shard's writes outrank anyway.
+        if request.is_of_proposer() || self.clock.has_seen(record.version.timestamp) {
+            return Ok(());
+        }
         self.guard.check_record(record.version.timestamp, env)
     }
 
@@ -316,7 +323,17 @@ impl Shard {
             && put.record_rejection(from)
         {
             env.reply(put.request, Reply::Failed(put.rejection_failure()));
+
+            // The horizon can be above a recent version only if the clocks have been set back. The response to a read
+            // takes this shard's clock past it, so that the client's retry succeeds.
+            let is_recent = matches!(&put.phase, PutPhase::Writing { record, .. }
+                if record.version.timestamp.plus(self.config.gc_grace) > env.now());
+            let key = put.key.clone();
             self.pending.remove(&op);
+            if is_recent {
+                let op = self.issue_op();
+                self.send(from, KeyRequest::Read { op, key }, env);
+            }
         }
     }
 

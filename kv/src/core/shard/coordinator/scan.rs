@@ -50,7 +50,12 @@ impl Shard {
             return;
         }
 
-        let owners = scan.answered.select_replicas(Level::Quorum, first_choice(op), &self.silent);
+        let owners = scan.answered.select_nearest(
+            Level::Quorum,
+            first_choice(op),
+            &self.silent,
+            self.distance(),
+        );
         self.send_scan(op, &scan, owners, env);
         self.track_pending(op, Pending::Scan(scan), env);
     }

@@ -37,6 +37,17 @@ impl Shard {
             && !self.avoided().contains(&peer)
     }
 
+    /// Returns the distance of each peer, which is zero within this node's zone.
+    pub(super) fn distance(&self) -> impl Fn(NodeId) -> u8 {
+        |peer| {
+            if self.ring.crosses_zones(self.config.node, peer) {
+                self.round_trips.distance(peer)
+            } else {
+                0
+            }
+        }
+    }
+
     /// Sets the members that reads avoid because they seem slow. If this node is among them, its whole zone may merely
     /// be far from the others, and it still prefers that zone.
     pub(crate) fn set_slow(&mut self, mut slow: Arc<BTreeSet<NodeId>>) {
@@ -91,7 +102,9 @@ impl Shard {
 
         let mut encoded = Vec::new();
         comparison(0, &get.key, response.record.as_ref()).encode(&mut encoded);
-        for peer in answered.select_replicas(get.level, first_choice(op), self.avoided()) {
+        for peer in
+            answered.select_nearest(get.level, first_choice(op), self.avoided(), self.distance())
+        {
             self.send_items(peer, op, &encoded, env);
         }
     }

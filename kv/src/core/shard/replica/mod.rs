@@ -38,7 +38,11 @@ impl Shard {
             }
             KeyRequest::Read { op, key } => {
                 let record = self.store.get_in(slot, key.as_bytes());
-                let horizon = self.horizon_of(slot, record.as_ref());
+
+                // A conditional command dates its result above the horizon. If that is ahead of the clocks, a
+                // LINEARIZABLE write must pass it too, or a result could supersede a write that it has missed.
+                let is_ahead = self.gc.horizon(slot) > env.now();
+                let horizon = self.horizon_of(slot, record.as_ref().filter(|_| !is_ahead));
                 KeyAnswer::Found { op, record, horizon }
             }
         };

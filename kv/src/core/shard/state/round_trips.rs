@@ -7,6 +7,8 @@ use crate::core::{node_map::NodeMap, ring::Ring, types::NodeId};
 
 /// The number of samples that are kept of each peer. Their minimum ignores a short burst of traffic.
 const SAMPLES: usize = 3;
+/// Round trips are rounded down to this many microseconds, so that reads spread over zones that are about equally near.
+const DISTANCE_UNIT: u64 = 2_000;
 
 /// The latest round-trip times, in microseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -40,6 +42,14 @@ impl RoundTrips {
     pub(crate) fn retain(&mut self, is_current: impl Fn(NodeId) -> bool) {
         self.samples.retain(|peer, _| is_current(peer));
         self.to_zone.retain(|peer, _| is_current(peer));
+    }
+
+    /// Returns the distance of a peer's zone, or zero if it is not measured.
+    #[inline]
+    pub(crate) fn distance(&self, peer: NodeId) -> u8 {
+        self.to_zone
+            .get(peer)
+            .map_or(0, |micros| (micros / DISTANCE_UNIT).try_into().unwrap_or(u8::MAX))
     }
 
     /// Returns the round trip to the farthest zone of these peers, or zero if none is measured.

@@ -230,6 +230,49 @@ fn gc_horizon_rejects_delayed_write() {
     assert_eq!(world.held(2).as_deref(), Some("new"), "a record above the horizon is accepted");
 }
 
+/// Returns a cluster whose replicas have a horizon an hour ahead, that horizon, and the node that is not a replica.
+fn with_horizon_ahead() -> (World, Timestamp, u32) {
+    let mut world = World::new(4, 3);
+    let owners = world.owners();
+    let horizon = Timestamp::from_micros(3_600_000_000);
+    for (id, shard) in &mut world.shards {
+        shard.config.gc_grace = Micros::from_millis(60_000);
+        if owners.contains(&id.0) {
+            shard.restore_horizon(slot(), horizon);
+        }
+    }
+    (world, horizon, (1..=4).find(|node| !owners.contains(node)).unwrap())
+}
+
+#[test]
+fn gc_horizon_ahead_of_the_clocks_fails_only_the_first_write() {
+    let (mut world, _, coordinator) = with_horizon_ahead();
+    for _ in 0..2 {
+        world.put(coordinator, "v", Level::Quorum);
+        world.deliver_all();
+    }
+
+    let replies = world.replies();
+    assert!(
+        matches!(replies[..], [Reply::Failed(Failure::Timeout), Reply::Written(_)]),
+        "{replies:?}"
+    );
+}
+
+#[test]
+fn gc_horizon_ahead_of_the_clocks_is_below_a_linearizable_write() {
+    let (mut world, horizon, coordinator) = with_horizon_ahead();
+    for owner in world.owners() {
+        let shard = world.shards.get_mut(&NodeId(owner)).unwrap();
+        shard.restore(&Key::trusted("k"), &record_at(0, Some("old")));
+    }
+    world.put(coordinator, "v", Level::Linearizable);
+    world.deliver_all();
+
+    let replies = world.replies();
+    assert!(matches!(replies[..], [Reply::Written(it)] if it.timestamp > horizon), "{replies:?}");
+}
+
 #[test]
 fn anti_entropy_response_from_before_purge_resurrects_nothing() {
     let mut world = World::new(3, 3);

@@ -11,7 +11,7 @@ use crate::invariants::monitors::{
     register_format::{Contents, STEP, is_result},
 };
 
-/// The age from which a batch is refused, in microseconds.
+/// The least age from which a batch is refused, in microseconds.
 const BATCH_LIFETIME_US: u64 = 5_000_000;
 
 /// Returns the time that lies this many quarters of the grace period back, or zero if there is no such period.
@@ -27,7 +27,7 @@ pub(super) fn check_extends(
     next: &Contents,
 ) -> Checked {
     require!(
-        next.floor >= base.floor.max(cx.ago(BATCH_LIFETIME_US)),
+        next.floor >= base.floor.max(cx.ago(BATCH_LIFETIME_US.max(cx.write_lifetime.0))),
         "batch may run again",
         "lowered a register's floor, or did not raise it"
     );

@@ -3,7 +3,6 @@
 //! P24 change-capacity: no ring takes a member above its limit. Also, the advice of every refusal works, a replacement takes
 //! its predecessor's place, and a node ends up in the zone that its options name.
 
-mod ballast;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -18,8 +17,7 @@ use kv::{
 };
 use madsim::time::{Instant, sleep};
 
-use self::ballast::Ballast;
-use super::{REACTION_TIMEOUT, violated};
+use super::{REACTION_TIMEOUT, ballast::Ballast, violated};
 use crate::{
     coverage::CapacityEvent,
     properties::catalog::Guarantee,

@@ -1,9 +1,10 @@
-//! The data of the capacity drill. It is spread evenly over the slots, as the capacity rule assumes.
+//! The data that fills a cluster. It is spread evenly over the slots, as the capacity rule assumes.
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
 
 use harness::Violation;
 use kv::core::{
+    quorum::Level,
     ring::{RING_SIZE, Ring, slot_of},
     types::{NodeId, Slot},
 };
@@ -22,11 +23,25 @@ const VALUE_BYTES: usize = 200;
 const BATCH: usize = 32;
 
 /// The keys, each with its slot.
-pub(super) struct Ballast(Vec<(String, Slot)>);
+pub(in crate::servers) struct Ballast(Vec<(String, Slot)>);
 
 impl Ballast {
     /// Writes one key to each of many equal ranges of slots.
-    pub(super) async fn write(run: &Run<'_>, ring: &Ring) -> Result<Self, Violation> {
+    pub(in crate::servers) async fn write(run: &Run<'_>, ring: &Ring) -> Result<Self, Violation> {
+        let via = ring.states().keys().find_map(|id| run.cluster.node_of(id.0)).unwrap_or(1);
+        let ballast = Self::write_until_full(run, via, Level::All).await?;
+        if ballast.0.len() < usize::from(BALLAST_KEYS) {
+            return Err(violated(format!("n{via} has no memory for the ballast")));
+        }
+        Ok(ballast)
+    }
+
+    /// Like [`Ballast::write`], but omits the keys for which the cluster has no memory.
+    pub(in crate::servers) async fn write_until_full(
+        run: &Run<'_>,
+        via: u32,
+        level: Level,
+    ) -> Result<Self, Violation> {
         let mut by_range = BTreeMap::new();
         for number in 0.. {
             let key = format!("{PROBE_PREFIX}{number:06}");
@@ -36,32 +51,42 @@ impl Ballast {
                 break;
             }
         }
-        let ballast = Self(by_range.into_values().collect());
 
-        let via = ring.states().keys().find_map(|id| run.cluster.node_of(id.0)).unwrap_or(1);
+        let mut ballast = Self(Vec::new());
+        let level = level.to_string();
         let value = "b".repeat(VALUE_BYTES);
-        for batch in ballast.0.chunks(BATCH) {
+        for batch in Vec::from_iter(by_range.into_values()).chunks(BATCH) {
             let mut mset = vec!["MSET"];
             mset.extend(batch.iter().flat_map(|(key, _)| [key.as_str(), &value]));
-            let commands = [vec!["CONSISTENCY", "WRITE", "ALL"], mset];
+            let commands = [vec!["CONSISTENCY", "WRITE", &level], mset];
+
+            let is_full = Cell::new(false);
             expect(async || {
                 let replies = run.connect(via, run.timeout).await?.pipeline(&commands).await;
                 let is_written = matches!(replies.as_deref(), Some([_, Reply::Simple(_)]));
-                (!is_written).then(|| format!("n{via} does not accept the ballast: {replies:?}"))
+                is_full.set(matches!(replies.as_deref(), Some([_, Reply::Error(it)]) if it.starts_with("OOM ")));
+                (!is_written && !is_full.get()).then(|| format!("n{via} does not accept the ballast: {replies:?}"))
             })
             .await?;
+            if !is_full.get() {
+                ballast.0.extend_from_slice(batch);
+            }
         }
         Ok(ballast)
     }
 
     /// Returns the size of the keys of which a member is an old or a new replica.
-    pub(super) fn bytes_on(&self, ring: &Ring, member: NodeId) -> u64 {
+    pub(in crate::servers) fn bytes_on(&self, ring: &Ring, member: NodeId) -> u64 {
         let held = self.0.iter().filter(|(_, slot)| ring.owners(*slot).all().contains(&member));
         held.count() as u64 * BALLAST_RECORD_BYTES
     }
 
     /// Checks that no key is lost.
-    pub(super) async fn read_back(&self, run: &Run<'_>, via: u32) -> Result<(), Violation> {
+    pub(in crate::servers) async fn read_back(
+        &self,
+        run: &Run<'_>,
+        via: u32,
+    ) -> Result<(), Violation> {
         for batch in self.0.chunks(BATCH) {
             let mut exists = vec!["EXISTS"];
             exists.extend(batch.iter().map(|(key, _)| key.as_str()));

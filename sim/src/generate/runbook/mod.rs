@@ -1,0 +1,138 @@
+//! Scenarios with a runbook, for full servers: an impatient operator, failures and wrong clocks, under any settings.
+
+mod settings;
+mod steps;
+
+use harness::{
+    Random,
+    low_level::{
+        swarm::pick,
+        tally::{CoverageAssertion, Topic},
+    },
+};
+use kv::core::{
+    ring::{RING_SIZE, Weight},
+    time::Micros,
+};
+use strum::{VariantArray as _, VariantNames as _};
+
+use self::{settings::between, steps::Theme};
+use super::{
+    capacity::{BALLAST_KEYS, BALLAST_RECORD_BYTES},
+    draft::Draft,
+    tuning,
+};
+use crate::scenario::{
+    Storage, TunedScenario, Tuning, World,
+    reconfiguration::{Reconfiguration, ReconfigurationKind, Sites},
+    runbook::{Command, Runbook, RunbookEvent, Step},
+};
+
+const LATENCY_US: (u64, u64) = (200, 1_000);
+
+/// Generates the scenario of a seed. The seed's remainder chooses the theme, so every range of seeds has all of them.
+pub fn scenario(seed: u64) -> TunedScenario {
+    let random = &mut Random::new(seed, "runbook");
+    let theme = Theme::of(seed);
+    let mut draft = Draft::quiet(seed, random);
+    draft.link.latency_us = LATENCY_US;
+    let mut scenario = draft.finish(random);
+    scenario.faults.clear();
+
+    let nodes = pick(theme.sizes(), random);
+    let any_replication = settings::draw("replication", random) as usize;
+    let replication = match theme {
+        Theme::Memory | Theme::Failures => 3,
+        Theme::Membership | Theme::Clocks => pick(&[1, 2, 3, 3, any_replication], random),
+    };
+    let zones = if theme == Theme::Memory {
+        pick(&[0, 3], random)
+    } else {
+        pick(&[0, 0, 0, 2, 3, 3, 4], random)
+    };
+
+    let mut runbook = Runbook {
+        steps: steps::draw(theme, nodes, random),
+        max_memory: Vec::new(),
+        zone_delays_ms: Vec::new(),
+        max_clients: Some(between(512, u32::MAX.into(), random) as usize),
+        max_client_memory: Some(between(16 << 20, 1 << 40, random) as usize),
+        non_atomic_multi: random.random_bool(0.5),
+        cluster_masters_only: random.random_bool(0.5),
+    };
+    if theme == Theme::Memory {
+        runbook.max_memory = memory_limits(nodes, zones > 0, random);
+    } else if zones > 2 && random.random_bool(0.4) {
+        runbook.zone_delays_ms = vec![0, pick(&[0, 2], random), pick(&[10, 15], random)];
+    }
+    let round_trip =
+        Micros(2 * (LATENCY_US.1 + 1_000 * runbook.zone_delays_ms.iter().sum::<u64>()));
+
+    let cluster = &mut scenario.cluster;
+    cluster.world = World::Full;
+    cluster.nodes = nodes;
+    cluster.replication = replication;
+    cluster.slots = RING_SIZE;
+    cluster.sync_us = (50, 500);
+    cluster.shards.clear();
+    cluster.config = settings::config(seed, round_trip, random);
+
+    // Many shards are expensive among many nodes.
+    if nodes == 1 && theme == Theme::Clocks {
+        cluster.config.shards = settings::draw("shards", random) as u16;
+    }
+
+    // The monitors read the rings from the journals.
+    let mut server = tuning::of_servers(seed, Tuning::default()).server;
+    if server.storage == Storage::Memory {
+        server.storage = Storage::Unsynced;
+    }
+    let has_weights = theme == Theme::Membership && random.random_bool(0.4);
+    let reconfigurations = Vec::from_iter(placements(nodes, zones, has_weights, random));
+    cluster.tuning =
+        Tuning { server, reconfigurations, runbook: Some(runbook), ..Tuning::default() };
+    scenario
+}
+
+/// Draws the founders' zones and weights.
+fn placements(
+    nodes: u32,
+    zones: u8,
+    has_weights: bool,
+    random: &mut Random,
+) -> Option<Reconfiguration> {
+    let weights =
+        (0..nodes).map(|_| if has_weights { steps::weight(random) } else { Weight::default() });
+    let kind = match zones {
+        0 if !has_weights => return None,
+        0 => ReconfigurationKind::Weights(weights.collect()),
+        _ => ReconfigurationKind::Rebalance(Sites((0..zones).cycle().zip(weights).collect())),
+    };
+    Some(Reconfiguration { at_ms: 0, kind })
+}
+
+/// Draws limits that leave some nodes little room beyond their share of three replicas. n1 is always among them.
+fn memory_limits(nodes: u32, has_zones: bool, random: &mut Random) -> Vec<u64> {
+    let copy = u64::from(BALLAST_KEYS) * BALLAST_RECORD_BYTES;
+    if nodes == 3 {
+        return vec![copy * pick(&[90, 90, 130], random) / 100; 6];
+    }
+
+    let tight_share = pick(&[0.0, 0.0, 0.5], random);
+    let limit = |index: u32| {
+        let zone_size = (0..nodes).filter(|other| other % 3 == index % 3).count() as u64;
+        let share = if has_zones { copy / zone_size } else { 3 * copy / u64::from(nodes) };
+        let is_tight = index == 0 || random.random_bool(tight_share);
+        if is_tight { share * 100 / 80 } else { 2 * copy }
+    };
+    (0..nodes + 3).map(limit).collect()
+}
+
+/// Returns the coverage assertions of a sweep.
+pub fn gates() -> Vec<CoverageAssertion> {
+    let events = RunbookEvent::VARIANTS.iter().map(<&str>::from);
+    let names = Step::VARIANTS.iter().chain(Command::VARIANTS).copied().chain(events);
+    let probes = ["clocks: a floor was ahead", "clocks: a step was paced by the monotonic clock"];
+    let names = names.map(|name| format!("runbook: {name}")).chain(probes.map(String::from));
+    names.map(|name| CoverageAssertion::new(Topic::Event, name)).collect()
+}

@@ -1,0 +1,282 @@
+//! The operator's commands. P27 truthful-reports: a command is refused if it must be, and only for a reason that is true.
+
+use harness::Violation;
+use kv::core::{
+    ring::{Change, MemberState},
+    types::{Limits, NodeId},
+};
+
+use super::{
+    layout::{Layout, Members},
+    load::{pipeline, text},
+    reports::{REPORT_TIMEOUT, false_report, field},
+    session::{Order, Session},
+};
+use crate::{
+    properties::catalog::Guarantee,
+    scenario::runbook::{Command, RunbookEvent},
+    servers::{
+        client::reply_parser::Reply,
+        cluster::refusals::{advised_limit, is_for_memory},
+    },
+};
+
+/// A change fits for certain if the ballast stays below this percentage of each limit. Other keys take some of the rest.
+const SAFE_FILL_PERCENT: u64 = 70;
+
+/// The reasons to refuse a command, each as the words by which an operator recognizes it.
+#[derive(Default)]
+struct Reasons {
+    /// The command must be refused.
+    certain: Vec<&'static str>,
+    /// These depend on what the node has noticed so far.
+    possible: Vec<&'static str>,
+}
+
+impl Reasons {
+    fn certain(&mut self, words: &'static str, holds: bool) {
+        self.certain.extend(holds.then_some(words));
+    }
+
+    fn possible(&mut self, words: &'static str, holds: bool) {
+        self.possible.extend(holds.then_some(words));
+    }
+}
+
+/// A command with its arguments.
+struct Request {
+    command: Command,
+    target: NodeId,
+    zone: String,
+    max_key: usize,
+}
+
+impl Request {
+    fn new(command: Command, layout: &Layout) -> Self {
+        let node = match command {
+            Command::Leave(node)
+            | Command::LeaveZone(node)
+            | Command::Evict(node)
+            | Command::ForceEvict(node)
+            | Command::Reweigh(node, _)
+            | Command::AcceptLoss(node) => node,
+            Command::Cancel
+            | Command::Rebalance
+            | Command::RaiseLimits
+            | Command::Upgrade
+            | Command::JoinOtherCluster => 1,
+        };
+        let target = layout.member_on(node).unwrap_or(NodeId(999));
+        let zone =
+            layout.placement(target).zone.as_ref().map_or("none".into(), ToString::to_string);
+        Self { command, target, zone, max_key: (layout.ring.limits().key + 1).min(Limits::MAX.key) }
+    }
+
+    fn text(&self) -> String {
+        let Self { command, target, zone, max_key } = self;
+        match command {
+            Command::Leave(_) => format!("RING LEAVE {target}"),
+            Command::LeaveZone(_) => format!("RING LEAVE-ZONE {zone}"),
+            Command::Evict(_) => format!("RING EVICT {target}"),
+            Command::ForceEvict(_) => format!("RING EVICT {target} FORCE"),
+            Command::AcceptLoss(_) => format!("RING EVICT {target} ACCEPT-LOSS"),
+            Command::Cancel => "RING CANCEL".into(),
+            Command::Reweigh(_, weight) => format!("RING REBALANCE WEIGHT {target} {weight}"),
+            Command::Rebalance => "RING REBALANCE CONFIGURED".into(),
+            Command::RaiseLimits => format!("RING LIMITS MAX-KEY {max_key}"),
+            Command::Upgrade => "RING UPGRADE".into(),
+            Command::JoinOtherCluster => "RING JOIN 10.9.9.9:17000".into(),
+        }
+    }
+
+    /// Returns the members that the command names in a ring.
+    fn members(&self, layout: &Layout) -> Members {
+        if !matches!(self.command, Command::LeaveZone(_)) {
+            return [self.target].into();
+        }
+        let is_in_zone = |id: &NodeId| {
+            layout.placement(*id).zone.as_ref().is_some_and(|it| it.as_str() == self.zone)
+        };
+        layout.members().into_iter().filter(is_in_zone).collect()
+    }
+}
+
+impl Session<'_, '_> {
+    /// Sends a command, and checks the reply. Returns whether it was accepted.
+    pub(super) async fn send(&mut self, via: u32, command: Command) -> Result<bool, Violation> {
+        let request = Request::new(command, &self.newest());
+        let is_destructive = matches!(command, Command::AcceptLoss(_) | Command::JoinOtherCluster);
+        let is_refusal_certain =
+            self.recent_failures() == 0 && self.newest().members_in(MemberState::Active).len() > 2;
+        if !self.hosts.contains_key(&via) || is_destructive && !is_refusal_certain {
+            return Ok(false);
+        }
+
+        let commands = ["INFO node", &request.text(), "INFO node"];
+        let replies = pipeline(via, &commands, REPORT_TIMEOUT).await.unwrap_or_default();
+        let [before, reply, after] =
+            [0, 1, 2].map(|at| replies.get(at).map(text).unwrap_or_default());
+        let is_refused = matches!(replies.get(1), Some(Reply::Error(_)));
+        let summary = if reply.starts_with('{') { "a plan" } else { &reply };
+        self.narrate(format!("n{via} answers {} with {summary:?}", request.text()));
+        self.count(command);
+
+        // The reply can be judged only if the node's ring is known.
+        let epoch = field(&after, "epoch").parse().unwrap_or(self.newest().epoch() + 1);
+        let is_stable = field(&before, "epoch") == epoch.to_string();
+        let layout = self.layouts.get(&epoch).cloned().filter(|_| is_stable);
+        if let (Some(layout), Ok(me)) = (&layout, field(&after, "node").parse()) {
+            self.check_reply(&request, layout, me, is_refused.then_some(&reply))?;
+        }
+        if is_refused || replies.is_empty() && self.run.cluster.is_down(via) {
+            return Ok(false);
+        }
+
+        let newest = self.newest();
+        let members = request.members(layout.as_ref().unwrap_or(&newest));
+        let plan: serde_json::Value = serde_json::from_str(&reply).unwrap_or_default();
+        let has_effect = match command {
+            Command::Leave(_) | Command::LeaveZone(_) => !members.is_disjoint(&newest.staying()),
+            Command::Evict(_) | Command::ForceEvict(_) => {
+                newest.state(request.target).is_some_and(|it| it != MemberState::Evicted)
+            }
+            Command::Cancel => newest.ring.is_joint() && newest.epoch() == epoch,
+            Command::Reweigh(..) | Command::Rebalance => plan["changes"] == true,
+            Command::RaiseLimits => newest.ring.limits().key < request.max_key,
+            Command::Upgrade | Command::AcceptLoss(_) | Command::JoinOtherCluster => false,
+        };
+        let is_outstanding = layout.is_some() && has_effect;
+        self.orders.push(Order { command, via, members, epoch, plan, is_outstanding });
+        self.is_quiet = false;
+        Ok(!replies.is_empty())
+    }
+
+    fn check_reply(
+        &self,
+        request: &Request,
+        layout: &Layout,
+        me: NodeId,
+        refusal: Option<&str>,
+    ) -> Result<(), Violation> {
+        Guarantee::TruthfulReports.count_checks(1);
+        if layout.ring.is_joint() {
+            self.count(RunbookEvent::CommandDuringChange);
+        }
+
+        let Reasons { certain, possible } = self.reasons(request, layout, me);
+        let is_true = match refusal {
+            None => certain.is_empty(),
+            Some(refusal) if is_for_memory(refusal) => {
+                self.count(RunbookEvent::RefusalForMemory);
+                self.may_lack_memory(request, layout)
+            }
+            Some(refusal) => {
+                self.count(RunbookEvent::Refusal);
+                certain.iter().chain(&possible).any(|words| refusal.contains(words))
+            }
+        };
+        if is_true {
+            return Ok(());
+        }
+
+        let reply = refusal.unwrap_or("OK");
+        Err(false_report(format!(
+            "at ring {}, {me} answers {} with {reply:?}, but the reasons to refuse it are {certain:?}",
+            layout.epoch(),
+            request.text()
+        )))
+    }
+
+    fn reasons(&self, request: &Request, layout: &Layout, me: NodeId) -> Reasons {
+        let target = request.target;
+        let staying = layout.staying();
+        let is_last = staying == [target].into();
+        let is_joint = layout.ring.is_joint();
+        let mut reasons = Reasons::default();
+        reasons.possible("LOADING ", !self.is_quiet);
+        reasons.certain("is no longer a member", layout.state(me).is_none());
+
+        let names_stranger =
+            layout.state(target).is_none() && request.text().contains(&target.to_string());
+        reasons.certain("is not a member", names_stranger);
+
+        match request.command {
+            Command::Leave(_) | Command::LeaveZone(_) => {
+                let members = request.members(layout);
+                let replication = layout.ring.replication();
+                let rest = (&staying - &members).len();
+                let falls_short =
+                    rest < replication && (members.len() > 1 || staying.len() >= replication);
+                reasons.certain("no member is in zone", members.is_empty());
+                reasons.certain("is the last member", rest == 0);
+                reasons.certain("would remain", falls_short);
+            }
+            Command::Evict(_) | Command::ForceEvict(_) => {
+                let has_leaver = !layout.members_in(MemberState::Leaving).is_empty();
+                reasons.certain("is the last member", is_last && !has_leaver);
+                if matches!(request.command, Command::Evict(_))
+                    && layout.state(target).is_some_and(|it| it != MemberState::Evicted)
+                {
+                    reasons.certain("seems alive", target == me || self.is_quiet);
+                    reasons.possible(
+                        "seems alive",
+                        !self.hosts[&layout.node_of(target)].is_known_down,
+                    );
+                }
+            }
+            Command::AcceptLoss(_) => {
+                let gone = &layout.members_in(MemberState::Evicted) | &[target].into();
+                reasons.certain("is not lost", target == me);
+                reasons.certain("is not needed", layout.blocker(&gone).is_none());
+                reasons.possible("is not needed", is_joint);
+                reasons.certain("seems alive", layout.blocker(&gone).is_some());
+            }
+            Command::Cancel => {
+                // It also cancels the joins that wait at this node.
+                reasons.certain("nothing to cancel", self.is_quiet && !is_joint);
+                reasons.possible("nothing to cancel", !is_joint);
+            }
+            Command::RaiseLimits if layout.ring.limits().key == request.max_key => {}
+            Command::Reweigh(..) | Command::Rebalance | Command::RaiseLimits => {
+                reasons.certain("is in progress", is_joint);
+                reasons.possible("are down", !self.is_quiet);
+            }
+            Command::Upgrade => {}
+            Command::JoinOtherCluster => reasons.certain("start an empty node", true),
+        }
+        reasons
+    }
+
+    fn may_lack_memory(&self, request: &Request, layout: &Layout) -> bool {
+        if self.runbook.max_memory.is_empty() || matches!(request.command, Command::ForceEvict(_)) {
+            return false;
+        }
+
+        // The estimates are exact only at rest.
+        let next = layout.ring.after(&[Change::Leave(request.target)].into(), false);
+        let next = next.filter(|_| self.is_quiet && matches!(request.command, Command::Leave(_)));
+        next.map(Layout::new).is_none_or(|next| {
+            let mut gainers =
+                next.members().into_iter().filter(|id| next.slots_of(*id) > layout.slots_of(*id));
+            gainers.any(|id| self.fill_percent(&next, id) > SAFE_FILL_PERCENT)
+        })
+    }
+
+    /// Checks the error of a process that may not join. A replacement needs no more memory than its predecessor.
+    pub(super) fn check_refused_join(&self, node: u32, refusal: &str) -> Result<(), Violation> {
+        let layout = self.newest();
+        let options = self.run.cluster.options(node);
+        let has_same_place = |id| {
+            let placement = layout.placement(id);
+            placement.zone == options.zone && options.weight.is_none_or(|it| it == placement.weight)
+        };
+        let is_replacement = layout.member_on(node).is_some_and(has_same_place);
+        let is_only_change = self.orders.is_empty() && self.recent_failures() == 1;
+        if is_replacement && is_only_change && advised_limit(refusal).is_some() {
+            return Err(false_report(format!(
+                "n{node} has the options of its predecessor, but: {refusal}"
+            )));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! An inspection waits until the cluster has done all that its failures allow, and until every node reports that state.
+
+use std::time::Duration;
+
+use harness::Violation;
+use kv::core::ring::MemberState;
+use madsim::time::Instant;
+
+use super::{
+    layout::{Cause, Layout, Members, names},
+    session::{Outage, Session},
+};
+use crate::{
+    scenario::runbook::{Command, RunbookEvent},
+    servers::{POLL_INTERVAL, SERVES_WITHIN, cluster::refusals::advised_limit},
+};
+
+/// An inspection waits for an automatic eviction only if `--evict-after` is at most this long.
+const MAX_EVICTION_DELAY: Duration = Duration::from_secs(5);
+
+impl Session<'_, '_> {
+    pub(super) async fn inspect(&mut self) -> Result<(), Violation> {
+        // A node that rejoins first drains its requests.
+        let deadline = Instant::now() + SERVES_WITHIN + self.run.timeout;
+        while let Some(violation) = self.deviation().await? {
+            if Instant::now() >= deadline {
+                return Err(violation);
+            }
+            self.wait(2 * POLL_INTERVAL).await?;
+        }
+
+        for host in self.hosts.values_mut() {
+            host.is_known_down = host.outage == Some(Outage::Stopped);
+        }
+
+        let layout = self.newest();
+        if layout.ring.is_joint() {
+            self.count(RunbookEvent::BlockedChange);
+        } else if self.down(&layout).is_empty() {
+            // Past failures and commands justify no further change.
+            self.is_quiet = true;
+            self.orders.clear();
+            for host in self.hosts.values_mut().filter(|host| host.outage.is_none()) {
+                host.failed_at = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a way in which the cluster differs from the state that it must reach. Fails if that cannot be transient.
+    async fn deviation(&mut self) -> Result<Option<Violation>, Violation> {
+        self.check_new_rings()?;
+        self.restart_joiners()?;
+        let layout = self.newest();
+        let down = self.down(&layout);
+
+        let mut unfinished = self.unfinished_change(&layout, &down);
+        if unfinished.is_none() && layout.has_majority(&down) {
+            unfinished = self.outstanding_order(&layout, &down).await?;
+        }
+        if let Some(unfinished) = unfinished {
+            let message =
+                format!("{unfinished}, at ring {} with {:?} down", layout.epoch(), names(&down));
+            return Ok(Some(Violation::new("liveness", message)));
+        }
+
+        // The nodes that start are the likeliest to differ.
+        let mut members = Vec::from_iter(&layout.members() - &down);
+        members.sort_by_key(|id| !self.hosts[&layout.node_of(*id)].is_starting);
+        for id in members {
+            if let Some(violation) = self.outdated_report(&layout, id).await? {
+                return Ok(Some(violation));
+            }
+        }
+
+        self.check_new_rings()?;
+        let has_changed = self.newest().epoch() != layout.epoch();
+        Ok(has_changed.then(|| Violation::new("liveness", "the ring keeps changing")))
+    }
+
+    /// Restarts the processes whose joins were cancelled or refused, as their errors advise.
+    fn restart_joiners(&mut self) -> Result<(), Violation> {
+        let cluster = &self.run.cluster;
+        for node in self.healthy_nodes() {
+            if let Some(refusal) = cluster.refusal(node) {
+                self.check_refused_join(node, &refusal)?;
+                cluster.change_options(node, |options| match advised_limit(&refusal) {
+                    Some(limit) => options.max_memory = Some(limit),
+                    None => {
+                        options.interim_zone = None;
+                        options.weight = None;
+                    }
+                });
+            }
+        }
+        cluster.restart_exited();
+        cluster.restart_joiners();
+        Ok(())
+    }
+
+    /// Describes a change that the cluster must make without a further command.
+    fn unfinished_change(&self, layout: &Layout, down: &Members) -> Option<String> {
+        let cause = layout.blocker(down).map(|(cause, _)| cause);
+        let has_active = !layout.members_in(MemberState::Active).is_empty();
+        match cause {
+            Some(Cause::NoMajority | Cause::OwnersDown) => return None,
+            Some(Cause::JoinerDown) if has_active => {
+                return Some("a dead joiner is not dropped".into());
+            }
+            None if layout.ring.is_joint() => return Some("a change does not complete".into()),
+            Some(Cause::MemberDown | Cause::JoinerDown) | None => {}
+        }
+        if self.is_eviction_due(layout, down) {
+            return Some("a dead member is not evicted".into());
+        }
+
+        // A join may need the members that are down, unless it replaces them.
+        let is_outside =
+            |node: &u32| layout.member_on(*node).is_none_or(|id| self.lost.contains(&id));
+        let mut outside = self.healthy_nodes().into_iter().filter(is_outside);
+        let is_replaced = |id: &_| self.hosts[&layout.node_of(*id)].outage.is_none();
+        let node = outside.next().filter(|_| down.iter().all(is_replaced))?;
+        Some(format!("the process on n{node} neither joins nor exits"))
+    }
+
+    /// Returns whether the only dead member meets the conditions of an automatic eviction.
+    fn is_eviction_due(&self, layout: &Layout, down: &Members) -> bool {
+        let delay = self.run.scenario.cluster.config.evict_after.duration();
+        let [dead] = Vec::from_iter(down.iter().copied())[..] else { return false };
+        if delay.is_zero() || delay > MAX_EVICTION_DELAY || !self.runbook.max_memory.is_empty() {
+            return false;
+        }
+
+        let active = layout.members_in(MemberState::Active);
+        let zone = &layout.zone_mates(dead) & &active;
+        let has_spare = layout.ranges.iter().all(|range| !zone.is_subset(&range.new));
+        let is_replaceable =
+            active.contains(&dead) && active.len() > layout.ring.replication() && has_spare;
+        is_replaceable || layout.state(dead) == Some(MemberState::Leaving)
+    }
+
+    /// Describes an accepted command that has not begun. One that may have lapsed is sent again, as the command line does.
+    async fn outstanding_order(
+        &mut self,
+        layout: &Layout,
+        down: &Members,
+    ) -> Result<Option<String>, Violation> {
+        let has_limits = !self.runbook.max_memory.is_empty();
+        let may_begin = |command| match command {
+            Command::Cancel | Command::ForceEvict(_) => true,
+            _ if has_limits && !down.is_empty() => false,
+            Command::Evict(_) => true,
+            _ => !layout.ring.is_joint(),
+        };
+        let Some(order) =
+            self.orders.iter_mut().find(|it| it.is_outstanding && may_begin(it.command))
+        else {
+            return Ok(None);
+        };
+
+        let command = order.command;
+        let complaint = format!("n{} has accepted {command:?}, which does not begin", order.via);
+        if order.epoch < layout.epoch() || self.hosts[&order.via].failed_at.is_some() || has_limits
+        {
+            order.is_outstanding = false;
+            let via = (&layout.members() - down).pop_first().expect("a majority is up");
+            self.send(layout.node_of(via), command).await?;
+        }
+        Ok(Some(complaint))
+    }
+}

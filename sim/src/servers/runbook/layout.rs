@@ -1,0 +1,158 @@
+//! The facts about a ring, counted slot by slot. The store derives its reports in other ways.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use kv::core::{
+    quorum::Level,
+    ring::{MemberState, Placement, Ring},
+    types::{NodeId, Slot},
+};
+
+use crate::servers::cluster::node_on;
+
+pub(super) type Members = BTreeSet<NodeId>;
+
+/// Consecutive slots with the same replicas.
+pub(super) struct Range {
+    pub old: Members,
+    pub new: Members,
+    pub slots: usize,
+}
+
+pub(super) struct Layout {
+    pub ring: Ring,
+    pub ranges: Vec<Range>,
+}
+
+/// The reason why a change cannot complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub(super) enum Cause {
+    NoMajority,
+    OwnersDown,
+    MemberDown,
+    JoinerDown,
+}
+
+impl Range {
+    /// Returns whether requests at a level succeed without some members.
+    pub fn serves(&self, level: Level, down: &Members) -> bool {
+        [&self.old, &self.new].into_iter().all(|set| {
+            let up = set.difference(down).count();
+            match level {
+                Level::One | Level::Session => up > 0,
+                Level::Quorum | Level::Linearizable => 2 * up > set.len(),
+                Level::All => up == set.len(),
+            }
+        })
+    }
+}
+
+impl Layout {
+    pub fn new(ring: Ring) -> Self {
+        let owners = Vec::from_iter((0..ring.size()).map(|slot| ring.owners(Slot(slot))));
+        let ranges = owners.chunk_by(|one, other| Arc::ptr_eq(one, other)).map(|run| Range {
+            old: run[0].members(run[0].old()).collect(),
+            new: run[0].members(run[0].new_set()).collect(),
+            slots: run.len(),
+        });
+        Self { ranges: ranges.collect(), ring }
+    }
+
+    pub fn epoch(&self) -> u64 {
+        self.ring.epoch().0
+    }
+
+    pub fn members(&self) -> Members {
+        self.ring.members().keys().copied().collect()
+    }
+
+    pub fn state(&self, id: NodeId) -> Option<MemberState> {
+        self.ring.members().get(&id).map(|member| member.state)
+    }
+
+    pub fn members_in(&self, state: MemberState) -> Members {
+        self.members().into_iter().filter(|id| self.state(*id) == Some(state)).collect()
+    }
+
+    /// Returns the members that remain once the change in progress completes.
+    pub fn staying(&self) -> Members {
+        &self.members_in(MemberState::Active) | &self.members_in(MemberState::Joining)
+    }
+
+    /// Returns a member's zone and weight once the change in progress completes.
+    pub fn placement(&self, id: NodeId) -> &Placement {
+        self.ring.target_of(id).map_or(self.ring.placement_of(id), |(placement, _)| placement)
+    }
+
+    /// Returns the members of a member's zone, including itself.
+    pub fn zone_mates(&self, id: NodeId) -> Members {
+        let zone = &self.placement(id).zone;
+        self.members().into_iter().filter(|other| self.placement(*other).zone == *zone).collect()
+    }
+
+    pub fn is_rebalancing(&self) -> bool {
+        let voters = &self.members() - &self.members_in(MemberState::Joining);
+        voters.into_iter().any(|id| self.ring.target_of(id).is_some())
+    }
+
+    /// Returns whether two rings are the same without their changes in progress.
+    pub fn has_old_side_of(&self, other: &Self) -> bool {
+        let [ours, theirs] = [&self.ring, &other.ring].map(|ring| {
+            let old = ring.members().iter().filter(|(_, it)| it.state != MemberState::Joining);
+            old.map(|(id, member)| (id, &member.tokens, ring.placement_of(*id)))
+        });
+        ours.eq(theirs)
+    }
+
+    pub fn node_of(&self, id: NodeId) -> u32 {
+        let address = self.ring.members()[&id].address.parse::<std::net::SocketAddr>();
+        address.ok().and_then(|it| node_on(it.ip())).expect("a member has a node's address")
+    }
+
+    /// Returns the newest member on a node.
+    pub fn member_on(&self, node: u32) -> Option<NodeId> {
+        self.members().into_iter().rfind(|id| self.node_of(*id) == node)
+    }
+
+    pub fn count_slots(&self, filter: impl Fn(&Range) -> bool) -> usize {
+        self.ranges.iter().filter(|range| filter(range)).map(|range| range.slots).sum()
+    }
+
+    pub fn slots_of(&self, id: NodeId) -> usize {
+        self.count_slots(|range| range.old.contains(&id) || range.new.contains(&id))
+    }
+
+    pub fn has_majority(&self, down: &Members) -> bool {
+        let voters = &self.members() - &self.members_in(MemberState::Joining);
+        2 * voters.difference(down).count() > voters.len()
+    }
+
+    /// Returns why no change can complete without some members, and which of them are to blame.
+    pub fn blocker(&self, down: &Members) -> Option<(Cause, Members)> {
+        if !self.has_majority(down) {
+            return Some((Cause::NoMajority, down.clone()));
+        }
+        if self.count_slots(|range| 2 * range.old.intersection(down).count() > range.old.len()) > 0
+        {
+            return Some((Cause::OwnersDown, down.clone()));
+        }
+
+        // A leaver hands over to all new replicas, and in a set that shrinks, all of them pull.
+        let leaving = self.members_in(MemberState::Leaving);
+        let mut needed = leaving.clone();
+        for Range { old, new, .. } in &self.ranges {
+            let needs_all = !old.is_disjoint(&leaving) || new.len() < old.len();
+            needed.extend(new.iter().filter(|id| needs_all || !old.contains(id)));
+        }
+
+        let missing = &needed & down;
+        let are_joiners = missing.is_subset(&self.members_in(MemberState::Joining));
+        let cause = if are_joiners { Cause::JoinerDown } else { Cause::MemberDown };
+        (!missing.is_empty()).then_some((cause, missing))
+    }
+}
+
+pub(super) fn names(members: &Members) -> Vec<String> {
+    members.iter().map(NodeId::to_string).collect()
+}

@@ -1,0 +1,108 @@
+//! The client that writes throughout a runbook, and remembers which writes were acknowledged.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use kv::node::config::NodeConfig;
+use madsim::time::sleep;
+
+use crate::servers::{
+    client::{Connection, reply_parser::Reply},
+    cluster::{Cluster, client_address},
+    recorder::Recorder,
+};
+
+pub(super) const COUNTER: &str = "counter";
+const INTERVAL: Duration = Duration::from_millis(150);
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// The keys stay small beside the ballast.
+const MAX_KEYS: usize = 100;
+
+/// Sends commands on a new connection. Spaces separate their words, and `~` stands for a space within one.
+pub(super) async fn pipeline(
+    node: u32,
+    commands: &[impl AsRef<str>],
+    timeout: Duration,
+) -> Option<Vec<Reply>> {
+    let split =
+        |command: &str| Vec::from_iter(command.split(' ').map(|word| word.replace('~', " ")));
+    let commands = Vec::from_iter(commands.iter().map(|command| split(command.as_ref())));
+    let commands = Vec::from_iter(
+        commands.iter().map(|words| Vec::from_iter(words.iter().map(String::as_str))),
+    );
+
+    let scratch = Arc::new(Recorder::new(false));
+    Connection::open((client_address(node), node), &scratch, timeout)
+        .await?
+        .pipeline(&commands)
+        .await
+}
+
+/// Returns a reply as one line.
+pub(super) fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Simple(text) | Reply::Bulk(text) | Reply::Error(text) => text.clone(),
+        Reply::Integer(number) => number.to_string(),
+        Reply::Null(_) => "nil".into(),
+        Reply::Array(items) => Vec::from_iter(items.iter().map(text)).join(" "),
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Writes {
+    pub keys: Vec<String>,
+    /// The number of increments sent.
+    pub increments: i64,
+    /// The replies to increments, in order.
+    pub counts: Vec<i64>,
+}
+
+pub(super) struct Load {
+    /// Twice the request timeout, plus the clock drift.
+    pub write_lifetime: Duration,
+    /// Whether the grace period allows conditional commands.
+    pub has_conditional_writes: bool,
+    writes: Mutex<Writes>,
+}
+
+impl Load {
+    pub fn new(config: &NodeConfig) -> Self {
+        let write_lifetime =
+            2 * config.request_timeout.duration() + config.max_clock_drift.duration();
+        let grace = config.gc_grace.duration();
+        let has_conditional_writes =
+            grace.is_zero() || grace >= Duration::from_secs(60).max(4 * write_lifetime);
+        Self { write_lifetime, has_conditional_writes, writes: Mutex::default() }
+    }
+
+    pub fn writes(&self) -> MutexGuard<'_, Writes> {
+        self.writes.lock().expect("the lock is not poisoned")
+    }
+
+    /// Writes through the nodes in turn, forever.
+    pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>) {
+        for turn in 0.. {
+            sleep(INTERVAL).await;
+            let nodes = cluster.nodes();
+            let Some(node) = nodes.get(turn % nodes.len().max(1)) else { return };
+
+            let key = format!("w{}", turn % MAX_KEYS);
+            let commands = [
+                "CONSISTENCY WRITE QUORUM".into(),
+                format!("SET {key} 1"),
+                format!("INCR {COUNTER}"),
+            ];
+            self.writes().increments += 1;
+            let replies = pipeline(*node, &commands, TIMEOUT).await.unwrap_or_default();
+
+            if let [Reply::Simple(_), Reply::Simple(_), _] = replies[..] {
+                self.writes().keys.push(key);
+            }
+            if let [_, _, Reply::Integer(count)] = replies[..] {
+                self.writes().counts.push(count);
+            }
+        }
+    }
+}

@@ -1,0 +1,376 @@
+//! P27 truthful-reports, for `RING`, INFO and CLUSTER.
+//!
+//! A report on a ring must be true at once. One on the members' health must become true while the failures last.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use harness::Violation;
+use kv::core::{quorum::Level, ring::MemberState, types::NodeId};
+use serde_json::{Value, json};
+
+use super::{
+    layout::{Cause, Layout, Members, names},
+    load::{pipeline, text},
+    session::Session,
+};
+use crate::{
+    generate::capacity::BALLAST_RECORD_BYTES, properties::catalog::Guarantee,
+    scenario::runbook::RunbookEvent, servers::cluster::client_address,
+};
+
+/// A report needs no other node.
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) fn false_report(message: String) -> Violation {
+    Violation::new("P27", message)
+}
+
+/// Returns a field of INFO, or an empty string.
+pub(super) fn field<'a>(info: &'a str, name: &str) -> &'a str {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap_or_default()
+}
+
+/// Converts fields such as those of INFO to an object. The value of a peer's field has fields itself.
+fn parse_fields<'a>(fields: impl Iterator<Item = &'a str>, separator: char) -> Value {
+    let parse = |(name, value): (&'a str, &str)| match value.parse::<i64>() {
+        Ok(number) => (name, json!(number)),
+        Err(_) if name.starts_with("peer_n") => (name, parse_fields(value.split(','), '=')),
+        Err(_) => (name, json!(value)),
+    };
+    fields.filter_map(|field| field.split_once(separator)).map(parse).collect()
+}
+
+/// Describes the first part of `expected` that `found` contradicts. `found` may have further fields.
+fn difference(expected: &Value, found: &Value) -> Option<String> {
+    match (expected, found) {
+        (Value::Object(fields), Value::Object(_)) => fields
+            .iter()
+            .find_map(|(name, it)| Some(format!(" {name}{}", difference(it, &found[name])?))),
+        (Value::Array(items), Value::Array(others)) if items.len() == others.len() => (0..items
+            .len())
+            .find_map(|at| Some(format!("[{at}]{}", difference(&items[at], &others[at])?))),
+        _ if expected.is_f64()
+            && expected
+                .as_f64()
+                .zip(found.as_f64())
+                .is_some_and(|(one, other)| (one - other).abs() < 1e-9) =>
+        {
+            None
+        }
+        _ => (expected != found).then(|| format!(" as {found}, but that is {expected}")),
+    }
+}
+
+fn compare(me: NodeId, expected: &Value, found: &Value) -> Option<Violation> {
+    Guarantee::TruthfulReports.count_checks(1);
+    difference(expected, found).map(|difference| false_report(format!("{me} reports{difference}")))
+}
+
+/// Returns the fields of `RING` and INFO that follow from a ring alone.
+fn ring_facts(layout: &Layout, me: NodeId) -> Value {
+    let ring = &layout.ring;
+    let total: usize = layout.members().into_iter().map(|id| layout.slots_of(id)).sum();
+    let entitlements = ring.entitlements();
+    let members = ring.members().iter().map(|(id, member)| {
+        json!({
+            "id": id.to_string(),
+            "address": member.address,
+            "state": format!("{:?}", member.state),
+            "tokens": member.tokens.len(),
+            "slots": layout.slots_of(*id),
+            "share": layout.slots_of(*id) as f64 / total as f64,
+            "entitled_slots": entitlements.get(id).map_or(0, |slots| slots.round() as u64),
+            "zone": layout.placement(*id).zone,
+            "weight": layout.placement(*id).weight,
+        })
+    });
+
+    let zones = BTreeMap::from_iter(layout.members().into_iter().filter_map(|id| {
+        Some((layout.placement(id).zone.as_ref()?.as_str(), layout.zone_mates(id)))
+    }));
+    let losses = Vec::from_iter(zones.iter().map(|(name, members)| {
+        json!({
+            "name": name,
+            "members": names(members),
+            "slots_without_quorum": layout.count_slots(|range| !range.serves(Level::Quorum, members)),
+            "slots_lost": layout.count_slots(|range| range.old.is_subset(members)),
+            "keeps_majority": layout.has_majority(members),
+        })
+    }));
+    let is_survived =
+        |loss: &Value| loss["slots_without_quorum"] == 0 && loss["keeps_majority"] == true;
+    let survives = !losses.is_empty() && losses.iter().all(is_survived);
+
+    let is_joint =
+        layout.is_rebalancing() || layout.members_in(MemberState::Active) != layout.members();
+    let sets = BTreeSet::from_iter(layout.ranges.iter().map(|range| &range.old));
+    json!({
+        "RING": {
+            "joint": is_joint,
+            "rebalancing": layout.is_rebalancing(),
+            "replication": ring.replication(),
+            "max_key": ring.limits().key,
+            "max_value": ring.limits().value,
+            "released": false,
+            "members": Value::from_iter(members),
+            "zones": losses,
+            "survives_zone_loss": survives,
+            "replica_sets": Value::from_iter(sets.into_iter().map(|set| names(set).join(" "))),
+        },
+        "the summary of zones": survives,
+        "INFO": {
+            "ring": if is_joint { "joint" } else { "final" },
+            "members": ring.members().len(),
+            "state": format!("{:?}", ring.members()[&me].state),
+            "replication": ring.replication(),
+            "max_key": ring.limits().key,
+            "max_value": ring.limits().value,
+            "zone": layout.placement(me).zone.as_ref().map_or("", |zone| zone.as_str()),
+            "weight": layout.placement(me).weight,
+            "zones": Vec::from_iter(zones.into_keys()).join(" "),
+            "survives_zone_loss": u8::from(survives),
+        },
+    })
+}
+
+impl Session<'_, '_> {
+    /// Returns a part of a member's reports that is not true yet.
+    pub(super) async fn outdated_report(
+        &mut self,
+        layout: &Layout,
+        me: NodeId,
+    ) -> Result<Option<Violation>, Violation> {
+        let node = layout.node_of(me);
+        let down = self.down(layout);
+        let expected = self.health_facts(layout, me, &down);
+
+        // INFO is much cheaper than the other reports.
+        let info = self.run.text(node, &["INFO", "server", "memory", "node", "peers"]).await;
+        let mut found = json!({ "INFO": parse_fields(info.lines(), ':') });
+        let identity = json!({ "epoch": layout.epoch(), "node": me.to_string() });
+        if let Some(violation) = compare(me, &identity, &found["INFO"]) {
+            return Ok(layout.has_majority(&down).then_some(violation));
+        }
+        if let Some(violation) = compare(me, &json!({ "INFO": expected["INFO"] }), &found) {
+            return Ok(Some(violation));
+        }
+
+        let commands = ["RING", "CLUSTER INFO", "CLUSTER NODES", "PING"];
+        let replies = pipeline(node, &commands, REPORT_TIMEOUT).await.unwrap_or_default();
+        let [ring, cluster, nodes, pong] =
+            [0, 1, 2, 3].map(|at| replies.get(at).map(text).unwrap_or_default());
+        let is_listed = |id: &NodeId| {
+            *id != me
+                && nodes.contains(&format!(
+                    "{:024x} {}@",
+                    id.0,
+                    client_address(layout.node_of(*id))
+                ))
+        };
+        found["CLUSTER NODES"] =
+            json!(names(&layout.members().into_iter().filter(is_listed).collect()));
+        found["CLUSTER INFO"] = parse_fields(cluster.lines(), ':');
+        found["PING"] = json!(pong == "PONG");
+        found["RING"] = serde_json::from_str(&ring).unwrap_or_default();
+        if let Some(violation) = compare(me, &identity, &found["RING"]) {
+            return Ok(Some(violation));
+        }
+
+        self.check_ring_facts(layout, me, &mut found)?;
+        Ok(compare(me, &expected, &found))
+    }
+
+    /// Checks a member's reports on a ring that may soon be replaced.
+    pub(super) async fn check_ring_report(&mut self, node: u32) -> Result<(), Violation> {
+        let replies =
+            pipeline(node, &["RING", "INFO node"], REPORT_TIMEOUT).await.unwrap_or_default();
+        let [ring, info] = [0, 1].map(|at| replies.get(at).map(text).unwrap_or_default());
+        let ring: Value = serde_json::from_str(&ring).unwrap_or_default();
+        let mut found = json!({ "RING": ring, "INFO": parse_fields(info.lines(), ':') });
+
+        let layout = self.newest();
+        let is_current = ["RING", "INFO"].iter().all(|it| found[it]["epoch"] == layout.epoch());
+        match field(&info, "node").parse() {
+            Ok(me) if is_current && layout.state(me).is_some() => {
+                self.check_ring_facts(&layout, me, &mut found)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_ring_facts(
+        &mut self,
+        layout: &Layout,
+        me: NodeId,
+        found: &mut Value,
+    ) -> Result<(), Violation> {
+        let summary = found["RING"]["zone_summary"].as_str().unwrap_or_default();
+        found["the summary of zones"] = json!(summary.starts_with("survives"));
+        compare(me, &ring_facts(layout, me), found).map_or(Ok(()), Err)?;
+
+        // The command line relies on this hash to see whether a change has completed.
+        let hash = &found["RING"]["layout"];
+        for (epoch, other) in &self.layout_hashes {
+            if (hash == other) != layout.has_old_side_of(&self.layouts[epoch]) {
+                return Err(false_report(format!(
+                    "{me} reports the layout {hash} at ring {}, and ring {epoch} has {other}",
+                    layout.epoch()
+                )));
+            }
+        }
+        self.layout_hashes.insert(layout.epoch(), hash.clone());
+        Ok(())
+    }
+
+    /// Returns the health that a member must report, unless the clocks or the lack of a majority leave it open.
+    fn health_of(&self, layout: &Layout, id: NodeId, down: &Members) -> Option<&'static str> {
+        let setup = &self.run.scenario.cluster;
+        if down.contains(&id) {
+            return Some("unreachable");
+        }
+        if !layout.has_majority(down) {
+            return None;
+        }
+
+        if !self.clocks_agree() {
+            let nodes = Vec::from_iter(layout.members().into_iter().map(|id| layout.node_of(id)));
+            let has_majority = |one: &&u32| {
+                2 * nodes.iter().filter(|other| self.clock_gap(**one, **other).is_zero()).count()
+                    > nodes.len()
+            };
+            let reference = nodes.iter().find(has_majority).filter(|_| down.is_empty())?;
+            return match self.clock_gap(*reference, layout.node_of(id)) {
+                Duration::ZERO => Some("ok"),
+                gap => (gap > setup.config.max_clock_drift.duration()).then_some("clock_skew"),
+            };
+        }
+
+        let levels = [setup.tuning.server.default_read, setup.tuning.server.default_write];
+        let served =
+            layout.count_slots(|range| levels.iter().any(|level| range.serves(*level, down)));
+        Some(if served > 0 { "ok" } else { "no_quorum" })
+    }
+
+    /// Returns the fields of a member's reports that depend on the failures.
+    fn health_facts(&self, layout: &Layout, me: NodeId, down: &Members) -> Value {
+        let limit = self.limit_of(layout.node_of(me)).unwrap_or(0);
+        let mut facts = json!({ "RING": { "blocked": blocker_facts(layout, down) }, "INFO": { "maxmemory": limit } });
+        if !layout.has_majority(down) {
+            // The others may not have this ring, and then ignore its joiners.
+            facts["RING"]["blocked"] = json!({ "cause": <&str>::from(Cause::NoMajority) });
+            return facts;
+        }
+
+        let mut members = Vec::new();
+        for id in layout.members() {
+            let seems = if down.contains(&id) { "down" } else { "alive" };
+            members.push(json!({ "seems": (id != me).then_some(seems) }));
+            if id != me {
+                let peer = &mut facts["INFO"][format!("peer_{id}")];
+                *peer = json!({ "seems": seems, "weight": layout.placement(id).weight });
+                if let Some(health) = self.health_of(layout, id, down) {
+                    peer["health"] = json!(health);
+                }
+            }
+        }
+        facts["RING"]["members"] = json!(members);
+
+        // `orrery ring --wait` returns on these.
+        if down.is_empty() {
+            for report in ["RING", "INFO"] {
+                for name in
+                    ["slots_to_pull", "slots_to_hand_over", "records_behind", "hints_waiting"]
+                {
+                    facts[report][name] = json!(0);
+                }
+            }
+            facts["INFO"]["peers_to_compare"] = json!("");
+            facts["INFO"]["joins_waiting"] = json!(0);
+            facts["RING"]["peers_to_compare"] = json!([]);
+            facts["RING"]["awaits_zones"] = json!(false);
+            facts["RING"]["held_back"] = Value::Null;
+        }
+
+        let Some(health) = self.health_of(layout, me, down) else { return facts };
+        let server = self.run.scenario.cluster.tuning.server;
+        let failing = layout.count_slots(|it| {
+            !it.serves(server.default_read, down) || !it.serves(server.default_write, down)
+        });
+        let is_ok = health == "ok";
+        facts["PING"] = json!(is_ok);
+        facts["INFO"]["health"] = json!(health);
+        facts["INFO"]["coordinates"] = json!(1);
+        if !layout.ring.is_joint() {
+            facts["INFO"]["ready"] = json!(u8::from(is_ok));
+        }
+        facts["CLUSTER INFO"] = json!({
+            "cluster_state": if is_ok { "ok" } else { "fail" },
+            "cluster_slots_fail": failing,
+            "cluster_known_nodes": layout.members().len(),
+        });
+
+        // Clients are sent to the peers that serve, and to no others.
+        let peers = &layout.members() - &[me].into();
+        if is_ok && peers.iter().all(|id| self.health_of(layout, *id, down).is_some()) {
+            let serving =
+                peers.into_iter().filter(|id| self.health_of(layout, *id, down) == Some("ok"));
+            facts["CLUSTER NODES"] = json!(names(&serving.collect()));
+        }
+        facts
+    }
+
+    /// Checks that a process reports neither that it is ready nor that it is settled before it has its place and its records.
+    pub(super) async fn check_readiness(&mut self, node: u32) -> Result<(), Violation> {
+        let info = self.run.text(node, &["INFO", "server", "node"]).await;
+        let field = |name| field(&info, name);
+        let layout =
+            field("epoch").parse().ok().and_then(|epoch: u64| self.layouts.get(&epoch).cloned());
+        let (Some(layout), Ok(me)) = (layout, field("node").parse()) else { return Ok(()) };
+
+        let is_ready = field("ready") == "1";
+        self.host(node).is_starting = !is_ready;
+        let first = self.layouts.values().find(|it| it.ring.has_zones() && !it.ring.is_joint());
+        let lacks_zone = self.run.cluster.options(node).zone.is_some()
+            && first.is_none_or(|it| layout.epoch() < it.epoch());
+        if is_ready && (lacks_zone || layout.state(me) == Some(MemberState::Joining)) {
+            return Err(false_report(format!(
+                "{me} is ready at ring {}, before it has its place",
+                layout.epoch()
+            )));
+        }
+
+        // Readiness waits neither for peers that are down, nor for a later change.
+        let is_alone = self.recent_failures() == usize::from(self.hosts[&node].failed_at.is_some());
+        let is_settled = field("peers_to_compare").is_empty() && field("records_behind") == "0";
+        let is_final = !layout.ring.is_joint() && layout.epoch() == self.newest().epoch();
+        let claims_all =
+            is_final && self.hosts[&node].must_catch_up && (is_settled || is_ready && is_alone);
+        let Some(ballast) = self.ballast.as_ref().filter(|_| claims_all) else { return Ok(()) };
+
+        self.count(RunbookEvent::CatchUp);
+        let due = ballast.bytes_on(&layout.ring, me) / BALLAST_RECORD_BYTES;
+        match field("live_records").parse().unwrap_or(0) {
+            held if held < due => Err(false_report(format!(
+                "{me} claims to have caught up, with {held} of {due} records"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the field `blocked` of `RING`.
+fn blocker_facts(layout: &Layout, down: &Members) -> Value {
+    let Some((cause, members)) = layout.blocker(down) else { return Value::Null };
+    let eviction = format!("orrery evict {}", names(&members).join(" "));
+    let has_last =
+        layout.staying().len() == 1 && layout.members_in(MemberState::Leaving).is_empty();
+    let command = match cause {
+        Cause::NoMajority | Cause::OwnersDown => eviction + " --accept-loss",
+        Cause::MemberDown | Cause::JoinerDown if has_last => "orrery cancel".into(),
+        Cause::MemberDown | Cause::JoinerDown => eviction,
+    };
+    json!({ "cause": <&str>::from(cause), "members": names(&members), "command": command })
+}

@@ -1,0 +1,282 @@
+//! P25 availability: a healthy cluster serves every kind of command, a failed replica fails no request, and a read waits only
+//! for the nearest quorum.
+
+use std::time::Duration;
+
+use harness::Violation;
+use kv::core::{time::Timestamp, types::NodeId};
+use madsim::{
+    task::{JoinHandle, spawn},
+    time::{Instant, sleep},
+};
+
+use super::{
+    load::{COUNTER, Writes, pipeline, text},
+    session::Session,
+};
+use crate::{
+    properties::catalog::Guarantee,
+    scenario::runbook::RunbookEvent,
+    servers::{POLL_INTERVAL, client::reply_parser::Reply, drills::expect, recorder::wall_us},
+};
+
+/// Commands on the key `$`, each with the start of its reply.
+const PLAIN_COMMANDS: [(&str, &str); 8] = [
+    ("CONSISTENCY READ QUORUM", "OK"),
+    ("SET $ a EX 100000000", "OK"),
+    ("GET $", "a"),
+    ("UNLINK $", "1"),
+    ("EXISTS $", "0"),
+    ("MSET $ 1", "OK"),
+    ("MGET $", "1"),
+    ("SCAN 0 COUNT 1", ""),
+];
+const CONDITIONAL_COMMANDS: [(&str, &str); 12] = [
+    ("INCR $", "2"),
+    ("APPEND $ 0", "2"),
+    ("EXPIRE $ 100000000", "1"),
+    ("SET $ 3 IFEQ 20", "OK"),
+    ("WATCH $", "OK"),
+    ("MULTI", "OK"),
+    ("INCR $", "QUEUED"),
+    ("EXEC", "4"),
+    ("EVAL INCR~KEY 1 $", "5"),
+    ("DEL $", "1"),
+    // No plain write precedes this one.
+    ("INCR $+", ""),
+    // The load uses this key throughout.
+    ("PERSIST counter", "0"),
+];
+
+/// The node id in a version of n1 that has only a few steps left, as that of a busy counter.
+const LATE_STEP: u32 = 4_090 << 20 | 1;
+/// The time for which commands may fail in a cluster that reports to be healthy, apart from their own timeouts.
+const RECOVERY_TIME: Duration = Duration::from_secs(15);
+/// With more ballast than this percentage of a limit, the other keys may exceed it.
+const FULL_PERCENT: u64 = 75;
+
+fn unavailable(message: String) -> Violation {
+    Violation::new("P25", message)
+}
+
+/// Repeats commands until all of them get their replies in one attempt.
+async fn serve(
+    node: u32,
+    script: Vec<(String, &str)>,
+    timeout: Duration,
+    may_be_full: bool,
+) -> Result<(), Violation> {
+    let commands = Vec::from_iter(script.iter().map(|(command, _)| command));
+    let deadline = Instant::now() + RECOVERY_TIME + timeout;
+    let mut backoff = POLL_INTERVAL;
+    loop {
+        let replies = pipeline(node, &commands, RECOVERY_TIME).await.unwrap_or_default();
+        let is_right = |at: &usize| {
+            let (_, start) = script[*at];
+            replies
+                .get(*at)
+                .is_some_and(|it| !matches!(it, Reply::Error(_)) && text(it).starts_with(start))
+        };
+        let Some(wrong) = (0..script.len()).find(|at| !is_right(at)) else { return Ok(()) };
+
+        let reply = replies.get(wrong).map(text);
+        if may_be_full && reply.as_ref().is_some_and(|it| it.contains("OOM ")) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(unavailable(match reply {
+                Some(reply) => format!(
+                    "n{node} of a healthy cluster keeps answering {} with {reply:?}",
+                    commands[wrong]
+                ),
+                None => format!("n{node} of a healthy cluster does not answer its commands"),
+            }));
+        }
+        sleep(backoff).await;
+        backoff = (2 * backoff).min(RECOVERY_TIME / 4);
+    }
+}
+
+impl Session<'_, '_> {
+    fn may_be_full(&self) -> bool {
+        let layout = self.newest();
+        layout.members().into_iter().any(|id| self.fill_percent(&layout, id) > FULL_PERCENT)
+    }
+
+    /// Runs every kind of command through every member of a healthy cluster, on a key that another has used and on a new one.
+    pub(super) async fn check_service(&mut self) -> Result<(), Violation> {
+        if !self.is_quiet || !self.clocks_agree() {
+            return Ok(());
+        }
+        self.rounds += 1;
+
+        let layout = self.newest();
+        let has_conditional_writes = self.load.has_conditional_writes;
+        let commands = PLAIN_COMMANDS
+            .iter()
+            .chain(CONDITIONAL_COMMANDS.iter().filter(|_| has_conditional_writes));
+        let mut clients = Vec::new();
+        for (turn, id) in (self.rounds as usize..).zip(layout.members()) {
+            let node = layout.node_of(id);
+            let level = ["QUORUM", "ALL", "LINEARIZABLE"][turn % 3];
+            for key in [
+                format!("used{}", turn % layout.members().len()),
+                format!("new{}-{node}", self.rounds),
+            ] {
+                let mut script = vec![(format!("CONSISTENCY WRITE {level}"), "OK")];
+                script.extend(
+                    commands.clone().map(|(command, reply)| (command.replace('$', &key), *reply)),
+                );
+                Guarantee::Availability.count_checks(script.len());
+                clients.push(spawn(serve(node, script, self.run.timeout, self.may_be_full())));
+            }
+        }
+        for client in clients {
+            client.await.expect("a client does not panic")?;
+        }
+
+        let first = layout.members().pop_first().expect("a ring has a member");
+        self.check_busy_counter(layout.node_of(first)).await
+    }
+
+    /// Restores a counter whose steps are about to run out, and increments that of the previous round beyond them.
+    async fn check_busy_counter(&self, node: u32) -> Result<(), Violation> {
+        // The last steps are spread over a write's lifetime.
+        if !self.load.has_conditional_writes || self.load.write_lifetime > RECOVERY_TIME / 3 {
+            return Ok(());
+        }
+
+        let now_us = wall_us().saturating_add_signed(1_000 * self.hosts[&node].clock_offset_ms);
+        let version = Timestamp::from_micros(now_us - self.load.write_lifetime.as_micros() as u64);
+        let restore = format!("RECORDS RESTORE busy{} {} {LATE_STEP} 0", self.rounds, version.0);
+        pipeline(node, &[restore], self.run.timeout).await;
+
+        for _ in (0..8).filter(|_| self.rounds > 1) {
+            let script = vec![(format!("INCR busy{}", self.rounds - 1), "")];
+            serve(node, script, self.run.timeout, self.may_be_full()).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends requests through another node than one that is about to fail, if they must succeed without it.
+    pub(super) async fn begin_requests_without(
+        &self,
+        failing: u32,
+    ) -> Option<JoinHandle<Result<(), Violation>>> {
+        let layout = self.newest();
+        let via =
+            layout.members().into_iter().map(|id| layout.node_of(id)).find(|it| *it != failing)?;
+        let has_replicas = layout.ranges.iter().all(|range| range.old.len() >= 3);
+        let has_time =
+            self.run.scenario.cluster.config.request_timeout.duration() >= Duration::from_secs(1);
+        if !self.is_quiet
+            || !self.clocks_agree()
+            || self.may_be_full()
+            || !has_replicas
+            || !has_time
+        {
+            return None;
+        }
+
+        let mut commands =
+            vec!["CONSISTENCY READ QUORUM".to_string(), "CONSISTENCY WRITE QUORUM".into()];
+        for number in 0..10 {
+            commands.extend([format!("SET s{number} 1"), format!("GET g{number}")]);
+            commands.extend(
+                self.load.has_conditional_writes.then(|| format!("INCR i{}-{number}", self.rounds)),
+            );
+        }
+        self.count(RunbookEvent::Failover);
+        Guarantee::Availability.count_checks(commands.len());
+
+        let timeout = self.run.timeout;
+        let requests = spawn(async move {
+            let replies = pipeline(via, &commands, timeout)
+                .await
+                .unwrap_or(vec![Reply::Error("nothing".into())]);
+            match commands.iter().zip(replies).find(|(_, reply)| matches!(reply, Reply::Error(_))) {
+                Some((command, reply)) => Err(unavailable(format!(
+                    "only n{failing} has failed, but n{via} answers {command} with {}",
+                    text(&reply)
+                ))),
+                None => Ok(()),
+            }
+        });
+
+        // By then the requests have reached their replicas.
+        sleep(6 * self.hop()).await;
+        Some(requests)
+    }
+
+    /// Returns the longest delay of a message within a zone.
+    fn hop(&self) -> Duration {
+        Duration::from_micros(self.run.scenario.network.usual.latency_us.1)
+    }
+
+    /// Checks the latency of reads in a new cluster. Conditional commands would make it avoid a distant zone as slow.
+    pub(super) async fn check_nearest_quorum(&mut self) -> Result<(), Violation> {
+        if self.runbook.zone_delays_ms.is_empty() {
+            return Ok(());
+        }
+        self.count(RunbookEvent::DistantZone);
+        self.wait(self.run.scenario.cluster.config.probe_every.duration()).await?;
+
+        let layout = self.newest();
+        for (number, node) in (0..24).zip(self.healthy_nodes().into_iter().cycle()) {
+            let key = format!("near{number}");
+            let distance = |id: &NodeId| self.distance(node, layout.node_of(*id));
+            let mut distances = Vec::from_iter(
+                layout.ring.owners(layout.ring.slot_of(&key)).all().iter().map(distance),
+            );
+            distances.sort_unstable();
+
+            // The client connects, and a replica in the node's zone may respond first.
+            let limit = 2 * distances[distances.len() / 2] + 18 * self.hop();
+            let started = Instant::now();
+            pipeline(node, &["CONSISTENCY READ QUORUM", &format!("GET {key}")], self.run.timeout)
+                .await;
+            Guarantee::Availability.count_checks(1);
+            if started.elapsed() > limit {
+                let time = started.elapsed();
+                return Err(unavailable(format!(
+                    "a read at n{node} takes {time:?}, but its replicas are {distances:?} away"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no acknowledged write is lost, and that no increment has counted twice.
+    pub(super) async fn check_data(&self) -> Result<(), Violation> {
+        let Writes { keys, increments, counts } = self.load.writes().clone();
+        if !counts.is_sorted_by(|one, next| one < next) || counts.last() > Some(&increments) {
+            return Err(Violation::new(
+                "P19",
+                format!("{increments} increments have returned {counts:?}"),
+            ));
+        }
+
+        // A lost disk can block the cluster for good.
+        let layout = self.newest();
+        let Some(first) = layout.members().pop_first().filter(|_| self.is_quiet) else {
+            return Ok(());
+        };
+        let via = layout.node_of(first);
+        if let Some(ballast) = &self.ballast {
+            ballast.read_back(self.run, via).await?;
+        }
+
+        let commands = [
+            "CONSISTENCY READ QUORUM".into(),
+            format!("EXISTS absent {}", keys.join(" ")),
+            format!("GET {COUNTER}"),
+        ];
+        expect(async || {
+            let replies = pipeline(via, &commands, self.run.timeout).await.unwrap_or_default();
+            let [found, count] = [1, 2].map(|at| replies.get(at).and_then(|it| text(it).parse::<i64>().ok()));
+            let is_intact = found == Some(keys.len() as i64) && count >= counts.last().copied();
+            (!is_intact).then(|| format!("lost writes: n{via} finds {found:?} of {} keys, and the count {count:?} after {:?}", keys.len(), counts.last()))
+        })
+        .await
+    }
+}

@@ -1,0 +1,148 @@
+//! The state of a runbook in progress: all that the simulation has done to the cluster, and the rings that it has seen.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use harness::low_level::tally::Topic;
+use kv::core::types::NodeId;
+use madsim::time::Instant;
+use serde_json::Value;
+
+use super::{
+    layout::{Layout, Members},
+    load::Load,
+};
+use crate::{
+    scenario::runbook::{Command, Runbook},
+    servers::{Run, drills::ballast::Ballast},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outage {
+    Stopped,
+    Isolated,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Host {
+    pub outage: Option<Outage>,
+    /// The start of its first failure since all members last saw each other alive.
+    pub failed_at: Option<Instant>,
+    /// Whether every healthy member has reported that it is down.
+    pub is_known_down: bool,
+    pub clock_offset_ms: i64,
+    /// Whether its process has yet to report that it is ready.
+    pub is_starting: bool,
+    /// Whether that process started after the cluster was filled.
+    pub must_catch_up: bool,
+}
+
+/// A command that a node has accepted, or may have.
+#[derive(Clone, Debug)]
+pub(super) struct Order {
+    pub command: Command,
+    pub via: u32,
+    pub members: Members,
+    /// An upper bound on the node's epoch at that time.
+    pub epoch: u64,
+    /// The reply to a rebalance.
+    pub plan: Value,
+    /// Whether it was certainly accepted at that epoch, and no ring shows it yet.
+    pub is_outstanding: bool,
+}
+
+pub(super) struct Session<'a, 'b> {
+    pub run: &'a Run<'b>,
+    pub runbook: &'a Runbook,
+    /// The rings by epoch.
+    pub layouts: BTreeMap<u64, Arc<Layout>>,
+    /// The field `layout` of `RING`, by epoch.
+    pub layout_hashes: BTreeMap<u64, Value>,
+    pub hosts: BTreeMap<u32, Host>,
+    /// The members whose disks are lost.
+    pub lost: Members,
+    pub orders: Vec<Order>,
+    pub ballast: Option<Ballast>,
+    pub load: Arc<Load>,
+    /// Whether nothing has happened since an inspection found the cluster healthy.
+    pub is_quiet: bool,
+    /// The number of times that every kind of command has been run.
+    pub rounds: u32,
+}
+
+impl Session<'_, '_> {
+    pub fn newest(&self) -> Arc<Layout> {
+        self.layouts.values().next_back().expect("there is a first ring").clone()
+    }
+
+    pub fn host(&mut self, node: u32) -> &mut Host {
+        self.hosts.entry(node).or_default()
+    }
+
+    /// Returns the nodes that have neither failed nor left.
+    pub fn healthy_nodes(&self) -> Vec<u32> {
+        let mut nodes = self.run.cluster.nodes();
+        nodes.retain(|node| self.hosts[node].outage.is_none());
+        nodes
+    }
+
+    /// Returns the members of a ring that cannot respond.
+    pub fn down(&self, layout: &Layout) -> Members {
+        let healthy = self.healthy_nodes();
+        let is_down =
+            |id: &NodeId| self.lost.contains(id) || !healthy.contains(&layout.node_of(*id));
+        layout.members().into_iter().filter(is_down).collect()
+    }
+
+    /// Returns the number of nodes that have failed since the cluster was last healthy.
+    pub fn recent_failures(&self) -> usize {
+        self.hosts.values().filter(|host| host.failed_at.is_some()).count()
+    }
+
+    /// Returns a node's memory limit, if it has one.
+    pub fn limit_of(&self, node: u32) -> Option<u64> {
+        self.run.cluster.options(node).max_memory.filter(|limit| *limit > 0)
+    }
+
+    /// Returns the percentage of its limit that the ballast takes of a member.
+    pub fn fill_percent(&self, layout: &Layout, id: NodeId) -> u64 {
+        let bytes = self.ballast.as_ref().map_or(0, |ballast| ballast.bytes_on(&layout.ring, id));
+        self.limit_of(layout.node_of(id)).map_or(0, |limit| 100 * bytes / limit)
+    }
+
+    pub fn clock_gap(&self, one: u32, other: u32) -> Duration {
+        Duration::from_millis(
+            self.hosts[&one].clock_offset_ms.abs_diff(self.hosts[&other].clock_offset_ms),
+        )
+    }
+
+    /// Returns whether all clocks are so close that none may be distrusted.
+    pub fn clocks_agree(&self) -> bool {
+        let drift = self.run.scenario.cluster.config.max_clock_drift.duration();
+        let nodes = self.run.cluster.nodes();
+        nodes.iter().all(|one| nodes.iter().all(|other| self.clock_gap(*one, *other) <= drift / 4))
+    }
+
+    /// Returns the delay that their zones add to a message between two nodes.
+    pub fn distance(&self, one: u32, other: u32) -> Duration {
+        let zones = [one, other].map(|node| self.run.cluster.options(node).zone);
+        if zones[0] == zones[1] {
+            return Duration::ZERO;
+        }
+
+        let numbers =
+            zones.iter().flatten().filter_map(|zone| zone.as_str()[1..].parse::<usize>().ok());
+        Duration::from_millis(
+            numbers.filter_map(|zone| self.runbook.zone_delays_ms.get(zone)).sum(),
+        )
+    }
+
+    /// Adds a line to the story and to the event log.
+    pub fn narrate(&self, text: String) {
+        self.run.recorder.log(&text);
+        self.run.recorder.narrate("change", text);
+    }
+
+    pub fn count(&self, event: impl Into<&'static str>) {
+        self.run.recorder.count(Topic::Event, format!("runbook: {}", event.into()));
+    }
+}

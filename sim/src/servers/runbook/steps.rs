@@ -1,0 +1,227 @@
+//! The effects of the steps.
+
+use std::time::Duration;
+
+use harness::Violation;
+use kv::core::{quorum::Level, ring::Weight};
+use madsim::time::{Instant, sleep};
+
+use super::session::{Host, Outage, Session};
+use crate::{
+    scenario::{
+        Storage,
+        runbook::{RunbookEvent, Step},
+    },
+    servers::{POLL_INTERVAL, cluster::machine, drills::ballast::Ballast},
+};
+
+/// The zone of the nodes that start one.
+const NEW_ZONE: &str = "z9";
+/// How often an operator who insists sends a command.
+const ATTEMPTS: u32 = 12;
+
+impl Session<'_, '_> {
+    pub(super) async fn apply(&mut self, step: &Step) -> Result<(), Violation> {
+        self.check_new_rings()?;
+        self.count(step);
+        self.narrate(format!("the next step is {step:?}"));
+
+        match *step {
+            Step::Wait(ms) => self.wait(Duration::from_millis(ms)).await?,
+            Step::Fill => self.fill().await?,
+            Step::Inspect => {
+                self.inspect().await?;
+                self.check_service().await?;
+            }
+            Step::Heal => self.heal().await?,
+            Step::Crash(node) | Step::Stop(node) | Step::Isolate(node) => {
+                self.fail(node, step).await?
+            }
+            Step::Recover(node) => self.recover(node),
+            Step::Replace(node) => self.replace(node),
+            Step::Join { beside, weight, starts_zone } => self.join(beside, weight, starts_zone),
+            Step::SetClocks { ref nodes, offset_ms } => self.set_clocks(nodes, offset_ms),
+            Step::Send { via, command, insists } => {
+                let mut attempts = 1;
+                while !self.send(via, command).await? && insists && attempts < ATTEMPTS {
+                    attempts += 1;
+                    self.wait(POLL_INTERVAL).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn fill(&mut self) -> Result<(), Violation> {
+        let layout = self.newest();
+        let down = self.down(&layout);
+        let has_quorums = layout.ranges.iter().all(|range| range.serves(Level::Quorum, &down));
+        let is_possible = has_quorums
+            && layout.has_majority(&down)
+            && self.clocks_agree()
+            && self.ballast.is_none();
+        let Some(via) = (&layout.members() - &down).pop_first().filter(|_| is_possible) else {
+            return Ok(());
+        };
+
+        let ballast =
+            Ballast::write_until_full(self.run, layout.node_of(via), Level::Quorum).await?;
+
+        // The ballast arrives faster than the members report it.
+        self.wait(3 * POLL_INTERVAL).await?;
+        self.ballast = Some(ballast);
+        Ok(())
+    }
+
+    async fn heal(&mut self) -> Result<(), Violation> {
+        if self.hosts.values().all(|host| host.clock_offset_ms > 0) {
+            self.count(RunbookEvent::CorrectedClocks);
+        }
+        self.set_clocks(&[], 0);
+        for node in Vec::from_iter(self.hosts.keys().copied()) {
+            self.recover(node);
+        }
+
+        self.inspect().await?;
+        self.check_service().await
+    }
+
+    /// Makes a node fail while it has requests of other nodes in flight.
+    async fn fail(&mut self, node: u32, step: &Step) -> Result<(), Violation> {
+        if !self.healthy_nodes().contains(&node) {
+            return Ok(());
+        }
+        let requests = self.begin_requests_without(node).await;
+        self.note_failure(node);
+
+        // With a relaxed durability, a crash would lose acknowledged writes.
+        let cluster = &self.run.cluster;
+        let is_durable = self.run.scenario.cluster.tuning.server.storage == Storage::Always;
+        let is_isolated = matches!(step, Step::Isolate(_));
+        self.host(node).outage = Some(if is_isolated { Outage::Isolated } else { Outage::Stopped });
+        if is_isolated {
+            self.update_links();
+        } else if is_durable && matches!(step, Step::Crash(_)) {
+            cluster.crash(node);
+        } else {
+            cluster.stop_gracefully(node, self.run.timeout).await;
+        }
+
+        match requests {
+            Some(requests) => requests.await.expect("a client does not panic"),
+            None => Ok(()),
+        }
+    }
+
+    fn note_failure(&mut self, node: u32) {
+        self.is_quiet = false;
+        self.host(node).failed_at.get_or_insert(Instant::now());
+    }
+
+    fn note_start(&mut self, node: u32) {
+        self.is_quiet = false;
+        self.host(node).is_starting = true;
+        self.host(node).must_catch_up = self.ballast.is_some();
+    }
+
+    fn recover(&mut self, node: u32) {
+        let Some(host) = self.hosts.get_mut(&node) else { return };
+        host.is_known_down = false;
+        match host.outage.take() {
+            Some(Outage::Isolated) => {
+                self.is_quiet = false;
+                self.update_links();
+            }
+            Some(Outage::Stopped) => {
+                self.note_start(node);
+                self.run.cluster.release(node);
+            }
+            None => {}
+        }
+    }
+
+    fn replace(&mut self, node: u32) {
+        let layout = self.newest();
+        let has_copies =
+            layout.ranges.iter().all(|range| range.old.len() > 1 && range.new.len() > 1);
+        let is_tolerated = |id: &_| {
+            has_copies
+                && layout.has_majority(&[*id].into())
+                && layout.members().is_disjoint(&self.lost)
+        };
+        let Some(id) = layout.member_on(node).filter(is_tolerated) else { return };
+
+        self.lost.insert(id);
+        self.note_failure(node);
+        self.run.cluster.crash(node);
+        self.recover(node);
+        self.note_start(node);
+        self.run.cluster.replace_disk(node, &self.run.cluster.nodes());
+    }
+
+    fn join(&mut self, beside: u32, weight: Weight, starts_zone: bool) {
+        let Some(&Host { clock_offset_ms, .. }) = self.hosts.get(&beside) else { return };
+        let cluster = &self.run.cluster;
+        let node = self.hosts.len() as u32 + 1;
+        let zone = cluster.options(beside).zone;
+        cluster.change_options(node, |options| {
+            options.weight = Some(weight);
+            options.zone = zone;
+            if starts_zone && options.zone.is_some() {
+                options.interim_zone = std::mem::replace(&mut options.zone, NEW_ZONE.parse().ok());
+            }
+        });
+
+        self.note_start(node);
+        self.set_clocks(&[node], clock_offset_ms);
+        self.update_links();
+        cluster.add_through(node, &cluster.nodes());
+    }
+
+    fn set_clocks(&mut self, nodes: &[u32], offset_ms: i64) {
+        for (node, host) in &mut self.hosts {
+            if (nodes.is_empty() || nodes.contains(node)) && host.clock_offset_ms != offset_ms {
+                self.run
+                    .network
+                    .move_clock(machine(*node), 1_000 * (offset_ms - host.clock_offset_ms));
+                host.clock_offset_ms = offset_ms;
+                self.is_quiet = false;
+            }
+        }
+    }
+
+    /// Gives each link the delay between its zones, and cuts those of isolated nodes.
+    pub(super) fn update_links(&self) {
+        let (min_us, max_us) = self.run.scenario.network.usual.latency_us;
+        for (from, sender) in &self.hosts {
+            for (to, receiver) in self.hosts.iter().filter(|(to, _)| *to != from) {
+                let delay_us = self.distance(*from, *to).as_micros() as u64;
+                self.run.network.change(machine(*from), machine(*to), |link| {
+                    link.latency_us = (min_us + delay_us, max_us + delay_us);
+                    link.is_cut =
+                        [sender.outage, receiver.outage].contains(&Some(Outage::Isolated));
+                });
+            }
+        }
+    }
+
+    /// Lets time pass, and checks the new rings and the starting nodes meanwhile.
+    pub(super) async fn wait(&mut self, time: Duration) -> Result<(), Violation> {
+        let end = Instant::now() + time;
+        while Instant::now() < end {
+            sleep(POLL_INTERVAL.min(end - Instant::now())).await;
+            self.check_new_rings()?;
+            let is_reported = self.layout_hashes.contains_key(&self.newest().epoch());
+            if let Some(node) = self.healthy_nodes().first().filter(|_| !is_reported) {
+                self.check_ring_report(*node).await?;
+            }
+
+            for node in self.healthy_nodes() {
+                if self.hosts[&node].is_starting {
+                    self.check_readiness(node).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

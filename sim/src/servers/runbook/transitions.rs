@@ -1,0 +1,296 @@
+//! P26 justified-changes: a command or a failure explains each difference between a ring and the next. Also P24
+//! change-capacity, and the balance that a change must leave.
+
+use std::sync::Arc;
+
+use harness::Violation;
+use kv::core::{
+    ring::MemberState::{Active, Evicted, Joining, Leaving},
+    types::NodeId,
+};
+
+use super::{
+    layout::Layout,
+    reports::false_report,
+    session::{Order, Session},
+};
+use crate::{
+    invariants::ownership,
+    properties::catalog::Guarantee,
+    scenario::runbook::{Command, RunbookEvent},
+};
+
+/// A leave or an eviction may wait for one other ring.
+const MAX_EPOCHS_PENDING: u64 = 2;
+/// A balanced share is within this fraction of its entitlement, plus a few slots.
+const SHARE_TOLERANCE: f64 = 0.1;
+const SLOT_TOLERANCE: f64 = 50.0;
+
+fn unjustified(next: &Layout, change: String) -> Result<(), Violation> {
+    Err(Violation::new("P26", format!("ring {} {change}", next.epoch())))
+}
+
+impl Session<'_, '_> {
+    /// Checks the rings that were decided since the last call.
+    pub(super) fn check_new_rings(&mut self) -> Result<(), Violation> {
+        let rings = self.run.cluster.ledger().rings_after(self.newest().ring.epoch());
+        for ring in rings.into_values() {
+            let before = self.newest();
+            let next = Arc::new(Layout::new(ring));
+            let states = next.ring.members().iter().map(|(id, it)| format!("{id} {:?}", it.state));
+            self.narrate(format!(
+                "ring {} has {}",
+                next.epoch(),
+                Vec::from_iter(states).join(", ")
+            ));
+
+            Guarantee::JustifiedChanges.count_checks(1);
+            ownership::check(&next.ring)?;
+            for id in &before.members() | &next.members() {
+                self.check_member(&before, &next, id)?;
+                self.check_capacity(&before, &next, id)?;
+            }
+            self.check_reconfiguration(&before, &next)?;
+            check_balance(&before, &next)?;
+
+            for order in &mut self.orders {
+                order.is_outstanding &= !is_fulfilled(order, &before, &next);
+            }
+            self.layouts.insert(next.epoch(), next);
+        }
+        Ok(())
+    }
+
+    /// Iterates over the orders that can have led to a ring.
+    fn orders_for(&self, next: &Layout) -> impl Iterator<Item = &Order> {
+        self.orders.iter().filter(|order| order.epoch + MAX_EPOCHS_PENDING >= next.epoch())
+    }
+
+    fn is_cancelled(&self, layout: &Layout) -> bool {
+        self.orders.iter().any(|it| it.command == Command::Cancel && it.epoch >= layout.epoch())
+    }
+
+    fn check_member(&self, before: &Layout, next: &Layout, id: NodeId) -> Result<(), Violation> {
+        let commands =
+            || self.orders_for(next).filter(|it| it.members.contains(&id)).map(|it| it.command);
+        let is_evicted =
+            commands().any(|it| matches!(it, Command::Evict(_) | Command::ForceEvict(_)));
+
+        let is_justified = match (before.state(id), next.state(id)) {
+            (old, new) if old == new => true,
+            (None, Some(Joining)) => return self.check_joiner(before, next, id),
+            (Some(Joining), Some(Active)) | (Some(Leaving | Evicted), None) => {
+                !next.ring.is_joint()
+            }
+            (Some(Active), Some(Leaving)) => {
+                self.run.cluster.must_leave(next.node_of(id));
+                let keeps_replicas = next.staying().len() >= next.ring.replication()
+                    || before.members().len() < next.ring.replication()
+                    || !next.members_in(Evicted).is_empty();
+                keeps_replicas
+                    && commands().any(|it| matches!(it, Command::Leave(_) | Command::LeaveZone(_)))
+            }
+            (Some(Active | Leaving), Some(Evicted)) => {
+                is_evicted || self.lost.contains(&id) || self.may_evict(before, next, id)
+            }
+            // A failure of another node can keep a joiner from learning that it was admitted.
+            (Some(Joining), None) => {
+                is_evicted
+                    || self.recent_failures() > 0
+                    || self.orders.iter().any(|it| it.command == Command::Cancel)
+            }
+            // The member stays in place of one that has dropped out of the change.
+            (Some(Leaving | Evicted), Some(Active)) => {
+                self.count(RunbookEvent::Reversal);
+                let is_needed = next.staying().len() <= next.ring.replication()
+                    && !before.staying().is_subset(&next.staying());
+                self.is_cancelled(before)
+                    || is_needed
+                    || !before.members_in(Joining).is_subset(&next.members())
+            }
+            _ => false,
+        };
+        if is_justified {
+            return Ok(());
+        }
+        unjustified(
+            next,
+            format!(
+                "takes {id} from {:?} to {:?}, which no command or failure explains",
+                before.state(id),
+                next.state(id)
+            ),
+        )
+    }
+
+    /// Returns whether the conditions of an automatic eviction hold.
+    fn may_evict(&self, before: &Layout, next: &Layout, id: NodeId) -> bool {
+        self.count(RunbookEvent::AutomaticEviction);
+        let delay = self.run.scenario.cluster.config.evict_after.duration();
+        let failed_at = self.hosts[&next.node_of(id)].failed_at;
+        let is_overdue = !delay.is_zero() && failed_at.is_some_and(|at| at.elapsed() >= delay);
+
+        let has_successor =
+            before.staying().len() > next.ring.replication() && before.zone_mates(id).len() > 1;
+        is_overdue && (before.state(id) == Some(Leaving) || has_successor)
+    }
+
+    /// Checks that a joiner gets the place that its options or its predecessor give it.
+    fn check_joiner(&self, before: &Layout, next: &Layout, id: NodeId) -> Result<(), Violation> {
+        let node = next.node_of(id);
+        let options = self.run.cluster.options(node);
+        let placement = next.placement(id);
+        let mut earlier =
+            self.layouts.values().filter_map(|it| Some(it.placement(it.member_on(node)?)));
+        let has_weight = options.weight.unwrap_or_default() == placement.weight
+            || earlier.any(|it| it.weight == placement.weight);
+
+        // Its request may be from the ring before the last.
+        let has_own_zone =
+            |it: &Arc<Layout>| it.members().iter().any(|id| it.placement(*id).zone == options.zone);
+        let is_interim = options.interim_zone.is_some()
+            && !self.layouts.values().rev().take(2).any(has_own_zone);
+        let has_zone =
+            placement.zone == options.interim_zone || placement.zone == options.zone && !is_interim;
+        if !has_weight || !has_zone {
+            return unjustified(next, format!("gives {id} {placement:?}, against its options"));
+        }
+
+        let max_joiners = ((next.ring.replication() - 1) / 2).max(1);
+        if next.members_in(Joining).len() > max_joiners {
+            return unjustified(next, format!("has more than {max_joiners} joining members"));
+        }
+
+        // A join or a replacement moves data only to the new member.
+        let predecessor = before.member_on(node).filter(|it| before.placement(*it) == placement);
+        let is_alone = !before.ring.is_joint()
+            && &before.members() - &next.staying() == predecessor.into_iter().collect();
+        let joiners = next.members_in(Joining);
+
+        // In a ring without sections a replacement's tokens are beside its predecessor's, where each may displace one slot.
+        let is_shifted = predecessor.is_some() && !next.ring.is_extended();
+        let shifted_slots = if is_shifted { next.ring.members()[&id].tokens.len() } else { 0 };
+        if is_alone
+            && next.count_slots(|range| !(&range.new - &range.old).is_subset(&joiners))
+                > shifted_slots
+        {
+            return unjustified(
+                next,
+                format!("moves slots between other members for the join of {id}"),
+            );
+        }
+        Ok(())
+    }
+
+    fn check_capacity(&self, before: &Layout, next: &Layout, id: NodeId) -> Result<(), Violation> {
+        if self.runbook.max_memory.is_empty() || next.slots_of(id) <= before.slots_of(id) {
+            return Ok(());
+        }
+
+        // A node that has just started may not know the limit of one that is down.
+        let is_forced =
+            self.orders_for(next).any(|it| matches!(it.command, Command::ForceEvict(_)));
+        let is_replacement =
+            before.state(id).is_none() && before.member_on(next.node_of(id)).is_some();
+        if is_forced || is_replacement || self.recent_failures() > 1 {
+            return Ok(());
+        }
+
+        Guarantee::ChangeCapacity.count_checks(1);
+        match self.fill_percent(next, id) {
+            ..=100 => Ok(()),
+            percent => Err(Violation::new(
+                "P24",
+                format!("ring {} takes {id} to {percent}% of its limit", next.epoch()),
+            )),
+        }
+    }
+
+    fn check_reconfiguration(&self, before: &Layout, next: &Layout) -> Result<(), Violation> {
+        let is_raised = self.orders_for(next).any(|it| it.command == Command::RaiseLimits);
+        if before.ring.limits() != next.ring.limits() && !is_raised {
+            return unjustified(next, "changes the limits without a command".into());
+        }
+
+        let mut kept = (&before.members() & &next.members()).into_iter();
+        if before.is_rebalancing() || !next.is_rebalancing() {
+            return match kept.find(|id| before.placement(*id) != next.placement(*id)) {
+                Some(id) if !self.is_cancelled(before) => {
+                    unjustified(next, format!("changes the zone or the weight of {id}"))
+                }
+                Some(_) | None => Ok(()),
+            };
+        }
+
+        // The founders apply their options by themselves.
+        let has_options = |id| {
+            let options = self.run.cluster.options(next.node_of(id));
+            let placement = next.placement(id);
+            placement.zone == options.zone && options.weight.is_none_or(|it| it == placement.weight)
+        };
+        let is_configured = kept.all(has_options);
+        if is_configured && !before.ring.is_extended() {
+            return Ok(());
+        }
+
+        let is_applied = |order: &&Order| match order.command {
+            Command::Reweigh(_, weight) => {
+                order.members.iter().all(|id| next.placement(*id).weight == weight)
+            }
+            command => command == Command::Rebalance && is_configured,
+        };
+        let orders = Vec::from_iter(self.orders_for(next).filter(is_applied));
+        if orders.is_empty() {
+            return unjustified(next, "begins a rebalance that no command describes".into());
+        }
+        if !orders.iter().any(|order| order.plan.is_null() || follows_plan(next, order)) {
+            return Err(false_report(format!(
+                "ring {} differs from its plan: {}",
+                next.epoch(),
+                orders[0].plan
+            )));
+        }
+        Ok(())
+    }
+}
+
+fn is_fulfilled(order: &Order, before: &Layout, next: &Layout) -> bool {
+    match order.command {
+        Command::Leave(_) | Command::LeaveZone(_) => order.members.is_disjoint(&next.staying()),
+        Command::Evict(_) | Command::ForceEvict(_) => {
+            order.members.iter().all(|id| next.state(*id).is_none_or(|it| it == Evicted))
+        }
+        Command::Reweigh(..) | Command::Rebalance => next.is_rebalancing(),
+        Command::RaiseLimits => before.ring.limits() != next.ring.limits(),
+        Command::Cancel | Command::Upgrade | Command::AcceptLoss(_) | Command::JoinOtherCluster => {
+            true
+        }
+    }
+}
+
+fn follows_plan(layout: &Layout, Order { plan, .. }: &Order) -> bool {
+    let moved: usize = layout.ranges.iter().map(|it| it.slots * (&it.new - &it.old).len()).sum();
+    let is_planned = |(index, id): (usize, NodeId)| {
+        let member = &plan["members"][index];
+        member["slots_before"] == layout.count_slots(|range| range.old.contains(&id))
+            && member["slots"] == layout.count_slots(|range| range.new.contains(&id))
+            && member["weight"] == layout.placement(id).weight.get()
+    };
+    plan["slots_moved"] == moved && layout.members().into_iter().enumerate().all(is_planned)
+}
+
+/// Checks that a rebalance evens out the shares, and that a join among equal members keeps them even.
+fn check_balance(before: &Layout, next: &Layout) -> Result<(), Violation> {
+    let uneven = |layout: &Layout| {
+        layout.ring.entitlements().into_iter().find_map(|(id, due)| {
+            let slots = layout.count_slots(|range| range.new.contains(&id));
+            let is_uneven = (slots as f64 - due).abs() > SHARE_TOLERANCE * due + SLOT_TOLERANCE;
+            is_uneven.then(|| format!("gives {id} {slots} slots, but it is entitled to {due:.0}"))
+        })
+    };
+
+    let is_plain_join =
+        !next.ring.is_extended() && next.staying() == next.members() && uneven(before).is_none();
+    let must_be_even = !before.ring.is_joint() && (next.is_rebalancing() || is_plain_join);
+    uneven(next).filter(|_| must_be_even).map_or(Ok(()), |share| unjustified(next, share))
+}
