@@ -394,11 +394,34 @@ impl StoreWatch {
     ///
     /// # Errors
     ///
-    /// The node holds a record that a replica lacks.
+    /// The node holds a record that a replica lacks, or the members still need its vote.
     pub fn released(&self, hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
+        Self::check_removal_known(hosts, id)?;
         records(hosts, id).into_iter().try_for_each(|(key, record)| {
             self.check_safe_to_drop(hosts, id, "was released with", &key, record.version)
         })
+    }
+
+    /// Checks that a majority has a released node's ring. A member whose disk is gone may have had it.
+    fn check_removal_known(hosts: &Hosts<Store>, id: NodeId) -> Result<(), Violation> {
+        let Some(ring) = inspect(hosts, id, |node| node.ring()) else { return Ok(()) };
+        let is_as_new =
+            |entry: &Entry| matches!(entry, Entry::Ring(it) if it.epoch() >= ring.epoch());
+        let has_ring = |voter: &NodeId| {
+            hosts.durable_entries(voter.0).is_none_or(|entries| entries.iter().any(is_as_new))
+        };
+
+        let voters =
+            ring.members().iter().filter(|(_, member)| member.state != MemberState::Joining);
+        let (informed, others): (Vec<_>, Vec<_>) = voters.map(|(id, _)| *id).partition(has_ring);
+        if informed.len() > others.len() {
+            return Ok(());
+        }
+        let message = format!(
+            "premature release: {id} may exit, but only {informed:?} have {}",
+            ring.epoch()
+        );
+        Err(Violation::new(INVARIANT, message))
     }
 
     /// Checks that a node may discard a record. Every old and new replica, except evicted ones, must have durably

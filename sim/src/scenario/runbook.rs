@@ -42,6 +42,8 @@ pub(crate) enum Step {
     /// The node gets SIGTERM, and loses power once it has exited.
     Stop(u32),
     Isolate(u32),
+    /// The disks of these nodes hang until all members report that. It needs a healthy cluster, and a request timeout of at most 2 s.
+    StallDisks(Vec<u32>),
     /// Ends a node's failure.
     Recover(u32),
     /// The node restarts with an empty disk, if every key has another copy.
@@ -147,4 +149,5 @@ pub(crate) enum RunbookEvent {
     Failover,
     DistantZone,
     CorrectedClocks,
+    StalledDisk,
 }

@@ -32,7 +32,7 @@ const PARTS: [(&str, u64); 16] = [
     ("--world full --focused", 30),
     ("--world full --focused --edge-cases", 52),
     ("--world full", 8),
-    ("--runbook", 60),
+    ("--runbook", 70),
     ("--nodes 40 --replication 9", 3),
 ];
 

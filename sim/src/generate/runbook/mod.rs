@@ -43,7 +43,9 @@ pub fn scenario(seed: u64) -> TunedScenario {
     let any_replication = settings::draw("replication", random) as usize;
     let replication = match theme {
         Theme::Memory | Theme::Failures => 3,
-        Theme::Membership | Theme::Clocks => pick(&[1, 2, 3, 3, any_replication], random),
+        Theme::Membership | Theme::FewMembers | Theme::Clocks => {
+            pick(&[1, 2, 3, 3, any_replication], random)
+        }
     };
     let zones = if theme == Theme::Memory {
         pick(&[0, 3], random)
@@ -118,7 +120,7 @@ fn memory_limits(nodes: u32, has_zones: bool, random: &mut Random) -> Vec<u64> {
         return vec![copy * pick(&[90, 90, 130], random) / 100; 6];
     }
 
-    let tight_share = pick(&[0.0, 0.0, 0.5], random);
+    let tight_share = pick(&[0.0, 0.0, 0.5, 1.0], random);
     let limit = |index: u32| {
         let zone_size = (0..nodes).filter(|other| other % 3 == index % 3).count() as u64;
         let share = if has_zones { copy / zone_size } else { 3 * copy / u64::from(nodes) };

@@ -16,20 +16,23 @@ pub(super) enum Theme {
     Memory,
     Failures,
     Clocks,
+    /// Membership changes among so few members that each one counts.
+    FewMembers,
 }
 
 impl Theme {
     pub fn of(seed: u64) -> Self {
         let themes =
-            [Self::Membership, Self::Memory, Self::Failures, Self::Membership, Self::Clocks];
+            [Self::Membership, Self::Memory, Self::Failures, Self::FewMembers, Self::Clocks];
         themes[(seed % themes.len() as u64) as usize]
     }
 
     /// Returns the numbers of founders to choose from.
     pub fn sizes(self) -> &'static [u32] {
         match self {
-            Self::Membership => &[1, 2, 3, 3, 4, 4, 5],
-            Self::Memory => &[3, 4, 4, 4],
+            Self::Membership => &[2, 3, 4, 4, 5],
+            Self::FewMembers => &[1, 2, 2, 2, 3],
+            Self::Memory => &[3, 4, 4, 5],
             Self::Failures => &[3, 4, 4, 5, 6],
             Self::Clocks => &[1, 2, 3, 3, 4],
         }
@@ -67,6 +70,7 @@ pub(super) fn draw(theme: Theme, founders: u32, random: &mut Random) -> Vec<Step
         }
         match theme {
             Theme::Membership => draw.overlapping_steps(6),
+            Theme::FewMembers => draw.removals(),
             Theme::Memory => draw.shrinkage(),
             Theme::Failures => draw.outage(),
             Theme::Clocks => draw.clock_error(),
@@ -174,7 +178,21 @@ impl Draw<'_> {
         self.overlapping_steps(2);
     }
 
+    /// Tries to remove every member, each while the last is still on its way out.
+    fn removals(&mut self) {
+        for node in (1..=self.nodes).rev() {
+            let command = pick(&[Command::Leave(node), Command::ForceEvict(node)], self.random);
+            self.send(command, false);
+            self.steps.push(Step::Wait(pick(&[0, 20, 20], self.random)));
+        }
+        self.overlapping_steps(4);
+    }
+
     fn outage(&mut self) {
+        if self.random.random_bool(0.4) {
+            let nodes = vec![self.node(), self.node()];
+            self.steps.push(Step::StallDisks(nodes));
+        }
         self.fail();
         self.overlapping_steps(3);
     }

@@ -24,6 +24,9 @@ use crate::{
 /// A change fits for certain if the ballast stays below this percentage of each limit. Other keys take some of the rest.
 const SAFE_FILL_PERCENT: u64 = 70;
 
+/// The advice of a refused leave, which the operator follows.
+const ZONE_ADVICE: &str = "run `orrery leave --zone";
+
 /// The reasons to refuse a command, each as the words by which an operator recognizes it.
 #[derive(Default)]
 struct Reasons {
@@ -127,6 +130,16 @@ impl Session<'_, '_> {
         let layout = self.layouts.get(&epoch).cloned().filter(|_| is_stable);
         if let (Some(layout), Ok(me)) = (&layout, field(&after, "node").parse()) {
             self.check_reply(&request, layout, me, is_refused.then_some(&reply))?;
+        }
+        if let (true, Command::Leave(node) | Command::LeaveZone(node)) =
+            (reply.contains(ZONE_ADVICE), command)
+        {
+            if command == Command::LeaveZone(node) {
+                return Err(false_report(format!(
+                    "n{via} advises the command that it refuses: {reply}"
+                )));
+            }
+            return Box::pin(self.send(via, Command::LeaveZone(node))).await;
         }
         if is_refused || replies.is_empty() && self.run.cluster.is_down(via) {
             return Ok(false);

@@ -21,7 +21,10 @@ const MAX_EVICTION_DELAY: Duration = Duration::from_secs(5);
 impl Session<'_, '_> {
     pub(super) async fn inspect(&mut self) -> Result<(), Violation> {
         // A node that rejoins first drains its requests.
-        let deadline = Instant::now() + SERVES_WITHIN + self.run.timeout;
+        self.inspect_until(Instant::now() + SERVES_WITHIN + self.run.timeout).await
+    }
+
+    pub(super) async fn inspect_until(&mut self, deadline: Instant) -> Result<(), Violation> {
         while let Some(violation) = self.deviation().await? {
             if Instant::now() >= deadline {
                 return Err(violation);

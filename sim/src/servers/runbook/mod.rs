@@ -45,6 +45,7 @@ impl Run<'_> {
             layout_hashes: BTreeMap::new(),
             hosts: founders.clone().map(|node| (node, founder.clone())).collect(),
             lost: Members::new(),
+            stalled: Members::new(),
             orders: Vec::new(),
             ballast: None,
             load: Arc::new(Load::new(&self.scenario.cluster.config)),

@@ -231,6 +231,9 @@ impl Session<'_, '_> {
         if down.contains(&id) {
             return Some("unreachable");
         }
+        if self.stalled.contains(&id) {
+            return Some("disk_stalled");
+        }
         if !layout.has_majority(down) {
             return None;
         }
@@ -248,6 +251,7 @@ impl Session<'_, '_> {
             };
         }
 
+        let down = &(down | &self.stalled);
         let levels = [setup.tuning.server.default_read, setup.tuning.server.default_write];
         let served =
             layout.count_slots(|range| levels.iter().any(|level| range.serves(*level, down)));
@@ -279,7 +283,7 @@ impl Session<'_, '_> {
         facts["RING"]["members"] = json!(members);
 
         // `orrery ring --wait` returns on these.
-        if down.is_empty() {
+        if down.is_empty() && self.stalled.is_empty() {
             for report in ["RING", "INFO"] {
                 for name in
                     ["slots_to_pull", "slots_to_hand_over", "records_behind", "hints_waiting"]
@@ -296,8 +300,9 @@ impl Session<'_, '_> {
 
         let Some(health) = self.health_of(layout, me, down) else { return facts };
         let server = self.run.scenario.cluster.tuning.server;
+        let silent = &(down | &self.stalled) - &[me].into();
         let failing = layout.count_slots(|it| {
-            !it.serves(server.default_read, down) || !it.serves(server.default_write, down)
+            !it.serves(server.default_read, &silent) || !it.serves(server.default_write, &silent)
         });
         let is_ok = health == "ok";
         facts["PING"] = json!(is_ok);

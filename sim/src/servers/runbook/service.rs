@@ -98,7 +98,7 @@ async fn serve(
 }
 
 impl Session<'_, '_> {
-    fn may_be_full(&self) -> bool {
+    pub(super) fn may_be_full(&self) -> bool {
         let layout = self.newest();
         layout.members().into_iter().any(|id| self.fill_percent(&layout, id) > FULL_PERCENT)
     }

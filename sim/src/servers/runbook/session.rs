@@ -60,6 +60,8 @@ pub(super) struct Session<'a, 'b> {
     pub hosts: BTreeMap<u32, Host>,
     /// The members whose disks are lost.
     pub lost: Members,
+    /// The members whose disks hang.
+    pub stalled: Members,
     pub orders: Vec<Order>,
     pub ballast: Option<Ballast>,
     pub load: Arc<Load>,

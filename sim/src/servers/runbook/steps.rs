@@ -6,7 +6,10 @@ use harness::Violation;
 use kv::core::{quorum::Level, ring::Weight};
 use madsim::time::{Instant, sleep};
 
-use super::session::{Host, Outage, Session};
+use super::{
+    load::pipeline,
+    session::{Host, Outage, Session},
+};
 use crate::{
     scenario::{
         Storage,
@@ -17,6 +20,8 @@ use crate::{
 
 /// The zone of the nodes that start one.
 const NEW_ZONE: &str = "z9";
+/// The time of a hung fsync. A node reports it after two request timeouts.
+const STALL: Duration = Duration::from_secs(6);
 /// How often an operator who insists sends a command.
 const ATTEMPTS: u32 = 12;
 
@@ -37,6 +42,7 @@ impl Session<'_, '_> {
             Step::Crash(node) | Step::Stop(node) | Step::Isolate(node) => {
                 self.fail(node, step).await?
             }
+            Step::StallDisks(ref nodes) => self.stall_disks(nodes).await?,
             Step::Recover(node) => self.recover(node),
             Step::Replace(node) => self.replace(node),
             Step::Join { beside, weight, starts_zone } => self.join(beside, weight, starts_zone),
@@ -111,6 +117,40 @@ impl Session<'_, '_> {
             Some(requests) => requests.await.expect("a client does not panic"),
             None => Ok(()),
         }
+    }
+
+    async fn stall_disks(&mut self, nodes: &[u32]) -> Result<(), Violation> {
+        let setup = &self.run.scenario.cluster;
+        let layout = self.newest();
+        let is_noticed = setup.tuning.server.storage == Storage::Always
+            && setup.config.request_timeout.duration() <= STALL / 3;
+        if !is_noticed || !self.is_quiet || !self.clocks_agree() || self.may_be_full() {
+            return Ok(());
+        }
+        self.count(RunbookEvent::StalledDisk);
+        self.stalled = nodes.iter().filter_map(|node| layout.member_on(*node)).collect();
+
+        // A node notices a stall only while a write waits for its disk.
+        let end = Instant::now() + STALL;
+        for id in &self.stalled {
+            let node = layout.node_of(*id);
+            let is_own =
+                |key: &String| layout.ring.owners(layout.ring.slot_of(key)).all().contains(id);
+            let key =
+                (0..).map(|number| format!("s{number}")).find(is_own).expect("a member has slots");
+            self.run.network.change_disk(machine(node), |disk| disk.sync_time = STALL);
+            pipeline(node, &["CONSISTENCY WRITE QUORUM", &format!("SET {key} 1")], POLL_INTERVAL)
+                .await;
+        }
+        self.inspect_until(end).await?;
+
+        for id in std::mem::take(&mut self.stalled) {
+            let sync_time = Duration::from_micros(setup.sync_us.1);
+            self.run
+                .network
+                .change_disk(machine(layout.node_of(id)), |disk| disk.sync_time = sync_time);
+        }
+        self.inspect().await
     }
 
     fn note_failure(&mut self, node: u32) {
