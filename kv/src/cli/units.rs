@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-const DURATION: &str = "a duration (in seconds, or with a unit: ms, s, m, h or d)";
+const DURATION: &str = "a duration (in whole seconds, or with a unit: ms, s, m, h or d)";
+/// The most digits in a duration with units. `humantime` can panic on more.
+const MAX_DIGITS: usize = 18;
 
 /// The meaning of 0, for an option that accepts it below its range.
 type Zero = Option<&'static str>;
@@ -41,6 +43,7 @@ pub fn ttl(text: &str) -> Result<Duration, String> {
 fn parse_duration(text: &str) -> Option<Duration> {
     match text.parse() {
         Ok(seconds) => Some(Duration::from_secs(seconds)),
+        Err(_) if text.bytes().filter(u8::is_ascii_digit).count() > MAX_DIGITS => None,
         // In lower case, or `1M` would be a month.
         Err(_) => humantime::parse_duration(&text.to_lowercase()).ok(),
     }
@@ -63,6 +66,11 @@ fn within<T: Default + Ord>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn duration_that_overflows_is_an_error() {
+        assert!(ttl("18446744073709551615s1000ms").is_err());
+    }
 
     #[test]
     fn size_takes_units_and_a_bare_number_counts_bytes() {

@@ -331,7 +331,7 @@ impl Setup for TunedCluster {
         }
         self.shards.iter().try_for_each(|count| within("cluster.shards", *count, 1..=1_024))?;
         if let Some(runbook) = &self.tuning.runbook {
-            runbook.check(self.nodes)?;
+            runbook.check(self.nodes, self.config.request_timeout)?;
             check_runbook_cluster(self)?;
         }
         self.tuning.check()?;
@@ -348,12 +348,12 @@ fn check_runbook_cluster(cluster: &TunedCluster) -> Validation {
         return Ok(());
     }
     invalid(
-        "cluster.tuning.runbook needs `world: Full`, a journal, and a detect_every above 0"
+        "cluster.tuning.runbook needs `world: Full`, a `storage` other than Memory, and a detect_every above 0"
             .to_string(),
     )
 }
 
-/// The maximum for `hint_for` and `gc_grace`: one year.
+/// The maximum for `hint_for`, `gc_grace` and `evict_after`: one year.
 const MAX_RETENTION_US: u64 = 365 * 24 * 3_600_000_000;
 
 fn check_config(config: &NodeConfig) -> Validation {
@@ -377,7 +377,7 @@ fn check_config(config: &NodeConfig) -> Validation {
     }
     at_least("propose_every", 1_000, config.propose_every)?;
     at_least("report_every", 1_000, config.report_every)?;
-    at_least("evict_after", 0, config.evict_after)?;
+    within(&named("evict_after"), config.evict_after.0, 0..=MAX_RETENTION_US)?;
     at_least("max_clock_drift", 0, config.max_clock_drift)?;
     // Retention periods may be longer than any run.
     for (name, Micros(retention)) in [("hint_for", config.hint_for), ("gc_grace", config.gc_grace)]

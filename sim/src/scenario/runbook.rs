@@ -1,12 +1,14 @@
 //! The runbook of a scenario: an operator's commands to full servers, and the failures between them.
 
 use harness::low_level::scenario::validation::{Validation, within};
-use kv::core::ring::Weight;
+use kv::core::{ring::Weight, time::Micros};
 use serde::{Deserialize, Serialize};
 
 const MAX_STEPS: usize = 100;
 /// The highest number of a node.
 pub(crate) const MAX_NODES: u32 = 16;
+/// The round trips that must fit in the request timeout, for a conditional command under contention.
+pub(crate) const ROUND_TRIPS_PER_TIMEOUT: u64 = 12;
 /// Ten years.
 const MAX_CLOCK_OFFSET_MS: u64 = 10 * 365 * 86_400_000;
 
@@ -96,7 +98,7 @@ pub(crate) enum Command {
 }
 
 impl Runbook {
-    pub(super) fn check(&self, nodes: u32) -> Validation {
+    pub(super) fn check(&self, nodes: u32, request_timeout: Micros) -> Validation {
         let named = |name| format!("{name} in cluster.tuning.runbook");
         within(&named("the number of steps"), self.steps.len(), 0..=MAX_STEPS)?;
 
@@ -119,6 +121,15 @@ impl Runbook {
         if let Some(bytes) = self.max_client_memory {
             within(&named("max_client_memory"), bytes as u64, 1 << 20..=1 << 40)?;
         }
+
+        let mut delays = self.zone_delays_ms.clone();
+        delays.sort_unstable();
+        let round_trip_ms = 2 * delays.iter().rev().take(2).sum::<u64>();
+        within(
+            &named("the longest round trip of zone_delays_ms, at this request_timeout,"),
+            round_trip_ms,
+            0..=request_timeout.0 / 1_000 / ROUND_TRIPS_PER_TIMEOUT,
+        )?;
 
         for step in &self.steps {
             if let Step::Wait(ms) = step {

@@ -10,9 +10,12 @@ use harness::{
         tally::{CoverageAssertion, Topic},
     },
 };
-use kv::core::{
-    ring::{RING_SIZE, Weight},
-    time::Micros,
+use kv::{
+    core::{
+        ring::{RING_SIZE, Weight},
+        time::Micros,
+    },
+    node::config::NodeConfig,
 };
 use strum::{VariantArray as _, VariantNames as _};
 
@@ -79,6 +82,15 @@ pub fn scenario(seed: u64) -> TunedScenario {
     cluster.shards.clear();
     cluster.config = settings::config(seed, round_trip, random);
 
+    // A busy counter is checked only with short timers, and has a register only with several replicas.
+    if theme == Theme::Clocks && nodes > 1 && random.random_bool(0.6) {
+        let NodeConfig { request_timeout, max_clock_drift, gc_grace, .. } = NodeConfig::default();
+        cluster.config.request_timeout = request_timeout;
+        cluster.config.max_clock_drift = max_clock_drift;
+        cluster.config.gc_grace = gc_grace;
+        cluster.replication = replication.max(2);
+    }
+
     // Many shards are expensive among many nodes.
     if nodes == 1 && theme == Theme::Clocks {
         cluster.config.shards = settings::draw("shards", random) as u16;
@@ -137,4 +149,28 @@ pub fn gates() -> Vec<CoverageAssertion> {
     let probes = ["clocks: a floor was ahead", "clocks: a step was paced by the monotonic clock"];
     let names = names.map(|name| format!("runbook: {name}")).chain(probes.map(String::from));
     names.map(|name| CoverageAssertion::new(Topic::Event, name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_generated_runbook_is_valid() {
+        for seed in 0..500 {
+            if let Err(error) = scenario(seed).check() {
+                panic!("seed {seed}: {error}");
+            }
+        }
+    }
+
+    #[test]
+    fn zones_that_are_too_distant_for_the_timeout_are_rejected() {
+        let mut scenario = scenario(0);
+        scenario.cluster.config.request_timeout = Micros::from_millis(1_000);
+        scenario.cluster.tuning.runbook.as_mut().unwrap().zone_delays_ms = vec![50; 3];
+
+        let error = scenario.check().unwrap_err().to_string();
+        assert!(error.contains("the longest round trip"), "{error}");
+    }
 }

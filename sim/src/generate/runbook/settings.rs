@@ -6,6 +6,8 @@ use kv::{
     node::config::NodeConfig,
 };
 
+use crate::scenario::runbook::ROUND_TRIPS_PER_TIMEOUT;
+
 /// Draws a number. Each end of the range is likely, and so is each order of magnitude between them.
 pub(super) fn between(min: u64, max: u64, random: &mut Random) -> u64 {
     let magnitude = 1 << random.random_range(min.ilog2()..=max.ilog2());
@@ -41,7 +43,7 @@ pub(super) fn config(seed: u64, round_trip: Micros, random: &mut Random) -> Node
     let evict_after = duration("evict-after", &[1_000, 2_000, 4_000, 0].map(Micros::from_millis));
 
     // A conditional command must fit in the timeout, and a clock probe in a quarter of the drift.
-    let request_timeout = request_timeout.max(Micros(12 * round_trip.0));
+    let request_timeout = request_timeout.max(Micros(ROUND_TRIPS_PER_TIMEOUT * round_trip.0));
     let max_clock_drift = max_clock_drift.max(Micros(8 * round_trip.0));
     let write_lifetime = Micros(2 * request_timeout.0 + max_clock_drift.0);
     let is_rejected =

@@ -24,6 +24,7 @@ const NEW_ZONE: &str = "z9";
 const STALL: Duration = Duration::from_secs(6);
 /// How often an operator who insists sends a command.
 const ATTEMPTS: u32 = 12;
+const NO_NODE: &str = "the node does not exist";
 
 impl Session<'_, '_> {
     pub(super) async fn apply(&mut self, step: &Step) -> Result<(), Violation> {
@@ -47,6 +48,7 @@ impl Session<'_, '_> {
             Step::Replace(node) => self.replace(node),
             Step::Join { beside, weight, starts_zone } => self.join(beside, weight, starts_zone),
             Step::SetClocks { ref nodes, offset_ms } => self.set_clocks(nodes, offset_ms),
+            Step::Send { via, .. } if !self.hosts.contains_key(&via) => self.skip(NO_NODE),
             Step::Send { via, command, insists } => {
                 let mut attempts = 1;
                 while !self.send(via, command).await? && insists && attempts < ATTEMPTS {
@@ -58,6 +60,10 @@ impl Session<'_, '_> {
         Ok(())
     }
 
+    fn skip(&self, reason: &str) {
+        self.narrate(format!("the step is skipped: {reason}"));
+    }
+
     async fn fill(&mut self) -> Result<(), Violation> {
         let layout = self.newest();
         let down = self.down(&layout);
@@ -67,6 +73,7 @@ impl Session<'_, '_> {
             && self.clocks_agree()
             && self.ballast.is_none();
         let Some(via) = (&layout.members() - &down).pop_first().filter(|_| is_possible) else {
+            self.skip("the cluster is filled already, or cannot take writes");
             return Ok(());
         };
 
@@ -95,6 +102,7 @@ impl Session<'_, '_> {
     /// Makes a node fail while it has requests of other nodes in flight.
     async fn fail(&mut self, node: u32, step: &Step) -> Result<(), Violation> {
         if !self.healthy_nodes().contains(&node) {
+            self.skip("the node does not exist, or has failed already");
             return Ok(());
         }
         let requests = self.begin_requests_without(node).await;
@@ -125,6 +133,9 @@ impl Session<'_, '_> {
         let is_noticed = setup.tuning.server.storage == Storage::Always
             && setup.config.request_timeout.duration() <= STALL / 3;
         if !is_noticed || !self.is_quiet || !self.clocks_agree() || self.may_be_full() {
+            self.skip(
+                "it needs a healthy cluster, `storage: Always`, and a timeout of at most 2 s",
+            );
             return Ok(());
         }
         self.count(RunbookEvent::StalledDisk);
@@ -165,7 +176,7 @@ impl Session<'_, '_> {
     }
 
     fn recover(&mut self, node: u32) {
-        let Some(host) = self.hosts.get_mut(&node) else { return };
+        let Some(host) = self.hosts.get_mut(&node) else { return self.skip(NO_NODE) };
         host.is_known_down = false;
         match host.outage.take() {
             Some(Outage::Isolated) => {
@@ -189,7 +200,9 @@ impl Session<'_, '_> {
                 && layout.has_majority(&[*id].into())
                 && layout.members().is_disjoint(&self.lost)
         };
-        let Some(id) = layout.member_on(node).filter(is_tolerated) else { return };
+        let Some(id) = layout.member_on(node).filter(is_tolerated) else {
+            return self.skip("the node is not a member that the cluster can lose");
+        };
 
         self.lost.insert(id);
         self.note_failure(node);
@@ -200,7 +213,9 @@ impl Session<'_, '_> {
     }
 
     fn join(&mut self, beside: u32, weight: Weight, starts_zone: bool) {
-        let Some(&Host { clock_offset_ms, .. }) = self.hosts.get(&beside) else { return };
+        let Some(&Host { clock_offset_ms, .. }) = self.hosts.get(&beside) else {
+            return self.skip(NO_NODE);
+        };
         let cluster = &self.run.cluster;
         let node = self.hosts.len() as u32 + 1;
         let zone = cluster.options(beside).zone;
