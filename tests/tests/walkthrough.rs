@@ -515,6 +515,12 @@ const SIMULATIONS: &[Entry] = &[
         FEWER,
     ),
     entry(
+        "cargo sim replay --runbook --seed 0 --save runbook.ron",
+        &["cargo sim replay --runbook --seed 0 --save {dir}/runbook.ron"],
+        Expect::Exits(0),
+        "a temporary directory",
+    ),
+    entry(
         "cargo sim --seeds 400 --edge-cases",
         &["cargo sim --seeds 4 --edge-cases"],
         Expect::Exits(0),

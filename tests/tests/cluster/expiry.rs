@@ -122,5 +122,5 @@ fn put_ttl_flag_sets_an_expiry() {
     assert!((1..=100).contains(&query_integer(&mut cluster.connect(0), "TTL", "k")));
     let (code, _, stderr) = put("0");
     assert_eq!(code, Some(2), "{code:?}: {stderr}");
-    assert!(stderr.contains("0 is not in 1.."), "{code:?}: {stderr}");
+    assert!(stderr.contains("of at least 1ms"), "{code:?}: {stderr}");
 }

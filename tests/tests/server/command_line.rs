@@ -315,7 +315,7 @@ fn negative_numbers_are_invalid_options_but_valid_keys() {
         (&["serve", "--evict-after", "-1"][..], "from 1s to 1d, or 0"),
         (&["serve", "--shards", "-8"], "-8 is not in 1..=256"),
         (&["dev", "--nodes", "-3"], "-3 is not in 1..=100"),
-        (&["ring", "--wait", "--timeout", "-5"], "-5 is not in 1..=604800"),
+        (&["ring", "--wait", "--timeout", "-5"], "from 1ms to 7d"),
         (&["leave", "-4"], "ids are written n4 or 4"),
     ] {
         let (code, _, message) = orrery(args);
