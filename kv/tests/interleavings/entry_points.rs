@@ -148,6 +148,7 @@ fn peer_write(cluster: &Cluster) -> Option<Action> {
 fn peer_increment(cluster: &Cluster, round_trips: usize) -> Option<Action> {
     let peer = cluster.peer.as_ref().filter(|peer| peer.has_conditional_writes())?;
     peer.submit(|batch| peer.command(batch, RequestId(2), counter()));
+    cluster.peer_increments.set(cluster.peer_increments.get() + 1);
     for _ in 0..round_trips {
         round_trip(cluster);
     }

@@ -12,6 +12,7 @@ use super::ports::Journal;
 use crate::{ME, PEER, Setup, TestNode};
 use kv::{
     core::{
+        conditional::{RegisterBody, RegisterMessage},
         env::{Entry, Reply},
         message::{Body, KeyRequest, Message},
         ring::Ring,
@@ -31,6 +32,8 @@ use kv::{
 
 /// Shorter than the gap between two clock checks that counts as a stall.
 pub const TICK_US: u64 = 400_000;
+/// What a conditional write adds to the node id in a version.
+const VERSION_STEP: u32 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Durability {
@@ -59,6 +62,10 @@ pub struct Cluster {
     requests: Cell<u64>,
     /// The requests that increment one key.
     pub increments: RefCell<BTreeSet<u64>>,
+    /// The increments of that key by the peer's clients.
+    pub peer_increments: Cell<u32>,
+    /// The times at which the node made the batches that it has submitted to the peer.
+    submissions: RefCell<BTreeSet<Timestamp>>,
     /// Whether something happens that may make requests fail.
     pub is_disrupted: Cell<bool>,
     /// The end of the first pause.
@@ -88,6 +95,8 @@ impl Cluster {
             setup,
             requests: Cell::new(0),
             increments: RefCell::default(),
+            peer_increments: Cell::new(0),
+            submissions: RefCell::default(),
             is_disrupted: Cell::new(false),
             resumed_at: Cell::new(None),
             disk: AtomicU64::new(0),
@@ -123,6 +132,12 @@ impl Cluster {
     pub fn exchange(&self) -> Vec<Message> {
         let Some(peer) = &self.peer else { return Vec::new() };
         let sent = std::mem::take(&mut self.node.ports().log().messages);
+        for message in sent.iter().filter_map(|(_, it)| RegisterMessage::decode(it)) {
+            if let RegisterBody::Submit(_, batch) = message.body {
+                self.submissions.borrow_mut().insert(batch.id);
+            }
+        }
+
         if !sent.is_empty() {
             peer.submit(|batch| {
                 for (_, it) in sent {
@@ -202,7 +217,8 @@ impl Cluster {
         }
     }
 
-    /// All requests predate a pause, so none may get a version from after it.
+    /// All of the node's requests predate a pause, so none may get a version from after it. The peer does not pause, and
+    /// may add a step to its own version for each of its increments, and each batch from before the pause.
     fn check_pauses(&self) {
         let resumed_at = self.resumed_at.get();
         let era = self.node.era();
@@ -215,8 +231,10 @@ impl Cluster {
             );
             for entry in log.entries.values() {
                 if let (Entry::Record(_, record), Some(resumed_at)) = (entry, resumed_at) {
-                    let is_stale =
-                        record.version.node != PEER && record.version.timestamp >= resumed_at;
+                    let batches = self.submissions.borrow().range(..resumed_at).count() as u32;
+                    let is_of_peer = (0..=self.peer_increments.get() + batches)
+                        .any(|steps| record.version.node.0 == PEER.0 + steps * VERSION_STEP);
+                    let is_stale = !is_of_peer && record.version.timestamp >= resumed_at;
                     assert!(!is_stale, "a request from before a pause ran after it");
                 }
             }
