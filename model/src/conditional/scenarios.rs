@@ -255,7 +255,7 @@ fn expiry() -> ConditionalModel {
             ("the value expires for both", |_, world| answers(world, 1, Response::Applied(false))),
             ("the value is kept for both", |_, world| answers(world, 0, Response::Applied(true))),
         ],
-        ..base("cas-expiry", "two proposers disagree on whether the expiry time has passed", 27_689)
+        ..base("cas-expiry", "two proposers disagree on whether the expiry time has passed", 28_471)
     }
 }
 
@@ -263,7 +263,7 @@ fn emptied() -> ConditionalModel {
     let model = base(
         "cas-emptied",
         "a register is emptied while a copy of its batch is in the network",
-        37_194,
+        37_448,
     );
     let [first, _, last] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
     let is_empty: Goal = ("the register is empty again", |_, world| {
@@ -331,6 +331,6 @@ fn ring_change() -> ConditionalModel {
         plans: vec![via(leaves, Op::Increment), via(4, Op::Increment).starting(Start::OnLastRing)],
         rings,
         goals: vec![on_final_ring],
-        ..base("cas-ring", "a proposer is replaced by a joiner, which proposes next", 278_093)
+        ..base("cas-ring", "a proposer is replaced by a joiner, which proposes next", 286_324)
     }
 }

@@ -73,7 +73,7 @@ pub fn late() -> ClusterModel {
     let setup = Setup {
         name: "expiry-late",
         about: "by the clocks of two owners a value is over, and by that of the third it is not",
-        states: 279_027,
+        states: 285_694,
         // Anti-entropy multiplies the states, so the key has no older value here.
         plans: vec![
             vec![put_until(other, "b", EXPIRES_AT_MS, Level::Quorum)],
