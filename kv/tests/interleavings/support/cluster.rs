@@ -32,7 +32,7 @@ use kv::{
 
 /// Shorter than the gap between two clock checks that counts as a stall.
 pub const TICK_US: u64 = 400_000;
-/// What a conditional write adds to the node id in a version.
+/// The increment of the node id in a version for each conditional write.
 const VERSION_STEP: u32 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
