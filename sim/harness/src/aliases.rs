@@ -25,11 +25,15 @@ macro_rules! released_names {
             pub use crate::low_level::{register::{self, Action, Protocol, Register}, search::search, system::Io};
         }
     } };
-    (node) => { hidden! {
-        #[cfg(feature = "model")]
-        pub use crate::model::{Exploration, Model};
-        pub use crate::sim::{Sim, summary::Summary};
-    } };
+    (node) => {
+        // This path is documented. It is here because `node` may not import from a higher layer.
+        pub use crate::verdict::failure::Failure;
+        hidden! {
+            #[cfg(feature = "model")]
+            pub use crate::model::{Exploration, Model};
+            pub use crate::sim::{Sim, summary::Summary};
+        }
+    };
     (breed) => { hidden! {
         pub use self::Breedable as Bred;
     } };

@@ -85,16 +85,20 @@ mod aliases;
 mod check;
 mod events;
 mod explore;
+mod generate;
 mod input;
 mod interface;
 pub mod low_level;
 #[cfg(feature = "model")]
 mod model;
 pub mod node;
+mod platform;
 mod record;
+mod runner;
 mod sim;
 pub mod specs;
 mod util;
+mod verdict;
 pub mod workload;
 
 #[cfg(feature = "model")]

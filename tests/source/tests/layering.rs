@@ -61,7 +61,7 @@ const LAYERS: [(&str, &str, &str); 8] = [
     (
         "sim/harness/src",
         "",
-        "util < check input < disk record specs < interface workload < events < world < run < story < explore < node register < model sim < low_level",
+        "util < check input < disk record specs < interface workload < events < world < run < story < explore platform < node register < generate verdict < runner < model sim < low_level",
     ),
 ];
 /// The packages of the workspace.

@@ -25,15 +25,17 @@ use crate::{
     node::{
         boxed_node::NodeType,
         checks::Checks,
-        failure::{self, Failure, Output, SCENARIO_VARIABLE, invalid},
-        runner,
         scenario::{Call, Cluster, Plan, Scenario},
-        site::{Site, draw_configs},
-        topology::Topology,
         watchdog::{Activity, Hung, Progress, Watchdog},
     },
+    platform::{
+        site::{Site, draw_configs},
+        topology::Topology,
+    },
     run::{LIVENESS, RUNAWAY},
+    runner,
     util::random::Random,
+    verdict::failure::{self, Failure, Output, SCENARIO_VARIABLE, invalid},
 };
 
 /// The result of a complete exploration that found no violation.

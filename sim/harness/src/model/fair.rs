@@ -11,14 +11,16 @@ use crate::{
     check::violation::Violation,
     node::{
         adapter::Adapter,
-        auditor::not_quiet,
         boxed_spec::BoxedRequest,
         checks::{STABLE_PERIOD, micros},
-        context::NodeId,
         process::ProcessInput,
+    },
+    platform::topology::NodeId,
+    run::{LIVENESS, operator::HasOperator as _},
+    verdict::{
+        auditor::not_quiet,
         requests::{always_changes, final_reads, final_writes},
     },
-    run::{LIVENESS, operator::HasOperator as _},
 };
 
 /// The time that a message or an fsync takes, and that a client waits for an answer, in microseconds.

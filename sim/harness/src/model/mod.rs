@@ -11,14 +11,15 @@ use std::{fmt, hash::Hash, marker::PhantomData, path::PathBuf, time::Duration};
 
 pub use self::checker::Exploration;
 use self::{boxed_process::BoxedProcess, checker::Checker, state::ClientRequest};
-use crate::node::{
-    boxed_node::{NodeType, agreement, predicate},
-    boxed_spec::BoxedRequest,
-    checks::truncate_to_micros,
-    context::NodeId,
-    failure::Failure,
-    interface::{Node, Request},
-    site::Config,
+use crate::{
+    node::{
+        boxed_node::{NodeType, agreement, predicate},
+        boxed_spec::BoxedRequest,
+        checks::truncate_to_micros,
+        interface::{Node, Request},
+    },
+    platform::{site::Config, topology::NodeId},
+    verdict::failure::Failure,
 };
 
 /// A model checker, which explores every order of events in a small cluster of `N`. It is built on stateright, and

@@ -6,12 +6,14 @@ use std::{
 };
 
 use super::boxed_process::{BoxedProcess, Start};
-use crate::node::{
-    boxed_node::RunningNode,
-    boxed_spec::{BoxedRequest, BoxedValue},
-    checks::Checks,
-    context::{NodeId, Reply},
-    site::Site,
+use crate::{
+    node::{
+        boxed_node::RunningNode,
+        boxed_spec::{BoxedRequest, BoxedValue},
+        checks::Checks,
+        context::Reply,
+    },
+    platform::{site::Site, topology::NodeId},
 };
 
 /// The number of faults and timer firings that may still occur.

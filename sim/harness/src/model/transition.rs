@@ -18,12 +18,13 @@ use crate::{
     node::{
         adapter::Timer,
         boxed_spec::BoxedValue,
-        context::{Context, NodeId, Outgoing},
+        context::{Context, Outgoing},
         process::ProcessInput,
-        verdict::deadlock,
     },
+    platform::topology::NodeId,
     run::RUNAWAY,
     util::text::abridged,
+    verdict::properties::deadlock,
     world::MISUSE,
 };
 

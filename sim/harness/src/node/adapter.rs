@@ -10,9 +10,7 @@ use std::{
 use super::{
     boxed_node::{BoxedData, BoxedMessage, BoxedNode, NodeType, RunningNode},
     boxed_spec::BoxedValue,
-    context::{Context, Effects, GuestEffects, NodeId, Outgoing, Reply, RequestId},
-    kernel::{Clocks, Platform, Signal},
-    limits::Hashed,
+    context::{Context, Effects, GuestEffects, Outgoing, Reply, RequestId},
     link::ProcessLink,
     membership::AdminStep,
     process::{Outputs, ProcessInput, ProcessView},
@@ -27,6 +25,11 @@ use crate::{
     interface::{
         segment::SegmentSummary,
         system::{Input, Io, RecordedOperationOf, System},
+    },
+    platform::{
+        kernel::{Clocks, Platform, Signal},
+        limits::Hashed,
+        topology::NodeId,
     },
     record::{history::Outcome, tally::Tally},
     util::{
@@ -51,7 +54,7 @@ pub(crate) enum Timer {
 }
 
 /// Returns the running servers that `is_wanted` selects, with their clocks set to the time `at`.
-pub(super) fn running_nodes(
+pub(crate) fn running_nodes(
     hosts: &Hosts<Adapter>,
     at: u64,
     is_wanted: impl Fn(&NodeId) -> bool,
@@ -71,7 +74,7 @@ pub(super) fn running_nodes(
 }
 
 /// Returns a node's process, if it is running, with its clocks set to the time `at`.
-pub(super) fn process_at(hosts: &Hosts<Adapter>, id: NodeId, at: u64) -> Option<&dyn ProcessView> {
+pub(crate) fn process_at(hosts: &Hosts<Adapter>, id: NodeId, at: u64) -> Option<&dyn ProcessView> {
     let machine = hosts.get(id)?;
     let host = machine.node.as_ref()?;
     let process = host.process()?;
@@ -91,37 +94,37 @@ pub(crate) struct Host {
     /// Empty between steps.
     outputs: Outputs<BoxedMessage, BoxedData>,
     shared: Rc<Shared>,
-    pub(super) link: Rc<ProcessLink>,
+    pub(crate) link: Rc<ProcessLink>,
     node_type: NodeType,
-    pub(super) purpose: Purpose,
+    pub(crate) purpose: Purpose,
     is_counterexample: bool,
     has_hooks: bool,
     fair_from: Option<u64>,
     drift_ppm: i64,
-    pub(super) has_timers: bool,
+    pub(crate) has_timers: bool,
     unsynced: Vec<BoxedData>,
     /// What the last step reported, until the observer takes it.
-    pub(super) report: RefCell<StepReport>,
-    pub(super) keeps_notes: Cell<bool>,
+    pub(crate) report: RefCell<StepReport>,
+    pub(crate) keeps_notes: Cell<bool>,
 }
 
 #[derive(Default)]
-pub(super) struct StepReport {
-    pub(super) notes: Vec<String>,
-    pub(super) assertions: Vec<(&'static str, bool)>,
-    pub(super) conflicts: Vec<RequestId>,
-    pub(super) violation: Option<Violation>,
-    pub(super) escapes: Vec<Escape>,
-    pub(super) guest: Option<Box<GuestEffects>>,
+pub(crate) struct StepReport {
+    pub(crate) notes: Vec<String>,
+    pub(crate) assertions: Vec<(&'static str, bool)>,
+    pub(crate) conflicts: Vec<RequestId>,
+    pub(crate) violation: Option<Violation>,
+    pub(crate) escapes: Vec<Escape>,
+    pub(crate) guest: Option<Box<GuestEffects>>,
 }
 
 impl Host {
     /// Returns the process, unless the node has failed at its start.
-    pub(super) fn process(&self) -> Option<&dyn ProcessView> {
+    pub(crate) fn process(&self) -> Option<&dyn ProcessView> {
         self.node.process()
     }
 
-    pub(super) fn context(&self) -> &Context {
+    pub(crate) fn context(&self) -> &Context {
         self.node.context()
     }
 

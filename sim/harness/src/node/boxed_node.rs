@@ -11,14 +11,16 @@ use std::{
 
 use super::{
     boxed_spec::{BoxedRequest, SpecType},
-    context::{Context, NodeId},
+    context::Context,
     interface::{Io, Node, Request},
     process::{Outputs, Process, ProcessInput, ProcessView},
-    site::Site,
     watchdog::run_callback,
 };
 use crate::{
-    check::violation::Violation, interface::segment::SegmentSummary, util::text::abridged,
+    check::violation::Violation,
+    interface::segment::SegmentSummary,
+    platform::{site::Site, topology::NodeId},
+    util::text::abridged,
 };
 
 /// `Clone` for a trait object.
@@ -69,7 +71,7 @@ struct MessageType {
 
 /// All that a story needs of a message. Unlike the message, it can leave its thread.
 #[derive(Clone)]
-pub(super) struct Transcript {
+pub(crate) struct Transcript {
     debug: String,
     description: Option<String>,
     summary: Option<SegmentSummary>,
@@ -102,7 +104,7 @@ impl BoxedMessage {
         Self { content: BoxedData::new(message), of_type }
     }
 
-    pub(super) fn transcript(&self) -> Transcript {
+    pub(crate) fn transcript(&self) -> Transcript {
         Transcript {
             debug: abridged(self, 2_000),
             description: self.describe(),
@@ -111,7 +113,7 @@ impl BoxedMessage {
     }
 
     /// Returns a message that a story shows as it would the original.
-    pub(super) fn of_transcript(transcript: Transcript) -> Self {
+    pub(crate) fn of_transcript(transcript: Transcript) -> Self {
         let of_type = &MessageType {
             name: type_name::<Transcript>,
             describe: |message| message.downcast_ref::<Transcript>()?.description.clone(),
@@ -128,7 +130,7 @@ impl BoxedMessage {
         content.type_id() == message_type
     }
 
-    pub(super) fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         (self.of_type.name)()
     }
 
@@ -143,7 +145,7 @@ impl BoxedMessage {
     }
 
     /// Summarizes the message, if it is a segment of a stream.
-    pub(super) fn summarize(&self) -> Option<SegmentSummary> {
+    pub(crate) fn summarize(&self) -> Option<SegmentSummary> {
         (self.of_type.summarize)(&*self.content.0)
     }
 
@@ -153,7 +155,7 @@ impl BoxedMessage {
     }
 
     /// Describes the message in the node's words. A story has no use for more than a few lines of it.
-    pub(super) fn describe(&self) -> Option<String> {
+    pub(crate) fn describe(&self) -> Option<String> {
         // Only a story asks for it, so a panic must not change the verdict.
         let text = run_callback(|| (self.of_type.describe)(&*self.content.0))
             .unwrap_or_else(|_| Some("`describe` panicked".into()))?;

@@ -5,11 +5,8 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
     boxed_spec::{BoxedState, SpecType},
-    context::{Context, NodeId},
-    limits::{MAX_EFFECTS, MAX_STEPS},
+    context::Context,
     role::{Purpose, RoleOptions},
-    site::{Config, ConfigValue, Site},
-    topology::DEFAULT_ROLE,
     watchdog::{Progress, run_callback},
 };
 use crate::{
@@ -18,10 +15,18 @@ use crate::{
         violation::Violation,
     },
     input::scenario::validation::within,
+    platform::{
+        limits::{MAX_EFFECTS, MAX_STEPS},
+        site::{Config, ConfigValue, Site},
+        topology::{DEFAULT_ROLE, NodeId},
+    },
     util::{ambient, text::count},
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
 };
+
+/// The property of a failure that is a mistake in the options or an unusable file, and not a finding.
+pub(crate) const CONFIGURATION: &str = "configuration";
 
 /// The name of the goal that compares the replicas.
 pub(crate) const REPLICAS_AGREE: &str = "the replicas agree";
@@ -46,7 +51,7 @@ pub(crate) fn truncate_to_micros(duration: Duration) -> Duration {
 }
 
 /// Runs the test's predicates after a step of `node`. Their panic is a violation.
-pub(super) fn run_check<T>(node: NodeId, check: impl FnOnce() -> T) -> Result<T, Violation> {
+pub(crate) fn run_check<T>(node: NodeId, check: impl FnOnce() -> T) -> Result<T, Violation> {
     run_callback(check).map_err(|panic| {
         Violation::new(INVARIANT, format!("a check panicked after a step of n{node}: {panic}"))
     })
@@ -199,7 +204,7 @@ impl Checks {
     }
 
     /// Raises a limit by as much as the test has raised `max_steps`.
-    pub(super) fn scaled(&self, limit: u64) -> u64 {
+    pub(crate) fn scaled(&self, limit: u64) -> u64 {
         limit.max(limit.saturating_mul(self.max_steps) / MAX_STEPS)
     }
 

@@ -13,17 +13,17 @@ use std::{
 
 use rustc_hash::FxHashMap;
 
-use super::{
-    boxed_spec::BoxedValue,
-    kernel::Platform,
-    limits::{sampled_weight, too_many_effects},
-    site::Site,
-    watchdog::Progress,
-};
+use super::{boxed_spec::BoxedValue, watchdog::Progress};
 use crate::{
     check::violation::Violation,
     disk::volume::Volume,
     input::plan::Conditions,
+    platform::{
+        kernel::Platform,
+        limits::{sampled_weight, too_many_effects},
+        site::Site,
+        topology::NodeId,
+    },
     util::{
         panics::{describe_panic, forget_panics},
         random::{Random, derive_seed},
@@ -31,8 +31,6 @@ use crate::{
     world::MISUSE,
 };
 
-/// The number of a node. Nodes are numbered from 1.
-pub type NodeId = u32;
 /// The id of a client request, unique within a run.
 pub type RequestId = u64;
 
@@ -84,12 +82,12 @@ pub(crate) struct Ledger {
     /// The position of the last durable record.
     pub(crate) synced: u64,
     /// The requests whose clients are connected to this process and have no answer yet.
-    pub(super) open: BTreeSet<RequestId>,
+    pub(crate) open: BTreeSet<RequestId>,
 }
 
 impl Ledger {
     /// Creates the ledger of a process that has recovered this many records.
-    pub(super) fn new(recovered: u64) -> Self {
+    pub(crate) fn new(recovered: u64) -> Self {
         Self { appended: recovered, synced: recovered, open: BTreeSet::new() }
     }
 
@@ -132,13 +130,13 @@ pub(crate) struct Context {
     pub(crate) keeps_notes: bool,
     pub(crate) effects: Effects,
     pub(super) max_effects: u64,
-    pub(super) progress: Arc<Progress>,
+    pub(crate) progress: Arc<Progress>,
     /// The first answer to each request. It is not part of a model's state.
     answers: FxHashMap<RequestId, Reply>,
 }
 
 impl Context {
-    pub(super) fn new(
+    pub(crate) fn new(
         id: NodeId,
         nodes: u32,
         site: Arc<Site>,
@@ -219,7 +217,7 @@ impl Context {
         self.effects.timers.push((tag, after.as_micros().clamp(1, YEAR_US) as u64));
     }
 
-    pub(super) fn random(&mut self) -> &mut Random {
+    pub(crate) fn random(&mut self) -> &mut Random {
         let create = || Box::new(Random::new(self.seed, &format!("node {}", self.id)));
         self.random.get_or_insert_with(create)
     }
@@ -236,7 +234,7 @@ impl Context {
         self.effects.hints.push(name);
     }
 
-    pub(super) fn sometimes(&mut self, name: &'static str, condition: bool) {
+    pub(crate) fn sometimes(&mut self, name: &'static str, condition: bool) {
         self.count_effect();
         self.effects.assertions.push((name, condition && !self.is_past_crash_point()));
     }
@@ -252,7 +250,7 @@ impl Context {
     }
 
     /// Records an answer, and returns whether a client waits for it.
-    pub(super) fn answer(
+    pub(crate) fn answer(
         &mut self,
         ledger: &mut Ledger,
         request: RequestId,
@@ -287,7 +285,7 @@ impl Context {
     }
 
     /// Returns the violation for which a step has unwound. The node's own panic goes on, with its location.
-    pub(super) fn violation_of(&mut self, panic: Box<dyn Any + Send>) -> Violation {
+    pub(crate) fn violation_of(&mut self, panic: Box<dyn Any + Send>) -> Violation {
         if panic.is::<TooManyEffects>() {
             self.effects = Effects::default();
             return too_many_effects(self.id, self.max_effects);

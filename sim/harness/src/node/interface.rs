@@ -12,10 +12,17 @@ use derive_where::derive_where;
 
 use super::{
     boxed_spec::BoxedValue,
-    context::{Context, NodeId, Outgoing, RequestId},
-    kernel::{Clocks, Signal, Usage},
+    context::{Context, Outgoing, RequestId},
 };
-use crate::{check::spec::Spec, interface::segment::SegmentSummary, util::random::Random};
+use crate::{
+    check::spec::Spec,
+    interface::segment::SegmentSummary,
+    platform::{
+        kernel::{Clocks, Signal, Usage},
+        topology::NodeId,
+    },
+    util::random::Random,
+};
 
 /// The requests that the node `N` serves.
 pub type Request<N> = <<N as Node>::Spec as Spec>::Request;
@@ -172,7 +179,7 @@ type Messages<N> = Vec<(NodeId, <N as Node>::Message)>;
 /// The functions through which the engine reaches the kernel of the node type `N`.
 pub struct Kernel<N: Node> {
     /// Summarizes a message, if it is a segment of a stream.
-    pub(super) summarize: fn(&N::Message) -> Option<SegmentSummary>,
+    pub(crate) summarize: fn(&N::Message) -> Option<SegmentSummary>,
     /// Returns the response to a message from a machine whose process has died.
     pub(super) refuse: fn(&N::Message) -> Option<N::Message>,
     /// Converts a message to a form that does not depend on the type of the service, if it has one.
@@ -183,9 +190,9 @@ pub struct Kernel<N: Node> {
     /// Sets the clocks that the test's callbacks see.
     pub(super) set_clocks: fn(&N, Clocks),
     /// Returns what the process has used. It takes no step afterwards.
-    pub(super) final_usage: fn(&N) -> Usage,
+    pub(crate) final_usage: fn(&N) -> Usage,
     /// Returns whether the process has finished starting.
-    pub(super) is_ready: fn(&N) -> bool,
+    pub(crate) is_ready: fn(&N) -> bool,
     /// Releases the threads of a process, and leaks the rest.
     pub(super) leak: fn(N),
 }
@@ -322,10 +329,10 @@ pub struct Io<N: Node> {
     pub(crate) context: Context,
     pub(super) outgoing: Vec<Outgoing<N::Message>>,
     /// Outputs that wait for a log position to be durable.
-    pub(super) held: Vec<(u64, Outgoing<N::Message>)>,
+    pub(crate) held: Vec<(u64, Outgoing<N::Message>)>,
     pub(super) records: Vec<N::Record>,
     /// An empty buffer, with which routing avoids an allocation in each step.
-    pub(super) spare: Vec<Outgoing<N::Message>>,
+    pub(crate) spare: Vec<Outgoing<N::Message>>,
 }
 
 impl<N: Node> Io<N> {

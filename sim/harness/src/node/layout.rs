@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
-use super::{
-    context::NodeId,
-    role::{Purpose, RoleOptions},
-    topology::Topology,
+use super::role::{Purpose, RoleOptions};
+use crate::{
+    input::{fault::FaultKind, plan::PlannedKind},
+    platform::topology::{NodeId, Topology},
 };
-use crate::input::{fault::FaultKind, plan::PlannedKind};
 
 /// The roles of one run.
 pub(crate) struct Layout<'a> {

@@ -18,13 +18,18 @@ use std::{
 use super::{
     boxed_node::BoxedMessage,
     boxed_spec::{BoxedRequest, BoxedValue},
-    context::{NodeId, RequestId},
+    context::RequestId,
     fault_points::FaultPoints,
-    limits::MAX_EFFECTS,
-    site::ConfigValue,
     view::Nodes,
 };
-use crate::{disk::volume::Volume, input::plan::PlannedKind, record::history::Outcome};
+use crate::{
+    disk::volume::Volume,
+    input::plan::PlannedKind,
+    platform::{
+        fs::path::set_volume_of_step, limits::MAX_EFFECTS, site::ConfigValue, topology::NodeId,
+    },
+    record::history::Outcome,
+};
 
 /// The number of unread messages that a client or a script holds. Later ones are dropped.
 const MAX_UNREAD: usize = 10_000;
@@ -165,12 +170,12 @@ pub(crate) struct Inbox {
 pub(crate) struct ProcessLink {
     node: NodeId,
     run: Rc<RunLink>,
-    pub(crate) volume: Volume,
+    pub(crate) volume: Rc<Volume>,
     pub(crate) inbox: RefCell<Inbox>,
     /// The messages of this step to other types of node.
     pub(super) outbox: RefCell<Vec<(NodeId, BoxedMessage)>>,
     /// The fault points that have fired in this step.
-    pub(super) fired: RefCell<Vec<&'static str>>,
+    pub(crate) fired: RefCell<Vec<&'static str>>,
     /// Whether the process ends after this step.
     pub(super) has_exited: Cell<bool>,
     waiters: RefCell<Vec<Waker>>,
@@ -186,15 +191,16 @@ pub(super) struct Entered(());
 impl Drop for Entered {
     fn drop(&mut self) {
         CURRENT.set(None);
+        set_volume_of_step(None);
     }
 }
 
 impl ProcessLink {
-    pub(super) fn new(node: NodeId, run: Rc<RunLink>, volume: Volume) -> Rc<Self> {
+    pub(crate) fn new(node: NodeId, run: Rc<RunLink>, volume: Volume) -> Rc<Self> {
         Rc::new(Self {
             node,
             run,
-            volume,
+            volume: Rc::new(volume),
             inbox: RefCell::default(),
             outbox: RefCell::default(),
             fired: RefCell::default(),
@@ -210,6 +216,7 @@ impl ProcessLink {
 
     pub(super) fn enter(self: &Rc<Self>) -> Entered {
         CURRENT.set(Some(self.clone()));
+        set_volume_of_step(Some(self.volume.clone()));
         Entered(())
     }
 

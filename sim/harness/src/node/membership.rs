@@ -4,10 +4,11 @@ use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use super::{context::NodeId, role::RoleOptions, topology::Topology};
+use super::role::RoleOptions;
 use crate::{
     explore::swarm::pick,
     input::scenario::{AdminOperation, ScheduledAdminOperation},
+    platform::topology::{NodeId, Topology},
     util::random::Random,
 };
 

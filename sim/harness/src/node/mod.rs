@@ -23,52 +23,32 @@
 // two `boxed` modules are; everything else here works on their boxes.
 
 pub(crate) mod adapter;
-pub(crate) mod aimed_run;
-pub(crate) mod auditor;
 pub(crate) mod boxed_node;
 pub(crate) mod boxed_spec;
 pub(crate) mod checks;
 pub(crate) mod context;
-pub(crate) mod director;
-pub(crate) mod escapes;
-pub(crate) mod failure;
 pub(crate) mod fault_points;
-pub(crate) mod file_export;
-pub mod fs;
 pub(crate) mod guest;
 pub(crate) mod interface;
-pub(crate) mod isolation;
-pub(crate) mod kernel;
 pub(crate) mod layout;
-pub(crate) mod limits;
 pub(crate) mod link;
 pub(crate) mod membership;
-pub(crate) mod observer;
 pub(crate) mod process;
-pub(crate) mod program_run;
-pub(crate) mod requests;
 pub(crate) mod role;
-pub(crate) mod role_plans;
-pub(crate) mod runner;
 pub(crate) mod scenario;
 #[cfg(feature = "async")]
 pub mod service;
-pub(crate) mod settings;
 pub(crate) mod shared;
-pub(crate) mod site;
-pub(crate) mod stats;
-pub(crate) mod storage_run;
-pub(crate) mod tcp;
-pub(crate) mod topology;
-pub(crate) mod verdict;
+pub(crate) mod timers;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 
 pub use self::{
-    context::{NodeId, RequestId},
-    failure::Failure,
+    context::RequestId,
     interface::{Input, Io, NoMessage, Node, Request, Response},
     view::Nodes,
 };
+#[doc(inline)]
+pub use crate::platform::{fs, topology::NodeId};
 
 released_names!(node);

@@ -13,12 +13,19 @@ use derive_where::derive_where;
 
 use super::{
     boxed_spec::BoxedRequest,
-    context::{Ledger, NodeId, Outgoing, RequestId, TooManyEffects},
+    context::{Ledger, Outgoing, RequestId, TooManyEffects},
     interface::{Input, Io, Node, Request},
-    kernel::{Clocks, Signal, Usage},
-    limits::MAX_TRAFFIC,
 };
-use crate::{check::violation::Violation, util::text::abridged, world::MISUSE};
+use crate::{
+    check::violation::Violation,
+    platform::{
+        kernel::{Clocks, Signal, Usage},
+        limits::MAX_TRAFFIC,
+        topology::NodeId,
+    },
+    util::text::abridged,
+    world::MISUSE,
+};
 
 /// The maximum number of messages that a node may send to itself in reaction to one input.
 const MAX_LOOPBACK: usize = 10_000;

@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
-use super::{
-    boxed_node::NodeType,
-    site::{Config, ConfigValue},
-    topology::{DEFAULT_ROLE, RoleSize, Topology},
+use super::boxed_node::NodeType;
+use crate::{
+    input::scenario::validation::{Validation, invalid, within},
+    platform::{
+        site::{Config, ConfigValue},
+        topology::{DEFAULT_ROLE, RoleSize, Topology},
+    },
 };
-use crate::input::scenario::validation::{Validation, invalid, within};
 
 /// The maximum number of hosts in a run, with spares, clients and scripts.
 pub(crate) const MAX_HOSTS: u32 = 100;

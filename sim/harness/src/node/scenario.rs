@@ -8,11 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use super::{
     boxed_spec::BoxedRequest,
     checks::Checks,
-    kernel::REVISION,
     layout::Layout,
     membership::AdminStep,
     role::{MAX_HOSTS, Purpose},
-    topology::{RoleSize, Topology},
 };
 use crate::{
     input::{
@@ -22,6 +20,10 @@ use crate::{
             self, ScenarioError, Setup,
             validation::{MAX_MS, MAX_US, Validation, invalid_field, within},
         },
+    },
+    platform::{
+        kernel::REVISION,
+        topology::{RoleSize, Topology},
     },
     util::text::count,
 };
@@ -46,7 +48,7 @@ thread_local! {
 
 /// Parses a scenario file, and gives it the test's checks.
 #[cfg_attr(feature = "lazy-engine", inline)]
-pub(super) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
+pub(crate) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
     let extensions = ron::Deserializer::from_str(text).map(|header| header.extensions());
     let options = ron::Options::default().with_default_extension(extensions.unwrap_or_default());
 

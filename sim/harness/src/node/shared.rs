@@ -8,15 +8,20 @@ use std::{
 };
 
 use super::{
-    context::{Context, NodeId},
+    context::Context,
     fault_points::FaultPoints,
-    kernel::TimerLengths,
     link::RunLink,
     membership::Membership,
     scenario::{Cluster, Scenario},
-    site::{Site, draw_configs},
 };
-use crate::util::random::{Random, derive_seed};
+use crate::{
+    platform::{
+        kernel::TimerLengths,
+        site::{Site, draw_configs},
+        topology::NodeId,
+    },
+    util::random::{Random, derive_seed},
+};
 
 /// The state of a run that outlives its processes.
 pub(crate) struct Shared {
@@ -24,24 +29,24 @@ pub(crate) struct Shared {
     /// One more than the highest request id so far.
     pub(super) issued: Cell<u64>,
     /// The number of restarts so far, and of the processes that have started on each node.
-    pub(super) restarts: Cell<u32>,
+    pub(crate) restarts: Cell<u32>,
     starts_by_node: RefCell<BTreeMap<NodeId, u64>>,
     /// The seeds of the processes so far, in revision 0.
     process_seeds: RefCell<BTreeSet<u64>>,
     /// The timers that the nodes have set.
-    pub(super) timers: Cell<TimerLengths>,
+    pub(crate) timers: Cell<TimerLengths>,
     /// The site of each role.
     sites: Vec<Arc<Site>>,
     /// The descriptions of the configuration values that the seed has drawn.
-    pub(super) drawn_configs: Vec<String>,
-    pub(super) link: Rc<RunLink>,
-    pub(super) membership: RefCell<Membership>,
+    pub(crate) drawn_configs: Vec<String>,
+    pub(crate) link: Rc<RunLink>,
+    pub(crate) membership: RefCell<Membership>,
     /// Whether the test's code is taking an administrative step.
-    pub(super) is_admin_busy: Cell<bool>,
+    pub(crate) is_admin_busy: Cell<bool>,
 }
 
 impl Shared {
-    pub(super) fn new(scenario: &Scenario) -> Rc<Self> {
+    pub(crate) fn new(scenario: &Scenario) -> Rc<Self> {
         let Scenario { seed, cluster, cut_off, .. } = scenario;
         let layout = cluster.layout();
 

@@ -2,7 +2,8 @@
 
 use std::any::{Any, type_name};
 
-use super::{boxed_node::RunningNode, context::NodeId};
+use super::boxed_node::RunningNode;
+use crate::platform::topology::NodeId;
 
 /// The running nodes of a cluster, as a condition that spans several [roles](crate::Role) sees them.
 ///

@@ -109,7 +109,7 @@ pub(crate) struct Progress {
     /// The node and the input of the latest step, if they are kept.
     last_input: Option<Mutex<String>>,
     /// Whether a process that stops is leaked, because its destructors did not return in an earlier run.
-    pub(super) skips_destructors: bool,
+    pub(crate) skips_destructors: bool,
 }
 
 impl Progress {
@@ -140,12 +140,12 @@ impl Progress {
     }
 
     /// Returns the node of the latest step.
-    pub(super) fn last_node(&self) -> u32 {
+    pub(crate) fn last_node(&self) -> u32 {
         self.node.load(Ordering::Relaxed)
     }
 
     /// Counts the start or the end of a step.
-    pub(super) fn count(&self) {
+    pub(crate) fn count(&self) {
         increment(&self.counter);
     }
 

@@ -21,14 +21,11 @@ use crate::{
         shard::{self, Identity, Shard},
         sweep::{Sweep, SweepResult},
     },
-    node::{
-        adapter::Adapter,
-        failure::{self, CONFIGURATION, Failure, invalid},
-        runner::Runner,
-        scenario::Plan,
-    },
+    node::{adapter::Adapter, checks::CONFIGURATION, scenario::Plan},
+    runner::Runner,
     story::{self, timeline},
     util::text,
+    verdict::failure::{self, Failure, invalid},
 };
 
 /// Simulates the system under faults, and checks it. Without a command, runs a sweep.

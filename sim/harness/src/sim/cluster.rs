@@ -7,7 +7,8 @@ use super::{
     role::{Role, Roles},
 };
 use crate::{
-    node::{boxed_spec::SpecType, checks::micros, interface::Node, site::Config, view::Nodes},
+    node::{boxed_spec::SpecType, checks::micros, interface::Node, view::Nodes},
+    platform::site::Config,
     util::random::Random,
     workload::Workload,
 };

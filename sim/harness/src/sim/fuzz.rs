@@ -10,11 +10,11 @@ use crate::{
     },
     input::{fault::FaultKind, network::Fate},
     node::{
-        failure::Failure,
         membership::AdminStep,
         scenario::{Call, Cluster, Plan},
     },
     util::{panics::quiet_this_thread, random::Random},
+    verdict::failure::Failure,
 };
 
 impl Simulation {

@@ -7,7 +7,6 @@ use crate::{
     node::{
         boxed_spec::SpecType,
         checks::truncate_to_micros,
-        context::NodeId,
         interface::Node,
         service::{
             Client, Control, HostResult,
@@ -16,6 +15,7 @@ use crate::{
             host::server_role,
         },
     },
+    platform::topology::NodeId,
     workload::Workload,
 };
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::node::failure::{CONFIGURATION, Failure};
+use crate::{node::checks::CONFIGURATION, verdict::failure::Failure};
 
 /// Escapes text for an attribute or an element. XML has no way to write most control characters.
 fn escaped(text: &str) -> String {

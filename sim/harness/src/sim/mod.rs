@@ -18,7 +18,7 @@ pub(crate) mod summary;
 use std::{ffi::OsString, marker::PhantomData, path::Path, process::ExitCode};
 
 use self::{simulation::Simulation, summary::Summary};
-use crate::node::{failure::Failure, interface::Node};
+use crate::{node::interface::Node, verdict::failure::Failure};
 
 /// A test that runs a cluster of the node type `N` many times, under random faults, and checks each run.
 ///

@@ -3,13 +3,11 @@
 use super::{simulation::Simulation, summary::Summary};
 use crate::{
     explore::sweep::Sweep,
-    node::{
-        failure::{CONFIGURATION, Failure, invalid},
-        role::Purpose,
-        runner::Runner,
-    },
+    node::{checks::CONFIGURATION, role::Purpose},
     record::tally::Topic,
+    runner::Runner,
     util::panics::quiet_this_thread,
+    verdict::failure::{Failure, invalid},
 };
 
 /// The multiple of milliseconds to which a measured warm-up is rounded up.

@@ -7,8 +7,8 @@ use crate::{
         boxed_node::{Goal, NodeType, Predicate, agreement, in_role, predicate},
         interface::{Input, Io, Node},
         role::{ProgramTraits, RoleOptions},
-        site::Config,
     },
+    platform::site::Config,
     util::random::Random,
 };
 

@@ -18,6 +18,10 @@ use crate::{
         shrink::is_same_failure,
         sweep::{FIRST_RERUNS, Failed, Sweep, SweepResult, abandonable_sweep, is_nondeterministic},
     },
+    generate::{
+        aimed_run::{self, LONG_OUTAGE},
+        settings::{Settings, optional_faults},
+    },
     input::{
         fault::FaultName,
         plan::PlannedKind,
@@ -25,20 +29,20 @@ use crate::{
     },
     node::{
         adapter::Adapter,
-        aimed_run::{self, LONG_OUTAGE},
-        auditor::{FILES, TIMERS},
-        checks::micros,
-        escapes,
-        failure::{self, CONFIGURATION, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
+        checks::{CONFIGURATION, micros},
         role::{self, Purpose},
-        runner::{self, Runner},
         scenario::Plan,
-        settings::{Settings, optional_faults},
-        stats,
     },
     record::tally::{Tally, Topic},
     run::Verdict,
+    runner::{self, Runner},
     util::panics::{catch_quietly, quiet_this_thread},
+    verdict::{
+        auditor::{FILES, TIMERS},
+        escapes,
+        failure::{self, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
+        stats,
+    },
 };
 
 /// The environment variable that overrides the number of seeds.

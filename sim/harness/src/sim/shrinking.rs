@@ -11,14 +11,12 @@ use crate::{
         shrink::{Budget, ShrinkResult, frugal::shrink_frugally, shrink_plan},
         sweep::DETERMINISM,
     },
-    node::{
-        failure::{self, Failure},
-        role_plans::fit_to_roles,
-        runner::Runner,
-        scenario::Plan,
-    },
+    generate::role_plans::fit_to_roles,
+    node::scenario::Plan,
     run::{RUNAWAY, STEP_LIMIT},
+    runner::Runner,
     util::{panics::quiet_this_thread, text::count},
+    verdict::failure::{self, Failure},
 };
 
 /// The file in which slow shrinking keeps its best scenario so far.

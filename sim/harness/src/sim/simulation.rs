@@ -3,14 +3,16 @@
 use std::{any::TypeId, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use super::role::BoxedRole;
-use crate::node::{
-    boxed_node::NodeType,
-    boxed_spec::SpecType,
-    checks::Checks,
-    failure::Output,
-    interface::NoMessage,
-    role::{Purpose, RoleOptions},
-    settings::Settings,
+use crate::{
+    generate::settings::Settings,
+    node::{
+        boxed_node::NodeType,
+        boxed_spec::SpecType,
+        checks::Checks,
+        interface::NoMessage,
+        role::{Purpose, RoleOptions},
+    },
+    verdict::failure::Output,
 };
 
 /// The content of a [`Sim`](crate::Sim).

@@ -7,22 +7,24 @@ use strum::VariantArray as _;
 use super::simulation::Simulation;
 use crate::{
     explore::sweep::SweepResult,
+    generate::settings::optional_faults,
     input::{fault::FaultName, plan::PlannedKind},
     node::{
-        auditor::FILES,
-        director::{ADMIN_STEP, READY},
-        escapes::{self, NOT_CHECKED},
-        failure::{Failure, invalid},
         fault_points::{FAULT_POINT, firings},
         interface::NoMessage,
         membership::AdminStep,
-        observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
         role::{Purpose, RoleOptions},
-        settings::optional_faults,
-        stats,
     },
     record::tally::{Tally, Topic},
+    runner::director::{ADMIN_STEP, READY},
     util::text::{self, count},
+    verdict::{
+        auditor::FILES,
+        escapes::{self, NOT_CHECKED},
+        failure::{Failure, invalid},
+        observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
+        stats,
+    },
     workload::UNDECIDED,
 };
 

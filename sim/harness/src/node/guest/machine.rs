@@ -6,9 +6,10 @@ use super::network::Network;
 use crate::{
     disk::volume::Volume,
     node::{
-        context::{Context, GuestEffects, NodeId, RequestId},
+        context::{Context, GuestEffects, RequestId},
         link::{Command, ProcessLink},
     },
+    platform::topology::NodeId,
     record::history::Outcome,
     util::text::one_line,
 };
@@ -37,7 +38,7 @@ impl Machine<'_> {
     /// Returns each role's name and hosts.
     pub fn roles(&self) -> Vec<(String, Range<NodeId>)> {
         let topology = &self.context.site.topology;
-        let describe = |(index, role): (usize, &crate::node::topology::RoleSize)| {
+        let describe = |(index, role): (usize, &crate::platform::topology::RoleSize)| {
             (role.name.clone(), topology.hosts(index))
         };
         topology.0.iter().enumerate().map(describe).collect()

@@ -12,14 +12,17 @@ pub use self::{
     network::{Datagram, Listener, Network, Stream, StreamState, UdpSocket},
     node::{Guest, Hosted},
 };
-pub use super::{fs::path::ROOT, role::ProgramTraits};
-pub use crate::disk::{
-    inode::Inode,
-    tree::{InodeKind, InodeStatus},
-    volume::Volume,
+pub use super::role::ProgramTraits;
+pub use crate::{
+    disk::{
+        inode::Inode,
+        tree::{InodeKind, InodeStatus},
+        volume::Volume,
+    },
+    platform::fs::path::ROOT,
 };
 
 /// The property of a mistake in the test, which is reported without shrinking.
-pub const CONFIGURATION: &str = super::failure::CONFIGURATION;
+pub const CONFIGURATION: &str = super::checks::CONFIGURATION;
 /// The property of a node that exceeds a limit.
 pub const RUNAWAY: &str = crate::run::RUNAWAY;

@@ -4,14 +4,14 @@
 
 use std::io::{self, ErrorKind};
 
-use crate::node::{
-    context::NodeId,
+use crate::platform::{
     tcp::{
         connection::{Connection, Phase, StreamError},
         datagrams::UdpPort,
         packet::{Bytes, Udp},
         sockets::{Backlog, Sockets, StreamKey},
     },
+    topology::NodeId,
 };
 
 /// The sockets of one process.

@@ -6,15 +6,18 @@ use super::{machine::Machine, network::Network};
 use crate::{
     check::{spec::Spec, violation::Violation},
     node::{
-        context::{Context, NodeId, RequestId},
+        context::{Context, RequestId},
         interface::{Input, Io, Kernel, Node},
+        timers::Timers,
+    },
+    platform::{
         kernel::{Signal, Usage},
         tcp::{
             loopback::Loopback,
             packet::{self, Packet, Payload, Portable},
             sockets::Sockets,
-            timers::Timers,
         },
+        topology::NodeId,
     },
 };
 

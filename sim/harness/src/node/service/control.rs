@@ -10,13 +10,12 @@ use crate::{
     input::{fault::FaultKind, plan::PlannedKind},
     node::{
         boxed_spec::BoxedRequest,
-        context::NodeId,
         interface::{Node, Request, Response},
         link::{AdminTask, Command, ProcessLink, Slot},
         role::{Purpose, RoleOptions},
-        site::ConfigValue,
         view::Nodes,
     },
+    platform::{site::ConfigValue, topology::NodeId},
     record::history::Outcome,
 };
 

@@ -21,7 +21,7 @@ use tokio::{
     time::sleep,
 };
 
-use crate::node::fs::{self as blocking, FileType, Metadata};
+use crate::platform::fs::{self as blocking, FileType, Metadata};
 
 /// The interval at which a stalled fsync polls its disk.
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -11,11 +11,10 @@ use crate::{
     check::violation::Violation,
     node::{
         boxed_node::{BoxedMessage, NodeType},
-        context::NodeId,
         interface::Node,
         role::{Purpose, RoleOptions},
-        site::Config,
     },
+    platform::{site::Config, topology::NodeId},
     world::INVARIANT,
 };
 

@@ -24,7 +24,7 @@ use super::{
     interface::{Env, Service},
     stream::{Listener, Stream},
 };
-use crate::node::tcp::sockets::Sockets;
+use crate::platform::tcp::sockets::Sockets;
 
 /// The port of a URI that names none.
 const DEFAULT_PORT: u16 = 80;

@@ -10,18 +10,21 @@ use super::{
     executor::Executor,
     interface::{Boot, Effect, Env, PayloadOf, Refusal, Service, current_link},
 };
-use crate::node::tcp::{
-    packet::{Id, Packet, Payload, Segment},
-    sockets::Sockets,
-};
 use crate::{
     check::{spec::Spec, violation::Violation},
     explore::sweep::DETERMINISM,
     node::{
         checks::micros,
-        context::{Context, NodeId, RequestId},
+        context::{Context, RequestId},
         interface::{Input, Node},
+    },
+    platform::{
         kernel::{Clocks, TimerLengths, Usage},
+        tcp::{
+            packet::{Id, Packet, Payload, Segment},
+            sockets::Sockets,
+        },
+        topology::NodeId,
     },
     util::panics::catch_quietly,
 };

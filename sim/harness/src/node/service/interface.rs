@@ -19,20 +19,23 @@ use super::{
     executor::abort,
     stream::{Listener, Stream},
 };
-use crate::node::tcp::{
-    packet::{Id, Packet, Payload},
-    sockets::Sockets,
-};
 use crate::{
     check::{spec::Spec, violation::Violation},
     disk::volume::Volume,
     node::{
-        context::{Context, NodeId, RequestId},
+        context::{Context, RequestId},
         interface::{Io, Node},
+        link::ProcessLink,
+    },
+    platform::{
         kernel::Platform,
         limits::{sampled_weight, too_many_effects},
-        link::ProcessLink,
         site::Site,
+        tcp::{
+            packet::{Id, Packet, Payload},
+            sockets::Sockets,
+        },
+        topology::NodeId,
     },
     util::random::Random,
 };

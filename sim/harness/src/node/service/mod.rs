@@ -55,4 +55,4 @@ pub use self::{
     node::Async,
     stream::{Listener, Stream},
 };
-pub use super::tcp::packet::Packet;
+pub use crate::platform::tcp::packet::Packet;

@@ -4,9 +4,9 @@ use std::{panic::resume_unwind, time::Duration};
 
 use crate::{
     check::violation::Violation,
-    node::{
-        context::NodeId,
+    platform::{
         kernel::{Platform, TimerLengths},
+        topology::NodeId,
     },
 };
 

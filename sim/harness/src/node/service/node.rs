@@ -7,17 +7,21 @@ use super::{
     instance::{Event, Instance, Step},
     interface::{Boot, Effect, Env, Service, current_link},
 };
-use crate::node::tcp::{
-    loopback::Loopback,
-    packet::{self, Packet, Payload, Portable},
-};
-use crate::node::{
-    boxed_node::BoxedMessage,
-    context::NodeId,
-    interface::{Input, Io, Kernel, Node},
-    kernel::Signal,
-    tcp::timers::Timers,
-    view::Nodes,
+use crate::{
+    node::{
+        boxed_node::BoxedMessage,
+        interface::{Input, Io, Kernel, Node},
+        timers::Timers,
+        view::Nodes,
+    },
+    platform::{
+        kernel::Signal,
+        tcp::{
+            loopback::Loopback,
+            packet::{self, Packet, Payload, Portable},
+        },
+        topology::NodeId,
+    },
 };
 
 /// The [`Node`] that runs the service `S`, for [`Sim`](crate::Sim).

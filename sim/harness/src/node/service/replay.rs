@@ -18,14 +18,14 @@ use super::{
     instance::{Event, Instance, Step},
     interface::{Boot, Effect, Service},
 };
-use crate::node::tcp::packet::{self, Packet, Payload};
 use crate::{
     check::violation::Violation,
     explore::determinism::{CAUSES, DETERMINISM},
-    node::{
-        context::NodeId,
-        interface::{Input, Io, Kernel, Node},
+    node::interface::{Input, Io, Kernel, Node},
+    platform::{
         kernel::Usage,
+        tcp::packet::{self, Packet, Payload},
+        topology::NodeId,
     },
     run::RUNAWAY,
 };

@@ -13,10 +13,12 @@ use tokio::{
     task::coop::poll_proceed,
 };
 
-use crate::node::context::NodeId;
-use crate::node::tcp::{
-    connection::{Connection, Phase, StreamError},
-    sockets::{Backlog, SocketTable, Sockets, StreamKey},
+use crate::platform::{
+    tcp::{
+        connection::{Connection, Phase, StreamError},
+        sockets::{Backlog, SocketTable, Sockets, StreamKey},
+    },
+    topology::NodeId,
 };
 
 /// A reliable, ordered byte stream between two nodes: the counterpart of `tokio::net::TcpStream`.

@@ -18,7 +18,7 @@ use tokio::runtime::RuntimeMetrics;
 
 use crate::{
     disk::volume::Volume,
-    node::fs::path::{current_volume, set_volume_of_job},
+    platform::fs::path::{current_volume, set_volume_of_job},
     util::{
         ambient::{self, Ambient, Escape},
         panics::{Panic, first_panic, forget_panics, quiet_this_thread},

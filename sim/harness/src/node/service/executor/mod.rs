@@ -28,9 +28,9 @@ use self::{
 use crate::{
     check::violation::Violation,
     explore::sweep::DETERMINISM,
-    node::{
-        context::NodeId,
+    platform::{
         kernel::{Platform, TimerLengths},
+        topology::NodeId,
     },
     run::RUNAWAY,
     util::{

@@ -5,9 +5,9 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6},
 };
 
-use crate::node::{
-    context::NodeId,
+use crate::platform::{
     tcp::sockets::{SocketTable, Sockets},
+    topology::NodeId,
 };
 
 /// The first three bytes of every node's address. The last is its number.

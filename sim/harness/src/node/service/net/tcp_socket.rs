@@ -17,8 +17,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::address::{
     ToSocketAddrs, address_of, address_to_bind, no_address, node_at, resolve, resolve_first,
 };
-use crate::node::service::stream::{Listener, Stream};
-use crate::node::tcp::sockets::Sockets;
+use crate::{
+    node::service::stream::{Listener, Stream},
+    platform::tcp::sockets::Sockets,
+};
 
 /// The counterpart of `tokio::net::TcpListener`.
 #[derive(Debug)]

@@ -9,17 +9,19 @@ use std::{
 };
 
 use super::address::{ToSocketAddrs, address_of, address_to_bind, node_at, resolve_first};
-use crate::node::tcp::{
-    datagrams::UdpPort,
-    packet::{Bytes, Udp},
-    sockets::Sockets,
-};
-use crate::node::{
-    context::NodeId,
-    limits::{MAX_EFFECTS, too_many_effects},
-    service::{
+use crate::{
+    node::service::{
         executor::abort,
         stream::{add_waker, poll_cooperatively},
+    },
+    platform::{
+        limits::{MAX_EFFECTS, too_many_effects},
+        tcp::{
+            datagrams::UdpPort,
+            packet::{Bytes, Udp},
+            sockets::Sockets,
+        },
+        topology::NodeId,
     },
 };
 

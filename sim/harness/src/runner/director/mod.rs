@@ -10,31 +10,30 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    adapter::{Adapter, Timer, running_nodes},
-    boxed_spec::{BoxedRequest, BoxedValue},
-    checks::{Checks, run_check},
-    context::NodeId,
-    layout::Layout,
-    link::{Command, Probe, Slot},
-    membership::AdminStep,
-    role::Purpose,
-    scenario::{Call, Plan},
-    shared::Shared,
-    view::Nodes,
-};
 use crate::{
     check::violation::Violation,
     events::log::StoryEvent,
     input::{fault::FaultKind, plan::PlannedKind, scenario::ScheduledAdminOperation},
+    node::{
+        adapter::{Adapter, Timer, running_nodes},
+        boxed_spec::{BoxedRequest, BoxedValue},
+        checks::{Checks, run_check},
+        layout::Layout,
+        link::{Command, Probe, Slot},
+        membership::AdminStep,
+        role::Purpose,
+        scenario::{Call, Plan},
+        shared::Shared,
+        view::Nodes,
+    },
+    platform::topology::NodeId,
     record::{history::Outcome, tally::Topic},
     run::{RUNAWAY, Run},
     util::text::one_line,
+    verdict::properties::SCRIPT,
     world::MISUSE,
 };
 
-/// The property that is violated if a script returns an error, or does not end.
-pub(crate) const SCRIPT: &str = "script";
 /// The prefix under which a tally counts the administrative steps that have ended.
 pub(crate) const ADMIN_STEP: &str = "administrative step ";
 /// The event of a run in which the condition of `load_after` has held.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::packet::Udp;
-use crate::node::context::NodeId;
+use crate::platform::topology::NodeId;
 
 /// The number of datagrams that a socket holds for its reader. Later ones are dropped, as they are when a kernel's buffer is full.
 const MAX_RECEIVED: usize = 256;

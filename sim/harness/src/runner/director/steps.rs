@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, SCRIPT, log_line, wake};
+use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, log_line, wake};
 use crate::{
     check::violation::Violation,
     input::scenario::{AdminOperation as _, ScheduledAdminOperation},
-    node::{link::AdminTask, membership::AdminStep, role::Purpose, site::ConfigValue},
+    node::{link::AdminTask, membership::AdminStep, role::Purpose},
+    platform::site::ConfigValue,
+    verdict::properties::SCRIPT,
     world::MISUSE,
 };
 

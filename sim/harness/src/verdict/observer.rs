@@ -2,19 +2,19 @@
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
-use super::{
-    adapter::{Adapter, StepReport, running_nodes},
-    checks::run_check,
-    context::RequestId,
-    escapes,
-    process::ProcessView,
-    scenario::Cluster,
-    shared::Shared,
-    watchdog::run_callback,
-};
+use super::escapes;
 use crate::{
     check::violation::Violation,
     events::annotation::Annotation,
+    node::{
+        adapter::{Adapter, StepReport, running_nodes},
+        checks::run_check,
+        context::RequestId,
+        process::ProcessView,
+        scenario::Cluster,
+        shared::Shared,
+        watchdog::run_callback,
+    },
     record::tally::Topic,
     run::STEP_LIMIT,
     world::invariant::{HasInvariants, Invariant, StepContext},

@@ -8,9 +8,9 @@ use std::{
 
 use rustc_hash::FxHashMap;
 
-use super::boxed_spec::{BoxedRequest, BoxedState, SpecType};
 use crate::{
     check::linearizability::StateMachine as _,
+    node::boxed_spec::{BoxedRequest, BoxedState, SpecType},
     util::{random::Random, text::abridged, variants},
 };
 

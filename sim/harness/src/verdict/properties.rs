@@ -4,18 +4,7 @@ use std::{collections::BTreeSet, panic::resume_unwind, time::Duration};
 
 use strum::VariantArray;
 
-use super::{
-    adapter::{Adapter, process_at},
-    auditor::Auditor,
-    boxed_node::BoxedMessage,
-    boxed_spec::SpecType,
-    director::SCRIPT,
-    kernel::Usage,
-    limits::Hashed,
-    scenario::Cluster,
-    stats,
-    watchdog::run_callback,
-};
+use super::{auditor::Auditor, stats};
 use crate::{
     check::{
         linearizability::{Operation, StateMachine as _},
@@ -23,6 +12,14 @@ use crate::{
     },
     input::scenario::Setup as _,
     interface::system::{RecordedOperationOf, ScenarioOf, System as _},
+    node::{
+        adapter::{Adapter, process_at},
+        boxed_node::BoxedMessage,
+        boxed_spec::SpecType,
+        scenario::Cluster,
+        watchdog::run_callback,
+    },
+    platform::{kernel::Usage, limits::Hashed},
     record::{
         history::{AUDITOR, Outcome, RecordedOperation},
         tally::{Tally, Topic},
@@ -35,6 +32,9 @@ use crate::{
     workload::{Anomaly, LINEARIZABILITY, UNDECIDED},
     world::{INVARIANT, MISUSE, World},
 };
+
+/// The property that is violated if a script returns an error, or does not end.
+pub(crate) const SCRIPT: &str = "script";
 
 /// An aimed run gets a fraction of the checker's budget, so that a few hard histories do not dominate a sweep.
 const AIMED_BUDGET_DIVISOR: u64 = 20;
@@ -89,7 +89,7 @@ fn check_read_back(
 }
 
 /// Applies the check of a workload that is not a specification, if the test has one.
-pub(super) fn check_workload(
+pub(crate) fn check_workload(
     cluster: &Cluster,
     history: &[RecordedOperationOf<Adapter>],
 ) -> Option<Result<(), Anomaly>> {

@@ -2,12 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::{
-    checks::Checks,
-    role_plans::{add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults},
-    scenario::{Call, Cluster, Plan, Scenario},
-    topology::RoleSize,
-};
+use super::role_plans::{add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults};
 use crate::{
     explore::swarm,
     input::{
@@ -17,6 +12,11 @@ use crate::{
         plan::PlannedKind,
         scenario::{Operation, version::FileVersion},
     },
+    node::{
+        checks::Checks,
+        scenario::{Call, Cluster, Plan, Scenario},
+    },
+    platform::topology::RoleSize,
     util::random::Random,
 };
 
@@ -197,7 +197,7 @@ impl Settings {
     }
 
     /// Generates a seed's scenario, whose faults come at random times.
-    pub(super) fn scenario(&self, seed: u64, checks: &Checks) -> Scenario {
+    pub(crate) fn scenario(&self, seed: u64, checks: &Checks) -> Scenario {
         let cluster = self.cluster(seed, checks);
         let nodes = cluster.nodes;
         let servers = cluster.layout().servers();

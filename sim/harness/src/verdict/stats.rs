@@ -6,14 +6,14 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    boxed_spec::{BoxedState, BoxedValue, SpecType},
-    kernel::Usage,
-    requests::{SAMPLES, changes, kinds},
-    scenario::Call,
-};
+use super::requests::{SAMPLES, changes, kinds};
 use crate::{
     check::linearizability::StateMachine as _,
+    node::{
+        boxed_spec::{BoxedState, BoxedValue, SpecType},
+        scenario::Call,
+    },
+    platform::kernel::Usage,
     record::{
         history::{Outcome, RecordedOperation},
         tally::Tally,
@@ -47,7 +47,7 @@ pub(crate) fn success(kind: &str, is_after_restart: bool) -> String {
 }
 
 /// Counts the cases of one run. `restarted` is the time by which every node had restarted.
-pub(super) fn count(
+pub(crate) fn count(
     spec: &SpecType,
     history: &[RecordedOperation<Call, BoxedValue>],
     restarted: Option<Duration>,

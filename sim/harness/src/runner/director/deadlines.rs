@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use super::{CurrentStep, Director, NodeRun, SCRIPT};
+use super::{CurrentStep, Director, NodeRun};
 use crate::{
     check::violation::Violation,
     node::{checks::micros, role::Purpose},
     run::LIVENESS,
     util::text::length,
+    verdict::properties::SCRIPT,
 };
 
 impl Director<'_> {

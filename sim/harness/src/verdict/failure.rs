@@ -6,13 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
-    adapter::Adapter,
-    checks::Checks,
-    scenario::{self, Plan},
-};
 use crate::{
     check::violation::Violation,
+    node::{
+        adapter::Adapter,
+        checks::{CONFIGURATION, Checks},
+        scenario::{self, Plan},
+    },
     run::Verdict,
     story::{story, story_of_file, timeline},
     util::text,
@@ -22,8 +22,6 @@ use crate::{
 pub(crate) const SCENARIO_VARIABLE: &str = "HARNESS_SCENARIO";
 /// The environment variable that selects one seed.
 pub(crate) const SEED_VARIABLE: &str = "HARNESS_SEED";
-/// The property of a [`Failure`] that is a mistake in the options or an unusable file, and not a finding.
-pub(crate) const CONFIGURATION: &str = "configuration";
 /// The maximum size of a scenario file, in bytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
@@ -267,7 +265,7 @@ impl Output {
 
     /// Returns the story of a run of the file `path`. If the run has failed, also writes its report.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn report(
+    pub(crate) fn report(
         &self,
         scenario: &Plan,
         verdict: &Verdict<Adapter>,

@@ -4,19 +4,23 @@ use std::{
     cell::RefCell,
     io::{self, ErrorKind},
     path::{Component, Path},
+    rc::Rc,
 };
 
-use crate::{
-    disk::{tree::InodeKind, volume::Volume},
-    node::link::ProcessLink,
-};
+use crate::disk::{tree::InodeKind, volume::Volume};
 
 /// The absolute path of a node's directory.
 pub const ROOT: &str = "/data";
 
 thread_local! {
+    /// The volume of the node that takes a step on this thread. The `Rc` spares each step an atomic count.
+    static OF_STEP: RefCell<Option<Rc<Volume>>> = const { RefCell::new(None) };
     /// The volume of the node whose blocking job runs on this thread.
     static OF_JOB: RefCell<Option<Volume>> = const { RefCell::new(None) };
+}
+
+pub(crate) fn set_volume_of_step(volume: Option<Rc<Volume>>) {
+    OF_STEP.set(volume);
 }
 
 #[cfg_attr(
@@ -29,7 +33,7 @@ pub(crate) fn set_volume_of_job(volume: Option<Volume>) {
 
 /// Returns the volume of the node whose code is running.
 pub(crate) fn current_volume() -> io::Result<Volume> {
-    let of_step = ProcessLink::current().map(|link| link.volume.clone());
+    let of_step = OF_STEP.try_with(|it| it.borrow().as_deref().cloned()).ok().flatten();
     let volume = of_step.or_else(|| OF_JOB.try_with(|it| it.borrow().clone()).ok().flatten());
     volume.ok_or_else(|| {
         io::Error::other(

@@ -10,7 +10,7 @@ use std::{
 
 use super::packet::{Ack, Body, Bytes, ResetCause};
 use crate::{
-    node::{kernel::Platform, limits::count_traffic},
+    platform::{kernel::Platform, limits::count_traffic},
     util::random::Random,
 };
 

@@ -1,12 +1,13 @@
 //! The aimed runs of nodes that use files: crashes between file operations, kills, and the disk faults that a test asks for.
 
-use super::{role::Purpose, scenario::Plan, settings::Settings};
+use super::settings::Settings;
 use crate::{
     explore::swarm::pick,
     input::{
         fault::FaultKind,
         plan::{Aiming, FileAiming, PlannedFault, PlannedKind},
     },
+    node::{role::Purpose, scenario::Plan},
     util::random::Random,
 };
 

@@ -3,16 +3,9 @@
 use std::{cell::Cell, ops::Range, rc::Rc, time::Duration};
 
 use super::{
-    adapter::{Adapter, process_at, running_nodes},
-    boxed_spec::BoxedRequest,
-    checks::{STABLE_PERIOD, micros},
     file_export::export_files,
     observer::status_of,
-    process::ProcessView,
     requests::{always_changes, final_reads, final_writes},
-    role::Purpose,
-    scenario::{Call, Cluster},
-    shared::Shared,
     stats,
 };
 use crate::{
@@ -22,6 +15,15 @@ use crate::{
         plan::{PlannedFault, PlannedKind},
     },
     interface::system::{RecordedOperationOf, ScenarioOf},
+    node::{
+        adapter::{Adapter, process_at, running_nodes},
+        boxed_spec::BoxedRequest,
+        checks::{STABLE_PERIOD, micros},
+        process::ProcessView,
+        role::Purpose,
+        scenario::{Call, Cluster},
+        shared::Shared,
+    },
     record::history::Outcome,
     run::operator::{HasOperator, Operator},
     util::text::{count, length},
@@ -63,7 +65,7 @@ struct Traffic {
 /// The operator of one run.
 pub(crate) struct Auditor {
     seed: u64,
-    pub(super) shared: Rc<Shared>,
+    pub(crate) shared: Rc<Shared>,
     heal_at: Duration,
     /// The time of the next poll of the goals under faults.
     next_poll: Duration,

@@ -1,25 +1,14 @@
 //! Runs the plans of a node under the limits that stop a runaway.
 
+pub(crate) mod director;
+mod isolation;
+
 use std::{
     path::Path,
     sync::{Arc, OnceLock},
 };
 
-use super::{
-    adapter::Adapter,
-    checks::Checks,
-    director::Director,
-    escapes::NOT_CHECKED,
-    failure::{Failure, Output},
-    fault_points::firings,
-    isolation::run_isolated,
-    limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, TRAFFIC},
-    role::Purpose,
-    role_plans::fit_to_roles,
-    scenario::Plan,
-    verdict::check_workload,
-    watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
-};
+use self::{director::Director, isolation::run_isolated};
 use crate::{
     check::violation::Violation,
     events::{
@@ -30,10 +19,25 @@ use crate::{
         determinism::{explain_for_programs, recheck},
         sweep::{caught, is_nondeterministic},
     },
+    generate::role_plans::fit_to_roles,
     input::scenario::Setup as _,
+    node::{
+        adapter::Adapter,
+        checks::Checks,
+        fault_points::firings,
+        role::Purpose,
+        scenario::Plan,
+        watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
+    },
+    platform::limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, TRAFFIC},
     record::history::Outcome,
     run::{LIVENESS, RUNAWAY, Run, STEP_LIMIT, Verdict, clients::AUDITOR, pinned},
     util::{names::with_node_names, panics::quiet_this_thread},
+    verdict::{
+        escapes::NOT_CHECKED,
+        failure::{Failure, Output},
+        properties::check_workload,
+    },
     workload::Dependency,
 };
 

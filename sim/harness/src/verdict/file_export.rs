@@ -2,9 +2,9 @@
 
 use std::{fs, io, path::Path};
 
-use super::{adapter::Adapter, scenario::Cluster};
 use crate::{
     disk::{tree::InodeKind, volume::Volume},
+    node::{adapter::Adapter, scenario::Cluster},
     util::text,
     world::World,
 };

@@ -4,6 +4,9 @@ use std::ops::{Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+/// The number of a node. Nodes are numbered from 1.
+pub type NodeId = u32;
+
 /// The role of the nodes of `Sim::<N>::new()`, whose names are n1, n2, …
 pub(crate) const DEFAULT_ROLE: &str = "n";
 

@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, ops::RangeInclusive, time::Duration};
 
 use super::packet::{Body, Bytes, Segment};
-use crate::{node::limits::count_traffic, util::random::Random};
+use crate::{platform::limits::count_traffic, util::random::Random};
 
 /// The latency, in microseconds.
 const LATENCY_US: RangeInclusive<u64> = 10..=100;

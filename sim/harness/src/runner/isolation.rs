@@ -4,11 +4,6 @@
 
 use std::{panic::resume_unwind, time::Duration};
 
-use super::{
-    adapter::Adapter,
-    boxed_node::{BoxedMessage, Transcript},
-    limits::Hashed,
-};
 use crate::{
     check::violation::Violation,
     events::log::{StoryEvent, detail_this_thread, is_detailed},
@@ -18,6 +13,11 @@ use crate::{
         network::{Fate, Sent},
     },
     interface::system::RecordedOperationOf,
+    node::{
+        adapter::Adapter,
+        boxed_node::{BoxedMessage, Transcript},
+    },
+    platform::limits::Hashed,
     record::tally::Tally,
     run::Verdict,
     util::{

@@ -10,4 +10,3 @@ pub(crate) mod datagrams;
 pub(crate) mod loopback;
 pub(crate) mod packet;
 pub(crate) mod sockets;
-pub(crate) mod timers;

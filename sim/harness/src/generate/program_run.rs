@@ -1,17 +1,14 @@
 //! The runs of programs. They are slow, and real servers need seconds to recover, so each run has a few faults, and time
 //! to serve between them.
 
-use super::{
-    role::Purpose,
-    scenario::Plan,
-    settings::{SYNC_US, Settings},
-};
+use super::settings::{SYNC_US, Settings};
 use crate::{
     explore::swarm::pick,
     input::{
         fault::FaultKind,
         plan::{PlannedFault, PlannedKind},
     },
+    node::{role::Purpose, scenario::Plan},
     util::random::Random,
 };
 

@@ -2,14 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    checks::Checks,
-    layout::Layout,
-    membership::Membership,
-    role::Purpose,
-    scenario::{Plan, Scenario},
-    topology::RoleSize,
-};
 use crate::{
     explore::swarm::pick,
     input::{
@@ -17,6 +9,14 @@ use crate::{
         network::Link,
         plan::{AimScope, Aiming},
     },
+    node::{
+        checks::Checks,
+        layout::Layout,
+        membership::Membership,
+        role::Purpose,
+        scenario::{Plan, Scenario},
+    },
+    platform::topology::RoleSize,
     util::random::Random,
 };
 

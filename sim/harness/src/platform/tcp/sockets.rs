@@ -18,7 +18,7 @@ use super::{
 use crate::{
     check::violation::Violation,
     disk::volume::Volume,
-    node::{context::NodeId, kernel::Platform, site::Site},
+    platform::{kernel::Platform, site::Site, topology::NodeId},
     run::RUNAWAY,
     util::random::Random,
 };

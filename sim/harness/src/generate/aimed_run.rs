@@ -2,9 +2,7 @@
 //! others as they are.
 
 use super::{
-    checks::Checks,
     role_plans::cut_off_nodes,
-    scenario::{Cluster, Plan},
     settings::{SYNC_US, Settings},
 };
 use crate::{
@@ -16,6 +14,10 @@ use crate::{
         fault::{FaultKind, FaultName},
         network::Link,
         plan::{Aiming, PlannedFault, PlannedKind},
+    },
+    node::{
+        checks::Checks,
+        scenario::{Cluster, Plan},
     },
     util::random::Random,
 };

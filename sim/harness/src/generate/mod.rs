@@ -1,0 +1,9 @@
+//! The generators of plans, which turn a seed and a test's settings into the input of a run.
+//!
+//! `settings` generates the first run of a seed, and calls the others.
+
+pub(crate) mod aimed_run;
+mod program_run;
+pub(crate) mod role_plans;
+pub(crate) mod settings;
+mod storage_run;

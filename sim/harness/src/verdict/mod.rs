@@ -1,0 +1,12 @@
+//! The verdict on a run of nodes.
+//!
+//! `observer` checks each step, `auditor` the healed cluster, and `properties` the finished run. `failure` reports a violation.
+
+pub(crate) mod auditor;
+pub(crate) mod escapes;
+pub(crate) mod failure;
+mod file_export;
+pub(crate) mod observer;
+pub(crate) mod properties;
+pub(crate) mod requests;
+pub(crate) mod stats;
