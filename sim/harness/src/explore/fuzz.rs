@@ -229,7 +229,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::input::{plan::PlannedKind, scenario::Plain};
+    use crate::input::{fault_table::FaultType, scenario::Plain};
 
     #[derive(Clone, Debug, PartialEq, Hash, Serialize, serde::Deserialize)]
     struct Put(u32);
@@ -284,7 +284,7 @@ mod tests {
             names.extend(plan.planned_faults().iter().map(|fault| fault.kind.name()));
         }
         // The other kinds suit only some systems, so they come from the generator's plan.
-        let planned = [PlannedKind::CLOG, PlannedKind::STALLED_FSYNC];
+        let planned = [FaultType::Clog.name(), FaultType::StalledFsync.name()];
         let basic = FaultName::VARIANTS.iter().map(|fault| fault.name());
         assert_eq!(names, basic.chain(planned).collect());
     }

@@ -2,6 +2,7 @@
 //! others as they are.
 
 use super::{
+    faults::add_node_faults,
     role_plans::cut_off_nodes,
     settings::{SYNC_US, Settings},
 };
@@ -12,8 +13,9 @@ use crate::{
     },
     input::{
         fault::{FaultKind, FaultName},
+        fault_table::FaultType,
         network::Link,
-        plan::{Aiming, PlannedFault, PlannedKind},
+        plan::{Aiming, PlannedFault},
     },
     node::{
         checks::Checks,
@@ -22,8 +24,6 @@ use crate::{
     util::random::Random,
 };
 
-/// The name of the fault that outlasts the nodes' longest timer.
-pub(crate) const LONG_OUTAGE: &str = "long outage";
 /// The longest timer that an outage outlasts, and the longest outage, in milliseconds.
 const MAX_TIMER_MS: u64 = 1 << 16;
 const MAX_OUTAGE_MS: u64 = 120_000;
@@ -36,29 +36,6 @@ const INTERVALS_US: [u64; 4] = [100_000, 100_000, 250_000, 600_000];
 const POWER_CUT_SHARE: f64 = 0.06;
 const POWER_CUT_INTERVAL_US: u64 = 500_000;
 
-/// A kind of fault that acts within one node, with the share of the aimed runs that have it.
-struct Condition {
-    kind: fn(u32) -> PlannedKind,
-    share: f64,
-    applies: fn(&Checks) -> bool,
-}
-
-const CONDITIONS: [Condition; 4] = [
-    // A torn log keeps records whose loss would show a missing fsync, so most runs do without it.
-    Condition {
-        kind: PlannedKind::TornLog,
-        share: 0.3,
-        applies: |checks| !checks.has_programs() || checks.has_services(),
-    },
-    Condition { kind: PlannedKind::ProcessCrash, share: 0.5, applies: Checks::is_async },
-    Condition { kind: PlannedKind::Fragmentation, share: 0.5, applies: Checks::is_async },
-    Condition { kind: PlannedKind::TaskReordering, share: 0.5, applies: Checks::has_services },
-];
-
-/// The share of the aimed runs in which streams are reset, and the maximum number of resets in a second.
-const RESET_SHARE: f64 = 0.4;
-const MAX_RESETS_PER_SECOND: u64 = 5;
-
 /// Chooses the length of an outage, in milliseconds, that outlasts the longest of `timers_ms` within the caps. Timeouts that
 /// are counted in periods have no timer of their own, so it lasts up to several times as long.
 pub(crate) fn outage_ms(
@@ -69,7 +46,7 @@ pub(crate) fn outage_ms(
     let limit_ms = affordable_ms.min(MAX_OUTAGE_MS);
     let timer_ms = timers_ms.filter(|timer_ms| *timer_ms <= limit_ms.min(MAX_TIMER_MS)).max()?;
 
-    let mut random = Random::new(seed, LONG_OUTAGE);
+    let mut random = Random::new(seed, FaultType::LongOutage.name());
     let outage_ms = timer_ms * pick(&[1, 2, 4, 8], &mut random) + random.random_range(1..1_000);
     random.random_bool(0.5).then_some(outage_ms.min(limit_ms))
 }
@@ -81,7 +58,7 @@ impl Settings {
         let mut random = Random::new(seed, "aimed run");
         let mut plan = if self.has_leader_churn(seed, checks) {
             self.leader_churn(seed, checks, &mut random)
-        } else if self.allows(FaultName::Crash.name())
+        } else if self.allows(FaultType::Crash)
             && Random::new(seed, "power cuts").random_bool(POWER_CUT_SHARE)
         {
             self.power_cuts(seed, checks, &mut random)
@@ -94,16 +71,13 @@ impl Settings {
             Some(self.client_timeout_us / u64::from(self.clients.min(2)));
         plan.cluster.final_writes_above = Some(self.operations);
 
-        add_conditions(&mut plan, checks);
-        if checks.is_async() {
-            add_stream_resets(&mut plan);
-        }
+        add_node_faults(&mut plan, checks);
 
         // The generators above add faults of any kind, so this comes after all of them.
-        plan.extension.faults.retain(|fault| self.allows(fault.kind.name()));
-        plan.extension.aimed.faults.retain(|fault| self.allows(fault.name()));
-        plan.extension.aimed.has_hot_spots &= self.allows(PlannedKind::HOT_SPOT);
-        if !self.allows(PlannedKind::LATE_DUPLICATE) {
+        plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_type()));
+        plan.extension.aimed.faults.retain(|fault| self.allows((*fault).into()));
+        plan.extension.aimed.has_hot_spots &= self.allows(FaultType::HotSpot);
+        if !self.allows(FaultType::LateDuplicate) {
             plan.extension.aimed.duplicate_percent = 0;
         }
 
@@ -131,9 +105,9 @@ impl Settings {
 
         let aiming = &mut plan.extension.aimed;
         aiming.interval_us = pick(&INTERVALS_US, &mut Random::new(seed, "intensity"));
-        aiming.has_hot_spots = Random::new(seed, PlannedKind::HOT_SPOT).random_bool(0.5);
+        aiming.has_hot_spots = Random::new(seed, FaultType::HotSpot.name()).random_bool(0.5);
         aiming.duplicate_percent =
-            pick(&[0, 0, 10, 50], &mut Random::new(seed, PlannedKind::LATE_DUPLICATE));
+            pick(&[0, 0, 10, 50], &mut Random::new(seed, FaultType::LateDuplicate.name()));
         plan
     }
 
@@ -144,7 +118,7 @@ impl Settings {
             3..5 => 0.08,
             5.. => 0.5,
         };
-        self.allows(FaultName::Partition.name()) && Random::new(seed, "churn").random_bool(share)
+        self.allows(FaultType::Partition) && Random::new(seed, "churn").random_bool(share)
     }
 
     /// Generates a run in which each node that gathers a quorum is at once isolated with a minority, and gets all requests and
@@ -194,7 +168,7 @@ impl Settings {
     /// Generates a run whose only fault is an outage of some nodes, with the usual duration of load around it.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn long_outage(&self, seed: u64, outage_ms: u64, checks: &Checks) -> Option<Plan> {
-        let mut random = Random::new(seed, LONG_OUTAGE);
+        let mut random = Random::new(seed, FaultType::LongOutage.name());
         let settings = Self { load_ms: self.load_ms + outage_ms, ..self.clone() };
         let mut plan = Plan::from(settings.scenario(seed, checks));
         plan.faults.clear();
@@ -209,7 +183,7 @@ impl Settings {
             FaultKind::Crash(vec![node]),
             FaultKind::Pause(node),
         ];
-        kinds.retain(|kind| self.allows(kind.name()));
+        kinds.retain(|kind| self.allows(kind.fault_type()));
         if kinds.is_empty() {
             return None;
         }
@@ -230,8 +204,8 @@ impl Settings {
     /// Keeps some nodes down or cut off after healing.
     fn keep_nodes_cut_off(&self, plan: &mut Plan, random: &mut Random) {
         plan.cut_off = cut_off_nodes(&plan.cluster.layout(), random);
-        plan.extension.cut_off_is_down = self.allows(FaultName::Crash.name())
-            && (random.random_bool(0.5) || !self.allows(FaultName::Partition.name()));
+        plan.extension.cut_off_is_down = self.allows(FaultType::Crash)
+            && (random.random_bool(0.5) || !self.allows(FaultType::Partition));
     }
 }
 
@@ -239,40 +213,4 @@ impl Settings {
 fn quorum_group_size(cluster: &Cluster) -> u32 {
     let layout = cluster.layout();
     layout.topology.0[layout.main_role()].nodes
-}
-
-/// Adds the run's conditions to every node, for the entire load. Shrinking removes those that a failure does not need.
-fn add_conditions(plan: &mut Plan, checks: &Checks) {
-    let for_us = plan.heal_at_ms * 1_000;
-    for Condition { kind, share, applies } in CONDITIONS {
-        if applies(checks) && Random::new(plan.seed, kind(1).name()).random_bool(share) {
-            for node in 1..=plan.cluster.nodes {
-                plan.extension.faults.push(PlannedFault::new(0, for_us, kind(node)));
-            }
-        }
-    }
-}
-
-/// In some runs, resets the streams between pairs of live nodes, as a proxy or a NAT does. If only one end is reset, the other
-/// finds out when it next sends.
-fn add_stream_resets(plan: &mut Plan) {
-    let mut random = Random::new(plan.seed, PlannedKind::STREAM_RESET);
-    let nodes = plan.cluster.nodes;
-    if nodes < 2 || !random.random_bool(RESET_SHARE) {
-        return;
-    }
-
-    let max_resets = (plan.heal_at_ms * MAX_RESETS_PER_SECOND).div_ceil(1_000);
-    for _ in 0..random.random_range(1..=max_resets) {
-        let at_us = random.random_range(0..plan.heal_at_ms * 1_000);
-        let node = random.random_range(1..=nodes);
-        // The offset is below `nodes - 1`, so the peer is another node.
-        let peer = (node + random.random_range(0..nodes - 1)) % nodes + 1;
-
-        let ends = [(node, peer), (peer, node)];
-        for &(node, peer) in &ends[..random.random_range(1..=2)] {
-            let reset = PlannedKind::StreamReset(node, peer);
-            plan.extension.faults.push(PlannedFault::new(at_us, 0, reset));
-        }
-    }
 }

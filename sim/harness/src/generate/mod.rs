@@ -3,6 +3,7 @@
 //! `settings` generates the first run of a seed, and calls the others.
 
 pub(crate) mod aimed_run;
+mod faults;
 mod program_run;
 pub(crate) mod role_plans;
 pub(crate) mod settings;

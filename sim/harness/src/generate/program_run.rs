@@ -6,6 +6,7 @@ use crate::{
     explore::swarm::pick,
     input::{
         fault::FaultKind,
+        fault_table::{AmongPrograms, FaultType},
         plan::{PlannedFault, PlannedKind},
     },
     node::{role::Purpose, scenario::Plan},
@@ -132,7 +133,7 @@ impl Settings {
             Outage::PowerFailure | Outage::Isolation => vec![crash],
         };
 
-        let allowed = faults.into_iter().filter(|fault| self.allows(fault.kind.name()));
+        let allowed = faults.into_iter().filter(|fault| self.allows(fault.kind.fault_type()));
         plan.extension.faults.extend(allowed);
     }
 
@@ -146,7 +147,7 @@ impl Settings {
                 .is_some_and(|it| it.has_upgrade)
         };
         let mut nodes: Vec<u32> = (1..=plan.cluster.nodes).filter(has_upgrade).collect();
-        if nodes.is_empty() || !self.allows(PlannedKind::UPGRADE) {
+        if nodes.is_empty() || !self.allows(FaultType::Upgrade) {
             return;
         }
 
@@ -168,13 +169,8 @@ fn thin_out_faults(plan: &mut Plan, random: &mut Random) {
         fault.for_ms = fault.for_ms.min(max_ms);
     }
 
-    let is_sampled = |fault: &mut PlannedFault| match &fault.kind {
-        PlannedKind::Basic(kind) => !matches!(kind, FaultKind::FullDisk(_)),
-        kind => matches!(
-            kind,
-            PlannedKind::Clog(..) | PlannedKind::StalledFsync(_) | PlannedKind::StreamReset(..)
-        ),
-    };
+    let is_sampled =
+        |fault: &mut PlannedFault| fault.kind.fault_type().row().programs == AmongPrograms::Sampled;
     let mut sampled: Vec<_> = plan.extension.faults.extract_if(.., is_sampled).collect();
     thin_out(&mut sampled, MAX_OTHER_FAULTS, random);
     for fault in sampled {

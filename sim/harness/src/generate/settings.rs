@@ -7,9 +7,9 @@ use crate::{
     explore::swarm,
     input::{
         clock::ClockSpec,
-        fault::{Fault, FaultKind, FaultName},
+        fault::{Fault, FaultKind},
+        fault_table::{ByDefault, FaultType, NodeKinds, Prerequisite},
         network::Network,
-        plan::PlannedKind,
         scenario::{Operation, version::FileVersion},
     },
     node::{
@@ -23,11 +23,6 @@ use crate::{
 /// The ranges of fsync latency that seeds choose from, in microseconds. Slow disks widen the window in which a crash loses
 /// records.
 pub(super) const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
-
-/// Returns the names of the faults that a correct system may fail, and which are off unless a test turns them on.
-pub(crate) fn optional_faults() -> [&'static str; 3] {
-    [FaultName::FullDisk.name(), PlannedKind::FAILED_FSYNC, PlannedKind::CORRUPTION]
-}
 
 /// The settings from which each seed's scenario is generated.
 #[derive(Clone, Debug)]
@@ -154,33 +149,35 @@ impl Settings {
         plan
     }
 
-    /// Returns whether a kind of fault is on. A test that turns off a delay assumes a bound, which similar faults would break.
-    pub(crate) fn allows(&self, name: &str) -> bool {
-        if self.disabled_faults.iter().any(|disabled| disabled.eq_ignore_ascii_case(name)) {
-            return false;
-        }
+    /// Returns whether a type of fault is on.
+    pub(crate) fn allows(&self, fault: FaultType) -> bool {
+        let is_among = |names: &[&str]| names.iter().any(|name| fault.is_named(name));
+        let is_wanted = match fault.row().default {
+            ByDefault::On => true,
+            ByDefault::Off => is_among(&self.enabled_faults),
+        };
 
-        let is_on = |fault: FaultName| self.allows(fault.name());
-        match name {
-            PlannedKind::CLOG => is_on(FaultName::Slow) && is_on(FaultName::LongTail),
-            PlannedKind::STALLED_FSYNC => is_on(FaultName::SlowDisk),
-            PlannedKind::TASK_REORDERING => is_on(FaultName::Pause),
-            PlannedKind::LATE_DUPLICATE => {
-                self.message_duplication && !self.ordered_links && self.allows(PlannedKind::CLOG)
-            }
-            PlannedKind::TORN_LOG | PlannedKind::PROCESS_CRASH | PlannedKind::GRACEFUL_STOP => {
-                [FaultName::Crash, FaultName::CrashAll, FaultName::CrashPoint]
+        is_wanted
+            && !is_among(&self.disabled_faults)
+            && fault.row().prerequisites.iter().all(|prerequisite| self.meets(*prerequisite))
+    }
+
+    /// Returns whether the test has passed a fault of files to `with_fault`.
+    pub(crate) fn names_file_fault(&self) -> bool {
+        let mut of_files = FaultType::all().filter(|fault| fault.row().nodes == NodeKinds::Files);
+        of_files.any(|fault| self.enabled_faults.iter().any(|name| fault.is_named(name)))
+    }
+
+    fn meets(&self, prerequisite: Prerequisite) -> bool {
+        match prerequisite {
+            Prerequisite::Fault(fault) => self.allows(fault),
+            Prerequisite::AnyCrash => {
+                [FaultType::Crash, FaultType::CrashAll, FaultType::CrashPoint]
                     .into_iter()
-                    .any(is_on)
+                    .any(|crash| self.allows(crash))
             }
-            PlannedKind::FILE_CRASH_POINT => {
-                is_on(FaultName::Crash) && is_on(FaultName::CrashPoint)
-            }
-            _ if optional_faults().contains(&name) => {
-                self.enabled_faults.iter().any(|enabled| enabled.eq_ignore_ascii_case(name))
-            }
-            _ if name == FaultName::SlowDisk.name() => is_on(FaultName::Pause),
-            _ => self.clock_jumps || name != FaultName::ClockJump.name(),
+            Prerequisite::Duplicates => self.message_duplication && !self.ordered_links,
+            Prerequisite::ClockJumps => self.clock_jumps,
         }
     }
 
@@ -230,7 +227,7 @@ impl Settings {
 
         if !checks.is_plain() {
             add_roles(&mut scenario);
-            scenario.faults.retain(|fault| self.allows(fault.kind.name()));
+            scenario.faults.retain(|fault| self.allows(fault.kind.fault_type()));
         }
         scenario
     }
@@ -258,7 +255,7 @@ impl Settings {
         faults.extend(swarm::restarts(nodes, load_ms, &mut random("restarts")));
         faults.extend(swarm::stall(nodes, load_ms, self.client_timeout_us, &mut random("stall")));
         faults.extend(swarm::crash_point_and_long_tail(nodes, load_ms, &mut random("crash point")));
-        faults.retain(|fault| self.allows(fault.kind.name()));
+        faults.retain(|fault| self.allows(fault.kind.fault_type()));
 
         for fault in &mut faults {
             if let FaultKind::Storm { loss, duplicate, .. } = &mut fault.kind {

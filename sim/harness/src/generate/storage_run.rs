@@ -1,10 +1,14 @@
 //! The aimed runs of nodes that use files: crashes between file operations, kills, and the disk faults that a test asks for.
 
-use super::settings::Settings;
+use super::{
+    faults::{Source, source},
+    settings::Settings,
+};
 use crate::{
     explore::swarm::pick,
     input::{
         fault::FaultKind,
+        fault_table::{FaultType, OnLoneNode},
         plan::{Aiming, FileAiming, PlannedFault, PlannedKind},
     },
     node::{role::Purpose, scenario::Plan},
@@ -40,14 +44,13 @@ impl Settings {
             self.keep_only_crashes(plan, &mut random);
         }
 
-        if self.allows(PlannedKind::FILE_CRASH_POINT)
-            && (is_alone || random.random_bool(CLUSTER_SHARE))
+        if self.allows(FaultType::FileCrashPoint) && (is_alone || random.random_bool(CLUSTER_SHARE))
         {
             let kill_percent = pick(&KILL_PERCENTS, &mut random);
             plan.extension.aimed.file_nodes.clone_from(&nodes);
             plan.extension.aimed.files = FileAiming {
                 hit_percent: pick(&HIT_PERCENTS, &mut random),
-                kill_percent: kill_percent * u32::from(self.allows(PlannedKind::PROCESS_CRASH)),
+                kill_percent: kill_percent * u32::from(self.allows(FaultType::ProcessCrash)),
                 interval_us: if is_alone { ALONE_INTERVAL_US } else { CLUSTER_INTERVAL_US },
                 max_crashes: None,
             };
@@ -59,9 +62,9 @@ impl Settings {
     /// Replaces the faults of a single node with brief crashes, some of which are followed by one in the recovery.
     fn keep_only_crashes(&self, plan: &mut Plan, random: &mut Random) {
         plan.faults.clear();
-        plan.extension.faults.retain(|fault| {
-            matches!(fault.kind, PlannedKind::TaskReordering(_) | PlannedKind::TornLog(_))
-        });
+        plan.extension
+            .faults
+            .retain(|fault| fault.kind.fault_type().row().alone == OnLoneNode::Kept);
         plan.extension.aimed = Aiming::default();
 
         for _ in 0..random.random_range(1..=4_u32) {
@@ -71,24 +74,19 @@ impl Settings {
                 // A crash that begins while this fault is active kills only the process.
                 kinds.insert(0, PlannedKind::ProcessCrash(1));
             }
-            for kind in kinds.into_iter().filter(|kind| self.allows(kind.name())) {
+            for kind in kinds.into_iter().filter(|kind| self.allows(kind.fault_type())) {
                 plan.extension.faults.push(PlannedFault::new(at_us, 1_000, kind));
             }
         }
     }
 
     fn add_optional_faults(&self, plan: &mut Plan, nodes: &[u32]) {
-        let kinds: [fn(u32) -> PlannedKind; 3] = [
-            |node| FaultKind::FullDisk(node).into(),
-            PlannedKind::FailedFsync,
-            PlannedKind::Corruption,
-        ];
         let load_us = plan.heal_at_ms * 1_000;
 
-        for kind in kinds {
-            let name = kind(1).name();
-            let mut random = Random::new(plan.seed, name);
-            if !self.allows(name) || !random.random_bool(OPTIONAL_SHARE) {
+        for fault in FaultType::all() {
+            let Source::FailingDisk(kind) = source(fault) else { continue };
+            let mut random = Random::new(plan.seed, fault.name());
+            if !self.allows(fault) || !random.random_bool(OPTIONAL_SHARE) {
                 continue;
             }
 

@@ -3,10 +3,13 @@
 //! These types cannot grow. A new kind of fault is a variant of [`PlannedKind`](crate::low_level::plan::PlannedKind).
 
 use serde::{Deserialize, Serialize};
-use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
+use strum::{EnumDiscriminants, VariantArray};
 
 use crate::{
-    input::scenario::validation::{MAX_MS, MAX_US, Validation, thousandths, within},
+    input::{
+        fault_table::FaultType,
+        scenario::validation::{MAX_MS, MAX_US, Validation, thousandths, within},
+    },
     util::text::{TIED, count, length, nodes},
 };
 
@@ -26,19 +29,16 @@ pub struct Fault {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, EnumDiscriminants)]
 #[strum_discriminants(
     name(FaultName),
-    derive(PartialOrd, Ord, Hash, VariantArray, IntoStaticStr),
+    derive(PartialOrd, Ord, Hash, VariantArray),
     doc = "A kind of fault, without its parameters."
 )]
 pub enum FaultKind {
     /// Power failure of these nodes, which lose unsynced data. They restart when the fault ends.
-    #[strum_discriminants(strum(serialize = "crash"))]
     Crash(Vec<u32>),
     /// Power failure of all running nodes, which lose unsynced data. They restart when the fault ends.
-    #[strum_discriminants(strum(serialize = "crash of all"))]
     CrashAll,
     /// Power failure of one node in the middle of a step. The node restarts soon after. Steps without effects do not
     /// count.
-    #[strum_discriminants(strum(serialize = "crash within a step"))]
     CrashPoint {
         /// The node.
         node: u32,
@@ -49,34 +49,24 @@ pub enum FaultKind {
     },
     /// Disk corruption (bit rot): the node shuts down cleanly, its disk is corrupted, and it restarts when the fault
     /// ends.
-    #[strum_discriminants(strum(serialize = "rot"))]
     Rot(u32),
     /// The node's disk is full.
-    #[strum_discriminants(strum(serialize = "full disk"))]
     FullDisk(u32),
     /// Each fsync of the node's disk takes this many microseconds longer.
-    #[strum_discriminants(strum(serialize = "slow disk"))]
     SlowDisk(u32, u64),
     /// Process pause: the node handles no input, and receives its entire backlog when the fault ends.
-    #[strum_discriminants(strum(serialize = "pause"))]
     Pause(u32),
     /// A pause during which each client's next request goes to the paused node, and waits in its socket.
-    #[strum_discriminants(strum(serialize = "pause with requests"))]
     Stall(u32),
     /// Messages to and from the node take this many microseconds longer.
-    #[strum_discriminants(strum(serialize = "slow node"))]
     Slow(u32, u64),
     /// Network partition between these nodes and all others.
-    #[strum_discriminants(strum(serialize = "partition"))]
     Partition(Vec<u32>),
     /// Asymmetric partition: drops messages from the first set of nodes to the second.
-    #[strum_discriminants(strum(serialize = "one-way partition"))]
     OneWay(Vec<u32>, Vec<u32>),
     /// A partition that toggles off and on at this interval, in milliseconds.
-    #[strum_discriminants(strum(serialize = "flapping partition"))]
     Flapping(Vec<u32>, u64),
     /// Lossy network: raises the loss, duplication and reordering rates of every link.
-    #[strum_discriminants(strum(serialize = "storm"))]
     Storm {
         /// The additional loss rate, in thousandths.
         loss: u32,
@@ -86,17 +76,49 @@ pub enum FaultKind {
         reorder: u32,
     },
     /// Long-tailed latency: one message in x takes more than x times the normal latency, up to a few seconds.
-    #[strum_discriminants(strum(serialize = "long tail"))]
     LongTail,
     /// The node's wall clock jumps by this many microseconds, and jumps back when the fault ends.
-    #[strum_discriminants(strum(serialize = "clock jump"))]
     ClockJump(u32, i64),
 }
 
 impl FaultName {
     /// Returns the name used in logs and tables.
     pub fn name(self) -> &'static str {
-        self.into()
+        FaultType::from(self).name()
+    }
+}
+
+impl From<FaultName> for &'static str {
+    fn from(fault: FaultName) -> Self {
+        fault.name()
+    }
+}
+
+impl From<&FaultName> for &'static str {
+    fn from(fault: &FaultName) -> Self {
+        fault.name()
+    }
+}
+
+impl From<FaultName> for FaultType {
+    fn from(fault: FaultName) -> Self {
+        match fault {
+            FaultName::Crash => Self::Crash,
+            FaultName::CrashAll => Self::CrashAll,
+            FaultName::CrashPoint => Self::CrashPoint,
+            FaultName::Rot => Self::Rot,
+            FaultName::FullDisk => Self::FullDisk,
+            FaultName::SlowDisk => Self::SlowDisk,
+            FaultName::Pause => Self::Pause,
+            FaultName::Stall => Self::Stall,
+            FaultName::Slow => Self::Slow,
+            FaultName::Partition => Self::Partition,
+            FaultName::OneWay => Self::OneWay,
+            FaultName::Flapping => Self::Flapping,
+            FaultName::Storm => Self::Storm,
+            FaultName::LongTail => Self::LongTail,
+            FaultName::ClockJump => Self::ClockJump,
+        }
     }
 }
 
@@ -104,6 +126,10 @@ impl FaultKind {
     /// Returns the name used in logs and tables.
     pub fn name(&self) -> &'static str {
         FaultName::from(self).name()
+    }
+
+    pub(crate) fn fault_type(&self) -> FaultType {
+        FaultName::from(self).into()
     }
 
     /// Returns the nodes that the fault names explicitly.

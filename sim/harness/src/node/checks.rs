@@ -14,7 +14,10 @@ use crate::{
         linearizability::{self, DEFAULT_BUDGET, Operation, Verdict},
         violation::Violation,
     },
-    input::scenario::validation::within,
+    input::{
+        fault_table::{FaultType, NodeKinds},
+        scenario::validation::within,
+    },
     platform::{
         limits::{MAX_EFFECTS, MAX_STEPS},
         site::{Config, ConfigValue, Site},
@@ -154,6 +157,19 @@ impl Checks {
     /// Returns whether any node runs tasks.
     pub(crate) fn has_services(&self) -> bool {
         self.roles.iter().any(|role| role.node_type.is_async && role.program.is_none())
+    }
+
+    /// Returns whether a fault may apply to the nodes of the test.
+    pub(crate) fn may_get(&self, fault: FaultType) -> bool {
+        match fault.row().nodes {
+            // Only a run shows whether the nodes use files or timers.
+            NodeKinds::All | NodeKinds::Files | NodeKinds::Timers => true,
+            NodeKinds::Rust => !self.has_programs() || self.has_services(),
+            NodeKinds::Streams => self.is_async(),
+            NodeKinds::Services => self.has_services(),
+            NodeKinds::Programs => self.has_programs(),
+            NodeKinds::OwnJournal => false,
+        }
     }
 
     /// Returns the name and the fingerprint of each role that runs a program.

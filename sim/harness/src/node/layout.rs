@@ -4,7 +4,11 @@ use std::ops::Range;
 
 use super::role::{Purpose, RoleOptions};
 use crate::{
-    input::{fault::FaultKind, plan::PlannedKind},
+    input::{
+        fault::FaultKind,
+        fault_table::{FaultType, RoleRule},
+        plan::PlannedKind,
+    },
     platform::topology::{NodeId, Topology},
 };
 
@@ -65,9 +69,23 @@ impl Layout<'_> {
         self.role_of(node).is_none_or(|role| !role.is_reliable && !role.is_fault_free())
     }
 
+    fn may_pause(&self, node: NodeId) -> bool {
+        !self.role_of(node).is_some_and(RoleOptions::is_fault_free)
+    }
+
     /// Returns whether requests may be diverted to a node. Those of the test's own clients go where the clients send them.
     fn may_attract_requests(&self, node: NodeId) -> bool {
         self.entry_hosts().contains(&node) && self.hosts_for(Purpose::Client).is_empty()
+    }
+
+    /// Returns whether the roles permit a fault of this type on all of `nodes`.
+    fn permits(&self, fault: FaultType, nodes: &[NodeId]) -> bool {
+        nodes.iter().all(|&node| match fault.row().roles {
+            RoleRule::Any | RoleRule::Converted => true,
+            RoleRule::Crashable => self.may_crash(node),
+            RoleRule::Pausable => self.may_pause(node),
+            RoleRule::Entry => self.may_attract_requests(node),
+        })
     }
 
     /// Returns the part of a fault that the roles permit, if any.
@@ -76,17 +94,15 @@ impl Layout<'_> {
             nodes.retain(|node| self.may_crash(*node));
             (!nodes.is_empty()).then_some(FaultKind::Crash(nodes))
         };
-        let is_fault_free = |node| self.role_of(node).is_some_and(RoleOptions::is_fault_free);
 
         match kind {
             FaultKind::Crash(nodes) => crash(nodes),
             FaultKind::CrashAll => crash(self.hosts_for(Purpose::Server).collect()),
-            FaultKind::CrashPoint { node, .. } => self.may_crash(node).then_some(kind),
-            FaultKind::Pause(node) | FaultKind::Stall(node) if is_fault_free(node) => None,
+            FaultKind::Stall(node) if !self.may_pause(node) => None,
             FaultKind::Stall(node) if !self.may_attract_requests(node) => {
                 Some(FaultKind::Pause(node))
             }
-            _ => Some(kind),
+            _ => self.permits(kind.fault_type(), &kind.nodes()).then_some(kind),
         }
     }
 
@@ -94,12 +110,7 @@ impl Layout<'_> {
     pub(crate) fn restrict(&self, kind: PlannedKind) -> Option<PlannedKind> {
         match kind {
             PlannedKind::Basic(kind) => self.restrict_basic(kind).map(PlannedKind::Basic),
-            PlannedKind::HotSpot(node) => self.may_attract_requests(node).then_some(kind),
-            PlannedKind::TornLog(node)
-            | PlannedKind::ProcessCrash(node)
-            | PlannedKind::GracefulStop(node)
-            | PlannedKind::FileCrashPoint { node, .. } => self.may_crash(node).then_some(kind),
-            _ => Some(kind),
+            _ => self.permits(kind.fault_type(), &kind.nodes()).then_some(kind),
         }
     }
 }

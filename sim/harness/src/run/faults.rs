@@ -5,7 +5,8 @@ use crate::{
     events::{annotation::Annotation, log::Event},
     input::{
         fault::FaultKind,
-        plan::{MAX_FAULTS, PlannedFault, PlannedKind},
+        fault_table::Timing,
+        plan::{MAX_FAULTS, PlannedFault},
     },
     record::{history::Outcome, tally::Topic},
     run::{operator::Operator as _, property::HasProperties},
@@ -32,15 +33,10 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
-    /// Begins the reordering and the crash points that are planned from time zero, so that they apply to the nodes'
-    /// starts too.
+    /// Begins the faults at time zero that apply to the nodes' starts too.
     pub(super) fn begin_initial_faults(&mut self) {
         let is_initial = |fault: &PlannedFault| {
-            fault.at_us == 0
-                && matches!(
-                    fault.kind,
-                    PlannedKind::TaskReordering(_) | PlannedKind::FileCrashPoint { .. }
-                )
+            fault.at_us == 0 && fault.kind.fault_type().row().timing == Timing::Early
         };
         while let Some(index) = self.agenda.iter().position(is_initial) {
             let fault = self.agenda.remove(index).expect("the index is in the agenda");

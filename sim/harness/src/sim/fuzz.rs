@@ -73,7 +73,7 @@ impl Generator for Plans<'_> {
 
         let mut wrong_clocks = BTreeSet::new();
         let mut allows_fault = |kind: &FaultKind| match *kind {
-            _ if !settings.allows(kind.name()) => false,
+            _ if !settings.allows(kind.fault_type()) => false,
             FaultKind::Rot(_) | FaultKind::FullDisk(_) => false,
             FaultKind::SlowDisk(..) => has_gray_failures,
             FaultKind::Storm { loss, duplicate, .. } => {
@@ -93,10 +93,10 @@ impl Generator for Plans<'_> {
             Fate::Twice(..) => settings.message_duplication,
             _ => true,
         };
-        let allows_planned = |name| has_gray_failures && settings.allows(name);
+        let allows_planned = |fault| has_gray_failures && settings.allows(fault);
 
         plan.faults.iter().all(|fault| allows_fault(&fault.kind))
-            && plan.planned_faults().iter().all(|fault| allows_planned(fault.kind.name()))
+            && plan.planned_faults().iter().all(|fault| allows_planned(fault.kind.fault_type()))
             && plan.extension.fates.iter().all(|sent| allows_fate(sent.fate))
     }
 }

@@ -5,11 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use strum::VariantArray as _;
-
 use super::{
     simulation::Simulation,
-    summary::{AIMED_RUN, Summary, fault_names},
+    summary::{AIMED_RUN, Summary},
 };
 use crate::{
     check::violation::Violation,
@@ -18,13 +16,9 @@ use crate::{
         shrink::is_same_failure,
         sweep::{FIRST_RERUNS, Failed, Sweep, SweepResult, abandonable_sweep, is_nondeterministic},
     },
-    generate::{
-        aimed_run::{self, LONG_OUTAGE},
-        settings::{Settings, optional_faults},
-    },
+    generate::{aimed_run, settings::Settings},
     input::{
-        fault::FaultName,
-        plan::PlannedKind,
+        fault_table::{ByDefault, FaultType, NodeKinds},
         scenario::validation::{Validation, within},
     },
     node::{
@@ -53,10 +47,6 @@ const MORE_AIMED_RUNS: u32 = 6;
 const LONG_RUN_DIVISOR: u64 = 5;
 /// The maximum number of distinct failures that a sweep reports.
 const MAX_FAILURES: usize = 10;
-
-/// The faults that only some systems get.
-const OTHER_FAULTS: [&str; 4] =
-    [LONG_OUTAGE, PlannedKind::FILE_CRASH_POINT, PlannedKind::GRACEFUL_STOP, PlannedKind::UPGRADE];
 
 /// The result of replaying the saved regressions.
 #[derive(Default)]
@@ -172,31 +162,26 @@ impl Simulation {
             return Err(invalid("tolerates applies to aimed runs, but aimed_runs is 0"));
         }
         self.checks
-            .validate(*nodes.start(), self.settings.allows(FaultName::Partition.name()))
+            .validate(*nodes.start(), self.settings.allows(FaultType::Partition))
             .map_err(invalid)
     }
 
     /// Checks the names that the test has passed to `without_fault` and `with_fault`.
     fn validate_fault_names(&self) -> Result<(), Box<Failure>> {
-        let all = || {
-            fault_names(true)
-                .chain(OTHER_FAULTS)
-                .chain(optional_faults())
-                .chain(FaultName::VARIANTS.iter().map(|fault| fault.name()))
-        };
-        let is_unknown = |name: &&&str| !all().any(|known| known.eq_ignore_ascii_case(name));
-        if let Some(name) = self.settings.disabled_faults.iter().find(is_unknown) {
-            let known = fault_names(true).chain(OTHER_FAULTS);
-            let known = known.collect::<Vec<_>>().join(", ");
+        let is_known = |name: &str| FaultType::all().any(|fault| fault.is_named(name));
+        if let Some(name) = self.settings.disabled_faults.iter().find(|name| !is_known(name)) {
+            let known = FaultType::all().filter(|fault| {
+                fault.row().default == ByDefault::On && fault.row().nodes != NodeKinds::OwnJournal
+            });
+            let known = Vec::from_iter(known.map(FaultType::name)).join(", ");
             return Err(invalid(format!(
                 "there is no fault named {name:?}; the faults are: {known}"
             )));
         }
 
-        let is_optional =
-            |name: &str| optional_faults().iter().any(|it| it.eq_ignore_ascii_case(name));
+        let is_optional = |name: &str| FaultType::optional().any(|fault| fault.is_named(name));
         if let Some(name) = self.settings.enabled_faults.iter().find(|name| !is_optional(name)) {
-            let optional = optional_faults().join(", ");
+            let optional = Vec::from_iter(FaultType::optional().map(FaultType::name)).join(", ");
             return Err(invalid(format!(
                 "with_fault names {name:?}, but the faults that are off by default are: {optional}"
             )));
@@ -255,8 +240,7 @@ impl Simulation {
             let long_plan = is_last.then(|| self.long_plan(seed, round, &total)).flatten();
             let plan = long_plan.unwrap_or_else(|| {
                 // The first run shows whether the nodes use files, unless that is known.
-                let expects_files =
-                    self.checks.has_programs() || !self.settings.enabled_faults.is_empty();
+                let expects_files = self.checks.has_programs() || self.settings.names_file_fault();
                 if expects_files || total.tally.count(Topic::Event, FILES) > 0 {
                     self.settings.storage_plan(seed, round, &self.checks)
                 } else {
@@ -275,7 +259,7 @@ impl Simulation {
     /// For some seeds, returns a run in which an outage outlasts the timers of the seed's `earlier` runs.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn long_plan(&self, seed: u64, round: u32, earlier: &Verdict<Adapter>) -> Option<Plan> {
-        if !self.settings.allows(LONG_OUTAGE) {
+        if !self.settings.allows(FaultType::LongOutage) {
             return None;
         }
 

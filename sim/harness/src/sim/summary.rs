@@ -2,13 +2,10 @@
 
 use std::{any::TypeId, collections::BTreeSet, fmt};
 
-use strum::VariantArray as _;
-
 use super::simulation::Simulation;
 use crate::{
     explore::sweep::SweepResult,
-    generate::settings::optional_faults,
-    input::{fault::FaultName, plan::PlannedKind},
+    input::fault_table::{FaultType, NodeKinds, RoleRule},
     node::{
         fault_points::{FAULT_POINT, firings},
         interface::NoMessage,
@@ -133,28 +130,6 @@ pub(super) fn reported_gaps(tally: &Tally) -> Vec<String> {
         .checks()
         .filter_map(|(name, _)| Some(text::one_line(name.strip_prefix(NOT_CHECKED)?)))
         .collect()
-}
-
-/// Returns the names of the faults that a simulation can inject into a state machine, or into an async service.
-pub(super) fn fault_names(is_async: bool) -> impl Iterator<Item = &'static str> {
-    let basic = FaultName::VARIANTS
-        .iter()
-        .filter(|fault| !matches!(fault, FaultName::Rot | FaultName::FullDisk));
-    let planned = [
-        PlannedKind::CLOG,
-        PlannedKind::STALLED_FSYNC,
-        PlannedKind::TORN_LOG,
-        PlannedKind::LATE_DUPLICATE,
-        PlannedKind::HOT_SPOT,
-    ];
-    let of_services = [
-        PlannedKind::PROCESS_CRASH,
-        PlannedKind::FRAGMENTATION,
-        PlannedKind::STREAM_RESET,
-        PlannedKind::TASK_REORDERING,
-    ];
-    let of_services = of_services.into_iter().filter(move |_| is_async);
-    basic.map(|fault| fault.name()).chain(planned).chain(of_services)
 }
 
 impl Simulation {
@@ -299,14 +274,18 @@ impl Simulation {
             if !self.settings.strict_disks {
                 gaps.push("torn sectors, and names that only a directory's fsync makes durable (`strict_disks`)".into());
             }
-            let mut off = optional_faults().to_vec();
-            off.retain(|name| !self.settings.allows(name));
+            let off: Vec<_> = FaultType::optional()
+                .filter(|fault| {
+                    fault.row().nodes == NodeKinds::Files && !self.settings.allows(*fault)
+                })
+                .map(FaultType::name)
+                .collect();
             if !off.is_empty() {
                 let in_file = if self.checks.has_programs() { ", or `with` in a file" } else { "" };
                 gaps.push(format!("{} (`with_fault`{in_file})", off.join(", ")));
             }
-            if tally.count(Topic::Fault, PlannedKind::FILE_CRASH_POINT) == 0 {
-                let is_on = self.settings.allows(PlannedKind::FILE_CRASH_POINT);
+            if tally.count(Topic::Fault, FaultType::FileCrashPoint.name()) == 0 {
+                let is_on = self.settings.allows(FaultType::FileCrashPoint);
                 let cause = if is_on { "need at least two `aimed_runs`" } else { "are turned off" };
                 gaps.push(format!(
                     "crashes between the file operations of one step, which {cause}"
@@ -425,19 +404,19 @@ impl Simulation {
 
     /// Returns the names of the faults that apply to the system, and that no run has had.
     fn faults_never_injected(&self, tally: &Tally) -> Vec<&'static str> {
-        // Among roles, these become crashes and pauses of the nodes that may have them.
-        let is_converted = |name| {
-            !self.checks.is_plain()
-                && [FaultName::CrashAll.name(), FaultName::Stall.name()].contains(&name)
+        let is_converted =
+            |fault: FaultType| !self.checks.is_plain() && fault.row().roles == RoleRule::Converted;
+        let is_expected = |fault: FaultType| match fault.row().nodes {
+            NodeKinds::All | NodeKinds::Rust | NodeKinds::Streams | NodeKinds::Services => {
+                self.checks.may_get(fault)
+            }
+            // These have lines of their own.
+            NodeKinds::Files | NodeKinds::Timers => false,
+            NodeKinds::Programs | NodeKinds::OwnJournal => false,
         };
-        // A program has no records, tasks or messages of its own.
-        let is_meaningless = |name: &str| {
-            let names =
-                [PlannedKind::TORN_LOG, PlannedKind::TASK_REORDERING, PlannedKind::LATE_DUPLICATE];
-            self.checks.has_programs() && !self.checks.has_services() && names.contains(&name)
-        };
-        let mut unused: Vec<_> = fault_names(self.checks.is_async())
-            .filter(|name| !is_converted(*name) && !is_meaningless(name))
+        let mut unused: Vec<_> = FaultType::all()
+            .filter(|fault| is_expected(*fault) && !is_converted(*fault))
+            .map(FaultType::name)
             .filter(|name| tally.count(Topic::Fault, name) == 0)
             .collect();
 
@@ -448,7 +427,7 @@ impl Simulation {
             ("duplication", !settings.message_duplication || settings.ordered_links),
             ("reordering", settings.ordered_links),
             ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
-            (PlannedKind::CORRUPTION, tally.count(Topic::Event, FILES) == 0),
+            (FaultType::Corruption.name(), tally.count(Topic::Event, FILES) == 0),
         ];
         unused.extend(others.into_iter().filter_map(|(name, is_off)| is_off.then_some(name)));
         unused

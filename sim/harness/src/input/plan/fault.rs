@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     input::{
         fault::FaultKind,
+        fault_table::{FaultType, Timing},
         scenario::validation::{MAX_US, Validation, within},
     },
     util::text::{count, length, nodes},
@@ -32,18 +33,50 @@ impl PlannedFault {
     /// Moves the start to an earlier time.
     pub(crate) fn begin_at(&mut self, at_us: u64) {
         self.at_us = at_us;
-        if let PlannedKind::LateDuplicate { sent_us, .. } = &mut self.kind {
-            *sent_us = at_us.min(*sent_us);
+        match &mut self.kind {
+            PlannedKind::LateDuplicate { from: _, to: _, sent_us } => {
+                *sent_us = at_us.min(*sent_us)
+            }
+            PlannedKind::Basic(_)
+            | PlannedKind::Clog(_, _)
+            | PlannedKind::StalledFsync(_)
+            | PlannedKind::TornLog(_)
+            | PlannedKind::ProcessCrash(_)
+            | PlannedKind::Fragmentation(_)
+            | PlannedKind::TaskReordering(_)
+            | PlannedKind::HotSpot(_)
+            | PlannedKind::StreamReset(_, _)
+            | PlannedKind::FileCrashPoint { node: _, operations: _, is_kill: _ }
+            | PlannedKind::FailedFsync(_)
+            | PlannedKind::Corruption(_)
+            | PlannedKind::GracefulStop(_)
+            | PlannedKind::Upgrade(_) => {}
         }
     }
 
     pub(super) fn check(&self) -> Validation {
         within("a fault's at_us", self.at_us, 0..=MAX_US)?;
         within("a fault's for_us", self.for_us, 0..=MAX_US)?;
-        if let PlannedKind::LateDuplicate { sent_us, .. } = self.kind {
-            within("a late duplicate's sent_us", sent_us, 0..=self.at_us)?;
+
+        match &self.kind {
+            PlannedKind::Basic(kind) => kind.check(),
+            PlannedKind::LateDuplicate { from: _, to: _, sent_us } => {
+                within("a late duplicate's sent_us", *sent_us, 0..=self.at_us)
+            }
+            PlannedKind::Clog(_, _)
+            | PlannedKind::StalledFsync(_)
+            | PlannedKind::TornLog(_)
+            | PlannedKind::ProcessCrash(_)
+            | PlannedKind::Fragmentation(_)
+            | PlannedKind::TaskReordering(_)
+            | PlannedKind::HotSpot(_)
+            | PlannedKind::StreamReset(_, _)
+            | PlannedKind::FileCrashPoint { node: _, operations: _, is_kill: _ }
+            | PlannedKind::FailedFsync(_)
+            | PlannedKind::Corruption(_)
+            | PlannedKind::GracefulStop(_)
+            | PlannedKind::Upgrade(_) => Ok(()),
         }
-        self.kind.basic().map_or(Ok(()), FaultKind::check)
     }
 }
 
@@ -116,39 +149,28 @@ impl From<FaultKind> for PlannedKind {
 }
 
 impl PlannedKind {
-    pub(crate) const CLOG: &str = "clogged link";
-    pub(crate) const STALLED_FSYNC: &str = "stalled fsync";
-    pub(crate) const TORN_LOG: &str = "torn log";
-    pub(crate) const PROCESS_CRASH: &str = "process crash";
-    pub(crate) const FRAGMENTATION: &str = "fragmentation";
-    pub(crate) const TASK_REORDERING: &str = "task reordering";
-    pub(crate) const HOT_SPOT: &str = "hot spot";
-    pub(crate) const STREAM_RESET: &str = "stream reset";
-    pub(crate) const LATE_DUPLICATE: &str = "late duplicate";
-    pub(crate) const FILE_CRASH_POINT: &str = "crash between file operations";
-    pub(crate) const FAILED_FSYNC: &str = "failed fsync";
-    pub(crate) const CORRUPTION: &str = "disk corruption";
-    pub(crate) const GRACEFUL_STOP: &str = "graceful stop";
-    pub(crate) const UPGRADE: &str = "upgrade";
-
     /// Returns the name used in logs and tables.
     pub fn name(&self) -> &'static str {
+        self.fault_type().name()
+    }
+
+    pub(crate) fn fault_type(&self) -> FaultType {
         match self {
-            Self::Basic(kind) => kind.name(),
-            Self::Clog(..) => Self::CLOG,
-            Self::StalledFsync(_) => Self::STALLED_FSYNC,
-            Self::TornLog(_) => Self::TORN_LOG,
-            Self::ProcessCrash(_) => Self::PROCESS_CRASH,
-            Self::Fragmentation(_) => Self::FRAGMENTATION,
-            Self::TaskReordering(_) => Self::TASK_REORDERING,
-            Self::HotSpot(_) => Self::HOT_SPOT,
-            Self::StreamReset(..) => Self::STREAM_RESET,
-            Self::LateDuplicate { .. } => Self::LATE_DUPLICATE,
-            Self::FileCrashPoint { .. } => Self::FILE_CRASH_POINT,
-            Self::FailedFsync(_) => Self::FAILED_FSYNC,
-            Self::Corruption(_) => Self::CORRUPTION,
-            Self::GracefulStop(_) => Self::GRACEFUL_STOP,
-            Self::Upgrade(_) => Self::UPGRADE,
+            Self::Basic(kind) => kind.fault_type(),
+            Self::Clog(..) => FaultType::Clog,
+            Self::StalledFsync(_) => FaultType::StalledFsync,
+            Self::TornLog(_) => FaultType::TornLog,
+            Self::ProcessCrash(_) => FaultType::ProcessCrash,
+            Self::Fragmentation(_) => FaultType::Fragmentation,
+            Self::TaskReordering(_) => FaultType::TaskReordering,
+            Self::HotSpot(_) => FaultType::HotSpot,
+            Self::StreamReset(..) => FaultType::StreamReset,
+            Self::LateDuplicate { .. } => FaultType::LateDuplicate,
+            Self::FileCrashPoint { .. } => FaultType::FileCrashPoint,
+            Self::FailedFsync(_) => FaultType::FailedFsync,
+            Self::Corruption(_) => FaultType::Corruption,
+            Self::GracefulStop(_) => FaultType::GracefulStop,
+            Self::Upgrade(_) => FaultType::Upgrade,
         }
     }
 
@@ -158,14 +180,7 @@ impl PlannedKind {
 
     /// Returns whether the fault is a single event, and so has no end.
     pub(crate) fn is_instantaneous(&self) -> bool {
-        matches!(
-            self,
-            Self::StreamReset(..)
-                | Self::LateDuplicate { .. }
-                | Self::Corruption(_)
-                | Self::GracefulStop(_)
-                | Self::Upgrade(_)
-        )
+        self.fault_type().row().timing == Timing::Event
     }
 
     /// Returns the nodes that the fault names explicitly.

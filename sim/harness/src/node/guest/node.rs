@@ -5,6 +5,7 @@ use std::{panic::resume_unwind, time::Duration};
 use super::{machine::Machine, network::Network};
 use crate::{
     check::{spec::Spec, violation::Violation},
+    input::plan::Conditions,
     node::{
         context::{Context, RequestId},
         interface::{Input, Io, Kernel, Node},
@@ -78,7 +79,17 @@ impl Stack {
         let table = &mut *self.network.0.lock();
         // No task waits on a guest's sockets.
         let wakers = &mut Vec::new();
-        table.is_fragmenting = context.conditions.fragmentation > 0;
+
+        // Every field is named, so that a new condition cannot be overlooked here.
+        let Conditions {
+            fragmentation,
+            task_reordering: _,
+            torn_log: _,
+            process_crash: _,
+            stop_requests: _,
+            is_upgraded: _,
+        } = context.conditions;
+        table.is_fragmenting = fragmentation > 0;
         table.advance(now, wakers);
 
         while let Some(segment) = self.loopback.receive(now) {

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     check::{spec::Spec, violation::Violation},
     explore::sweep::DETERMINISM,
+    input::plan::Conditions,
     node::{
         checks::micros,
         context::{Context, RequestId},
@@ -156,8 +157,17 @@ impl<S: Service> Instance<S> {
         state.now = context.now;
         state.keeps_notes = context.keeps_notes;
 
-        self.dispatcher.env.sockets.lock().is_fragmenting = context.conditions.fragmentation > 0;
-        self.executor.reorder_tasks(context.conditions.task_reordering > 0);
+        // Every field is named, so that a new condition cannot be overlooked here.
+        let Conditions {
+            fragmentation,
+            task_reordering,
+            torn_log: _,
+            process_crash: _,
+            stop_requests: _,
+            is_upgraded: _,
+        } = context.conditions;
+        self.dispatcher.env.sockets.lock().is_fragmenting = fragmentation > 0;
+        self.executor.reorder_tasks(task_reordering > 0);
     }
 
     /// Closes the streams, as the kernel does when the process dies, and returns the segments that this sends.

@@ -1,0 +1,118 @@
+//! The generator of each type of fault. Those that are listed here draw from a random stream with the fault's name, so a new
+//! one shifts no other draw.
+
+use crate::{
+    input::{
+        fault::FaultKind,
+        fault_table::FaultType,
+        plan::{PlannedFault, PlannedKind},
+    },
+    node::{checks::Checks, scenario::Plan},
+    util::random::Random,
+};
+
+/// The share of the aimed runs in which streams are reset, and the maximum number of resets in a second.
+const RESET_SHARE: f64 = 0.4;
+const MAX_RESETS_PER_SECOND: u64 = 5;
+
+/// The way in which a type of fault gets into plans.
+pub(super) enum Source {
+    /// On every node for the entire load, in this share of the aimed runs.
+    Condition { kind: fn(u32) -> PlannedKind, share: f64 },
+    /// By this function, which every aimed run calls.
+    Function(fn(&mut Plan, &mut Random)),
+    /// At random times on one node, in some aimed runs of nodes with files.
+    FailingDisk(fn(u32) -> PlannedKind),
+    /// By a generator that draws several types together.
+    Shared,
+}
+
+pub(super) fn source(fault: FaultType) -> Source {
+    match fault {
+        // A torn log keeps records whose loss would show a missing fsync, so most runs do without it.
+        FaultType::TornLog => Source::Condition { kind: PlannedKind::TornLog, share: 0.3 },
+        FaultType::ProcessCrash => {
+            Source::Condition { kind: PlannedKind::ProcessCrash, share: 0.5 }
+        }
+        FaultType::Fragmentation => {
+            Source::Condition { kind: PlannedKind::Fragmentation, share: 0.5 }
+        }
+        FaultType::TaskReordering => {
+            Source::Condition { kind: PlannedKind::TaskReordering, share: 0.5 }
+        }
+        FaultType::StreamReset => Source::Function(add_stream_resets),
+        FaultType::FullDisk => Source::FailingDisk(|node| FaultKind::FullDisk(node).into()),
+        FaultType::FailedFsync => Source::FailingDisk(PlannedKind::FailedFsync),
+        FaultType::Corruption => Source::FailingDisk(PlannedKind::Corruption),
+
+        // In `explore::swarm`.
+        FaultType::Crash
+        | FaultType::CrashAll
+        | FaultType::CrashPoint
+        | FaultType::Rot
+        | FaultType::Pause
+        | FaultType::Stall
+        | FaultType::Slow
+        | FaultType::Partition
+        | FaultType::OneWay
+        | FaultType::Flapping
+        | FaultType::Storm
+        | FaultType::LongTail
+        | FaultType::ClockJump => Source::Shared,
+        // In `explore::aimed`.
+        FaultType::SlowDisk | FaultType::Clog | FaultType::StalledFsync => Source::Shared,
+        // In `aimed_run`.
+        FaultType::LateDuplicate | FaultType::HotSpot | FaultType::LongOutage => Source::Shared,
+        // In `storage_run`.
+        FaultType::FileCrashPoint => Source::Shared,
+        // In `program_run`.
+        FaultType::GracefulStop | FaultType::Upgrade => Source::Shared,
+    }
+}
+
+/// Adds to an aimed run the conditions that apply to its nodes, and then the faults that have a function. Shrinking removes
+/// those that a failure does not need.
+pub(super) fn add_node_faults(plan: &mut Plan, checks: &Checks) {
+    let applicable = || FaultType::all().filter(|fault| checks.may_get(*fault));
+    let for_us = plan.heal_at_ms * 1_000;
+
+    for fault in applicable() {
+        if let Source::Condition { kind, share } = source(fault)
+            && Random::new(plan.seed, fault.name()).random_bool(share)
+        {
+            for node in 1..=plan.cluster.nodes {
+                plan.extension.faults.push(PlannedFault::new(0, for_us, kind(node)));
+            }
+        }
+    }
+
+    for fault in applicable() {
+        if let Source::Function(add) = source(fault) {
+            let mut random = Random::new(plan.seed, fault.name());
+            add(plan, &mut random);
+        }
+    }
+}
+
+/// In some runs, resets the streams between pairs of live nodes, as a proxy or a NAT does. If only one end is reset, the other
+/// finds out when it next sends.
+fn add_stream_resets(plan: &mut Plan, random: &mut Random) {
+    let nodes = plan.cluster.nodes;
+    if nodes < 2 || !random.random_bool(RESET_SHARE) {
+        return;
+    }
+
+    let max_resets = (plan.heal_at_ms * MAX_RESETS_PER_SECOND).div_ceil(1_000);
+    for _ in 0..random.random_range(1..=max_resets) {
+        let at_us = random.random_range(0..plan.heal_at_ms * 1_000);
+        let node = random.random_range(1..=nodes);
+        // The offset is below `nodes - 1`, so the peer is another node.
+        let peer = (node + random.random_range(0..nodes - 1)) % nodes + 1;
+
+        let ends = [(node, peer), (peer, node)];
+        for &(node, peer) in &ends[..random.random_range(1..=2)] {
+            let reset = PlannedKind::StreamReset(node, peer);
+            plan.extension.faults.push(PlannedFault::new(at_us, 0, reset));
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The table of faults, from which generators, runs and summaries take their rules.
+
+/// Defines [`FaultType`] and its rows from one list, so that no type lacks a row, and no row a column.
+macro_rules! fault_table {
+    ($(
+        $type:ident $name:literal $default:ident $nodes:ident $timing:ident $roles:ident $programs:ident $alone:ident
+        [$($prerequisite:ident $(($other:ident))?),*]
+    )*) => {
+        /// Any kind of fault, without its parameters.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantArray)]
+        pub(crate) enum FaultType {
+            $($type,)*
+        }
+
+        static ROWS: &[Row] = &[$(Row {
+            name: $name,
+            default: ByDefault::$default,
+            nodes: NodeKinds::$nodes,
+            timing: Timing::$timing,
+            roles: RoleRule::$roles,
+            programs: AmongPrograms::$programs,
+            alone: OnLoneNode::$alone,
+            prerequisites: &[$(Prerequisite::$prerequisite $((FaultType::$other))?),*],
+        },)*];
+    };
+}
+
+// Generators and messages follow the order of the rows, so a new row goes last.
+fault_table! {
+    // type        name                            default nodes      timing roles     programs alone   prerequisites
+    Crash          "crash"                         On      All        Span   Crashable Sampled  Dropped []
+    CrashAll       "crash of all"                  On      All        Span   Converted Sampled  Dropped []
+    CrashPoint     "crash within a step"           On      All        Span   Crashable Sampled  Dropped []
+    Rot            "rot"                           On      OwnJournal Span   Any       Sampled  Dropped []
+    FullDisk       "full disk"                     Off     Files      Span   Any       Kept     Dropped []
+    SlowDisk       "slow disk"                     On      All        Span   Any       Sampled  Dropped [Fault(Pause)]
+    Pause          "pause"                         On      All        Span   Pausable  Sampled  Dropped []
+    Stall          "pause with requests"           On      All        Span   Converted Sampled  Dropped []
+    Slow           "slow node"                     On      All        Span   Any       Sampled  Dropped []
+    Partition      "partition"                     On      All        Span   Any       Sampled  Dropped []
+    OneWay         "one-way partition"             On      All        Span   Any       Sampled  Dropped []
+    Flapping       "flapping partition"            On      All        Span   Any       Sampled  Dropped []
+    Storm          "storm"                         On      All        Span   Any       Sampled  Dropped []
+    LongTail       "long tail"                     On      All        Span   Any       Sampled  Dropped []
+    ClockJump      "clock jump"                    On      All        Span   Any       Sampled  Dropped [ClockJumps]
+    Clog           "clogged link"                  On      All        Span   Any       Sampled  Dropped [Fault(Slow), Fault(LongTail)]
+    StalledFsync   "stalled fsync"                 On      All        Span   Any       Sampled  Dropped [Fault(SlowDisk)]
+    TornLog        "torn log"                      On      Rust       Span   Crashable Kept     Kept    [AnyCrash]
+    LateDuplicate  "late duplicate"                On      Rust       Event  Any       Kept     Dropped [Duplicates, Fault(Clog)]
+    HotSpot        "hot spot"                      On      All        Span   Entry     Kept     Dropped []
+    ProcessCrash   "process crash"                 On      Streams    Span   Crashable Kept     Dropped [AnyCrash]
+    Fragmentation  "fragmentation"                 On      Streams    Span   Any       Kept     Dropped []
+    StreamReset    "stream reset"                  On      Streams    Event  Any       Sampled  Dropped []
+    TaskReordering "task reordering"               On      Services   Early  Any       Kept     Kept    [Fault(Pause)]
+    LongOutage     "long outage"                   On      Timers     Span   Converted Sampled  Dropped []
+    FileCrashPoint "crash between file operations" On      Files      Early  Crashable Kept     Dropped [Fault(Crash), Fault(CrashPoint)]
+    FailedFsync    "failed fsync"                  Off     Files      Span   Any       Kept     Dropped []
+    Corruption     "disk corruption"               Off     Files      Event  Any       Kept     Dropped []
+    GracefulStop   "graceful stop"                 On      Programs   Event  Crashable Kept     Dropped [AnyCrash]
+    Upgrade        "upgrade"                       On      Programs   Event  Any       Kept     Dropped []
+}
+
+impl FaultType {
+    /// Iterates over all types, in the order of the table.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        <Self as strum::VariantArray>::VARIANTS.iter().copied()
+    }
+
+    /// Iterates over the types that are off by default.
+    pub(crate) fn optional() -> impl Iterator<Item = Self> {
+        Self::all().filter(|fault| fault.row().default == ByDefault::Off)
+    }
+
+    pub(crate) fn row(self) -> &'static Row {
+        &ROWS[self as usize]
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        self.row().name
+    }
+
+    /// Returns whether a name from a test's options means this type.
+    pub(crate) fn is_named(self, name: &str) -> bool {
+        self.name().eq_ignore_ascii_case(name)
+    }
+}
+
+/// The rules of one type of fault.
+pub(crate) struct Row {
+    /// The name in options, logs and tallies. It also seeds the fault's random stream, so it never changes.
+    name: &'static str,
+    pub(crate) default: ByDefault,
+    pub(crate) nodes: NodeKinds,
+    pub(crate) timing: Timing,
+    pub(crate) roles: RoleRule,
+    pub(crate) programs: AmongPrograms,
+    pub(crate) alone: OnLoneNode,
+    /// The fault is off unless all of these hold.
+    pub(crate) prerequisites: &'static [Prerequisite],
+}
+
+/// Whether a test that does not name a fault gets it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ByDefault {
+    On,
+    /// A correct system may fail it, so it needs `with_fault`.
+    Off,
+}
+
+/// The kinds of node to which a fault applies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NodeKinds {
+    All,
+    /// State machines and services. A program has no records or messages of its own.
+    Rust,
+    /// Services and programs.
+    Streams,
+    Services,
+    Programs,
+    /// Any node that uses files.
+    Files,
+    /// Any node that sets timers.
+    Timers,
+    /// A `System` with its own journal, and so no `Node`.
+    OwnJournal,
+}
+
+/// When a fault acts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Timing {
+    /// From its start to its end. One at time zero begins after the nodes have started.
+    Span,
+    /// Like `Span`, but one at time zero applies to the starts of the nodes too.
+    Early,
+    /// Once. It has no end.
+    Event,
+}
+
+/// The nodes that may get a fault, in a cluster with roles.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RoleRule {
+    Any,
+    /// Those that are neither reliable nor fault-free.
+    Crashable,
+    /// Those that are not fault-free.
+    Pausable,
+    /// Those to which requests may be diverted.
+    Entry,
+    /// The fault may become another type, so a pass does not report its absence.
+    Converted,
+}
+
+/// What a run of programs does with the generated faults of a type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AmongPrograms {
+    Kept,
+    /// They interrupt service, and a real server needs seconds to recover, so only a sample remains.
+    Sampled,
+}
+
+/// What the aimed run of a single node with files does with the faults of a type, before it adds those of files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnLoneNode {
+    Kept,
+    Dropped,
+}
+
+/// A condition on the options of a test.
+#[derive(Clone, Copy)]
+pub(crate) enum Prerequisite {
+    /// This fault is on. A test that turns off a delay assumes a bound, which similar faults would break.
+    Fault(FaultType),
+    /// Some kind of crash is on.
+    AnyCrash,
+    /// Links may duplicate messages.
+    Duplicates,
+    /// The test has turned on `clock_jumps`.
+    ClockJumps,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_identifies_one_type() {
+        for fault in FaultType::all() {
+            let named = FaultType::all().filter(|other| other.is_named(fault.name()));
+            assert_eq!(Vec::from_iter(named), [fault]);
+        }
+    }
+}
