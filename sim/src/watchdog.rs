@@ -5,19 +5,20 @@
 //! elapsed time stands for CPU time, and memory is not limited.
 
 use std::{
-    collections::BTreeMap,
     fs::File,
     os::unix::fs::FileExt as _,
     sync::{Mutex, MutexGuard, Once, PoisonError},
     time::Duration,
 };
 
-use harness::low_level::text;
+use harness::{
+    low_level::text,
+    watchdog::{POLL_INTERVAL, StallTimer, Watchlist},
+};
 
 /// The property that a run violates if it exceeds a limit.
 pub const RUNAWAY: &str = "runaway";
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The unit of the times in `/proc`.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
 const MIB: u64 = 1 << 20;
@@ -53,9 +54,8 @@ struct Run {
     stat: Option<File>,
     /// The CPU time of the thread and the memory of the process at the first poll.
     baseline: Option<Usage>,
-    /// The CPU time at the last poll, and for how long it has had this value.
-    cpu: Duration,
-    unchanged: Duration,
+    /// The timer on the CPU time of the thread.
+    stall: StallTimer<Duration>,
 }
 
 #[derive(Clone, Copy)]
@@ -64,74 +64,57 @@ struct Usage {
     memory: u64,
 }
 
-struct Registry {
-    runs: BTreeMap<u64, Run>,
-    next_id: u64,
-    reporter: Option<Reporter>,
-}
+static RUNS: Watchlist<Run> = Watchlist::new();
 
-fn registry() -> MutexGuard<'static, Registry> {
-    static REGISTRY: Mutex<Registry> =
-        Mutex::new(Registry { runs: BTreeMap::new(), next_id: 0, reporter: None });
-    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
+fn current_reporter() -> MutexGuard<'static, Option<Reporter>> {
+    static REPORTER: Mutex<Option<Reporter>> = Mutex::new(None);
+    REPORTER.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Replaces the report that precedes the exit, which by default is one line on the standard error.
 pub fn report_with(reporter: impl Fn(u64, &str) + Send + 'static) {
-    registry().reporter = Some(Box::new(reporter));
+    *current_reporter() = Some(Box::new(reporter));
 }
 
 /// Calls `run` on this thread, which must be outside a simulation runtime. If it exceeds a limit, the process exits with 1.
 pub(crate) fn guard<T>(seed: u64, limits: Limits, run: impl FnOnce() -> T) -> T {
-    struct Registration(u64);
-    impl Drop for Registration {
-        fn drop(&mut self) {
-            registry().runs.remove(&self.0);
-        }
-    }
-
     static START: Once = Once::new();
     START.call_once(|| drop(std::thread::spawn(poll_forever)));
 
     let stat = File::open("/proc/thread-self/stat").ok();
-    let mut registry = registry();
-    let id = registry.next_id;
-    registry.next_id += 1;
-    let cpu = Duration::ZERO;
-    registry.runs.insert(id, Run { seed, limits, stat, baseline: None, cpu, unchanged: cpu });
-    drop(registry);
-
-    let _registration = Registration(id);
+    let _registration =
+        RUNS.watch(Run { seed, limits, stat, baseline: None, stall: StallTimer::default() });
     run()
 }
 
 fn poll_forever() {
     loop {
         std::thread::sleep(POLL_INTERVAL);
-        let Registry { runs, reporter, .. } = &mut *registry();
+        RUNS.poll(exit_on_runaway);
+    }
+}
 
-        // The runs share the process's memory, so together they may use the sum of their limits. The oldest is blamed.
-        let memory = resident_bytes().unwrap_or(0);
-        let max_growth = runs.values().map(|run| run.limits.memory).sum();
-        for run in runs.values_mut() {
-            let Some(what) = run.poll(memory, max_growth) else { continue };
-            match reporter {
-                Some(report) => report(run.seed, &what),
-                None => text::print_stderr(&format!("seed {} FAILED {RUNAWAY}: {what}", run.seed)),
-            }
-            std::process::exit(1);
+fn exit_on_runaway(runs: Vec<&mut Run>) {
+    // The runs share the process's memory, so together they may use the sum of their limits. The oldest is blamed.
+    let memory = resident_bytes().unwrap_or(0);
+    let max_growth = runs.iter().map(|run| run.limits.memory).sum();
+    for run in runs {
+        let Some(what) = run.poll(memory, max_growth) else { continue };
+        match &*current_reporter() {
+            Some(report) => report(run.seed, &what),
+            None => text::print_stderr(&format!("seed {} FAILED {RUNAWAY}: {what}", run.seed)),
         }
+        std::process::exit(1);
     }
 }
 
 impl Run {
     /// Describes the limit that the run has exceeded, if any.
     fn poll(&mut self, memory: u64, max_growth: u64) -> Option<String> {
-        let cpu = self.stat.as_ref().and_then(cpu_time).unwrap_or(self.cpu + POLL_INTERVAL);
+        let cpu =
+            self.stat.as_ref().and_then(cpu_time).unwrap_or(self.stall.progress() + POLL_INTERVAL);
         let baseline = *self.baseline.get_or_insert(Usage { cpu, memory });
-        self.unchanged =
-            if cpu == self.cpu { self.unchanged + POLL_INTERVAL } else { Duration::ZERO };
-        self.cpu = cpu;
+        let blocked = self.stall.poll(cpu, POLL_INTERVAL);
 
         let growth = memory.saturating_sub(baseline.memory);
         if growth > max_growth {
@@ -144,7 +127,7 @@ impl Run {
                 "the run has taken {:?} of CPU time; look for an endless loop",
                 self.limits.cpu
             ))
-        } else if self.unchanged >= self.limits.blocked {
+        } else if blocked >= self.limits.blocked {
             Some(format!(
                 "the run has been blocked for {:?}; look for a deadlock",
                 self.limits.blocked

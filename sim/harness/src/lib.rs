@@ -144,3 +144,9 @@ pub mod guest {
 pub mod recorded {
     pub use crate::story::timeline::history::{Described, html};
 }
+
+/// The parts of a watchdog, for the crates `sim` and `model`. They may change in any release.
+#[doc(hidden)]
+pub mod watchdog {
+    pub use crate::util::watchdog::{POLL_INTERVAL, Registration, StallTimer, Watchlist};
+}

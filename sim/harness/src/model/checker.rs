@@ -117,8 +117,7 @@ impl Checker {
             let mut model = self.clone();
             model.checks.progress = progress;
             Watchdog::guard(self.checks.step_timeout, move |watchdog| {
-                let exploration = Arc::new(());
-                watchdog.watch(&model.checks.progress, &exploration);
+                let _registration = watchdog.watch(model.checks.progress.clone(), Arc::new(()));
                 model.explore(start)
             })
         };

@@ -6,7 +6,7 @@ use std::{
     fmt::Debug,
     panic::resume_unwind,
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
         mpsc::{self, RecvTimeoutError},
     },
@@ -19,12 +19,10 @@ use crate::{
     util::{
         panics::{AbortTrap, Panic, catch_quietly, forget_panics, trap_aborts},
         text::abridged,
+        watchdog::{POLL_INTERVAL, Registration, StallTimer, Watchlist},
     },
     world::INVARIANT,
 };
-
-/// The interval at which the watchdog polls. It counts polls, so a process that a debugger has stopped does not time out.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 thread_local! {
     /// The progress of this thread's run. The callbacks on messages have no other way to reach it.
@@ -179,18 +177,17 @@ pub(crate) struct Hung<T> {
     pub(crate) suspects_destructors: bool,
 }
 
-struct WatchedRun<T> {
-    progress: Weak<Progress>,
-    input: Weak<T>,
-    /// The counters of steps and callbacks at the last poll, and how long they have had these values.
-    counters: [u64; 2],
-    unchanged: Duration,
+pub(crate) struct WatchedRun<T> {
+    progress: Arc<Progress>,
+    input: Arc<T>,
+    /// The timer on the counters of steps and callbacks.
+    stall: StallTimer<[u64; 2]>,
 }
 
 /// The detector of steps that do not return. `T` is the input of a run.
 #[derive_where::derive_where(Default)]
 pub(crate) struct Watchdog<T> {
-    runs: Mutex<Vec<WatchedRun<T>>>,
+    runs: Watchlist<WatchedRun<T>>,
     /// Set once a run has hung, after which nobody waits for the job.
     pub(crate) is_abandoned: AtomicBool,
 }
@@ -213,7 +210,9 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
         });
 
         while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            if let Some(hung) = watchdog.poll(timeout) {
+            let hung =
+                watchdog.runs.poll(|runs| runs.into_iter().find_map(|run| run.poll(timeout)));
+            if let Some(hung) = hung {
                 watchdog.is_abandoned.store(true, Ordering::Relaxed);
                 return Err(hung);
             }
@@ -221,48 +220,45 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
         Ok(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
     }
 
-    /// Watches a run for as long as both arguments exist.
-    pub(crate) fn watch(&self, progress: &Arc<Progress>, input: &Arc<T>) {
-        let progress = Arc::downgrade(progress);
-        let input = Arc::downgrade(input);
-        let run = WatchedRun { progress, input, counters: [0; 2], unchanged: Duration::ZERO };
-        self.runs.lock().expect("lock is not poisoned").push(run);
+    /// Watches a run until the result is dropped.
+    pub(crate) fn watch(
+        &self,
+        progress: Arc<Progress>,
+        input: Arc<T>,
+    ) -> Registration<'_, WatchedRun<T>> {
+        self.runs.watch(WatchedRun { progress, input, stall: StallTimer::default() })
     }
+}
 
-    fn poll(&self, timeout: Duration) -> Option<Hung<T>> {
-        let mut runs = self.runs.lock().expect("lock is not poisoned");
-        runs.retain(|run| run.input.strong_count() > 0);
+impl<T> WatchedRun<T> {
+    fn poll(&mut self, timeout: Duration) -> Option<Hung<T>> {
+        let progress = &self.progress;
+        let panic = progress.abort_trap.fatal_panic.get().cloned();
+        let counter = progress.counter.load(Ordering::Relaxed);
+        let callbacks = progress.callbacks.load(Ordering::Relaxed);
+        let counters = [counter, callbacks];
 
-        runs.iter_mut().find_map(|run| {
-            let progress = run.progress.upgrade()?;
-            let panic = progress.abort_trap.fatal_panic.get().cloned();
-            let counter = progress.counter.load(Ordering::Relaxed);
-            let callbacks = progress.callbacks.load(Ordering::Relaxed);
-            let counters = [counter, callbacks];
+        // A counter is odd while the test's code runs. If neither has changed, it is still the same call.
+        let stalled = self.stall.poll(counters, POLL_INTERVAL);
+        let is_stuck = !stalled.is_zero() && counters.iter().any(|counter| counter % 2 == 1);
+        if panic.is_none() && !(is_stuck && stalled >= timeout) {
+            return None;
+        }
 
-            // A counter is odd while the test's code runs. If neither has changed, it is still the same call.
-            let is_stuck = std::mem::replace(&mut run.counters, counters) == counters
-                && counters.iter().any(|counter| counter % 2 == 1);
-            run.unchanged = if is_stuck { run.unchanged + POLL_INTERVAL } else { Duration::ZERO };
-            if panic.is_none() && !(is_stuck && run.unchanged >= timeout) {
-                return None;
-            }
-
-            let activity = if progress.is_dropping.load(Ordering::Relaxed) {
-                Activity::Destructor
-            } else if callbacks % 2 == 1 {
-                Activity::Callback
-            } else {
-                Activity::Step
-            };
-            let node = progress.last_node();
-            let has_panicked = progress.abort_trap.has_panicked.load(Ordering::Relaxed);
-            Some(Hung {
-                input: run.input.upgrade()?,
-                step: FatalStep { activity, node, counter, panic },
-                suspects_destructors: activity == Activity::Destructor
-                    || activity == Activity::Step && has_panicked,
-            })
+        let activity = if progress.is_dropping.load(Ordering::Relaxed) {
+            Activity::Destructor
+        } else if callbacks % 2 == 1 {
+            Activity::Callback
+        } else {
+            Activity::Step
+        };
+        let node = progress.last_node();
+        let has_panicked = progress.abort_trap.has_panicked.load(Ordering::Relaxed);
+        Some(Hung {
+            input: self.input.clone(),
+            step: FatalStep { activity, node, counter, panic },
+            suspects_destructors: activity == Activity::Destructor
+                || activity == Activity::Step && has_panicked,
         })
     }
 }

@@ -165,7 +165,7 @@ impl Runner {
         fit_to_roles(&mut plan);
 
         let origin = Arc::new(Origin { plan, seed });
-        self.watchdog.watch(&progress, &origin);
+        let _registration = self.watchdog.watch(progress.clone(), origin.clone());
         let mut verdict = caught(|| run_limited(&origin.plan, keep_text));
 
         if let Some(violation) = &mut verdict.violation

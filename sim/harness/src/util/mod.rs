@@ -8,3 +8,4 @@ pub mod random;
 pub mod text;
 pub(crate) mod thread_io;
 pub(crate) mod variants;
+pub(crate) mod watchdog;
