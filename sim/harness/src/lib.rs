@@ -133,6 +133,15 @@ pub mod ambient {
     };
 }
 
+/// The arguments that `orrery-sim` and `cargo sim` share with [`Sim::main`]. They may change in any release.
+#[doc(hidden)]
+pub mod arguments {
+    pub use crate::{
+        sim::arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
+        util::duration::{parse_duration, parse_seconds_or_duration},
+    };
+}
+
 /// The interface to the crate `programs`. It may change in any release.
 #[doc(hidden)]
 pub mod guest {

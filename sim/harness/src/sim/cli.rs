@@ -1,24 +1,27 @@
 //! The command line of a simulation: `sweep`, `replay`, `shrink`, `merge` and `doctor`.
 
 use std::{
-    ffi::OsString,
     ops::RangeInclusive,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
-use clap::{ArgGroup, Args, Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
 use super::{
-    junit, rehearsal::diagnosis, search::Regressions, simulation::Simulation, summary::Summary,
+    arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
+    junit,
+    rehearsal::diagnosis,
+    search::Regressions,
+    simulation::Simulation,
+    summary::Summary,
 };
 use crate::{
     explore::{
         report,
-        shard::{self, Identity, Shard},
+        shard::{self, Identity},
         sweep::{Sweep, SweepResult},
     },
     node::{adapter::Adapter, checks::CONFIGURATION, scenario::Plan},
@@ -28,124 +31,6 @@ use crate::{
     verdict::failure::{self, Failure, invalid},
 };
 
-/// Simulates the system under faults, and checks it. Without a command, runs a sweep.
-///
-/// Exits with 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
-#[derive(Parser)]
-#[command(args_conflicts_with_subcommands = true)]
-struct Cli {
-    #[command(subcommand)]
-    command: Option<Command>,
-    #[command(flatten)]
-    sweep: SweepArgs,
-    /// Print JSON.
-    #[arg(long, global = true)]
-    json: bool,
-    /// Go on after a failure, and list each distinct failure once.
-    #[arg(long, global = true)]
-    keep_going: bool,
-    /// Also print every counter.
-    #[arg(long, short, global = true)]
-    verbose: bool,
-}
-
-#[derive(Subcommand)]
-enum Command {
-    /// Replay the regressions, run many seeds, and shrink the first that fails.
-    Sweep(SweepArgs),
-    /// Run one seed or scenario file, and print its story.
-    Replay(ReplayArgs),
-    /// Minimize a failing seed or scenario file.
-    Shrink(Source),
-    /// Combine the results of all shards of a sweep into one verdict.
-    Merge {
-        /// The files that the shards wrote.
-        #[arg(required = true)]
-        files: Vec<PathBuf>,
-    },
-    /// Run the cluster without faults, and report whether it serves, repeats, and was refused anything.
-    Doctor,
-}
-
-#[derive(Args)]
-struct ReplayArgs {
-    #[command(flatten)]
-    source: Source,
-    /// Write the report of the run to this file.
-    #[arg(long, value_name = "FILE")]
-    html: Option<PathBuf>,
-    /// Write the event log to this file.
-    #[arg(long, value_name = "FILE")]
-    log: Option<PathBuf>,
-    /// Copy each node's files, as they are when the run ends or fails, into this new directory.
-    #[arg(long, value_name = "DIR")]
-    files: Option<PathBuf>,
-    /// Print the system calls of this node's program before the story.
-    #[arg(long, value_name = "NODE")]
-    calls: Option<String>,
-}
-
-#[derive(Args)]
-struct SweepArgs {
-    /// Number of seeds [default: as the program sets it].
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
-    seeds: Option<u64>,
-    /// The first seed.
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=u64::MAX / 2))]
-    from: u64,
-    /// Number of seeds to run in parallel [default: the number of cores].
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
-    jobs: Option<u16>,
-    /// Run only part I of N of the seeds, counting from 1.
-    #[arg(long, value_name = "I/N", requires = "out")]
-    shard: Option<Shard>,
-    /// Write the shard's result to this file, for `merge`.
-    #[arg(long, value_name = "FILE", requires = "shard")]
-    out: Option<PathBuf>,
-    /// Start no further seed after this many seconds [default: as the program sets it].
-    #[arg(long, value_name = "SECONDS", conflicts_with = "shard", value_parser = clap::value_parser!(u32).range(1..))]
-    time: Option<u32>,
-    /// Also write the verdict to this file, as JUnit's XML.
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
-}
-
-impl Cli {
-    /// Returns the arguments of the sweep, if the command is one.
-    fn sweep(&self) -> Option<&SweepArgs> {
-        match &self.command {
-            None => Some(&self.sweep),
-            Some(Command::Sweep(args)) => Some(args),
-            Some(_) => None,
-        }
-    }
-
-    /// Returns whether the command generates no run, because it reads one from a file.
-    fn reads_scenario(&self) -> bool {
-        match &self.command {
-            Some(Command::Replay(ReplayArgs { source, .. }) | Command::Shrink(source)) => {
-                source.file.is_some()
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns whether the command prints the system calls of a program.
-    fn shows_calls(&self) -> bool {
-        matches!(self.command, Some(Command::Replay(ReplayArgs { calls: Some(_), .. })))
-    }
-}
-
-#[derive(Args)]
-#[command(group(ArgGroup::new("source").required(true).args(["seed", "file"])))]
-struct Source {
-    /// The seed. If only one of its aimed runs fails, that run is taken.
-    #[arg(long)]
-    seed: Option<u64>,
-    /// A scenario file.
-    file: Option<PathBuf>,
-}
-
 /// What a command prints: text for people, and JSON for programs.
 struct Printed {
     text: String,
@@ -154,21 +39,19 @@ struct Printed {
 }
 
 impl Simulation {
-    /// Runs the command line with these arguments, of which the first is the program's name.
+    /// Runs a command, and prints its result.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn main(mut self, arguments: Vec<OsString>) -> ExitCode {
-        let cli = Cli::parse_from(arguments);
+    pub(super) fn main(mut self, invocation: Invocation) -> ExitCode {
         self.output.is_command_line = true;
-        self.keeps_going |= cli.keep_going;
-        if let Some(SweepArgs { time, shard, .. }) = cli.sweep() {
-            let time = time.map(|seconds| Duration::from_secs(seconds.into()));
+        self.keeps_going |= invocation.keep_going;
+        if let Some(SweepArgs { time, shard, .. }) = invocation.sweep() {
             self.time_limit = time.or(self.time_limit).filter(|_| shard.is_none());
         }
 
-        let is_json = cli.json;
-        let junit = cli.sweep().and_then(|args| args.junit.clone());
+        let is_json = invocation.json;
+        let junit = invocation.sweep().and_then(|args| args.junit.clone());
         let began = Instant::now();
-        let mut result = self.prepare_and_execute(cli);
+        let mut result = self.prepare_and_execute(invocation);
 
         if let Some(path) = junit {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
@@ -197,44 +80,44 @@ impl Simulation {
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn prepare_and_execute(&self, cli: Cli) -> Result<Printed, Box<Failure>> {
+    fn prepare_and_execute(&self, invocation: Invocation) -> Result<Printed, Box<Failure>> {
         self.validate()?;
 
-        let rehearsed = if cli.reads_scenario() { Ok(self.clone()) } else { self.rehearsed() };
+        let rehearsed =
+            if invocation.reads_scenario() { Ok(self.clone()) } else { self.rehearsed() };
         let prepared = match rehearsed {
             // The calls of a program that does not start show why.
-            Err(_) if cli.shows_calls() => self.clone(),
+            Err(_) if invocation.shows_calls() => self.clone(),
             rehearsed => rehearsed?,
         };
-        prepared.guard(move |sim, runner| sim.execute(runner, &cli))
+        prepared.guard(move |sim, runner| sim.execute(runner, &invocation))
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn execute(&self, runner: &Runner, cli: &Cli) -> Result<Printed, Box<Failure>> {
-        let summary = match &cli.command {
-            None => self.sweep_command(runner, &cli.sweep, cli.json)?,
-            Some(Command::Sweep(args)) => self.sweep_command(runner, args, cli.json)?,
-            Some(Command::Replay(args)) => return self.replay_command(runner, args),
-            Some(Command::Doctor) => {
+    fn execute(&self, runner: &Runner, invocation: &Invocation) -> Result<Printed, Box<Failure>> {
+        let summary = match &invocation.command {
+            Command::Sweep(args) => self.sweep_command(runner, args, invocation.json)?,
+            Command::Replay(args) => return self.replay_command(runner, args),
+            Command::Doctor => {
                 let summary = self.examine(runner)?;
                 let mut json = report::json(&summary.swept, &[], "the cluster serves and repeats");
                 json["not_checked"] = json!(summary.not_checked);
                 return Ok(Printed { text: diagnosis(&summary), json, passed: true });
             }
-            Some(Command::Shrink(source)) => {
+            Command::Shrink(source) => {
                 let scenario = self.load(runner, source)?;
                 let violation = runner.run_repeatably(&scenario)?.violation;
                 let violation = violation
                     .ok_or_else(|| invalid("the scenario passes, so there is nothing to shrink"))?;
                 return Err(self.minimize(runner, &scenario, &violation, &self.output.scratch()));
             }
-            Some(Command::Merge { files }) => self.merge_command(runner, files)?,
+            Command::Merge { files } => self.merge_command(runner, files)?,
         };
 
         let mut json = report::json(&summary.swept, &[], "all properties held");
         json["not_checked"] = json!(summary.not_checked);
 
-        let table = if cli.verbose {
+        let table = if invocation.verbose {
             report::table(&summary.swept, &[], text::width()) + "\n"
         } else {
             String::new()
@@ -351,7 +234,7 @@ impl Simulation {
 
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn load(&self, runner: &Runner, source: &Source) -> Result<Plan, Box<Failure>> {
-        match &source.file {
+        match &source.scenario {
             Some(path) => failure::read(path, &self.checks),
             None => Ok(self.plan_of(runner, source.seed.unwrap_or_default())),
         }
@@ -366,7 +249,7 @@ impl Simulation {
         let resolve =
             |path: &PathBuf| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
         let paths: Vec<PathBuf> =
-            [&source.file, html, log].into_iter().flatten().filter_map(resolve).collect();
+            [&source.scenario, html, log].into_iter().flatten().filter_map(resolve).collect();
         if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
             return Err(invalid("the scenario, --html and --log each need their own file"));
         }
@@ -391,7 +274,7 @@ impl Simulation {
             }
             return Err(invalid(&violation.what));
         }
-        text += failure::story_of(&scenario, &verdict, source.file.as_deref()).trim_end();
+        text += failure::story_of(&scenario, &verdict, source.scenario.as_deref()).trim_end();
 
         if let Some(path) = html {
             failure::write(path, &timeline::html::<Adapter>(&scenario, &verdict))?;

@@ -1,5 +1,6 @@
 //! The simulation builder: a thin typed layer over [`Simulation`].
 
+pub(crate) mod arguments;
 mod builder;
 mod cli;
 mod cluster;
@@ -17,7 +18,7 @@ pub(crate) mod summary;
 
 use std::{ffi::OsString, marker::PhantomData, path::Path, process::ExitCode};
 
-use self::{simulation::Simulation, summary::Summary};
+use self::{arguments::Invocation, simulation::Simulation, summary::Summary};
 use crate::{node::interface::Node, verdict::failure::Failure};
 
 /// A test that runs a cluster of the node type `N` many times, under random faults, and checks each run.
@@ -158,7 +159,13 @@ impl<N: Node> Sim<N> {
         self,
         arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> ExitCode {
-        self.inner.main(arguments.into_iter().map(Into::into).collect())
+        self.invoke(Invocation::parse(arguments.into_iter().map(Into::into).collect()))
+    }
+
+    /// Runs a command that `orrery-sim` has parsed. It may change in any release.
+    #[doc(hidden)]
+    pub fn invoke(self, invocation: Invocation) -> ExitCode {
+        self.inner.main(invocation)
     }
 }
 

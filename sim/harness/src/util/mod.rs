@@ -2,6 +2,7 @@
 
 mod abort;
 pub mod ambient;
+pub(crate) mod duration;
 pub(crate) mod names;
 pub mod panics;
 pub mod random;

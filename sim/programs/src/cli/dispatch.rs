@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
+use harness::arguments::Command as SimCommand;
 
 use super::{
     arguments::{Cli, Command},
@@ -14,11 +15,13 @@ pub fn main() -> ExitCode {
     let succeeded = |()| ExitCode::SUCCESS;
     let outcome = match Cli::parse().command {
         Command::Init { directory } => init::write(&directory).map(succeeded),
-        Command::Doctor(test) => simulate::doctor(&test),
-        Command::Run(run) => simulate::run(&run),
-        Command::Replay(replay) => simulate::replay(&replay),
-        Command::Shrink { test, source } => simulate::shrink(&test, &source),
-        Command::Merge { test, shards } => simulate::merge(&test, &shards),
+        Command::Doctor(test) => simulate::command(&test, SimCommand::Doctor),
+        Command::Run(run) => simulate::run(run),
+        Command::Replay { test, replay } => simulate::command(&test, SimCommand::Replay(replay)),
+        Command::Shrink { test, source } => simulate::command(&test, SimCommand::Shrink(source)),
+        Command::Merge { test, shards } => {
+            simulate::command(&test, SimCommand::Merge { files: shards })
+        }
         Command::Check(arguments) => check::run(&arguments),
         Command::Completions { shell } => manual::completions(Cli::command(), shell).map(succeeded),
         Command::Man { directory } => manual::man_pages(Cli::command(), &directory).map(succeeded),

@@ -161,7 +161,7 @@ pub(super) struct Duration(pub(super) time::Duration);
 impl<'de> Deserialize<'de> for Duration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer).ok();
-        let duration = text.and_then(|text| humantime::parse_duration(&text).ok());
+        let duration = text.and_then(|text| harness::arguments::parse_duration(&text));
         let expected = r#"expected a duration with its unit, such as "500ms", "4s" or "2m""#;
         duration.map(Self).ok_or_else(|| D::Error::custom(expected))
     }

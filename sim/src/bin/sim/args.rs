@@ -347,12 +347,8 @@ fn report_skipped_parts(file: &TunedScenario, fitted: &TunedScenario) {
 
 /// Parses a duration of at most a day. A bare number counts seconds.
 pub fn time_limit(text: &str) -> Result<Duration> {
-    // `humantime` can panic on a long number, and reads `1M` as a month.
-    let short = (text.len() <= 20).then(|| text.to_lowercase());
-    let seconds = text.parse().map(Duration::from_secs).ok();
-    let limit = seconds.or_else(|| humantime::parse_duration(&short?).ok());
-
-    limit
+    // `1M` would be a month.
+    harness::arguments::parse_seconds_or_duration(&text.to_lowercase())
         .filter(|limit| (1..=86_400).contains(&limit.as_secs()))
         .ok_or_else(|| anyhow!("expected a duration from 1s to 1d, such as 90 or 5m"))
 }

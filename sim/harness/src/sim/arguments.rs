@@ -1,0 +1,154 @@
+//! The arguments of the command line. `orrery-sim` embeds those of each command in its own.
+
+use std::{ffi::OsString, path::PathBuf, time::Duration};
+
+use clap::{ArgGroup, Args, Parser, Subcommand};
+
+use crate::{explore::shard::Shard, util::duration::parse_seconds_or_duration};
+
+/// Simulates the system under faults, and checks it. Without a command, runs a sweep.
+///
+/// Exits with 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+#[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
+struct Cli {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    sweep: SweepArgs,
+    /// Print JSON.
+    #[arg(long, global = true)]
+    json: bool,
+    /// Go on after a failure, and list each distinct failure once.
+    #[arg(long, global = true)]
+    keep_going: bool,
+    /// Also print every counter.
+    #[arg(long, short, global = true)]
+    verbose: bool,
+}
+
+/// A command, with its own arguments.
+#[derive(Subcommand)]
+#[non_exhaustive]
+pub enum Command {
+    /// Replay the regressions, run many seeds, and shrink the first that fails.
+    Sweep(SweepArgs),
+    /// Run one seed or scenario file, and print its story.
+    Replay(ReplayArgs),
+    /// Minimize a failing seed or scenario file.
+    Shrink(Source),
+    /// Combine the results of all shards of a sweep into one verdict.
+    Merge {
+        /// The files that the shards wrote.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+    },
+    /// Run the cluster without faults, and report whether it serves, repeats, and was refused anything.
+    Doctor,
+}
+
+/// The arguments of a replay.
+#[derive(Args)]
+pub struct ReplayArgs {
+    #[command(flatten)]
+    pub(super) source: Source,
+    /// Write the report of the run to this file.
+    #[arg(long, value_name = "FILE")]
+    pub(super) html: Option<PathBuf>,
+    /// Write the event log to this file.
+    #[arg(long, value_name = "FILE")]
+    pub(super) log: Option<PathBuf>,
+    /// Copy each node's files, as they are when the run ends or fails, into this new directory.
+    #[arg(long, value_name = "DIR")]
+    pub(super) files: Option<PathBuf>,
+    /// Print the system calls of this node's program before the story.
+    #[arg(long, value_name = "NODE")]
+    pub(super) calls: Option<String>,
+}
+
+/// The arguments of a sweep.
+#[derive(Args)]
+pub struct SweepArgs {
+    /// Start no seed after this much real time, such as 90s or 10m [default: as the program sets it].
+    #[arg(long, value_parser = time_limit, conflicts_with = "shard")]
+    pub(super) time: Option<Duration>,
+    /// Number of seeds [default: as the program sets it].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
+    pub seeds: Option<u64>,
+    /// The first seed.
+    #[arg(long, value_name = "SEED", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=u64::MAX / 2))]
+    pub(super) from: u64,
+    /// Number of seeds to run in parallel [default: the number of cores].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(super) jobs: Option<u16>,
+    /// Run only part I of N of the seeds, counting from 1.
+    #[arg(long, value_name = "I/N", requires = "out")]
+    pub shard: Option<Shard>,
+    /// Write the shard's result to this file, for `merge`.
+    #[arg(long, value_name = "FILE", requires = "shard")]
+    pub(super) out: Option<PathBuf>,
+    /// Also write the verdict to this file, as JUnit XML.
+    #[arg(long, value_name = "FILE")]
+    pub(super) junit: Option<PathBuf>,
+}
+
+/// The run to replay or shrink.
+#[derive(Args)]
+#[command(group(ArgGroup::new("source").required(true).args(["seed", "scenario"])))]
+pub struct Source {
+    /// A scenario file that a failure has saved.
+    pub(super) scenario: Option<PathBuf>,
+    /// The seed. If only one of its aimed runs fails, that run is taken.
+    #[arg(long)]
+    pub(super) seed: Option<u64>,
+}
+
+/// A parsed command line.
+#[non_exhaustive]
+pub struct Invocation {
+    pub(super) command: Command,
+    /// Whether to print JSON.
+    pub json: bool,
+    /// Whether to go on after a failure.
+    pub keep_going: bool,
+    /// Whether to print every counter.
+    pub verbose: bool,
+}
+
+impl Invocation {
+    /// Creates the invocation of a command, without flags.
+    pub fn new(command: Command) -> Self {
+        Self { command, json: false, keep_going: false, verbose: false }
+    }
+
+    /// Parses arguments, of which the first is the program's name. Exits with 2 on invalid usage.
+    pub(super) fn parse(arguments: Vec<OsString>) -> Self {
+        let Cli { command, sweep, json, keep_going, verbose } = Cli::parse_from(arguments);
+        Self { command: command.unwrap_or(Command::Sweep(sweep)), json, keep_going, verbose }
+    }
+
+    /// Returns the arguments of the sweep, if the command is one.
+    pub(super) fn sweep(&self) -> Option<&SweepArgs> {
+        if let Command::Sweep(args) = &self.command { Some(args) } else { None }
+    }
+
+    /// Returns whether the command generates no run, because it reads one from a file.
+    pub(super) fn reads_scenario(&self) -> bool {
+        match &self.command {
+            Command::Replay(ReplayArgs { source, .. }) | Command::Shrink(source) => {
+                source.scenario.is_some()
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether the command prints the system calls of a program.
+    pub(super) fn shows_calls(&self) -> bool {
+        matches!(self.command, Command::Replay(ReplayArgs { calls: Some(_), .. }))
+    }
+}
+
+fn time_limit(text: &str) -> Result<Duration, &'static str> {
+    let limit = parse_seconds_or_duration(text).filter(|limit| limit.as_secs() > 0);
+    limit.ok_or("expected at least 1s, such as 90s")
+}
