@@ -37,6 +37,11 @@ pub type RequestId = u64;
 /// The answer to a request: its response, or `None` for a rejection.
 pub(crate) type Reply = Option<BoxedValue>;
 
+/// The `Message` of a node that has no peers, such as a storage engine. [`Sim`](crate::Sim) then runs a single node by default.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum NoMessage {}
+
 /// A message or a reply that leaves a node.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Outgoing<M> {

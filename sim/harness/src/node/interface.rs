@@ -168,11 +168,6 @@ pub trait Node: Sized + 'static {
     }
 }
 
-/// The `Message` of a node that has no peers, such as a storage engine. [`Sim`](crate::Sim) then runs a single node by default.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum NoMessage {}
-
 /// Messages, each with its receiver.
 type Messages<N> = Vec<(NodeId, <N as Node>::Message)>;
 

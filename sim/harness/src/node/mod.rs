@@ -44,8 +44,8 @@ pub(crate) mod view;
 pub(crate) mod watchdog;
 
 pub use self::{
-    context::RequestId,
-    interface::{Input, Io, NoMessage, Node, Request, Response},
+    context::{NoMessage, RequestId},
+    interface::{Input, Io, Node, Request, Response},
     view::Nodes,
 };
 #[doc(inline)]

@@ -9,7 +9,7 @@ use crate::{
         boxed_node::NodeType,
         boxed_spec::SpecType,
         checks::Checks,
-        interface::NoMessage,
+        context::NoMessage,
         role::{Purpose, RoleOptions},
     },
     verdict::failure::Output,

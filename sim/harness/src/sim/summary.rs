@@ -7,8 +7,8 @@ use crate::{
     explore::sweep::SweepResult,
     input::fault_table::{FaultType, NodeKinds, RoleRule},
     node::{
+        context::NoMessage,
         fault_points::{FAULT_POINT, firings},
-        interface::NoMessage,
         membership::AdminStep,
         role::{Purpose, RoleOptions},
     },
