@@ -12,8 +12,8 @@ use harness::{
 };
 
 use crate::{
-    platform::Supervisor,
     protocol::{Decoded, Exchange, Protocol},
+    target::Supervisor,
 };
 
 /// The maximum number of a node's connections, and of the requests that wait for a client program.

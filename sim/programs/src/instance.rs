@@ -11,10 +11,10 @@ use harness::{
 use crate::{
     driver::{Codec, Driver, Route},
     placeholders::View,
-    platform::Supervisor,
     program_log::{ProgramLog, shape_of},
     recipe::{Readiness, Recipe},
     supervision::{Exit, Step},
+    target::Supervisor,
 };
 
 /// The property that an unexpected exit violates.

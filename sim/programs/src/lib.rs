@@ -50,20 +50,24 @@ mod driver;
 mod executable;
 mod history;
 mod instance;
+#[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+mod linux;
 pub mod operations;
 mod placeholders;
-mod platform;
 mod program;
 mod program_log;
 pub mod protocol;
 mod recipe;
 mod supervision;
+mod target;
 mod text;
 mod text_file;
+#[cfg(not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")))]
+mod unsupported;
 
 pub use self::program::{Program, ProgramNode, cluster};
 
 /// Returns why this platform cannot run programs, if it cannot. A test can print that and return.
 pub fn unsupported() -> Option<&'static str> {
-    platform::UNSUPPORTED
+    target::UNSUPPORTED
 }

@@ -18,9 +18,9 @@ use crate::{
     driver::{Codec, Route},
     executable::Executable,
     instance::{Instance, Setup},
-    platform::UNSUPPORTED,
     protocol::Protocol,
     recipe::{Contents, Readiness, Recipe},
+    target::UNSUPPORTED,
 };
 
 /// The node type of a role that runs a program, and serves the requests of `S`.

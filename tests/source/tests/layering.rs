@@ -34,7 +34,7 @@ const KV_MODULES: [(&str, &[&str]); 13] = [
     ("cli", &["core", "journal", "node", "resp", "log", "secrets", "tls", "server", "client"]),
 ];
 /// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
-const LAYERS: [(&str, &str, &str); 8] = [
+const LAYERS: [(&str, &str, &str); 11] = [
     (
         "kv/src",
         "core",
@@ -63,6 +63,13 @@ const LAYERS: [(&str, &str, &str); 8] = [
         "",
         "util < check input < disk record specs < interface workload < events < world < run < story < explore platform < node register < generate verdict < runner < model sim < low_level",
     ),
+    ("sim/programs/src", "linux", "abi < platform < kernel < boot syscalls < supervisor"),
+    (
+        "sim/programs/src",
+        "linux/kernel",
+        "clock entropy pending readiness recorder < channel fs < memory net < file < descriptors socket < task < state < operations",
+    ),
+    ("sim/programs/src", "linux/syscalls", "handlers row < table < dispatch"),
 ];
 /// The packages of the workspace.
 const PACKAGES: [&str; 16] = [
@@ -109,7 +116,7 @@ struct SourceFile {
     module: Module,
     /// Its imports from its own crate, as absolute paths.
     imported: BTreeSet<Module>,
-    /// The first segments of its other paths, which are mostly crates.
+    /// Its other paths, which mostly lead to other crates.
     others: BTreeSet<String>,
     /// Its test-only modules.
     for_tests: Vec<Module>,
@@ -136,10 +143,10 @@ impl SourceFile {
         let mut from = match path.first().map(String::as_str) {
             Some("crate") => Vec::new(),
             Some("self" | "super") => self.module.clone(),
-            Some(other) => {
+            Some(_) => {
                 // A single segment may be a variable.
                 if path.len() > 1 {
-                    self.others.insert(other.to_string());
+                    self.others.insert(path.join("::"));
                 }
                 return;
             }
@@ -310,7 +317,9 @@ fn harness_and_tools_do_not_import_what_they_test() {
         for (path, source_file) in package(&format!("{dir}/src")).into_values() {
             let imported: Vec<&str> = FORBIDDEN_CRATES
                 .into_iter()
-                .filter(|name| source_file.others.contains(*name))
+                .filter(|name| {
+                    source_file.others.iter().any(|path| path.split("::").next() == Some(name))
+                })
                 .collect();
             assert!(imported.is_empty(), "{path:?} imports {imported:?}");
         }
@@ -374,6 +383,31 @@ fn only_the_typed_layer_of_the_harness_is_generic_over_a_node() {
         let is_generic = fs::read_to_string(&path).unwrap().contains("N: Node");
         let is_allowed = TYPED_LAYER.iter().any(|typed| path.starts_with(source.join(typed)));
         assert!(is_allowed || !is_generic, "{path:?} is generic over a node: use its boxes");
+    }
+}
+
+/// A cache beneath the platform can replace a real process only if nothing else reaches one.
+#[test]
+fn only_the_platform_of_the_supervisor_touches_the_host() {
+    const HOST_MODULES: [&str; 6] =
+        ["std::env", "std::fs", "std::os", "std::process", "std::thread", "nix::"];
+    const PLAIN_VALUES: [&str; 2] = ["nix::errno::Errno", "nix::sys::signal::Signal"];
+
+    let mut files = package("sim/programs/src");
+    files.retain(|module, _| {
+        matches!(&module[..], [linux, layer, ..] if linux == "linux" && layer != "abi" && layer != "platform")
+    });
+    assert!(!files.is_empty());
+
+    for (file, source_file) in files.values() {
+        for path in &source_file.others {
+            let starts_with_any =
+                |prefixes: &[&str]| prefixes.iter().any(|it| path.starts_with(it));
+            assert!(
+                starts_with_any(&PLAIN_VALUES) || !starts_with_any(&HOST_MODULES),
+                "{file:?} uses {path}"
+            );
+        }
     }
 }
 

@@ -23,7 +23,7 @@ const READS: &[(&str, &[&str])] = &[
     ("sim/harness/tests/main.rs", &["sim/harness/examples"]),
     ("sim/mutants/src", &["kv/src", "sim/mutants/survivors.txt"]),
     ("sim/planted/src", &["tests/src/cargo.rs"]),
-    ("sim/programs/src", &["sim/programs/examples"]),
+    ("sim/programs/src", &["sim/programs/examples", "docs/reference/system-calls.md"]),
     ("sim/tests/all", &["fuzz/corpus", "sim/bugs", "sim/regressions"]),
     ("tests/frozen/common.rs", &["tests/frozen"]),
     ("tests/src/fuzz/session/tests.rs", &["fuzz/corpus/session"]),

@@ -1,0 +1,23 @@
+//! The machine that every program sees, whatever the host is.
+
+use libc::c_int;
+
+/// The id of a thread or a process, as the program sees it.
+pub(crate) type Id = u32;
+
+/// The user and the group of every program. Some servers refuse to run as root.
+pub(crate) const USER_ID: u32 = 1_000;
+pub(crate) const CORES: u64 = 2;
+/// The memory that the machine claims to have.
+pub(crate) const MEMORY_BYTES: u64 = 2 << 30;
+pub(crate) const PAGE_BYTES: u64 = 4_096;
+
+/// The size of the main thread's stack, which also decides where mappings begin.
+pub(crate) const STACK_BYTES: u64 = 8 << 20;
+/// The maximum private, writable memory of a process.
+pub(crate) const MAX_DATA_BYTES: u64 = 4 << 30;
+
+/// The maximum numbers of a node's processes and threads, and of a process's descriptors.
+pub(crate) const MAX_PROCESSES: usize = 64;
+pub(crate) const MAX_THREADS: usize = 512;
+pub(crate) const MAX_DESCRIPTORS: c_int = 16_384;

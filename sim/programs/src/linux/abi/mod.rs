@@ -1,0 +1,21 @@
+//! The binary interface of Linux on x86-64, as types: the arguments of calls, their flags and their structures.
+//!
+//! Numbers come from `syscalls` and `libc`, and flags from `nix`. The structures are declared here, because those of
+//! `libc` cannot be converted to bytes without unsafe code. `layouts` compares the two.
+
+mod argument;
+mod error;
+mod file;
+mod flags;
+mod layouts;
+mod machine;
+mod netlink;
+mod process;
+mod signal;
+mod socket;
+mod time;
+
+pub(crate) use self::{
+    argument::*, error::*, file::*, flags::*, machine::*, netlink::*, process::*, signal::*,
+    socket::*, time::*,
+};

@@ -1,0 +1,162 @@
+//! The node's clocks and timers. All times are in nanoseconds, and deadlines are uptimes.
+
+use std::{
+    cell::RefCell,
+    rc::{Rc, Weak},
+    time::Duration,
+};
+
+use libc::{CLOCK_REALTIME, CLOCK_REALTIME_COARSE, CLOCK_TAI, clockid_t};
+
+use crate::linux::abi::{SECOND_NS, Time, TimerSetting};
+
+/// The monotonic clock at the start. Some programs take zero for "never".
+const BOOT_NS: u64 = 1_000 * SECOND_NS;
+/// How late a timeout fires, as on Linux.
+pub(crate) const TIMER_SLACK_NS: u64 = 50_000;
+/// How stale the time in the vDSO may be. It is below the slack, so no timeout seems early.
+const MAX_LAG_NS: u64 = 16_000;
+
+/// The state of the clocks at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Reading {
+    uptime: u64,
+    /// The wall clock at uptime zero.
+    epoch: u64,
+}
+
+/// A timer, which counts its expiries.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Timer {
+    /// Its next expiry, unless it is disarmed.
+    deadline: Option<u64>,
+    period: u64,
+    expiries: u64,
+}
+
+impl Timer {
+    pub(crate) fn expiries(self) -> u64 {
+        self.expiries
+    }
+
+    pub(crate) fn remaining(self, clock: &Clock) -> u64 {
+        self.deadline.map_or(0, |deadline| deadline.saturating_sub(clock.now()))
+    }
+
+    pub(crate) fn setting<const UNIT_NS: u64>(self, clock: &Clock) -> TimerSetting<UNIT_NS> {
+        TimerSetting {
+            period: Time::from_nanos(self.period),
+            delay: Time::from_nanos(self.remaining(clock)),
+        }
+    }
+
+    /// Makes it expire after `delay`, or never if that is zero. Returns its previous state.
+    pub(crate) fn arm(&mut self, clock: &mut Clock, delay: u64, period: u64) -> Self {
+        let before = *self;
+        self.deadline = (delay > 0).then(|| clock.wake_at(clock.now() + delay));
+        self.period = if delay > 0 { period } else { 0 };
+        before
+    }
+
+    /// Moves it past the present, and returns whether it has expired.
+    pub(crate) fn fire(&mut self, clock: &mut Clock) -> bool {
+        let due = self.deadline.filter(|deadline| *deadline <= clock.now());
+        if let Some(deadline) = due {
+            // A timer without a period expires once.
+            let overruns = (clock.now() - deadline).checked_div(self.period);
+            self.deadline = overruns.map(|overruns| deadline + (overruns + 1) * self.period);
+            self.expiries += overruns.unwrap_or(0) + 1;
+        }
+
+        if let Some(deadline) = self.deadline {
+            clock.wake_at(deadline);
+        }
+        due.is_some()
+    }
+}
+
+pub(crate) struct Clock {
+    reading: Reading,
+    /// No deadline is earlier than this.
+    next_deadline: u64,
+    /// The timers of the timerfds.
+    timers: Vec<Weak<RefCell<Timer>>>,
+}
+
+impl Clock {
+    pub(crate) fn new(uptime: u64) -> Self {
+        Self { reading: Reading { uptime, epoch: 0 }, next_deadline: 0, timers: Vec::new() }
+    }
+
+    /// Returns the uptime.
+    pub(crate) fn now(&self) -> u64 {
+        self.reading.uptime
+    }
+
+    /// Returns the time on a clock. All but the wall clocks are the monotonic one, even those of CPU time.
+    pub(crate) fn read(&self, clock: clockid_t) -> u64 {
+        match clock {
+            CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => self.reading.epoch + self.now(),
+            _ => BOOT_NS + self.now(),
+        }
+    }
+
+    pub(crate) fn reading(&self) -> Reading {
+        self.reading
+    }
+
+    /// Returns whether a program may still be shown an earlier reading.
+    pub(crate) fn is_fresh(&self, reading: Reading) -> bool {
+        self.now() < reading.uptime + MAX_LAG_NS && self.reading.epoch == reading.epoch
+    }
+
+    /// Follows the simulation's clocks. The uptime may be ahead by the calls of the last step, and never goes back.
+    pub(crate) fn synchronize(&mut self, uptime: Duration, wall: Duration) {
+        self.reading = Reading {
+            uptime: self.now().max(uptime.as_nanos() as u64),
+            epoch: wall.saturating_sub(uptime).as_nanos() as u64,
+        };
+    }
+
+    pub(crate) fn advance(&mut self, duration: u64) {
+        self.reading.uptime += duration;
+    }
+
+    /// Notes a deadline, and returns it.
+    pub(crate) fn wake_at(&mut self, deadline: u64) -> u64 {
+        self.next_deadline = self.next_deadline.min(deadline);
+        deadline
+    }
+
+    /// Returns the earliest deadline that has been noted. Its wait may have ended since.
+    pub(crate) fn next_deadline(&self) -> Option<u64> {
+        Some(self.next_deadline).filter(|deadline| *deadline != u64::MAX)
+    }
+
+    pub(crate) fn is_deadline_due(&self) -> bool {
+        self.now() >= self.next_deadline
+    }
+
+    /// Drops all deadlines. The caller must note those again that still apply.
+    pub(crate) fn clear_deadlines(&mut self) {
+        self.next_deadline = u64::MAX;
+    }
+
+    /// Creates a timer that [`fire_timers`](Self::fire_timers) moves for as long as it exists.
+    pub(crate) fn create_timer(&mut self) -> Rc<RefCell<Timer>> {
+        let timer = Rc::default();
+        self.timers.push(Rc::downgrade(&timer));
+        timer
+    }
+
+    /// Returns whether any has expired.
+    pub(crate) fn fire_timers(&mut self) -> bool {
+        self.timers.retain(|timer| timer.strong_count() > 0);
+
+        let mut has_fired = false;
+        for timer in Vec::from_iter(self.timers.iter().filter_map(Weak::upgrade)) {
+            has_fired |= timer.borrow_mut().fire(self);
+        }
+        has_fired
+    }
+}

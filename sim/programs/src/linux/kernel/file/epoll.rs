@@ -1,0 +1,136 @@
+//! An epoll: a set of descriptions, with the events that are wanted of each.
+
+use std::{
+    collections::BTreeMap,
+    rc::{Rc, Weak},
+};
+
+use nix::errno::Errno;
+
+use super::{
+    description::Description,
+    interface::{Context, File},
+};
+use crate::linux::{
+    abi::{EpollEvent, EpollFlags, Fd, SignalSet},
+    kernel::{
+        fs::status::Status,
+        readiness::{ALWAYS_REPORTED, Readiness},
+    },
+};
+
+/// A description in the set.
+struct Interest {
+    description: Weak<Description>,
+    /// The wanted events and the flags, or `None` once a one-shot has fired.
+    events: Option<EpollFlags>,
+    data: u64,
+    /// The readiness at its last report, with which an edge-triggered wait compares.
+    reported: Readiness,
+}
+
+impl Interest {
+    /// Returns the readiness of the description. One that has been closed has no events.
+    fn readiness(&self, pending: SignalSet) -> Readiness {
+        self.description.upgrade().map_or(Readiness::NONE, |member| member.readiness(pending))
+    }
+
+    /// Returns the events that a wait reports, if there are any.
+    fn events_in(&self, readiness: Readiness) -> Option<EpollFlags> {
+        let wanted = self.events?;
+        let events = readiness.events & (wanted | ALWAYS_REPORTED);
+
+        // An edge is new activity, or an event that was not present at the last report.
+        let is_edge =
+            readiness.edges != self.reported.edges || !self.reported.events.contains(events);
+        let is_due = is_edge || !wanted.contains(EpollFlags::EPOLLET);
+        (is_due && !events.is_empty()).then_some(events)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Epoll {
+    /// The members, by their descriptors and the numbers of their descriptions.
+    interests: BTreeMap<(Fd, u64), Interest>,
+}
+
+impl Epoll {
+    pub(crate) fn contains(&self, fd: Fd, member: &Description) -> bool {
+        self.interests.contains_key(&(fd, member.number()))
+    }
+
+    /// Adds a member, or replaces its events.
+    pub(crate) fn insert(&mut self, fd: Fd, member: &Rc<Description>, event: EpollEvent) {
+        let interest = Interest {
+            description: Rc::downgrade(member),
+            events: Some(EpollFlags::from_bits_retain(event.events)),
+            data: event.data,
+            reported: Readiness::NONE,
+        };
+        self.interests.insert((fd, member.number()), interest);
+    }
+
+    pub(crate) fn remove(&mut self, fd: Fd, member: &Description) {
+        self.interests.remove(&(fd, member.number()));
+    }
+
+    /// Reports up to `capacity` events. Given their number, `choose_first` selects the one to begin with, which keeps a
+    /// short list from starving a descriptor.
+    pub(crate) fn take_events(
+        &mut self,
+        pending: SignalSet,
+        capacity: usize,
+        choose_first: impl FnOnce(usize) -> usize,
+    ) -> Vec<EpollEvent> {
+        // A member leaves the set when its last descriptor is closed.
+        self.interests.retain(|_, interest| interest.description.strong_count() > 0);
+
+        let mut ready = Vec::new();
+        for interest in self.interests.values_mut() {
+            // An event that has ceased is an edge when it comes back.
+            let readiness = interest.readiness(pending);
+            interest.reported.events &= readiness.events;
+            if let Some(events) = interest.events_in(readiness) {
+                ready.push((interest, readiness, events));
+            }
+        }
+        if !ready.is_empty() {
+            let first = choose_first(ready.len());
+            ready.rotate_left(first);
+        }
+
+        // Only the events that fit count as reported. The others stay due for the next wait.
+        let mut reported = Vec::new();
+        for (interest, readiness, events) in ready.into_iter().take(capacity) {
+            reported.push(EpollEvent { events: events.bits(), data: interest.data });
+            interest.reported = readiness;
+            interest.events.take_if(|wanted| wanted.contains(EpollFlags::EPOLLONESHOT));
+        }
+        reported
+    }
+}
+
+impl File for Epoll {
+    fn is_seekable(&self) -> bool {
+        false
+    }
+
+    fn status(&self, number: u64) -> Result<Status, Errno> {
+        Ok(Status::anonymous(number))
+    }
+
+    /// It is readable if a wait on it would report something.
+    fn readiness(&self, pending: SignalSet) -> Readiness {
+        let mut all = Readiness::NONE;
+        for interest in self.interests.values() {
+            let readiness = interest.readiness(pending);
+            all.edges += readiness.edges;
+            all = all.with(EpollFlags::EPOLLIN, interest.events_in(readiness).is_some());
+        }
+        all
+    }
+
+    fn read(&mut self, _: &mut Context<'_>, _: u64, _: usize) -> Result<Vec<u8>, Errno> {
+        Err(Errno::EINVAL)
+    }
+}

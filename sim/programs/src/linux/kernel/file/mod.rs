@@ -1,0 +1,13 @@
+//! Open files. Each kind is one type that implements [`File`](interface::File).
+
+pub(crate) mod description;
+pub(crate) mod device;
+pub(crate) mod directory;
+pub(crate) mod epoll;
+pub(crate) mod eventfd;
+pub(crate) mod inotify;
+pub(crate) mod interface;
+pub(crate) mod pipe;
+pub(crate) mod regular;
+pub(crate) mod signalfd;
+pub(crate) mod timerfd;

@@ -1,0 +1,94 @@
+//! Advisory locks on files: those of `flock`, and the ranges of `fcntl`.
+
+use std::{any::Any, ops::Range, rc::Weak};
+
+use super::namespace::FileKey;
+use crate::linux::abi::Id;
+
+#[derive(Clone)]
+pub(crate) struct Lock {
+    pub(crate) file: FileKey,
+    pub(crate) owner: LockOwner,
+    /// The bytes that it covers. A lock of `flock` has none, and conflicts only with its like.
+    pub(crate) range: Option<Range<u64>>,
+    pub(crate) is_exclusive: bool,
+}
+
+#[derive(Clone)]
+pub(crate) enum LockOwner {
+    Process(Id),
+    /// An open file description. Only its identity and its lifetime matter here.
+    Description(Weak<dyn Any>),
+}
+
+impl Lock {
+    /// Returns false for the lock of a description that has been closed. Such a lock is dropped at the next search.
+    fn is_held(&self) -> bool {
+        !matches!(&self.owner, LockOwner::Description(description) if description.strong_count() == 0)
+    }
+
+    fn has_owner_of(&self, other: &Self) -> bool {
+        match (&self.owner, &other.owner) {
+            (LockOwner::Process(own), LockOwner::Process(other)) => own == other,
+            (LockOwner::Description(own), LockOwner::Description(other)) => own.ptr_eq(other),
+            _ => false,
+        }
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        self.file == other.file
+            && match (&self.range, &other.range) {
+                (Some(own), Some(other)) => own.start < other.end && other.start < own.end,
+                (own, other) => own == other,
+            }
+    }
+}
+
+/// The locks of a node.
+#[derive(Default)]
+pub(crate) struct Locks(Vec<Lock>);
+
+impl Locks {
+    pub(crate) fn conflict_with(&mut self, wanted: &Lock) -> Option<&Lock> {
+        self.0.retain(Lock::is_held);
+
+        let mut others = self.0.iter().filter(|lock| !lock.has_owner_of(wanted));
+        others.find(|lock| lock.overlaps(wanted) && (lock.is_exclusive || wanted.is_exclusive))
+    }
+
+    /// Takes a lock, unless it conflicts with another. Returns whether it did.
+    pub(crate) fn try_lock(&mut self, wanted: Lock) -> bool {
+        if self.conflict_with(&wanted).is_some() {
+            return false;
+        }
+
+        // The new lock replaces its owner's earlier ones, which is how a lock changes its kind.
+        self.unlock(&wanted);
+        self.0.push(wanted);
+        true
+    }
+
+    /// Removes what the owner of `wanted` holds of its range.
+    pub(crate) fn unlock(&mut self, wanted: &Lock) {
+        let replaced =
+            self.0.extract_if(.., |lock| lock.overlaps(wanted) && lock.has_owner_of(wanted));
+
+        // The parts of an old range before and after the new one stay locked.
+        for lock in Vec::from_iter(replaced) {
+            let Some((old, new)) = lock.range.clone().zip(wanted.range.clone()) else { continue };
+            let rests = [old.start..new.start, new.end..old.end]
+                .into_iter()
+                .filter(|rest| !rest.is_empty());
+            self.0.extend(rests.map(|rest| Lock { range: Some(rest), ..lock.clone() }));
+        }
+    }
+
+    /// Releases the ranges that a process has locked in one file, or in all.
+    pub(crate) fn release(&mut self, process: Id, file: Option<FileKey>) {
+        let is_released = |lock: &Lock| {
+            matches!(lock.owner, LockOwner::Process(owner) if owner == process)
+                && file.is_none_or(|file| file == lock.file)
+        };
+        self.0.retain(|lock| !is_released(lock));
+    }
+}

@@ -1,0 +1,30 @@
+//! The emulated kernel of one node.
+//!
+//! Each subsystem owns its state, and imports only from the rows below it.
+//!
+//! | Modules | Contents |
+//! | --- | --- |
+//! | `operations` | The methods of `Kernel`, each of which involves several subsystems |
+//! | `state` | `Kernel`, which holds one of each subsystem |
+//! | `task` | Threads and processes, their order, and their signals |
+//! | `descriptors`, `socket` | The descriptors of a process; sockets, the largest kind of file |
+//! | `file` | Open files: one trait, and one type for each kind |
+//! | `memory`, `net` | Shared mappings and the page cache; hosts, ports and interfaces |
+//! | `fs`, `channel` | The tree of paths, and locks; the buffers of pipes and Unix sockets |
+//! | `clock`, `entropy`, `pending`, `readiness`, `recorder` | Time, randomness, queues of signals, events, and the output of a step |
+
+mod channel;
+pub(crate) mod clock;
+pub(crate) mod descriptors;
+mod entropy;
+pub(crate) mod file;
+pub(crate) mod fs;
+pub(crate) mod memory;
+pub(crate) mod net;
+pub(crate) mod operations;
+mod pending;
+pub(crate) mod readiness;
+mod recorder;
+pub(crate) mod socket;
+pub(crate) mod state;
+pub(crate) mod task;

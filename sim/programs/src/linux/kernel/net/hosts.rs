@@ -1,0 +1,88 @@
+//! The names and the addresses of hosts. Node n has the addresses 10.0.0.n and fd00::n.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    ops::Range,
+};
+
+use harness::NodeId;
+use nix::errno::Errno;
+
+use crate::{
+    linux::kernel::recorder::Recorder,
+    supervision::{Launch, address_of},
+};
+
+const UNIQUE_LOCAL_PREFIX: u16 = 0xfd00;
+
+/// The hosts of the cluster.
+pub(crate) struct Hosts {
+    own: NodeId,
+    names: Vec<String>,
+    roles: Vec<(String, Range<NodeId>)>,
+}
+
+impl Hosts {
+    pub(crate) fn new(launch: &Launch) -> Self {
+        Self { own: launch.node, names: launch.hosts.clone(), roles: launch.roles.clone() }
+    }
+
+    pub(crate) fn own(&self) -> NodeId {
+        self.own
+    }
+
+    pub(crate) fn own_name(&self) -> &str {
+        &self.names[self.own as usize - 1]
+    }
+
+    /// Returns the node that has an address.
+    pub(crate) fn node_at(&self, ip: IpAddr) -> Option<NodeId> {
+        let ip = ip.to_canonical();
+        if ip.is_loopback() || ip.is_unspecified() {
+            return Some(self.own);
+        }
+        (1..=self.names.len() as NodeId)
+            .find(|node| ip == address_of(*node) || ip == ipv6_of(*node))
+    }
+
+    /// Returns the node that has an address, and reports one outside the cluster.
+    pub(crate) fn route(
+        &self,
+        address: SocketAddr,
+        recorder: &mut Recorder,
+    ) -> Result<NodeId, Errno> {
+        match self.node_at(address.ip()) {
+            Some(node) => Ok(node),
+            None => recorder.refuse(
+                format_args!("the address {address}, which is outside the cluster"),
+                Errno::ENETUNREACH,
+            ),
+        }
+    }
+
+    /// Formats `/etc/hosts`. The name of a role stands for all its nodes.
+    pub(crate) fn table(&self) -> String {
+        let mut table = "127.0.0.1 localhost\n::1 ip6-localhost\n".to_owned();
+        for (node, name) in (1..).zip(&self.names) {
+            table += &format!("{} {name}\n", address_of(node));
+        }
+        for (role, nodes) in self.roles.iter().filter(|(_, nodes)| nodes.len() > 1) {
+            table.extend(nodes.clone().map(|node| format!("{} {role}\n", address_of(node))));
+        }
+        table
+    }
+}
+
+pub(crate) fn ipv6_of(node: NodeId) -> Ipv6Addr {
+    Ipv6Addr::new(UNIQUE_LOCAL_PREFIX, 0, 0, 0, 0, 0, 0, node as u16)
+}
+
+/// Returns the address of a node, or that of the loopback interface, in the same form as `like`.
+pub(crate) fn address_like(like: IpAddr, node: Option<NodeId>) -> IpAddr {
+    let v4 = node.map_or(Ipv4Addr::LOCALHOST, address_of);
+    match like {
+        IpAddr::V4(_) => v4.into(),
+        IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => v4.to_ipv6_mapped().into(),
+        IpAddr::V6(_) => node.map_or(Ipv6Addr::LOCALHOST, ipv6_of).into(),
+    }
+}

@@ -1,0 +1,68 @@
+//! The opening and closing of the current process's descriptors.
+
+use std::rc::Rc;
+
+use nix::errno::Errno;
+
+use crate::linux::{
+    abi::{Fd, MAX_DESCRIPTORS, OFlag},
+    kernel::{
+        descriptors::{Descriptor, Descriptors},
+        file::{description::Description, interface::File},
+        state::Kernel,
+    },
+};
+
+impl Kernel {
+    pub(crate) fn description(&mut self, fd: Fd) -> Result<Rc<Description>, Errno> {
+        Ok(self.tasks.process().descriptors.get(fd)?.description.clone())
+    }
+
+    /// Opens a file with the flags of `open`.
+    pub(crate) fn install(&mut self, file: impl File, flags: OFlag) -> Result<Fd, Errno> {
+        let description = Description::new(self.next_number(), Box::new(file), flags);
+        self.attach(description, flags.contains(OFlag::O_CLOEXEC), Fd(0))
+    }
+
+    /// Gives a description the lowest free descriptor from `least` on.
+    pub(crate) fn attach(
+        &mut self,
+        description: Rc<Description>,
+        closes_on_exec: bool,
+        least: Fd,
+    ) -> Result<Fd, Errno> {
+        let descriptor = Descriptor { description, closes_on_exec };
+        match self.tasks.process().descriptors.insert(descriptor, least) {
+            Some(fd) => Ok(fd),
+            None => self
+                .recorder
+                .refuse(format_args!("more than {MAX_DESCRIPTORS} descriptors"), Errno::EMFILE),
+        }
+    }
+
+    pub(crate) fn duplicate(
+        &mut self,
+        fd: Fd,
+        closes_on_exec: bool,
+        least: Fd,
+    ) -> Result<Fd, Errno> {
+        let description = self.description(fd)?;
+        if !Descriptors::is_in_range(least) {
+            return Err(Errno::EINVAL);
+        }
+        self.attach(description, closes_on_exec, least)
+    }
+
+    pub(crate) fn close(&mut self, fd: Fd) -> Result<(), Errno> {
+        let descriptor = self.tasks.process().descriptors.remove(fd)?;
+
+        // POSIX releases a process's ranges in a file when it closes any descriptor of that file.
+        if let Some(file) = descriptor.description.own_file() {
+            self.locks.release(self.tasks.process_id(), Some(file.key));
+        }
+
+        // If this was the last descriptor, the other end of a pipe or a waiter for a lock can go on.
+        self.tasks.notify();
+        Ok(())
+    }
+}

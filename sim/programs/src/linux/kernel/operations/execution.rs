@@ -1,0 +1,82 @@
+//! The turn in which a thread runs its own code, and the passing of time.
+
+use zerocopy::IntoBytes as _;
+
+use crate::linux::{
+    kernel::state::Kernel,
+    platform::{MAX_COMPUTING_SECONDS, Trap},
+};
+
+/// The number of preemptions in a row that fail the run: of a thread that computes, and of one that waits in a cycle.
+const MAX_COMPUTING_SPINS: u32 = 2;
+const MAX_SPINS: u32 = 15;
+
+impl Kernel {
+    /// Fires the timers that are due, and wakes the threads whose deadlines have passed. That makes the clock's next
+    /// deadline exact.
+    pub(crate) fn expire(&mut self) {
+        self.clock.clear_deadlines();
+
+        self.tasks.fire_alarms(&mut self.clock);
+        if self.clock.fire_timers() {
+            self.tasks.notify();
+        }
+        self.tasks.wake_expired(&mut self.clock);
+    }
+
+    /// Runs the current thread's own code, or the handler of a signal, up to its next trap.
+    pub(crate) fn resume(&mut self) {
+        // `interrupt_call` may have accepted a signal already. One that is accepted here may end the process.
+        if !self.tasks.thread().has_delivery() {
+            self.accept_signal();
+        }
+        if self.tasks.has_current_ended() {
+            return;
+        }
+
+        self.tasks.thread().deliver();
+        self.run_own_code();
+    }
+
+    /// Lets the real thread run until its turn ends: at a call, a read of the counter, a preemption or a fatal fault.
+    pub(crate) fn run_own_code(&mut self) {
+        let (thread, process) = self.tasks.thread_and_process();
+        process.memory.publish_time(&thread.tracee, &self.clock);
+
+        loop {
+            // The time-stamp counter ticks once in each simulated nanosecond.
+            match self.tasks.thread().tracee.run(self.clock.now()) {
+                Trap::Call => return self.tasks.begin_call(&mut self.clock, &mut self.recorder),
+                Trap::Counter => {
+                    return self.tasks.count_counter_read(&mut self.clock, &mut self.recorder);
+                }
+                Trap::Spin { instruction, is_computing } => {
+                    return self.preempt(instruction, is_computing);
+                }
+                Trap::Fault { signal, instruction, has_handler } => {
+                    self.recorder.hash([signal as u64, instruction].as_bytes());
+                    if !has_handler {
+                        return self.end_process(self.tasks.process_id(), signal);
+                    }
+                }
+            }
+        }
+    }
+
+    fn preempt(&mut self, instruction: u64, is_computing: bool) {
+        // The address joins the hash, so a preemption that does not repeat fails the check of determinism.
+        self.recorder.hash(instruction.as_bytes());
+        if is_computing {
+            self.recorder.report(format!(
+                "a thread has computed for {MAX_COMPUTING_SECONDS} s without a system call, and was preempted at a \
+                 random instruction"
+            ));
+        }
+
+        // Other threads could run between the preemptions, and none of them has ended the loop.
+        let max_spins = if is_computing { MAX_COMPUTING_SPINS } else { MAX_SPINS };
+        if self.tasks.preempt(&mut self.clock) >= max_spins {
+            self.recorder.fail("spins: a thread loops without a system call. It must sleep, yield or wait in such a loop");
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The arguments and the results of calls in the program's memory. All their bytes join the hash.
+
+use libc::{PATH_MAX, c_int};
+use nix::errno::Errno;
+use zerocopy::{FromBytes, Immutable, IntoBytes};
+
+use super::call::{OK, Outcome};
+use crate::linux::{
+    abi::{Address, Buffer, PAGE_BYTES, PathPtr, Time, UserPtr},
+    kernel::state::Kernel,
+};
+
+/// The maximum number of bytes that one call moves. A longer read or write is short.
+const MAX_TRANSFER_BYTES: usize = 64 << 20;
+const MAX_BUFFERS: usize = 1_024;
+/// The number of bytes of a path that are read at once.
+const PATH_CHUNK_BYTES: usize = 256;
+
+pub(crate) fn total_length(buffers: &[Buffer]) -> usize {
+    let total = buffers.iter().map(|buffer| buffer.length).fold(0, usize::saturating_add);
+    total.min(MAX_TRANSFER_BYTES)
+}
+
+/// Returns the parts of some buffers that follow their first `skipped` bytes.
+fn after(buffers: &[Buffer], mut skipped: usize) -> impl Iterator<Item = Buffer> {
+    buffers.iter().map(move |buffer| {
+        let offset = skipped.min(buffer.length);
+        skipped -= offset;
+        Buffer { start: buffer.start.at(offset), length: buffer.length - offset }
+    })
+}
+
+impl Kernel {
+    fn copy_in(&mut self, from: UserPtr, bytes: &mut [u8]) -> Result<(), Errno> {
+        self.tasks.thread().tracee.read(from.address(), bytes)?;
+        self.recorder.hash(bytes);
+        Ok(())
+    }
+
+    fn copy_out(&mut self, to: UserPtr, bytes: &[u8]) -> Result<(), Errno> {
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        self.recorder.hash(bytes);
+        self.tasks.thread().tracee.write(to.address(), bytes)
+    }
+
+    pub(crate) fn load<T: FromBytes + IntoBytes>(&mut self, from: UserPtr<T>) -> Result<T, Errno> {
+        let mut loaded = T::new_zeroed();
+        self.copy_in(from.cast(), loaded.as_mut_bytes())?;
+        Ok(loaded)
+    }
+
+    /// Reads a value, unless its address is null.
+    pub(crate) fn load_optional<T: FromBytes + IntoBytes>(
+        &mut self,
+        from: UserPtr<T>,
+    ) -> Result<Option<T>, Errno> {
+        if from.is_null() { Ok(None) } else { self.load(from).map(Some) }
+    }
+
+    pub(crate) fn load_array<T: FromBytes + IntoBytes + Clone>(
+        &mut self,
+        from: UserPtr<T>,
+        count: usize,
+    ) -> Result<Vec<T>, Errno> {
+        if count > MAX_TRANSFER_BYTES / size_of::<T>() {
+            return Err(Errno::EINVAL);
+        }
+
+        let mut loaded = vec![T::new_zeroed(); count];
+        self.copy_in(from.cast(), loaded.as_mut_bytes())?;
+        Ok(loaded)
+    }
+
+    pub(crate) fn load_path(&mut self, from: PathPtr) -> Result<String, Errno> {
+        let bytes = self.read_c_string(from)?;
+        self.recorder.hash(&bytes);
+        let Ok(path) = String::from_utf8(bytes) else {
+            return self.recorder.refuse("a path that is not UTF-8", Errno::EILSEQ);
+        };
+
+        self.recorder.trace_path(Some(&path));
+        Ok(path)
+    }
+
+    fn read_c_string(&mut self, from: PathPtr) -> Result<Vec<u8>, Errno> {
+        let mut text = Vec::new();
+        let mut chunk = [0; PATH_CHUNK_BYTES];
+        while text.len() < PATH_MAX as usize {
+            // The next page may be unmapped.
+            let next = from.address().wrapping_add(text.len() as u64);
+            let chunk =
+                &mut chunk[..PATH_CHUNK_BYTES.min((PAGE_BYTES - next % PAGE_BYTES) as usize)];
+            self.tasks.thread().tracee.read(next, chunk)?;
+
+            text.extend(chunk.iter().take_while(|byte| **byte != 0));
+            if chunk.contains(&0) {
+                return Ok(text);
+            }
+        }
+        Err(Errno::ENAMETOOLONG)
+    }
+
+    /// Reads a time in nanoseconds, unless its address is null.
+    pub(crate) fn load_time<const UNIT_NS: u64>(
+        &mut self,
+        from: UserPtr<Time<UNIT_NS>>,
+    ) -> Result<Option<u64>, Errno> {
+        match self.load_optional(from)? {
+            Some(time) if time.is_negative() => Err(Errno::EINVAL),
+            time => Ok(time.map(Time::as_nanos)),
+        }
+    }
+
+    pub(crate) fn load_address(
+        &mut self,
+        from: UserPtr<Address>,
+        length: u32,
+    ) -> Result<Address, Errno> {
+        let length = length as usize;
+        if !(size_of::<libc::sa_family_t>()..=size_of::<libc::sockaddr_storage>()).contains(&length)
+        {
+            return Err(Errno::EINVAL);
+        }
+        Address::parse(&self.load_array(from.cast(), length)?)
+    }
+
+    pub(crate) fn load_buffers(
+        &mut self,
+        from: UserPtr<Buffer>,
+        count: usize,
+    ) -> Result<Vec<Buffer>, Errno> {
+        if count > MAX_BUFFERS { Err(Errno::EINVAL) } else { self.load_array(from, count) }
+    }
+
+    /// Reads the capacity of a buffer for a result.
+    pub(crate) fn load_capacity(&mut self, from: UserPtr<c_int>) -> Result<usize, Errno> {
+        usize::try_from(self.load(from)?).map_err(|_| Errno::EINVAL)
+    }
+
+    /// Reads up to `limit` bytes of some buffers, after their first `skipped`.
+    pub(crate) fn gather(
+        &mut self,
+        buffers: &[Buffer],
+        skipped: usize,
+        limit: usize,
+    ) -> Result<Vec<u8>, Errno> {
+        let mut bytes = Vec::new();
+        for buffer in after(buffers, skipped) {
+            bytes.extend(self.load_array(buffer.start, buffer.length.min(limit - bytes.len()))?);
+        }
+        Ok(bytes)
+    }
+
+    /// Writes bytes to some buffers, after their first `skipped`.
+    pub(crate) fn scatter(
+        &mut self,
+        buffers: &[Buffer],
+        skipped: usize,
+        mut bytes: &[u8],
+    ) -> Result<(), Errno> {
+        for buffer in after(buffers, skipped) {
+            let (part, rest) = bytes.split_at(bytes.len().min(buffer.length));
+            self.copy_out(buffer.start, part)?;
+            bytes = rest;
+        }
+        Ok(())
+    }
+
+    /// Writes a result, unless its address is null.
+    pub(crate) fn store<T: IntoBytes + Immutable>(
+        &mut self,
+        to: UserPtr<T>,
+        result: &T,
+    ) -> Outcome {
+        self.store_array(to, std::slice::from_ref(result))
+    }
+
+    /// Writes results, unless their address is null.
+    pub(crate) fn store_array<T: IntoBytes + Immutable>(
+        &mut self,
+        to: UserPtr<T>,
+        results: &[T],
+    ) -> Outcome {
+        if to.is_null() { OK } else { self.copy_out(to.cast(), results.as_bytes()).and(OK) }
+    }
+
+    /// Writes a result that is cut to the capacity at `length`, and replaces that with its full length.
+    pub(crate) fn store_sized(
+        &mut self,
+        to: UserPtr,
+        length: UserPtr<c_int>,
+        bytes: &[u8],
+    ) -> Outcome {
+        if to.is_null() || length.is_null() {
+            return OK;
+        }
+
+        let capacity = self.load_capacity(length)?;
+        self.store_array(to, &bytes[..bytes.len().min(capacity)])?;
+        self.store(length, &(bytes.len() as c_int))
+    }
+}

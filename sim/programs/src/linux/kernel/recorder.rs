@@ -1,0 +1,152 @@
+//! All that a program's step returns to the harness: the hash of its calls, their trace, its output, and its gaps.
+
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    io::{self, ErrorKind},
+    time::Duration,
+};
+
+use harness::{Violation, guest::RUNAWAY};
+use libc::{WEXITSTATUS, WIFEXITED, WTERMSIG, c_int};
+use nix::{errno::Errno, sys::signal::Signal};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+use zerocopy::IntoBytes as _;
+
+use crate::{
+    linux::abi::{Call, ERROR_RESULTS, Id, errno_of},
+    supervision::{Exit, Step},
+};
+
+/// The maximum number of distinct gaps that one start reports.
+const MAX_GAPS: usize = 64;
+/// The maximum output of one start of a program.
+const MAX_LOG_BYTES: usize = 16 << 20;
+
+#[derive(Default)]
+pub(crate) struct Recorder {
+    /// The hash of every call: its thread, place, arguments, data and result.
+    digest: u64,
+    digest_before_step: u64,
+    /// Whether calls are described, and the path of the current one.
+    traces: bool,
+    traced_path: Option<String>,
+    log_bytes: usize,
+    gaps: BTreeSet<String>,
+    step: Step,
+}
+
+impl Recorder {
+    pub(crate) fn begin_step(&mut self, traces: bool) {
+        self.traces = traces;
+        self.digest_before_step = self.digest;
+    }
+
+    pub(crate) fn end_step(&mut self, deadline: Option<Duration>) -> Step {
+        let digest = Some(self.digest).filter(|digest| *digest != self.digest_before_step);
+        Step { deadline, digest, ..std::mem::take(&mut self.step) }
+    }
+
+    /// Returns whether the program has exited, or has exceeded a limit.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.step.failure.is_some() || self.step.exit.is_some()
+    }
+
+    pub(crate) fn hash(&mut self, bytes: &[u8]) {
+        self.digest = xxh3_64_with_seed(bytes, self.digest);
+    }
+
+    /// Sets the path that the trace shows with the current call.
+    pub(crate) fn trace_path(&mut self, path: Option<&str>) {
+        self.traced_path = path.filter(|_| self.traces).map(str::to_owned);
+    }
+
+    pub(crate) fn trace_signal(&mut self, thread: Id, number: c_int) {
+        if self.traces {
+            self.step.calls.push(format!("thread {thread}: takes {}", signal_name(number)));
+        }
+    }
+
+    /// Adds a call to the hash, and to the trace.
+    pub(crate) fn record_call(&mut self, thread: Id, now: u64, call: &Call, result: i64) {
+        let context =
+            [thread.into(), now, call.instruction, call.stack, call.number, result as u64];
+        self.hash([context, call.arguments].as_bytes());
+        if !self.traces {
+            return;
+        }
+
+        let [first, second, third, ..] = call.arguments;
+        let call = format!("{}({first:#x}, {second:#x}, {third:#x})", call.name());
+        let path = self.traced_path.take().map(|path| format!(" on {path:?}")).unwrap_or_default();
+        let result = match result {
+            _ if ERROR_RESULTS.contains(&result) => {
+                format!("{:?}", Errno::from_raw(-result as i32))
+            }
+            0..0x10000 => result.to_string(),
+            _ => format!("{result:#x}"),
+        };
+        let hash = self.digest as u32;
+        self.step.calls.push(format!("thread {thread}: {call}{path} = {result}, hash {hash:08x}"));
+    }
+
+    /// Notes that the program has ended with a wait status.
+    pub(crate) fn record_exit(&mut self, status: c_int) {
+        self.step.exit = Some(if WIFEXITED(status) {
+            Exit::Code(WEXITSTATUS(status))
+        } else {
+            Exit::Signal(signal_name(WTERMSIG(status)))
+        });
+    }
+
+    pub(crate) fn log(&mut self, bytes: &[u8]) -> Result<(), Errno> {
+        self.log_bytes += bytes.len();
+        if self.log_bytes > MAX_LOG_BYTES {
+            let mib = MAX_LOG_BYTES >> 20;
+            return self
+                .exceed(format!("has written more than {mib} MiB of output; lower its log level"));
+        }
+
+        self.step.log.extend(bytes);
+        Ok(())
+    }
+
+    /// Lists something under `not checked`.
+    pub(crate) fn report(&mut self, gap: impl Into<String>) {
+        let gap = gap.into();
+        if self.gaps.len() < MAX_GAPS && self.gaps.insert(gap.clone()) {
+            self.step.gaps.push(gap);
+        }
+    }
+
+    /// Fails a call that the supervisor does not support, and reports it.
+    pub(crate) fn refuse<T>(&mut self, what: impl Display, error: Errno) -> Result<T, Errno> {
+        self.report(format!("was refused {what}"));
+        Err(error)
+    }
+
+    /// Fails the run, because the program has exceeded a limit.
+    pub(crate) fn fail(&mut self, what: impl Into<String>) {
+        self.step.failure.get_or_insert_with(|| Violation::new(RUNAWAY, what.into()));
+    }
+
+    /// Fails the run and the current call, because that would exceed a limit.
+    pub(crate) fn exceed<T>(&mut self, what: impl Into<String>) -> Result<T, Errno> {
+        self.fail(what);
+        Err(Errno::ENOMEM)
+    }
+
+    /// Converts the error of a change to a volume. One of the simulation's limits fails the run.
+    pub(crate) fn check_change<T>(&mut self, result: io::Result<T>) -> Result<T, Errno> {
+        result.or_else(|error| match error.kind() {
+            ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => {
+                self.exceed(format!("fills its disk: {error}. Configure smaller files"))
+            }
+            _ => Err(errno_of(error)),
+        })
+    }
+}
+
+fn signal_name(number: c_int) -> &'static str {
+    Signal::try_from(number).map_or("a real-time signal", Signal::as_str)
+}

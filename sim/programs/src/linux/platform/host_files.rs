@@ -1,0 +1,83 @@
+//! Read-only access to the files of the host.
+
+use std::{
+    collections::BTreeMap,
+    fs::Metadata,
+    io,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
+};
+
+use libc::mode_t;
+
+const MAX_CACHED_LINKS: usize = 4_096;
+
+/// The part of a host file's status that a program may see.
+pub(crate) struct HostStatus {
+    pub(crate) mode: mode_t,
+    pub(crate) length: u64,
+    pub(crate) modified_seconds: u64,
+}
+
+impl From<Metadata> for HostStatus {
+    fn from(metadata: Metadata) -> Self {
+        Self {
+            mode: metadata.mode(),
+            length: metadata.len(),
+            modified_seconds: metadata.mtime().max(0).unsigned_abs(),
+        }
+    }
+}
+
+/// The host's files, as one start of a program sees them.
+#[derive(Default)]
+pub(crate) struct HostFiles {
+    /// The paths that have been resolved, with the target of each that is a link. The dynamic loader walks the same
+    /// directories for each library.
+    links: BTreeMap<String, Option<String>>,
+}
+
+impl HostFiles {
+    /// Describes a path, without following it.
+    pub(crate) fn status(&self, path: &str) -> io::Result<HostStatus> {
+        Ok(std::fs::symlink_metadata(path)?.into())
+    }
+
+    pub(crate) fn link_target(&mut self, path: &str) -> Option<String> {
+        if let Some(target) = self.links.get(path) {
+            return target.clone();
+        }
+
+        let target = std::fs::read_link(path).ok();
+        let target = target.and_then(|target| target.into_os_string().into_string().ok());
+        if self.links.len() < MAX_CACHED_LINKS {
+            self.links.insert(path.to_owned(), target.clone());
+        }
+        target
+    }
+
+    /// Returns the names in a directory, in the host's order.
+    pub(crate) fn list(&self, path: &str) -> io::Result<Vec<String>> {
+        let entries = std::fs::read_dir(path)?.flatten();
+        Ok(entries.filter_map(|entry| entry.file_name().into_string().ok()).collect())
+    }
+
+    pub(crate) fn open(&self, path: &str) -> io::Result<HostHandle> {
+        std::fs::File::open(path).map(HostHandle)
+    }
+}
+
+/// An open file of the host.
+pub(crate) struct HostHandle(std::fs::File);
+
+impl HostHandle {
+    pub(crate) fn status(&self) -> io::Result<HostStatus> {
+        Ok(self.0.metadata()?.into())
+    }
+
+    pub(crate) fn read(&self, at: u64, limit: usize) -> io::Result<Vec<u8>> {
+        let available = self.status()?.length.saturating_sub(at);
+        let mut bytes = vec![0; limit.min(available as usize)];
+        self.0.read_exact_at(&mut bytes, at)?;
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,63 @@
+//! The preparation of a program that the kernel has just loaded, before its first instruction.
+
+use libc::{AT_EGID, AT_EUID, AT_GID, AT_NULL, AT_RANDOM, AT_SYSINFO_EHDR, AT_UID};
+use nix::errno::Errno;
+use syscalls::Sysno;
+use zerocopy::IntoBytes as _;
+
+use super::{
+    ptrace::{REGION, RealThread, Registers},
+    vdso,
+};
+use crate::linux::abi::{AuxiliaryEntry, USER_ID, UserPtr};
+
+const ARCH_SET_CPUID: u64 = 0x1012;
+
+/// A loaded program.
+#[derive(Clone, Default)]
+pub(crate) struct Image {
+    pub(crate) executable: String,
+    pub(crate) initial_stack: u64,
+    /// The random bytes of its auxiliary vector, which the caller must replace.
+    pub(crate) random_bytes: UserPtr<[u8; 16]>,
+    pub(crate) traps_cpuid: bool,
+}
+
+pub(super) fn prepare_image(thread: RealThread, registers: &Registers) -> Result<Image, Errno> {
+    // `execve` has discarded our region, and has turned the trap of CPUID off.
+    thread.map_region(registers)?;
+    thread.write(REGION, &vdso::image())?;
+    let random_bytes = rewrite_auxiliary_vector(thread, registers.rsp)?;
+    let traps_cpuid = thread.call(registers, Sysno::arch_prctl, &[ARCH_SET_CPUID, 0]).is_ok();
+
+    let executable = std::fs::read_link(format!("/proc/{}/exe", thread.0)).unwrap_or_default();
+    Ok(Image {
+        executable: executable.to_string_lossy().into(),
+        initial_stack: registers.rsp,
+        random_bytes,
+        traps_cpuid,
+    })
+}
+
+/// Replaces the vDSO and the user that the kernel passes to a new program. Returns the address of its random bytes.
+fn rewrite_auxiliary_vector(thread: RealThread, stack: u64) -> Result<UserPtr<[u8; 16]>, Errno> {
+    // The stack holds the number of arguments, their list, that of the environment, and the auxiliary vector.
+    let mut at = stack + 8 * (thread.read_value::<u64>(stack)? + 2);
+    while thread.read_value::<u64>(at)? != 0 {
+        at += 8;
+    }
+
+    let mut random_bytes = UserPtr::NULL;
+    for address in (at + 8..).step_by(size_of::<AuxiliaryEntry>()) {
+        let entry: AuxiliaryEntry = thread.read_value(address)?;
+        let replace = |value| thread.write(address, AuxiliaryEntry { value, ..entry }.as_bytes());
+        match entry.kind {
+            AT_NULL => break,
+            AT_SYSINFO_EHDR => replace(REGION)?,
+            AT_UID | AT_EUID | AT_GID | AT_EGID => replace(USER_ID.into())?,
+            AT_RANDOM => random_bytes = UserPtr::new(entry.value),
+            _ => {}
+        }
+    }
+    Ok(random_bytes)
+}

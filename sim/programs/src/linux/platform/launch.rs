@@ -1,0 +1,111 @@
+//! The start of a node's first process.
+//!
+//! The supervisor starts a shell that waits for input, attaches to it, and makes it install the filter and execute the
+//! program. That needs no launcher, and no code between `fork` and `exec`.
+
+use std::{
+    os::unix::process::CommandExt as _,
+    process::{Command, Stdio},
+};
+
+use harness::{Violation, guest::CONFIGURATION};
+use libc::{
+    ADDR_NO_RANDOMIZE, PR_SET_TSC, PR_TSC_SIGSEGV, RLIMIT_CORE, RLIMIT_DATA, RLIMIT_STACK,
+    SIG_SETMASK, SIGHUP, SIGINT, SIGPIPE, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGXFSZ,
+};
+use nix::{
+    errno::Errno,
+    sys::ptrace::{self, Options},
+    unistd::Pid,
+};
+use syscalls::Sysno;
+use zerocopy::IntoBytes as _;
+
+use super::{
+    ptrace::{RealThread, Registers, SCRATCH},
+    seccomp::Filter,
+    spin::start_ticks,
+};
+use crate::linux::abi::{MAX_DATA_BYTES, Rlimit, STACK_BYTES};
+
+/// The real descriptor of the file that a process maps. It has no higher one, and the lower ones are not used.
+pub(crate) const REAL_DESCRIPTOR: u64 = 3;
+
+fn forbidden(what: &str, error: impl std::fmt::Display) -> Violation {
+    let message = format!(
+        "this machine does not allow {what} ({error}), which running a program needs. In a container, add `--cap-add SYS_PTRACE \
+         --security-opt seccomp=unconfined`. Elsewhere, set the sysctl kernel.yama.ptrace_scope to 1, and run the test outside a \
+         debugger or strace"
+    );
+    Violation::new(CONFIGURATION, message)
+}
+
+/// Starts a shell, and stops it under ptrace. It never runs its own code again.
+pub(super) fn attach_to_shell() -> Result<RealThread, Violation> {
+    let mut command = Command::new("/bin/sh");
+    command.env_clear().current_dir("/").process_group(0);
+    let shell = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    let mut shell = shell.map_err(|error| {
+        Violation::new(
+            CONFIGURATION,
+            format!("failed to start /bin/sh, from which a program is launched: {error}"),
+        )
+    })?;
+
+    // The shell cannot exit meanwhile, because its input stays open.
+    let thread = RealThread(Pid::from_raw(shell.id() as i32));
+    if let Err(error) = ptrace::attach(thread.0) {
+        let _ = shell.kill().and_then(|()| shell.wait());
+        return Err(forbidden("ptrace", error));
+    }
+
+    thread.wait();
+    Ok(thread)
+}
+
+/// Installs the filter, and removes all that the process has inherited.
+pub(super) fn confine(
+    thread: RealThread,
+    base: &Registers,
+    filter: &Filter,
+) -> Result<(), Violation> {
+    // New threads and processes are traced from their start, and the kernel kills them all if the supervisor ends.
+    let events = Options::PTRACE_O_TRACESECCOMP
+        | Options::PTRACE_O_TRACECLONE
+        | Options::PTRACE_O_TRACEFORK
+        | Options::PTRACE_O_TRACEEXEC;
+    let options = events | Options::PTRACE_O_TRACESYSGOOD | Options::PTRACE_O_EXITKILL;
+    ptrace::setoptions(thread.0, options).map_err(|error| forbidden("ptrace", error))?;
+
+    thread.map_region(base).map_err(|error| forbidden("access to the memory of a child", error))?;
+    filter.install(thread, base).map_err(|error| forbidden("a seccomp filter", error))?;
+
+    let fixed_addresses = thread.call(base, Sysno::personality, &[ADDR_NO_RANDOMIZE as u64]);
+    fixed_addresses.map_err(|error| forbidden("a process without address randomization", error))?;
+
+    reset_process(thread, base)
+        .map_err(|error| forbidden("the limits of a simulated process", error))
+}
+
+/// Gives the process the same limits, signals and descriptors on every host.
+fn reset_process(thread: RealThread, base: &Registers) -> Result<(), Errno> {
+    for (resource, limit) in
+        [(RLIMIT_STACK, STACK_BYTES), (RLIMIT_DATA, MAX_DATA_BYTES), (RLIMIT_CORE, 0)]
+    {
+        thread.write(SCRATCH, Rlimit { soft: limit, hard: limit }.as_bytes())?;
+        thread.call(base, Sysno::setrlimit, &[resource.into(), SCRATCH])?;
+    }
+
+    // A signal that is ignored or blocked stays so across `exec`. Shells and `nohup` ignore these.
+    thread.write(SCRATCH, &[0; 32])?;
+    for signal in [SIGHUP, SIGINT, SIGQUIT, SIGPIPE, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGXFSZ] {
+        thread.call(base, Sysno::rt_sigaction, &[signal as u64, SCRATCH, 0, 8])?;
+    }
+    thread.call(base, Sysno::rt_sigprocmask, &[SIG_SETMASK as u64, SCRATCH, 0, 8])?;
+
+    thread.call(base, Sysno::close_range, &[REAL_DESCRIPTOR, u32::MAX.into(), 0])?;
+
+    // RDTSC faults from here on, so that it can be emulated.
+    thread.call(base, Sysno::prctl, &[PR_SET_TSC as u64, PR_TSC_SIGSEGV as u64])?;
+    start_ticks(thread, base)
+}

@@ -1,0 +1,28 @@
+//! The only layer that touches a real process or a file of the host.
+//!
+//! [`Tracee`] is the interface to a real thread. Its requests and answers are plain values that are the same in every
+//! run of a seed: real ids, real signals and the ticks that find a spin stay beneath it. [`SharedMemory`] and
+//! [`HostFiles`] are the other real resources of a program.
+
+mod affinity;
+mod host_files;
+mod image;
+mod instructions;
+mod launch;
+mod ptrace;
+mod seccomp;
+mod shared_memory;
+mod spin;
+mod tracee;
+mod vdso;
+
+pub(crate) use self::{
+    affinity::Binding,
+    host_files::{HostFiles, HostHandle, HostStatus},
+    image::Image,
+    launch::REAL_DESCRIPTOR,
+    seccomp::{Exemption, Filter},
+    shared_memory::SharedMemory,
+    spin::MAX_COMPUTING_SECONDS,
+    tracee::{MappingSource, Tracee, Trap},
+};

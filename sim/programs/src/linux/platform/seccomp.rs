@@ -1,0 +1,125 @@
+//! The seccomp filter, which stops a thread at each call that is not exempt.
+
+use std::mem::offset_of;
+
+use libc::{
+    BPF_ABS, BPF_ALU, BPF_AND, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET, BPF_W, ENOSYS,
+    PR_SET_NO_NEW_PRIVS, SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO, SECCOMP_RET_TRACE,
+    SECCOMP_SET_MODE_FILTER, c_int, seccomp_data,
+};
+use nix::errno::Errno;
+use syscalls::Sysno;
+use zerocopy::{Immutable, IntoBytes};
+
+use super::ptrace::{RealThread, Registers, SCRATCH, STUB_RETURN};
+
+const X86_64: u32 = 0xc000_003e;
+
+/// The uses of a call that the real kernel runs without a stop. They must never block, and their results must depend
+/// only on the thread's earlier calls. Arguments count from zero.
+#[derive(Clone, Copy)]
+pub(crate) enum Exemption {
+    Always,
+    /// Those in which the bits `mask` of an argument have this value.
+    If {
+        argument: usize,
+        mask: c_int,
+        value: c_int,
+    },
+    /// Those in which an argument has any other value.
+    Unless {
+        argument: usize,
+        value: c_int,
+    },
+}
+
+/// An instruction of classic BPF, which has one accumulator. A jump skips a number of instructions.
+#[derive(Clone, Copy, IntoBytes, Immutable)]
+#[repr(C)]
+struct Instruction {
+    code: u16,
+    skipped_if_true: u8,
+    skipped_if_false: u8,
+    operand: u32,
+}
+
+const ALLOW: Instruction = statement(BPF_RET | BPF_K, SECCOMP_RET_ALLOW);
+const TRAP: Instruction = statement(BPF_RET | BPF_K, SECCOMP_RET_TRACE);
+
+const fn statement(code: u32, operand: u32) -> Instruction {
+    Instruction { code: code as u16, skipped_if_true: 0, skipped_if_false: 0, operand }
+}
+
+/// Loads 32 bits of the call's `seccomp_data`.
+fn load(offset: usize) -> Instruction {
+    statement(BPF_LD | BPF_W | BPF_ABS, offset as u32)
+}
+
+fn load_argument(index: usize) -> Instruction {
+    load(offset_of!(seccomp_data, args) + index * size_of::<u64>())
+}
+
+fn skip_if(value: u32, count: u8) -> Instruction {
+    Instruction { skipped_if_true: count, ..statement(BPF_JMP | BPF_JEQ | BPF_K, value) }
+}
+
+fn skip_unless(value: u32, count: u8) -> Instruction {
+    Instruction { skipped_if_false: count, ..statement(BPF_JMP | BPF_JEQ | BPF_K, value) }
+}
+
+impl Exemption {
+    /// Returns the instructions that decide on a call whose number has matched.
+    fn decision(self) -> Vec<Instruction> {
+        match self {
+            Self::Always => vec![ALLOW],
+            Self::If { argument, mask, value } => {
+                let masking = statement(BPF_ALU | BPF_AND | BPF_K, mask as u32);
+                vec![load_argument(argument), masking, skip_unless(value as u32, 1), ALLOW, TRAP]
+            }
+            Self::Unless { argument, value } => {
+                vec![load_argument(argument), skip_if(value as u32, 1), ALLOW, TRAP]
+            }
+        }
+    }
+}
+
+pub(crate) struct Filter(Vec<Instruction>);
+
+impl Filter {
+    pub(crate) fn new(exemptions: impl Iterator<Item = (Sysno, Exemption)>) -> Self {
+        // The calls of another architecture have other numbers, which the table would misread.
+        let refusal = statement(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS as u32);
+        let mut code = vec![load(offset_of!(seccomp_data, arch)), skip_if(X86_64, 1), refusal];
+
+        // The stub's first call is known by its address, which is compared in two halves.
+        let address = offset_of!(seccomp_data, instruction_pointer);
+        code.extend([load(address), skip_unless(STUB_RETURN as u32, 3)]);
+        code.extend([load(address + size_of::<u32>()), skip_unless(0, 1), ALLOW]);
+
+        code.push(load(offset_of!(seccomp_data, nr)));
+        for (call, exemption) in exemptions {
+            let decision = exemption.decision();
+            code.push(skip_unless(call as u32, decision.len() as u8));
+            code.extend(decision);
+        }
+
+        code.push(TRAP);
+        Self(code)
+    }
+
+    /// Installs it. The stub stops only under a filter, so the calls are made in place.
+    pub(super) fn install(&self, thread: RealThread, base: &Registers) -> Result<(), Errno> {
+        // A `sock_fprog` has the number of instructions and their address.
+        let program = [self.0.len() as u64, SCRATCH + size_of::<libc::sock_fprog>() as u64];
+        thread.write(SCRATCH, &[program.as_bytes(), self.0.as_bytes()].concat())?;
+
+        // Without root, a filter needs `NO_NEW_PRIVS`.
+        thread.call_in_place(base, Sysno::prctl, &[PR_SET_NO_NEW_PRIVS as u64, 1])?;
+        thread.call_in_place(
+            base,
+            Sysno::seccomp,
+            &[SECCOMP_SET_MODE_FILTER.into(), 0, SCRATCH],
+        )?;
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! Threads that wait for each other without a system call, as Go's sweeper does.
+//!
+//! A timer on the program's CPU time interrupts such a thread, at an instruction that depends on real time. The supervisor then
+//! steps it. If its registers and its memory repeat, it would loop forever, so neither the moment nor the number of rounds has
+//! left a trace. Stepping on to the least state of the cycle makes the preemption deterministic.
+
+use std::{ops::Range, os::unix::fs::FileExt as _};
+
+use nix::{errno::Errno, sys::signal::Signal};
+use syscalls::Sysno;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+use zerocopy::IntoBytes as _;
+
+use super::ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, lost_control};
+use crate::linux::abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval};
+
+/// The signal of the timer, which the program never sees, and its period in CPU time.
+pub(super) const TICK: Signal = Signal::SIGVTALRM;
+const TICK_NS: u64 = 20_000_000;
+/// The CPU time without a call after which a thread is preempted, even if its state does not repeat.
+pub(crate) const MAX_COMPUTING_SECONDS: u64 = 2;
+pub(super) const MAX_TICKS: u32 = (MAX_COMPUTING_SECONDS * SECOND_NS / TICK_NS) as u32;
+/// The maximum number of instructions in a cycle.
+const MAX_CYCLE: usize = 1_000;
+/// The number of pages that are hashed at once.
+const CHUNK_PAGES: u64 = 256;
+/// The trap and resume flags. A system call copies the flags to r11, where these would show that the thread was stepped.
+pub(super) const STEPPING_FLAGS: u64 = 0x1_0100;
+
+/// Starts the timer of a new process.
+pub(super) fn start_ticks(thread: RealThread, base: &Registers) -> Result<(), Errno> {
+    let period = Timeval::from_nanos(TICK_NS);
+    thread.write(SCRATCH, Itimerval { period, delay: period }.as_bytes())?;
+    thread.call(base, Sysno::setitimer, &[libc::ITIMER_VIRTUAL as u64, SCRATCH, 0]).map(drop)
+}
+
+/// Executes one instruction and returns the registers after it, unless the thread stops for another reason.
+fn step(thread: RealThread) -> Result<Registers, Stop> {
+    loop {
+        match thread.step() {
+            Stop::Signal(Signal::SIGTRAP) => break,
+            // The timer keeps running while the thread is stepped.
+            Stop::Signal(TICK) => {}
+            other => return Err(other),
+        }
+    }
+
+    // An untrapped call has copied the flags to r11.
+    let mut registers = thread.registers();
+    let has_made_call = registers.orig_rax != NO_CALL;
+    if has_made_call {
+        registers.r11 &= !STEPPING_FLAGS;
+        thread.set_registers(registers);
+    }
+    Ok(registers)
+}
+
+/// Returns the registers by which the states of a loop are compared. The outermost frame is the least.
+fn state_of(registers: Registers) -> [u64; 18] {
+    const ARITHMETIC_FLAGS: u64 = 0x8d5;
+    let Registers {
+        rsp,
+        rip,
+        rax,
+        rbx,
+        rcx,
+        rdx,
+        rsi,
+        rdi,
+        rbp,
+        r8,
+        r9,
+        r10,
+        r11,
+        r12,
+        r13,
+        r14,
+        r15,
+        eflags,
+        ..
+    } = registers;
+
+    [
+        !rsp,
+        rip,
+        rax,
+        rbx,
+        rcx,
+        rdx,
+        rsi,
+        rdi,
+        rbp,
+        r8,
+        r9,
+        r10,
+        r11,
+        r12,
+        r13,
+        r14,
+        r15,
+        eflags & ARITHMETIC_FLAGS,
+    ]
+}
+
+/// Returns the writable mappings of a thread's process.
+fn writable_ranges(thread: RealThread) -> Vec<Range<u64>> {
+    let maps = thread.proc_file("maps");
+    let maps = maps.unwrap_or_else(|error| lost_control(error));
+
+    let parse = |line: &str| {
+        let (addresses, access) = line.split_once(' ')?;
+        let (start, end) = addresses.split_once('-')?;
+        let range = u64::from_str_radix(start, 16).ok()?..u64::from_str_radix(end, 16).ok()?;
+        access.starts_with("rw").then_some(range)
+    };
+    maps.lines().filter_map(parse).collect()
+}
+
+/// Hashes everything but the general registers in which a loop could count: the vector registers, and the writable memory.
+fn digest_of(thread: RealThread) -> u64 {
+    /// The bits of an entry of `pagemap` that mark a page as resident or swapped out.
+    const IN_USE: u64 = 0b11 << 62;
+    let pagemap = std::fs::File::open(format!("/proc/{}/pagemap", thread.0)).ok();
+
+    let mut digest = xxh3_64_with_seed(&thread.vector_registers(), 0);
+    for range in writable_ranges(thread) {
+        for start in range.clone().step_by((CHUNK_PAGES * PAGE_BYTES) as usize) {
+            let pages = CHUNK_PAGES.min((range.end - start) / PAGE_BYTES) as usize;
+
+            // Runtimes reserve far more memory than they use. Without `pagemap` all of it is read.
+            let mut entries = vec![u64::MAX; pages];
+            if let Some(pagemap) = &pagemap {
+                let _ = pagemap.read_exact_at(entries.as_mut_bytes(), 8 * (start / PAGE_BYTES));
+            }
+            for page in (0..pages).filter(|page| entries[*page] & IN_USE != 0) {
+                let bytes = thread.read(start + page as u64 * PAGE_BYTES, PAGE_BYTES as usize);
+                digest = xxh3_64_with_seed(&bytes.unwrap_or_default(), digest);
+            }
+        }
+    }
+    digest
+}
+
+/// Steps the thread until its general registers and the top of its stack repeat, and returns the states of that cycle.
+fn find_cycle(thread: RealThread) -> Result<Option<Vec<[u64; 18]>>, Stop> {
+    let first = thread.registers();
+    // The 128 bytes below the stack pointer are the red zone, in which a leaf function keeps its variables.
+    let stack = || thread.read(first.rsp - 128, 512);
+    let first_stack = stack();
+
+    let mut states = vec![state_of(first)];
+    while states.len() < MAX_CYCLE {
+        let next = state_of(step(thread)?);
+        if next == states[0] && stack() == first_stack {
+            return Ok(Some(states));
+        }
+        states.push(next);
+    }
+    Ok(None)
+}
+
+/// Returns whether the thread's state repeats, and if so moves it to the least of its states. The error is a stop that
+/// has ended the search, such as a call.
+pub(super) fn settle_in_cycle(thread: RealThread) -> Result<bool, Stop> {
+    let Some(states) = find_cycle(thread)? else { return Ok(false) };
+
+    // An interpreter's loop repeats its registers too, and counts on the heap. One more round shows that.
+    let digest = digest_of(thread);
+    for _ in &states {
+        step(thread)?;
+    }
+    if state_of(thread.registers()) != states[0] || digest_of(thread) != digest {
+        return Ok(false);
+    }
+
+    // The tick has found the thread anywhere in the cycle, but the least state is the same in every run.
+    let least = (0..states.len()).min_by_key(|index| states[*index]).unwrap_or(0);
+    for _ in 0..least {
+        step(thread)?;
+    }
+    Ok(true)
+}

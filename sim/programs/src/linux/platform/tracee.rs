@@ -1,0 +1,360 @@
+//! The interface to a real thread.
+
+use harness::Violation;
+use libc::{O_RDONLY, O_RDWR, c_int};
+use nix::{errno::Errno, sys::signal::Signal};
+use syscalls::Sysno;
+use zerocopy::IntoBytes as _;
+
+use super::{
+    image::{Image, prepare_image},
+    instructions::{Emulated, emulate_instruction},
+    launch::{REAL_DESCRIPTOR, attach_to_shell, confine},
+    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, lost_control},
+    seccomp::Filter,
+    shared_memory::SharedMemory,
+    spin::{MAX_TICKS, STEPPING_FLAGS, TICK, settle_in_cycle, start_ticks},
+    vdso,
+};
+use crate::linux::abi::{Call, CloneFlags, PathPtr, SignalInfo, SignalSet, UserPtr, c_string};
+
+/// The signals that an instruction of the thread itself can cause.
+const FAULTS: [Signal; 5] =
+    [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
+
+/// Why a thread has stopped running its own code.
+pub(crate) enum Trap {
+    /// It is about to make a system call.
+    Call,
+    /// It has read the time-stamp counter.
+    Counter,
+    /// An instruction has faulted. If there is a handler, the thread continues in that.
+    Fault { signal: c_int, instruction: u64, has_handler: bool },
+    /// It waits in a cycle, or else has computed for too long. Only the first stops at the same place in every run.
+    Spin { instruction: u64, is_computing: bool },
+}
+
+/// The real file behind a mapping.
+pub(crate) enum MappingSource<'a> {
+    Host(&'a str),
+    Memory { memory: &'a SharedMemory, is_writable: bool },
+}
+
+/// A real thread. It is stopped, except within [`run`](Self::run).
+pub(crate) struct Tracee {
+    thread: RealThread,
+    /// The first thread of its process, which stays until the process ends.
+    leader: RealThread,
+    /// The registers at its call, or those with which it resumes. They are dirty if the real ones differ.
+    registers: Registers,
+    is_dirty: bool,
+    /// The signal for which it has stopped, and whose handler it runs next.
+    next_signal: Option<Signal>,
+    /// A cache of the real kernel's mask, which is cleared whenever that may change.
+    blocked: Option<SignalSet>,
+    /// The number of ticks in its present turn.
+    ticks: u32,
+}
+
+/// Starting and ending.
+impl Tracee {
+    fn new(thread: RealThread, leader: RealThread, registers: Registers) -> Self {
+        Self {
+            thread,
+            leader,
+            registers,
+            is_dirty: true,
+            next_signal: None,
+            blocked: None,
+            ticks: 0,
+        }
+    }
+
+    /// Starts a process under a filter. It must [`execute`](Self::execute) a program before it runs.
+    pub(crate) fn launch(filter: &Filter) -> Result<Self, Violation> {
+        let thread = attach_to_shell()?;
+        let tracee = Self::new(thread, thread, thread.registers());
+
+        if let Err(violation) = confine(thread, &tracee.registers, filter) {
+            Self::kill_process(&[tracee]);
+            return Err(violation);
+        }
+        Ok(tracee)
+    }
+
+    /// Executes a file of the host in its process, which must have no other thread.
+    pub(crate) fn execute(
+        &mut self,
+        path: &str,
+        arguments: UserPtr<PathPtr>,
+        environment: UserPtr<PathPtr>,
+    ) -> Result<Image, Errno> {
+        self.write(SCRATCH, &c_string(path))?;
+        let arguments = [SCRATCH, arguments.address(), environment.address()];
+        match self.begin_real_call(Sysno::execve, &arguments) {
+            Stop::Exec => {}
+            stop => return Err(self.error_at(stop)),
+        }
+
+        // The thread has stopped within `execve`, and must leave it before it can make a call for us.
+        self.thread.advance();
+        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        prepare_image(self.thread, &self.registers)
+    }
+
+    /// Creates a thread or a process, which continues after this thread's call.
+    pub(crate) fn spawn(
+        &mut self,
+        mut flags: CloneFlags,
+        stack: UserPtr,
+        storage: UserPtr,
+    ) -> Result<Self, Errno> {
+        // Every real process is the supervisor's own child, so that none is left as another's zombie.
+        let is_thread = flags.contains(CloneFlags::THREAD);
+        if !is_thread {
+            flags |= CloneFlags::PARENT;
+        }
+
+        // The parent stops once for the new thread, and again at the end of the stub. The child begins stopped.
+        let arguments = [flags.bits() as u64, stack.address(), 0, 0, storage.address()];
+        let child = match self.begin_real_call(Sysno::clone, &arguments) {
+            Stop::Spawned(child) => child,
+            stop => return Err(self.error_at(stop)),
+        };
+        child.wait();
+        self.thread.stub_result(self.thread.resume_past_signals())?;
+
+        // The real child is in the stub. It must continue after the program's own call, on its new stack and storage.
+        let Registers { rsp, fs_base, .. } = child.registers();
+        let registers = Registers { rax: 0, orig_rax: NO_CALL, rsp, fs_base, ..self.registers };
+        if is_thread {
+            return Ok(Self::new(child, self.leader, registers));
+        }
+
+        // A new process does not inherit the timer that finds spins.
+        let process = Self::new(child, child, registers);
+        if let Err(error) = start_ticks(child, &registers) {
+            Self::kill_process(&[process]);
+            return Err(error);
+        }
+        Ok(process)
+    }
+
+    /// Ends a thread that is not its process's last. A leader stays, stopped, until the process ends.
+    pub(crate) fn exit(mut self) {
+        if self.thread != self.leader {
+            self.begin_real_call(Sysno::exit, &[0]);
+        }
+    }
+
+    /// Ends a process, given all its threads, and waits until they are gone.
+    pub(crate) fn kill_process(threads: &[Self]) {
+        let Some(&Self { leader, .. }) = threads.first() else { return };
+        let _ = nix::sys::signal::kill(leader.0, Signal::SIGKILL);
+
+        // The kernel reports the leader's end only after those of the others.
+        for tracee in threads.iter().filter(|tracee| tracee.thread != leader) {
+            tracee.thread.reap();
+        }
+        leader.reap();
+    }
+}
+
+/// Running.
+impl Tracee {
+    /// Runs the thread up to its next trap, with this value in the time-stamp counter. If its present call has no
+    /// result, the real kernel makes it first.
+    pub(crate) fn run(&mut self, counter: u64) -> Trap {
+        if std::mem::take(&mut self.is_dirty) {
+            self.thread.set_registers(self.registers);
+        }
+
+        let trap = loop {
+            let stop = self.thread.resume(self.next_signal.take());
+            if let Some(trap) = self.trap_at(stop, counter) {
+                break trap;
+            }
+        };
+
+        // A thread that faults without end must still be preempted.
+        if !matches!(trap, Trap::Fault { .. }) {
+            self.ticks = 0;
+        }
+        trap
+    }
+
+    /// Handles a stop, and returns the trap that it is, if any.
+    fn trap_at(&mut self, stop: Stop, counter: u64) -> Option<Trap> {
+        match stop {
+            Stop::Call => {
+                // Whether the thread was being stepped depends on real time, so it must not find those flags in r11.
+                self.registers = self.thread.registers();
+                self.is_dirty = self.registers.r11 & STEPPING_FLAGS != 0;
+                self.registers.r11 &= !STEPPING_FLAGS;
+                Some(Trap::Call)
+            }
+            // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
+            Stop::Signal(TICK) => self.tick().unwrap_or_else(|other| self.trap_at(other, counter)),
+            Stop::Signal(signal) => self.trap_at_signal(signal, counter),
+            other => lost_control(format_args!("it has stopped with {other:?}")),
+        }
+    }
+
+    fn tick(&mut self) -> Result<Option<Trap>, Stop> {
+        self.ticks += 1;
+
+        // The search for a cycle is slow, so it runs only at the ticks 2, 4, 8 and so on.
+        let is_computing = self.ticks == MAX_TICKS;
+        let is_search_due = self.ticks > 1 && self.ticks.is_power_of_two();
+        let is_preempted = is_computing || is_search_due && settle_in_cycle(self.thread)?;
+        if !is_preempted {
+            return Ok(None);
+        }
+
+        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        Ok(Some(Trap::Spin { instruction: self.registers.rip, is_computing }))
+    }
+
+    fn trap_at_signal(&mut self, signal: Signal, counter: u64) -> Option<Trap> {
+        // The kernel reports a trapped instruction as a segmentation fault.
+        let mut registers = self.thread.registers();
+        if signal == Signal::SIGSEGV
+            && let Some(emulated) = emulate_instruction(self.thread, &mut registers, counter)
+        {
+            self.thread.set_registers(registers);
+            self.registers = registers;
+            return matches!(emulated, Emulated::Counter).then_some(Trap::Counter);
+        }
+
+        // Only a fault of the thread's own instruction belongs to the run, and the kernel gives that a positive code.
+        // Any other real signal comes at a real time, and is discarded.
+        if !FAULTS.contains(&signal) || self.thread.signal_code() <= 0 {
+            return None;
+        }
+
+        // The kernel has already removed the handler of a fault that is blocked. A handler runs with another mask.
+        let has_handler = self.thread.signal_set("SigCgt").contains(signal as c_int);
+        self.next_signal = Some(signal);
+        self.blocked = None;
+        Some(Trap::Fault { signal: signal as c_int, instruction: registers.rip, has_handler })
+    }
+}
+
+/// System calls.
+impl Tracee {
+    /// Returns the call at which the thread has stopped.
+    pub(crate) fn call(&self) -> Call {
+        let Registers { orig_rax, rdi, rsi, rdx, r10, r8, r9, rip, rsp, .. } = self.registers;
+        Call {
+            number: orig_rax,
+            arguments: [rdi, rsi, rdx, r10, r8, r9],
+            instruction: rip,
+            stack: rsp,
+        }
+    }
+
+    /// Gives its call a result, so that the real kernel skips it.
+    pub(crate) fn set_result(&mut self, result: i64) {
+        self.registers.orig_rax = NO_CALL;
+        self.registers.rax = result as u64;
+        self.is_dirty = true;
+    }
+
+    /// Moves the thread back to its `syscall` instruction, so that it makes its call again.
+    pub(crate) fn rewind_call(&mut self) {
+        self.registers.rip -= SYSCALL.len() as u64;
+        self.set_result(self.registers.orig_rax as i64);
+    }
+
+    /// Makes a call of the real kernel in the thread. It must not block.
+    pub(crate) fn real_call(&mut self, call: Sysno, arguments: &[u64]) -> Result<i64, Errno> {
+        let stop = self.begin_real_call(call, arguments);
+        self.thread.stub_result(stop)
+    }
+
+    /// Runs a real call up to its first stop. That overwrites the real registers, until the thread resumes.
+    fn begin_real_call(&mut self, call: Sysno, arguments: &[u64]) -> Stop {
+        self.is_dirty = true;
+        self.thread.prepare_call(&self.registers, call, arguments);
+        self.thread.resume_past_signals()
+    }
+
+    /// Returns the error of a real call that has not caused the expected stop.
+    fn error_at(&self, stop: Stop) -> Errno {
+        self.thread.stub_result(stop).err().unwrap_or(Errno::EINVAL)
+    }
+}
+
+/// Signals.
+impl Tracee {
+    pub(crate) fn blocked_signals(&mut self) -> SignalSet {
+        *self.blocked.get_or_insert_with(|| self.thread.signal_set("SigBlk"))
+    }
+
+    /// Notes that a call of the real kernel changes the blocked signals.
+    pub(crate) fn expect_new_mask(&mut self) {
+        self.blocked = None;
+    }
+
+    /// Returns whether [`raise`](Self::raise) supports a signal. `nix` has no real-time ones.
+    pub(crate) fn can_raise(number: c_int) -> bool {
+        Signal::try_from(number).is_ok()
+    }
+
+    /// Makes the thread run the handler of a signal next. If the signal is blocked, `wait_mask` applies until the
+    /// handler returns, as in `sigsuspend`.
+    pub(crate) fn raise(&mut self, info: &SignalInfo, wait_mask: SignalSet) {
+        let signal = Signal::try_from(info.number).expect("the signal can be raised");
+        self.thread.raise(&self.registers, self.leader, signal, info, wait_mask);
+        self.next_signal = Some(signal);
+
+        // That has overwritten the real registers, from which the kernel builds the frame.
+        self.is_dirty = true;
+        self.blocked = None;
+    }
+}
+
+/// Memory.
+impl Tracee {
+    pub(crate) fn read(&self, address: u64, bytes: &mut [u8]) -> Result<(), Errno> {
+        self.thread.read_into(address, bytes)
+    }
+
+    pub(crate) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Errno> {
+        self.thread.write(address, bytes)
+    }
+
+    /// Sets the clocks that its process reads without a call, by their ids and in nanoseconds.
+    pub(crate) fn publish_clocks(&self, clocks: [u64; vdso::CLOCKS]) {
+        // The count of reads begins at one, so that no read repeats the result of a system call.
+        if self.write(vdso::DATA, vdso::Data { reads: 1, clocks }.as_bytes()).is_err() {
+            lost_control("it has unmapped the vDSO");
+        }
+    }
+
+    /// Makes a file the [`REAL_DESCRIPTOR`] of its process.
+    pub(crate) fn open_for_mapping(&mut self, source: &MappingSource<'_>) -> Result<(), Errno> {
+        let (path, access) = match *source {
+            MappingSource::Host(path) => (path.to_owned(), O_RDONLY),
+            MappingSource::Memory { memory, is_writable } => {
+                (memory.path(), if is_writable { O_RDWR } else { O_RDONLY })
+            }
+        };
+
+        // After the close, the descriptor is the lowest that is free, and `open` returns it.
+        let _ = self.real_call(Sysno::close, &[REAL_DESCRIPTOR]);
+        self.write(SCRATCH, &c_string(&path))?;
+        self.real_call(Sysno::open, &[SCRATCH, access as u64]).map(drop)
+    }
+
+    /// Returns the `cmdline` of its process in `/proc`.
+    pub(crate) fn command_line(&self) -> Option<String> {
+        self.leader.proc_file("cmdline").ok()
+    }
+
+    /// Returns the line of `maps` for the main thread's stack. The other lines have the host's inode numbers.
+    pub(crate) fn stack_mapping(&self) -> Option<String> {
+        let maps = self.leader.proc_file("maps").ok()?;
+        maps.lines().find(|line| line.ends_with("[stack]")).map(str::to_owned)
+    }
+}

@@ -1,0 +1,119 @@
+//! The run loop of a node's program.
+
+use std::{rc::Rc, time::Duration};
+
+use harness::{
+    Violation,
+    guest::{Network, Volume},
+};
+use libc::{SI_USER, SIGTERM};
+
+use super::{
+    abi::SignalInfo,
+    boot::{ClientPipes, load_program, open_standard_streams},
+    kernel::{
+        file::pipe::Pipe,
+        state::Kernel,
+        task::{
+            process::{FIRST_ID, INIT_ID},
+            scheduler::QUANTUM_NS,
+        },
+    },
+    platform::{Binding, Tracee},
+    syscalls::dispatch::TABLE,
+};
+use crate::supervision::{Launch, Step};
+
+/// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
+pub(crate) struct Supervisor {
+    kernel: Kernel,
+    pipes: Option<ClientPipes>,
+    _binding: Option<Rc<Binding>>,
+}
+
+impl Supervisor {
+    /// Loads a program. It runs at the first call of [`run`](Self::run).
+    pub(crate) fn start(
+        launch: &Launch,
+        volume: Volume,
+        network: Network,
+    ) -> Result<Self, Violation> {
+        let binding = Binding::acquire();
+        let mut kernel = Kernel::new(launch, volume, network);
+        kernel.tasks.add_first_process(Tracee::launch(&TABLE.filter())?);
+
+        load_program(&mut kernel, launch)?;
+        let pipes =
+            open_standard_streams(&mut kernel, launch).expect("a new process has free descriptors");
+        Ok(Self { kernel, pipes, _binding: binding })
+    }
+
+    /// Sets the clocks, and runs threads until all wait or the quantum is used up.
+    pub(crate) fn run(&mut self, uptime: Duration, wall: Duration, traces: bool) -> Step {
+        let kernel = &mut self.kernel;
+        kernel.clock.synchronize(uptime, wall);
+        kernel.recorder.begin_step(traces);
+        let quantum_end = uptime.as_nanos() as u64 + QUANTUM_NS;
+
+        // The network may have changed any socket.
+        kernel.tasks.notify();
+
+        let deadline = loop {
+            if kernel.clock.is_deadline_due() {
+                kernel.expire();
+            }
+
+            // A failure, an exit or a crash point ends this start of the program, so it needs no further step.
+            if kernel.recorder.has_ended() || kernel.namespace.data().has_struck() {
+                break None;
+            }
+
+            // If all threads wait, the node sleeps until the earliest timer or timeout.
+            if !kernel.tasks.schedule() {
+                kernel.expire();
+                break kernel.clock.next_deadline();
+            }
+
+            // A busy node hands control back, so that the simulation and the other nodes catch up with its clock.
+            if kernel.clock.now() > quantum_end {
+                break Some(kernel.clock.now());
+            }
+
+            if kernel.tasks.thread().is_calling() { TABLE.attempt(kernel) } else { kernel.resume() }
+        };
+
+        kernel.recorder.end_step(deadline.map(Duration::from_nanos))
+    }
+
+    /// Sends SIGTERM to the first process, or to all if that has detached them.
+    pub(crate) fn terminate(&mut self) {
+        let all = self.kernel.tasks.process_ids();
+        let targets = if all.contains(&FIRST_ID) { vec![FIRST_ID] } else { all };
+        for id in targets {
+            self.kernel.signal_process(id, SignalInfo::new(SIGTERM, SI_USER, INIT_ID));
+        }
+    }
+
+    /// Does what the kernel does with the mappings of a process that has ended.
+    pub(crate) fn flush_mappings(&mut self) {
+        self.kernel.page_cache.flush_all();
+    }
+
+    /// Returns the TCP ports on which the program listens.
+    pub(crate) fn listening_ports(&self) -> Vec<u16> {
+        self.kernel.network.listening_ports()
+    }
+
+    /// Writes to the standard input of a client program, and returns the number of bytes that fit.
+    pub(crate) fn write_input(&mut self, bytes: &[u8]) -> usize {
+        self.pipes.as_ref().and_then(|pipes| pipes.input.put(bytes.to_vec()).ok()).unwrap_or(0)
+    }
+
+    /// Removes what a client program has written to its standard output.
+    pub(crate) fn read_output(&mut self) -> Vec<u8> {
+        self.pipes
+            .as_ref()
+            .and_then(|pipes| pipes.output.take(Pipe::CAPACITY).ok())
+            .unwrap_or_default()
+    }
+}

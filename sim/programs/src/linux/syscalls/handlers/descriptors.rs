@@ -1,0 +1,145 @@
+//! The calls that create, duplicate, configure and close descriptors.
+
+use libc::{
+    CLOSE_RANGE_CLOEXEC, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_GETLK, F_GETPIPE_SZ,
+    F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETFD, F_SETFL, F_SETLK, F_SETLKW, F_SETOWN,
+    F_SETPIPE_SZ, FD_CLOEXEC, FICLONE, FIOASYNC, FIOCLEX, FIONBIO, FIONCLEX, FIONREAD, SIOCGIFCONF,
+    SIOCGIFINDEX, SIOCGIFNAME, TCGETS, TCGETS2, TIOCGPGRP, TIOCGWINSZ, TIOCOUTQ, c_int, c_ulong,
+};
+use nix::errno::Errno;
+
+use super::{
+    locks::lock_range,
+    socket::{describe_interface, list_interfaces},
+};
+use crate::linux::{
+    abi::{EfdFlags, Fd, OFlag, UserPtr, Variadic},
+    kernel::{
+        descriptors::Descriptors,
+        file::{eventfd::EventFd, pipe::Pipe},
+        operations::call::{OK, Outcome, value},
+        state::Kernel,
+    },
+};
+
+pub(crate) fn pipe(kernel: &mut Kernel, fds: UserPtr<[Fd; 2]>) -> Outcome {
+    pipe2(kernel, fds, OFlag::empty())
+}
+
+pub(crate) fn pipe2(kernel: &mut Kernel, fds: UserPtr<[Fd; 2]>, flags: OFlag) -> Outcome {
+    let [reader, writer] = Pipe::pair();
+    let reader = kernel.install(reader, flags | OFlag::O_RDONLY)?;
+    let writer = kernel.install(writer, flags | OFlag::O_WRONLY)?;
+    kernel.store(fds, &[reader, writer])
+}
+
+pub(crate) fn eventfd(kernel: &mut Kernel, count: u32) -> Outcome {
+    eventfd2(kernel, count, EfdFlags::empty())
+}
+
+pub(crate) fn eventfd2(kernel: &mut Kernel, count: u32, flags: EfdFlags) -> Outcome {
+    let file = EventFd::new(count.into(), flags.contains(EfdFlags::EFD_SEMAPHORE));
+    let flags = OFlag::from_bits_retain((flags - EfdFlags::EFD_SEMAPHORE).bits());
+    value(kernel.install(file, flags | OFlag::O_RDWR)?)
+}
+
+pub(crate) fn close(kernel: &mut Kernel, fd: Fd) -> Outcome {
+    kernel.close(fd).and(OK)
+}
+
+pub(crate) fn close_range(kernel: &mut Kernel, first: u32, last: u32, flags: u32) -> Outcome {
+    let descriptors = &kernel.tasks.process().descriptors;
+    for fd in descriptors.select(|fd, _| (first..=last).contains(&fd.0.unsigned_abs())) {
+        if flags & CLOSE_RANGE_CLOEXEC == 0 {
+            kernel.close(fd)?;
+        } else {
+            kernel.tasks.process().descriptors.set_closes_on_exec(fd, true)?;
+        }
+    }
+    OK
+}
+
+pub(crate) fn dup(kernel: &mut Kernel, fd: Fd) -> Outcome {
+    value(kernel.duplicate(fd, false, Fd(0))?)
+}
+
+pub(crate) fn dup2(kernel: &mut Kernel, fd: Fd, target: Fd) -> Outcome {
+    if fd == target {
+        kernel.description(fd).and(value(fd))
+    } else {
+        dup3(kernel, fd, target, OFlag::empty())
+    }
+}
+
+pub(crate) fn dup3(kernel: &mut Kernel, fd: Fd, target: Fd, flags: OFlag) -> Outcome {
+    if fd == target {
+        return Err(Errno::EINVAL);
+    }
+    let description = kernel.description(fd)?;
+    if !Descriptors::is_in_range(target) {
+        return Err(Errno::EBADF);
+    }
+
+    let _ = kernel.close(target);
+    value(kernel.attach(description, !flags.is_empty(), target)?)
+}
+
+pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Variadic) -> Outcome {
+    let description = kernel.description(fd)?;
+    let descriptors = &mut kernel.tasks.process().descriptors;
+
+    match command {
+        F_DUPFD | F_DUPFD_CLOEXEC => {
+            value(kernel.duplicate(fd, command == F_DUPFD_CLOEXEC, argument.get())?)
+        }
+
+        F_GETFD => value(descriptors.get(fd)?.closes_on_exec),
+        F_SETFD => {
+            descriptors.set_closes_on_exec(fd, argument.get::<c_int>() & FD_CLOEXEC != 0).and(OK)
+        }
+
+        F_GETFL => value(description.flags().bits()),
+        F_SETFL => {
+            description.set_flags(argument.get());
+            OK
+        }
+
+        F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => {
+            lock_range(kernel, &description, command, argument.get())
+        }
+        F_GETPIPE_SZ | F_SETPIPE_SZ => value(Pipe::CAPACITY),
+        F_SETOWN => OK,
+        _ => kernel.recorder.refuse(format_args!("the fcntl command {command}"), Errno::EINVAL),
+    }
+}
+
+pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadic) -> Outcome {
+    let description = kernel.description(fd)?;
+    let request = c_ulong::from(request);
+
+    match request {
+        FIONBIO => {
+            let mut flags = description.flags();
+            flags.set(OFlag::O_NONBLOCK, kernel.load::<c_int>(argument.get())? != 0);
+            description.set_flags(flags);
+            OK
+        }
+        FIOCLEX | FIONCLEX => {
+            kernel.tasks.process().descriptors.set_closes_on_exec(fd, request == FIOCLEX).and(OK)
+        }
+        FIOASYNC => {
+            kernel.recorder.report("was refused SIGIO for its descriptors");
+            OK
+        }
+
+        FIONREAD => kernel.store(argument.get(), &(description.unread()? as c_int)),
+        TIOCOUTQ => kernel.store::<c_int>(argument.get(), &0),
+        FICLONE => Err(Errno::ENOTSUP),
+
+        // Nothing is a terminal.
+        TCGETS | TCGETS2 | TIOCGWINSZ | TIOCGPGRP => Err(Errno::ENOTTY),
+        SIOCGIFCONF => list_interfaces(kernel, argument.get()),
+        SIOCGIFNAME..=SIOCGIFINDEX => describe_interface(kernel, request, argument.get()),
+        _ => kernel.recorder.refuse(format_args!("the ioctl request {request:#x}"), Errno::ENOTTY),
+    }
+}

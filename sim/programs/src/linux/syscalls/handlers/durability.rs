@@ -1,0 +1,79 @@
+//! The calls that wait for the disk.
+
+use nix::errno::Errno;
+
+use crate::linux::{
+    abi::Fd,
+    kernel::{
+        fs::namespace::{Mount, OwnFile, OwnPath},
+        operations::call::{OK, Outcome, value},
+        state::Kernel,
+        task::thread::Wait,
+    },
+};
+
+/// How often a thread polls whether a stalled disk has recovered.
+const STALL_POLL_NS: u64 = 10_000_000;
+
+pub(crate) fn fsync(kernel: &mut Kernel, fd: Fd) -> Outcome {
+    let description = kernel.description(fd)?;
+    match description.own_file() {
+        Some(file) => sync_file(kernel, &file, 0),
+        None if description.file().read_only_path().is_some() => OK,
+        None => Err(Errno::EINVAL),
+    }
+}
+
+pub(crate) fn sync(kernel: &mut Kernel) -> Outcome {
+    wait_for_disk(kernel, 0, |kernel| {
+        let volume = kernel.namespace.data().clone();
+        let mut paths = vec![String::new()];
+        while let Some(path) = paths.pop() {
+            let prefix = if path.is_empty() { "" } else { "/" };
+            let entries = volume.list(&path).unwrap_or_default();
+            paths.extend(entries.into_iter().map(|(name, _)| format!("{path}{prefix}{name}")));
+
+            let file = OwnPath { mount: Mount::Data, volume: volume.clone(), path }.open()?;
+            kernel.recorder.check_change(kernel.page_cache.sync(&file))?;
+        }
+        Ok(())
+    })
+}
+
+/// Makes a file durable, and ends the call with `result`. A temporary file does not survive a restart, so it needs no
+/// wait.
+pub(super) fn sync_file(kernel: &mut Kernel, file: &OwnFile, result: usize) -> Outcome {
+    if file.key.mount == Mount::Temporary {
+        return value(result);
+    }
+    wait_for_disk(kernel, result, |kernel| {
+        kernel.recorder.check_change(kernel.page_cache.sync(file))
+    })
+}
+
+/// Waits for the disk, while other threads run, and returns `result`. `sync` takes effect at the start or at the end of
+/// the wait, so a write during it may be missed.
+fn wait_for_disk(
+    kernel: &mut Kernel,
+    result: usize,
+    sync: impl FnOnce(&mut Kernel) -> Result<(), Errno>,
+) -> Outcome {
+    // The first attempt always parks. A later one comes after the latency, and ends the call unless the disk is stalled.
+    let volume = kernel.namespace.data().clone();
+    let is_waiting = kernel.progress().parked.is_some();
+    let is_complete = is_waiting && !volume.is_stalled();
+
+    // The seed chooses between the first attempt and the last, and `is_synced` keeps it from being both.
+    let is_due = is_complete || !is_waiting && volume.fsync_takes_effect_early();
+    if is_due && !std::mem::replace(&mut kernel.progress().is_synced, true) {
+        sync(kernel)?;
+    }
+    if is_complete {
+        return value(result);
+    }
+
+    // Each wait needs a new deadline, and a timeout above zero. Otherwise `wait` would end the call at once.
+    let latency = if is_waiting { STALL_POLL_NS } else { volume.fsync_latency().as_nanos() as u64 };
+    kernel.progress().deadline = None;
+    kernel.wait(Wait::Disk, Some(latency.max(1)), OK)
+}

@@ -1,0 +1,87 @@
+//! The ids of a process, and its user. The user and the group have one number, so their calls share handlers.
+
+use libc::mode_t;
+use nix::errno::Errno;
+use zerocopy::FromZeros as _;
+
+use crate::linux::{
+    abi::{Capabilities, Id, USER_ID, UserPtr},
+    kernel::{
+        operations::call::{OK, Outcome, value},
+        state::Kernel,
+    },
+};
+
+/// The argument of `setresuid` that keeps an id.
+const UNCHANGED: u32 = u32::MAX;
+
+pub(crate) fn getpid(kernel: &mut Kernel) -> Outcome {
+    value(kernel.tasks.process_id())
+}
+
+pub(crate) fn gettid(kernel: &mut Kernel) -> Outcome {
+    value(kernel.tasks.thread_id())
+}
+
+pub(crate) fn getppid(kernel: &mut Kernel) -> Outcome {
+    value(kernel.tasks.process().parent())
+}
+
+pub(crate) fn getpgrp(kernel: &mut Kernel) -> Outcome {
+    value(kernel.tasks.process().group)
+}
+
+pub(crate) fn getpgid(kernel: &mut Kernel, id: Id) -> Outcome {
+    let (_, process) = kernel.tasks.named_process(id)?;
+    value(process.group)
+}
+
+pub(crate) fn setpgid(kernel: &mut Kernel, id: Id, group: Id) -> Outcome {
+    let (id, process) = kernel.tasks.named_process(id)?;
+    process.group = if group == 0 { id } else { group };
+    OK
+}
+
+pub(crate) fn setsid(kernel: &mut Kernel) -> Outcome {
+    setpgid(kernel, 0, 0)?;
+    getpid(kernel)
+}
+
+pub(crate) fn umask(kernel: &mut Kernel, mask: mode_t) -> Outcome {
+    value(std::mem::replace(&mut kernel.tasks.process().umask, mask & 0o777))
+}
+
+pub(crate) fn getuid(_: &mut Kernel) -> Outcome {
+    value(USER_ID)
+}
+
+pub(crate) fn getresuid(
+    kernel: &mut Kernel,
+    real: UserPtr<u32>,
+    effective: UserPtr<u32>,
+    saved: UserPtr<u32>,
+) -> Outcome {
+    for result in [real, effective, saved] {
+        kernel.store(result, &USER_ID)?;
+    }
+    OK
+}
+
+pub(crate) fn setuid(_: &mut Kernel, id: u32) -> Outcome {
+    if id == USER_ID { OK } else { Err(Errno::EPERM) }
+}
+
+pub(crate) fn setresuid(kernel: &mut Kernel, real: u32, effective: u32, saved: u32) -> Outcome {
+    for id in [real, effective, saved].into_iter().filter(|id| *id != UNCHANGED) {
+        setuid(kernel, id)?;
+    }
+    OK
+}
+
+pub(crate) fn capget(
+    kernel: &mut Kernel,
+    _header: UserPtr,
+    result: UserPtr<[Capabilities; 2]>,
+) -> Outcome {
+    kernel.store(result, &[Capabilities::new_zeroed(); 2])
+}

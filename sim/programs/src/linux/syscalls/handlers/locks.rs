@@ -1,0 +1,114 @@
+//! The calls that lock files. No program can change a file outside the node's volumes, so such a lock always succeeds.
+
+use std::{mem::offset_of, ops::Range, rc::Rc};
+
+use libc::{
+    F_GETLK, F_OFD_GETLK, F_OFD_SETLKW, F_RDLCK, F_SETLK, F_SETLKW, F_UNLCK, F_WRLCK, LOCK_EX,
+    LOCK_NB, LOCK_SH, LOCK_UN, SEEK_CUR, SEEK_END, c_int,
+};
+use nix::errno::Errno;
+use zerocopy::FromZeros as _;
+
+use crate::linux::{
+    abi::{Fd, Flock, Id, LockRequest, UserPtr},
+    kernel::{
+        file::description::Description,
+        fs::locks::{Lock, LockOwner},
+        operations::call::{OK, Outcome},
+        state::Kernel,
+        task::thread::Wait,
+    },
+};
+
+pub(crate) fn flock(kernel: &mut Kernel, fd: Fd, operation: c_int) -> Outcome {
+    let description = kernel.description(fd)?;
+    let Some(file) = description.own_file() else { return OK };
+    let owner = LockOwner::Description(Rc::<Description>::downgrade(&description));
+    let wanted =
+        Lock { file: file.key, owner, range: None, is_exclusive: operation & LOCK_EX != 0 };
+
+    match operation & !LOCK_NB {
+        LOCK_UN => unlock(kernel, &wanted),
+        LOCK_SH | LOCK_EX => lock(kernel, wanted, operation & LOCK_NB == 0),
+        _ => Err(Errno::EINVAL),
+    }
+}
+
+/// Handles the commands of `fcntl` on locks.
+pub(super) fn lock_range(
+    kernel: &mut Kernel,
+    description: &Rc<Description>,
+    command: c_int,
+    argument: UserPtr<Flock>,
+) -> Outcome {
+    let request: LockRequest = kernel.load(argument.cast())?;
+    let kind = c_int::from(request.kind);
+    let is_query = matches!(command, F_GETLK | F_OFD_GETLK);
+    let Some(file) = description.own_file() else {
+        return if is_query { store_conflict(kernel, argument, None) } else { OK };
+    };
+
+    let owner = match command {
+        F_GETLK | F_SETLK | F_SETLKW => LockOwner::Process(kernel.tasks.process_id()),
+        _ => LockOwner::Description(Rc::<Description>::downgrade(description)),
+    };
+    let range = Some(range_of(request, description)?);
+    let wanted = Lock { file: file.key, owner, range, is_exclusive: kind == F_WRLCK };
+
+    if is_query {
+        let conflict = kernel.locks.conflict_with(&wanted).cloned();
+        store_conflict(kernel, argument, conflict)
+    } else if kind == F_UNLCK {
+        unlock(kernel, &wanted)
+    } else {
+        lock(kernel, wanted, matches!(command, F_SETLKW | F_OFD_SETLKW))
+    }
+}
+
+fn range_of(request: LockRequest, description: &Description) -> Result<Range<u64>, Errno> {
+    let origin = match c_int::from(request.whence) {
+        SEEK_CUR => description.offset(),
+        SEEK_END => description.status()?.length(),
+        _ => 0,
+    };
+    let start = origin.checked_add_signed(request.start).ok_or(Errno::EINVAL)?;
+
+    // A length of zero covers the rest of the file, however it grows. A negative one ends at the start.
+    Ok(match request.length {
+        0 => start..u64::MAX,
+        length @ ..0 => start.checked_add_signed(length).ok_or(Errno::EINVAL)?..start,
+        length => start..start.saturating_add_signed(length),
+    })
+}
+
+fn store_conflict(kernel: &mut Kernel, result: UserPtr<Flock>, conflict: Option<Lock>) -> Outcome {
+    let Some(lock) = conflict else {
+        return kernel.store(result.at(offset_of!(Flock, request.kind)), &(F_UNLCK as i16));
+    };
+
+    let range = lock.range.unwrap_or_default();
+    let request = LockRequest {
+        kind: if lock.is_exclusive { F_WRLCK } else { F_RDLCK } as i16,
+        start: range.start.cast_signed(),
+        length: if range.end == u64::MAX { 0 } else { (range.end - range.start).cast_signed() },
+        ..LockRequest::new_zeroed()
+    };
+    let owner = if let LockOwner::Process(id) = lock.owner { id } else { Id::MAX };
+    kernel.store(result, &Flock { request, owner, _padding: 0 })
+}
+
+fn lock(kernel: &mut Kernel, wanted: Lock, waits: bool) -> Outcome {
+    if !kernel.locks.try_lock(wanted) {
+        return kernel.wait(Wait::Change, (!waits).then_some(0), Err(Errno::EAGAIN));
+    }
+
+    // It may have replaced an exclusive lock with a shared one.
+    kernel.tasks.notify();
+    OK
+}
+
+fn unlock(kernel: &mut Kernel, wanted: &Lock) -> Outcome {
+    kernel.locks.unlock(wanted);
+    kernel.tasks.notify();
+    OK
+}

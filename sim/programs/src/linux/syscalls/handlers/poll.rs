@@ -1,0 +1,239 @@
+//! epoll, `poll`, `select` and inotify.
+
+use std::rc::Rc;
+
+use libc::{EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, POLLNVAL, c_int};
+use nix::errno::Errno;
+
+use super::status::access;
+use crate::linux::{
+    abi::{
+        AccessFlags, EpollEvent, EpollFlags, Fd, MAX_DESCRIPTORS, OFlag, PathPtr, PollFd,
+        PollTimeout, SignalSet, Time, Timespec, Timeval, UserPtr,
+    },
+    kernel::{
+        file::{epoll::Epoll, inotify::Inotify},
+        operations::call::{OK, Outcome, Reply, value},
+        readiness::ALWAYS_REPORTED,
+        state::Kernel,
+        task::thread::Wait,
+    },
+};
+
+/// The events that make a descriptor ready in each of the sets of `select`.
+const SELECTED: [EpollFlags; 3] = [
+    EpollFlags::EPOLLIN.union(ALWAYS_REPORTED),
+    EpollFlags::EPOLLOUT.union(EpollFlags::EPOLLERR),
+    EpollFlags::EPOLLPRI,
+];
+/// The number of descriptors in each word of such a set.
+const WORD_BITS: usize = u64::BITS as usize;
+
+type FdSetPtr = UserPtr<u64>;
+
+pub(crate) fn epoll_create(kernel: &mut Kernel) -> Outcome {
+    epoll_create1(kernel, OFlag::empty())
+}
+
+pub(crate) fn epoll_create1(kernel: &mut Kernel, flags: OFlag) -> Outcome {
+    value(kernel.install(Epoll::default(), flags | OFlag::O_RDWR)?)
+}
+
+pub(crate) fn epoll_ctl(
+    kernel: &mut Kernel,
+    epoll: Fd,
+    operation: c_int,
+    fd: Fd,
+    event: UserPtr<EpollEvent>,
+) -> Outcome {
+    let description = kernel.description(epoll)?;
+    let member = kernel.description(fd)?;
+    if member.file().is_seekable() {
+        return Err(Errno::EPERM);
+    }
+    if Rc::ptr_eq(&description, &member) {
+        return Err(Errno::EINVAL);
+    }
+
+    let mut epoll = description.downcast::<Epoll>().ok_or(Errno::EINVAL)?;
+    let is_member = epoll.contains(fd, &member);
+    match operation {
+        EPOLL_CTL_ADD if is_member => return Err(Errno::EEXIST),
+        EPOLL_CTL_MOD | EPOLL_CTL_DEL if !is_member => return Err(Errno::ENOENT),
+        EPOLL_CTL_DEL => epoll.remove(fd, &member),
+        EPOLL_CTL_ADD | EPOLL_CTL_MOD => {
+            epoll.insert(fd, &member, kernel.load(event)?);
+            // Another thread may already wait on this epoll.
+            kernel.tasks.notify();
+        }
+        _ => return Err(Errno::EINVAL),
+    }
+    OK
+}
+
+pub(crate) fn epoll_wait(
+    kernel: &mut Kernel,
+    fd: Fd,
+    result: UserPtr<EpollEvent>,
+    capacity: c_int,
+    timeout: PollTimeout,
+) -> Outcome {
+    let description = kernel.description(fd)?;
+    let mut epoll = description.downcast::<Epoll>().ok_or(Errno::EINVAL)?;
+    if capacity <= 0 {
+        return Err(Errno::EINVAL);
+    }
+
+    let pending = kernel.tasks.pending().set();
+    let events =
+        epoll.take_events(pending, capacity as usize, |count| kernel.tasks.draw_index(count));
+    if events.is_empty() {
+        return kernel.wait(Wait::Change, timeout.0, OK);
+    }
+    kernel.store_array(result, &events).and(value(events.len()))
+}
+
+pub(crate) fn epoll_pwait(
+    kernel: &mut Kernel,
+    fd: Fd,
+    result: UserPtr<EpollEvent>,
+    capacity: c_int,
+    timeout: PollTimeout,
+    mask: UserPtr<SignalSet>,
+) -> Outcome {
+    kernel.set_wait_mask(mask)?;
+    epoll_wait(kernel, fd, result, capacity, timeout)
+}
+
+fn events_of(kernel: &mut Kernel, fd: Fd) -> Result<EpollFlags, Errno> {
+    Ok(kernel.description(fd)?.readiness(kernel.tasks.pending().set()).events)
+}
+
+pub(crate) fn poll(
+    kernel: &mut Kernel,
+    list: UserPtr<PollFd>,
+    count: usize,
+    timeout: PollTimeout,
+) -> Outcome {
+    if count > MAX_DESCRIPTORS as usize {
+        return Err(Errno::EINVAL);
+    }
+
+    let mut entries = kernel.load_array(list, count)?;
+    for entry in &mut entries {
+        let wanted = EpollFlags::from_bits_retain(entry.wanted.into()) | ALWAYS_REPORTED;
+        entry.returned = match events_of(kernel, entry.fd) {
+            Ok(events) => (events & wanted).bits() as u16,
+            Err(_) if entry.fd < Fd(0) => 0,
+            Err(_) => POLLNVAL.cast_unsigned(),
+        };
+    }
+
+    // After a timeout the call goes on, because it must still clear the results.
+    let ready = entries.iter().filter(|entry| entry.returned != 0).count();
+    if ready == 0
+        && let Reply::Park(wait) = kernel.wait(Wait::Change, timeout.0, OK)?
+    {
+        return Ok(Reply::Park(wait));
+    }
+    kernel.store_array(list, &entries).and(value(ready))
+}
+
+pub(crate) fn ppoll(
+    kernel: &mut Kernel,
+    list: UserPtr<PollFd>,
+    count: usize,
+    timeout: UserPtr<Timespec>,
+    mask: UserPtr<SignalSet>,
+) -> Outcome {
+    kernel.set_wait_mask(mask)?;
+    let timeout = kernel.load_time(timeout)?;
+    poll(kernel, list, count, PollTimeout(timeout))
+}
+
+pub(crate) fn select(
+    kernel: &mut Kernel,
+    count: c_int,
+    readable: FdSetPtr,
+    writable: FdSetPtr,
+    exceptional: FdSetPtr,
+    timeout: UserPtr<Timeval>,
+) -> Outcome {
+    select_sets(kernel, count, [readable, writable, exceptional], timeout)
+}
+
+/// The last argument points to the address of the mask, because a call has no seventh for its size.
+pub(crate) fn pselect6(
+    kernel: &mut Kernel,
+    count: c_int,
+    readable: FdSetPtr,
+    writable: FdSetPtr,
+    exceptional: FdSetPtr,
+    timeout: UserPtr<Timespec>,
+    mask: UserPtr<UserPtr<SignalSet>>,
+) -> Outcome {
+    let mask = kernel.load_optional(mask)?.unwrap_or_default();
+    kernel.set_wait_mask(mask)?;
+    select_sets(kernel, count, [readable, writable, exceptional], timeout)
+}
+
+fn select_sets<const UNIT_NS: u64>(
+    kernel: &mut Kernel,
+    count: c_int,
+    sets: [FdSetPtr; 3],
+    timeout: UserPtr<Time<UNIT_NS>>,
+) -> Outcome {
+    let count = usize::try_from(count.min(MAX_DESCRIPTORS)).map_err(|_| Errno::EINVAL)?;
+    let duration = kernel.load_time(timeout)?;
+
+    // The results replace the sets, which a later attempt reads again. So they are stored only when the call ends.
+    let mut results = Vec::new();
+    let mut ready = 0;
+    for (set, wanted) in sets.into_iter().zip(SELECTED).filter(|(set, _)| !set.is_null()) {
+        let words = kernel.load_array(set, count.div_ceil(WORD_BITS))?;
+        let mut result = vec![0; words.len()];
+        for fd in (0..count).filter(|fd| words[fd / WORD_BITS] >> (fd % WORD_BITS) & 1 == 1) {
+            if events_of(kernel, Fd(fd as c_int))?.intersects(wanted) {
+                result[fd / WORD_BITS] |= 1 << (fd % WORD_BITS);
+                ready += 1;
+            }
+        }
+        results.push((set, result));
+    }
+
+    if ready == 0
+        && let Reply::Park(wait) = kernel.wait(Wait::Change, duration, OK)?
+    {
+        return Ok(Reply::Park(wait));
+    }
+
+    // Linux replaces the timeout with the time that is left. A constant timeout may be in read-only memory.
+    if let Some(deadline) = kernel.progress().deadline {
+        let _ =
+            kernel.store(timeout, &Time::from_nanos(deadline.saturating_sub(kernel.clock.now())));
+    }
+    for (set, result) in results {
+        kernel.store_array(set, &result)?;
+    }
+    value(ready)
+}
+
+pub(crate) fn inotify_init(kernel: &mut Kernel) -> Outcome {
+    inotify_init1(kernel, OFlag::empty())
+}
+
+pub(crate) fn inotify_init1(kernel: &mut Kernel, flags: OFlag) -> Outcome {
+    value(kernel.install(Inotify::default(), flags)?)
+}
+
+pub(crate) fn inotify_add_watch(kernel: &mut Kernel, fd: Fd, path: PathPtr) -> Outcome {
+    let description = kernel.description(fd)?;
+    let inotify = || description.downcast::<Inotify>().ok_or(Errno::EINVAL);
+
+    // The path may lead to this description, so it must not stay borrowed.
+    inotify()?;
+    access(kernel, path, AccessFlags::F_OK)?;
+
+    kernel.recorder.report("watches files with inotify, which reports no change");
+    value(inotify()?.add_watch())
+}

@@ -1,0 +1,193 @@
+//! The calls that start, end and wait for threads and processes.
+
+use libc::{
+    P_ALL, P_PGID, P_PID, PR_CAPBSET_READ, PR_GET_DUMPABLE, PR_GET_NAME, PR_GET_THP_DISABLE,
+    PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME, PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG,
+    PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, W_EXITCODE, c_int, idtype_t, pid_t,
+};
+use nix::errno::Errno;
+use zerocopy::{FromZeros as _, IntoBytes as _};
+
+use crate::linux::{
+    abi::{
+        CloneFlags, Fd, Id, MAX_PROCESSES, MAX_SIGNAL, MAX_THREADS, PathPtr, Rusage, Selection,
+        SignalInfo, UserPtr, Variadic, WaitPidFlag, c_string,
+    },
+    kernel::{
+        fs::namespace::Location,
+        operations::{
+            call::{OK, Outcome, Reply, value},
+            paths::LastLink,
+        },
+        state::Kernel,
+        task::thread::{FutexKey, Wait},
+    },
+};
+
+pub(crate) fn clone(
+    kernel: &mut Kernel,
+    flags: CloneFlags,
+    stack: UserPtr,
+    id_in_parent: UserPtr<Id>,
+    id_in_child: UserPtr<Id>,
+    storage: UserPtr,
+) -> Outcome {
+    if flags.intersects(CloneFlags::NAMESPACES | CloneFlags::PIDFD | CloneFlags::UNTRACED) {
+        return kernel.recorder.refuse("a process with namespaces or a pidfd", Errno::EINVAL);
+    }
+    if !kernel.tasks.has_capacity(flags) {
+        return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads; look for a fork without end"));
+    }
+
+    // The wait of a vfork and the ids are ours.
+    let ids = CloneFlags::PARENT_SETTID | CloneFlags::CHILD_SETTID | CloneFlags::CHILD_CLEARTID;
+    let real_flags = flags - CloneFlags::VFORK - ids;
+    let tracee = kernel.tasks.thread().tracee.spawn(real_flags, stack, storage)?;
+    let (id, child) = kernel.tasks.add(tracee, flags);
+
+    if flags.contains(CloneFlags::CHILD_CLEARTID) {
+        child.exit_futex = id_in_child;
+    }
+    if flags.contains(CloneFlags::CHILD_SETTID) {
+        child.tracee.write(id_in_child.address(), id.as_bytes())?;
+    }
+    if flags.contains(CloneFlags::PARENT_SETTID) {
+        kernel.store(id_in_parent, &id)?;
+    }
+
+    // The child's `execve` or its end finishes a vfork.
+    if flags.contains(CloneFlags::VFORK) { Ok(Reply::Park(Wait::Vfork(id))) } else { value(id) }
+}
+
+pub(crate) fn fork(kernel: &mut Kernel) -> Outcome {
+    fork_with(kernel, CloneFlags::SIGNALS_PARENT)
+}
+
+pub(crate) fn vfork(kernel: &mut Kernel) -> Outcome {
+    fork_with(kernel, CloneFlags::SIGNALS_PARENT | CloneFlags::VM | CloneFlags::VFORK)
+}
+
+fn fork_with(kernel: &mut Kernel, flags: CloneFlags) -> Outcome {
+    clone(kernel, flags, UserPtr::NULL, UserPtr::NULL, UserPtr::NULL, UserPtr::NULL)
+}
+
+pub(crate) fn execve(
+    kernel: &mut Kernel,
+    path: PathPtr,
+    arguments: UserPtr<PathPtr>,
+    environment: UserPtr<PathPtr>,
+) -> Outcome {
+    let location = kernel.locate(Fd::WORKING_DIRECTORY, path, LastLink::Follow)?;
+    kernel.status_at(&location)?;
+    let Location::Host(path) = location else {
+        let what = "the execution of a file in its own directory; pass it to an interpreter";
+        return kernel.recorder.refuse(what, Errno::EACCES);
+    };
+
+    let id = kernel.tasks.process_id();
+    if kernel.tasks.thread_id() != id {
+        return kernel.recorder.refuse("execve outside the main thread", Errno::ENOSYS);
+    }
+
+    kernel.record_call();
+    for other in kernel.tasks.threads_of(id).into_iter().filter(|other| *other != id) {
+        kernel.tasks.end_thread(other);
+    }
+    kernel.execute(&path, arguments, environment)?;
+    Ok(Reply::Never)
+}
+
+pub(crate) fn exit(kernel: &mut Kernel, code: c_int) -> Outcome {
+    let process = kernel.tasks.process_id();
+    if kernel.tasks.threads_of(process).len() == 1 {
+        return exit_group(kernel, code);
+    }
+    kernel.record_call();
+
+    // `pthread_join` waits on this futex. The thread's memory is written while it still exists, and the waiter is woken
+    // once it has gone.
+    let futex = kernel.tasks.thread().exit_futex;
+    let is_cleared = !futex.is_null() && kernel.store(futex, &0).is_ok();
+    kernel.tasks.end_thread(kernel.tasks.thread_id());
+    if is_cleared {
+        kernel.wake_futex(FutexKey::Private { process, address: futex.address() }, u32::MAX, 1);
+    }
+    Ok(Reply::Never)
+}
+
+pub(crate) fn exit_group(kernel: &mut Kernel, code: c_int) -> Outcome {
+    kernel.record_call();
+    kernel.end_process(kernel.tasks.process_id(), W_EXITCODE(code & 0xff, 0));
+    Ok(Reply::Never)
+}
+
+pub(crate) fn set_tid_address(kernel: &mut Kernel, futex: UserPtr<Id>) -> Outcome {
+    kernel.tasks.thread().exit_futex = futex;
+    value(kernel.tasks.thread_id())
+}
+
+pub(crate) fn wait4(
+    kernel: &mut Kernel,
+    selection: Selection,
+    result: UserPtr<c_int>,
+    flags: WaitPidFlag,
+    usage: UserPtr<Rusage>,
+) -> Outcome {
+    let Some((child, status)) = kernel.tasks.ended_child(selection)? else {
+        return wait_for_child(kernel, flags);
+    };
+
+    kernel.tasks.reap(child);
+    kernel.store(result, &status)?;
+    kernel.store(usage, &Rusage::new_zeroed())?;
+    value(child)
+}
+
+pub(crate) fn waitid(
+    kernel: &mut Kernel,
+    kind: idtype_t,
+    id: pid_t,
+    result: UserPtr<SignalInfo>,
+    flags: WaitPidFlag,
+) -> Outcome {
+    let selection = match kind {
+        P_ALL => Selection::Others,
+        P_PID => id.into(),
+        P_PGID => id.wrapping_neg().into(),
+        _ => return Err(Errno::EINVAL),
+    };
+
+    let Some((child, status)) = kernel.tasks.ended_child(selection)? else {
+        kernel.store(result, &SignalInfo::new_zeroed())?;
+        return wait_for_child(kernel, flags);
+    };
+
+    if !flags.contains(WaitPidFlag::WNOWAIT) {
+        kernel.tasks.reap(child);
+    }
+    kernel.store(result, &SignalInfo::of_child(child, status))
+}
+
+fn wait_for_child(kernel: &mut Kernel, flags: WaitPidFlag) -> Outcome {
+    kernel.wait(Wait::Change, flags.contains(WaitPidFlag::WNOHANG).then_some(0), OK)
+}
+
+pub(crate) fn sched_yield(kernel: &mut Kernel) -> Outcome {
+    kernel.tasks.yield_to_others();
+    OK
+}
+
+pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> Outcome {
+    match option {
+        PR_GET_NAME => kernel.store_array(argument.get(), &c_string("program")),
+        PR_SET_PDEATHSIG if (0..=MAX_SIGNAL).contains(&argument.get()) => {
+            kernel.tasks.process().death_signal =
+                Some(argument.get()).filter(|number| *number != 0);
+            OK
+        }
+        PR_GET_DUMPABLE => value(1),
+        PR_SET_NAME | PR_SET_VMA | PR_SET_THP_DISABLE | PR_GET_THP_DISABLE | PR_SET_DUMPABLE
+        | PR_SET_TIMERSLACK | PR_CAPBSET_READ | PR_SET_NO_NEW_PRIVS | PR_SET_KEEPCAPS => OK,
+        _ => kernel.recorder.refuse(format_args!("the prctl option {option}"), Errno::EINVAL),
+    }
+}
