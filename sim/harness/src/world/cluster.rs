@@ -20,7 +20,7 @@ use crate::{
     input::{
         clock::NodeClock,
         network::{Fate, MessageCounter},
-        plan::{Extension, PlannedKind},
+        plan::Extension,
         scenario::Setup as _,
     },
     interface::system::{Effects, Input, ScenarioOf, System},
@@ -34,6 +34,7 @@ use crate::{
         network::{Endpoint, SimNetwork},
         own_disk::{CrashKind, DiskFaults},
         queue::{Queue, QueuedEvent, Wake, waiting::Pending},
+        stall::Stall,
     },
 };
 
@@ -110,7 +111,7 @@ pub struct World<S: HasInvariants> {
     /// Each node's end of each connection, if links are ordered.
     pub(super) connections: Option<BTreeMap<(u32, u32), Endpoint>>,
     /// The active faults that hold events back, and those events.
-    pub(super) stalls: Vec<PlannedKind>,
+    pub(super) stalls: Vec<Stall>,
     pub(super) stalled: Vec<QueuedEvent<S>>,
     /// The nodes that get all requests, of which the last takes precedence.
     pub(crate) hot_spots: Vec<u32>,

@@ -27,6 +27,7 @@ mod power;
 mod queue;
 mod schedule;
 mod script;
+mod stall;
 mod step;
 
 pub use self::{

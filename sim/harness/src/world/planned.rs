@@ -7,7 +7,9 @@ use crate::{
         network::Fate,
         plan::{Conditions, PlannedKind},
     },
-    world::{cluster::World, copies::CopyKey, invariant::HasInvariants, queue::QueuedEvent},
+    world::{
+        cluster::World, copies::CopyKey, invariant::HasInvariants, queue::QueuedEvent, stall::Stall,
+    },
 };
 
 impl<S: HasInvariants> World<S> {
@@ -15,10 +17,14 @@ impl<S: HasInvariants> World<S> {
     pub(crate) fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
         match *kind {
             PlannedKind::Basic(_) => unreachable!("the run applies basic faults"),
-            PlannedKind::Clog(..) => self.stall(kind, on),
+            PlannedKind::Clog(ref senders, ref receivers) => {
+                let stall =
+                    Stall::Messages { senders: senders.clone(), receivers: receivers.clone() };
+                self.stall(stall, on);
+            }
             PlannedKind::StalledFsync(node) => {
                 self.set_volume_fault(node, VolumeFault::Stalled, on);
-                self.stall(kind, on);
+                self.stall(Stall::Fsyncs(node), on);
             }
             PlannedKind::FileCrashPoint { node, operations, is_kill } => {
                 if let Some(volume) = self.volume(node) {
@@ -97,25 +103,17 @@ impl<S: HasInvariants> World<S> {
     /// Returns whether an active fault holds this event back.
     #[inline]
     pub(super) fn is_stalled(&self, event: &QueuedEvent<S>) -> bool {
-        self.stalls.iter().any(|stall| match (stall, event) {
-            (PlannedKind::Clog(senders, receivers), QueuedEvent::Arrive { from, to, .. }) => {
-                senders.contains(from) && receivers.contains(to)
-            }
-            (PlannedKind::StalledFsync(stalled), QueuedEvent::Synced { node, .. }) => {
-                stalled == node
-            }
-            _ => false,
-        })
+        self.stalls.iter().any(|stall| stall.holds(event))
     }
 
     /// Begins (`on`) or ends a fault that holds events back. At its end, they are delivered in order.
-    fn stall(&mut self, kind: &PlannedKind, on: bool) {
+    fn stall(&mut self, stall: Stall, on: bool) {
         if on {
-            return self.stalls.push(kind.clone());
+            return self.stalls.push(stall);
         }
 
         // Another fault may still hold some of the events back.
-        self.stalls.extract_if(.., |other| other == kind).next();
+        self.stalls.extract_if(.., |other| *other == stall).next();
         for event in std::mem::take(&mut self.stalled) {
             if self.is_stalled(&event) { self.stalled.push(event) } else { self.dispatch(event) }
         }

@@ -48,11 +48,13 @@ pub(crate) fn clone(
     if flags.contains(CloneFlags::CHILD_CLEARTID) {
         child.exit_futex = id_in_child;
     }
-    if flags.contains(CloneFlags::CHILD_SETTID) {
-        child.tracee.write(id_in_child.address(), id.as_bytes())?;
-    }
     if flags.contains(CloneFlags::PARENT_SETTID) {
         kernel.store(id_in_parent, &id)?;
+    }
+    if flags.contains(CloneFlags::CHILD_SETTID)
+        && let Some(child) = kernel.tasks.find_thread(id)
+    {
+        child.tracee.write(id_in_child.address(), id.as_bytes())?;
     }
 
     // The child's `execve` or its end finishes a vfork.
@@ -180,7 +182,7 @@ pub(crate) fn sched_yield(kernel: &mut Kernel) -> Outcome {
 pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> Outcome {
     match option {
         PR_GET_NAME => kernel.store_array(argument.get(), &c_string("program")),
-        PR_SET_PDEATHSIG if (0..=MAX_SIGNAL).contains(&argument.get()) => {
+        PR_SET_PDEATHSIG if argument.get::<u64>() <= MAX_SIGNAL as u64 => {
             kernel.tasks.process().death_signal =
                 Some(argument.get()).filter(|number| *number != 0);
             OK
