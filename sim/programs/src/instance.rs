@@ -13,7 +13,7 @@ use crate::{
     placeholders::View,
     program_log::{ProgramLog, shape_of},
     recipe::{Readiness, Recipe},
-    supervision::{Exit, Step},
+    supervision::{Exit, Mode, Step},
     target::Supervisor,
 };
 
@@ -109,8 +109,8 @@ impl<S: Spec> Instance<S> {
 
     /// Fails the run for an exit that is neither requested nor allowed, or else schedules the restart.
     fn handle_exit(&mut self, exit: Exit, machine: &mut Machine<'_>) -> Result<(), Violation> {
-        let is_requested =
-            self.restart_at.is_some() && matches!(exit, Exit::Code(_) | Exit::Signal("SIGTERM"));
+        let is_requested = self.restart_at.is_some()
+            && matches!(exit, Exit::Code(_) | Exit::Signal { name: "SIGTERM", .. });
         let is_unable_to_start = machine.is_rehearsal() && !self.is_ready;
         if self.is_client() || is_unable_to_start {
             return Err(self.violation(
@@ -187,7 +187,9 @@ impl<S: Spec> Guest for Instance<S> {
             .recipe
             .launch(view, machine.process_seed(), machine.is_upgraded())
             .map_err(mistake)?;
-        launch.has_pipes = matches!(setup.requests, Some((_, Route::Pipes)));
+        if matches!(setup.requests, Some((_, Route::Pipes))) {
+            launch.mode = Mode::Client;
+        }
         let supervisor =
             Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())?;
 

@@ -34,6 +34,7 @@
 //! | Send them through a real client library | [`Program::client`] |
 //! | Add a server that only other nodes reach | [`Program::role`] |
 //! | Set seeds, faults and limits | The [`Sim`](harness::Sim) that [`cluster`] returns |
+//! | Run one command, such as a flaky test, repeatably | [`exec`] |
 //! | Describe the test in TOML, without Rust | The command `orrery-sim`, which this crate builds |
 //!
 //! The manual is `docs/testing/programs.md`.
@@ -47,6 +48,7 @@
 pub mod cli;
 mod config;
 mod driver;
+pub mod exec;
 mod executable;
 mod history;
 mod instance;

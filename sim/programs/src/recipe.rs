@@ -6,7 +6,7 @@ use harness::guest::{ROOT, Volume};
 
 use crate::{
     placeholders::View,
-    supervision::{Launch, TEMPORARY_DIRECTORIES, USER},
+    supervision::{Launch, Mode, TEMPORARY_DIRECTORIES, USER},
 };
 
 const DEFAULT_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin";
@@ -112,7 +112,7 @@ impl Recipe {
             node: view.node,
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),
-            has_pipes: false,
+            mode: Mode::Server,
         })
     }
 
@@ -138,12 +138,14 @@ impl Recipe {
 /// Returns the existing entries of the temporary directories in which the paths of a text are.
 fn temporary_entries(text: &str) -> Vec<String> {
     let is_separator = |character: char| character.is_whitespace() || "=:,;\"'".contains(character);
-    let entry = |word: &str| {
-        let directory = TEMPORARY_DIRECTORIES
-            .iter()
-            .find(|directory| word.starts_with(&format!("{directory}/")))?;
-        let name = word[directory.len() + 1..].split('/').next().filter(|name| !name.is_empty())?;
-        Some(format!("{directory}/{name}")).filter(|entry| Path::new(entry).exists())
-    };
-    text.split(is_separator).filter_map(entry).collect()
+    text.split(is_separator).filter_map(temporary_entry).collect()
+}
+
+/// Returns the existing entry of a temporary directory in which a path is.
+pub(crate) fn temporary_entry(path: &str) -> Option<String> {
+    let directory = TEMPORARY_DIRECTORIES
+        .iter()
+        .find(|directory| path.starts_with(&format!("{directory}/")))?;
+    let name = path[directory.len() + 1..].split('/').next().filter(|name| !name.is_empty())?;
+    Some(format!("{directory}/{name}")).filter(|entry| Path::new(entry).exists())
 }

@@ -1,6 +1,6 @@
 //! What a node and the supervisor of its processes exchange.
 
-use std::{fmt, net::Ipv4Addr, ops::Range, time::Duration};
+use std::{cell::RefCell, fmt, io::Read, net::Ipv4Addr, ops::Range, rc::Rc, time::Duration};
 
 use harness::{NodeId, Violation};
 
@@ -8,6 +8,8 @@ use harness::{NodeId, Violation};
 pub(crate) const USER: &str = "orrery";
 /// The directories of which each start of a program has empty ones.
 pub(crate) const TEMPORARY_DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
+/// The maximum number of distinct gaps that one start reports.
+pub(crate) const MAX_GAPS: usize = 64;
 
 pub(crate) fn address_of(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(node).expect("a run has at most 100 hosts"))
@@ -25,8 +27,30 @@ pub(crate) struct Launch {
     pub(crate) roles: Vec<(String, Range<NodeId>)>,
     /// The entries of the host's temporary directories that it may read.
     pub(crate) host_paths: Vec<String>,
-    /// Whether its standard input and output carry requests and replies.
-    pub(crate) has_pipes: bool,
+    pub(crate) mode: Mode,
+}
+
+/// The source of a command's standard input.
+pub(crate) type Input = Rc<RefCell<dyn Read>>;
+
+/// The part that a program plays, which decides its standard streams and its limits.
+pub(crate) enum Mode {
+    /// It has no input, and both outputs are its log.
+    Server,
+    /// Its standard input and output carry requests and replies.
+    Client,
+    /// It ends with its first process, and need never wait. Its outputs are [events](Event).
+    Command(Input),
+}
+
+/// Something that a command has done.
+pub(crate) enum Event {
+    Stdout(Vec<u8>),
+    Stderr(Vec<u8>),
+    /// One occurrence of a gap.
+    Gap(String),
+    /// The description of a system call or a signal.
+    Call(String),
 }
 
 /// What a program has done in one step of the simulation.
@@ -38,6 +62,8 @@ pub(crate) struct Step {
     pub(crate) digest: Option<u64>,
     pub(crate) calls: Vec<String>,
     pub(crate) log: Vec<u8>,
+    /// A command has these instead of `calls` and `log`, because their order matters.
+    pub(crate) events: Vec<Event>,
     /// What it has been refused, or has done that the simulation does not control.
     pub(crate) gaps: Vec<String>,
     /// The limit that it has exceeded.
@@ -48,14 +74,14 @@ pub(crate) struct Step {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Exit {
     Code(i32),
-    Signal(&'static str),
+    Signal { number: i32, name: &'static str },
 }
 
 impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Code(code) => write!(f, "has exited with code {code}"),
-            Self::Signal(signal) => write!(f, "was ended by {signal}"),
+            Self::Signal { name, .. } => write!(f, "was ended by {name}"),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The definition of the command line, from which the help, the man pages and the completions are generated.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
-use harness::arguments::{ReplayArgs, Source, SweepArgs};
+use harness::arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration};
 
 use crate::operations::choice::Choice;
 
@@ -54,6 +54,11 @@ pub(super) enum Command {
         #[arg(required = true)]
         shards: Vec<PathBuf>,
     },
+    /// Run one command on a simulated node, in a copy of the current directory.
+    ///
+    /// Passes on its input, its outputs and its exit code. Exits with 124 if it waits forever or exceeds a limit, and with 2 if
+    /// it cannot start.
+    Exec(Exec),
     /// Check a recorded history: our JSON lines, or Jepsen's EDN or JSON.
     Check(Check),
     /// Print the completion script for a shell.
@@ -99,6 +104,38 @@ pub(super) struct Run {
     /// Go on after a failure, and list each distinct failure once.
     #[arg(long)]
     pub(super) keep_going: bool,
+}
+
+#[derive(Args)]
+pub(super) struct Exec {
+    /// The seed, or the first of several.
+    #[arg(long, default_value_t = 0)]
+    pub(super) seed: u64,
+    /// Run this many seeds, and stop at the first that fails.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
+    pub(super) seeds: Option<u64>,
+    /// Set a variable, or pass on one of this shell's. The command inherits no others.
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    pub(super) env: Vec<String>,
+    /// Read this part of the current directory in place, instead of copying it.
+    #[arg(long, value_name = "PATH")]
+    pub(super) read_only: Vec<PathBuf>,
+    /// Stop the command after this much simulated time, such as 90s or 10m [default: 1h].
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(super) timeout: Option<Duration>,
+    /// Print each system call to the standard error.
+    #[arg(long)]
+    pub(super) calls: bool,
+    /// Also print what is not checked each time that it occurs, and the hash of each run.
+    #[arg(long, short)]
+    pub(super) verbose: bool,
+    /// The program and its arguments.
+    #[arg(required = true, trailing_var_arg = true)]
+    pub(super) command: Vec<String>,
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    parse_seconds_or_duration(text).ok_or("expected a time such as 90s or 10m")
 }
 
 #[derive(Args)]

@@ -7,7 +7,7 @@ use harness::arguments::Command as SimCommand;
 
 use super::{
     arguments::{Cli, Command},
-    check, init, manual, simulate,
+    check, exec, init, manual, simulate,
 };
 
 /// Runs `orrery-sim` with the arguments of the process.
@@ -22,6 +22,7 @@ pub fn main() -> ExitCode {
         Command::Merge { test, shards } => {
             simulate::command(&test, SimCommand::Merge { files: shards })
         }
+        Command::Exec(arguments) => exec::run(&arguments),
         Command::Check(arguments) => check::run(&arguments),
         Command::Completions { shell } => manual::completions(Cli::command(), shell).map(succeeded),
         Command::Man { directory } => manual::man_pages(Cli::command(), &directory).map(succeeded),

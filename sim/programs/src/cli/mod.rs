@@ -3,6 +3,7 @@
 mod arguments;
 mod check;
 mod dispatch;
+mod exec;
 mod init;
 mod manual;
 mod simulate;

@@ -9,12 +9,12 @@ use zerocopy::IntoBytes as _;
 use super::{
     abi::{OFlag, PathPtr, UserPtr, c_string},
     kernel::{
-        file::{device::Device, pipe::Pipe},
+        file::{device::Device, pipe::Pipe, standard_stream::StandardStream},
         state::Kernel,
     },
     platform::Tracee,
 };
-use crate::supervision::Launch;
+use crate::supervision::{Launch, Mode};
 
 /// Our ends of the standard input and output of a client program.
 pub(crate) struct ClientPipes {
@@ -67,12 +67,19 @@ fn store_strings(tracee: &mut Tracee, strings: &[String]) -> Result<UserPtr<Path
     Ok(list)
 }
 
-/// Opens the descriptors 0 to 2. Output goes to the log, except that a client program has pipes to the driver.
+/// Opens the descriptors 0 to 2. A server's output goes to the log, and a client program has pipes to the driver.
 pub(crate) fn open_standard_streams(
     kernel: &mut Kernel,
     launch: &Launch,
 ) -> Result<Option<ClientPipes>, Errno> {
-    let pipes = if launch.has_pipes {
+    if let Mode::Command(input) = &launch.mode {
+        kernel.install(StandardStream::Input(input.clone()), OFlag::O_RDONLY)?;
+        kernel.install(StandardStream::Output, OFlag::O_WRONLY)?;
+        kernel.install(StandardStream::Error, OFlag::O_WRONLY)?;
+        return Ok(None);
+    }
+
+    let pipes = if matches!(launch.mode, Mode::Client) {
         let [reader, input] = Pipe::pair();
         let [output, writer] = Pipe::pair();
         kernel.install(reader, OFlag::O_RDONLY)?;

@@ -40,6 +40,7 @@ impl Supervisor {
     ) -> Result<Self, Violation> {
         let binding = Binding::acquire();
         let mut kernel = Kernel::new(launch, volume, network);
+        kernel.recorder.set_mode(&launch.mode);
         kernel.tasks.add_first_process(Tracee::launch(&TABLE.filter())?);
 
         load_program(&mut kernel, launch)?;
@@ -75,7 +76,7 @@ impl Supervisor {
             }
 
             // A busy node hands control back, so that the simulation and the other nodes catch up with its clock.
-            if kernel.clock.now() > quantum_end {
+            if kernel.clock.now() > quantum_end || kernel.recorder.is_buffer_full() {
                 break Some(kernel.clock.now());
             }
 

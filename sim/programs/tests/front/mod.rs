@@ -7,5 +7,6 @@ mod clusters;
 pub(crate) mod command;
 mod config;
 mod examples;
+mod exec;
 mod history;
 mod protocols;

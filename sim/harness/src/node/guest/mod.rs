@@ -3,11 +3,13 @@
 //! A *guest* is code that the harness runs after each event of its machine, and that never waits. Its [`Machine`] offers the same
 //! files, TCP and UDP that a service has, through calls that return at once.
 
+mod lone_machine;
 mod machine;
 mod network;
 mod node;
 
 pub use self::{
+    lone_machine::LoneMachine,
     machine::Machine,
     network::{Datagram, Listener, Network, Stream, StreamState, UdpSocket},
     node::{Guest, Hosted},

@@ -56,14 +56,14 @@ pub struct Hosted<G> {
 }
 
 /// The network stack of a guest's machine.
-struct Stack {
-    network: Network,
+pub(super) struct Stack {
+    pub(super) network: Network,
     loopback: Loopback,
     timers: Timers,
 }
 
 impl Stack {
-    fn new(context: &Context) -> Self {
+    pub(super) fn new(context: &Context) -> Self {
         let Context { id, site, incarnation, platform, process_seed, .. } = context;
         let sockets = Sockets::new(*id, site.clone(), *incarnation, *platform, *process_seed);
         Self {
@@ -74,7 +74,11 @@ impl Stack {
     }
 
     /// Moves the clock, and delivers a message with the segments that are due on the loopback interface.
-    fn receive(&mut self, message: Option<(NodeId, Payload<(), ()>)>, context: &Context) {
+    pub(super) fn receive(
+        &mut self,
+        message: Option<(NodeId, Payload<(), ()>)>,
+        context: &Context,
+    ) {
         let now = context.uptime;
         let table = &mut *self.network.0.lock();
         // No task waits on a guest's sockets.
@@ -110,10 +114,23 @@ impl Stack {
         deadline: Option<Duration>,
         context: &mut Context,
     ) -> Result<Vec<(NodeId, Message)>, Violation> {
+        let mut packets = Vec::new();
+        let due = self.collect(context, &mut packets)?;
+        if let Some(next) = deadline.into_iter().chain(due).min() {
+            self.timers.wake_by(next, context);
+        }
+        Ok(packets)
+    }
+
+    /// Adds the packets that are due to a list, and returns the uptime of the stack's next event.
+    pub(super) fn collect(
+        &mut self,
+        context: &Context,
+        packets: &mut Vec<(NodeId, Message)>,
+    ) -> Result<Option<Duration>, Violation> {
         let now = context.uptime;
         let table = &mut *self.network.0.lock();
 
-        let mut packets = Vec::new();
         for (to, datagram) in table.udp.take_sent() {
             packets.push((to, Packet(Payload::Udp(datagram))));
         }
@@ -125,11 +142,7 @@ impl Stack {
             }
         })?;
 
-        let deadlines = [deadline, due, self.loopback.next_arrival()];
-        if let Some(next) = deadlines.into_iter().flatten().min() {
-            self.timers.wake_by(next, context);
-        }
-        Ok(packets)
+        Ok(due.into_iter().chain(self.loopback.next_arrival()).min())
     }
 }
 

@@ -15,13 +15,13 @@ use zerocopy::IntoBytes as _;
 
 use crate::{
     linux::abi::{Call, ERROR_RESULTS, Id, errno_of},
-    supervision::{Exit, Step},
+    supervision::{Event, Exit, MAX_GAPS, Mode, Step},
 };
 
-/// The maximum number of distinct gaps that one start reports.
-const MAX_GAPS: usize = 64;
 /// The maximum output of one start of a program.
 const MAX_LOG_BYTES: usize = 16 << 20;
+/// The output after which a command's step ends, so that it is passed on.
+const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
 pub(crate) struct Recorder {
@@ -31,14 +31,26 @@ pub(crate) struct Recorder {
     /// Whether calls are described, and the path of the current one.
     traces: bool,
     traced_path: Option<String>,
+    is_command: bool,
+    buffered_bytes: usize,
     log_bytes: usize,
     gaps: BTreeSet<String>,
     step: Step,
 }
 
 impl Recorder {
+    pub(crate) fn set_mode(&mut self, mode: &Mode) {
+        self.is_command = matches!(mode, Mode::Command(_));
+    }
+
+    /// Returns whether the program is a [command](Mode::Command).
+    pub(crate) fn is_command(&self) -> bool {
+        self.is_command
+    }
+
     pub(crate) fn begin_step(&mut self, traces: bool) {
         self.traces = traces;
+        self.buffered_bytes = 0;
         self.digest_before_step = self.digest;
     }
 
@@ -63,7 +75,7 @@ impl Recorder {
 
     pub(crate) fn trace_signal(&mut self, thread: Id, number: c_int) {
         if self.traces {
-            self.step.calls.push(format!("thread {thread}: takes {}", signal_name(number)));
+            self.trace(format!("thread {thread}: takes {}", signal_name(number)));
         }
     }
 
@@ -87,7 +99,22 @@ impl Recorder {
             _ => format!("{result:#x}"),
         };
         let hash = self.digest as u32;
-        self.step.calls.push(format!("thread {thread}: {call}{path} = {result}, hash {hash:08x}"));
+        self.trace(format!("thread {thread}: {call}{path} = {result}, hash {hash:08x}"));
+    }
+
+    fn trace(&mut self, line: String) {
+        if self.is_command { self.emit(Event::Call(line)) } else { self.step.calls.push(line) }
+    }
+
+    pub(crate) fn emit(&mut self, event: Event) {
+        if let Event::Stdout(bytes) | Event::Stderr(bytes) = &event {
+            self.buffered_bytes += bytes.len();
+        }
+        self.step.events.push(event);
+    }
+
+    pub(crate) fn is_buffer_full(&self) -> bool {
+        self.buffered_bytes >= MAX_BUFFERED_BYTES
     }
 
     /// Notes that the program has ended with a wait status.
@@ -95,7 +122,7 @@ impl Recorder {
         self.step.exit = Some(if WIFEXITED(status) {
             Exit::Code(WEXITSTATUS(status))
         } else {
-            Exit::Signal(signal_name(WTERMSIG(status)))
+            Exit::Signal { number: WTERMSIG(status), name: signal_name(WTERMSIG(status)) }
         });
     }
 
@@ -114,6 +141,9 @@ impl Recorder {
     /// Lists something under `not checked`.
     pub(crate) fn report(&mut self, gap: impl Into<String>) {
         let gap = gap.into();
+        if self.is_command {
+            self.emit(Event::Gap(gap.clone()));
+        }
         if self.gaps.len() < MAX_GAPS && self.gaps.insert(gap.clone()) {
             self.step.gaps.push(gap);
         }

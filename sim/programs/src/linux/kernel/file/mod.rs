@@ -10,4 +10,5 @@ pub(crate) mod interface;
 pub(crate) mod pipe;
 pub(crate) mod regular;
 pub(crate) mod signalfd;
+pub(crate) mod standard_stream;
 pub(crate) mod timerfd;

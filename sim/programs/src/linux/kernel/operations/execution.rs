@@ -74,7 +74,8 @@ impl Kernel {
         }
 
         // Other threads could run between the preemptions, and none of them has ended the loop.
-        let max_spins = if is_computing { MAX_COMPUTING_SPINS } else { MAX_SPINS };
+        let is_busy_server = is_computing && !self.recorder.is_command();
+        let max_spins = if is_busy_server { MAX_COMPUTING_SPINS } else { MAX_SPINS };
         if self.tasks.preempt(&mut self.clock) >= max_spins {
             self.recorder.fail("spins: a thread loops without a system call. It must sleep, yield or wait in such a loop");
         }

@@ -53,7 +53,9 @@ impl Kernel {
         }
 
         // A server that detaches from its launcher outlives the first process.
-        if !self.tasks.has_threads() || id == FIRST_ID && status != 0 {
+        if !self.tasks.has_threads()
+            || id == FIRST_ID && (status != 0 || self.recorder.is_command())
+        {
             self.recorder.record_exit(status);
         }
     }

@@ -161,7 +161,7 @@ impl Tasks {
         }
 
         self.busy_calls += 1;
-        if self.busy_calls > MAX_BUSY_CALLS {
+        if self.busy_calls > MAX_BUSY_CALLS && !recorder.is_command() {
             recorder.fail(format!("spins: it has made {MAX_BUSY_CALLS} system calls without waiting once, or a thousand processes"));
         }
     }

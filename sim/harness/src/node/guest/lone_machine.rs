@@ -1,0 +1,92 @@
+//! A machine outside any cluster, for a command that needs no peer, plan or fault.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{machine::Machine, node::Stack};
+use crate::{
+    check::violation::Violation,
+    disk::volume::{Volume, VolumeOptions},
+    input::clock::START_US,
+    node::{
+        checks::micros,
+        context::{Context, Effects},
+    },
+    platform::{
+        limits::MAX_EFFECTS,
+        site::Site,
+        tcp::packet::Packet,
+        topology::{NodeId, RoleSize, Topology},
+    },
+    util::random::derive_seed,
+};
+
+const ID: NodeId = 1;
+/// The least and the greatest latency of an fsync, in microseconds.
+const SYNC_US: (u64, u64) = (100, 1_000);
+
+/// A machine with the disk and the network stack of any node, whose caller moves its clock. It keeps no log, so it needs no
+/// limit on its steps.
+pub struct LoneMachine {
+    context: Context,
+    stack: Stack,
+    volume: Volume,
+}
+
+impl LoneMachine {
+    /// Creates a machine with a host name and an empty disk.
+    pub fn new(name: &str, seed: u64) -> Self {
+        let volume = Volume::new(VolumeOptions {
+            seed: derive_seed([seed, ID.into(), 0]),
+            epoch_us: START_US,
+            sync_us: SYNC_US,
+            is_strict: false,
+            keeps_text: false,
+        });
+
+        let topology = Topology(vec![RoleSize { name: name.into(), nodes: 1, spares: 0 }]);
+        let site = Site::new(topology, 0, Vec::new());
+        let mut context = Context::new(ID, 1, site, &[], MAX_EFFECTS, Arc::default());
+        context.process_seed = derive_seed([seed, ID.into(), 1]);
+        context.now = Duration::from_micros(START_US);
+        context.volume = Some(volume.clone());
+        context.keeps_notes = false;
+
+        Self { stack: Stack::new(&context), context, volume }
+    }
+
+    /// Returns the guest's access to it, for one step.
+    pub fn machine(&mut self) -> Machine<'_> {
+        Machine { context: &mut self.context, network: &self.stack.network }
+    }
+
+    /// Ends a step, and moves the clock to the guest's `deadline` or to an earlier event of the network. Returns the new uptime,
+    /// or `None` if nothing will ever happen.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the sockets have exceeded a limit.
+    pub fn advance(&mut self, deadline: Option<Duration>) -> Result<Option<Duration>, Violation> {
+        self.context.effects = Effects::default();
+        self.volume.take_activity();
+
+        let mut packets = Vec::new();
+        let due = self.stack.collect(&self.context, &mut packets)?;
+        packets.retain(|(to, _)| *to == ID);
+        let arrival = (!packets.is_empty()).then_some(self.context.uptime);
+        let Some(next) = [deadline, due, arrival].into_iter().flatten().min() else {
+            return Ok(None);
+        };
+
+        // Each step takes some time, so that a limit on time ends every loop.
+        let uptime = next.max(self.context.uptime + Duration::from_micros(1));
+        self.context.uptime = uptime;
+        self.context.now = Duration::from_micros(START_US) + uptime;
+        self.volume.set_time(micros(uptime));
+
+        self.stack.receive(None, &self.context);
+        for (_, Packet(payload)) in packets {
+            self.stack.receive(Some((ID, payload)), &self.context);
+        }
+        Ok(Some(uptime))
+    }
+}

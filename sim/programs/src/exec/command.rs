@@ -1,0 +1,190 @@
+//! The builder of a command.
+
+use std::{
+    cell::RefCell,
+    io::Cursor,
+    path::{Component, Path, PathBuf},
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
+
+use super::{
+    job::Job,
+    outcome::{Ending, Error, Output},
+    snapshot::Snapshot,
+};
+use crate::{executable::Executable, recipe::Recipe, supervision::Event, target::UNSUPPORTED};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
+const MAX_TIMEOUT_DAYS: u64 = 365;
+/// The maximum size of the two outputs that an [`Output`] holds.
+const MAX_OUTPUT_MEBIBYTES: usize = 64;
+
+/// A command, with its environment, its input and its directory. Its texts have no placeholders.
+#[derive(Clone, Debug)]
+#[must_use = "a command does nothing until it is run"]
+pub struct Command {
+    program: PathBuf,
+    recipe: Recipe,
+    input: Arc<[u8]>,
+    directory: Option<PathBuf>,
+    read_only: Vec<PathBuf>,
+    timeout: Duration,
+}
+
+impl Command {
+    /// Describes the program with a name in `PATH`, or at a path. A relative path starts at the [`directory`](Self::directory),
+    /// if there is one.
+    pub fn new(program: impl AsRef<Path>) -> Self {
+        Self {
+            program: program.as_ref().into(),
+            recipe: Recipe::default(),
+            input: Arc::default(),
+            directory: None,
+            read_only: Vec::new(),
+            timeout: DEFAULT_TIMEOUT,
+        }
+    }
+
+    /// Adds an argument.
+    pub fn arg(self, argument: impl Into<String>) -> Self {
+        self.args([argument])
+    }
+
+    /// Adds arguments.
+    pub fn args(mut self, arguments: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.recipe.arguments.extend(arguments.into_iter().map(|text| literal(&text.into())));
+        self
+    }
+
+    /// Sets a variable. A command inherits none, and has only `HOME`, `LANG`, `PATH`, `TZ` and `USER` by default.
+    pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.recipe.environment.insert(name.into(), literal(&value.into()));
+        self
+    }
+
+    /// Sets its standard input. Default: empty.
+    pub fn input(mut self, bytes: impl Into<Vec<u8>>) -> Self {
+        self.input = bytes.into().into();
+        self
+    }
+
+    /// Starts it in a copy of a directory, of at most 3,000 entries and 128 MiB. Default: an empty directory.
+    ///
+    /// `.git`, `node_modules`, virtual environments and build directories with a `CACHEDIR.TAG` are
+    /// [read-only](Self::read_only). Hidden directories with that tag are left out.
+    pub fn directory(mut self, path: impl AsRef<Path>) -> Self {
+        self.directory = Some(path.as_ref().into());
+        self
+    }
+
+    /// Replaces a path within the directory by a link to the original, which can only be read, and may have any size.
+    pub fn read_only(mut self, path: impl AsRef<Path>) -> Self {
+        self.read_only.push(path.as_ref().into());
+        self
+    }
+
+    /// Sets the simulated time, at most 365 days, within which it must end. Default: one hour.
+    pub fn timeout(mut self, limit: Duration) -> Self {
+        self.timeout = limit;
+        self
+    }
+
+    /// Runs it with one seed, until its first process ends. More than 64 MiB of output stop it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it cannot start. A command that fails or hangs has an [`Output`].
+    pub fn run(&self, seed: u64) -> Result<Output, Error> {
+        self.capture(&self.prepare().map_err(Error)?, seed)
+    }
+
+    /// Runs it with each seed in turn, and returns the first run that does not exit with 0.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it cannot start.
+    pub fn find_failure(
+        &self,
+        seeds: impl IntoIterator<Item = u64>,
+    ) -> Result<Option<Output>, Error> {
+        let job = self.prepare().map_err(Error)?;
+        for seed in seeds {
+            let output = self.capture(&job, seed)?;
+            if !output.ending.is_success() {
+                return Ok(Some(output));
+            }
+        }
+        Ok(None)
+    }
+
+    fn capture(&self, job: &Job, seed: u64) -> Result<Output, Error> {
+        let mut stdout = Vec::new();
+        let mut stderr = Vec::new();
+        let mut keep = |event| {
+            match event {
+                Event::Stdout(bytes) => stdout.extend(bytes),
+                Event::Stderr(bytes) => stderr.extend(bytes),
+                Event::Gap(_) | Event::Call(_) => {}
+            }
+            if stdout.len() + stderr.len() > MAX_OUTPUT_MEBIBYTES << 20 {
+                let what = format!("has written more than {MAX_OUTPUT_MEBIBYTES} MiB of output");
+                return Err(Ending::Exceeded(what));
+            }
+            Ok(())
+        };
+
+        let input = Rc::new(RefCell::new(Cursor::new(self.input.clone())));
+        let output = job.run(seed, input, &mut keep).map_err(Error)?;
+        Ok(Output { stdout, stderr, ..output })
+    }
+
+    /// Checks the options, finds the program, and reads the directory.
+    pub(crate) fn prepare(&self) -> Result<Job, String> {
+        if let Some(reason) = UNSUPPORTED {
+            return Err(reason.into());
+        }
+        if self.timeout.is_zero() || self.timeout.as_secs() > MAX_TIMEOUT_DAYS * 86_400 {
+            return Err(format!(
+                "the timeout must be above 0, and at most {MAX_TIMEOUT_DAYS} days"
+            ));
+        }
+        let mut names = self.recipe.environment.keys();
+        if let Some(name) = names.find(|name| name.is_empty() || name.contains('=')) {
+            return Err(format!("{name:?} is not the name of a variable"));
+        }
+        self.recipe.validate()?;
+
+        let recipe = self.resolve()?;
+        let snapshot = match &self.directory {
+            Some(directory) => Snapshot::read(directory, &self.read_only)?,
+            None if self.read_only.is_empty() => Snapshot::default(),
+            None => return Err("`read_only` needs a `directory`".into()),
+        };
+        Ok(Job { recipe, snapshot, timeout: self.timeout, traces: false })
+    }
+
+    /// Returns the recipe with its executable.
+    fn resolve(&self) -> Result<Recipe, String> {
+        let is_relative_path = self.program.is_relative() && self.program.components().count() > 1;
+        let base = self.directory.as_ref().filter(|_| is_relative_path);
+        let on_host = base.map_or_else(|| self.program.clone(), |base| base.join(&self.program));
+        let mut recipe =
+            Recipe { executable: Executable::find(&on_host)?.path, ..self.recipe.clone() };
+
+        // A script finds its neighbors by its own path, so it must run from the copy. A node's first program is the host's.
+        if base.is_some() && self.program.components().all(|part| part != Component::ParentDir) {
+            let launcher =
+                ["-c", r#"exec "$0" "$@""#, &self.program.to_string_lossy()].map(literal);
+            recipe.arguments.splice(..0, launcher);
+            recipe.executable = "/bin/sh".into();
+        }
+        Ok(recipe)
+    }
+}
+
+/// Escapes what a recipe would take for a placeholder.
+fn literal(text: &str) -> String {
+    text.replace('{', "{{")
+}

@@ -1,0 +1,99 @@
+//! A command that is ready to run, and the loop that runs it.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    time::Duration,
+};
+
+use harness::{
+    Violation,
+    guest::{LoneMachine, Machine},
+};
+
+use super::{
+    outcome::{Ending, Output},
+    snapshot::Snapshot,
+};
+use crate::{
+    placeholders::View,
+    recipe::{Recipe, temporary_entry},
+    supervision::{Event, Exit, Input, MAX_GAPS, Mode},
+    target::Supervisor,
+};
+
+const HOST_NAME: &str = "node";
+
+/// Takes a command's events as they occur. It can stop the command, with the ending that it returns.
+pub(crate) type Sink<'a> = &'a mut dyn FnMut(Event) -> Result<(), Ending>;
+
+pub(crate) struct Job {
+    pub(super) recipe: Recipe,
+    pub(super) snapshot: Snapshot,
+    pub(super) timeout: Duration,
+    /// Whether its system calls are among its events.
+    pub(crate) traces: bool,
+}
+
+impl Job {
+    /// Runs it on a new machine. What it writes goes only to the sink.
+    pub(crate) fn run(&self, seed: u64, input: Input, sink: Sink<'_>) -> Result<Output, String> {
+        // The supervisor unwinds with a violation if it loses control of a process.
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_to_end(seed, input, sink)));
+        outcome.unwrap_or_else(|panic| match panic.downcast::<Violation>() {
+            Ok(violation) => Err(violation.what),
+            Err(panic) => resume_unwind(panic),
+        })
+    }
+
+    fn start(&self, machine: &Machine<'_>, input: Input) -> Result<Supervisor, String> {
+        self.snapshot.install(machine.volume())?;
+
+        let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
+        let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;
+        launch.mode = Mode::Command(input);
+        launch.host_paths.extend(self.snapshot.linked.iter().filter_map(|it| temporary_entry(it)));
+
+        Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
+            .map_err(|violation| violation.what)
+    }
+
+    fn run_to_end(&self, seed: u64, input: Input, sink: Sink<'_>) -> Result<Output, String> {
+        let mut host = LoneMachine::new(HOST_NAME, seed);
+        let mut supervisor = self.start(&host.machine(), input)?;
+
+        let mut not_checked = Vec::new();
+        let mut hash = 0;
+        let ending = loop {
+            let machine = host.machine();
+            let step = supervisor.run(machine.uptime(), machine.now(), self.traces);
+            hash = step.digest.unwrap_or(hash);
+            not_checked.extend(step.gaps);
+
+            if let Err(ending) = step.events.into_iter().try_for_each(&mut *sink) {
+                break ending;
+            }
+            if let Some(failure) = step.failure {
+                break Ending::Exceeded(failure.what);
+            }
+            match step.exit {
+                Some(Exit::Code(code)) => break Ending::Exited(code as u8),
+                Some(Exit::Signal { number, .. }) => break Ending::Signaled(number as u8),
+                None => {}
+            }
+
+            match host.advance(step.deadline) {
+                Ok(Some(uptime)) if uptime <= self.timeout => {}
+                Ok(Some(_)) => break Ending::TimedOut(self.timeout),
+                Ok(None) => break Ending::Deadlocked,
+                Err(limit) => break Ending::Exceeded(format!("exceeds a limit: {}", limit.what)),
+            }
+        };
+
+        for path in &self.snapshot.omitted {
+            not_checked
+                .push(format!("{path:?} is a socket, a FIFO or a device, and was not copied"));
+        }
+        not_checked.truncate(MAX_GAPS);
+        Ok(Output { seed, ending, stdout: Vec::new(), stderr: Vec::new(), not_checked, hash })
+    }
+}

@@ -1,0 +1,23 @@
+//! Runs one command to its end on one simulated node, as `orrery-sim exec` does.
+//!
+//! A seed decides the order of its threads, its clocks and its random numbers, so a flaky test becomes repeatable:
+//!
+//! ```no_run
+//! use programs::exec::Command;
+//!
+//! let tests = Command::new("python3").args(["-m", "unittest"]).directory("service");
+//! if let Some(failure) = tests.find_failure(0..100)? {
+//!     panic!("seed {}: {}", failure.seed, String::from_utf8_lossy(&failure.stderr));
+//! }
+//! # Ok::<(), programs::exec::Error>(())
+//! ```
+
+mod command;
+pub(crate) mod job;
+mod outcome;
+mod snapshot;
+
+pub use self::{
+    command::Command,
+    outcome::{Ending, Error, Output},
+};

@@ -1,0 +1,81 @@
+//! The results of a command.
+
+use std::{fmt, time::Duration};
+
+/// The exit code for a command that the simulation has stopped, as `timeout` has it.
+const STOPPED: u8 = 124;
+/// A shell adds this to the number of a fatal signal.
+const SIGNAL_BASE: u8 = 128;
+
+/// The way in which a command has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Ending {
+    /// Its first process has exited with this code.
+    Exited(u8),
+    /// The signal with this number has ended its first process.
+    Signaled(u8),
+    /// All its threads wait, and nothing can wake one.
+    Deadlocked,
+    /// It was still running after this much simulated time.
+    TimedOut(Duration),
+    /// It has exceeded another limit of the simulation, which the text describes.
+    Exceeded(String),
+}
+
+impl Ending {
+    /// Returns whether it has exited with 0.
+    pub fn is_success(&self) -> bool {
+        *self == Self::Exited(0)
+    }
+
+    /// Returns the code that a shell would report, or 124 if the simulation has stopped it.
+    pub fn exit_code(&self) -> u8 {
+        match self {
+            Self::Exited(code) => *code,
+            Self::Signaled(number) => SIGNAL_BASE.saturating_add(*number),
+            Self::Deadlocked | Self::TimedOut(_) | Self::Exceeded(_) => STOPPED,
+        }
+    }
+}
+
+impl fmt::Display for Ending {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the command ")?;
+        match self {
+            Self::Exited(code) => write!(f, "has exited with code {code}"),
+            Self::Signaled(number) => write!(f, "was ended by signal {number}"),
+            Self::Deadlocked => {
+                f.write_str("waits forever: all its threads are blocked, and none has a timeout")
+            }
+            Self::TimedOut(limit) => write!(
+                f,
+                "has not ended within {limit:?} of simulated time; if it needs longer, raise --timeout (`timeout` in Rust)"
+            ),
+            Self::Exceeded(what) => f.write_str(what),
+        }
+    }
+}
+
+/// The result of one run of a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Output {
+    /// The seed that repeats it.
+    pub seed: u64,
+    /// The way in which it has ended.
+    pub ending: Ending,
+    /// Its standard output.
+    pub stdout: Vec<u8>,
+    /// Its standard error.
+    pub stderr: Vec<u8>,
+    /// What it was refused, or has done beyond the simulation's control: at most 64 lines.
+    pub not_checked: Vec<String>,
+    /// The hash of its system calls. Equal hashes show that two runs are the same.
+    pub hash: u64,
+}
+
+/// The reason for which a command has no result, such as a missing program or a directory that is too large.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(pub(super) String);

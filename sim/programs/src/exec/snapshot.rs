@@ -1,0 +1,154 @@
+//! A copy of a directory of the host, from which each run's disk starts.
+
+use std::{
+    fs::{self, Metadata},
+    io,
+    path::{Path, PathBuf},
+};
+
+use harness::guest::{InodeKind, Volume};
+
+/// The limits of a copy. They leave the command a good part of a node's disk.
+const MAX_ENTRIES: usize = 3_000;
+const MAX_MEBIBYTES: u64 = 128;
+
+/// The file that marks a cache, such as cargo's `target`, and the one that marks a virtual environment of Python.
+const CACHE_TAG: &str = "CACHEDIR.TAG";
+const ENVIRONMENT_TAG: &str = "pyvenv.cfg";
+/// Other directories that are large, and that a test only reads.
+const READ_ONLY_NAMES: [&str; 2] = [".git", "node_modules"];
+
+enum Content {
+    File(Vec<u8>),
+    Directory,
+    Link(String),
+}
+
+struct Entry {
+    path: String,
+    mode: u32,
+    content: Content,
+}
+
+#[derive(Default)]
+pub(super) struct Snapshot {
+    /// A directory precedes its contents, and names are sorted, so the host's order has no effect.
+    entries: Vec<Entry>,
+    bytes: u64,
+    /// The absolute paths that the copy links to, instead of holding them.
+    pub(super) linked: Vec<String>,
+    /// The sockets, FIFOs and devices, which are left out.
+    pub(super) omitted: Vec<String>,
+}
+
+impl Snapshot {
+    /// Reads a directory. The paths of `read_only` are relative to it.
+    pub(super) fn read(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
+        let root = directory.canonicalize().map_err(|error| unreadable(directory, &error))?;
+        let resolve = |path: &PathBuf| match root.join(path).canonicalize() {
+            Ok(resolved) if resolved.starts_with(&root) && resolved != root => Ok(resolved),
+            Ok(_) => Err(format!("{} is not below {}", path.display(), root.display())),
+            Err(error) => Err(unreadable(path, &error)),
+        };
+        let read_only: Vec<PathBuf> = read_only.iter().map(resolve).collect::<Result<_, _>>()?;
+
+        let mut snapshot = Self::default();
+        let mut pending = children(&root)?;
+        while let Some(source) = pending.pop() {
+            let path = text_of(source.strip_prefix(&root).expect("it is below the root"))?;
+            let unreadable = |error| unreadable(&source, &error);
+            let metadata = source.symlink_metadata().map_err(unreadable)?;
+
+            let content = if metadata.is_symlink() {
+                Content::Link(text_of(&source.read_link().map_err(unreadable)?)?)
+            } else if read_only.contains(&source) || is_read_in_place(&source) {
+                snapshot.linked.push(text_of(&source)?);
+                Content::Link(text_of(&source)?)
+            } else if source.join(CACHE_TAG).exists() {
+                // A tool must be able to write its hidden cache, such as `.pytest_cache`, and can do without the old one.
+                continue;
+            } else if metadata.is_dir() {
+                pending.extend(children(&source)?);
+                Content::Directory
+            } else if metadata.is_file() {
+                snapshot.bytes += metadata.len();
+                snapshot.check_size(&root, &path)?;
+                Content::File(fs::read(&source).map_err(unreadable)?)
+            } else {
+                snapshot.omitted.push(path);
+                continue;
+            };
+
+            snapshot.check_size(&root, &path)?;
+            snapshot.entries.push(Entry { path, mode: mode_of(&metadata), content });
+        }
+        Ok(snapshot)
+    }
+
+    /// Checks that the entry at `path` still fits.
+    fn check_size(&self, root: &Path, path: &str) -> Result<(), String> {
+        let limit = if self.entries.len() >= MAX_ENTRIES {
+            format!("{MAX_ENTRIES} files and directories")
+        } else if self.bytes > MAX_MEBIBYTES << 20 {
+            format!("{MAX_MEBIBYTES} MiB")
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "{} is too large to copy: it exceeds {limit} at {path:?}. Start in a smaller directory, or name its large parts \
+             with --read-only (`read_only` in Rust)",
+            root.display()
+        ))
+    }
+
+    /// Writes the copy to a new volume.
+    pub(super) fn install(&self, volume: &Volume) -> Result<(), String> {
+        for Entry { path, mode, content } in &self.entries {
+            let set_mode = |()| volume.open(path)?.set_mode(*mode);
+            let installed = match content {
+                Content::File(bytes) => volume.install(path, bytes).and_then(set_mode),
+                Content::Directory => volume.install(&format!("{path}/"), &[]).and_then(set_mode),
+                Content::Link(target) => volume
+                    .create(path, InodeKind::Symlink(target.clone()))
+                    .and_then(|link| link.set_mode(0o777)),
+            };
+            installed.map_err(|error| format!("cannot copy {path:?}: {error}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a path holds a repository's history, installed packages or the output of a build.
+fn is_read_in_place(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    READ_ONLY_NAMES.contains(&&*name)
+        || path.join(ENVIRONMENT_TAG).exists()
+        || (!name.starts_with('.') && path.join(CACHE_TAG).exists())
+}
+
+/// Lists a directory, with the first name last.
+fn children(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    let listed = fs::read_dir(directory)
+        .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> = listed.map_err(|error| unreadable(directory, &error))?;
+    paths.sort_by(|one, other| other.cmp(one));
+    Ok(paths)
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!("cannot read {}: {error}", path.display())
+}
+
+fn text_of(path: &Path) -> Result<String, String> {
+    path.to_str().map(str::to_owned).ok_or_else(|| format!("the path {path:?} is not UTF-8"))
+}
+
+#[cfg(unix)]
+fn mode_of(metadata: &Metadata) -> u32 {
+    std::os::unix::fs::MetadataExt::mode(metadata) & 0o7777
+}
+
+#[cfg(not(unix))]
+fn mode_of(_: &Metadata) -> u32 {
+    0o755
+}
