@@ -187,6 +187,8 @@ impl<S: Spec> Guest for Instance<S> {
             .recipe
             .launch(view, machine.process_seed(), machine.is_upgraded())
             .map_err(mistake)?;
+        launch.scheduler_seed = machine.scheduler_seed();
+        launch.host_reads = machine.host_reads();
         if matches!(setup.requests, Some((_, Route::Pipes))) {
             launch.mode = Mode::Client;
         }

@@ -109,9 +109,11 @@ impl Recipe {
             arguments,
             environment,
             seed,
+            scheduler_seed: seed,
             node: view.node,
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),
+            host_reads: None,
             mode: Mode::Server,
         })
     }

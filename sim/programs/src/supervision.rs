@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, fmt, io::Read, net::Ipv4Addr, ops::Range, rc::Rc, time::Duration};
 
-use harness::{NodeId, Violation};
+use harness::{NodeId, Violation, guest::HostReads};
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
@@ -21,12 +21,16 @@ pub(crate) struct Launch {
     /// The arguments, with the program's name first, and the environment as `NAME=value`.
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: Vec<String>,
+    /// The seed of its random numbers, and that of the order of its threads.
     pub(crate) seed: u64,
+    pub(crate) scheduler_seed: u64,
     pub(crate) node: NodeId,
     pub(crate) hosts: Vec<String>,
     pub(crate) roles: Vec<(String, Range<NodeId>)>,
     /// The entries of the host's temporary directories that it may read.
     pub(crate) host_paths: Vec<String>,
+    /// Where it records the files of the host that it reads, if anywhere.
+    pub(crate) host_reads: Option<HostReads>,
     pub(crate) mode: Mode,
 }
 

@@ -305,6 +305,8 @@ impl System for Adapter {
         context.volume = Some(volume.clone());
         context.defers_effects = role.node_type.is_async;
         context.is_rehearsal = setup.is_rehearsal;
+        context.thread_order = setup.thread_order;
+        context.host_reads = setup.host_reads.clone();
 
         let mut host = Host {
             node: (role.node_type.create)(context),

@@ -13,7 +13,7 @@ use std::{
 
 use rustc_hash::FxHashMap;
 
-use super::{boxed_spec::BoxedValue, watchdog::Progress};
+use super::{boxed_spec::BoxedValue, host_reads::HostReads, watchdog::Progress};
 use crate::{
     check::violation::Violation,
     disk::volume::Volume,
@@ -117,6 +117,9 @@ pub(crate) struct Context {
     /// Whether the node collects its effects by itself, and passes on only those that precede a crash point.
     pub(crate) defers_effects: bool,
     pub(crate) is_rehearsal: bool,
+    /// The settings of the scenario that only a program uses.
+    pub(crate) thread_order: u64,
+    pub(crate) host_reads: Option<HostReads>,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
     /// The number of restarts in the run, up to and including the start of this process.
@@ -159,6 +162,8 @@ impl Context {
             volume: None,
             defers_effects: false,
             is_rehearsal: false,
+            thread_order: 0,
+            host_reads: None,
             conditions: Conditions::default(),
             incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),

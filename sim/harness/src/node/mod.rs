@@ -29,6 +29,7 @@ pub(crate) mod checks;
 pub(crate) mod context;
 pub(crate) mod fault_points;
 pub(crate) mod guest;
+pub(crate) mod host_reads;
 pub(crate) mod interface;
 pub(crate) mod layout;
 pub(crate) mod link;

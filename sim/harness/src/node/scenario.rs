@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use super::{
     boxed_spec::BoxedRequest,
     checks::Checks,
+    host_reads::HostReads,
     layout::Layout,
     membership::AdminStep,
     role::{MAX_HOSTS, Purpose},
@@ -126,6 +127,13 @@ pub(crate) struct Cluster {
     /// The name and the fingerprint of each role that runs a program.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) programs: Vec<(String, String)>,
+    /// The number of the order in which the threads of programs run. The seed's own is 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) thread_order: u64,
+    /// Where programs record the files of the host that they read. Only the replay of a file needs that.
+    #[serde(skip)]
+    #[derive_where(skip)]
+    pub(crate) host_reads: Option<HostReads>,
     /// Whether the run has no load, and heals once all nodes are ready.
     #[serde(skip)]
     pub(crate) is_rehearsal: bool,
@@ -174,6 +182,8 @@ impl Cluster {
             without_keepalive: false,
             ordered_disks: false,
             programs: checks.fingerprints(),
+            thread_order: 0,
+            host_reads: None,
             is_rehearsal: false,
             sync_us,
             client_timeout_us,

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::{
     arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
     junit,
+    regressions::Regressions,
     rehearsal::diagnosis,
-    search::Regressions,
     simulation::Simulation,
     summary::Summary,
 };
@@ -28,7 +28,10 @@ use crate::{
     runner::Runner,
     story::{self, timeline},
     util::text,
-    verdict::failure::{self, Failure, invalid},
+    verdict::{
+        drift,
+        failure::{self, Failure, invalid},
+    },
 };
 
 /// What a command prints: text for people, and JSON for programs.
@@ -206,7 +209,7 @@ impl Simulation {
                     failed.violation.property,
                     format!("seed {}: {}", failed.seed, failed.violation.what),
                 )),
-                None => Ok(self.summary(0, swept)),
+                None => Ok(self.summary(&regressions, swept)),
             };
         }
         self.conclude(runner, swept, &regressions)
@@ -221,7 +224,7 @@ impl Simulation {
     ) -> Result<Summary, Box<Failure>> {
         self.check_seeds(runner, &swept, &regressions.failures, &self.output.scratch())?;
         self.check_coverage(&swept)?;
-        Ok(self.summary(regressions.count, swept))
+        Ok(self.summary(regressions, swept))
     }
 
     fn progress_bar(&self, sweep: &Sweep) -> ProgressBar {
@@ -282,11 +285,14 @@ impl Simulation {
         if let Some(path) = log {
             failure::write(path, verdict.text.as_deref().unwrap_or_default())?;
         }
-        Ok(Printed {
-            text,
-            json: story::json::<Adapter>(&scenario, &verdict),
-            passed: verdict.violation.is_none(),
-        })
+
+        let mut json = story::json::<Adapter>(&scenario, &verdict);
+        if self.checks.has_programs() && source.scenario.is_some() {
+            let mut differences = drift::differences(&scenario, &verdict);
+            differences.extend(drift::changed_programs(&scenario));
+            json["differences"] = json!(differences);
+        }
+        Ok(Printed { text, json, passed: verdict.violation.is_none() })
     }
 }
 

@@ -9,6 +9,7 @@ mod fuzz;
 #[cfg(feature = "async")]
 mod hosts;
 mod junit;
+mod regressions;
 mod rehearsal;
 pub(crate) mod role;
 mod search;

@@ -1,11 +1,9 @@
 //! The search of a simulation: its regressions, its seeds, and the shrinking of a failure.
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-};
+use std::{env, path::Path};
 
 use super::{
+    regressions::Regressions,
     simulation::Simulation,
     summary::{AIMED_RUN, Summary},
 };
@@ -47,14 +45,6 @@ const MORE_AIMED_RUNS: u32 = 6;
 const LONG_RUN_DIVISOR: u64 = 5;
 /// The maximum number of distinct failures that a sweep reports.
 const MAX_FAILURES: usize = 10;
-
-/// The result of replaying the saved regressions.
-#[derive(Default)]
-pub(super) struct Regressions {
-    pub(super) count: usize,
-    /// The failures, if the sweep keeps going after them.
-    pub(super) failures: Vec<Failure>,
-}
 
 /// The result of the aimed runs of one seed.
 struct AimedRuns {
@@ -99,7 +89,7 @@ impl Simulation {
             if seed.is_none() {
                 sim.check_coverage(&swept)?;
             }
-            Ok(sim.summary(regressions.count, swept))
+            Ok(sim.summary(&regressions, swept))
         })
     }
 
@@ -187,36 +177,6 @@ impl Simulation {
             )));
         }
         Ok(())
-    }
-
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn replay_regressions(&self) -> Result<Regressions, Box<Failure>> {
-        let directory = self.output.regressions();
-        let entries = match fs::read_dir(&directory) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                return Ok(Regressions::default());
-            }
-            entries => entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()),
-        };
-        let mut paths: Vec<PathBuf> = entries.map_err(|error| {
-            Failure::new(CONFIGURATION, format!("{}: {error}", directory.display()))
-        })?;
-        paths.retain(|path| {
-            path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("ron"))
-        });
-        paths.sort();
-
-        let mut failures = Vec::new();
-        for path in &paths {
-            match self.replay(path) {
-                Ok(_) => {}
-                Err(failure) if self.keeps_going && failure.violation.property != CONFIGURATION => {
-                    failures.push(*failure);
-                }
-                Err(failure) => return Err(failure),
-            }
-        }
-        Ok(Regressions { count: paths.len(), failures })
     }
 
     /// Runs the aimed runs of a seed until one fails.

@@ -12,11 +12,14 @@ use crate::{
         sweep::DETERMINISM,
     },
     generate::role_plans::fit_to_roles,
-    node::scenario::Plan,
+    node::{host_reads::HostReads, scenario::Plan},
     run::{RUNAWAY, STEP_LIMIT},
     runner::Runner,
     util::{panics::quiet_this_thread, text::count},
-    verdict::failure::{self, Failure},
+    verdict::{
+        drift,
+        failure::{self, Failure},
+    },
 };
 
 /// The file in which slow shrinking keeps its best scenario so far.
@@ -32,6 +35,8 @@ impl Simulation {
         violation: &Violation,
         directory: &Path,
     ) -> Box<Failure> {
+        let scenario = &drift::unrecorded(scenario);
+
         // Every run of a runaway takes as long as its limit allows.
         let mut is_cut_short = false;
         let shrunk = if [RUNAWAY, STEP_LIMIT].contains(&violation.property) {
@@ -46,8 +51,7 @@ impl Simulation {
         // The report comes from a replay of the saved plan, so it shows what the user's own replay will.
         let replayed = shrunk.map(|mut plan| {
             fit_to_roles(&mut plan);
-            plan.cluster.programs = self.checks.fingerprints();
-            runner.replay(&plan, &self.output.save(&plan, violation, directory)?, &self.output)
+            self.save_and_replay(runner, plan, violation, directory)
         });
 
         match replayed {
@@ -70,6 +74,31 @@ impl Simulation {
                 Violation { what, also: vec![DETERMINISM], ..violation.clone() }.into()
             }
         }
+    }
+
+    /// Saves a plan that has shown `violation`, and reports its replay. A scenario of programs also records that run.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn save_and_replay(
+        &self,
+        runner: &Runner,
+        mut plan: Plan,
+        violation: &Violation,
+        directory: &Path,
+    ) -> Result<String, Box<Failure>> {
+        // The file comes first: its name then depends only on the plan, and a program may list the directory that gains it.
+        plan.cluster.programs = self.checks.fingerprints();
+        let path = self.output.save(&plan, violation, directory)?;
+        if !self.checks.has_programs() {
+            return runner.replay(&plan, &path, &self.output);
+        }
+
+        plan.cluster.host_reads = Some(HostReads::default());
+        let verdict = runner.run_repeatably(&plan)?;
+        if verdict.violation.is_some() {
+            drift::record(&mut plan, &verdict);
+            failure::write(&path, &plan.text())?;
+        }
+        self.output.report(&plan, &verdict, &path)
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]

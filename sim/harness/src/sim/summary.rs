@@ -2,7 +2,7 @@
 
 use std::{any::TypeId, collections::BTreeSet, fmt};
 
-use super::simulation::Simulation;
+use super::{regressions::Regressions, simulation::Simulation};
 use crate::{
     explore::sweep::SweepResult,
     input::fault_table::{FaultType, NodeKinds, RoleRule},
@@ -433,7 +433,7 @@ impl Simulation {
         unused
     }
 
-    pub(super) fn summary(&self, regressions: usize, swept: SweepResult) -> Summary {
+    pub(super) fn summary(&self, regressions: &Regressions, swept: SweepResult) -> Summary {
         let tally = &swept.tally;
         let mut gaps = self.gaps_of_the_machine(tally);
         gaps.extend(self.gaps_of_the_checks(tally));
@@ -448,6 +448,7 @@ impl Simulation {
             let unused = self.faults_never_injected(tally);
             gaps.push(format!("faults never injected: {}", unused.join(", ")));
         }
-        Summary { regressions, swept, not_checked: gaps }
+        gaps.extend_from_slice(&regressions.gaps);
+        Summary { regressions: regressions.count, swept, not_checked: gaps }
     }
 }

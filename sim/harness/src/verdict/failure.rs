@@ -6,11 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use super::drift;
 use crate::{
     check::violation::Violation,
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, Checks},
+        host_reads::HostReads,
         scenario::{self, Plan},
     },
     run::Verdict,
@@ -300,12 +302,8 @@ pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option
         None => story(scenario, verdict, text::width()),
     };
 
-    let cluster = &scenario.cluster;
-    let fingerprints = cluster.checks.fingerprints();
-    for (role, _) in fingerprints.iter().filter(|it| !cluster.programs.contains(it)) {
-        let remark = format!(
-            "The program of {role}, its command or its files differ from those that the scenario was saved with, so the run may too."
-        );
+    let differences = file.map(|_| drift::differences(scenario, verdict)).unwrap_or_default();
+    for remark in differences.into_iter().chain(drift::changed_programs(scenario)) {
         story += &text::wrapped(&remark, text::width(), 2);
     }
     story
@@ -343,5 +341,8 @@ pub(crate) fn read(path: &Path, checks: &Checks) -> Result<Plan, Box<Failure>> {
         return Err(invalid(&format_args!("a scenario file has at most {MAX_FILE_BYTES} bytes")));
     }
 
-    scenario::parse(text.trim_start_matches('\u{feff}'), checks).map_err(|error| invalid(&error))
+    let mut plan = scenario::parse(text.trim_start_matches('\u{feff}'), checks)
+        .map_err(|error| invalid(&error))?;
+    plan.cluster.host_reads = plan.extension.saved_run.is_some().then(HostReads::default);
+    Ok(plan)
 }

@@ -41,6 +41,7 @@ impl Supervisor {
         let binding = Binding::acquire();
         let mut kernel = Kernel::new(launch, volume, network);
         kernel.recorder.set_mode(&launch.mode);
+        kernel.namespace.host().record_in(launch.host_reads.clone());
         kernel.tasks.add_first_process(Tracee::launch(&TABLE.filter())?);
 
         load_program(&mut kernel, launch)?;

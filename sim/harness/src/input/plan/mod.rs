@@ -1,13 +1,17 @@
 //! Plans: scenarios with gray failures, aimed faults and ordered links. Scenario format 2 stores them.
 
 mod fault;
+mod saved_run;
 
 use std::ops::{Deref, DerefMut, Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-pub(crate) use self::fault::Conditions;
 pub use self::fault::{PlannedFault, PlannedKind};
+pub(crate) use self::{
+    fault::Conditions,
+    saved_run::{FileHashes, SavedRun},
+};
 use super::{
     fault::FaultName,
     network::Sent,
@@ -51,6 +55,11 @@ pub(crate) struct Extension {
     /// healing. A late reply is often the only evidence of what a node did.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pipeline_after_us: Option<u64>,
+    /// The run that a scenario of programs was saved from, and the files of the host that it has read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) saved_run: Option<SavedRun>,
+    #[serde(skip_serializing_if = "FileHashes::is_empty")]
+    pub(crate) host_files: FileHashes,
     /// A file stores the faults that the run chose instead.
     #[serde(skip)]
     pub(crate) aimed: Aiming,

@@ -7,11 +7,12 @@ use crate::{
     disk::volume::Volume,
     node::{
         context::{Context, GuestEffects, RequestId},
+        host_reads::HostReads,
         link::{Command, ProcessLink},
     },
     platform::topology::NodeId,
     record::history::Outcome,
-    util::text::one_line,
+    util::{random::derive_seed, text::one_line},
 };
 
 /// A guest's access to its machine during a step.
@@ -52,6 +53,19 @@ impl Machine<'_> {
     /// Returns a seed that differs for each process of a run.
     pub fn process_seed(&self) -> u64 {
         self.context.process_seed
+    }
+
+    /// Returns the seed for the order of its threads. A replay can vary it, and keep all other random numbers.
+    pub fn scheduler_seed(&self) -> u64 {
+        match self.context.thread_order {
+            0 => self.process_seed(),
+            order => derive_seed([self.process_seed(), self.id().into(), order]),
+        }
+    }
+
+    /// Returns where to record the files of the host that it reads, if this run needs them.
+    pub fn host_reads(&self) -> Option<HostReads> {
+        self.context.host_reads.clone()
     }
 
     /// Returns the monotonic clock, as the time since the process started.

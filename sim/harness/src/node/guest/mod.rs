@@ -14,7 +14,7 @@ pub use self::{
     network::{Datagram, Listener, Network, Stream, StreamState, UdpSocket},
     node::{Guest, Hosted},
 };
-pub use super::role::ProgramTraits;
+pub use super::{host_reads::HostReads, role::ProgramTraits};
 pub use crate::{
     disk::{
         inode::Inode,

@@ -30,7 +30,7 @@ pub(crate) struct Kernel {
 impl Kernel {
     /// Creates a kernel without a process.
     pub(crate) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
-        let mut tasks = Tasks::new(launch.seed);
+        let mut tasks = Tasks::new(launch.scheduler_seed);
         Self {
             clock: Clock::new(tasks.draw_start_delay()),
             tasks,

@@ -1,12 +1,14 @@
 //! Read-only access to the files of the host.
 
 use std::{
-    collections::BTreeMap,
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
     fs::Metadata,
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _},
 };
 
+use harness::guest::HostReads;
 use libc::mode_t;
 
 const MAX_CACHED_LINKS: usize = 4_096;
@@ -34,12 +36,29 @@ pub(crate) struct HostFiles {
     /// The paths that have been resolved, with the target of each that is a link. The dynamic loader walks the same
     /// directories for each library.
     links: BTreeMap<String, Option<String>>,
+    reads: Option<HostReads>,
+    /// The entries of the latest listing that it has yet to describe. That is not a use of them.
+    listed: RefCell<BTreeSet<String>>,
 }
 
 impl HostFiles {
+    /// Sets where the files that the program uses are recorded.
+    pub(crate) fn record_in(&mut self, reads: Option<HostReads>) {
+        self.reads = reads;
+    }
+
     /// Describes a path, without following it.
     pub(crate) fn status(&self, path: &str) -> io::Result<HostStatus> {
-        Ok(std::fs::symlink_metadata(path)?.into())
+        let metadata = std::fs::symlink_metadata(path)?;
+
+        // This is all that is seen here of a file that the real kernel executes.
+        if let Some(reads) = &self.reads
+            && metadata.is_file()
+            && !self.listed.borrow_mut().remove(path)
+        {
+            reads.add_file(path);
+        }
+        Ok(metadata.into())
     }
 
     pub(crate) fn link_target(&mut self, path: &str) -> Option<String> {
@@ -58,11 +77,23 @@ impl HostFiles {
     /// Returns the names in a directory, in the host's order.
     pub(crate) fn list(&self, path: &str) -> io::Result<Vec<String>> {
         let entries = std::fs::read_dir(path)?.flatten();
-        Ok(entries.filter_map(|entry| entry.file_name().into_string().ok()).collect())
+        let names =
+            Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
+
+        if let Some(reads) = &self.reads {
+            reads.add_directory(path);
+            let directory = path.trim_end_matches('/');
+            self.listed.replace(names.iter().map(|name| format!("{directory}/{name}")).collect());
+        }
+        Ok(names)
     }
 
     pub(crate) fn open(&self, path: &str) -> io::Result<HostHandle> {
-        std::fs::File::open(path).map(HostHandle)
+        let file = std::fs::File::open(path)?;
+        if let Some(reads) = &self.reads {
+            reads.add_file(path);
+        }
+        Ok(HostHandle(file))
     }
 }
 

@@ -1,0 +1,156 @@
+//! The differences between a replay of programs and the run that its scenario was saved from.
+//!
+//! A plan fixes requests and faults, but the order of threads also depends on every call that a program makes. So a replay can
+//! pass while its bug remains, and must not do so silently.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, Read as _},
+};
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::{
+    input::plan::{FileHashes, SavedRun},
+    node::{adapter::Adapter, host_reads::HostReads, scenario::Plan},
+    platform::kernel::REVISION,
+    run::Verdict,
+    util::text::{count, one_line},
+};
+
+/// The hash of a file covers its length, and this much of its start.
+const MAX_HASHED_BYTES: u64 = 64 << 20;
+/// The maximum number of files that a replay names.
+const MAX_NAMED_FILES: usize = 10;
+/// The number of characters of a failure's first line that a scenario keeps.
+const MAX_WHAT_CHARS: usize = 200;
+
+/// Returns a plan without any record of an earlier run.
+pub(crate) fn unrecorded(plan: &Plan) -> Plan {
+    let mut plan = plan.clone();
+    plan.extension.saved_run = None;
+    plan.extension.host_files.clear();
+    plan.cluster.host_reads = None;
+    plan
+}
+
+/// Records a failed run in its plan.
+pub(crate) fn record(plan: &mut Plan, verdict: &Verdict<Adapter>) {
+    plan.extension.saved_run = verdict.violation.as_ref().map(|violation| SavedRun {
+        log_hash: log_hash(verdict),
+        property: violation.property.into(),
+        what: violation.what.chars().take_while(|it| *it != '\n').take(MAX_WHAT_CHARS).collect(),
+    });
+
+    let mut files = FileHashes::new();
+    for path in plan.cluster.host_reads.iter().flat_map(HostReads::paths) {
+        if let (Some((directory, name)), Ok(hash)) = (path.rsplit_once('/'), hash_of(&path)) {
+            files.entry(format!("{directory}/")).or_default().insert(name.into(), hash);
+        }
+    }
+    plan.extension.host_files = files;
+}
+
+fn log_hash(verdict: &Verdict<Adapter>) -> String {
+    format!("{:016x}", verdict.hash)
+}
+
+/// Hashes the content of a file, or the names in a directory.
+fn hash_of(path: &str) -> io::Result<String> {
+    let metadata = fs::metadata(path)?;
+    let hash = if metadata.is_dir() {
+        // A sum does not depend on the host's order.
+        let names = fs::read_dir(path)?.flatten().map(|entry| entry.file_name());
+        names.map(|name| xxh3_64(name.as_encoded_bytes())).fold(0, u64::wrapping_add)
+    } else if metadata.is_file() {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(metadata.len().min(MAX_HASHED_BYTES)).read_to_end(&mut bytes)?;
+        xxh3_64_with_seed(&bytes, metadata.len())
+    } else {
+        // Reading a FIFO or a device might never end.
+        0
+    };
+    Ok(format!("{:08x}", hash as u32))
+}
+
+/// Returns whether a run of programs has passed, and is not known to be the saved one.
+pub(crate) fn is_inconclusive(plan: &Plan, verdict: &Verdict<Adapter>) -> bool {
+    let saved = plan.extension.saved_run.as_ref();
+    plan.cluster.checks.has_programs()
+        && verdict.violation.is_none()
+        && saved.is_none_or(|saved| saved.log_hash != log_hash(verdict))
+}
+
+/// Describes how a replay differs from the saved run, with a sentence for each difference. The same failure needs none.
+pub(crate) fn differences(plan: &Plan, verdict: &Verdict<Adapter>) -> Vec<String> {
+    let Some(saved) = &plan.extension.saved_run else {
+        let remark = "The scenario does not record its run, so the order of threads may differ from the one that failed.";
+        return Vec::from_iter(is_inconclusive(plan, verdict).then(|| remark.into()));
+    };
+    if verdict.violation.as_ref().is_some_and(|it| it.property == saved.property) {
+        return Vec::new();
+    }
+
+    let failure = one_line(&format!("{}: {}", saved.property, saved.what.trim_end_matches('.')));
+    if saved.log_hash == log_hash(verdict) {
+        return vec![format!("The checks have changed: the same run was saved for {failure}.")];
+    }
+
+    let mut lines = vec![format!(
+        "This run differs from the saved one, which had the log hash {} and failed {failure}.",
+        one_line(&saved.log_hash)
+    )];
+    lines.extend(changed_files(plan));
+    if plan.cluster.revision != REVISION {
+        lines.push("The simulated Linux has changed since the scenario's revision.".into());
+    }
+    if lines.len() == 1 && changed_programs(plan).is_empty() {
+        lines.push("No recorded file has changed; the scenario, the test's options, the processor or the simulator may have.".into());
+    }
+    lines
+}
+
+/// Describes each role whose fingerprint is not the scenario's.
+pub(crate) fn changed_programs(plan: &Plan) -> Vec<String> {
+    let mut fingerprints = plan.cluster.checks.fingerprints();
+    fingerprints.retain(|it| !plan.cluster.programs.contains(it));
+
+    Vec::from_iter(fingerprints.iter().map(|(role, _)| {
+        format!(
+            "The program of {role}, its command or its files differ from those that the scenario was saved with, so the run may too."
+        )
+    }))
+}
+
+fn changed_files(plan: &Plan) -> Vec<String> {
+    let mut saved = BTreeMap::new();
+    for (directory, files) in &plan.extension.host_files {
+        saved.extend(files.iter().map(|(name, hash)| (format!("{directory}{name}"), hash)));
+    }
+    let describe = |path: &str, change: &str| match path.strip_suffix("/.") {
+        Some(directory) => one_line(&format!("The host's directory {directory}/ {change}.")),
+        None => one_line(&format!("The host's file {path} {change}.")),
+    };
+
+    // A changed file is a cause, and comes first. One that is read only now may also be an effect.
+    let mut lines = Vec::new();
+    for (path, before) in &saved {
+        match hash_of(path) {
+            Ok(hash) if hash == **before => {}
+            Ok(_) => lines.push(describe(path, "has changed")),
+            Err(_) => lines.push(describe(path, "is gone or unreadable")),
+        }
+    }
+    for path in plan.cluster.host_reads.iter().flat_map(HostReads::paths) {
+        if !saved.contains_key(&path) {
+            lines.push(describe(&path, "was not read by the saved run"));
+        }
+    }
+
+    if lines.len() > MAX_NAMED_FILES {
+        let rest = lines.split_off(MAX_NAMED_FILES);
+        lines.push(format!("The list omits {}.", count(rest.len(), "further file")));
+    }
+    lines
+}
