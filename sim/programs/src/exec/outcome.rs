@@ -50,7 +50,7 @@ impl fmt::Display for Ending {
             }
             Self::TimedOut(limit) => write!(
                 f,
-                "has not ended within {limit:?} of simulated time; if it needs longer, raise --timeout (`timeout` in Rust)"
+                "has not ended within {limit:?} of simulated time, and may wait forever; if it needs longer, raise --timeout (`timeout` in Rust)"
             ),
             Self::Exceeded(what) => f.write_str(what),
         }

@@ -30,6 +30,22 @@ struct Entry {
     content: Content,
 }
 
+impl Entry {
+    fn create(&self, volume: &Volume) -> io::Result<()> {
+        let (kind, mode) = match &self.content {
+            Content::File(_) => (InodeKind::File, self.mode),
+            Content::Directory => (InodeKind::Directory, self.mode),
+            Content::Link(target) => (InodeKind::Symlink(target.clone()), 0o777),
+        };
+
+        let inode = volume.create(&self.path, kind)?;
+        if let Content::File(bytes) = &self.content {
+            inode.write_at(0, bytes)?;
+        }
+        inode.set_mode(mode)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Snapshot {
     /// A directory precedes its contents, and names are sorted, so the host's order has no effect.
@@ -101,18 +117,12 @@ impl Snapshot {
         ))
     }
 
-    /// Writes the copy to a new volume.
+    /// Writes the copy to a new volume, without an fsync.
     pub(super) fn install(&self, volume: &Volume) -> Result<(), String> {
-        for Entry { path, mode, content } in &self.entries {
-            let set_mode = |()| volume.open(path)?.set_mode(*mode);
-            let installed = match content {
-                Content::File(bytes) => volume.install(path, bytes).and_then(set_mode),
-                Content::Directory => volume.install(&format!("{path}/"), &[]).and_then(set_mode),
-                Content::Link(target) => volume
-                    .create(path, InodeKind::Symlink(target.clone()))
-                    .and_then(|link| link.set_mode(0o777)),
-            };
-            installed.map_err(|error| format!("cannot copy {path:?}: {error}"))?;
+        for entry in &self.entries {
+            entry
+                .create(volume)
+                .map_err(|error| format!("cannot copy {:?}: {error}", entry.path))?;
         }
         Ok(())
     }
