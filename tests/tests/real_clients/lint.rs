@@ -6,6 +6,8 @@ use super::installed::{self, NPM_INSTALL, PIP_INSTALL};
 
 /// The directories whose scripts are linted.
 const SOURCES: [&str; 3] = ["libraries", "secure", "zones"];
+/// The scripts that have type annotations.
+const TYPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/front/cpython");
 
 /// A copy of the `lint` directory, with a copy of each directory of scripts in `sources`.
 static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
@@ -34,11 +36,13 @@ fn lint(linter: &str, list: &str, install: &str, check: &str) {
 
 #[test]
 #[ignore = "installs a linter; run by `cargo verify --all`"]
-fn python_scripts_pass_ruff() {
+fn python_scripts_pass_ruff_and_mypy() {
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/examples");
-    let arguments = format!("--config ruff.toml sources/*/*.py '{examples}'");
-    let check =
-        format!("python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments}");
+    let arguments = format!("--config ruff.toml sources/*/*.py '{examples}' '{TYPED}'");
+    let check = format!(
+        "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
+         && python/bin/mypy --strict '{TYPED}'"
+    );
     lint("ruff", "requirements.txt", PIP_INSTALL, &check);
 }
 

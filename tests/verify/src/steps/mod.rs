@@ -349,6 +349,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("upgrade", "compatibility", "upgrade::"),
         tests("third-party", "--test servers --test programs -- --ignored long_")
             .part_of(&["unmodified"]),
+        ignored("cpython", "programs", "cpython::"),
         ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),
