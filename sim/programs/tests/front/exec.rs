@@ -150,3 +150,19 @@ fn bad_input_is_named() {
         Directory::new().run(&format!("exec {arguments}")).assert_error(error);
     }
 }
+
+#[test]
+fn manual_commands_have_their_exit_codes() {
+    if !can_run(&["sh", "grep", "true"]) {
+        return;
+    }
+    for (page, code) in [("docs/testing/exec.md", 1), ("docs/testing/containers.md", 0)] {
+        let text = source_checks::documents::read(page);
+        let line = text.lines().find_map(|line| line.strip_prefix("orrery-sim ")).unwrap();
+
+        let directory = Directory::new();
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_orrery-sim"));
+        command.args(shlex::split(line).unwrap()).current_dir(directory.path(""));
+        assert_eq!(command.output().unwrap().status.code(), Some(code), "{line}");
+    }
+}
