@@ -67,7 +67,7 @@ const LAYERS: [(&str, &str, &str); 11] = [
     (
         "sim/programs/src",
         "linux/kernel",
-        "clock entropy pending readiness recorder < channel fs < memory net < file < descriptors socket < task < state < operations",
+        "clock entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < task < state < operations",
     ),
     ("sim/programs/src", "linux/syscalls", "handlers row < table < dispatch"),
 ];

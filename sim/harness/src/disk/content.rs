@@ -240,6 +240,24 @@ impl Content {
         faulty
     }
 
+    /// Makes a range durable, with a length that includes it.
+    pub(super) fn sync_range(&mut self, bytes: Range<usize>) {
+        // Appended bytes become durable before the length that shows them.
+        let lengths = self.lengths.as_deref();
+        let durable = lengths.map_or(self.real.platter.len(), |lengths| lengths.durable);
+        if bytes.end.min(self.file_length()) > durable {
+            if lengths.is_none_or(Lengths::has_appends) {
+                self.sync();
+            }
+            self.settle_length(self.file_length());
+        }
+
+        let sectors = bytes.start / self.sector_bytes..bytes.end.div_ceil(self.sector_bytes);
+        for index in Vec::from_iter(self.dirty().filter(|index| sectors.contains(index))) {
+            self.write_back(index);
+        }
+    }
+
     /// Returns the byte range of a sector, clamped to the file's length.
     fn range(&self, index: usize) -> Range<usize> {
         let from = index * self.sector_bytes;

@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, ErrorKind},
+    ops::Range,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -22,7 +23,7 @@ const MAX_UNSYNCED_NAMES: usize = 8_192;
 #[derive(Clone)]
 pub struct Inode {
     volume: Volume,
-    id: FileId,
+    pub(super) id: FileId,
     generation: u64,
     _held: Arc<()>,
 }
@@ -30,12 +31,17 @@ pub struct Inode {
 /// The node's side. The errors are those of Linux.
 #[allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
 impl Volume {
-    fn read<T>(&self, read: impl FnOnce(&mut Tree) -> T) -> T {
+    pub(super) fn read<T>(&self, read: impl FnOnce(&mut Tree) -> T) -> T {
         read(self.lock().tree(&self.0.options))
     }
 
-    fn wall_us(&self) -> u64 {
-        self.0.options.epoch_us + self.0.now_us.load(Relaxed)
+    /// Returns the time that a change gives a file, in nanoseconds since the Unix epoch.
+    pub fn wall_clock(&self) -> i64 {
+        let nanos = match self.0.guest_clock_ns.load(Relaxed) {
+            0 => (self.0.options.epoch_us + self.0.now_us.load(Relaxed)).saturating_mul(1_000),
+            guest => guest,
+        };
+        nanos.try_into().unwrap_or(i64::MAX)
     }
 
     /// Passes the crash point before an operation, applies it, and records it.
@@ -47,6 +53,7 @@ impl Volume {
         let options = &self.0.options;
         let state = &mut *self.lock();
         self.0.has_activity.store(true, Relaxed);
+        state.write_back(self.0.now_us.load(Relaxed));
 
         // At a crash point, keep a copy of the files for the crash to return to. The operation still runs, on the
         // original.
@@ -114,7 +121,7 @@ impl Volume {
         if self.read(|tree| tree.find(path).is_ok()) {
             return Err(ErrorKind::AlreadyExists.into());
         }
-        let create = |tree: &mut Tree| tree.create(path, kind, self.wall_us());
+        let create = |tree: &mut Tree| tree.create(path, kind, self.wall_clock());
         Ok(self.hold(self.change(FileOperation::Create(path), create)?))
     }
 
@@ -123,12 +130,12 @@ impl Volume {
         self.read(|tree| {
             for (end, _) in path.match_indices('/') {
                 if tree.find(&path[..end]).is_err() {
-                    tree.create(&path[..end], InodeKind::Directory, self.wall_us())?;
+                    tree.create(&path[..end], InodeKind::Directory, self.wall_clock())?;
                 }
             }
 
             if !path.ends_with('/') {
-                let id = tree.create(path, InodeKind::File, self.wall_us())?;
+                let id = tree.create(path, InodeKind::File, self.wall_clock())?;
                 tree.write(id, 0, bytes)?;
                 tree.disk.sync(id)?;
             }
@@ -196,7 +203,7 @@ impl Volume {
 
 #[allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
 impl Inode {
-    fn read<T>(&self, read: impl FnOnce(&mut Tree) -> T) -> io::Result<T> {
+    pub(super) fn read<T>(&self, read: impl FnOnce(&mut Tree) -> T) -> io::Result<T> {
         let state = &mut *self.volume.lock();
         if state.generation != self.generation {
             return Err(io::Error::new(
@@ -257,14 +264,18 @@ impl Inode {
         let write =
             FileOperation::Write { file, at, length: bytes.len(), checksum: xxh3_64(bytes) };
         self.volume.change(write, |tree| {
-            tree.attributes(self.id).modified_us = self.volume.wall_us();
+            tree.attributes(self.id).times.modify(self.volume.wall_clock());
             tree.write(self.id, at, bytes)
         })
     }
 
     /// Records bytes that the process has written through a mapping. No crash point precedes that.
     pub fn write_mapped(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        self.read(|tree| tree.write(self.id, at, bytes))?
+        self.volume.write_back(self.volume.0.now_us.load(Relaxed));
+        self.read(|tree| {
+            tree.attributes(self.id).times.modify(self.volume.wall_clock());
+            tree.write(self.id, at, bytes)
+        })?
     }
 
     /// Truncates the file, or extends it with zeros.
@@ -275,13 +286,22 @@ impl Inode {
         }
 
         self.volume.change(FileOperation::SetLen { file, length }, |tree| {
-            tree.attributes(self.id).modified_us = self.volume.wall_us();
+            tree.attributes(self.id).times.modify(self.volume.wall_clock());
             tree.set_len(self.id, length)
         })
     }
 
     /// Makes the contents and the length of a file durable, or the entries of a directory. It takes no time.
     pub fn sync(&self) -> io::Result<()> {
+        self.sync_part(None)
+    }
+
+    /// Like [`sync`](Self::sync), for only these bytes of a file.
+    pub fn sync_range(&self, range: Range<u64>) -> io::Result<()> {
+        self.sync_part(Some(range.start as usize..range.end as usize))
+    }
+
+    fn sync_part(&self, range: Option<Range<usize>>) -> io::Result<()> {
         let path = &self.path()?;
         if self.read(|tree| tree.is_directory(self.id))? {
             let sync = |tree: &mut Tree| tree.disk.sync_directory(self.id);
@@ -289,7 +309,11 @@ impl Inode {
         }
 
         self.volume.change(FileOperation::Fsync(path), |tree| {
-            tree.disk.sync(self.id)?;
+            // A planned failure hits the entire file.
+            match range.filter(|_| tree.disk.next_sync.is_none()) {
+                Some(range) => tree.disk.content(self.id).sync_range(range),
+                None => tree.disk.sync(self.id)?,
+            }
             if !self.volume.0.options.is_strict {
                 tree.disk.names.sync_file(self.id);
             }

@@ -40,6 +40,11 @@ impl Lengths {
         self.unsynced.is_empty()
     }
 
+    /// Returns whether a write has extended the file since the last fsync.
+    pub(super) fn has_appends(&self) -> bool {
+        self.unsynced.iter().any(|lengths| lengths.start() < lengths.end())
+    }
+
     pub(super) fn write_up_to(&mut self, end: usize) {
         if end > self.current {
             self.push(self.current..=end);

@@ -83,6 +83,7 @@ mod content;
 pub(crate) mod crash_points;
 mod damage;
 mod faults;
+mod guest;
 mod handle;
 mod image;
 pub(crate) mod inode;
@@ -96,6 +97,7 @@ mod state;
 mod tests;
 pub(crate) mod tree;
 pub(crate) mod volume;
+mod write_back;
 
 pub use self::{
     damage::{Counts, Damage, Extent, PowerLoss},

@@ -65,6 +65,13 @@ impl Names {
         &self.current
     }
 
+    /// Iterates over the current entries whose paths have a prefix.
+    pub(super) fn starting_with(&self, prefix: &str) -> impl Iterator<Item = (&String, &FileId)> {
+        self.current
+            .range(prefix.to_owned()..)
+            .take_while(move |(path, _)| path.starts_with(prefix))
+    }
+
     /// Returns the durable entries.
     pub(super) fn durable(&self) -> &BTreeMap<String, FileId> {
         &self.durable

@@ -16,6 +16,14 @@ pub(super) const MAX_FILE_BYTES: u64 = 1 << 28;
 pub(super) struct Inode {
     pub(super) content: Content,
     handles: Arc<()>,
+    /// The length up to which its space is reserved.
+    reserved: u64,
+}
+
+impl Inode {
+    fn allocated_bytes(&self) -> u64 {
+        self.reserved.max(self.content.length() as u64)
+    }
 }
 
 /// The state of a host's disk.
@@ -62,7 +70,14 @@ impl State {
     /// Returns an independent copy with no open files.
     pub(super) fn copy(&self) -> Self {
         let files = self.files.iter().map(|(id, inode)| {
-            (*id, Inode { content: inode.content.clone(), handles: Arc::default() })
+            (
+                *id,
+                Inode {
+                    content: inode.content.clone(),
+                    handles: Arc::default(),
+                    reserved: inode.reserved,
+                },
+            )
         });
         let mut copy = Self {
             files: files.collect(),
@@ -125,7 +140,7 @@ impl State {
     /// them.
     pub(super) fn used_bytes(&mut self) -> u64 {
         self.free_unreferenced();
-        let sectors = |inode: &Inode| self.taken_sectors(inode.content.length() as u64);
+        let sectors = |inode: &Inode| self.taken_sectors(inode.allocated_bytes());
         self.files.values().map(sectors).sum::<u64>() * self.sector_bytes as u64
     }
 
@@ -150,9 +165,36 @@ impl State {
         let id = FileId(self.next);
         self.next += 1;
         let content = Content::new(self.sector_bytes);
-        self.files.insert(id, Inode { content, handles: Arc::default() });
+        self.files.insert(id, Inode { content, handles: Arc::default(), reserved: 0 });
         self.names.link(name, id);
         Ok(id)
+    }
+
+    /// Returns the length that a file can reach with the sectors that it has, and all free ones.
+    pub(super) fn max_length(&mut self, id: FileId) -> u64 {
+        let allocated = self.inode(id).allocated_bytes().div_ceil(self.sector_bytes as u64);
+        allocated.saturating_add(self.free_sectors()).saturating_mul(self.sector_bytes as u64)
+    }
+
+    /// Reserves the space for the first `length` bytes of a file.
+    pub(super) fn reserve(&mut self, id: FileId, length: u64) -> io::Result<()> {
+        if length > self.max_length(id) {
+            self.counts.refused += 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+
+        let inode = self.inode(id);
+        inode.reserved = inode.reserved.max(length);
+        Ok(())
+    }
+
+    /// Resizes a file. A truncation also frees the reserved space beyond it.
+    pub(super) fn set_len(&mut self, id: FileId, length: u64) {
+        let inode = self.inode(id);
+        if length < inode.content.file_length() as u64 {
+            inode.reserved = inode.reserved.min(length);
+        }
+        inode.content.set_len(length as usize);
     }
 
     /// Writes as much as fits, and fails if that is not everything.
@@ -161,12 +203,8 @@ impl State {
         let offset = offset.and_then(|_| usize::try_from(at).ok());
         let offset = offset.ok_or(io::ErrorKind::FileTooLarge)?;
 
-        // The file can fill the sectors that it has, and all free ones.
-        let length = self.content(id).length() as u64;
-        let allocated = length.div_ceil(self.sector_bytes as u64);
-        let max_length =
-            allocated.saturating_add(self.free_sectors()).saturating_mul(self.sector_bytes as u64);
-        let available = usize::try_from(max_length.saturating_sub(at)).unwrap_or(usize::MAX);
+        let available =
+            usize::try_from(self.max_length(id).saturating_sub(at)).unwrap_or(usize::MAX);
         let fits = &bytes[..bytes.len().min(available)];
 
         if !fits.is_empty() {

@@ -11,6 +11,7 @@ use std::{
 use super::{
     names::{FileId, parent_of},
     state::{MAX_FILE_BYTES, State},
+    write_back::WriteBack,
 };
 
 const SECTOR_BYTES: usize = 512;
@@ -51,6 +52,26 @@ pub struct InodeStatus {
     pub modified_us: u64,
 }
 
+/// The times of an inode, in nanoseconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct InodeTimes {
+    /// That of its last read.
+    pub accessed: i64,
+    /// That of the last change to its contents.
+    pub modified: i64,
+    /// That of the last change to its contents or its attributes.
+    pub changed: i64,
+}
+
+impl InodeTimes {
+    /// Notes a change to the contents.
+    pub fn modify(&mut self, now: i64) {
+        self.modified = now;
+        self.changed = now;
+    }
+}
+
 /// The parts of an inode that no crash changes.
 #[derive(Clone)]
 pub(super) struct Attributes {
@@ -58,7 +79,10 @@ pub(super) struct Attributes {
     /// The latest name that it was given, for stories.
     pub(super) name: String,
     pub(super) mode: u32,
-    pub(super) modified_us: u64,
+    pub(super) times: InodeTimes,
+    /// Whether it is a named pipe. The disk stores that as an empty file.
+    pub(super) is_fifo: bool,
+    has_been_linked: bool,
 }
 
 pub(super) struct Tree {
@@ -66,6 +90,7 @@ pub(super) struct Tree {
     attributes: BTreeMap<FileId, Attributes>,
     /// An upper bound on the bytes in all files.
     stored_bytes: u64,
+    pub(super) write_back: Option<WriteBack>,
 }
 
 fn beyond_limit(kind: ErrorKind, limit: std::fmt::Arguments<'_>) -> io::Error {
@@ -79,7 +104,8 @@ fn is_within(path: &str, directory: &str) -> bool {
 impl Tree {
     pub(super) fn new() -> Self {
         let disk = State::new(SECTOR_BYTES);
-        let mut tree = Self { disk, attributes: BTreeMap::new(), stored_bytes: 0 };
+        let mut tree =
+            Self { disk, attributes: BTreeMap::new(), stored_bytes: 0, write_back: None };
         tree.insert("", InodeKind::Directory, 0).expect("a new disk has space");
         tree.disk.names.sync();
         tree
@@ -91,6 +117,7 @@ impl Tree {
             disk: self.disk.copy(),
             attributes: self.attributes.clone(),
             stored_bytes: self.stored_bytes,
+            write_back: self.write_back.clone(),
         }
     }
 
@@ -142,7 +169,7 @@ impl Tree {
     }
 
     pub(super) fn status(&self, id: FileId) -> InodeStatus {
-        let Attributes { kind, mode, modified_us, .. } = &self.attributes[&id];
+        let Attributes { kind, mode, times, .. } = &self.attributes[&id];
         let length = match kind {
             InodeKind::Symlink(target) => target.len(),
             _ => self.disk.files[&id].content.file_length(),
@@ -151,9 +178,18 @@ impl Tree {
             number: id.0,
             kind: kind.clone(),
             length: length as u64,
-            links: self.disk.names.current().values().filter(|other| **other == id).count() as u64,
+            links: self.links(id),
             mode: *mode,
-            modified_us: *modified_us,
+            modified_us: times.modified.max(0).unsigned_abs() / 1_000,
+        }
+    }
+
+    /// Returns the number of an inode's names. Each component of a path needs it, so the usual case takes no search.
+    fn links(&self, id: FileId) -> u64 {
+        if self.attributes[&id].has_been_linked {
+            self.disk.names.current().values().filter(|other| **other == id).count() as u64
+        } else {
+            self.current_name(id).is_some().into()
         }
     }
 
@@ -164,7 +200,7 @@ impl Tree {
         }
 
         let mut entries = Vec::new();
-        for (other, id) in self.disk.names.current() {
+        for (other, id) in self.disk.names.starting_with(path) {
             if !other.is_empty() && parent_of(other) == path {
                 entries.push((other[path.len()..].trim_start_matches('/').to_owned(), *id));
             }
@@ -172,23 +208,29 @@ impl Tree {
         Ok(entries)
     }
 
-    pub(super) fn create(
-        &mut self,
-        path: &str,
-        kind: InodeKind,
-        now_us: u64,
-    ) -> io::Result<FileId> {
+    pub(super) fn create(&mut self, path: &str, kind: InodeKind, now: i64) -> io::Result<FileId> {
         self.check_available(path)?;
         if self.disk.files.len() > 2 * MAX_ENTRIES {
             self.reclaim();
         }
-        self.insert(path, kind, now_us)
+        self.insert(path, kind, now)
     }
 
-    fn insert(&mut self, path: &str, kind: InodeKind, modified_us: u64) -> io::Result<FileId> {
+    fn insert(&mut self, path: &str, kind: InodeKind, now: i64) -> io::Result<FileId> {
         let id = self.disk.create_at(path)?;
         let mode = if kind == InodeKind::File { 0o644 } else { 0o755 };
-        self.attributes.insert(id, Attributes { kind, name: path.into(), mode, modified_us });
+        let times = InodeTimes { accessed: now, modified: now, changed: now };
+        self.attributes.insert(
+            id,
+            Attributes {
+                kind,
+                name: path.into(),
+                mode,
+                times,
+                is_fifo: false,
+                has_been_linked: false,
+            },
+        );
         Ok(id)
     }
 
@@ -206,6 +248,7 @@ impl Tree {
         if self.is_directory(id) {
             return Err(ErrorKind::PermissionDenied.into());
         }
+        self.attributes(id).has_been_linked = true;
         self.disk.names.link(link, id);
         Ok(())
     }
@@ -248,10 +291,15 @@ impl Tree {
             } else if !self.is_directory(id) && self.is_directory(replaced) {
                 return Err(ErrorKind::IsADirectory.into());
             }
+
+            // ext4 writes a file back before it replaces another: its mount option `auto_da_alloc`.
+            if self.write_back.is_some() {
+                self.disk.content(id).sync();
+            }
         }
 
         self.disk.names.move_entry(from, to);
-        for (path, id) in self.disk.names.current() {
+        for (path, id) in self.disk.names.starting_with(to) {
             let has_moved = path == to || is_within(path, to);
             if has_moved && let Some(attributes) = self.attributes.get_mut(id) {
                 attributes.name.clone_from(path);
@@ -274,13 +322,35 @@ impl Tree {
         }
 
         self.stored_bytes += growth;
+        self.mark_dirty(id);
         self.disk.write(id, at, bytes)
     }
 
     pub(super) fn set_len(&mut self, id: FileId, length: u64) -> io::Result<()> {
         check_length(length)?;
-        self.disk.content(id).set_len(length as usize);
+        self.mark_dirty(id);
+        self.disk.set_len(id, length);
         Ok(())
+    }
+
+    fn mark_dirty(&mut self, id: FileId) {
+        if let Some(write_back) = &mut self.write_back {
+            write_back.mark_dirty(&mut self.disk, id);
+        }
+    }
+
+    /// Returns a name that an inode has at present. That is its latest one, unless it has lost that.
+    pub(super) fn current_name(&self, id: FileId) -> Option<&String> {
+        let names = self.disk.names.current();
+        let latest = names.get_key_value(&self.attributes[&id].name);
+        latest.into_iter().chain(names).find(|(_, other)| **other == id).map(|(name, _)| name)
+    }
+
+    /// Gives each inode a name that has survived a power failure.
+    pub(super) fn restore_names(&mut self) {
+        for (path, id) in self.disk.names.current() {
+            self.attributes.entry(*id).and_modify(|attributes| attributes.name.clone_from(path));
+        }
     }
 }
 

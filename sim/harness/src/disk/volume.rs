@@ -4,9 +4,12 @@
 //! the step runs on to its end with files that still work. The node's later outputs are dropped, and the crash that follows the
 //! step returns to the copy. So no library sees an error or a panic that a real crash would not cause.
 
-use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, Weak,
-    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+use std::{
+    any::Any,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use super::{
@@ -15,6 +18,7 @@ use super::{
     names::FileId,
     power_report,
     tree::Tree,
+    write_back::WriteBack,
 };
 use crate::{
     input::plan::FileAiming,
@@ -31,6 +35,7 @@ pub(crate) struct VolumeOptions {
     pub(crate) sync_us: (u64, u64),
     /// Whether it promises only what POSIX does, and not what ext4 adds.
     pub(crate) is_strict: bool,
+    pub(crate) has_write_back: bool,
     pub(crate) keeps_text: bool,
 }
 
@@ -67,6 +72,8 @@ pub(super) struct VolumeState {
     /// Whether the process writes through mappings, of which the volume learns only later.
     pub(super) has_mappings: bool,
     pub(super) activity: Activity,
+    /// The state of a guest's kernel, which a kill leaves alone.
+    pub(super) kernel_state: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 pub(super) struct SharedVolume {
@@ -74,6 +81,8 @@ pub(super) struct SharedVolume {
     pub(super) state: Mutex<VolumeState>,
     /// The time of the current step, in microseconds since the run began.
     pub(super) now_us: AtomicU64,
+    /// The wall clock of a guest in nanoseconds, or zero if the times of files follow that of the run.
+    pub(super) guest_clock_ns: AtomicU64,
     /// These repeat the state, so that a step of a node without files takes no lock.
     pub(super) has_activity: AtomicBool,
     pub(super) has_struck: AtomicBool,
@@ -88,8 +97,22 @@ impl VolumeState {
         self.tree.get_or_insert_with(|| {
             let mut tree = Tree::new();
             tree.disk.has_ordered_appends = !options.is_strict;
+            tree.write_back = options.has_write_back.then(WriteBack::default);
             Box::new(tree)
         })
+    }
+
+    /// Makes the changes durable that the disk has written back by now.
+    pub(super) fn write_back(&mut self, now_us: u64) {
+        if let Some(tree) = &mut self.tree
+            && let Some(write_back) = &mut tree.write_back
+        {
+            write_back.catch_up(
+                &mut tree.disk,
+                now_us,
+                self.faults.contains(&VolumeFault::Stalled),
+            );
+        }
     }
 
     pub(super) fn draw_seed(&mut self, options: &VolumeOptions) -> u64 {
@@ -115,11 +138,13 @@ impl Volume {
             locks: Vec::new(),
             has_mappings: false,
             activity: Activity::default(),
+            kernel_state: None,
         };
         Self(Arc::new(SharedVolume {
             options,
             state: Mutex::new(state),
             now_us: AtomicU64::new(0),
+            guest_clock_ns: AtomicU64::new(0),
             has_activity: AtomicBool::new(false),
             has_struck: AtomicBool::new(false),
         }))
@@ -127,11 +152,15 @@ impl Volume {
 
     /// Creates a volume that no fault reaches, for temporary files.
     pub fn scratch(&self) -> Self {
-        Self::new(VolumeOptions { keeps_text: false, ..self.0.options })
+        Self::new(VolumeOptions { keeps_text: false, has_write_back: false, ..self.0.options })
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, VolumeState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn write_back(&self, at_us: u64) {
+        self.lock().write_back(at_us);
     }
 
     pub(crate) fn set_time(&self, at_us: u64) {
@@ -199,6 +228,7 @@ impl Volume {
         state.draws = 0;
         state.locks.clear();
         state.has_mappings = false;
+        state.kernel_state.take_if(|_| !is_kill);
         state.crash_points.crashed();
 
         // Whatever the step did after its crash point never happened.
@@ -212,10 +242,21 @@ impl Volume {
         let mut random = state.random(&self.0.options);
         let tree = state.tree(&self.0.options);
         tree.disk.invalidate_handles();
-        if is_kill { Vec::new() } else { power_report::power_off(tree, &mut random) }
+        if is_kill {
+            return Vec::new();
+        }
+
+        // The names are in the event log, which a scenario of an earlier revision must keep.
+        let report = power_report::power_off(tree, &mut random);
+        if self.0.options.has_write_back {
+            tree.restore_names();
+        }
+        report
     }
 
     pub(crate) fn wipe(&self) {
-        self.lock().tree = None;
+        let state = &mut *self.lock();
+        state.tree = None;
+        state.kernel_state = None;
     }
 }

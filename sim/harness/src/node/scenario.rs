@@ -250,6 +250,10 @@ impl Setup for Cluster {
         self.revision > 0
     }
 
+    fn has_write_back(&self) -> bool {
+        self.ordered_disks && self.revision > 1
+    }
+
     fn has_strict_disks(&self) -> bool {
         !self.ordered_disks
     }

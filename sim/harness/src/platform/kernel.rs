@@ -8,7 +8,10 @@ use std::{any::Any, time::Duration};
 /// Revision 0 differs in this: seeds are derived by XOR; timers fire exactly on time; a stream to the own node takes no time;
 /// a close never resets a stream, and an error is reported at every call; streams never yield; and a healed network still
 /// delays messages beyond its latency.
-pub(crate) const REVISION: u32 = 1;
+///
+/// Up to revision 1, a disk that behaves as ext4 does makes nothing durable by itself: neither after some time, nor before
+/// a rename.
+pub(crate) const REVISION: u32 = 2;
 
 /// The settings of the platform on which a process runs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

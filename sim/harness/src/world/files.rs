@@ -31,6 +31,7 @@ impl<S: HasInvariants> World<S> {
                 epoch_us: START_US,
                 sync_us: self.setup.sync_us(),
                 is_strict: self.setup.has_strict_disks(),
+                has_write_back: self.setup.has_write_back(),
                 keeps_text: self.log.keeps_text(),
             });
             if aiming.file_nodes.contains(&node) {
@@ -46,6 +47,7 @@ impl<S: HasInvariants> World<S> {
 
     pub(super) fn set_volume_fault(&self, node: u32, fault: VolumeFault, is_on: bool) {
         if let Some(volume) = self.volume(node) {
+            volume.write_back(self.at);
             volume.set_fault(fault, is_on);
         }
     }
@@ -88,6 +90,7 @@ impl<S: HasInvariants> World<S> {
     /// Applies a crash to a node's files, before any destructor of its process can reach them.
     pub(super) fn crash_volume(&mut self, node: u32, is_kill: bool) {
         let Some(volume) = self.volume(node) else { return };
+        volume.write_back(self.at);
         for line in volume.crash(is_kill) {
             self.add_story_line(DISK, || format!("n{node}'s power failure {line}"));
         }

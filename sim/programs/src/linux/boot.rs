@@ -1,18 +1,14 @@
 //! The program and the descriptors of a node's first process.
 
 use harness::{Violation, guest::CONFIGURATION};
-use libc::{MAP_ANONYMOUS, MAP_PRIVATE, PROT_READ, PROT_WRITE};
 use nix::errno::Errno;
-use syscalls::Sysno;
-use zerocopy::IntoBytes as _;
 
 use super::{
-    abi::{OFlag, PathPtr, UserPtr, c_string},
+    abi::OFlag,
     kernel::{
         file::{device::Device, pipe::Pipe, standard_stream::StandardStream},
         state::Kernel,
     },
-    platform::Tracee,
 };
 use crate::supervision::{Launch, Mode};
 
@@ -38,33 +34,9 @@ pub(crate) fn load_program(kernel: &mut Kernel, launch: &Launch) -> Result<(), V
         )
     };
 
-    let tracee = &mut kernel.tasks.thread().tracee;
-    let arguments = store_strings(tracee, &launch.arguments).map_err(unrunnable)?;
-    let environment = store_strings(tracee, &launch.environment).map_err(unrunnable)?;
+    let arguments = kernel.store_strings(&launch.arguments, &[]).map_err(unrunnable)?;
+    let environment = kernel.store_strings(&launch.environment, &[]).map_err(unrunnable)?;
     kernel.execute(&launch.executable, arguments, environment).map_err(unrunnable)
-}
-
-/// Copies a list for `execve` into new memory of the process.
-fn store_strings(tracee: &mut Tracee, strings: &[String]) -> Result<UserPtr<PathPtr>, Errno> {
-    let pointer_bytes = size_of::<PathPtr>() * (strings.len() + 1);
-    let length = pointer_bytes + strings.iter().map(|text| text.len() + 1).sum::<usize>();
-
-    let access = PROT_READ | PROT_WRITE;
-    let flags = MAP_PRIVATE | MAP_ANONYMOUS;
-    let mapping = [0, length as u64, access as u64, flags as u64, u64::MAX, 0];
-    let list = UserPtr::new(tracee.real_call(Sysno::mmap, &mapping)? as u64);
-
-    // The pointers come first, and end with null.
-    let mut pointers: Vec<UserPtr> = Vec::new();
-    let mut texts = Vec::new();
-    for text in strings {
-        pointers.push(list.at(pointer_bytes + texts.len()));
-        texts.extend(c_string(text));
-    }
-    pointers.push(UserPtr::NULL);
-
-    tracee.write(list.address(), &[pointers.as_bytes(), &texts].concat())?;
-    Ok(list)
 }
 
 /// Opens the descriptors 0 to 2. A server's output goes to the log, and a client program has pipes to the driver.

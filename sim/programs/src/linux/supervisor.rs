@@ -14,10 +14,7 @@ use super::{
     kernel::{
         file::pipe::Pipe,
         state::Kernel,
-        task::{
-            process::{FIRST_ID, INIT_ID},
-            scheduler::QUANTUM_NS,
-        },
+        task::{process::INIT_ID, scheduler::QUANTUM_NS},
     },
     platform::{Binding, Tracee},
     syscalls::dispatch::TABLE,
@@ -90,7 +87,8 @@ impl Supervisor {
     /// Sends SIGTERM to the first process, or to all if that has detached them.
     pub(crate) fn terminate(&mut self) {
         let all = self.kernel.tasks.process_ids();
-        let targets = if all.contains(&FIRST_ID) { vec![FIRST_ID] } else { all };
+        let first = self.kernel.tasks.first_id();
+        let targets = if all.contains(&first) { vec![first] } else { all };
         for id in targets {
             self.kernel.signal_process(id, SignalInfo::new(SIGTERM, SI_USER, INIT_ID));
         }
@@ -98,6 +96,9 @@ impl Supervisor {
 
     /// Does what the kernel does with the mappings of a process that has ended.
     pub(crate) fn flush_mappings(&mut self) {
+        for process in self.kernel.tasks.process_ids() {
+            self.kernel.abandon_shared_mutexes(process);
+        }
         self.kernel.page_cache.flush_all();
     }
 

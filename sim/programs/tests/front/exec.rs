@@ -97,7 +97,7 @@ fn large_directory_is_rejected_unless_it_is_read_in_place() {
     directory.run("exec -- sh test").assert_error(r#"exceeds 128 MiB at "target/big""#);
     let named = directory.run("exec --read-only target -- sh test").exits_with(0);
     assert_eq!(named.stdout, "1073741824\n");
-    assert!(named.stderr.contains("not checked: was refused a change"), "{named:?}");
+    assert!(!directory.path("target/new").exists());
 
     directory.write("target/CACHEDIR.TAG", "");
     assert_eq!(directory.run("exec -- sh test").exits_with(0).stdout, named.stdout);

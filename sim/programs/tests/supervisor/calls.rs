@@ -30,6 +30,29 @@ cases!(
     processes,
     signals,
     timers,
+    file_times,
+    file_modes,
+    flags_of_names,
+    vectors_and_descriptors,
+    fifos,
+    two_upgrades_of_a_lock,
+    many_mappings_in_turn,
+    realtime_signals,
+    handler_of_a_fault,
+    cancellation,
+    spin_of_a_thread_that_blocks_all_signals,
+    close_does_not_wake_a_reader,
+    robust_mutexes,
+    posix_timers,
+    clocks,
+    system_v_segments,
+    system_v_semaphores,
+    execution,
+    descriptor_limit,
+    users_and_sessions,
+    scheduling,
+    process_files,
+    shadow_memory,
 );
 
 #[test]
@@ -53,8 +76,7 @@ fn wrapper_script_runs_other_programs() {
 #[test]
 fn refusals_are_reported_and_reach_nothing_real() {
     require_support!();
-    let outside = tempfile::tempdir().unwrap();
-    let target = outside.path().join("file");
+    let target = std::path::Path::new("/usr/no-such-directory/file");
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
 
@@ -67,6 +89,25 @@ fn refusals_are_reported_and_reach_nothing_real() {
     {
         assert!(gaps.contains(expected), "{gaps}");
     }
-    assert!(!target.exists());
     assert!(listener.accept().is_err());
+}
+
+#[test]
+fn changes_to_a_temporary_directory_of_the_host_reach_only_a_copy() {
+    require_support!();
+    let host = tempfile::tempdir_in("/tmp").unwrap();
+    for name in ["changed", "removed"] {
+        std::fs::write(host.path().join(name), "old\n").unwrap();
+    }
+
+    let script = "cd $0; echo new >> changed; rm removed; mkdir added; ls; cat changed";
+    let command =
+        programs::exec::Command::new("sh").args(["-ec", script, host.path().to_str().unwrap()]);
+    let output = command.run(0).unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "added\nchanged\nold\nnew\n");
+
+    for name in ["changed", "removed"] {
+        assert_eq!(std::fs::read_to_string(host.path().join(name)).unwrap(), "old\n");
+    }
+    assert!(!host.path().join("added").exists());
 }

@@ -3,17 +3,23 @@
 use super::probe::{Test, probe, require_support};
 
 #[test]
-fn file_that_is_replaced_without_an_fsync_is_found_torn() {
+fn file_that_is_replaced_without_an_fsync_is_found_torn_on_a_strict_disk() {
     require_support!();
-    let failure = Test::of(probe("replace_without_fsync")).failure();
+    let strict = |case| {
+        let mut test = Test::of(probe(case));
+        test.sim = test.sim.strict_disks(true);
+        test
+    };
+
+    let failure = strict("replace_without_fsync").failure();
     assert_eq!(failure.violation.property, "exit", "{failure}");
     assert!(failure.violation.what.contains("is_whole"), "{failure}");
 
     let story = failure.story.unwrap();
     assert!(story.contains("| done"), "{story}");
 
-    Test::of(probe("replace_with_fsync")).sim.check();
-    Test::of(probe("replace_with_syncfs")).sim.check();
+    strict("replace_with_fsync").sim.check();
+    strict("replace_with_syncfs").sim.check();
 }
 
 #[test]

@@ -3,5 +3,6 @@
 mod bad_input;
 mod calls;
 mod crashes;
+mod disk;
 mod nondeterminism;
 mod probe;

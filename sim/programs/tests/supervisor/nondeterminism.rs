@@ -6,7 +6,9 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use super::probe::{Test, can_trap_cpuid, probe, require_support, run_for_real};
+use programs::exec::Command;
+
+use super::probe::{Test, can_trap_cpuid, executable, probe, require_support, run_for_real};
 
 macro_rules! sources {
     ($($case:ident),+ $(,)?) => {$(
@@ -133,4 +135,32 @@ fn seeds_find_a_race_between_calls() {
     require_support!();
     let failure = Test::of(probe("lost_update")).failure();
     assert!(failure.to_string().contains("counter == 2"), "{failure}");
+}
+
+#[test]
+fn time_of_a_host_file_does_not_change_a_run() {
+    require_support!();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let command =
+        Command::new(executable()).arg("host_file").env("TARGET", file.path().to_str().unwrap());
+
+    let before = command.run(0).unwrap();
+    file.as_file().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(before.ending.is_success());
+    assert_eq!(command.run(0).unwrap().hash, before.hash);
+}
+
+#[test]
+fn further_calls_at_the_start_leave_the_order_of_threads() {
+    require_support!();
+    let order = |seed, calls: &str| {
+        let command =
+            Command::new(executable()).arg("thread_order_after_calls").env("CALLS", calls);
+        command.run(seed).unwrap().stdout
+    };
+
+    assert_ne!(order(0, "0"), order(1, "0"));
+    for seed in 0..3 {
+        assert_eq!(order(seed, "0"), order(seed, "7"));
+    }
 }

@@ -122,6 +122,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         false
     }
 
+    /// Returns whether the nodes' disks make changes durable by themselves, as ext4 does.
+    #[doc(hidden)]
+    fn has_write_back(&self) -> bool {
+        false
+    }
+
     /// Returns whether the nodes' files promise only what POSIX does, and not what ext4 adds.
     #[doc(hidden)]
     fn has_strict_disks(&self) -> bool {

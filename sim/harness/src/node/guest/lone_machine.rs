@@ -40,6 +40,7 @@ impl LoneMachine {
             epoch_us: START_US,
             sync_us: SYNC_US,
             is_strict: false,
+            has_write_back: true,
             keeps_text: false,
         });
 

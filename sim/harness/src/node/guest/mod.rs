@@ -18,7 +18,7 @@ pub use super::{host_reads::HostReads, role::ProgramTraits};
 pub use crate::{
     disk::{
         inode::Inode,
-        tree::{InodeKind, InodeStatus},
+        tree::{InodeKind, InodeStatus, InodeTimes},
         volume::Volume,
     },
     platform::fs::path::ROOT,

@@ -1,9 +1,10 @@
 //! The sets of flags that calls take. Each keeps the bits that it has no name for.
 
 use libc::{
-    CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_NEWIPC, CLONE_NEWNET, CLONE_NEWNS,
-    CLONE_NEWPID, CLONE_NEWUSER, CLONE_NEWUTS, CLONE_PARENT, CLONE_PARENT_SETTID, CLONE_PIDFD,
-    CLONE_THREAD, CLONE_UNTRACED, CLONE_VFORK, CLONE_VM, SIGCHLD, c_int,
+    CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_FILES, CLONE_FS, CLONE_NEWIPC, CLONE_NEWNET,
+    CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWUSER, CLONE_NEWUTS, CLONE_PARENT, CLONE_PARENT_SETTID,
+    CLONE_PIDFD, CLONE_SIGHAND, CLONE_THREAD, CLONE_UNTRACED, CLONE_VFORK, CLONE_VM, SIGCHLD,
+    c_int,
 };
 
 use super::argument::Argument;
@@ -30,6 +31,8 @@ bitflags::bitflags! {
         const SIGNALS_PARENT = SIGCHLD;
         const VM = CLONE_VM;
         const THREAD = CLONE_THREAD;
+        /// The descriptors, the working directory and the actions of signals.
+        const SHARED_STATE = CLONE_FILES | CLONE_FS | CLONE_SIGHAND;
         const PARENT = CLONE_PARENT;
         const VFORK = CLONE_VFORK;
         const PARENT_SETTID = CLONE_PARENT_SETTID;

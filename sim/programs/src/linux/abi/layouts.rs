@@ -4,6 +4,7 @@ use std::mem::offset_of;
 
 use super::{
     file::{Buffer, DirentHeader, EpollEvent, Flock, PollFd, Stat, Statfs},
+    ipc::{SegmentStatus, SemaphoreOperation, SemaphoreStatus},
     netlink::{InterfaceList, InterfaceValue, NetlinkAddress, NetlinkHeader},
     process::{Rlimit, Rusage, Sysinfo, Tms, Utsname},
     signal::{SignalInfo, SignalfdInfo},
@@ -42,6 +43,9 @@ same_layout!(Rusage, libc::rusage, counters = ru_maxrss);
 same_layout!(Tms, libc::tms, children_user = tms_cutime);
 same_layout!(Sysinfo, libc::sysinfo, memory = totalram, processes = procs, unit_bytes = mem_unit);
 same_layout!(Utsname, libc::utsname, machine = machine);
+same_layout!(SegmentStatus, libc::shmid_ds, length = shm_segsz, attachments = shm_nattch);
+same_layout!(SemaphoreStatus, libc::semid_ds, operation_time = sem_otime, count = sem_nsems);
+same_layout!(SemaphoreOperation, libc::sembuf, flags = sem_flg);
 same_layout!(SignalInfo, libc::siginfo_t, code = si_code);
 same_layout!(SignalfdInfo, libc::signalfd_siginfo, sender = ssi_pid, status = ssi_status);
 

@@ -10,6 +10,8 @@ pub(crate) const USER_ID: u32 = 1_000;
 pub(crate) const CORES: u64 = 2;
 /// The memory that the machine claims to have.
 pub(crate) const MEMORY_BYTES: u64 = 2 << 30;
+/// The size that the disk claims to have. Some servers stop writing below tens of gigabytes.
+pub(crate) const DISK_BYTES: u64 = 256 << 30;
 pub(crate) const PAGE_BYTES: u64 = 4_096;
 
 /// The size of the main thread's stack, which also decides where mappings begin.
@@ -21,3 +23,6 @@ pub(crate) const MAX_DATA_BYTES: u64 = 4 << 30;
 pub(crate) const MAX_PROCESSES: usize = 64;
 pub(crate) const MAX_THREADS: usize = 512;
 pub(crate) const MAX_DESCRIPTORS: c_int = 16_384;
+
+/// The maximum number of real-time signals that wait for a thread or a process, and of the POSIX timers of a process.
+pub(crate) const MAX_PENDING_SIGNALS: usize = 1_024;

@@ -7,6 +7,7 @@ mod argument;
 mod error;
 mod file;
 mod flags;
+mod ipc;
 mod layouts;
 mod machine;
 mod netlink;
@@ -16,6 +17,6 @@ mod socket;
 mod time;
 
 pub(crate) use self::{
-    argument::*, error::*, file::*, flags::*, machine::*, netlink::*, process::*, signal::*,
-    socket::*, time::*,
+    argument::*, error::*, file::*, flags::*, ipc::*, machine::*, netlink::*, process::*,
+    signal::*, socket::*, time::*,
 };

@@ -1,7 +1,7 @@
 //! The structures that describe processes and the machine.
 
 use libc::pid_t;
-use zerocopy::{FromBytes, Immutable, IntoBytes};
+use zerocopy::{FromBytes, FromZeros as _, Immutable, IntoBytes};
 
 use super::{argument::Argument, machine::Id, time::Timeval};
 
@@ -102,4 +102,20 @@ impl Argument for Selection {
     fn from_register(register: u64) -> Self {
         pid_t::from_register(register).into()
     }
+}
+
+impl Rusage {
+    /// Returns the usage of a task with this CPU time, in nanoseconds.
+    pub(crate) fn of(cpu_time: u64) -> Self {
+        Self { user_time: Timeval::from_nanos(cpu_time), ..Self::new_zeroed() }
+    }
+}
+
+/// The list of the robust mutexes that a thread holds. Each entry points to the next, and the last one back here.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
+pub(crate) struct RobustList {
+    pub(crate) first: u64,
+    pub(crate) futex_offset: i64,
+    pub(crate) pending: u64,
 }

@@ -6,12 +6,10 @@ use std::{
     time::Duration,
 };
 
-use libc::{CLOCK_REALTIME, CLOCK_REALTIME_COARSE, CLOCK_TAI, clockid_t};
+use libc::clockid_t;
 
-use crate::linux::abi::{SECOND_NS, Time, TimerSetting};
+use crate::linux::abi::{ClockKind, Time, TimerSetting};
 
-/// The monotonic clock at the start. Some programs take zero for "never".
-const BOOT_NS: u64 = 1_000 * SECOND_NS;
 /// How late a timeout fires, as on Linux.
 pub(crate) const TIMER_SLACK_NS: u64 = 50_000;
 /// How stale the time in the vDSO may be. It is below the slack, so no timeout seems early.
@@ -35,6 +33,10 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
+    pub(crate) fn is_armed(self) -> bool {
+        self.deadline.is_some()
+    }
+
     pub(crate) fn expiries(self) -> u64 {
         self.expiries
     }
@@ -77,6 +79,8 @@ impl Timer {
 
 pub(crate) struct Clock {
     reading: Reading,
+    /// The monotonic clock at uptime zero.
+    monotonic_start: u64,
     /// No deadline is earlier than this.
     next_deadline: u64,
     /// The timers of the timerfds.
@@ -84,8 +88,13 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    pub(crate) fn new(uptime: u64) -> Self {
-        Self { reading: Reading { uptime, epoch: 0 }, next_deadline: 0, timers: Vec::new() }
+    pub(crate) fn new(uptime: u64, monotonic_start: u64) -> Self {
+        Self {
+            reading: Reading { uptime, epoch: 0 },
+            monotonic_start,
+            next_deadline: 0,
+            timers: Vec::new(),
+        }
     }
 
     /// Returns the uptime.
@@ -93,11 +102,11 @@ impl Clock {
         self.reading.uptime
     }
 
-    /// Returns the time on a clock. All but the wall clocks are the monotonic one, even those of CPU time.
+    /// Returns the time on a clock that is not one of CPU time.
     pub(crate) fn read(&self, clock: clockid_t) -> u64 {
-        match clock {
-            CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => self.reading.epoch + self.now(),
-            _ => BOOT_NS + self.now(),
+        match ClockKind::of(clock) {
+            Ok(ClockKind::Wall) => self.reading.epoch + self.now(),
+            _ => self.monotonic_start + self.now(),
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct Descriptor {
 pub(crate) struct Descriptors(BTreeMap<Fd, Descriptor>);
 
 impl Descriptors {
-    pub(crate) fn is_in_range(fd: Fd) -> bool {
+    fn is_in_range(fd: Fd) -> bool {
         (0..MAX_DESCRIPTORS).contains(&fd.0)
     }
 

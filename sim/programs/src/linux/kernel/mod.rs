@@ -9,7 +9,7 @@
 //! | `task` | Threads and processes, their order, and their signals |
 //! | `descriptors`, `socket` | The descriptors of a process; sockets, the largest kind of file |
 //! | `file` | Open files: one trait, and one type for each kind |
-//! | `memory`, `net` | Shared mappings and the page cache; hosts, ports and interfaces |
+//! | `memory`, `net`, `ipc` | Shared mappings and the page cache; hosts, ports and interfaces; System V's objects |
 //! | `fs`, `channel` | The tree of paths, and locks; the buffers of pipes and Unix sockets |
 //! | `clock`, `entropy`, `pending`, `readiness`, `recorder` | Time, randomness, queues of signals, events, and the output of a step |
 
@@ -19,6 +19,7 @@ pub(crate) mod descriptors;
 mod entropy;
 pub(crate) mod file;
 pub(crate) mod fs;
+pub(crate) mod ipc;
 pub(crate) mod memory;
 pub(crate) mod net;
 pub(crate) mod operations;

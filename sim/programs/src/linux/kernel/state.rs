@@ -1,47 +1,104 @@
 //! The subsystems of one node's kernel.
 
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
 use harness::guest::{Network, Volume};
+use libc::CLOCK_MONOTONIC;
 
 use super::{
     clock::Clock,
     entropy::Entropy,
-    file::interface::Context,
-    fs::{locks::Locks, namespace::Namespace},
-    memory::{page_cache::PageCache, segments::Segments},
+    file::{fifo::Fifos, interface::Context},
+    fs::{
+        locks::Locks,
+        namespace::{Namespace, TemporaryFiles},
+    },
+    ipc::{IpcTable, Segment, SemaphoreSet},
+    memory::page_cache::PageCache,
     net::{hosts::Hosts, stack::NetworkStack},
     recorder::Recorder,
     task::table::Tasks,
 };
-use crate::supervision::Launch;
+use crate::{
+    linux::abi::{Id, SECOND_NS},
+    supervision::Launch,
+};
+
+/// The monotonic clock after a boot. Some programs take zero for "never".
+const BOOT_NS: u64 = 1_000 * SECOND_NS;
+const FIRST_ID: Id = 1_000;
+
+/// The state of the machine that belongs to no process.
+#[derive(Default)]
+pub(crate) struct MachineState {
+    pub(crate) segments: IpcTable<Segment>,
+    pub(crate) semaphores: IpcTable<SemaphoreSet>,
+    pub(crate) boot_id: u64,
+}
+
+/// All that one start of a program leaves to the next, unless the power fails between them.
+struct Remains {
+    machine: MachineState,
+    temporary: TemporaryFiles,
+    first_id: Id,
+    /// The monotonic clock at the time `stopped_at` of the run.
+    monotonic: u64,
+    stopped_at: Duration,
+}
+
+impl Remains {
+    fn after_boot(seed: u64, volume: &Volume) -> Self {
+        Self {
+            machine: MachineState { boot_id: seed, ..MachineState::default() },
+            temporary: TemporaryFiles::new(volume),
+            first_id: FIRST_ID,
+            monotonic: BOOT_NS,
+            stopped_at: volume.elapsed(),
+        }
+    }
+}
 
 pub(crate) struct Kernel {
     pub(crate) tasks: Tasks,
     pub(crate) clock: Clock,
     pub(crate) namespace: Namespace,
     pub(crate) page_cache: PageCache,
-    pub(crate) segments: Segments,
+    pub(crate) fifos: Fifos,
+    pub(crate) machine: MachineState,
     pub(crate) locks: Locks,
     pub(crate) network: NetworkStack,
     pub(crate) entropy: Entropy,
     pub(crate) recorder: Recorder,
     last_number: u64,
+    remains: Arc<Mutex<Option<Remains>>>,
 }
 
 impl Kernel {
     /// Creates a kernel without a process.
     pub(crate) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
-        let mut tasks = Tasks::new(launch.scheduler_seed);
+        let remains = volume.kernel_state::<Mutex<Option<Remains>>>();
+        let earlier = remains.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Remains { machine, temporary, first_id, monotonic, stopped_at } =
+            earlier.unwrap_or_else(|| Remains::after_boot(launch.seed, &volume));
+        let downtime = volume.elapsed().saturating_sub(stopped_at).as_nanos() as u64;
+
+        let mut tasks = Tasks::new(launch.scheduler_seed, first_id);
         Self {
-            clock: Clock::new(tasks.draw_start_delay()),
+            clock: Clock::new(tasks.draw_start_delay(), monotonic + downtime),
             tasks,
-            namespace: Namespace::new(volume, &launch.host_paths),
-            page_cache: PageCache::default(),
-            segments: Segments::default(),
+            namespace: Namespace::new(volume, temporary, &launch.host_paths),
+            page_cache: PageCache::new(launch.seed),
+            fifos: Fifos::default(),
+            machine,
             locks: Locks::default(),
             network: NetworkStack::new(Hosts::new(launch), network),
             entropy: Entropy::new(launch.seed),
             recorder: Recorder::default(),
             last_number: 0,
+            remains,
         }
     }
 
@@ -68,5 +125,21 @@ impl Kernel {
             self.tasks.notify();
         }
         result
+    }
+}
+
+impl Drop for Kernel {
+    fn drop(&mut self) {
+        self.machine.semaphores.undo(None);
+
+        // One id stays free for the group of the next start.
+        let remains = Remains {
+            machine: std::mem::take(&mut self.machine),
+            temporary: self.namespace.temporary().clone(),
+            first_id: self.tasks.last_id() + 2,
+            monotonic: self.clock.read(CLOCK_MONOTONIC),
+            stopped_at: self.namespace.data().elapsed(),
+        };
+        *self.remains.lock().unwrap_or_else(PoisonError::into_inner) = Some(remains);
     }
 }

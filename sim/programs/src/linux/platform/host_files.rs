@@ -6,12 +6,15 @@ use std::{
     fs::Metadata,
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _},
+    path::Path,
 };
 
 use harness::guest::HostReads;
 use libc::mode_t;
 
 const MAX_CACHED_LINKS: usize = 4_096;
+/// The time of the host's files, which is before that of any run. A checkout or a `touch` must not change a run.
+const MODIFIED_SECONDS: u64 = 1_600_000_000;
 
 /// The part of a host file's status that a program may see.
 pub(crate) struct HostStatus {
@@ -20,14 +23,21 @@ pub(crate) struct HostStatus {
     pub(crate) modified_seconds: u64,
 }
 
-impl From<Metadata> for HostStatus {
-    fn from(metadata: Metadata) -> Self {
-        Self {
-            mode: metadata.mode(),
-            length: metadata.len(),
-            modified_seconds: metadata.mtime().max(0).unsigned_abs(),
-        }
+impl HostStatus {
+    fn new(path: &str, metadata: &Metadata) -> Self {
+        let modified_seconds = if has_bytecode(path) {
+            metadata.mtime().max(0).unsigned_abs()
+        } else {
+            MODIFIED_SECONDS
+        };
+        Self { mode: metadata.mode(), length: metadata.len(), modified_seconds }
     }
+}
+
+/// Returns whether a file is Python source beside cached bytecode. That records the source's real time, and with any
+/// other each start would compile all its modules again.
+fn has_bytecode(path: &str) -> bool {
+    path.ends_with(".py") && Path::new(path).with_file_name("__pycache__").is_dir()
 }
 
 /// The host's files, as one start of a program sees them.
@@ -58,7 +68,7 @@ impl HostFiles {
         {
             reads.add_file(path);
         }
-        Ok(metadata.into())
+        Ok(HostStatus::new(path, &metadata))
     }
 
     pub(crate) fn link_target(&mut self, path: &str) -> Option<String> {
@@ -101,12 +111,12 @@ impl HostFiles {
 pub(crate) struct HostHandle(std::fs::File);
 
 impl HostHandle {
-    pub(crate) fn status(&self) -> io::Result<HostStatus> {
-        Ok(self.0.metadata()?.into())
+    pub(crate) fn status(&self, path: &str) -> io::Result<HostStatus> {
+        Ok(HostStatus::new(path, &self.0.metadata()?))
     }
 
     pub(crate) fn read(&self, at: u64, limit: usize) -> io::Result<Vec<u8>> {
-        let available = self.status()?.length.saturating_sub(at);
+        let available = self.0.metadata()?.len().saturating_sub(at);
         let mut bytes = vec![0; limit.min(available as usize)];
         self.0.read_exact_at(&mut bytes, at)?;
         Ok(bytes)

@@ -1,12 +1,16 @@
 //! The preparation of a program that the kernel has just loaded, before its first instruction.
 
-use libc::{AT_EGID, AT_EUID, AT_GID, AT_NULL, AT_RANDOM, AT_SYSINFO_EHDR, AT_UID};
+use libc::{
+    AT_EGID, AT_EUID, AT_GID, AT_HWCAP, AT_HWCAP2, AT_NULL, AT_RANDOM, AT_SYSINFO_EHDR, AT_UID,
+};
 use nix::errno::Errno;
 use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
 use super::{
+    cpuid::BASE_FEATURES,
     ptrace::{REGION, RealThread, Registers},
+    signal_frame::install_carriers,
     vdso,
 };
 use crate::linux::abi::{AuxiliaryEntry, USER_ID, UserPtr};
@@ -27,6 +31,7 @@ pub(super) fn prepare_image(thread: RealThread, registers: &Registers) -> Result
     // `execve` has discarded our region, and has turned the trap of CPUID off.
     thread.map_region(registers)?;
     thread.write(REGION, &vdso::image())?;
+    install_carriers(thread, registers)?;
     let random_bytes = rewrite_auxiliary_vector(thread, registers.rsp)?;
     let traps_cpuid = thread.call(registers, Sysno::arch_prctl, &[ARCH_SET_CPUID, 0]).is_ok();
 
@@ -39,7 +44,7 @@ pub(super) fn prepare_image(thread: RealThread, registers: &Registers) -> Result
     })
 }
 
-/// Replaces the vDSO and the user that the kernel passes to a new program. Returns the address of its random bytes.
+/// Replaces the vDSO, the user and the features that the kernel passes to a new program. Returns the address of its random bytes.
 fn rewrite_auxiliary_vector(thread: RealThread, stack: u64) -> Result<UserPtr<[u8; 16]>, Errno> {
     // The stack holds the number of arguments, their list, that of the environment, and the auxiliary vector.
     let mut at = stack + 8 * (thread.read_value::<u64>(stack)? + 2);
@@ -55,6 +60,8 @@ fn rewrite_auxiliary_vector(thread: RealThread, stack: u64) -> Result<UserPtr<[u
             AT_NULL => break,
             AT_SYSINFO_EHDR => replace(REGION)?,
             AT_UID | AT_EUID | AT_GID | AT_EGID => replace(USER_ID.into())?,
+            AT_HWCAP => replace(BASE_FEATURES.into())?,
+            AT_HWCAP2 => replace(0)?,
             AT_RANDOM => random_bytes = UserPtr::new(entry.value),
             _ => {}
         }

@@ -4,6 +4,7 @@
 //! program. That needs no launcher, and no code between `fork` and `exec`.
 
 use std::{
+    mem::offset_of,
     os::unix::process::CommandExt as _,
     process::{Command, Stdio},
 };
@@ -11,7 +12,7 @@ use std::{
 use harness::{Violation, guest::CONFIGURATION};
 use libc::{
     ADDR_NO_RANDOMIZE, PR_SET_TSC, PR_TSC_SIGSEGV, RLIMIT_CORE, RLIMIT_DATA, RLIMIT_STACK,
-    SIG_SETMASK, SIGHUP, SIGINT, SIGPIPE, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGXFSZ,
+    SIG_SETMASK,
 };
 use nix::{
     errno::Errno,
@@ -26,7 +27,7 @@ use super::{
     seccomp::Filter,
     spin::start_ticks,
 };
-use crate::linux::abi::{MAX_DATA_BYTES, Rlimit, STACK_BYTES};
+use crate::linux::abi::{MAX_DATA_BYTES, Rlimit, STACK_BYTES, SignalSet};
 
 /// The real descriptor of the file that a process maps. It has no higher one, and the lower ones are not used.
 pub(crate) const REAL_DESCRIPTOR: u64 = 3;
@@ -83,24 +84,22 @@ pub(super) fn confine(
     let fixed_addresses = thread.call(base, Sysno::personality, &[ADDR_NO_RANDOMIZE as u64]);
     fixed_addresses.map_err(|error| forbidden("a process without address randomization", error))?;
 
-    reset_process(thread, base)
-        .map_err(|error| forbidden("the limits of a simulated process", error))
+    reset_process(thread, base).map_err(|error| { let message = format!(
+"failed to set the limits of a simulated process ({error}); `ulimit -H` must allow {} MiB of stack \
+             and {} GiB of data", STACK_BYTES >> 20, MAX_DATA_BYTES >> 30); Violation::new(CONFIGURATION, message) })
 }
 
 /// Gives the process the same limits, signals and descriptors on every host.
 fn reset_process(thread: RealThread, base: &Registers) -> Result<(), Errno> {
-    for (resource, limit) in
-        [(RLIMIT_STACK, STACK_BYTES), (RLIMIT_DATA, MAX_DATA_BYTES), (RLIMIT_CORE, 0)]
-    {
+    for (resource, limit) in [(RLIMIT_STACK, STACK_BYTES), (RLIMIT_CORE, 0)] {
         thread.write(SCRATCH, Rlimit { soft: limit, hard: limit }.as_bytes())?;
         thread.call(base, Sysno::setrlimit, &[resource.into(), SCRATCH])?;
     }
 
-    // A signal that is ignored or blocked stays so across `exec`. Shells and `nohup` ignore these.
-    thread.write(SCRATCH, &[0; 32])?;
-    for signal in [SIGHUP, SIGINT, SIGQUIT, SIGPIPE, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGXFSZ] {
-        thread.call(base, Sysno::rt_sigaction, &[signal as u64, SCRATCH, 0, 8])?;
-    }
+    limit_data(thread, base, MAX_DATA_BYTES)?;
+
+    // A signal that is blocked stays so across `exec`.
+    thread.write(SCRATCH, SignalSet::default().as_bytes())?;
     thread.call(base, Sysno::rt_sigprocmask, &[SIG_SETMASK as u64, SCRATCH, 0, 8])?;
 
     thread.call(base, Sysno::close_range, &[REAL_DESCRIPTOR, u32::MAX.into(), 0])?;
@@ -108,4 +107,12 @@ fn reset_process(thread: RealThread, base: &Registers) -> Result<(), Errno> {
     // RDTSC faults from here on, so that it can be emulated.
     thread.call(base, Sysno::prctl, &[PR_SET_TSC as u64, PR_TSC_SIGSEGV as u64])?;
     start_ticks(thread, base)
+}
+
+/// Limits the private, writable memory of a process. The hard limit stays, so that this can also raise it.
+pub(super) fn limit_data(thread: RealThread, base: &Registers, bytes: u64) -> Result<(), Errno> {
+    let arguments = [RLIMIT_DATA.into(), SCRATCH];
+    thread.call(base, Sysno::getrlimit, &arguments)?;
+    thread.write(SCRATCH + offset_of!(Rlimit, soft) as u64, bytes.as_bytes())?;
+    thread.call(base, Sysno::setrlimit, &arguments).map(drop)
 }

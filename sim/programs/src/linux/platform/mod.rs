@@ -5,6 +5,7 @@
 //! [`HostFiles`] are the other real resources of a program.
 
 mod affinity;
+mod cpuid;
 mod host_files;
 mod image;
 mod instructions;
@@ -12,6 +13,7 @@ mod launch;
 mod ptrace;
 mod seccomp;
 mod shared_memory;
+mod signal_frame;
 mod spin;
 mod tracee;
 mod vdso;
@@ -23,6 +25,7 @@ pub(crate) use self::{
     launch::REAL_DESCRIPTOR,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,
+    signal_frame::{Cause, Delivery},
     spin::MAX_COMPUTING_SECONDS,
     tracee::{MappingSource, Tracee, Trap},
 };

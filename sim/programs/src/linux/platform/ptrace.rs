@@ -10,6 +10,7 @@ use std::{
 };
 
 use harness::{Violation, guest::CONFIGURATION};
+use libc::c_int;
 use nix::{
     errno::Errno,
     sys::{
@@ -23,7 +24,7 @@ use nix::{
 use syscalls::Sysno;
 use zerocopy::{FromBytes, IntoBytes};
 
-use crate::linux::abi::{ERROR_RESULTS, PAGE_BYTES, SignalInfo, SignalSet, WaitPidFlag};
+use crate::linux::abi::{ERROR_RESULTS, PAGE_BYTES, WaitPidFlag};
 
 pub(super) type Registers = libc::user_regs_struct;
 
@@ -33,6 +34,8 @@ const REGION_BYTES: u64 = 3 * PAGE_BYTES;
 const STUB: u64 = REGION + PAGE_BYTES;
 /// The instruction pointer of the call that the filter lets pass.
 pub(super) const STUB_RETURN: u64 = STUB + SYSCALL.len() as u64;
+/// The last two instructions of the stub, which only stop the thread.
+pub(super) const STUB_TRAP: u64 = STUB + 5;
 /// Space for the arguments of a real call. A path of any length fits.
 pub(super) const SCRATCH: u64 = STUB + 0x100;
 
@@ -243,33 +246,23 @@ impl RealThread {
         self.write(STUB, &STUB_CODE)
     }
 
-    /// Sends the thread a signal with this `siginfo_t`, and runs it until it is about to take it. If the signal is blocked,
-    /// `wait_mask` applies until its handler returns, as in `sigsuspend`.
-    pub(super) fn raise(
-        self,
-        base: &Registers,
-        leader: Self,
-        signal: Signal,
-        info: &SignalInfo,
-        wait_mask: SignalSet,
-    ) {
-        // The thread queues the signal for itself, because that call lets the sender choose the `siginfo_t`.
-        required(
-            self.write(SCRATCH, &[wait_mask.as_bytes(), info.as_bytes()].concat()),
-            "a write to memory",
-        );
-        let target = [leader.0.as_raw() as u64, self.0.as_raw() as u64, signal as u64, SCRATCH + 8];
-        self.prepare_call(base, Sysno::rt_tgsigqueueinfo, &target);
-
+    /// Sends the thread a signal, and runs it until it is about to take that.
+    pub(super) fn raise(self, base: &Registers, signal: Signal) {
+        self.prepare_call(base, Sysno::tkill, &[self.0.as_raw() as u64, signal as u64]);
         loop {
             match self.resume(None) {
                 Stop::Signal(taken) if taken == signal => return,
                 Stop::Signal(_) => {}
-                // The stub has run to its end, so the signal is blocked.
-                Stop::Call => self.prepare_call(base, Sysno::rt_sigsuspend, &[SCRATCH, 8]),
                 stop => lost_control(format_args!("a signal has ended with {stop:?}")),
             }
         }
+    }
+
+    /// Changes the number of the signal for which the thread has stopped, and keeps its details.
+    pub(super) fn replace_signal(self, signal: Signal) {
+        let mut info = required(ptrace::getsiginfo(self.0), "PTRACE_GETSIGINFO");
+        info.si_signo = signal as c_int;
+        required(ptrace::setsiginfo(self.0, &info), "PTRACE_SETSIGINFO");
     }
 
     pub(super) fn read_into(self, address: u64, bytes: &mut [u8]) -> Result<(), Errno> {
@@ -301,14 +294,7 @@ impl RealThread {
     }
 
     pub(super) fn proc_file(self, name: &str) -> io::Result<String> {
-        std::fs::read_to_string(format!("/proc/{}/{name}", self.0))
-    }
-
-    /// Returns a set of signals from the thread's status, such as `SigBlk`.
-    pub(super) fn signal_set(self, name: &str) -> SignalSet {
-        let status = self.proc_file("status").unwrap_or_default();
-        let field = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        let set = field.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
-        SignalSet(set.unwrap_or_else(|| lost_control("its status is not in /proc")))
+        let bytes = std::fs::read(format!("/proc/{}/{name}", self.0))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }

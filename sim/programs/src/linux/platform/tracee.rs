@@ -9,14 +9,17 @@ use zerocopy::IntoBytes as _;
 use super::{
     image::{Image, prepare_image},
     instructions::{Emulated, emulate_instruction},
-    launch::{REAL_DESCRIPTOR, attach_to_shell, confine},
+    launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, lost_control},
     seccomp::Filter,
     shared_memory::SharedMemory,
+    signal_frame::{Cause, Delivery, push_frame},
     spin::{MAX_TICKS, STEPPING_FLAGS, TICK, settle_in_cycle, start_ticks},
     vdso,
 };
-use crate::linux::abi::{Call, CloneFlags, PathPtr, SignalInfo, SignalSet, UserPtr, c_string};
+use crate::linux::abi::{
+    Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string,
+};
 
 /// The signals that an instruction of the thread itself can cause.
 const FAULTS: [Signal; 5] =
@@ -28,8 +31,8 @@ pub(crate) enum Trap {
     Call,
     /// It has read the time-stamp counter.
     Counter,
-    /// An instruction has faulted. If there is a handler, the thread continues in that.
-    Fault { signal: c_int, instruction: u64, has_handler: bool },
+    /// An instruction has faulted. The thread must enter a handler, or end.
+    Fault { signal: c_int, instruction: u64 },
     /// It waits in a cycle, or else has computed for too long. Only the first stops at the same place in every run.
     Spin { instruction: u64, is_computing: bool },
 }
@@ -48,10 +51,6 @@ pub(crate) struct Tracee {
     /// The registers at its call, or those with which it resumes. They are dirty if the real ones differ.
     registers: Registers,
     is_dirty: bool,
-    /// The signal for which it has stopped, and whose handler it runs next.
-    next_signal: Option<Signal>,
-    /// A cache of the real kernel's mask, which is cleared whenever that may change.
-    blocked: Option<SignalSet>,
     /// The number of ticks in its present turn.
     ticks: u32,
 }
@@ -59,15 +58,7 @@ pub(crate) struct Tracee {
 /// Starting and ending.
 impl Tracee {
     fn new(thread: RealThread, leader: RealThread, registers: Registers) -> Self {
-        Self {
-            thread,
-            leader,
-            registers,
-            is_dirty: true,
-            next_signal: None,
-            blocked: None,
-            ticks: 0,
-        }
+        Self { thread, leader, registers, is_dirty: true, ticks: 0 }
     }
 
     /// Starts a process under a filter. It must [`execute`](Self::execute) a program before it runs.
@@ -89,6 +80,12 @@ impl Tracee {
         arguments: UserPtr<PathPtr>,
         environment: UserPtr<PathPtr>,
     ) -> Result<Image, Errno> {
+        // The leader makes the call, so that no real id changes.
+        if self.thread != self.leader {
+            self.begin_real_call(Sysno::exit, &[0]);
+            self.thread = self.leader;
+        }
+
         self.write(SCRATCH, &c_string(path))?;
         let arguments = [SCRATCH, arguments.address(), environment.address()];
         match self.begin_real_call(Sysno::execve, &arguments) {
@@ -170,7 +167,7 @@ impl Tracee {
         }
 
         let trap = loop {
-            let stop = self.thread.resume(self.next_signal.take());
+            let stop = self.thread.resume(None);
             if let Some(trap) = self.trap_at(stop, counter) {
                 break trap;
             }
@@ -232,11 +229,8 @@ impl Tracee {
             return None;
         }
 
-        // The kernel has already removed the handler of a fault that is blocked. A handler runs with another mask.
-        let has_handler = self.thread.signal_set("SigCgt").contains(signal as c_int);
-        self.next_signal = Some(signal);
-        self.blocked = None;
-        Some(Trap::Fault { signal: signal as c_int, instruction: registers.rip, has_handler })
+        self.registers = registers;
+        Some(Trap::Fault { signal: signal as c_int, instruction: registers.rip })
     }
 }
 
@@ -287,30 +281,23 @@ impl Tracee {
 
 /// Signals.
 impl Tracee {
-    pub(crate) fn blocked_signals(&mut self) -> SignalSet {
-        *self.blocked.get_or_insert_with(|| self.thread.signal_set("SigBlk"))
-    }
-
-    /// Notes that a call of the real kernel changes the blocked signals.
-    pub(crate) fn expect_new_mask(&mut self) {
-        self.blocked = None;
-    }
-
-    /// Returns whether [`raise`](Self::raise) supports a signal. `nix` has no real-time ones.
-    pub(crate) fn can_raise(number: c_int) -> bool {
-        Signal::try_from(number).is_ok()
-    }
-
-    /// Makes the thread run the handler of a signal next. If the signal is blocked, `wait_mask` applies until the
-    /// handler returns, as in `sigsuspend`.
-    pub(crate) fn raise(&mut self, info: &SignalInfo, wait_mask: SignalSet) {
-        let signal = Signal::try_from(info.number).expect("the signal can be raised");
-        self.thread.raise(&self.registers, self.leader, signal, info, wait_mask);
-        self.next_signal = Some(signal);
-
-        // That has overwritten the real registers, from which the kernel builds the frame.
+    /// Makes the thread run the handler of a signal next. Fails if its stack has no space for that.
+    pub(crate) fn enter_handler(&mut self, delivery: &Delivery, cause: Cause) -> Result<(), Errno> {
         self.is_dirty = true;
-        self.blocked = None;
+        self.registers = push_frame(self.thread, &self.registers, delivery, cause)?;
+        Ok(())
+    }
+
+    /// Makes the thread's `rt_sigreturn`, and returns the mask that the frame has saved.
+    pub(crate) fn leave_handler(&mut self) -> Result<SignalSet, Errno> {
+        // The real kernel must not block these signals.
+        let address = self.registers.rsp.wrapping_add(SAVED_MASK_OFFSET);
+        let mask = self.thread.read_value(address)?;
+        self.write(address, SignalSet::default().as_bytes())?;
+
+        self.thread.advance();
+        self.registers = self.thread.registers();
+        Ok(mask)
     }
 }
 
@@ -352,9 +339,28 @@ impl Tracee {
         self.leader.proc_file("cmdline").ok()
     }
 
-    /// Returns the line of `maps` for the main thread's stack. The other lines have the host's inode numbers.
-    pub(crate) fn stack_mapping(&self) -> Option<String> {
-        let maps = self.leader.proc_file("maps").ok()?;
-        maps.lines().find(|line| line.ends_with("[stack]")).map(str::to_owned)
+    /// Returns the `environ` of its process in `/proc`.
+    pub(crate) fn environment(&self) -> Option<String> {
+        self.leader.proc_file("environ").ok()
+    }
+
+    /// Returns the `maps` of its process in `/proc`, without the host's inode numbers and the real kernel's pages.
+    pub(crate) fn mappings(&self) -> Option<String> {
+        let mut text = String::new();
+        for line in self.leader.proc_file("maps").ok()?.lines() {
+            let fields = Vec::from_iter(line.splitn(6, ' ').map(str::trim));
+            if let [addresses, access, offset, _device, _inode, name] = fields[..]
+                && !name.starts_with("[v")
+            {
+                text += &format!("{addresses} {access} {offset} 00:00 0 {name}\n");
+            }
+        }
+        Some(text)
+    }
+
+    /// Limits the private, writable memory of its process.
+    pub(crate) fn limit_data(&mut self, bytes: u64) -> Result<(), Errno> {
+        self.is_dirty = true;
+        limit_data(self.thread, &self.registers, bytes)
     }
 }

@@ -70,9 +70,16 @@ fn functions() -> [(&'static str, Vec<u8>); 3] {
     let add_wall_clock = [0x49, 0x03, 0x40, 0x08]; // add rax, [r8 + 8]
     let succeed = [0x31, 0xc0]; // xor eax, eax
 
+    // The clocks 2 and 3 are those of CPU time, which differ between threads.
+    let is_published: [&[u8]; 4] = [
+        &[0x83, 0xff, CLOCKS as u8], // cmp edi, CLOCKS
+        &[0x19, 0xc9],               // sbb ecx, ecx
+        &[0x83, 0xe1, !0b1100],      // and ecx, !0b1100
+        &[0x0f, 0xa3, 0xf9],         // bt ecx, edi
+    ];
     let clock_gettime = function(
         Sysno::clock_gettime,
-        &[0x83, 0xff, CLOCKS as u8], // cmp edi, CLOCKS
+        &is_published.concat(),
         &[
             &[0x89, 0xff, 0x49, 0x03, 0x44, 0xf8, 0x08], // mov edi, edi; add rax, [r8 + 8 + 8 * rdi]
             &divide(1_000_000_000),

@@ -41,6 +41,7 @@ impl Table {
             return;
         }
 
+        kernel.namespace.set_time(&kernel.clock);
         let outcome = match row {
             Some(row) => row.handle(kernel, call.arguments),
             None => kernel.refuse_call(),

@@ -2,14 +2,15 @@
 //!
 //! A call without a row fails with `ENOSYS`, and is reported.
 
-use libc::{MADV_FREE, MAP_ANONYMOUS, MAP_SHARED};
+use libc::{MADV_FREE, MAP_ANONYMOUS, MAP_FIXED, MAP_SHARED};
 use nix::errno::Errno;
 use syscalls::Sysno;
 
 use super::{
     handlers::{
-        attributes, descriptors, durability, futex, identity, io, locks, memory, messages, names,
-        open, poll, process, signal, socket, status, system, time,
+        attributes, descriptors, durability, exec, futex, identity, io, ipc, locks, memory,
+        messages, names, open, poll, process, scheduling, signal, socket, status, system, time,
+        timers,
     },
     row::{Polls, Row, emulated, ignored, partial, passed_through, refused},
 };
@@ -35,7 +36,7 @@ pub(crate) fn sections() -> Vec<(&'static str, Vec<Row>)> {
 
 fn descriptor_calls() -> Vec<Row> {
     vec![
-        partial(Sysno::close, descriptors::close, "A thread that waits on the descriptor wakes"),
+        emulated(Sysno::close, descriptors::close),
         emulated(Sysno::close_range, descriptors::close_range),
         emulated(Sysno::dup, descriptors::dup),
         emulated(Sysno::dup2, descriptors::dup2),
@@ -69,12 +70,12 @@ fn transfer_calls() -> Vec<Row> {
         emulated(Sysno::pwritev, io::pwritev),
         emulated(Sysno::sendfile, io::sendfile),
         emulated(Sysno::lseek, io::lseek),
-        partial(Sysno::preadv2, io::preadv2, "No flags"),
-        partial(Sysno::pwritev2, io::pwritev2, "No flags"),
+        partial(Sysno::preadv2, io::preadv2, "No RWF_NOWAIT on streams"),
+        partial(Sysno::pwritev2, io::pwritev2, "No RWF_NOWAIT or RWF_APPEND"),
         refused(Sysno::copy_file_range, Errno::ENOSYS, OLDER_CALL),
         refused(Sysno::splice, Errno::ENOSYS, OLDER_CALL),
-        ignored(Sysno::fadvise64, "It only tunes the page cache"),
-        ignored(Sysno::readahead, "It only tunes the page cache"),
+        emulated(Sysno::fadvise64, durability::advise),
+        emulated(Sysno::readahead, durability::advise),
     ]
 }
 
@@ -98,16 +99,18 @@ fn event_calls() -> Vec<Row> {
 }
 
 fn file_calls() -> Vec<Row> {
-    const OPEN: &str = "Modes and the alignment of O_DIRECT are not enforced. No O_TMPFILE";
+    const NO_TMPFILE: &str = "O_TMPFILE fails as on a file system without it";
 
     vec![
-        partial(Sysno::open, open::open, OPEN),
-        partial(Sysno::openat, open::openat, OPEN),
-        partial(Sysno::creat, open::creat, OPEN),
+        partial(Sysno::open, open::open, NO_TMPFILE),
+        partial(Sysno::openat, open::openat, NO_TMPFILE),
         refused(Sysno::openat2, Errno::ENOSYS, OLDER_CALL),
+        emulated(Sysno::creat, open::creat),
         emulated(Sysno::memfd_create, open::memfd_create),
         emulated(Sysno::mkdir, names::mkdir),
         emulated(Sysno::mkdirat, names::mkdirat),
+        emulated(Sysno::mknod, names::mknod),
+        emulated(Sysno::mknodat, names::mknodat),
         emulated(Sysno::rmdir, names::rmdir),
         emulated(Sysno::unlink, names::unlink),
         emulated(Sysno::unlinkat, names::unlinkat),
@@ -118,29 +121,27 @@ fn file_calls() -> Vec<Row> {
         emulated(Sysno::symlink, names::symlink),
         emulated(Sysno::symlinkat, names::symlinkat),
         partial(Sysno::renameat2, names::renameat2, "No exchange of two files"),
-        partial(Sysno::chdir, names::chdir, "It does not follow a later rename"),
-        partial(Sysno::fchdir, names::fchdir, "It does not follow a later rename"),
+        emulated(Sysno::chdir, names::chdir),
+        emulated(Sysno::fchdir, names::fchdir),
         emulated(Sysno::getcwd, names::getcwd),
         emulated(Sysno::truncate, attributes::truncate),
         emulated(Sysno::ftruncate, attributes::ftruncate),
         partial(
             Sysno::fallocate,
             attributes::fallocate,
-            "It reserves no space, and makes no holes",
+            "No holes. It also reserves all before its range",
         ),
         emulated(Sysno::fsync, durability::fsync),
         emulated(Sysno::fdatasync, durability::fsync),
         emulated(Sysno::sync, durability::sync),
-        emulated(Sysno::syncfs, durability::sync),
-        ignored(Sysno::sync_file_range, "It promises no durability"),
-        partial(Sysno::flock, locks::flock, "An upgrade keeps the shared lock while it waits"),
+        emulated(Sysno::syncfs, durability::syncfs),
+        emulated(Sysno::sync_file_range, durability::advise),
+        emulated(Sysno::flock, locks::flock),
     ]
 }
 
 fn status_calls() -> Vec<Row> {
     const NO_ATTRIBUTES: &str = "The disk has no extended attributes";
-    const NO_TIMES: &str = "The file keeps its times";
-    const ONE_USER: &str = "The machine has one user";
 
     vec![
         emulated(Sysno::stat, status::stat),
@@ -150,22 +151,23 @@ fn status_calls() -> Vec<Row> {
         emulated(Sysno::readlink, status::readlink),
         emulated(Sysno::readlinkat, status::readlinkat),
         emulated(Sysno::getdents64, status::getdents64),
+        emulated(Sysno::statfs, status::statfs),
+        emulated(Sysno::fstatfs, status::fstatfs),
+        emulated(Sysno::access, status::access),
+        emulated(Sysno::faccessat, status::faccessat),
+        emulated(Sysno::faccessat2, status::faccessat2),
         refused(Sysno::statx, Errno::ENOSYS, OLDER_CALL),
-        partial(Sysno::statfs, status::statfs, "The disk always looks empty"),
-        partial(Sysno::fstatfs, status::fstatfs, "The disk always looks empty"),
-        partial(Sysno::access, status::access, "Only execution depends on the mode"),
-        partial(Sysno::faccessat, status::faccessat, "Only execution depends on the mode"),
-        partial(Sysno::faccessat2, status::faccessat, "Only execution depends on the mode"),
+        refused(Sysno::fchmodat2, Errno::ENOSYS, OLDER_CALL),
         emulated(Sysno::chmod, attributes::chmod),
         emulated(Sysno::fchmod, attributes::fchmod),
         emulated(Sysno::fchmodat, attributes::fchmodat),
-        ignored(Sysno::chown, ONE_USER),
-        ignored(Sysno::fchown, ONE_USER),
-        ignored(Sysno::lchown, ONE_USER),
-        ignored(Sysno::fchownat, ONE_USER),
-        partial(Sysno::utimensat, attributes::utimensat, NO_TIMES),
-        ignored(Sysno::utime, NO_TIMES),
-        ignored(Sysno::utimes, NO_TIMES),
+        emulated(Sysno::chown, attributes::chown),
+        emulated(Sysno::fchown, attributes::fchown),
+        emulated(Sysno::lchown, attributes::lchown),
+        emulated(Sysno::fchownat, attributes::fchownat),
+        emulated(Sysno::utime, attributes::utime),
+        emulated(Sysno::utimes, attributes::utimes),
+        emulated(Sysno::utimensat, attributes::utimensat),
         refused(Sysno::getxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
         refused(Sysno::lgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
         refused(Sysno::fgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
@@ -199,21 +201,22 @@ fn socket_calls() -> Vec<Row> {
 }
 
 fn memory_calls() -> Vec<Row> {
-    const OWN_MEMORY: &str = "It concerns only the process's memory";
     const NO_SWAP: &str = "The machine has no swap";
-    const SEGMENTS: &str = "Keys are ignored, and a segment is attached once";
-    let private_anonymous =
-        Exemption::If { argument: 3, mask: MAP_ANONYMOUS | MAP_SHARED, value: MAP_ANONYMOUS };
+    let mask = MAP_ANONYMOUS | MAP_SHARED | MAP_FIXED;
+    let new_private_memory = Exemption::If { argument: 3, mask, value: MAP_ANONYMOUS };
     let all_but_free = Exemption::Unless { argument: 2, value: MADV_FREE };
 
     vec![
-        passed_through(Sysno::brk, OWN_MEMORY),
-        passed_through(Sysno::munmap, OWN_MEMORY),
-        passed_through(Sysno::mremap, OWN_MEMORY),
-        passed_through(Sysno::mprotect, OWN_MEMORY),
-        emulated(Sysno::mmap, memory::mmap).exempt(private_anonymous),
+        passed_through(Sysno::brk, "It concerns only the process's memory"),
+        passed_through(
+            Sysno::mprotect,
+            "It cannot make a read-only, shared mapping of a file writable",
+        ),
+        emulated(Sysno::mmap, memory::mmap).exempt(new_private_memory),
         emulated(Sysno::madvise, memory::madvise).exempt(all_but_free),
-        partial(Sysno::msync, memory::msync, "It covers the entire file"),
+        emulated(Sysno::munmap, memory::munmap),
+        emulated(Sysno::mremap, memory::mremap),
+        emulated(Sysno::msync, memory::msync),
         partial(Sysno::mincore, memory::mincore, "Every page is resident"),
         ignored(Sysno::mlock, NO_SWAP),
         ignored(Sysno::mlock2, NO_SWAP),
@@ -223,21 +226,26 @@ fn memory_calls() -> Vec<Row> {
         ignored(Sysno::membarrier, "One thread runs at a time"),
         refused(Sysno::get_mempolicy, Errno::ENOSYS, "The machine has no NUMA"),
         refused(Sysno::pkey_alloc, Errno::ENOSYS, "The machine has no protection keys"),
-        partial(Sysno::shmget, memory::shmget, SEGMENTS),
-        partial(Sysno::shmat, memory::shmat, SEGMENTS),
-        partial(Sysno::shmctl, memory::shmctl, SEGMENTS),
-        ignored(Sysno::shmdt, "The segment stays mapped"),
+        emulated(Sysno::shmget, ipc::shmget),
+        emulated(Sysno::shmat, ipc::shmat),
+        emulated(Sysno::shmdt, ipc::shmdt),
+        emulated(Sysno::semget, ipc::semget),
+        emulated(Sysno::semop, ipc::semop).never_restarted(),
+        emulated(Sysno::semtimedop, ipc::semtimedop).never_restarted(),
+        partial(Sysno::shmctl, ipc::shmctl, "Only IPC_STAT and IPC_RMID"),
+        partial(Sysno::semctl, ipc::semctl, "No IPC_SET, and no counts of waiters"),
     ]
 }
 
 fn process_calls() -> Vec<Row> {
-    const SEEDED: &str = "The seed decides the order of threads";
+    const SEEDED: &str = "It only reads back, because the seed decides the order of threads";
 
     vec![
         partial(Sysno::clone, process::clone, "No namespaces, and no pidfd"),
         refused(Sysno::clone3, Errno::ENOSYS, OLDER_CALL),
         refused(Sysno::pidfd_open, Errno::ENOSYS, OLDER_CALL),
-        partial(Sysno::execve, process::execve, "Only in the main thread, of a file of the host"),
+        emulated(Sysno::execve, exec::execve),
+        emulated(Sysno::execveat, exec::execveat),
         emulated(Sysno::fork, process::fork),
         emulated(Sysno::vfork, process::vfork),
         emulated(Sysno::exit, process::exit),
@@ -245,33 +253,37 @@ fn process_calls() -> Vec<Row> {
         emulated(Sysno::waitid, process::waitid),
         emulated(Sysno::set_tid_address, process::set_tid_address),
         emulated(Sysno::wait4, process::wait4).polls(Polls::IfZero),
-        partial(Sysno::prctl, process::prctl, "Only the parent's death signal has an effect"),
+        partial(Sysno::prctl, process::prctl, "The thread's name, and the parent's death signal"),
         partial(Sysno::futex, futex::futex, "No priority inheritance, and no FUTEX_WAKE_OP"),
-        passed_through(Sysno::set_robust_list, "A mutex stays locked when its owner dies"),
+        emulated(Sysno::set_robust_list, futex::set_robust_list),
         passed_through(Sysno::arch_prctl, "It sets the thread's own storage"),
         refused(Sysno::rseq, Errno::ENOSYS, "It would publish the number of the real core"),
-        emulated(Sysno::sched_yield, process::sched_yield).polls(Polls::Always),
-        emulated(Sysno::sched_getaffinity, system::sched_getaffinity),
-        emulated(Sysno::sched_getparam, system::sched_getparam),
-        emulated(Sysno::getpriority, system::getpriority),
-        ignored(Sysno::sched_setaffinity, SEEDED),
-        ignored(Sysno::sched_setscheduler, SEEDED),
-        ignored(Sysno::sched_setparam, SEEDED),
-        ignored(Sysno::sched_getscheduler, SEEDED),
-        ignored(Sysno::sched_get_priority_max, SEEDED),
-        ignored(Sysno::sched_get_priority_min, SEEDED),
-        ignored(Sysno::setpriority, SEEDED),
-        ignored(Sysno::ioprio_set, SEEDED),
+        emulated(Sysno::sched_yield, scheduling::sched_yield).polls(Polls::Always),
+        emulated(Sysno::sched_getaffinity, scheduling::sched_getaffinity),
+        emulated(Sysno::sched_getscheduler, scheduling::sched_getscheduler),
+        emulated(Sysno::sched_getparam, scheduling::sched_getparam),
+        emulated(Sysno::sched_setparam, scheduling::sched_setparam),
+        emulated(Sysno::sched_get_priority_max, scheduling::sched_get_priority_max),
+        emulated(Sysno::sched_get_priority_min, scheduling::sched_get_priority_min),
+        emulated(Sysno::sched_rr_get_interval, scheduling::sched_rr_get_interval),
+        emulated(Sysno::getpriority, scheduling::getpriority),
+        emulated(Sysno::getcpu, scheduling::getcpu),
+        partial(Sysno::sched_setaffinity, scheduling::sched_setaffinity, SEEDED),
+        partial(Sysno::sched_setscheduler, scheduling::sched_setscheduler, SEEDED),
+        partial(Sysno::setpriority, scheduling::setpriority, SEEDED),
+        ignored(Sysno::ioprio_set, "The disk has no queue"),
     ]
 }
 
 fn signal_calls() -> Vec<Row> {
     vec![
-        partial(Sysno::rt_sigaction, signal::rt_sigaction, "No handlers of real-time signals"),
         partial(Sysno::kill, signal::kill, "No signal stops a process"),
         partial(Sysno::tkill, signal::tkill, "No signal stops a process"),
         partial(Sysno::tgkill, signal::tgkill, "No signal stops a process"),
         refused(Sysno::pidfd_send_signal, Errno::ENOSYS, OLDER_CALL),
+        emulated(Sysno::rt_sigqueueinfo, signal::rt_sigqueueinfo),
+        emulated(Sysno::rt_tgsigqueueinfo, signal::rt_tgsigqueueinfo),
+        emulated(Sysno::rt_sigaction, signal::rt_sigaction),
         emulated(Sysno::rt_sigprocmask, signal::rt_sigprocmask),
         emulated(Sysno::rt_sigreturn, signal::rt_sigreturn),
         emulated(Sysno::rt_sigpending, signal::rt_sigpending),
@@ -286,25 +298,33 @@ fn signal_calls() -> Vec<Row> {
 
 fn time_calls() -> Vec<Row> {
     vec![
-        partial(Sysno::clock_gettime, time::clock_gettime, "CPU time is the monotonic clock")
-            .polls(Polls::Always),
+        emulated(Sysno::clock_gettime, time::clock_gettime).polls(Polls::Always),
         emulated(Sysno::gettimeofday, time::gettimeofday).polls(Polls::Always),
         emulated(Sysno::time, time::time).polls(Polls::Always),
-        partial(Sysno::times, time::times, "No CPU time is used"),
-        partial(Sysno::getrusage, time::getrusage, "No CPU time is used"),
-        partial(Sysno::setitimer, time::setitimer, "No timers on CPU time"),
-        emulated(Sysno::getitimer, time::getitimer),
-        emulated(Sysno::alarm, time::alarm),
+        emulated(Sysno::times, time::times).polls(Polls::Always),
+        partial(Sysno::getrusage, time::getrusage, "Only the CPU time").polls(Polls::Always),
         emulated(Sysno::clock_getres, time::clock_getres),
         emulated(Sysno::nanosleep, time::nanosleep),
         emulated(Sysno::clock_nanosleep, time::clock_nanosleep),
-        emulated(Sysno::timerfd_create, time::timerfd_create),
-        emulated(Sysno::timerfd_settime, time::timerfd_settime),
-        emulated(Sysno::timerfd_gettime, time::timerfd_gettime),
+        refused(Sysno::clock_settime, Errno::EPERM, "The user is not root"),
+        refused(Sysno::settimeofday, Errno::EPERM, "The user is not root"),
+        partial(Sysno::setitimer, timers::setitimer, "No timers on CPU time"),
+        partial(Sysno::timer_create, timers::timer_create, "No timers on CPU time"),
+        emulated(Sysno::getitimer, timers::getitimer),
+        emulated(Sysno::alarm, timers::alarm),
+        emulated(Sysno::timer_settime, timers::timer_settime),
+        emulated(Sysno::timer_gettime, timers::timer_gettime),
+        emulated(Sysno::timer_getoverrun, timers::timer_getoverrun),
+        emulated(Sysno::timer_delete, timers::timer_delete),
+        emulated(Sysno::timerfd_create, timers::timerfd_create),
+        emulated(Sysno::timerfd_settime, timers::timerfd_settime),
+        emulated(Sysno::timerfd_gettime, timers::timerfd_gettime),
     ]
 }
 
 fn system_calls() -> Vec<Row> {
+    const LIMITS: &str = "Only the limit on descriptors is enforced";
+
     vec![
         emulated(Sysno::getpid, identity::getpid),
         emulated(Sysno::gettid, identity::gettid),
@@ -312,8 +332,8 @@ fn system_calls() -> Vec<Row> {
         emulated(Sysno::getpgrp, identity::getpgrp),
         emulated(Sysno::getpgid, identity::getpgid),
         emulated(Sysno::setpgid, identity::setpgid),
-        partial(Sysno::getsid, identity::getpgrp, "A session is only a process group"),
-        partial(Sysno::setsid, identity::setsid, "A session is only a process group"),
+        emulated(Sysno::getsid, identity::getsid),
+        emulated(Sysno::setsid, identity::setsid),
         emulated(Sysno::umask, identity::umask),
         emulated(Sysno::getuid, identity::getuid),
         emulated(Sysno::geteuid, identity::getuid),
@@ -323,17 +343,19 @@ fn system_calls() -> Vec<Row> {
         emulated(Sysno::getresgid, identity::getresuid),
         emulated(Sysno::setuid, identity::setuid),
         emulated(Sysno::setgid, identity::setuid),
+        emulated(Sysno::setreuid, identity::setreuid),
+        emulated(Sysno::setregid, identity::setreuid),
         emulated(Sysno::setresuid, identity::setresuid),
         emulated(Sysno::setresgid, identity::setresuid),
         emulated(Sysno::capget, identity::capget),
         ignored(Sysno::getgroups, "The user has no further groups"),
         refused(Sysno::setgroups, Errno::EPERM, "The user is not root"),
+        refused(Sysno::sethostname, Errno::EPERM, "The user is not root"),
         emulated(Sysno::getrandom, system::getrandom),
-        emulated(Sysno::getcpu, system::getcpu),
         emulated(Sysno::sysinfo, system::sysinfo),
         emulated(Sysno::uname, system::uname),
         emulated(Sysno::getrlimit, system::getrlimit),
-        partial(Sysno::prlimit64, system::prlimit64, "The limits are fixed"),
-        ignored(Sysno::setrlimit, "The limits are fixed"),
+        partial(Sysno::prlimit64, system::prlimit64, LIMITS),
+        partial(Sysno::setrlimit, system::setrlimit, LIMITS),
     ]
 }

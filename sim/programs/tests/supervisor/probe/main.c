@@ -3,11 +3,15 @@
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <cpuid.h>
+#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <ifaddrs.h>
+#include <limits.h>
 #include <linux/filter.h>
+#include <linux/magic.h>
 #include <linux/seccomp.h>
 #include <netdb.h>
 #include <poll.h>
@@ -21,15 +25,22 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/resource.h>
+#include <sys/sem.h>
+#include <sys/sendfile.h>
+#include <sys/shm.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/timerfd.h>
+#include <sys/times.h>
+#include <sys/uio.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -71,6 +82,10 @@ static int events_of(int fd, short events, int timeout) {
 #include "processes.c"
 #include "sources.c"
 #include "faults.c"
+#include "attributes.c"
+#include "tasks.c"
+#include "restarts.c"
+#include "file_sequences.c"
 
 int main(int count, char **arguments) {
     setvbuf(stdout, NULL, _IOLBF, 0);

@@ -73,6 +73,12 @@ CASE(thread_order) {
     run_threads(4, print_turns);
 }
 
+CASE(thread_order_after_calls) {
+    for (int calls = atoi(getenv("CALLS")); calls > 0; calls--) getppid();
+    usleep(1);
+    run_threads(4, print_turns);
+}
+
 CASE(signal_arrival) {
     long calls = 0;
     handle(SIGALRM, 0);
@@ -93,7 +99,7 @@ CASE(identity) {
 CASE(processor_features) {
     unsigned features[4];
     __cpuid(1, features[0], features[1], features[2], features[3]);
-    CHECK(!(features[2] & bit_RDRND));
+    CHECK(!(features[2] & bit_RDRND) && __builtin_cpu_is("haswell") && !__builtin_cpu_supports("avx512f"));
 }
 
 static void *wait_for_turn(void *index) {

@@ -20,7 +20,8 @@ use crate::linux::{
 /// The status flags that `F_SETFL` changes.
 const CHANGEABLE_FLAGS: OFlag =
     OFlag::O_APPEND.union(OFlag::O_NONBLOCK).union(OFlag::O_DIRECT).union(OFlag::O_NOATIME);
-const KEPT_FLAGS: OFlag = CHANGEABLE_FLAGS.union(OFlag::O_ACCMODE).union(OFlag::O_SYNC);
+const KEPT_FLAGS: OFlag =
+    CHANGEABLE_FLAGS.union(OFlag::O_ACCMODE).union(OFlag::O_SYNC).union(OFlag::O_PATH);
 
 /// Fails for an offset or a length that is negative as an `off_t`.
 pub(crate) fn check_offset(offset: u64) -> Result<u64, Errno> {
@@ -88,7 +89,7 @@ impl Description {
     }
 
     pub(crate) fn is_readable(&self) -> bool {
-        self.flags() & OFlag::O_ACCMODE != OFlag::O_WRONLY
+        self.flags() & OFlag::O_ACCMODE != OFlag::O_WRONLY && !self.flags().contains(OFlag::O_PATH)
     }
 
     pub(crate) fn is_writable(&self) -> bool {
@@ -142,7 +143,7 @@ impl Description {
         offset: Option<u64>,
         bytes: Vec<u8>,
     ) -> Result<usize, Errno> {
-        let Some(file) = self.own_file() else {
+        let Some(file) = self.own_file().filter(|_| !bytes.is_empty()) else {
             return self.file.borrow_mut().write(context, 0, bytes);
         };
 

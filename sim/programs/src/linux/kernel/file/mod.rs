@@ -5,6 +5,7 @@ pub(crate) mod device;
 pub(crate) mod directory;
 pub(crate) mod epoll;
 pub(crate) mod eventfd;
+pub(crate) mod fifo;
 pub(crate) mod inotify;
 pub(crate) mod interface;
 pub(crate) mod pipe;

@@ -1,5 +1,6 @@
 //! Regular files: the node's own, the host's, and those that the supervisor makes up.
 
+use harness::guest::InodeTimes;
 use libc::S_IFREG;
 use nix::errno::Errno;
 
@@ -32,6 +33,14 @@ impl File for OwnFile {
         offset: u64,
         limit: usize,
     ) -> Result<Vec<u8>, Errno> {
+        // With the mount option `relatime`, only the first read after a change is noted.
+        let note = |times: &mut InodeTimes, now| {
+            if times.accessed <= times.modified.max(times.changed) {
+                times.accessed = now;
+            }
+        };
+        self.inode.update_times(note).map_err(errno_of)?;
+
         context.page_cache.read(self, offset, limit).map_err(errno_of)
     }
 
@@ -41,8 +50,12 @@ impl File for OwnFile {
         offset: u64,
         bytes: Vec<u8>,
     ) -> Result<usize, Errno> {
-        context.recorder.check_change(context.page_cache.write(self, offset, &bytes))?;
-        Ok(bytes.len())
+        // On a full disk the write is short, and only one that finds no space fails.
+        let space = self.inode.max_length().map_err(errno_of)?.saturating_sub(offset);
+        let count = if space == 0 { bytes.len() } else { bytes.len().min(space as usize) };
+
+        context.recorder.check_change(context.page_cache.write(self, offset, &bytes[..count]))?;
+        Ok(count)
     }
 
     fn own_file(&self) -> Option<&OwnFile> {
@@ -75,7 +88,7 @@ impl File for HostFile {
     }
 
     fn status(&self, _: u64) -> Result<Status, Errno> {
-        Ok(Status::host(&self.path, &self.handle.status().map_err(errno_of)?))
+        Ok(Status::host(&self.path, &self.handle.status(&self.path).map_err(errno_of)?))
     }
 
     fn read(&mut self, _: &mut Context<'_>, offset: u64, limit: usize) -> Result<Vec<u8>, Errno> {

@@ -1,11 +1,11 @@
 //! A signalfd, from which a thread reads its pending signals.
 
 use nix::errno::Errno;
-use zerocopy::{FromZeros as _, IntoBytes as _};
+use zerocopy::IntoBytes as _;
 
 use super::interface::{Context, File};
 use crate::linux::{
-    abi::{EpollFlags, SignalInfo, SignalSet, SignalfdInfo},
+    abi::{EpollFlags, SignalSet, SignalfdInfo},
     kernel::{fs::status::Status, readiness::Readiness},
 };
 
@@ -43,10 +43,9 @@ impl File for SignalFd {
             return Err(Errno::EINVAL);
         }
 
-        let SignalInfo { number, code, sender, status, .. } =
-            context.signals.take(self.set).ok_or(Errno::EAGAIN)?;
-        self.taken += 1;
-        let info = SignalfdInfo { number, code, sender, status, ..SignalfdInfo::new_zeroed() };
-        Ok(info.as_bytes().to_vec())
+        let pending = std::iter::from_fn(|| context.signals.take(self.set)).map(SignalfdInfo::from);
+        let taken = Vec::from_iter(pending.take(limit / size_of::<SignalfdInfo>()));
+        self.taken += taken.len() as u64;
+        if taken.is_empty() { Err(Errno::EAGAIN) } else { Ok(taken.as_bytes().to_vec()) }
     }
 }

@@ -58,6 +58,10 @@ impl Locks {
 
     /// Takes a lock, unless it conflicts with another. Returns whether it did.
     pub(crate) fn try_lock(&mut self, wanted: Lock) -> bool {
+        // `flock` releases its earlier lock first, so two upgrades do not deadlock.
+        if wanted.range.is_none() {
+            self.unlock(&wanted);
+        }
         if self.conflict_with(&wanted).is_some() {
             return false;
         }

@@ -3,15 +3,18 @@
 //! | Paths | Contents |
 //! | --- | --- |
 //! | `/data` | The node's volume, which faults reach |
-//! | `/tmp`, `/var/tmp`, `/run`, `/dev/shm` | A volume that is empty at each start |
+//! | `/tmp`, `/var/tmp`, `/run`, `/dev/shm` | A volume that is empty after each power failure. It lies over the host's entries that the command names |
 //! | `/proc`, `/sys`, `/dev`, some files of `/etc` | Made up, and the same on every host |
 //! | All others | The host's, read-only |
 
-use harness::guest::{Inode, ROOT, Volume};
+use std::{collections::BTreeSet, io};
+
+use harness::guest::{Inode, InodeKind, InodeTimes, ROOT, Volume};
+use libc::{CLOCK_REALTIME, S_IFDIR, S_IFMT, S_IFREG};
 use nix::errno::Errno;
 
 use crate::{
-    linux::{abi::errno_of, platform::HostFiles},
+    linux::{abi::errno_of, kernel::clock::Clock, platform::HostFiles},
     supervision::TEMPORARY_DIRECTORIES,
 };
 
@@ -53,8 +56,36 @@ pub(crate) struct OwnFile {
 }
 
 impl OwnFile {
+    /// Returns a path that leads to it, unless it has been removed.
     pub(crate) fn absolute(&self) -> Result<String, Errno> {
-        Ok(absolute(self.key.mount, &self.inode.path().map_err(errno_of)?))
+        let path = self.inode.current_path().map_err(errno_of)?.ok_or(Errno::ENOENT)?;
+        Ok(absolute(self.key.mount, &path))
+    }
+
+    /// Notes a change to its attributes or its names.
+    pub(crate) fn mark_changed(&self) -> Result<(), Errno> {
+        self.inode.update_times(|times, now| times.changed = now).map_err(errno_of)
+    }
+
+    /// Notes a change to its contents or its entries.
+    pub(crate) fn mark_modified(&self) -> Result<(), Errno> {
+        self.inode.update_times(InodeTimes::modify).map_err(errno_of)
+    }
+}
+
+/// A working directory. One of the node's own follows a rename.
+#[derive(Clone)]
+pub(crate) enum Anchor {
+    Own(OwnFile),
+    Fixed(String),
+}
+
+impl Anchor {
+    pub(crate) fn absolute(&self) -> Result<String, Errno> {
+        match self {
+            Self::Own(directory) => directory.absolute(),
+            Self::Fixed(path) => Ok(path.clone()),
+        }
     }
 }
 
@@ -67,6 +98,11 @@ pub(crate) struct OwnPath {
 }
 
 impl OwnPath {
+    pub(crate) fn parent(&self) -> Self {
+        let path = self.path.rsplit_once('/').map_or("", |(parent, _)| parent).into();
+        Self { mount: self.mount, volume: self.volume.clone(), path }
+    }
+
     pub(crate) fn open(&self) -> Result<OwnFile, Errno> {
         let inode = self.volume.open(&self.path).map_err(errno_of)?;
         Ok(OwnFile { key: FileKey { mount: self.mount, number: inode.number() }, inode })
@@ -104,27 +140,48 @@ pub(crate) fn within<'a>(path: &'a str, directory: &str) -> Option<&'a str> {
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
 }
 
+fn is_temporary_path(path: &str) -> bool {
+    TEMPORARY_DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
+}
+
 fn is_system_path(path: &str) -> bool {
     SETTINGS.contains(&path)
         || DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
 }
 
+/// The contents of the temporary directories.
+#[derive(Clone)]
+pub(crate) struct TemporaryFiles {
+    volume: Volume,
+    /// The paths of the host that the program has changed. The volume has them from then on, with all beneath them.
+    copied: BTreeSet<String>,
+}
+
+impl TemporaryFiles {
+    pub(crate) fn new(data: &Volume) -> Self {
+        let volume = data.scratch();
+        for directory in TEMPORARY_DIRECTORIES {
+            volume.install(&format!("{}/", &directory[1..]), &[]).expect("a new volume has space");
+        }
+        Self { volume, copied: BTreeSet::new() }
+    }
+
+    fn has_copy_of(&self, path: &str) -> bool {
+        let ancestors = path.match_indices('/').map(|(end, _)| &path[..end]);
+        ancestors.chain([path]).any(|ancestor| self.copied.contains(ancestor))
+    }
+}
+
 pub(crate) struct Namespace {
     data: Volume,
-    temporary: Volume,
+    temporary: TemporaryFiles,
     host: HostFiles,
     /// The entries of the host's temporary directories that the program's command names.
     host_paths: Vec<String>,
 }
 
 impl Namespace {
-    pub(crate) fn new(data: Volume, host_paths: &[String]) -> Self {
-        let temporary = data.scratch();
-        for directory in TEMPORARY_DIRECTORIES {
-            temporary
-                .install(&format!("{}/", &directory[1..]), &[])
-                .expect("a new volume has space");
-        }
+    pub(crate) fn new(data: Volume, temporary: TemporaryFiles, host_paths: &[String]) -> Self {
         Self { data, temporary, host: HostFiles::default(), host_paths: host_paths.to_vec() }
     }
 
@@ -133,29 +190,105 @@ impl Namespace {
         &self.data
     }
 
+    pub(crate) fn temporary(&self) -> &TemporaryFiles {
+        &self.temporary
+    }
+
     pub(crate) fn host(&mut self) -> &mut HostFiles {
         &mut self.host
     }
 
+    /// Sets the clock from which files get their times.
+    pub(crate) fn set_time(&self, clock: &Clock) {
+        let now = clock.read(CLOCK_REALTIME);
+        self.data.set_wall_clock(now);
+        self.temporary.volume.set_wall_clock(now);
+    }
+
+    fn is_shown(&self, path: &str) -> bool {
+        self.host_paths.iter().any(|shown| within(path, shown).is_some())
+    }
+
+    /// Returns whether a path of the host is in a temporary directory, so that the program may change a copy of it.
+    pub(crate) fn is_overlaid(&self, path: &str) -> bool {
+        self.is_shown(path) && is_temporary_path(path)
+    }
+
+    fn temporary_path(&self, path: &str) -> OwnPath {
+        OwnPath {
+            mount: Mount::Temporary,
+            volume: self.temporary.volume.clone(),
+            path: path[1..].into(),
+        }
+    }
+
     /// Returns the location of an absolute path that is already resolved.
     pub(crate) fn location_of(&self, path: &str) -> Location {
-        let own = |mount, volume: &Volume, path: &str| {
-            Location::Own(OwnPath { mount, volume: volume.clone(), path: path.into() })
-        };
-
-        // These are within the temporary directories, which would otherwise hide them.
-        if self.host_paths.iter().any(|shown| within(path, shown).is_some()) {
-            return Location::Host(path.into());
-        }
-
-        if let Some(rest) = within(path, ROOT) {
-            own(Mount::Data, &self.data, rest)
-        } else if TEMPORARY_DIRECTORIES.iter().any(|directory| within(path, directory).is_some()) {
-            own(Mount::Temporary, &self.temporary, &path[1..])
+        if self.is_shown(path) && !self.temporary.has_copy_of(path) {
+            Location::Host(path.into())
+        } else if let Some(rest) = within(path, ROOT) {
+            Location::Own(OwnPath {
+                mount: Mount::Data,
+                volume: self.data.clone(),
+                path: rest.into(),
+            })
+        } else if is_temporary_path(path) {
+            Location::Own(self.temporary_path(path))
         } else if is_system_path(path) {
             Location::System(path.into())
         } else {
             Location::Host(path.into())
         }
+    }
+
+    /// Lists a directory of the host, with the program's changes to it.
+    pub(crate) fn list_host(&mut self, path: &str) -> io::Result<BTreeSet<String>> {
+        let mut names = BTreeSet::from_iter(self.host.list(path)?);
+        if self.is_overlaid(path) {
+            names.retain(|name| !self.temporary.copied.contains(&format!("{path}/{name}")));
+            let own = self.temporary.volume.list(&path[1..]).unwrap_or_default();
+            names.extend(own.into_iter().map(|(name, _)| name));
+        }
+        Ok(names)
+    }
+
+    /// Moves an overlaid path, which need not exist, to the temporary volume.
+    pub(crate) fn copy_up(&mut self, path: &str) -> io::Result<OwnPath> {
+        let own = self.temporary_path(path);
+        let parent = own.parent().path;
+        self.host.status(&format!("/{parent}/."))?;
+        own.volume.install(&format!("{parent}/"), &[])?;
+
+        self.copy_tree(path)?;
+        self.temporary.copied.insert(path.into());
+        Ok(own)
+    }
+
+    fn copy_tree(&mut self, path: &str) -> io::Result<()> {
+        let OwnPath { volume, path: copy, .. } = self.temporary_path(path);
+        let Ok(status) = self.host.status(path) else { return Ok(()) };
+
+        let inode = match status.mode & S_IFMT {
+            _ if self.temporary.copied.contains(path) => return Ok(()),
+            S_IFDIR => {
+                volume.install(&format!("{copy}/"), &[])?;
+                for name in BTreeSet::from_iter(self.host.list(path)?) {
+                    self.copy_tree(&format!("{path}/{name}"))?;
+                }
+                volume.open(&copy)?
+            }
+            S_IFREG => {
+                // The length comes first, so that a file beyond the volume's limit is not read.
+                let inode = volume.create(&copy, InodeKind::File)?;
+                inode.set_len(status.length)?;
+                inode.write_at(0, &self.host.open(path)?.read(0, status.length as usize)?)?;
+                inode
+            }
+            _ => volume.create(
+                &copy,
+                self.host.link_target(path).map_or(InodeKind::Socket, InodeKind::Symlink),
+            )?,
+        };
+        inode.set_mode(status.mode & 0o7777)
     }
 }

@@ -1,14 +1,14 @@
 //! The status of a file, and the entries of a directory.
 
-use harness::guest::{InodeKind, InodeStatus};
-use libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_IFSOCK, mode_t};
+use harness::guest::{InodeKind, InodeStatus, InodeTimes, Volume};
+use libc::{S_IFDIR, S_IFIFO, S_IFLNK, S_IFMT, S_IFREG, S_IFSOCK, mode_t};
 use nix::errno::Errno;
 use xxhash_rust::xxh3::xxh3_64;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::namespace::{Mount, OwnFile};
+use super::namespace::{Mount, OwnFile, OwnPath};
 use crate::linux::{
-    abi::{DirentHeader, SECOND_NS, Stat, Timespec, USER_ID, errno_of},
+    abi::{AccessFlags, DirentHeader, SECOND_NS, Stat, Timespec, USER_ID, errno_of},
     platform::HostStatus,
 };
 
@@ -26,7 +26,7 @@ pub(crate) struct Status {
     mode: mode_t,
     owner: u32,
     length: u64,
-    modified_ns: u64,
+    times: InodeTimes,
 }
 
 /// Returns an inode number that depends only on the path, because the host's own differ between machines.
@@ -35,8 +35,9 @@ pub(crate) fn inode_number_of(path: &str) -> u64 {
 }
 
 impl Status {
-    pub(crate) fn own(mount: Mount, status: &InodeStatus) -> Self {
+    pub(crate) fn own(mount: Mount, volume: &Volume, status: &InodeStatus) -> Self {
         let kind = match status.kind {
+            InodeKind::File if volume.is_fifo(status) => S_IFIFO,
             InodeKind::File => S_IFREG,
             InodeKind::Directory => S_IFDIR,
             InodeKind::Symlink(_) => S_IFLNK,
@@ -49,18 +50,28 @@ impl Status {
             links: status.links,
             mode: kind | status.mode,
             owner: USER_ID,
-            length: status.length,
-            modified_ns: status.modified_us * 1_000,
+            length: if kind == S_IFDIR { BLOCK_BYTES } else { status.length },
+            times: volume.times(status),
         }
     }
 
+    pub(crate) fn at(path: &OwnPath) -> Result<Self, Errno> {
+        Ok(Self::own(path.mount, &path.volume, &path.volume.status(&path.path).map_err(errno_of)?))
+    }
+
     pub(crate) fn of(file: &OwnFile) -> Result<Self, Errno> {
-        Ok(Self::own(file.key.mount, &file.inode.status().map_err(errno_of)?))
+        Ok(Self::own(file.key.mount, file.inode.volume(), &file.inode.status().map_err(errno_of)?))
     }
 
     /// Describes a file of the host without what differs between runs, such as the times of a directory.
     pub(crate) fn host(path: &str, status: &HostStatus) -> Self {
         let is_directory = status.mode & S_IFMT == S_IFDIR;
+        let mut times = InodeTimes::default();
+        if !is_directory {
+            times.modify(status.modified_seconds.saturating_mul(SECOND_NS).cast_signed());
+            times.accessed = times.modified;
+        }
+
         Self {
             device: HOST_DEVICE,
             number: inode_number_of(path),
@@ -68,7 +79,7 @@ impl Status {
             mode: status.mode,
             owner: 0,
             length: if is_directory { BLOCK_BYTES } else { status.length },
-            modified_ns: if is_directory { 0 } else { status.modified_seconds * SECOND_NS },
+            times,
         }
     }
 
@@ -80,7 +91,7 @@ impl Status {
             mode,
             owner: USER_ID,
             length: length as u64,
-            modified_ns: 0,
+            times: InodeTimes::default(),
         }
     }
 
@@ -97,13 +108,22 @@ impl Status {
         self.length
     }
 
-    pub(crate) fn is_executable(self) -> bool {
-        self.mode & 0o111 != 0
+    /// Checks the permissions of the owner, as whom a program counts for every file.
+    pub(crate) fn check_access(self, wanted: AccessFlags) -> Result<(), Errno> {
+        let allowed = AccessFlags::from_bits_truncate((self.mode >> 6).cast_signed());
+        if allowed.contains(wanted) { Ok(()) } else { Err(Errno::EACCES) }
     }
 
-    /// Formats it as a `stat`, whose three times are all that of the last modification.
+    /// Requires a directory in which names may be looked up.
+    pub(crate) fn check_searchable(self) -> Result<(), Errno> {
+        if self.kind() == S_IFDIR {
+            self.check_access(AccessFlags::X_OK)
+        } else {
+            Err(Errno::ENOTDIR)
+        }
+    }
+
     pub(crate) fn to_stat(self) -> Stat {
-        let modified = Timespec::from_nanos(self.modified_ns);
         Stat {
             device: self.device,
             inode: self.number,
@@ -114,9 +134,9 @@ impl Status {
             length: self.length,
             block_bytes: BLOCK_BYTES,
             sectors: self.length.div_ceil(SECTOR_BYTES),
-            accessed: modified,
-            modified,
-            changed: modified,
+            accessed: Timespec::from_signed_nanos(self.times.accessed),
+            modified: Timespec::from_signed_nanos(self.times.modified),
+            changed: Timespec::from_signed_nanos(self.times.changed),
             ..Stat::new_zeroed()
         }
     }

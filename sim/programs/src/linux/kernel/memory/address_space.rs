@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use libc::clockid_t;
+use libc::{c_int, clockid_t};
 use nix::errno::Errno;
 
 use crate::linux::{
@@ -18,6 +18,7 @@ use crate::linux::{
 pub(crate) enum Backing {
     Anonymous(u64),
     File(FileKey),
+    Segment(c_int),
 }
 
 /// A place in shared memory, which is the same for all processes that map it.
@@ -28,15 +29,37 @@ pub(crate) struct SharedAddress {
 }
 
 #[derive(Clone)]
-struct SharedRange {
+pub(crate) struct SharedRange {
     addresses: Range<u64>,
     start: SharedAddress,
+}
+
+impl SharedRange {
+    pub(crate) fn backing(&self) -> Backing {
+        self.start.backing
+    }
+
+    /// Returns the part of its backing that it shows.
+    pub(crate) fn offsets(&self) -> Range<u64> {
+        self.start.offset..self.start.offset + (self.addresses.end - self.addresses.start)
+    }
+
+    fn within(&self, bounds: &Range<u64>) -> Option<Self> {
+        let addresses = self.addresses.start.max(bounds.start)..self.addresses.end.min(bounds.end);
+        if addresses.is_empty() {
+            return None;
+        }
+
+        let offset = self.start.offset + (addresses.start - self.addresses.start);
+        Some(Self { addresses, start: SharedAddress { offset, ..self.start } })
+    }
 }
 
 #[derive(Clone, Default)]
 pub(crate) struct AddressSpace {
     image: Image,
     shared: Vec<SharedRange>,
+    shadow_bytes: u64,
     /// The file of the host that is open in the process for `mmap`.
     open_host_file: Option<String>,
     /// The time in its vDSO, or `None` if that must be written before it runs again.
@@ -56,22 +79,45 @@ impl AddressSpace {
     pub(crate) fn replace_image(&mut self, image: Image) {
         self.image = image;
         self.shared.clear();
+        self.shadow_bytes = 0;
         self.published = None;
     }
 
-    /// Notes a mapping, which replaces the shared ones that it covers entirely.
-    pub(crate) fn add_mapping(&mut self, addresses: Range<u64>, shared: Option<SharedAddress>) {
-        self.shared.retain(|range| {
-            !addresses.contains(&range.addresses.start) || range.addresses.end > addresses.end
-        });
+    pub(crate) fn set_executable(&mut self, path: String) {
+        self.image.executable = path;
+    }
+
+    pub(crate) fn has_shadow_memory(&self) -> bool {
+        self.shadow_bytes > 0
+    }
+
+    /// Notes a sanitizer's shadow memory, and returns the size of all that.
+    pub(crate) fn add_shadow_memory(&mut self, length: u64) -> u64 {
+        self.shadow_bytes = self.shadow_bytes.saturating_add(length);
+        self.shadow_bytes
+    }
+
+    /// Notes that some addresses map this shared memory from now on, or none.
+    pub(crate) fn set_mapping(&mut self, addresses: Range<u64>, shared: Option<SharedAddress>) {
+        let overlapping = self.shared.extract_if(.., |range| range.within(&addresses).is_some());
+        for old in Vec::from_iter(overlapping) {
+            self.shared.extend(old.within(&(0..addresses.start)));
+            self.shared.extend(old.within(&(addresses.end..u64::MAX)));
+        }
         self.shared.extend(shared.map(|start| SharedRange { addresses, start }));
     }
 
+    /// Returns the parts of the shared mappings that lie within some addresses.
+    pub(crate) fn shared_within(&self, addresses: Range<u64>) -> impl Iterator<Item = SharedRange> {
+        self.shared.iter().filter_map(move |range| range.within(&addresses))
+    }
+
+    pub(crate) fn backings(&self) -> impl Iterator<Item = Backing> {
+        self.shared.iter().map(|range| range.start.backing)
+    }
+
     pub(crate) fn shared_at(&self, address: u64) -> Option<SharedAddress> {
-        // A later mapping hides an earlier one.
-        let range = self.shared.iter().rfind(|range| range.addresses.contains(&address))?;
-        let offset = address - range.addresses.start + range.start.offset;
-        Some(SharedAddress { offset, ..range.start })
+        self.shared_within(address..address.saturating_add(1)).next().map(|range| range.start)
     }
 
     /// Opens a file in the real process. The loader maps one library several times in a row, so that stays open.

@@ -2,4 +2,3 @@
 
 pub(crate) mod address_space;
 pub(crate) mod page_cache;
-pub(crate) mod segments;

@@ -1,16 +1,18 @@
 //! The contents of the node's own files, which reads, writes and mappings must all agree on.
 //!
 //! A mapped file gets a copy in real memory. The program's stores to that reach the disk model at the next `msync` or
-//! fsync, or when the process is killed. A power failure loses them until then.
+//! fsync, when the process is killed, or after a random delay. There they are dirty, like those of any write.
 
-use std::{collections::BTreeMap, io};
+use std::{collections::BTreeMap, io, ops::Range};
 
-use harness::guest::Inode;
+use harness::{Random, guest::Inode};
 use nix::errno::Errno;
 
+use super::address_space::Backing;
 use crate::linux::{
-    abi::{PAGE_BYTES, errno_of},
+    abi::{PAGE_BYTES, SECOND_NS, errno_of},
     kernel::{
+        clock::Clock,
         fs::namespace::{FileKey, Mount, OwnFile},
         recorder::Recorder,
     },
@@ -19,6 +21,7 @@ use crate::linux::{
 
 /// The maximum number of a node's files that are mapped.
 const MAX_MAPPED_FILES: usize = 256;
+const MAX_WRITE_BACK_DELAY_NS: u64 = 2 * SECOND_NS;
 /// The number of bytes that are copied or compared at once.
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -50,6 +53,10 @@ impl MappedFile {
     /// Writes the pages in which the memory differs from the inode. A program's stores cause no trap, so only a
     /// comparison finds them.
     fn write_changed_pages(&self) -> io::Result<()> {
+        if !self.is_writable {
+            return Ok(());
+        }
+
         let mut stored = vec![0; CHUNK_BYTES];
         let mut present = vec![0; CHUNK_BYTES];
         for start in (0..self.inode.length()?).step_by(CHUNK_BYTES) {
@@ -68,12 +75,22 @@ impl MappedFile {
     }
 }
 
-#[derive(Default)]
 pub(crate) struct PageCache {
     mapped: BTreeMap<FileKey, MappedFile>,
+    random: Random,
+    /// The uptime at which the changed pages next go to the disk model.
+    write_back_at: Option<u64>,
 }
 
 impl PageCache {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            mapped: BTreeMap::new(),
+            random: Random::new(seed, "write-back"),
+            write_back_at: None,
+        }
+    }
+
     pub(crate) fn read(&self, file: &OwnFile, at: u64, limit: usize) -> io::Result<Vec<u8>> {
         let available = file.inode.length()?.saturating_sub(at);
         let mut bytes = vec![0; limit.min(available as usize)];
@@ -103,26 +120,57 @@ impl PageCache {
         self.mapped.get(&file.key).map_or(Ok(()), |mapped| mapped.memory.set_length(length))
     }
 
-    /// Makes a file durable.
-    pub(crate) fn sync(&self, file: &OwnFile) -> io::Result<()> {
-        self.flush(file.key)?;
-        file.inode.sync()
+    /// Makes a file durable, or only the pages of a range.
+    pub(crate) fn sync(&self, file: &OwnFile, range: Option<&Range<u64>>) -> io::Result<()> {
+        self.mapped.get(&file.key).map_or(Ok(()), MappedFile::write_changed_pages)?;
+
+        match range {
+            Some(range) => file.inode.sync_range(
+                range.start / PAGE_BYTES * PAGE_BYTES..range.end.next_multiple_of(PAGE_BYTES),
+            ),
+            None => file.inode.sync(),
+        }
     }
 
-    /// Passes the pages that the program has changed in a file's memory to the disk model.
-    pub(crate) fn flush(&self, key: FileKey) -> io::Result<()> {
-        match self.mapped.get(&key) {
-            Some(mapped) if mapped.is_writable && key.mount == Mount::Data => {
-                mapped.write_changed_pages()
+    /// Returns the files on the disk that the program may change through a mapping.
+    fn writable_on_disk(&self) -> impl Iterator<Item = FileKey> {
+        let writable = self.mapped.iter().filter(|(_, mapped)| mapped.is_writable);
+        writable.map(|(key, _)| *key).filter(|key| key.mount == Mount::Data)
+    }
+
+    /// Notes that the program runs, and so may change its mappings.
+    pub(crate) fn schedule_write_back(&mut self, clock: &mut Clock) {
+        if self.write_back_at.is_none() && self.writable_on_disk().next().is_some() {
+            let delay = self.random.random_range(1..=MAX_WRITE_BACK_DELAY_NS);
+            self.write_back_at = Some(clock.wake_at(clock.now() + delay));
+        }
+    }
+
+    pub(crate) fn write_back_if_due(&mut self, clock: &mut Clock) {
+        if self.write_back_at.take_if(|at| *at <= clock.now()).is_some() {
+            for key in self.writable_on_disk() {
+                self.flush(key);
             }
-            _ => Ok(()),
+        }
+        self.write_back_at = self.write_back_at.map(|at| clock.wake_at(at));
+    }
+
+    /// Returns a copy of a file in real memory.
+    pub(crate) fn copy(&self, file: &OwnFile) -> io::Result<SharedMemory> {
+        self.flush(file.key);
+        Ok(MappedFile::new(&file.inode)?.memory)
+    }
+
+    /// Passes the pages that the program has changed in a file to the disk model. A full disk loses them.
+    pub(crate) fn flush(&self, key: FileKey) {
+        if let Some(mapped) = self.mapped.get(&key) {
+            let _ = mapped.write_changed_pages();
         }
     }
 
     pub(crate) fn flush_all(&self) {
         for key in self.mapped.keys() {
-            // A full disk loses the pages, as it does on Linux.
-            let _ = self.flush(*key);
+            self.flush(*key);
         }
     }
 
@@ -130,16 +178,15 @@ impl PageCache {
         self.mapped.get(&key).map(|mapped| OwnFile { inode: mapped.inode.clone(), key })
     }
 
-    /// Returns the memory that holds a file. `open_files` lists those of the node that have a descriptor.
+    /// Returns the memory that holds a file.
     pub(crate) fn map(
         &mut self,
         file: &OwnFile,
         writes: bool,
-        open_files: impl FnOnce() -> Vec<FileKey>,
+
         recorder: &mut Recorder,
     ) -> Result<&SharedMemory, Errno> {
         if !self.mapped.contains_key(&file.key) {
-            self.drop_removed_files(&open_files());
             if self.mapped.len() >= MAX_MAPPED_FILES {
                 return recorder
                     .exceed(format!("has mapped more than {MAX_MAPPED_FILES} of its files"));
@@ -155,10 +202,16 @@ impl PageCache {
         Ok(&mapped.memory)
     }
 
-    /// Drops the copies of the files that have no name and no descriptor. Their mappings keep the memory.
-    fn drop_removed_files(&mut self, open: &[FileKey]) {
+    /// Drops the copies that are not needed, given the files that have a descriptor and those with a shared mapping.
+    pub(crate) fn evict(&mut self, open: &[FileKey], shared: &[Backing]) {
+        // Only its mappings can reach a file without a name or a descriptor, and they keep the memory.
         self.mapped.retain(|key, mapped| {
             open.contains(key) || mapped.inode.status().is_ok_and(|status| status.links > 0)
         });
+
+        if self.mapped.len() >= MAX_MAPPED_FILES {
+            self.flush_all();
+            self.mapped.retain(|key, _| shared.contains(&Backing::File(*key)));
+        }
     }
 }

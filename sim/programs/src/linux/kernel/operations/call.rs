@@ -4,13 +4,14 @@ use libc::EINTR;
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, MsgFlags, OFlag, SaFlags, SignalSet, Timespec, UserPtr},
+    abi::{Argument as _, Fd, Id, MsgFlags, OFlag, SaFlags, SignalSet, Timespec, UserPtr},
     kernel::{
         clock::TIMER_SLACK_NS,
         file::{description::Description, interface::Direction},
         state::Kernel,
         task::thread::{FutexKey, Progress, Wait},
     },
+    platform::Cause,
 };
 
 /// The way in which an attempt at a call ends, unless it fails.
@@ -74,7 +75,14 @@ impl Kernel {
             return unfinished;
         }
 
+        self.hold_first_argument();
         self.wait(Wait::Change, description.file().timeout(direction), unfinished)
+    }
+
+    /// Keeps the description of the call's first argument open until the call ends.
+    pub(crate) fn hold_first_argument(&mut self) {
+        let fd = Fd::from_register(self.tasks.thread().tracee.call().arguments[0]);
+        self.tasks.thread().held = self.description(fd).ok().map(|description| (fd, description));
     }
 
     /// Replaces the thread's mask for as long as its call waits, unless the address is null.
@@ -128,9 +136,9 @@ impl Kernel {
             return false;
         }
 
-        // Without a handler to run, the call goes ahead, unless a signal has ended the process.
-        let Some(flags) = self.accept_signal() else { return self.tasks.has_current_ended() };
-        let restarts = is_restartable && flags.contains(SaFlags::SA_RESTART) && deadline.is_none();
+        let Some(delivery) = self.tasks.accept_signal(&mut self.recorder) else { return false };
+        let restarts =
+            is_restartable && delivery.action.has_flag(SaFlags::SA_RESTART) && deadline.is_none();
 
         if transferred > 0 {
             // A transfer that has moved some bytes returns their number, as on Linux.
@@ -138,13 +146,13 @@ impl Kernel {
         } else if parked.is_some() && !restarts {
             // Only a call that has waited can be interrupted. One that has not yet done so comes after the handler.
             let rest = deadline.unwrap_or(0).saturating_sub(self.clock.now());
-            let _ = self.store(remaining, &Timespec::from_nanos(rest));
+            let _ = self.store_optional(remaining, &Timespec::from_nanos(rest));
             self.end_wait(self.tasks.thread_id(), -i64::from(EINTR));
         } else {
-            let thread = self.tasks.thread();
-            thread.tracee.rewind_call();
-            thread.leave_call();
+            self.tasks.restart_call();
         }
+
+        self.deliver(&delivery, Cause::Sent);
         true
     }
 }

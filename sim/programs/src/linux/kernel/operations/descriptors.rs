@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{Fd, MAX_DESCRIPTORS, OFlag},
     kernel::{
-        descriptors::{Descriptor, Descriptors},
+        descriptors::Descriptor,
         file::{description::Description, interface::File},
         state::Kernel,
     },
@@ -15,7 +15,11 @@ use crate::linux::{
 
 impl Kernel {
     pub(crate) fn description(&mut self, fd: Fd) -> Result<Rc<Description>, Errno> {
-        Ok(self.tasks.process().descriptors.get(fd)?.description.clone())
+        let (thread, process) = self.tasks.thread_and_process();
+        match &thread.held {
+            Some((held, description)) if *held == fd => Ok(description.clone()),
+            _ => Ok(process.descriptors.get(fd)?.description.clone()),
+        }
     }
 
     /// Opens a file with the flags of `open`.
@@ -32,8 +36,10 @@ impl Kernel {
         least: Fd,
     ) -> Result<Fd, Errno> {
         let descriptor = Descriptor { description, closes_on_exec };
-        match self.tasks.process().descriptors.insert(descriptor, least) {
-            Some(fd) => Ok(fd),
+        let process = self.tasks.process();
+        match process.descriptors.insert(descriptor, least) {
+            Some(fd) if process.limits.allows_descriptor(fd) => Ok(fd),
+            Some(fd) => process.descriptors.remove(fd).and(Err(Errno::EMFILE)),
             None => self
                 .recorder
                 .refuse(format_args!("more than {MAX_DESCRIPTORS} descriptors"), Errno::EMFILE),
@@ -47,7 +53,7 @@ impl Kernel {
         least: Fd,
     ) -> Result<Fd, Errno> {
         let description = self.description(fd)?;
-        if !Descriptors::is_in_range(least) {
+        if !self.tasks.process().limits.allows_descriptor(least) {
             return Err(Errno::EINVAL);
         }
         self.attach(description, closes_on_exec, least)

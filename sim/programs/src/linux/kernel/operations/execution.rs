@@ -4,7 +4,7 @@ use zerocopy::IntoBytes as _;
 
 use crate::linux::{
     kernel::state::Kernel,
-    platform::{MAX_COMPUTING_SECONDS, Trap},
+    platform::{Cause, MAX_COMPUTING_SECONDS, Trap},
 };
 
 /// The number of preemptions in a row that fail the run: of a thread that computes, and of one that waits in a cycle.
@@ -17,7 +17,8 @@ impl Kernel {
     pub(crate) fn expire(&mut self) {
         self.clock.clear_deadlines();
 
-        self.tasks.fire_alarms(&mut self.clock);
+        self.page_cache.write_back_if_due(&mut self.clock);
+        self.tasks.fire_timers(&mut self.clock);
         if self.clock.fire_timers() {
             self.tasks.notify();
         }
@@ -26,15 +27,13 @@ impl Kernel {
 
     /// Runs the current thread's own code, or the handler of a signal, up to its next trap.
     pub(crate) fn resume(&mut self) {
-        // `interrupt_call` may have accepted a signal already. One that is accepted here may end the process.
-        if !self.tasks.thread().has_delivery() {
-            self.accept_signal();
-        }
-        if self.tasks.has_current_ended() {
-            return;
+        while let Some(delivery) = self.tasks.accept_signal(&mut self.recorder) {
+            self.deliver(&delivery, Cause::Sent);
+            if self.tasks.has_current_ended() {
+                return;
+            }
         }
 
-        self.tasks.thread().deliver();
         self.run_own_code();
     }
 
@@ -42,6 +41,7 @@ impl Kernel {
     pub(crate) fn run_own_code(&mut self) {
         let (thread, process) = self.tasks.thread_and_process();
         process.memory.publish_time(&thread.tracee, &self.clock);
+        self.page_cache.schedule_write_back(&mut self.clock);
 
         loop {
             // The time-stamp counter ticks once in each simulated nanosecond.
@@ -53,10 +53,12 @@ impl Kernel {
                 Trap::Spin { instruction, is_computing } => {
                     return self.preempt(instruction, is_computing);
                 }
-                Trap::Fault { signal, instruction, has_handler } => {
+                Trap::Fault { signal, instruction } => {
                     self.recorder.hash([signal as u64, instruction].as_bytes());
-                    if !has_handler {
-                        return self.end_process(self.tasks.process_id(), signal);
+                    let delivery = self.tasks.accept_fault(signal);
+                    self.deliver(&delivery, Cause::Fault);
+                    if self.tasks.has_current_ended() {
+                        return;
                     }
                 }
             }

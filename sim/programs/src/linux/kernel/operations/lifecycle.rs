@@ -1,17 +1,12 @@
 //! The loading of programs, and the exits and signals that end processes.
 
-use libc::{SIGKILL, c_int};
+use libc::{SIGKILL, SIGSEGV, c_int};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, PathPtr, SaFlags, SignalInfo, UserPtr},
-    kernel::{
-        state::Kernel,
-        task::{
-            process::{FIRST_ID, Process},
-            signals::Accepted,
-        },
-    },
+    abi::{Id, MAX_DATA_BYTES, PathPtr, SignalInfo, UserPtr},
+    kernel::{state::Kernel, task::process::Process},
+    platform::{Cause, Delivery},
 };
 
 impl Kernel {
@@ -26,6 +21,11 @@ impl Kernel {
         let image = thread.tracee.execute(path, arguments, environment)?;
         thread.leave_call();
         thread.exit_futex = UserPtr::NULL;
+        thread.robust_list = UserPtr::NULL;
+        thread.attributes.set_name(path.rsplit('/').next().unwrap_or(path));
+        if process.memory.has_shadow_memory() {
+            thread.tracee.limit_data(MAX_DATA_BYTES)?;
+        }
 
         thread.tracee.write(image.random_bytes.address(), &self.entropy.bytes(16))?;
         if !image.traps_cpuid {
@@ -43,7 +43,9 @@ impl Kernel {
 
     /// Ends a process with a wait status.
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) {
+        self.abandon_shared_mutexes(id);
         let signals = self.tasks.end_process(id, status);
+        self.machine.semaphores.undo(Some(id));
         self.locks.release(id, None);
         self.release_vfork_parent(id);
         self.tasks.notify();
@@ -53,9 +55,8 @@ impl Kernel {
         }
 
         // A server that detaches from its launcher outlives the first process.
-        if !self.tasks.has_threads()
-            || id == FIRST_ID && (status != 0 || self.recorder.is_command())
-        {
+        let is_detached = status == 0 && !self.recorder.is_command();
+        if !self.tasks.has_threads() || id == self.tasks.first_id() && !is_detached {
             self.recorder.record_exit(status);
         }
     }
@@ -87,15 +88,12 @@ impl Kernel {
         }
     }
 
-    /// Applies the current thread's pending signals, up to the first that has a handler. Returns the flags of that
-    /// handler, which runs when the thread resumes. A signal may also end the process.
-    pub(super) fn accept_signal(&mut self) -> Option<SaFlags> {
-        match self.tasks.accept_signal(&mut self.recorder)? {
-            Accepted::Handled(flags) => Some(flags),
-            Accepted::Fatal(number) => {
-                self.end_process(self.tasks.process_id(), number);
-                None
-            }
+    /// Makes the current thread run the handler of a signal next. Without one, the signal ends the process.
+    pub(super) fn deliver(&mut self, delivery: &Delivery, cause: Cause) {
+        if !delivery.action.has_handler() {
+            self.end_process(self.tasks.process_id(), delivery.info.number);
+        } else if self.tasks.thread().tracee.enter_handler(delivery, cause).is_err() {
+            self.end_process(self.tasks.process_id(), SIGSEGV);
         }
     }
 }

@@ -3,7 +3,10 @@
 pub(crate) mod call;
 mod descriptors;
 mod execution;
+pub(crate) mod inodes;
 mod lifecycle;
 pub(crate) mod paths;
+mod process_files;
+mod robust_mutexes;
 pub(crate) mod system_files;
 pub(crate) mod user_memory;

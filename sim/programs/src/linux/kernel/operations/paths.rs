@@ -1,15 +1,16 @@
 //! The resolution of the paths that a program names, and the files at them.
 
-use harness::guest::{InodeKind, ROOT};
-use libc::{S_IFCHR, S_IFDIR, S_IFLNK, S_IFREG, mode_t};
+use harness::guest::InodeKind;
+use libc::{S_IFCHR, S_IFDIR, S_IFLNK, S_IFREG};
 use nix::errno::Errno;
 
 use super::system_files::SystemFile;
 use crate::linux::{
-    abi::{Fd, PathPtr, errno_of},
+    abi::{AtFlags, Fd, PathPtr, errno_of},
     kernel::{
+        file::directory::Directory,
         fs::{
-            namespace::{Location, OwnFile, OwnPath},
+            namespace::Location,
             status::{Entry, Status, inode_number_of},
         },
         state::Kernel,
@@ -26,10 +27,27 @@ pub(crate) enum LastLink {
     Keep,
 }
 
+impl From<AtFlags> for LastLink {
+    fn from(flags: AtFlags) -> Self {
+        if flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW) { Self::Keep } else { Self::Follow }
+    }
+}
+
+/// The end of a path, as the program has written it.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Ending {
+    Name,
+    Slash,
+    Dot,
+    DotDot,
+}
+
 impl Kernel {
     /// Returns the path of an open directory.
     pub(crate) fn directory_path(&mut self, fd: Fd) -> Result<String, Errno> {
-        self.description(fd)?.path()?.ok_or(Errno::ENOTDIR)
+        let description = self.description(fd)?;
+        description.downcast::<Directory>().ok_or(Errno::ENOTDIR)?;
+        description.path()?.ok_or(Errno::ENOTDIR)
     }
 
     /// Resolves a path in the program's memory, relative to a directory.
@@ -43,16 +61,27 @@ impl Kernel {
         self.resolve(directory, &path, last_link)
     }
 
-    /// Resolves a path that exists, and that the program may change.
-    pub(crate) fn locate_own(
+    /// Resolves a name that a call adds or removes. Its last component is not followed, even before a slash.
+    pub(crate) fn locate_name(
         &mut self,
         directory: Fd,
         path: PathPtr,
-        last_link: LastLink,
-    ) -> Result<OwnPath, Errno> {
-        let location = self.locate(directory, path, last_link)?;
-        self.status_at(&location)?;
-        self.require_own(location)
+    ) -> Result<(Location, Ending), Errno> {
+        let path = self.load_path(path)?;
+        let trimmed = path.trim_end_matches('/');
+        let ending = match trimmed.rsplit('/').next() {
+            Some(".") => Ending::Dot,
+            Some("..") => Ending::DotDot,
+            _ if path.ends_with('/') => Ending::Slash,
+            _ => Ending::Name,
+        };
+
+        let path = if trimmed.is_empty() { &path } else { trimmed };
+        Ok((self.resolve(directory, path, LastLink::Keep)?, ending))
+    }
+
+    fn location_of(&self, resolved: &str) -> Location {
+        self.namespace.location_of(if resolved.is_empty() { "/" } else { resolved })
     }
 
     /// Resolves a path. Its last component need not exist.
@@ -65,7 +94,9 @@ impl Kernel {
         let start = match path.chars().next() {
             None => return Err(Errno::ENOENT),
             Some('/') => String::new(),
-            Some(_) if directory == Fd::WORKING_DIRECTORY => self.tasks.process().directory.clone(),
+            Some(_) if directory == Fd::WORKING_DIRECTORY => {
+                self.tasks.process().directory.absolute()?
+            }
             Some(_) => self.directory_path(directory)?,
         };
         let components = |path: &str| {
@@ -75,24 +106,22 @@ impl Kernel {
         // `resolved` has no links, so `..` may simply drop its last name. `remaining` is a stack, with the next name on
         // top.
         let mut resolved = start.trim_end_matches('/').to_owned();
+        let mut location = self.location_of(&resolved);
         let mut remaining = components(path);
         let mut links = 0;
         while let Some(name) = remaining.pop() {
+            // The host checks its own directories when the entire path is used.
+            if matches!(location, Location::Own(_)) || name == "." || name == ".." {
+                self.status_at(&location)?.check_searchable()?;
+            }
+
             let parent = resolved.len();
             match name.as_str() {
-                "." => continue,
-                ".." if !resolved.is_empty()
-                    && self.status_at(&self.namespace.location_of(&resolved))?.kind()
-                        != S_IFDIR =>
-                {
-                    return Err(Errno::ENOTDIR);
-                }
-                ".." => {
-                    resolved.truncate(resolved.rfind('/').unwrap_or(0));
-                    continue;
-                }
+                "." => {}
+                ".." => resolved.truncate(resolved.rfind('/').unwrap_or(0)),
                 _ => resolved.extend(["/", &name]),
             }
+            location = self.location_of(&resolved);
 
             // A trailing slash follows even the last link.
             if remaining.is_empty() && last_link == LastLink::Keep && !path.ends_with('/') {
@@ -100,19 +129,17 @@ impl Kernel {
             }
 
             // A link's target takes the place of its name, and is resolved in turn.
-            let location = self.namespace.location_of(&resolved);
             let Some(target) = self.link_target(&location) else { continue };
             links += 1;
             if links > MAX_LINKS {
                 return Err(Errno::ELOOP);
             }
             resolved.truncate(if target.starts_with('/') { 0 } else { parent });
+            location = self.location_of(&resolved);
             remaining.extend(components(&target));
         }
 
         // A trailing slash also demands a directory.
-        let location =
-            self.namespace.location_of(if resolved.is_empty() { "/" } else { &resolved });
         if path.ends_with('/')
             && self.status_at(&location).is_ok_and(|status| status.kind() != S_IFDIR)
         {
@@ -136,40 +163,10 @@ impl Kernel {
         }
     }
 
-    /// Requires a location that the program may change, and reports any other.
-    pub(crate) fn require_own(&mut self, location: Location) -> Result<OwnPath, Errno> {
-        match location {
-            Location::Own(own) => Ok(own),
-            other => self.recorder.refuse(
-                format_args!("a change to {}, which is outside {ROOT}", other.absolute()),
-                Errno::EROFS,
-            ),
-        }
-    }
-
-    pub(crate) fn create_inode(
-        &mut self,
-        location: Location,
-        kind: InodeKind,
-        mode: mode_t,
-    ) -> Result<OwnFile, Errno> {
-        if self.status_at(&location).is_ok() {
-            return Err(Errno::EEXIST);
-        }
-
-        let own = self.require_own(location)?;
-        let inode = self.recorder.check_change(own.volume.create(&own.path, kind))?;
-        inode.set_mode(mode & 0o7777 & !self.tasks.process().umask).map_err(errno_of)?;
-        own.open()
-    }
-
     /// Describes a location, without following it.
     pub(crate) fn status_at(&mut self, location: &Location) -> Result<Status, Errno> {
         let path = match location {
-            Location::Own(own) => {
-                let status = own.volume.status(&own.path).map_err(errno_of)?;
-                return Ok(Status::own(own.mount, &status));
-            }
+            Location::Own(own) => return Status::at(own),
             Location::Host(path) => {
                 return Ok(Status::host(
                     path,
@@ -197,12 +194,14 @@ impl Kernel {
         let mut names: Vec<String> = match location {
             Location::Own(own) => {
                 let listed = own.volume.list(&own.path).map_err(errno_of)?.into_iter();
-                entries.extend(
-                    listed.map(|(name, status)| Status::own(own.mount, &status).entry(name)),
-                );
+                entries.extend(listed.map(|(name, status)| {
+                    Status::own(own.mount, &own.volume, &status).entry(name)
+                }));
                 return Ok(entries);
             }
-            Location::Host(path) => self.namespace.host().list(path).map_err(errno_of)?,
+            Location::Host(path) => {
+                Vec::from_iter(self.namespace.list_host(path).map_err(errno_of)?)
+            }
             Location::System(path) => match self.system_file(path) {
                 Some(SystemFile::Directory(names)) => names,
                 _ => Vec::new(),

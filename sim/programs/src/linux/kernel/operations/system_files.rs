@@ -2,17 +2,34 @@
 
 use harness::guest::ROOT;
 use libc::CLOCK_MONOTONIC;
+use zerocopy::IntoBytes as _;
 
 use crate::{
     linux::{
-        abi::{CORES, Fd, Id, MAX_DESCRIPTORS, MEMORY_BYTES, SECOND_NS, STACK_BYTES, USER_ID},
+        abi::{CORES, Fd, Id, MAX_DESCRIPTORS, MEMORY_BYTES, SECOND_NS, USER_ID},
         kernel::{file::device::Device, fs::namespace::within, state::Kernel},
     },
     supervision::USER,
 };
 
-/// The resident memory that each process claims to have, in pages.
-const RESIDENT_PAGES: u64 = 4_096;
+/// The names in `/proc` that depend on the kernel's configuration or on the moment, so that programs expect them to be
+/// missing.
+const OPTIONAL_NAMES: [&str; 14] = [
+    "attr",
+    "cgroup",
+    "cgroups",
+    "coredump_filter",
+    "crypto",
+    "fd",
+    "io",
+    "loginuid",
+    "numa_maps",
+    "pressure",
+    "smaps",
+    "smaps_rollup",
+    "task",
+    "xen",
+];
 
 pub(crate) enum SystemFile {
     Text(String),
@@ -23,8 +40,14 @@ pub(crate) enum SystemFile {
     Descriptor(Fd),
 }
 
-fn directory(names: impl IntoIterator<Item: ToString>) -> SystemFile {
+pub(super) fn directory(names: impl IntoIterator<Item: ToString>) -> SystemFile {
     SystemFile::Directory(names.into_iter().map(|name| name.to_string()).collect())
+}
+
+/// Formats 16 bytes as a UUID of version 4.
+fn uuid(bytes: &[u8]) -> String {
+    let hex = data_encoding::HEXLOWER.encode(bytes);
+    format!("{}-{}-4{}-8{}-{}\n", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }
 
 /// Returns the files that are the same for every node.
@@ -75,6 +98,13 @@ fn fixed_file(path: &str) -> Option<SystemFile> {
         "/proc/loadavg" => "0.00 0.00 0.00 1/1 1\n".into(),
         "/proc/version" => "Linux version 6.1.0\n".into(),
         "/proc/net/if_inet6" => "00000000000000000000000000000001 01 80 10 80       lo\n".into(),
+        "/proc/filesystems" => "\text4\nnodev\tproc\nnodev\ttmpfs\n".into(),
+        "/proc/sys/kernel/osrelease" => "6.1.0\n".into(),
+        "/proc/sys/kernel/ngroups_max" => "65536\n".into(),
+        "/proc/sys/kernel/cap_last_cap" => "40\n".into(),
+        "/proc/sys/kernel/pid_max" => "4194304\n".into(),
+        "/proc/sys/fs/pipe-max-size" => "1048576\n".into(),
+        "/proc/sys/net/ipv4/ip_local_port_range" => "32768\t60999\n".into(),
         "/proc/sys/fs/file-max" => format!("{MAX_DESCRIPTORS}\n"),
         "/proc/sys/net/core/somaxconn" => "4096\n".into(),
         "/proc/sys/vm/overcommit_memory" => "1\n".into(),
@@ -99,9 +129,13 @@ impl Kernel {
             }
             "/etc/machine-id" => text(format!("{:032x}\n", self.network.hosts().own())),
             "/proc" => Some(directory(self.tasks.process_ids())),
-            "/proc/self" | "/proc/thread-self" => {
-                Some(SystemFile::Link(self.tasks.process_id().to_string()))
+            "/proc/sys/kernel/random/uuid" => text(uuid(&self.entropy.bytes(16))),
+            "/proc/sys/kernel/random/boot_id" => text(uuid([self.machine.boot_id; 2].as_bytes())),
+            "/proc/thread-self" => {
+                let path = format!("{}/task/{}", self.tasks.process_id(), self.tasks.thread_id());
+                Some(SystemFile::Link(path))
             }
+            "/proc/self" => Some(SystemFile::Link(self.tasks.process_id().to_string())),
             "/proc/uptime" => {
                 text(format!("{}.00 0.00\n", self.clock.read(CLOCK_MONOTONIC) / SECOND_NS))
             }
@@ -113,60 +147,23 @@ impl Kernel {
         }
     }
 
-    /// Returns a file of a process's directory in `/proc`.
-    fn process_file(&mut self, id: Id, name: &str) -> Option<SystemFile> {
-        // A descriptor with a path is a link to that, so opening it opens the file again.
-        if let Some(fd) = name.strip_prefix("fd/").filter(|_| id == self.tasks.process_id()) {
-            let fd = Fd(fd.parse().ok()?);
-            let path = self.description(fd).ok()?.path().ok()?;
-            return Some(path.map_or(SystemFile::Descriptor(fd), SystemFile::Link));
+    /// Reports a made-up file that the program has failed to open, if every Linux has it.
+    pub(crate) fn report_missing(&mut self, path: &str) {
+        let names = Vec::from_iter(path.split('/').skip(1));
+        let is_expected = match names[..] {
+            _ if names.iter().any(|name| OPTIONAL_NAMES.contains(name)) => false,
+            ["proc", first, ..] => {
+                first.parse().ok().is_none_or(|id| self.tasks.find_thread(id).is_some())
+            }
+            ["dev", "full" | "ptmx"] => true,
+            _ => false,
+        };
+
+        if is_expected {
+            let generic =
+                names.iter().map(|name| if name.parse::<Id>().is_ok() { "N" } else { name });
+            self.recorder
+                .report(format!("was refused the file /{}", Vec::from_iter(generic).join("/")));
         }
-
-        let process = self.tasks.find_process(id).filter(|process| process.is_running())?;
-        let threads = self.tasks.threads_of(id);
-        let tracee = &self.tasks.find_thread(*threads.first()?)?.tracee;
-        let image = process.memory.image();
-
-        Some(SystemFile::Text(match name {
-            "" => {
-                return Some(directory([
-                    "cmdline", "cwd", "exe", "fd", "limits", "maps", "stat", "statm", "status",
-                    "task",
-                ]));
-            }
-            "exe" => return Some(SystemFile::Link(image.executable.clone())),
-            "cwd" => return Some(SystemFile::Link(process.directory.clone())),
-            "fd" => return Some(directory(process.descriptors.iter().map(|(fd, _)| fd.0))),
-            "task" => return Some(directory(threads)),
-            "mounts" => return fixed_file("/proc/mounts"),
-            "cmdline" => tracee.command_line()?,
-            "comm" => "program\n".into(),
-            // The C library finds the main thread's stack here.
-            "maps" => {
-                format!("{}\n", tracee.stack_mapping()?)
-            }
-            "limits" => format!(
-                "Limit Soft Limit Hard Limit Units\nMax stack size {STACK_BYTES} {STACK_BYTES} bytes\n\
-                 Max open files {MAX_DESCRIPTORS} {MAX_DESCRIPTORS} files\n"
-            ),
-            "stat" => format!(
-                "{id} (program) R {} {group} {group} 0 -1 0 0 0 0 0 0 0 0 0 20 0 {} 0 1 {} {RESIDENT_PAGES} {} 0 0 {}{}\n",
-                process.parent(),
-                threads.len(),
-                RESIDENT_PAGES << 12,
-                u64::MAX,
-                image.initial_stack,
-                " 0".repeat(24),
-                group = process.group,
-            ),
-            "statm" => format!("{RESIDENT_PAGES} {RESIDENT_PAGES} 0 0 0 0 0\n"),
-            "status" => format!(
-                "Name:\tprogram\nState:\tR (running)\nPid:\t{id}\nPPid:\t{}\nVmSize:\t{kib} kB\nVmRSS:\t{kib} kB\nThreads:\t{}\n",
-                process.parent(),
-                threads.len(),
-                kib = RESIDENT_PAGES * 4,
-            ),
-            _ => return None,
-        }))
     }
 }

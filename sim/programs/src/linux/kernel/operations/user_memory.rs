@@ -1,12 +1,13 @@
 //! The arguments and the results of calls in the program's memory. All their bytes join the hash.
 
-use libc::{PATH_MAX, c_int};
+use libc::{MAP_ANONYMOUS, MAP_PRIVATE, PATH_MAX, PROT_READ, PROT_WRITE, c_int};
 use nix::errno::Errno;
+use syscalls::Sysno;
 use zerocopy::{FromBytes, Immutable, IntoBytes};
 
 use super::call::{OK, Outcome};
 use crate::linux::{
-    abi::{Address, Buffer, PAGE_BYTES, PathPtr, Time, UserPtr},
+    abi::{Address, Buffer, PAGE_BYTES, PathPtr, Time, UserPtr, c_string},
     kernel::state::Kernel,
 };
 
@@ -74,8 +75,7 @@ impl Kernel {
     }
 
     pub(crate) fn load_path(&mut self, from: PathPtr) -> Result<String, Errno> {
-        let bytes = self.read_c_string(from)?;
-        self.recorder.hash(&bytes);
+        let bytes = self.load_c_string(from)?;
         let Ok(path) = String::from_utf8(bytes) else {
             return self.recorder.refuse("a path that is not UTF-8", Errno::EILSEQ);
         };
@@ -84,7 +84,7 @@ impl Kernel {
         Ok(path)
     }
 
-    fn read_c_string(&mut self, from: PathPtr) -> Result<Vec<u8>, Errno> {
+    pub(crate) fn load_c_string(&mut self, from: PathPtr) -> Result<Vec<u8>, Errno> {
         let mut text = Vec::new();
         let mut chunk = [0; PATH_CHUNK_BYTES];
         while text.len() < PATH_MAX as usize {
@@ -96,6 +96,7 @@ impl Kernel {
 
             text.extend(chunk.iter().take_while(|byte| **byte != 0));
             if chunk.contains(&0) {
+                self.recorder.hash(&text);
                 return Ok(text);
             }
         }
@@ -109,6 +110,8 @@ impl Kernel {
     ) -> Result<Option<u64>, Errno> {
         match self.load_optional(from)? {
             Some(time) if time.is_negative() => Err(Errno::EINVAL),
+            // Only a `timeval` may have more than a second in its fraction.
+            Some(time) if UNIT_NS == 1 && !time.is_normalized() => Err(Errno::EINVAL),
             time => Ok(time.map(Time::as_nanos)),
         }
     }
@@ -168,7 +171,6 @@ impl Kernel {
         Ok(())
     }
 
-    /// Writes a result, unless its address is null.
     pub(crate) fn store<T: IntoBytes + Immutable>(
         &mut self,
         to: UserPtr<T>,
@@ -177,13 +179,50 @@ impl Kernel {
         self.store_array(to, std::slice::from_ref(result))
     }
 
-    /// Writes results, unless their address is null.
     pub(crate) fn store_array<T: IntoBytes + Immutable>(
         &mut self,
         to: UserPtr<T>,
         results: &[T],
     ) -> Outcome {
-        if to.is_null() { OK } else { self.copy_out(to.cast(), results.as_bytes()).and(OK) }
+        self.copy_out(to.cast(), results.as_bytes()).and(OK)
+    }
+
+    /// Writes a result, unless its address is null.
+    pub(crate) fn store_optional<T: IntoBytes + Immutable>(
+        &mut self,
+        to: UserPtr<T>,
+        result: &T,
+    ) -> Outcome {
+        if to.is_null() { OK } else { self.store(to, result) }
+    }
+
+    /// Builds a list for `execve` in new memory, of some strings and of `others` that the process already has.
+    pub(crate) fn store_strings(
+        &mut self,
+        strings: &[String],
+        others: &[PathPtr],
+    ) -> Result<UserPtr<PathPtr>, Errno> {
+        let pointer_bytes = size_of::<PathPtr>() * (strings.len() + others.len() + 1);
+        let length = pointer_bytes + strings.iter().map(|text| text.len() + 1).sum::<usize>();
+
+        let tracee = &mut self.tasks.thread().tracee;
+        let access = PROT_READ | PROT_WRITE;
+        let flags = MAP_PRIVATE | MAP_ANONYMOUS;
+        let mapping = [0, length as u64, access as u64, flags as u64, u64::MAX, 0];
+        let start = tracee.real_call(Sysno::mmap, &mapping)?.cast_unsigned();
+
+        // The pointers come first, and end with null.
+        let mut pointers = Vec::new();
+        let mut texts = Vec::new();
+        for text in strings {
+            pointers.push(PathPtr::new(start + (pointer_bytes + texts.len()) as u64));
+            texts.extend(c_string(text));
+        }
+        pointers.extend(others);
+        pointers.push(UserPtr::NULL);
+
+        tracee.write(start, &[pointers.as_bytes(), &texts].concat())?;
+        Ok(UserPtr::new(start))
     }
 
     /// Writes a result that is cut to the capacity at `length`, and replaces that with its full length.

@@ -1,16 +1,15 @@
 //! The starts and the ends of threads and processes, and the relation of parent and child.
 
-use libc::{SI_USER, SIGCHLD, c_int};
+use libc::{SI_USER, c_int};
 use nix::errno::Errno;
 
 use super::{
-    process::{FIRST_ID, INIT_ID, Process},
+    process::{INIT_ID, Process},
     table::Tasks,
-    thread::{State, Thread, Wait},
+    thread::{State, Thread, ThreadAttributes, Wait},
 };
 use crate::linux::{
     abi::{CloneFlags, Id, MAX_PROCESSES, MAX_THREADS, Selection, SignalInfo},
-    kernel::{clock::Timer, descriptors::Descriptors},
     platform::Tracee,
 };
 
@@ -19,9 +18,11 @@ const CALLS_PER_PROCESS: u64 = 500;
 
 impl Tasks {
     pub(crate) fn add_first_process(&mut self, tracee: Tracee) {
-        let priority = self.draw_priority();
-        self.processes.insert(FIRST_ID, Process::first());
-        self.threads.insert(FIRST_ID, Thread::new(tracee, FIRST_ID, priority));
+        let id = self.first_id;
+        let thread =
+            Thread::new(tracee, id, ThreadAttributes::default(), self.choices.of_thread(0));
+        self.processes.insert(id, Process::first(id - 1));
+        self.threads.insert(id, thread);
     }
 
     pub(crate) fn has_threads(&self) -> bool {
@@ -45,7 +46,9 @@ impl Tasks {
             process = id;
         }
 
-        let thread = Thread::new(tracee, process, self.draw_priority());
+        let attributes = self.thread().attributes.clone();
+        let thread =
+            Thread::new(tracee, process, attributes, self.choices.of_thread(id - self.first_id));
         (id, self.threads.entry(id).or_insert(thread))
     }
 
@@ -60,9 +63,7 @@ impl Tasks {
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) -> Vec<(Id, SignalInfo)> {
         self.kill_threads(id);
         let process = self.processes.get_mut(&id).expect("the process exists");
-        process.status = Some(status);
-        process.alarm = Timer::default();
-        process.descriptors = Descriptors::default();
+        process.end(status);
         let parent = process.parent;
 
         // Init adopts its children.
@@ -75,8 +76,8 @@ impl Tasks {
         }
 
         // A process stays as a zombie until its parent waits for it, unless that ignores SIGCHLD or is init.
-        if self.processes.get(&parent).is_some_and(|parent| parent.ignores(SIGCHLD)) {
-            self.reap(id);
+        if self.processes.get(&parent).is_some_and(|parent| !parent.waits_for_children()) {
+            self.processes.remove(&id);
         }
         self.processes.retain(|_, process| process.parent != INIT_ID || process.is_running());
         signals
@@ -94,9 +95,24 @@ impl Tasks {
         Ok(children.into_iter().find_map(|id| Some((id, self.processes[&id].status?))))
     }
 
-    /// Removes a process that has ended.
-    pub(crate) fn reap(&mut self, id: Id) {
-        self.processes.remove(&id);
+    /// Removes a child of the current process that has ended, and returns its CPU time.
+    pub(crate) fn reap(&mut self, id: Id) -> u64 {
+        let child = self.processes.remove(&id).expect("the child exists");
+        let cpu_time = child.cpu_time + child.children_cpu_time;
+        self.process().children_cpu_time += cpu_time;
+        cpu_time
+    }
+
+    /// Ends the other threads of the current process, and gives the current one the id of the process.
+    pub(crate) fn become_only_thread(&mut self) {
+        let thread = self.threads.remove(&self.current).expect("there is a current thread");
+        for other in self.threads_of(thread.process) {
+            self.end_thread(other);
+        }
+
+        self.current = thread.process;
+        self.threads.insert(self.current, thread);
+        self.notify();
     }
 
     /// Returns the thread that waits in the vfork that has created a process.

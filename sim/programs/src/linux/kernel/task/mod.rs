@@ -1,8 +1,11 @@
 //! Threads and processes. The program sees only ids of ours.
 
+mod choices;
 mod family;
+pub(crate) mod limits;
 pub(crate) mod process;
 pub(crate) mod scheduler;
 pub(crate) mod signals;
 pub(crate) mod table;
 pub(crate) mod thread;
+pub(crate) mod timers;

@@ -13,9 +13,11 @@
 //! Computing takes no simulated time, because its real duration differs between runs. Only traps and waits move the
 //! clock.
 
+use std::rc::Rc;
+
 use super::{
     table::Tasks,
-    thread::{FutexKey, Progress, State, Wait},
+    thread::{FutexKey, Progress, State, Wait, YIELDED},
 };
 use crate::linux::{
     abi::Id,
@@ -36,26 +38,16 @@ pub(crate) const QUANTUM_NS: u64 = 1_000_000;
 const MAX_START_DELAY_NS: u64 = 900_000;
 /// The maximum number of calls without a moment in which all threads wait.
 const MAX_BUSY_CALLS: u64 = 500_000;
-/// The priority of a thread that has yielded. No draw gives it.
-const YIELDED: u32 = 0;
 
 impl Tasks {
     /// Programs seed their generators from the clock. Nodes that start at one instant would draw the same timeouts.
     pub(crate) fn draw_start_delay(&mut self) -> u64 {
-        self.choices.random_range(0..MAX_START_DELAY_NS)
+        self.choices.draw_below(MAX_START_DELAY_NS)
     }
 
     /// Chooses one of several alternatives among which Linux promises no order.
     pub(crate) fn draw_index(&mut self, count: usize) -> usize {
-        self.choices.random_range(0..count)
-    }
-
-    pub(super) fn draw_priority(&mut self) -> u32 {
-        self.choices.random_range(YIELDED + 1..=u32::MAX)
-    }
-
-    fn draw_switch(&mut self) -> bool {
-        self.choices.random_range(0..self.calls_per_priority) == 0
+        if count == 1 { 0 } else { self.choices.draw_below(count as u64) as usize }
     }
 
     /// Makes the runnable thread with the highest priority the current one. Returns false if all threads wait.
@@ -74,9 +66,8 @@ impl Tasks {
     /// Lets every other runnable thread go first.
     pub(crate) fn yield_to_others(&mut self) {
         // Those that have yielded earlier get a turn before this one.
-        for id in self.threads_where(|thread| thread.priority == YIELDED) {
-            let priority = self.draw_priority();
-            self.threads.entry(id).and_modify(|thread| thread.priority = priority);
+        for thread in self.threads.values_mut().filter(|thread| thread.priority == YIELDED) {
+            thread.draw_priority();
         }
         self.thread().priority = YIELDED;
     }
@@ -130,9 +121,10 @@ impl Tasks {
     /// Ends a thread's call. `is_poll` is whether it has only polled, or read a clock.
     pub(crate) fn end_call(&mut self, id: Id, result: i64, is_poll: bool) {
         // This is the chance of a switch after the call. `count_trap` has given the one before it.
-        let priority = self.draw_switch().then(|| self.draw_priority());
         let thread = self.threads.get_mut(&id).expect("the thread exists");
-        thread.priority = priority.unwrap_or(thread.priority);
+        if thread.choices.draw_below(self.calls_per_priority) == 0 {
+            thread.draw_priority();
+        }
 
         // A long series of idle calls is a busy wait, which `count_trap` speeds up.
         let is_idle = is_poll && thread.progress.parked.is_none();
@@ -140,6 +132,23 @@ impl Tasks {
 
         thread.leave_call();
         thread.tracee.set_result(result);
+        self.release_held(id);
+    }
+
+    /// Makes the current thread repeat its call from the start, after the handler of a signal.
+    pub(crate) fn restart_call(&mut self) {
+        let thread = self.thread();
+        thread.leave_call();
+        thread.tracee.rewind_call();
+        self.release_held(self.current);
+    }
+
+    /// Drops the description on which a thread has waited. That closes it if no descriptor is left.
+    fn release_held(&mut self, id: Id) {
+        let held = self.threads.get_mut(&id).and_then(|thread| thread.held.take());
+        if held.is_some_and(|(_, description)| Rc::strong_count(&description) == 1) {
+            self.notify();
+        }
     }
 
     /// Counts a read of the time-stamp counter as an idle call, so that a loop which waits for the counter moves it.
@@ -152,12 +161,17 @@ impl Tasks {
 
     /// Moves the clock for a trap, and may change the priority of its thread.
     fn count_trap(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
-        let doublings = self.thread().idle_calls / IDLE_CALLS_PER_DOUBLING;
-        clock.advance((CALL_NS << doublings.min(10)).min(QUANTUM_NS));
+        let calls_per_priority = self.calls_per_priority;
+        let (thread, process) = self.thread_and_process();
+        let doublings = thread.idle_calls / IDLE_CALLS_PER_DOUBLING;
+        let duration = (CALL_NS << doublings.min(10)).min(QUANTUM_NS);
+        clock.advance(duration);
+        thread.cpu_time += duration;
+        process.cpu_time += duration;
 
         // A thread that polls must not starve the one for which it waits.
-        if self.draw_switch() || doublings > 0 {
-            self.thread().priority = self.draw_priority();
+        if thread.choices.draw_below(calls_per_priority) == 0 || doublings > 0 {
+            thread.draw_priority();
         }
 
         self.busy_calls += 1;

@@ -1,51 +1,30 @@
 //! The sending and the delivery of signals.
 //!
-//! Pending signals and dispositions are the supervisor's. Only the masks and the handlers' frames are the real kernel's: it is
-//! sent a signal at the moment at which a stopped thread is to run the handler.
-//!
 //! 1. *Sending* adds the signal to those that are pending, and wakes a thread that does not block it.
-//! 2. A thread *accepts* it in its next turn, by its disposition: it is ignored, ends the process, or becomes the
-//!    thread's `delivery`. If the thread is in a call, `interrupt_call` ends that or arranges its restart.
-//! 3. When the thread resumes, the real signal is *raised*, and the kernel builds the handler's frame.
+//! 2. A thread *accepts* it in its next turn, by its action: it is ignored, ends the process, or has a handler. If
+//!    the thread is in a call, `interrupt_call` ends that or arranges its restart.
+//! 3. *Delivery* saves the thread's state in a frame, and points the thread at the handler.
 //!
 //! So a handler starts only where a thread has stopped anyway: at a trap, or at a preemption.
 
-use libc::{
-    SI_KERNEL, SIGALRM, SIGCHLD, SIGCONT, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,
-    c_int,
-};
+use libc::{SI_KERNEL, SIG_DFL, SIGALRM, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, c_int};
 use zerocopy::IntoBytes as _;
 
-use super::{process::Disposition, table::Tasks, thread::Delivery};
+use super::table::Tasks;
 use crate::linux::{
-    abi::{Id, SaFlags, SignalInfo},
+    abi::{Id, MAX_SIGNAL, SaFlags, SignalAction, SignalInfo, SignalSet},
     kernel::{clock::Clock, pending::PendingSignals, recorder::Recorder},
-    platform::Tracee,
+    platform::Delivery,
 };
 
-const IGNORED_BY_DEFAULT: [c_int; 4] = [SIGCHLD, SIGURG, SIGWINCH, SIGCONT];
 const STOPS: [c_int; 4] = [SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU];
-
-/// The effect of a signal that is not ignored.
-pub(crate) enum Accepted {
-    /// A handler with these flags runs when the thread resumes.
-    Handled(SaFlags),
-    /// This signal ends the process.
-    Fatal(c_int),
-}
 
 impl Tasks {
     /// Adds a signal that any thread of a process may accept.
     pub(crate) fn queue_for_process(&mut self, id: Id, info: SignalInfo) {
         let Some(process) = self.processes.get_mut(&id) else { return };
         process.pending.push(info);
-
-        // One thread that does not block it is enough.
-        for thread in self.threads.values_mut().filter(|thread| thread.process == id) {
-            if thread.wake_for(info.number) {
-                break;
-            }
-        }
+        self.wake_one_for(id, info.number);
 
         // A thread may wait for it in `sigtimedwait`, or on a signalfd.
         self.notify();
@@ -59,14 +38,71 @@ impl Tasks {
         self.notify();
     }
 
-    /// Sends SIGALRM to the processes whose alarms are due.
-    pub(crate) fn fire_alarms(&mut self, clock: &mut Clock) {
-        let alarmed = self
-            .processes
-            .iter_mut()
-            .filter_map(|(id, process)| process.alarm.fire(clock).then_some(*id));
-        for id in Vec::from_iter(alarmed) {
-            self.queue_for_process(id, SignalInfo::new(SIGALRM, SI_KERNEL, 0));
+    /// Sends the signals of the alarms and the POSIX timers that are due.
+    pub(crate) fn fire_timers(&mut self, clock: &mut Clock) {
+        let mut due = Vec::new();
+        for (id, process) in &mut self.processes {
+            if process.alarm.fire(clock) {
+                due.push((*id, None, SignalInfo::new(SIGALRM, SI_KERNEL, 0)));
+            }
+
+            for (timer_id, timer) in &mut process.timers {
+                let thread = timer.thread().and_then(|thread| self.threads.get_mut(&thread));
+                let queue = thread.map_or(&mut process.pending, |thread| &mut thread.pending);
+                due.extend(
+                    timer.fire(*timer_id, clock, queue).map(|info| (*id, timer.thread(), info)),
+                );
+            }
+        }
+
+        for (process, thread, info) in due {
+            match thread {
+                Some(thread) => self.queue_for_thread(thread, info),
+                None => self.queue_for_process(process, info),
+            }
+        }
+    }
+
+    /// Returns whether no further real-time signal can wait for the thread or the process with this id.
+    pub(crate) fn is_queue_full(&self, id: Id) -> bool {
+        self.threads.get(&id).is_some_and(|thread| thread.pending.is_full())
+            || self.processes.get(&id).is_some_and(|process| process.pending.is_full())
+    }
+
+    /// Changes an action of the current process. Ignoring a signal discards it, even where it is blocked.
+    pub(crate) fn set_action(&mut self, number: c_int, action: SignalAction) {
+        let id = self.process_id();
+        let process = self.process();
+        process.actions.insert(number, SignalAction { mask: action.mask.blockable(), ..action });
+        if !process.ignores(number) {
+            return;
+        }
+
+        process.pending.discard(number);
+        for thread in self.threads.values_mut().filter(|thread| thread.process == id) {
+            thread.pending.discard(number);
+        }
+    }
+
+    /// Changes the current thread's mask.
+    pub(crate) fn set_blocked(&mut self, blocked: SignalSet) {
+        self.thread().attributes.blocked = blocked.blockable();
+
+        // The thread may have been the one that was woken for a signal of its process.
+        let pending = self.process().pending.set();
+        if pending.intersects(blocked) {
+            for number in (1..=MAX_SIGNAL).filter(|number| pending.contains(*number)) {
+                self.wake_one_for(self.process_id(), number);
+            }
+        }
+    }
+
+    /// Wakes the first thread of a process that does not block a signal.
+    fn wake_one_for(&mut self, process: Id, number: c_int) {
+        for thread in self.threads.values_mut().filter(|thread| thread.process == process) {
+            if thread.wake_for(number) {
+                break;
+            }
         }
     }
 
@@ -76,44 +112,58 @@ impl Tasks {
         PendingSignals { of_thread: &mut thread.pending, of_process: &mut process.pending }
     }
 
-    /// Takes the current thread's unblocked signals, up to the first that has an effect.
-    pub(crate) fn accept_signal(&mut self, recorder: &mut Recorder) -> Option<Accepted> {
+    /// Takes the current thread's unblocked signals, up to the first that has a handler or ends the process.
+    pub(crate) fn accept_signal(&mut self, recorder: &mut Recorder) -> Option<Delivery> {
         if self.pending().set().is_empty() {
             return None;
         }
-        let unblocked = self.thread().mask().complement();
 
-        while let Some(info) = self.pending().take(unblocked) {
+        // As on Linux, the main thread gets the signals of the process, unless it blocks them.
+        let unblocked = self.thread().mask().complement();
+        let main = self.threads.get(&self.process_id()).filter(|main| main.process != self.current);
+        let shared = main.map_or(unblocked, |main| main.mask().without(unblocked.complement()));
+
+        loop {
+            let (thread, process) = self.thread_and_process();
+            let info = thread.pending.take(unblocked).or_else(|| process.pending.take(shared))?;
+            let is_ignored = process.ignores(info.number);
+            let stops =
+                STOPS.contains(&info.number) && process.action(info.number).handler == SIG_DFL;
+
             recorder.hash([self.current.into(), info.number as u64].as_bytes());
-            match self.process().dispositions.get(&info.number).copied() {
-                Some(Disposition::Ignored) => {}
-                Some(Disposition::Handled(flags)) => {
-                    self.prepare_handler(info, flags, recorder);
-                    return Some(Accepted::Handled(flags));
-                }
-                None if IGNORED_BY_DEFAULT.contains(&info.number) => {}
-                None if STOPS.contains(&info.number) => {
-                    recorder.report("a signal that stops a process was ignored")
-                }
-                None => return Some(Accepted::Fatal(info.number)),
+            if stops {
+                recorder.report("a signal that stops a process was ignored");
+            } else if !is_ignored {
+                recorder.trace_signal(self.current, info.number);
+                return Some(self.begin_delivery(info));
             }
         }
-        None
     }
 
-    /// Makes a signal the current thread's delivery.
-    fn prepare_handler(&mut self, info: SignalInfo, flags: SaFlags, recorder: &mut Recorder) {
-        if !Tracee::can_raise(info.number) {
-            return recorder
-                .report("a real-time signal interrupts a call, but its handler does not run");
+    /// Takes the signal of a fault. If that is blocked, it ends the process even if it has a handler.
+    pub(crate) fn accept_fault(&mut self, number: c_int) -> Delivery {
+        if self.thread().mask().contains(number) {
+            self.process().actions.remove(&number);
         }
-        recorder.trace_signal(self.current, info.number);
+        self.begin_delivery(SignalInfo::new(number, SI_KERNEL, 0))
+    }
 
+    /// Gives the current thread the mask with which a handler runs.
+    fn begin_delivery(&mut self, info: SignalInfo) -> Delivery {
         let (thread, process) = self.thread_and_process();
-        if flags.contains(SaFlags::SA_RESETHAND) {
-            process.dispositions.remove(&info.number);
+        let action = process.action(info.number);
+        if action.has_flag(SaFlags::SA_RESETHAND) {
+            process.actions.remove(&info.number);
         }
-        thread.delivery =
-            Some(Delivery { info, wait_mask: thread.progress.wait_mask.unwrap_or_default() });
+
+        let saved_mask = thread.attributes.blocked;
+        let mask = thread.mask().union(action.mask);
+        thread.progress.wait_mask = None;
+        self.set_blocked(if action.has_flag(SaFlags::SA_NODEFER) {
+            mask
+        } else {
+            mask.with(info.number)
+        });
+        Delivery { info, action, saved_mask }
     }
 }

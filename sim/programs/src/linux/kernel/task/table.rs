@@ -2,16 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use harness::Random;
 use nix::errno::Errno;
 
-use super::{
-    process::{FIRST_ID, Process},
-    thread::Thread,
-};
+use super::{choices::Choices, process::Process, thread::Thread};
 use crate::linux::{
     abi::{Id, Selection},
-    kernel::fs::namespace::FileKey,
+    kernel::{fs::namespace::FileKey, memory::address_space::Backing},
     platform::Tracee,
 };
 
@@ -21,31 +17,42 @@ pub(crate) struct Tasks {
     pub(super) processes: BTreeMap<Id, Process>,
     /// The thread whose turn it is. Handlers act on it and on its process.
     pub(super) current: Id,
+    pub(super) first_id: Id,
     pub(super) last_id: Id,
 
-    /// The random stream of the scheduler.
-    pub(super) choices: Random,
+    /// The choices that belong to no thread.
+    pub(super) choices: Choices,
     /// A thread gets a new priority at one in this many of its calls.
-    pub(super) calls_per_priority: u32,
+    pub(super) calls_per_priority: u64,
     /// The number of calls since all threads last waited.
     pub(super) busy_calls: u64,
 }
 
 impl Tasks {
-    pub(crate) fn new(seed: u64) -> Self {
+    /// Creates a table whose first process will have this id.
+    pub(crate) fn new(seed: u64, first_id: Id) -> Self {
         // Starts differ in how often their threads switch: from one call in 2 to one in 128.
-        let mut choices = Random::new(seed, "scheduler");
-        let calls_per_priority = 2 << choices.random_range(0..7_u32);
+        let mut choices = Choices::new(seed);
+        let calls_per_priority = 2 << choices.draw_below(7);
 
         Self {
             threads: BTreeMap::new(),
             processes: BTreeMap::new(),
-            current: FIRST_ID,
-            last_id: FIRST_ID,
+            current: first_id,
+            first_id,
+            last_id: first_id,
             choices,
             calls_per_priority,
             busy_calls: 0,
         }
+    }
+
+    pub(crate) fn first_id(&self) -> Id {
+        self.first_id
+    }
+
+    pub(crate) fn last_id(&self) -> Id {
+        self.last_id
     }
 
     pub(crate) fn thread_id(&self) -> Id {
@@ -91,6 +98,11 @@ impl Tasks {
         Ok((id, self.processes.get_mut(&id).ok_or(Errno::ESRCH)?))
     }
 
+    /// Returns the thread that an argument names, where zero stands for the current one.
+    pub(crate) fn named_thread(&mut self, id: Id) -> Result<&mut Thread, Errno> {
+        self.threads.get_mut(&if id == 0 { self.current } else { id }).ok_or(Errno::ESRCH)
+    }
+
     pub(crate) fn process_ids(&self) -> Vec<Id> {
         self.processes.keys().copied().collect()
     }
@@ -115,10 +127,19 @@ impl Tasks {
         self.processes.keys().copied().filter(is_selected).collect()
     }
 
+    pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {
+        self.processes.values()
+    }
+
     /// Returns the node's own files that have a descriptor in any process.
     pub(crate) fn open_files(&self) -> Vec<FileKey> {
-        let descriptors = self.processes.values().flat_map(|process| process.descriptors.iter());
+        let descriptors = self.processes().flat_map(|process| process.descriptors.iter());
         descriptors.filter_map(|(_, it)| Some(it.description.own_file()?.key)).collect()
+    }
+
+    /// Returns the memory behind the mappings of all processes, once for each mapping.
+    pub(crate) fn backings(&self) -> Vec<Backing> {
+        self.processes().flat_map(|process| process.memory.backings()).collect()
     }
 
     /// Ends the real threads of a process, and waits until they are gone.

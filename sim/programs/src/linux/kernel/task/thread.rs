@@ -1,12 +1,21 @@
 //! A thread, and the state of its call.
 
-use libc::c_int;
+use std::rc::Rc;
 
+use libc::{SCHED_OTHER, c_int};
+
+use super::choices::Choices;
 use crate::linux::{
-    abi::{Id, SignalInfo, SignalSet, Timespec, UserPtr},
-    kernel::{memory::address_space::SharedAddress, pending::SignalQueue},
+    abi::{CORES, Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
+    kernel::{
+        file::description::Description, memory::address_space::SharedAddress, pending::SignalQueue,
+    },
     platform::Tracee,
 };
+
+pub(crate) const MAX_NAME_BYTES: usize = 15;
+/// The priority of a thread that has yielded. No draw gives it.
+pub(super) const YIELDED: u64 = 0;
 
 /// The use of a thread's next turn.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -52,6 +61,8 @@ pub(crate) struct Progress {
     pub(crate) deadline: Option<u64>,
     /// The bytes that a blocking transfer has moved.
     pub(crate) transferred: usize,
+    /// The offset at which a write to a file has ended.
+    pub(crate) end_offset: u64,
     /// Whether an fsync has taken effect, and only waits.
     pub(crate) is_synced: bool,
     /// The signals that are blocked during the wait, if they are not the thread's own.
@@ -60,46 +71,93 @@ pub(crate) struct Progress {
     pub(crate) remaining: UserPtr<Timespec>,
 }
 
-/// A signal whose handler runs when its thread resumes.
-pub(super) struct Delivery {
-    pub(super) info: SignalInfo,
-    pub(super) wait_mask: SignalSet,
+/// The attributes that a new thread inherits. Those of scheduling only read back, because the seed decides the order.
+#[derive(Clone)]
+pub(crate) struct ThreadAttributes {
+    pub(crate) name: String,
+    pub(crate) blocked: SignalSet,
+    pub(crate) niceness: c_int,
+    pub(crate) policy: c_int,
+    pub(crate) cores: u64,
+}
+
+impl Default for ThreadAttributes {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            blocked: SignalSet::default(),
+            niceness: 0,
+            policy: SCHED_OTHER,
+            cores: (1 << CORES) - 1,
+        }
+    }
+}
+
+impl ThreadAttributes {
+    pub(crate) fn set_name(&mut self, name: &str) {
+        self.name = name[..name.floor_char_boundary(MAX_NAME_BYTES)].into();
+    }
 }
 
 pub(crate) struct Thread {
     pub(crate) tracee: Tracee,
+    pub(crate) attributes: ThreadAttributes,
     pub(crate) progress: Progress,
+    /// The description on which its call waits. Closing the descriptor does not end that wait.
+    pub(crate) held: Option<(Fd, Rc<Description>)>,
     /// The futex that is cleared when it ends.
     pub(crate) exit_futex: UserPtr<Id>,
+    pub(crate) robust_list: UserPtr<RobustList>,
 
     pub(super) process: Id,
     pub(super) state: State,
+    pub(super) choices: Choices,
     /// The runnable thread with the highest priority runs.
-    pub(super) priority: u32,
+    pub(super) priority: u64,
     /// How often it has been preempted since its last call.
     pub(super) spins: u32,
     /// The number of calls in a row that have only polled, or read a clock.
     pub(super) idle_calls: u32,
+    /// The simulated duration of its calls, in nanoseconds.
+    pub(super) cpu_time: u64,
 
     /// The signals that were sent to this thread, rather than to its process.
     pub(super) pending: SignalQueue,
-    pub(super) delivery: Option<Delivery>,
 }
 
 impl Thread {
-    pub(super) fn new(tracee: Tracee, process: Id, priority: u32) -> Self {
-        Self {
+    pub(super) fn new(
+        tracee: Tracee,
+        process: Id,
+        attributes: ThreadAttributes,
+        choices: Choices,
+    ) -> Self {
+        let mut thread = Self {
             tracee,
+            attributes,
             progress: Progress::default(),
+            held: None,
             exit_futex: UserPtr::NULL,
+            robust_list: UserPtr::NULL,
             process,
             state: State::Resuming,
-            priority,
+            choices,
+            priority: YIELDED,
             spins: 0,
             idle_calls: 0,
+            cpu_time: 0,
             pending: SignalQueue::default(),
-            delivery: None,
-        }
+        };
+        thread.draw_priority();
+        thread
+    }
+
+    pub(super) fn draw_priority(&mut self) {
+        self.priority = YIELDED + 1 + self.choices.draw_below(u64::MAX);
+    }
+
+    pub(crate) fn cpu_time(&self) -> u64 {
+        self.cpu_time
     }
 
     pub(crate) fn process(&self) -> Id {
@@ -112,7 +170,10 @@ impl Thread {
 
     pub(crate) fn park(&mut self, wait: Wait) {
         self.state = State::Parked(wait);
-        self.progress.parked = Some(wait);
+        if self.progress.parked.replace(wait).is_none() {
+            self.choices.count_wait();
+            self.draw_priority();
+        }
     }
 
     /// Makes its own code next.
@@ -121,20 +182,9 @@ impl Thread {
         self.progress = Progress::default();
     }
 
-    pub(crate) fn has_delivery(&self) -> bool {
-        self.delivery.is_some()
-    }
-
-    /// Raises the real signal of the handler that it is to run, if there is one.
-    pub(crate) fn deliver(&mut self) {
-        if let Some(Delivery { info, wait_mask }) = self.delivery.take() {
-            self.tracee.raise(&info, wait_mask);
-        }
-    }
-
     /// Returns the signals that it blocks at present.
-    pub(super) fn mask(&mut self) -> SignalSet {
-        self.progress.wait_mask.unwrap_or_else(|| self.tracee.blocked_signals())
+    pub(super) fn mask(&self) -> SignalSet {
+        self.progress.wait_mask.unwrap_or(self.attributes.blocked).blockable()
     }
 
     /// Ends its wait, so that it accepts a signal. Returns false, and does nothing, if it blocks that.

@@ -15,7 +15,6 @@ use super::{
 use crate::linux::{
     abi::{EfdFlags, Fd, OFlag, UserPtr, Variadic},
     kernel::{
-        descriptors::Descriptors,
         file::{eventfd::EventFd, pipe::Pipe},
         operations::call::{OK, Outcome, value},
         state::Kernel,
@@ -48,6 +47,10 @@ pub(crate) fn close(kernel: &mut Kernel, fd: Fd) -> Outcome {
 }
 
 pub(crate) fn close_range(kernel: &mut Kernel, first: u32, last: u32, flags: u32) -> Outcome {
+    if first > last {
+        return Err(Errno::EINVAL);
+    }
+
     let descriptors = &kernel.tasks.process().descriptors;
     for fd in descriptors.select(|fd, _| (first..=last).contains(&fd.0.unsigned_abs())) {
         if flags & CLOSE_RANGE_CLOEXEC == 0 {
@@ -72,11 +75,11 @@ pub(crate) fn dup2(kernel: &mut Kernel, fd: Fd, target: Fd) -> Outcome {
 }
 
 pub(crate) fn dup3(kernel: &mut Kernel, fd: Fd, target: Fd, flags: OFlag) -> Outcome {
-    if fd == target {
+    if fd == target || !OFlag::O_CLOEXEC.contains(flags) {
         return Err(Errno::EINVAL);
     }
     let description = kernel.description(fd)?;
-    if !Descriptors::is_in_range(target) {
+    if !kernel.tasks.process().limits.allows_descriptor(target) {
         return Err(Errno::EBADF);
     }
 
@@ -100,6 +103,9 @@ pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Varia
 
         F_GETFL => value(description.flags().bits()),
         F_SETFL => {
+            if argument.get::<OFlag>().contains(OFlag::O_ASYNC) {
+                kernel.recorder.report("was refused SIGIO for its descriptors");
+            }
             description.set_flags(argument.get());
             OK
         }

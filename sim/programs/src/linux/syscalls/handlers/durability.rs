@@ -1,5 +1,8 @@
 //! The calls that wait for the disk.
 
+use std::ops::Range;
+
+use libc::S_IFIFO;
 use nix::errno::Errno;
 
 use crate::linux::{
@@ -18,7 +21,7 @@ const STALL_POLL_NS: u64 = 10_000_000;
 pub(crate) fn fsync(kernel: &mut Kernel, fd: Fd) -> Outcome {
     let description = kernel.description(fd)?;
     match description.own_file() {
-        Some(file) => sync_file(kernel, &file, 0),
+        Some(file) => sync_files(kernel, &[(file, None)], 0),
         None if description.file().read_only_path().is_some() => OK,
         None => Err(Errno::EINVAL),
     }
@@ -34,20 +37,40 @@ pub(crate) fn sync(kernel: &mut Kernel) -> Outcome {
             paths.extend(entries.into_iter().map(|(name, _)| format!("{path}{prefix}{name}")));
 
             let file = OwnPath { mount: Mount::Data, volume: volume.clone(), path }.open()?;
-            kernel.recorder.check_change(kernel.page_cache.sync(&file))?;
+            kernel.recorder.check_change(kernel.page_cache.sync(&file, None))?;
         }
         Ok(())
     })
 }
 
-/// Makes a file durable, and ends the call with `result`. A temporary file does not survive a restart, so it needs no
-/// wait.
-pub(super) fn sync_file(kernel: &mut Kernel, file: &OwnFile, result: usize) -> Outcome {
-    if file.key.mount == Mount::Temporary {
+pub(crate) fn syncfs(kernel: &mut Kernel, fd: Fd) -> Outcome {
+    let file = kernel.description(fd)?.own_file();
+    if file.is_some_and(|file| file.key.mount == Mount::Data) { sync(kernel) } else { OK }
+}
+
+/// Handles the calls that only tune the page cache. Even `sync_file_range` promises no durability.
+pub(crate) fn advise(kernel: &mut Kernel, fd: Fd) -> Outcome {
+    if kernel.description(fd)?.status()?.kind() == S_IFIFO { Err(Errno::ESPIPE) } else { OK }
+}
+
+/// Makes files or ranges of them durable, and ends the call with `result`. A temporary file does not survive a power
+/// failure, so it needs no wait.
+pub(super) fn sync_files(
+    kernel: &mut Kernel,
+    parts: &[(OwnFile, Option<Range<u64>>)],
+    result: usize,
+) -> Outcome {
+    let on_disk = || parts.iter().filter(|(file, _)| file.key.mount == Mount::Data);
+    if on_disk().next().is_none() {
         return value(result);
     }
+
+    kernel.hold_first_argument();
     wait_for_disk(kernel, result, |kernel| {
-        kernel.recorder.check_change(kernel.page_cache.sync(file))
+        for (file, range) in on_disk() {
+            kernel.recorder.check_change(kernel.page_cache.sync(file, range.as_ref()))?;
+        }
+        Ok(())
     })
 }
 

@@ -8,9 +8,9 @@ use libc::{
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Timespec, UserPtr, Variadic},
+    abi::{RobustList, Timespec, UserPtr, Variadic},
     kernel::{
-        operations::call::{Outcome, value},
+        operations::call::{OK, Outcome, value},
         state::Kernel,
         task::thread::{FutexKey, Wait},
     },
@@ -31,6 +31,8 @@ pub(crate) fn futex(
     let count = expected as usize;
 
     match operation & FUTEX_CMD_MASK {
+        _ if !word.address().is_multiple_of(4) => Err(Errno::EINVAL),
+        FUTEX_WAIT_BITSET | FUTEX_WAKE_BITSET if last == 0 => Err(Errno::EINVAL),
         FUTEX_WAIT => {
             let timeout = kernel.load_time(timeout.get::<UserPtr<Timespec>>())?;
             wait_if_equal(kernel, word, expected, Wait::Futex { key, bits: u32::MAX }, timeout)
@@ -58,13 +60,25 @@ pub(crate) fn futex(
     }
 }
 
-fn key_of(kernel: &mut Kernel, address: u64, operation: c_int) -> FutexKey {
-    if operation & FUTEX_PRIVATE_FLAG == 0
-        && let Some(shared) = kernel.tasks.process().memory.shared_at(address)
-    {
-        return FutexKey::Shared(shared);
+fn key_of(kernel: &Kernel, address: u64, operation: c_int) -> FutexKey {
+    let process = kernel.tasks.process_id();
+    if operation & FUTEX_PRIVATE_FLAG == 0 {
+        kernel.shared_futex(process, address)
+    } else {
+        FutexKey::Private { process, address }
     }
-    FutexKey::Private { process: kernel.tasks.process_id(), address }
+}
+
+pub(crate) fn set_robust_list(
+    kernel: &mut Kernel,
+    list: UserPtr<RobustList>,
+    length: usize,
+) -> Outcome {
+    if length != size_of::<RobustList>() {
+        return Err(Errno::EINVAL);
+    }
+    kernel.tasks.thread().robust_list = list;
+    OK
 }
 
 fn wait_if_equal(

@@ -1,6 +1,6 @@
 //! The ids of a process, and its user. The user and the group have one number, so their calls share handlers.
 
-use libc::mode_t;
+use libc::{mode_t, pid_t};
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
 
@@ -36,15 +36,40 @@ pub(crate) fn getpgid(kernel: &mut Kernel, id: Id) -> Outcome {
     value(process.group)
 }
 
-pub(crate) fn setpgid(kernel: &mut Kernel, id: Id, group: Id) -> Outcome {
+pub(crate) fn setpgid(kernel: &mut Kernel, id: Id, group: pid_t) -> Outcome {
+    let caller = kernel.tasks.process_id();
+    let session = kernel.tasks.process().session;
+    let group = Id::try_from(group).map_err(|_| Errno::EINVAL)?;
+    let exists = kernel.tasks.processes().any(|it| it.group == group && it.session == session);
+
     let (id, process) = kernel.tasks.named_process(id)?;
-    process.group = if group == 0 { id } else { group };
+    let group = if group == 0 { id } else { group };
+    if id != caller && process.parent() != caller {
+        return Err(Errno::ESRCH);
+    }
+    if process.session != session || process.session == id || group != id && !exists {
+        return Err(Errno::EPERM);
+    }
+
+    process.group = group;
     OK
 }
 
+pub(crate) fn getsid(kernel: &mut Kernel, id: Id) -> Outcome {
+    let (_, process) = kernel.tasks.named_process(id)?;
+    value(process.session)
+}
+
 pub(crate) fn setsid(kernel: &mut Kernel) -> Outcome {
-    setpgid(kernel, 0, 0)?;
-    getpid(kernel)
+    let id = kernel.tasks.process_id();
+    if kernel.tasks.processes().any(|process| process.group == id) {
+        return Err(Errno::EPERM);
+    }
+
+    let process = kernel.tasks.process();
+    process.group = id;
+    process.session = id;
+    value(id)
 }
 
 pub(crate) fn umask(kernel: &mut Kernel, mask: mode_t) -> Outcome {
@@ -71,6 +96,10 @@ pub(crate) fn setuid(_: &mut Kernel, id: u32) -> Outcome {
     if id == USER_ID { OK } else { Err(Errno::EPERM) }
 }
 
+pub(crate) fn setreuid(kernel: &mut Kernel, real: u32, effective: u32) -> Outcome {
+    setresuid(kernel, real, effective, UNCHANGED)
+}
+
 pub(crate) fn setresuid(kernel: &mut Kernel, real: u32, effective: u32, saved: u32) -> Outcome {
     for id in [real, effective, saved].into_iter().filter(|id| *id != UNCHANGED) {
         setuid(kernel, id)?;
@@ -83,5 +112,5 @@ pub(crate) fn capget(
     _header: UserPtr,
     result: UserPtr<[Capabilities; 2]>,
 ) -> Outcome {
-    kernel.store(result, &[Capabilities::new_zeroed(); 2])
+    kernel.store_optional(result, &[Capabilities::new_zeroed(); 2])
 }

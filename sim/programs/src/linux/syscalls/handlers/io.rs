@@ -1,11 +1,14 @@
 //! Reads and writes, on every kind of file.
 
-use libc::{SEEK_CUR, SEEK_DATA, SEEK_END, SEEK_HOLE, SEEK_SET, SI_USER, SIGPIPE, c_int};
+use libc::{
+    RWF_DSYNC, RWF_HIPRI, RWF_NOWAIT, RWF_SYNC, SEEK_CUR, SEEK_DATA, SEEK_END, SEEK_HOLE, SEEK_SET,
+    SI_USER, SIGPIPE, c_int,
+};
 use nix::errno::Errno;
 
-use super::durability::sync_file;
+use super::durability::sync_files;
 use crate::linux::{
-    abi::{Buffer, Fd, MsgFlags, OFlag, SignalInfo, UserPtr},
+    abi::{Buffer, Fd, MsgFlags, OFlag, SignalInfo, UserPtr, errno_of},
     kernel::{
         file::{
             description::{Description, check_offset},
@@ -16,11 +19,14 @@ use crate::linux::{
             user_memory::total_length,
         },
         state::Kernel,
+        task::thread::Progress,
     },
 };
 
 /// The offset of `preadv` and `pwritev` that stands for the description's own.
 const OWN_OFFSET: u64 = u64::MAX;
+/// The multiple that `O_DIRECT` requires of offsets, addresses and lengths.
+const DIRECT_ALIGNMENT: u64 = 512;
 
 pub(crate) fn read(kernel: &mut Kernel, fd: Fd, start: UserPtr, length: usize) -> Outcome {
     read_buffers(kernel, fd, &[Buffer { start, length }], None)
@@ -65,12 +71,27 @@ pub(crate) fn preadv2(
     _high_offset: u64,
     flags: c_int,
 ) -> Outcome {
-    if flags == 0 { preadv(kernel, fd, buffers, count, offset) } else { kernel.refuse_call() }
+    // A read of a file never waits here.
+    let is_file = kernel.description(fd)?.file().is_seekable();
+    if flags & !RWF_HIPRI != 0 && !(is_file && flags == RWF_NOWAIT) {
+        return kernel
+            .recorder
+            .refuse(format_args!("the flags {flags} of preadv2"), Errno::ENOTSUP);
+    }
+    preadv(kernel, fd, buffers, count, offset)
 }
 
 fn read_buffers(kernel: &mut Kernel, fd: Fd, buffers: &[Buffer], offset: Option<u64>) -> Outcome {
+    offset.map(check_offset).transpose()?;
     let description = kernel.description(fd)?;
     let limit = total_length(buffers);
+
+    // A read beyond the end of the file finds that, even if it is not aligned.
+    if let Err(error) = check_alignment(&description, buffers, offset)
+        && offset.unwrap_or(description.offset()) < description.status()?.length()
+    {
+        return Err(error);
+    }
 
     match kernel.with_context(|context| description.read(context, offset, limit)) {
         Ok(bytes) => kernel.scatter(buffers, 0, &bytes).and(value(bytes.len())),
@@ -80,7 +101,7 @@ fn read_buffers(kernel: &mut Kernel, fd: Fd, buffers: &[Buffer], offset: Option<
 }
 
 pub(crate) fn write(kernel: &mut Kernel, fd: Fd, start: UserPtr, length: usize) -> Outcome {
-    write_buffers(kernel, fd, &[Buffer { start, length }], None)
+    write_buffers(kernel, fd, &[Buffer { start, length }], None, OFlag::empty())
 }
 
 pub(crate) fn pwrite64(
@@ -90,7 +111,7 @@ pub(crate) fn pwrite64(
     length: usize,
     offset: u64,
 ) -> Outcome {
-    write_buffers(kernel, fd, &[Buffer { start, length }], Some(offset))
+    write_buffers(kernel, fd, &[Buffer { start, length }], Some(offset), OFlag::empty())
 }
 
 pub(crate) fn writev(
@@ -109,8 +130,7 @@ pub(crate) fn pwritev(
     count: usize,
     offset: u64,
 ) -> Outcome {
-    let buffers = kernel.load_buffers(buffers, count)?;
-    write_buffers(kernel, fd, &buffers, (offset != OWN_OFFSET).then_some(offset))
+    pwritev2(kernel, fd, buffers, count, offset, 0, 0)
 }
 
 pub(crate) fn pwritev2(
@@ -122,10 +142,26 @@ pub(crate) fn pwritev2(
     _high_offset: u64,
     flags: c_int,
 ) -> Outcome {
-    if flags == 0 { pwritev(kernel, fd, buffers, count, offset) } else { kernel.refuse_call() }
+    if flags & !(RWF_HIPRI | RWF_DSYNC | RWF_SYNC) != 0 {
+        return kernel
+            .recorder
+            .refuse(format_args!("the flags {flags} of pwritev2"), Errno::ENOTSUP);
+    }
+
+    let buffers = kernel.load_buffers(buffers, count)?;
+    let sync = if flags & (RWF_DSYNC | RWF_SYNC) == 0 { OFlag::empty() } else { OFlag::O_DSYNC };
+    write_buffers(kernel, fd, &buffers, (offset != OWN_OFFSET).then_some(offset), sync)
 }
 
-fn write_buffers(kernel: &mut Kernel, fd: Fd, buffers: &[Buffer], offset: Option<u64>) -> Outcome {
+/// Handles all forms of `write`. `flags` apply in addition to those of the description.
+fn write_buffers(
+    kernel: &mut Kernel,
+    fd: Fd,
+    buffers: &[Buffer],
+    offset: Option<u64>,
+    flags: OFlag,
+) -> Outcome {
+    offset.map(check_offset).transpose()?;
     let description = kernel.description(fd)?;
     if !description.is_writable() {
         return Err(Errno::EBADF);
@@ -139,17 +175,44 @@ fn write_buffers(kernel: &mut Kernel, fd: Fd, buffers: &[Buffer], offset: Option
     };
 
     // Only the first attempt writes. A later one continues the wait for the disk.
-    let length = total_length(buffers);
+    let flags = flags | description.flags();
     if kernel.progress().parked.is_none() {
-        let bytes = kernel.gather(buffers, 0, length)?;
-        kernel.with_context(|context| put(context, bytes))?;
+        let appends = flags.contains(OFlag::O_APPEND);
+        let at = if appends {
+            file.inode.length().map_err(errno_of)?
+        } else {
+            offset.unwrap_or(description.offset())
+        };
+        check_alignment(&description, buffers, Some(at))?;
+
+        let bytes = kernel.gather(buffers, 0, total_length(buffers))?;
+        let count = kernel.with_context(|context| put(context, bytes))?;
+        kernel.progress().transferred = count;
+        kernel.progress().end_offset = at + count as u64;
     }
 
-    if description.flags().contains(OFlag::O_DSYNC) {
-        sync_file(kernel, &file, length)
-    } else {
-        value(length)
+    // A synchronous write covers only its own bytes.
+    let Progress { transferred, end_offset, .. } = *kernel.progress();
+    if !flags.contains(OFlag::O_DSYNC) || transferred == 0 {
+        return value(transferred);
     }
+    sync_files(kernel, &[(file, Some(end_offset - transferred as u64..end_offset))], transferred)
+}
+
+fn check_alignment(
+    description: &Description,
+    buffers: &[Buffer],
+    offset: Option<u64>,
+) -> Result<(), Errno> {
+    if !description.flags().contains(OFlag::O_DIRECT) || description.own_file().is_none() {
+        return Ok(());
+    }
+
+    let at = offset.unwrap_or(description.offset());
+
+    let bounds = buffers.iter().flat_map(|buffer| [buffer.start.address(), buffer.length as u64]);
+    let is_aligned = bounds.chain([at]).all(|number| number.is_multiple_of(DIRECT_ALIGNMENT));
+    if is_aligned { Ok(()) } else { Err(Errno::EINVAL) }
 }
 
 /// Writes as much as `put` takes, and waits for space for the rest if the call blocks.
@@ -219,7 +282,7 @@ pub(crate) fn sendfile(
     if offset.is_null() {
         source.set_offset(at + count);
     }
-    kernel.store(offset, &(at + count)).and(value(count))
+    kernel.store_optional(offset, &(at + count)).and(value(count))
 }
 
 pub(crate) fn lseek(kernel: &mut Kernel, fd: Fd, distance: i64, whence: c_int) -> Outcome {

@@ -4,7 +4,7 @@ use std::{mem::offset_of, ops::Range, rc::Rc};
 
 use libc::{
     F_GETLK, F_OFD_GETLK, F_OFD_SETLKW, F_RDLCK, F_SETLK, F_SETLKW, F_UNLCK, F_WRLCK, LOCK_EX,
-    LOCK_NB, LOCK_SH, LOCK_UN, SEEK_CUR, SEEK_END, c_int,
+    LOCK_NB, LOCK_SH, LOCK_UN, SEEK_CUR, SEEK_END, SEEK_SET, c_int,
 };
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
@@ -48,6 +48,14 @@ pub(super) fn lock_range(
         return if is_query { store_conflict(kernel, argument, None) } else { OK };
     };
 
+    match kind {
+        F_RDLCK | F_WRLCK if is_query => {}
+        F_RDLCK if !description.is_readable() => return Err(Errno::EBADF),
+        F_WRLCK if !description.is_writable() => return Err(Errno::EBADF),
+        F_RDLCK | F_WRLCK | F_UNLCK if !is_query => {}
+        _ => return Err(Errno::EINVAL),
+    }
+
     let owner = match command {
         F_GETLK | F_SETLK | F_SETLKW => LockOwner::Process(kernel.tasks.process_id()),
         _ => LockOwner::Description(Rc::<Description>::downgrade(description)),
@@ -69,7 +77,8 @@ fn range_of(request: LockRequest, description: &Description) -> Result<Range<u64
     let origin = match c_int::from(request.whence) {
         SEEK_CUR => description.offset(),
         SEEK_END => description.status()?.length(),
-        _ => 0,
+        SEEK_SET => 0,
+        _ => return Err(Errno::EINVAL),
     };
     let start = origin.checked_add_signed(request.start).ok_or(Errno::EINVAL)?;
 
@@ -99,6 +108,10 @@ fn store_conflict(kernel: &mut Kernel, result: UserPtr<Flock>, conflict: Option<
 
 fn lock(kernel: &mut Kernel, wanted: Lock, waits: bool) -> Outcome {
     if !kernel.locks.try_lock(wanted) {
+        // The first attempt may have released a shared lock, for which another thread waits.
+        if kernel.progress().parked.is_none() {
+            kernel.tasks.notify();
+        }
         return kernel.wait(Wait::Change, (!waits).then_some(0), Err(Errno::EAGAIN));
     }
 

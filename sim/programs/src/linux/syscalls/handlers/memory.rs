@@ -1,12 +1,12 @@
 //! Mappings of files, and shared memory.
 
-use std::rc::Rc;
+use std::{ops::Range, rc::Rc};
 
-use libc::{IPC_CREAT, IPC_RMID, IPC_STAT, MADV_DONTNEED, c_int};
+use libc::MADV_DONTNEED;
 use nix::errno::Errno;
 use syscalls::Sysno;
 
-use super::durability::sync_file;
+use super::durability::sync_files;
 use crate::linux::{
     abi::{Fd, MAX_DATA_BYTES, MapFlags, MsFlags, PAGE_BYTES, ProtFlags, UserPtr},
     kernel::{
@@ -19,7 +19,15 @@ use crate::linux::{
     platform::{MappingSource, REAL_DESCRIPTOR},
 };
 
-/// Handles every mapping that is not private and anonymous.
+/// The least size of a sanitizer's shadow memory, of which a program touches little.
+const MIN_SHADOW_BYTES: u64 = 1 << 40;
+
+/// Returns the addresses of the pages from `start` on that hold `length` bytes.
+fn pages(start: u64, length: u64) -> Range<u64> {
+    start..start.saturating_add(length.div_ceil(PAGE_BYTES).saturating_mul(PAGE_BYTES))
+}
+
+/// Handles every mapping that is not private and anonymous, or that may replace another.
 pub(crate) fn mmap(
     kernel: &mut Kernel,
     hint: UserPtr,
@@ -30,31 +38,85 @@ pub(crate) fn mmap(
     offset: u64,
 ) -> Outcome {
     let is_shared = flags.contains(MapFlags::MAP_SHARED);
+    let mut is_unchanged = flags.contains(MapFlags::MAP_ANONYMOUS);
     flags -= MapFlags::MAP_LOCKED | MapFlags::MAP_POPULATE;
 
     let backing = if let Some(description) = mapped_description(kernel, flags, fd)? {
-        open_for_mapping(kernel, &description, is_shared && access != ProtFlags::PROT_READ)?;
-        // The dynamic loader makes most mappings, and needs no further stop for them.
-        if !is_shared && fd.0 as u64 == REAL_DESCRIPTOR {
-            return Ok(Reply::Pass);
-        }
+        open_for_mapping(kernel, &description, is_shared && needs_writes(access, &description))?;
+        is_unchanged = fd.0 as u64 == REAL_DESCRIPTOR;
         description.own_file().map(|file| Backing::File(file.key))
-    } else if length > MAX_DATA_BYTES || flags.contains(MapFlags::MAP_HUGETLB) {
+    } else if is_shared && length > MAX_DATA_BYTES || flags.contains(MapFlags::MAP_HUGETLB) {
         return Err(Errno::ENOMEM);
     } else {
         flags |= MapFlags::MAP_ANONYMOUS;
-        Some(Backing::Anonymous(kernel.next_number()))
+        is_shared.then(|| Backing::Anonymous(kernel.next_number()))
     };
 
-    // An anonymous mapping ignores the descriptor.
+    let (thread, process) = kernel.tasks.thread_and_process();
+    if length >= MIN_SHADOW_BYTES && access.contains(ProtFlags::PROT_WRITE) && !is_shared {
+        let shadow_bytes = process.memory.add_shadow_memory(length);
+        thread.tracee.limit_data(MAX_DATA_BYTES.saturating_add(shadow_bytes))?;
+    }
+
+    // The dynamic loader makes most mappings, and needs no further stop for them.
+    let hides_shared = process.memory.shared_within(pages(hint.address(), length)).next().is_some();
+    if is_unchanged && !is_shared && !hides_shared {
+        return Ok(Reply::Pass);
+    }
+    map_real_descriptor(kernel, hint, length, access, flags, offset, backing.filter(|_| is_shared))
+}
+
+/// Returns whether a shared mapping may change its file. One without any access is meant for a later `mprotect`.
+fn needs_writes(access: ProtFlags, description: &Description) -> bool {
+    access.contains(ProtFlags::PROT_WRITE) || access.is_empty() && description.is_writable()
+}
+
+/// Makes a real mapping, and notes the shared memory behind it. An anonymous one ignores the descriptor.
+pub(super) fn map_real_descriptor(
+    kernel: &mut Kernel,
+    hint: UserPtr,
+    length: u64,
+    access: ProtFlags,
+    flags: MapFlags,
+    offset: u64,
+    backing: Option<Backing>,
+) -> Outcome {
     let (thread, process) = kernel.tasks.thread_and_process();
     let [access, flags] = [access.bits(), flags.bits()].map(|bits| bits as u64);
     let arguments = [hint.address(), length, access, flags, REAL_DESCRIPTOR, offset];
     let start = thread.tracee.real_call(Sysno::mmap, &arguments)?.cast_unsigned();
 
-    let shared = backing.filter(|_| is_shared).map(|backing| SharedAddress { backing, offset });
-    process.memory.add_mapping(start..start + length, shared);
+    let shared = backing.map(|backing| SharedAddress { backing, offset });
+    process.memory.set_mapping(pages(start, length), shared);
     value(start)
+}
+
+pub(crate) fn munmap(kernel: &mut Kernel, start: UserPtr, length: u64) -> Outcome {
+    let (thread, process) = kernel.tasks.thread_and_process();
+    let addresses = pages(start.address(), length);
+    if process.memory.shared_within(addresses.clone()).next().is_none() {
+        return Ok(Reply::Pass);
+    }
+
+    thread.tracee.real_call(Sysno::munmap, &[start.address(), length])?;
+    process.memory.set_mapping(addresses, None);
+    OK
+}
+
+pub(crate) fn mremap(
+    kernel: &mut Kernel,
+    old: UserPtr,
+    old_length: u64,
+    new_length: u64,
+) -> Outcome {
+    let (thread, process) = kernel.tasks.thread_and_process();
+    let Some(shared) = process.memory.shared_at(old.address()) else { return Ok(Reply::Pass) };
+
+    let arguments = thread.tracee.call().arguments;
+    let new = thread.tracee.real_call(Sysno::mremap, &arguments)?.cast_unsigned();
+    process.memory.set_mapping(pages(old.address(), old_length), None);
+    process.memory.set_mapping(pages(new, new_length), Some(shared));
+    value(new)
 }
 
 /// Returns the file of a mapping, unless that is anonymous, as one of `/dev/zero` is.
@@ -88,7 +150,10 @@ fn open_for_mapping(
         file.mapping_source()
     } else {
         let file = description.downcast::<OwnFile>().ok_or(Errno::ENODEV)?.clone();
-        let memory = page_cache.map(&file, is_writable, || tasks.open_files(), recorder)?;
+        if page_cache.mapped_file(file.key).is_none() {
+            page_cache.evict(&tasks.open_files(), &tasks.backings());
+        }
+        let memory = page_cache.map(&file, is_writable, recorder)?;
         MappingSource::Memory { memory, is_writable }
     };
 
@@ -102,16 +167,25 @@ pub(crate) fn madvise(kernel: &mut Kernel, start: UserPtr, length: u64) -> Outco
     kernel.tasks.thread().tracee.real_call(Sysno::madvise, &arguments).and(OK)
 }
 
-pub(crate) fn msync(kernel: &mut Kernel, start: UserPtr, _length: u64, flags: MsFlags) -> Outcome {
-    let shared = kernel.tasks.process().memory.shared_at(start.address());
-    let Some(SharedAddress { backing: Backing::File(key), .. }) = shared else { return OK };
-    let Some(file) = kernel.page_cache.mapped_file(key) else { return OK };
-
-    if flags.contains(MsFlags::MS_SYNC) {
-        sync_file(kernel, &file, 0)
-    } else {
-        kernel.recorder.check_change(kernel.page_cache.flush(key)).and(OK)
+pub(crate) fn msync(kernel: &mut Kernel, start: UserPtr, length: u64, flags: MsFlags) -> Outcome {
+    // The real kernel checks the arguments. Without `MS_SYNC` that is all that Linux does.
+    let (thread, process) = kernel.tasks.thread_and_process();
+    if thread.progress.parked.is_none() {
+        thread.tracee.real_call(Sysno::msync, &[start.address(), length, flags.bits() as u64])?;
     }
+    if !flags.contains(MsFlags::MS_SYNC) {
+        return OK;
+    }
+
+    let mut parts = Vec::new();
+    for range in process.memory.shared_within(pages(start.address(), length)) {
+        if let Backing::File(key) = range.backing()
+            && let Some(file) = kernel.page_cache.mapped_file(key)
+        {
+            parts.push((file, Some(range.offsets())));
+        }
+    }
+    sync_files(kernel, &parts, 0)
 }
 
 pub(crate) fn mincore(
@@ -122,34 +196,4 @@ pub(crate) fn mincore(
 ) -> Outcome {
     let pages = length.min(MAX_DATA_BYTES).div_ceil(PAGE_BYTES);
     kernel.store_array(result, &vec![1; pages as usize])
-}
-
-pub(crate) fn shmget(kernel: &mut Kernel, _key: c_int, length: u64, flags: c_int) -> Outcome {
-    if flags & IPC_CREAT == 0 && length == 0 {
-        return Err(Errno::ENOENT);
-    }
-
-    let id = kernel.next_number();
-    kernel.segments.create(id, length);
-    value(id)
-}
-
-pub(crate) fn shmat(kernel: &mut Kernel, id: u64) -> Outcome {
-    let Some(length) = kernel.segments.attach(id)? else {
-        return kernel.recorder.refuse("a second attachment of a System V segment", Errno::EINVAL);
-    };
-
-    let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-    let flags = MapFlags::MAP_SHARED | MapFlags::MAP_ANONYMOUS;
-    mmap(kernel, UserPtr::NULL, length.get(), access, flags, Fd(-1), 0)
-}
-
-pub(crate) fn shmctl(kernel: &mut Kernel, id: u64, command: c_int, result: UserPtr) -> Outcome {
-    match command {
-        IPC_RMID => kernel.segments.remove(id).and(OK),
-        IPC_STAT if kernel.segments.contains(id) => {
-            kernel.store_array(result, &[0; size_of::<libc::shmid_ds>()])
-        }
-        _ => Err(Errno::EINVAL),
-    }
 }

@@ -1,16 +1,17 @@
 //! The calls that add, move and remove the names of files, and those on the working directory.
 
 use harness::guest::InodeKind;
-use libc::{S_IFDIR, mode_t};
+use libc::{S_IFBLK, S_IFCHR, S_IFDIR, S_IFIFO, S_IFMT, S_IFREG, S_IFSOCK, mode_t};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{AtFlags, Fd, PathPtr, RenameFlags, UserPtr, c_string},
+    abi::{AtFlags, Fd, PathPtr, RenameFlags, UserPtr, c_string, errno_of},
     kernel::{
-        fs::namespace::{Location, OwnPath},
+        fs::namespace::{Anchor, Location, OwnFile, OwnPath},
         operations::{
             call::{OK, Outcome, value},
-            paths::LastLink,
+            inodes::check_parent,
+            paths::{Ending, LastLink},
         },
         state::Kernel,
     },
@@ -21,8 +22,37 @@ pub(crate) fn mkdir(kernel: &mut Kernel, path: PathPtr, mode: mode_t) -> Outcome
 }
 
 pub(crate) fn mkdirat(kernel: &mut Kernel, directory: Fd, path: PathPtr, mode: mode_t) -> Outcome {
-    let location = kernel.locate(directory, path, LastLink::Keep)?;
-    kernel.create_inode(location, InodeKind::Directory, mode).and(OK)
+    let (location, _) = kernel.locate_name(directory, path)?;
+    kernel.create_inode(location, InodeKind::Directory, mode & 0o1777).and(OK)
+}
+
+/// Resolves the new name of anything but a directory.
+fn locate_new_file(kernel: &mut Kernel, directory: Fd, path: PathPtr) -> Result<Location, Errno> {
+    let (location, ending) = kernel.locate_name(directory, path)?;
+    if ending == Ending::Slash {
+        kernel.status_at(&location)?;
+    }
+    Ok(location)
+}
+
+pub(crate) fn mknod(kernel: &mut Kernel, path: PathPtr, mode: mode_t) -> Outcome {
+    mknodat(kernel, Fd::WORKING_DIRECTORY, path, mode)
+}
+
+pub(crate) fn mknodat(kernel: &mut Kernel, directory: Fd, path: PathPtr, mode: mode_t) -> Outcome {
+    let kind = match mode & S_IFMT {
+        0 | S_IFREG | S_IFIFO => InodeKind::File,
+        S_IFSOCK => InodeKind::Socket,
+        S_IFCHR | S_IFBLK | S_IFDIR => return Err(Errno::EPERM),
+        _ => return Err(Errno::EINVAL),
+    };
+
+    let location = locate_new_file(kernel, directory, path)?;
+    let file = kernel.create_inode(location, kind, mode)?;
+    if mode & S_IFMT == S_IFIFO {
+        file.inode.make_fifo().map_err(errno_of)?;
+    }
+    OK
 }
 
 pub(crate) fn symlink(kernel: &mut Kernel, target: PathPtr, path: PathPtr) -> Outcome {
@@ -36,7 +66,11 @@ pub(crate) fn symlinkat(
     path: PathPtr,
 ) -> Outcome {
     let target = kernel.load_path(target)?;
-    let location = kernel.locate(directory, path, LastLink::Keep)?;
+    if target.is_empty() {
+        return Err(Errno::ENOENT);
+    }
+
+    let location = locate_new_file(kernel, directory, path)?;
     kernel.create_inode(location, InodeKind::Symlink(target), 0o777).and(OK)
 }
 
@@ -54,13 +88,36 @@ pub(crate) fn unlinkat(
     path: PathPtr,
     flags: AtFlags,
 ) -> Outcome {
-    let OwnPath { volume, path, .. } = kernel.locate_own(directory, path, LastLink::Keep)?;
-    let removed = if flags.contains(AtFlags::AT_REMOVEDIR) {
-        volume.remove_directory(&path)
-    } else {
-        volume.remove_file(&path)
-    };
-    kernel.recorder.check_change(removed).and(OK)
+    if !AtFlags::AT_REMOVEDIR.contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+    let removes_directory = !flags.is_empty();
+
+    let (location, ending) = kernel.locate_name(directory, path)?;
+    let is_directory = kernel.status_at(&location)?.kind() == S_IFDIR;
+    match ending {
+        Ending::Dot if removes_directory => return Err(Errno::EINVAL),
+        Ending::DotDot if removes_directory => return Err(Errno::ENOTEMPTY),
+        Ending::Slash if !is_directory => return Err(Errno::ENOTDIR),
+        _ => {}
+    }
+
+    let own = kernel.require_own(location)?;
+    check_parent(&own)?;
+    let file = own.open()?;
+    let OwnPath { volume, path, .. } = &own;
+    let removed =
+        if removes_directory { volume.remove_directory(path) } else { volume.remove_file(path) };
+    kernel.recorder.check_change(removed)?;
+    mark_renamed(&file, &[own])
+}
+
+/// Updates the times of a file that has gained or lost these names, and those of their directories.
+fn mark_renamed(file: &OwnFile, names: &[OwnPath]) -> Outcome {
+    for name in names {
+        name.parent().open()?.mark_modified()?;
+    }
+    file.mark_changed().and(OK)
 }
 
 pub(crate) fn rename(kernel: &mut Kernel, old: PathPtr, new: PathPtr) -> Outcome {
@@ -85,20 +142,42 @@ pub(crate) fn renameat2(
     new: PathPtr,
     flags: RenameFlags,
 ) -> Outcome {
-    let old = kernel.locate_own(old_directory, old, LastLink::Keep)?;
-    let new = locate_new_name(kernel, &old, new_directory, new)?;
     if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
         return kernel.recorder.refuse("a rename that exchanges two files", Errno::EINVAL);
     }
-    if flags == RenameFlags::RENAME_NOREPLACE && new.volume.status(&new.path).is_ok() {
-        return Err(Errno::EEXIST);
+
+    let (old, old_ending) = kernel.locate_name(old_directory, old)?;
+    let (new, new_ending) = kernel.locate_name(new_directory, new)?;
+    let endings = [old_ending, new_ending];
+    if endings.contains(&Ending::Dot) || endings.contains(&Ending::DotDot) {
+        return Err(Errno::EBUSY);
     }
 
-    kernel.recorder.check_change(old.volume.rename(&old.path, &new.path)).and(OK)
+    let is_directory = kernel.status_at(&old)?.kind() == S_IFDIR;
+    if flags == RenameFlags::RENAME_NOREPLACE && kernel.status_at(&new).is_ok() {
+        return Err(Errno::EEXIST);
+    }
+    if endings.contains(&Ending::Slash) && !is_directory {
+        return Err(Errno::ENOTDIR);
+    }
+
+    let old = kernel.require_own(old)?;
+    let new = kernel.require_own(new)?;
+    if old.mount != new.mount {
+        return Err(Errno::EXDEV);
+    }
+    check_parent(&old)?;
+    check_parent(&new)?;
+
+    // The disk writes back a file that replaces another, so it needs the file's mapped pages.
+    let file = old.open()?;
+    kernel.page_cache.flush(file.key);
+    kernel.recorder.check_change(old.volume.rename(&old.path, &new.path))?;
+    mark_renamed(&file, &[old, new])
 }
 
 pub(crate) fn link(kernel: &mut Kernel, old: PathPtr, new: PathPtr) -> Outcome {
-    linkat(kernel, Fd::WORKING_DIRECTORY, old, Fd::WORKING_DIRECTORY, new)
+    linkat(kernel, Fd::WORKING_DIRECTORY, old, Fd::WORKING_DIRECTORY, new, AtFlags::empty())
 }
 
 pub(crate) fn linkat(
@@ -107,22 +186,26 @@ pub(crate) fn linkat(
     old: PathPtr,
     new_directory: Fd,
     new: PathPtr,
+    flags: AtFlags,
 ) -> Outcome {
-    let old = kernel.locate_own(old_directory, old, LastLink::Keep)?;
-    let new = locate_new_name(kernel, &old, new_directory, new)?;
-    kernel.recorder.check_change(old.volume.link(&old.path, &new.path)).and(OK)
-}
+    let follows = flags.contains(AtFlags::AT_SYMLINK_FOLLOW);
+    let old = kernel.locate(
+        old_directory,
+        old,
+        if follows { LastLink::Follow } else { LastLink::Keep },
+    )?;
+    let is_directory = kernel.status_at(&old)?.kind() == S_IFDIR;
+    let new = locate_new_file(kernel, new_directory, new)?;
+    let new = kernel.require_free(new)?;
 
-/// Resolves the new name of a rename or a link, which must be on the volume of the old one.
-fn locate_new_name(
-    kernel: &mut Kernel,
-    old: &OwnPath,
-    directory: Fd,
-    path: PathPtr,
-) -> Result<OwnPath, Errno> {
-    let location = kernel.locate(directory, path, LastLink::Keep)?;
-    let new = kernel.require_own(location)?;
-    if old.mount == new.mount { Ok(new) } else { Err(Errno::EXDEV) }
+    match old {
+        _ if is_directory => Err(Errno::EPERM),
+        Location::Own(old) if old.mount == new.mount => {
+            kernel.recorder.check_change(old.volume.link(&old.path, &new.path))?;
+            mark_renamed(&old.open()?, &[new])
+        }
+        _ => Err(Errno::EXDEV),
+    }
 }
 
 pub(crate) fn chdir(kernel: &mut Kernel, path: PathPtr) -> Outcome {
@@ -136,15 +219,16 @@ pub(crate) fn fchdir(kernel: &mut Kernel, fd: Fd) -> Outcome {
 }
 
 fn enter(kernel: &mut Kernel, location: &Location) -> Outcome {
-    if kernel.status_at(location)?.kind() != S_IFDIR {
-        return Err(Errno::ENOTDIR);
-    }
-    kernel.tasks.process().directory = location.absolute();
+    kernel.status_at(location)?.check_searchable()?;
+    kernel.tasks.process().directory = match location {
+        Location::Own(own) => Anchor::Own(own.open()?),
+        Location::Host(path) | Location::System(path) => Anchor::Fixed(path.clone()),
+    };
     OK
 }
 
 pub(crate) fn getcwd(kernel: &mut Kernel, buffer: UserPtr, capacity: usize) -> Outcome {
-    let path = c_string(&kernel.tasks.process().directory);
+    let path = c_string(&kernel.tasks.process().directory.absolute()?);
     if path.len() > capacity {
         return Err(Errno::ERANGE);
     }

@@ -1,23 +1,31 @@
 //! The calls that open files.
 
+use std::rc::Rc;
+
 use harness::guest::InodeKind;
-use libc::{S_IFDIR, S_IFLNK, S_IFREG, mode_t};
+use libc::{S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG, mode_t};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Fd, MFdFlags, OFlag, PathPtr, allows_writes, errno_of},
+    abi::{AccessFlags, Fd, MFdFlags, OFlag, PathPtr, allows_writes, errno_of},
     kernel::{
         file::{
+            description::Description,
             directory::Directory,
+            fifo::Fifo,
             regular::{HostFile, TextFile},
         },
-        fs::namespace::Location,
+        fs::{
+            namespace::{Location, OwnFile},
+            status::Status,
+        },
         operations::{
-            call::{Outcome, value},
+            call::{OK, Outcome, value},
             paths::LastLink,
             system_files::SystemFile,
         },
         state::Kernel,
+        task::thread::Wait,
     },
 };
 
@@ -33,74 +41,129 @@ pub(crate) fn openat(
     kernel: &mut Kernel,
     directory: Fd,
     path: PathPtr,
-    flags: OFlag,
+    mut flags: OFlag,
     mode: mode_t,
 ) -> Outcome {
+    if let Some((_, fifo)) = kernel.tasks.thread().held.clone() {
+        return wait_for_peer(kernel, fifo, flags);
+    }
+    if flags.contains(OFlag::O_PATH) {
+        flags &= OFlag::O_PATH | OFlag::O_CLOEXEC | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
+    }
     if flags.contains(OFlag::O_TMPFILE) {
         return Err(Errno::ENOTSUP);
     }
 
+    let path = kernel.load_path(path)?;
+    let creates = flags.contains(OFlag::O_CREAT);
+    if creates && path.len() > 1 && path.ends_with('/') {
+        kernel.resolve(directory, path.trim_end_matches('/'), LastLink::Keep)?;
+        return Err(Errno::EISDIR);
+    }
+
     // An exclusive creation does not follow a link, so even one that dangles makes it fail.
-    let is_exclusive = flags.contains(OFlag::O_CREAT | OFlag::O_EXCL);
+    let is_exclusive = creates && flags.contains(OFlag::O_EXCL);
     let keeps_link = is_exclusive || flags.contains(OFlag::O_NOFOLLOW);
-    let location = kernel.locate(
+    let location = kernel.resolve(
         directory,
-        path,
+        &path,
         if keeps_link { LastLink::Keep } else { LastLink::Follow },
     )?;
 
-    let status = match kernel.status_at(&location) {
-        Err(Errno::ENOENT) if flags.contains(OFlag::O_CREAT) => {
+    match (kernel.status_at(&location), location) {
+        (Ok(_), _) if is_exclusive => Err(Errno::EEXIST),
+        (Ok(status), location) => open_existing(kernel, location, status, flags),
+        (Err(Errno::ENOENT), location) if creates => {
             let file = kernel.create_inode(location, InodeKind::File, mode)?;
-            return value(kernel.install(file, flags)?);
+            value(kernel.install(file, flags)?)
         }
-        status => status?,
-    };
-
-    match status.kind() {
-        _ if is_exclusive => Err(Errno::EEXIST),
-        S_IFLNK => Err(Errno::ELOOP),
-        S_IFDIR if allows_writes(flags) => Err(Errno::EISDIR),
-        S_IFDIR => value(kernel.install(Directory::open(location, status)?, flags)?),
-        _ if flags.contains(OFlag::O_DIRECTORY) => Err(Errno::ENOTDIR),
-        kind => value(open_existing(kernel, location, kind, flags)?),
+        (Err(error), Location::System(path)) => {
+            kernel.report_missing(&path);
+            Err(error)
+        }
+        (Err(error), _) => Err(error),
     }
 }
 
-/// Opens anything but a directory.
-fn open_existing(
-    kernel: &mut Kernel,
-    location: Location,
-    kind: mode_t,
-    flags: OFlag,
-) -> Result<Fd, Errno> {
-    let writes = allows_writes(flags);
+/// Returns the permissions that the flags of `open` need.
+fn access_of(flags: OFlag) -> AccessFlags {
+    let mut access = AccessFlags::empty();
+    let reads = flags & OFlag::O_ACCMODE != OFlag::O_WRONLY && !flags.contains(OFlag::O_PATH);
+    access.set(AccessFlags::R_OK, reads);
+    access.set(AccessFlags::W_OK, allows_writes(flags) || flags.contains(OFlag::O_TRUNC));
+    access
+}
+
+fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags: OFlag) -> Outcome {
+    let writes = access_of(flags).contains(AccessFlags::W_OK);
+    match status.kind() {
+        S_IFDIR if writes || flags.contains(OFlag::O_CREAT) => return Err(Errno::EISDIR),
+        S_IFDIR => {
+            status.check_access(access_of(flags))?;
+            return value(kernel.install(Directory::open(location, status)?, flags)?);
+        }
+        _ if flags.contains(OFlag::O_DIRECTORY) => return Err(Errno::ENOTDIR),
+        S_IFLNK if !flags.contains(OFlag::O_PATH) => return Err(Errno::ELOOP),
+        _ => {}
+    }
+
     let system_file =
         if let Location::System(path) = &location { kernel.system_file(path) } else { None };
-
     match (system_file, location) {
-        (Some(SystemFile::Descriptor(fd)), _) => {
-            kernel.duplicate(fd, flags.contains(OFlag::O_CLOEXEC), Fd(0))
+        (Some(SystemFile::Descriptor(fd)), _) => match kernel.description(fd)?.own_file() {
+            Some(removed) => open_own(kernel, removed, flags),
+            None => value(kernel.duplicate(fd, flags.contains(OFlag::O_CLOEXEC), Fd(0))?),
+        },
+        (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
+        (Some(SystemFile::Text(text)), _) if !writes => {
+            value(kernel.install(TextFile(text), flags)?)
         }
-        (Some(SystemFile::Device(device)), _) => kernel.install(device, flags),
-        (Some(SystemFile::Text(text)), _) if !writes => kernel.install(TextFile(text), flags),
-        (_, Location::Host(path)) if kind != S_IFREG => kernel
+        (_, Location::Host(path)) if status.kind() != S_IFREG => kernel
             .recorder
             .refuse(format_args!("{path}, which is not a regular file"), Errno::ENXIO),
         (_, Location::Host(path)) if !writes => {
             let file = HostFile::open(kernel.namespace.host(), path)?;
-            kernel.install(file, flags)
+            value(kernel.install(file, flags)?)
         }
-        _ if kind != S_IFREG => Err(Errno::ENXIO),
         (_, location) => {
             // Opening a file of the host or a made-up one for writing also comes here, and is refused.
             let file = kernel.require_own(location)?.open()?;
-            if writes && flags.contains(OFlag::O_TRUNC) {
-                kernel.recorder.check_change(kernel.page_cache.set_length(&file, 0))?;
-            }
-            kernel.install(file, flags)
+            open_own(kernel, file, flags)
         }
     }
+}
+
+fn open_own(kernel: &mut Kernel, file: OwnFile, flags: OFlag) -> Outcome {
+    let status = Status::of(&file)?;
+    status.check_access(access_of(flags))?;
+
+    match status.kind() {
+        _ if flags.contains(OFlag::O_PATH) => {}
+        S_IFREG if flags.contains(OFlag::O_TRUNC) => {
+            kernel.recorder.check_change(kernel.page_cache.set_length(&file, 0))?;
+            file.mark_modified()?;
+        }
+        S_IFREG => {}
+        S_IFIFO => {
+            let fifo = Box::new(kernel.fifos.open(file, flags)?);
+            let description = Description::new(kernel.next_number(), fifo, flags);
+            kernel.tasks.notify();
+            return wait_for_peer(kernel, description, flags);
+        }
+        _ => return Err(Errno::ENXIO),
+    }
+    value(kernel.install(file, flags)?)
+}
+
+/// Gives an end of a named pipe its descriptor, once the other end has been opened.
+fn wait_for_peer(kernel: &mut Kernel, description: Rc<Description>, flags: OFlag) -> Outcome {
+    let has_met_peer = description.downcast::<Fifo>().is_some_and(|fifo| fifo.has_met_peer());
+    if has_met_peer || flags.contains(OFlag::O_NONBLOCK) {
+        return value(kernel.attach(description, flags.contains(OFlag::O_CLOEXEC), Fd(0))?);
+    }
+
+    kernel.tasks.thread().held = Some((Fd(-1), description));
+    kernel.wait(Wait::Change, None, OK)
 }
 
 /// Creates a temporary file, and removes its name at once.

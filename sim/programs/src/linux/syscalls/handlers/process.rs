@@ -1,26 +1,23 @@
 //! The calls that start, end and wait for threads and processes.
 
 use libc::{
-    P_ALL, P_PGID, P_PID, PR_CAPBSET_READ, PR_GET_DUMPABLE, PR_GET_NAME, PR_GET_THP_DISABLE,
-    PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME, PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG,
-    PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, W_EXITCODE, c_int, idtype_t, pid_t,
+    P_ALL, P_PGID, P_PID, PR_CAPBSET_READ, PR_GET_DUMPABLE, PR_GET_NAME, PR_GET_PDEATHSIG,
+    PR_GET_THP_DISABLE, PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME, PR_SET_NO_NEW_PRIVS,
+    PR_SET_PDEATHSIG, PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, W_EXITCODE, c_int,
+    idtype_t, pid_t,
 };
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
 use crate::linux::{
     abi::{
-        CloneFlags, Fd, Id, MAX_PROCESSES, MAX_SIGNAL, MAX_THREADS, PathPtr, Rusage, Selection,
-        SignalInfo, UserPtr, Variadic, WaitPidFlag, c_string,
+        CloneFlags, Id, MAX_PROCESSES, MAX_SIGNAL, MAX_THREADS, Rusage, Selection, SignalInfo,
+        UserPtr, Variadic, WaitPidFlag, padded,
     },
     kernel::{
-        fs::namespace::Location,
-        operations::{
-            call::{OK, Outcome, Reply, value},
-            paths::LastLink,
-        },
+        operations::call::{OK, Outcome, Reply, value},
         state::Kernel,
-        task::thread::{FutexKey, Wait},
+        task::thread::{MAX_NAME_BYTES, Wait},
     },
 };
 
@@ -37,6 +34,14 @@ pub(crate) fn clone(
     }
     if !kernel.tasks.has_capacity(flags) {
         return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads; look for a fork without end"));
+    }
+
+    if !flags.contains(CloneFlags::THREAD)
+        && flags.intersects(CloneFlags::SHARED_STATE | CloneFlags::PARENT)
+    {
+        kernel
+            .recorder
+            .report("clones a process, which shares nothing but memory with its creator");
     }
 
     // The wait of a vfork and the ids are ours.
@@ -73,38 +78,13 @@ fn fork_with(kernel: &mut Kernel, flags: CloneFlags) -> Outcome {
     clone(kernel, flags, UserPtr::NULL, UserPtr::NULL, UserPtr::NULL, UserPtr::NULL)
 }
 
-pub(crate) fn execve(
-    kernel: &mut Kernel,
-    path: PathPtr,
-    arguments: UserPtr<PathPtr>,
-    environment: UserPtr<PathPtr>,
-) -> Outcome {
-    let location = kernel.locate(Fd::WORKING_DIRECTORY, path, LastLink::Follow)?;
-    kernel.status_at(&location)?;
-    let Location::Host(path) = location else {
-        let what = "the execution of a file in its own directory; pass it to an interpreter";
-        return kernel.recorder.refuse(what, Errno::EACCES);
-    };
-
-    let id = kernel.tasks.process_id();
-    if kernel.tasks.thread_id() != id {
-        return kernel.recorder.refuse("execve outside the main thread", Errno::ENOSYS);
-    }
-
-    kernel.record_call();
-    for other in kernel.tasks.threads_of(id).into_iter().filter(|other| *other != id) {
-        kernel.tasks.end_thread(other);
-    }
-    kernel.execute(&path, arguments, environment)?;
-    Ok(Reply::Never)
-}
-
 pub(crate) fn exit(kernel: &mut Kernel, code: c_int) -> Outcome {
     let process = kernel.tasks.process_id();
     if kernel.tasks.threads_of(process).len() == 1 {
         return exit_group(kernel, code);
     }
     kernel.record_call();
+    kernel.abandon_mutexes(kernel.tasks.thread_id());
 
     // `pthread_join` waits on this futex. The thread's memory is written while it still exists, and the waiter is woken
     // once it has gone.
@@ -112,7 +92,7 @@ pub(crate) fn exit(kernel: &mut Kernel, code: c_int) -> Outcome {
     let is_cleared = !futex.is_null() && kernel.store(futex, &0).is_ok();
     kernel.tasks.end_thread(kernel.tasks.thread_id());
     if is_cleared {
-        kernel.wake_futex(FutexKey::Private { process, address: futex.address() }, u32::MAX, 1);
+        kernel.wake_futex(kernel.shared_futex(process, futex.address()), u32::MAX, 1);
     }
     Ok(Reply::Never)
 }
@@ -139,9 +119,9 @@ pub(crate) fn wait4(
         return wait_for_child(kernel, flags);
     };
 
-    kernel.tasks.reap(child);
-    kernel.store(result, &status)?;
-    kernel.store(usage, &Rusage::new_zeroed())?;
+    let cpu_time = kernel.tasks.reap(child);
+    kernel.store_optional(result, &status)?;
+    kernel.store_optional(usage, &Rusage::of(cpu_time))?;
     value(child)
 }
 
@@ -153,6 +133,9 @@ pub(crate) fn waitid(
     flags: WaitPidFlag,
 ) -> Outcome {
     let selection = match kind {
+        _ if !flags.contains(WaitPidFlag::WEXITED) => {
+            return kernel.recorder.refuse("a wait for a stopped process", Errno::EINVAL);
+        }
         P_ALL => Selection::Others,
         P_PID => id.into(),
         P_PGID => id.wrapping_neg().into(),
@@ -160,35 +143,45 @@ pub(crate) fn waitid(
     };
 
     let Some((child, status)) = kernel.tasks.ended_child(selection)? else {
-        kernel.store(result, &SignalInfo::new_zeroed())?;
+        kernel.store_optional(result, &SignalInfo::new_zeroed())?;
         return wait_for_child(kernel, flags);
     };
 
     if !flags.contains(WaitPidFlag::WNOWAIT) {
         kernel.tasks.reap(child);
     }
-    kernel.store(result, &SignalInfo::of_child(child, status))
+    kernel.store_optional(result, &SignalInfo::of_child(child, status))
 }
 
 fn wait_for_child(kernel: &mut Kernel, flags: WaitPidFlag) -> Outcome {
     kernel.wait(Wait::Change, flags.contains(WaitPidFlag::WNOHANG).then_some(0), OK)
 }
 
-pub(crate) fn sched_yield(kernel: &mut Kernel) -> Outcome {
-    kernel.tasks.yield_to_others();
-    OK
-}
-
 pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> Outcome {
+    let (thread, process) = kernel.tasks.thread_and_process();
     match option {
-        PR_GET_NAME => kernel.store_array(argument.get(), &c_string("program")),
-        PR_SET_PDEATHSIG if argument.get::<u64>() <= MAX_SIGNAL as u64 => {
-            kernel.tasks.process().death_signal =
-                Some(argument.get()).filter(|number| *number != 0);
+        PR_GET_NAME => {
+            let name = padded::<{ MAX_NAME_BYTES + 1 }>(thread.attributes.name.as_bytes());
+            kernel.store(argument.get(), &name)
+        }
+        PR_SET_NAME => {
+            let name = kernel.load_c_string(argument.get())?;
+            kernel.tasks.thread().attributes.set_name(&String::from_utf8_lossy(&name));
             OK
         }
+
+        PR_GET_PDEATHSIG => {
+            let number = process.death_signal.unwrap_or(0);
+            kernel.store(argument.get(), &number)
+        }
+        PR_SET_PDEATHSIG if argument.get::<u64>() <= MAX_SIGNAL as u64 => {
+            process.death_signal = Some(argument.get()).filter(|number| *number != 0);
+            OK
+        }
+
+        // The machine has no core dumps, huge pages or privileges, and any timer may be late.
         PR_GET_DUMPABLE => value(1),
-        PR_SET_NAME | PR_SET_VMA | PR_SET_THP_DISABLE | PR_GET_THP_DISABLE | PR_SET_DUMPABLE
+        PR_SET_VMA | PR_SET_THP_DISABLE | PR_GET_THP_DISABLE | PR_SET_DUMPABLE
         | PR_SET_TIMERSLACK | PR_CAPBSET_READ | PR_SET_NO_NEW_PRIVS | PR_SET_KEEPCAPS => OK,
         _ => kernel.recorder.refuse(format_args!("the prctl option {option}"), Errno::EINVAL),
     }

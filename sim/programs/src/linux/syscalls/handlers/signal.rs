@@ -1,8 +1,9 @@
-//! The calls on signals. Handlers and masks are the real kernel's, so some of these only take note of a change.
+//! The calls on signals.
 
-use libc::{SI_TKILL, SI_USER, SIGKILL, SIGSTOP, c_int};
+use libc::{
+    SI_TKILL, SI_USER, SIG_BLOCK, SIG_SETMASK, SIG_UNBLOCK, SIGKILL, SIGSEGV, SIGSTOP, c_int,
+};
 use nix::errno::Errno;
-use syscalls::Sysno;
 
 use crate::linux::{
     abi::{
@@ -13,36 +14,56 @@ use crate::linux::{
         file::signalfd::SignalFd,
         operations::call::{OK, Outcome, Reply, value},
         state::Kernel,
-        task::thread::Wait,
+        task::{process::INIT_ID, thread::Wait},
     },
 };
 
 pub(crate) fn rt_sigaction(
     kernel: &mut Kernel,
     number: c_int,
-    action: UserPtr<SignalAction>,
+    new: UserPtr<SignalAction>,
+    old: UserPtr<SignalAction>,
 ) -> Outcome {
-    let is_catchable = (1..=MAX_SIGNAL).contains(&number) && ![SIGKILL, SIGSTOP].contains(&number);
-    if is_catchable && let Some(action) = kernel.load_optional(action)? {
-        kernel.tasks.process().set_action(number, action);
+    let is_fixed = [SIGKILL, SIGSTOP].contains(&number);
+    if !(1..=MAX_SIGNAL).contains(&number) || is_fixed && !new.is_null() {
+        return Err(Errno::EINVAL);
     }
-    Ok(Reply::Pass)
+
+    let before = kernel.tasks.process().action(number);
+    if let Some(action) = kernel.load_optional(new)? {
+        kernel.tasks.set_action(number, action);
+    }
+    kernel.store_optional(old, &before)
 }
 
-pub(crate) fn rt_sigprocmask(kernel: &mut Kernel) -> Outcome {
-    kernel.tasks.thread().tracee.expect_new_mask();
-    if kernel.tasks.pending().set().is_empty() {
-        return Ok(Reply::Pass);
+pub(crate) fn rt_sigprocmask(
+    kernel: &mut Kernel,
+    how: c_int,
+    new: UserPtr<SignalSet>,
+    old: UserPtr<SignalSet>,
+) -> Outcome {
+    let before = kernel.tasks.thread().attributes.blocked;
+    if let Some(set) = kernel.load_optional(new)? {
+        kernel.tasks.set_blocked(match how {
+            SIG_BLOCK => before.union(set),
+            SIG_UNBLOCK => before.without(set),
+            SIG_SETMASK => set,
+            _ => return Err(Errno::EINVAL),
+        });
     }
-
-    // A signal that this unblocks must be taken when the call returns.
-    let tracee = &mut kernel.tasks.thread().tracee;
-    value(tracee.real_call(Sysno::rt_sigprocmask, &tracee.call().arguments)?)
+    kernel.store_optional(old, &before)
 }
 
 pub(crate) fn rt_sigreturn(kernel: &mut Kernel) -> Outcome {
-    kernel.tasks.thread().tracee.expect_new_mask();
-    Ok(Reply::Pass)
+    kernel.record_call();
+    let thread = kernel.tasks.thread();
+    thread.leave_call();
+
+    match thread.tracee.leave_handler() {
+        Ok(mask) => kernel.tasks.set_blocked(mask),
+        Err(_) => kernel.end_process(kernel.tasks.process_id(), SIGSEGV),
+    }
+    Ok(Reply::Never)
 }
 
 pub(crate) fn rt_sigpending(kernel: &mut Kernel, result: UserPtr<SignalSet>) -> Outcome {
@@ -54,7 +75,8 @@ pub(crate) fn kill(kernel: &mut Kernel, selection: Selection, number: c_int) -> 
     let info = signal_from_caller(kernel, number, SI_USER)?;
     let targets = kernel.tasks.select(selection);
     if targets.is_empty() {
-        return Err(Errno::ESRCH);
+        let is_init = matches!(selection, Selection::Process(INIT_ID));
+        return Err(if is_init { Errno::EPERM } else { Errno::ESRCH });
     }
 
     if let Some(info) = info {
@@ -73,8 +95,63 @@ pub(crate) fn tkill(kernel: &mut Kernel, thread: Id, number: c_int) -> Outcome {
     OK
 }
 
-pub(crate) fn tgkill(kernel: &mut Kernel, _process: Id, thread: Id, number: c_int) -> Outcome {
+pub(crate) fn tgkill(kernel: &mut Kernel, process: Id, thread: Id, number: c_int) -> Outcome {
+    check_member(kernel, process, thread)?;
     tkill(kernel, thread, number)
+}
+
+pub(crate) fn rt_sigqueueinfo(
+    kernel: &mut Kernel,
+    process: Id,
+    number: c_int,
+    info: UserPtr<SignalInfo>,
+) -> Outcome {
+    kernel.tasks.find_process(process).ok_or(Errno::ESRCH)?;
+    if let Some(info) = load_queued(kernel, process, number, info)? {
+        kernel.signal_process(process, info);
+    }
+    OK
+}
+
+pub(crate) fn rt_tgsigqueueinfo(
+    kernel: &mut Kernel,
+    process: Id,
+    thread: Id,
+    number: c_int,
+    info: UserPtr<SignalInfo>,
+) -> Outcome {
+    check_member(kernel, process, thread)?;
+    if let Some(info) = load_queued(kernel, thread, number, info)? {
+        kernel.signal_thread(thread, info);
+    }
+    OK
+}
+
+fn check_member(kernel: &Kernel, process: Id, thread: Id) -> Result<(), Errno> {
+    kernel
+        .tasks
+        .find_thread(thread)
+        .filter(|it| it.process() == process)
+        .map(drop)
+        .ok_or(Errno::ESRCH)
+}
+
+/// Reads a signal whose details the caller has chosen. Only to itself may it pose as the kernel or as `kill`.
+fn load_queued(
+    kernel: &mut Kernel,
+    target: Id,
+    number: c_int,
+    info: UserPtr<SignalInfo>,
+) -> Result<Option<SignalInfo>, Errno> {
+    let info = kernel.load(info)?;
+    if (info.code >= 0 || info.code == SI_TKILL) && target != kernel.tasks.thread_id() {
+        return Err(Errno::EPERM);
+    }
+    if kernel.tasks.is_queue_full(target) {
+        return Err(Errno::EAGAIN);
+    }
+
+    Ok(signal_from_caller(kernel, number, info.code)?.map(|_| SignalInfo { number, ..info }))
 }
 
 /// Returns the signal that a call sends, or `None` if it only asks whether its target exists.
@@ -107,9 +184,11 @@ pub(crate) fn rt_sigtimedwait(
 ) -> Outcome {
     let set = kernel.load(set)?;
     if let Some(info) = kernel.tasks.pending().take(set) {
-        return kernel.store(result, &info).and(value(info.number));
+        return kernel.store_optional(result, &info).and(value(info.number));
     }
 
+    // A signal of the set ends the wait even if it is not blocked, and its handler does not run.
+    kernel.progress().wait_mask = Some(kernel.tasks.thread().attributes.blocked.union(set));
     let timeout = kernel.load_time(timeout)?;
     kernel.wait(Wait::Change, timeout, Err(Errno::EAGAIN))
 }

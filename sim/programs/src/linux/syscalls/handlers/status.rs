@@ -1,11 +1,12 @@
 //! The calls that describe files and list directories.
 
-use libc::EXT4_SUPER_MAGIC;
+use harness::guest::Volume;
+use libc::{EXT4_SUPER_MAGIC, c_int};
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
 
 use crate::linux::{
-    abi::{AccessFlags, AtFlags, Fd, PathPtr, Stat, Statfs, UserPtr},
+    abi::{AccessFlags, AtFlags, DISK_BYTES, Fd, PathPtr, Stat, Statfs, UserPtr},
     kernel::{
         file::directory::Directory,
         fs::{namespace::Location, status::BLOCK_BYTES},
@@ -16,9 +17,6 @@ use crate::linux::{
         state::Kernel,
     },
 };
-
-/// The size that the disk claims to have, in blocks. Some servers stop writing below tens of gigabytes.
-const DISK_BLOCKS: u64 = (256 << 30) / BLOCK_BYTES;
 
 pub(crate) fn stat(kernel: &mut Kernel, path: PathPtr, result: UserPtr<Stat>) -> Outcome {
     newfstatat(kernel, Fd::WORKING_DIRECTORY, path, result, AtFlags::empty())
@@ -35,14 +33,15 @@ pub(crate) fn newfstatat(
     result: UserPtr<Stat>,
     flags: AtFlags,
 ) -> Outcome {
-    let path = if path.is_null() { String::new() } else { kernel.load_path(path)? };
+    let mut path = if path.is_null() { String::new() } else { kernel.load_path(path)? };
     if path.is_empty() && flags.contains(AtFlags::AT_EMPTY_PATH) {
-        return fstat(kernel, directory, result);
+        if directory != Fd::WORKING_DIRECTORY {
+            return fstat(kernel, directory, result);
+        }
+        path.push('.');
     }
 
-    let keeps_link = flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW);
-    let last_link = if keeps_link { LastLink::Keep } else { LastLink::Follow };
-    let location = kernel.resolve(directory, &path, last_link)?;
+    let location = kernel.resolve(directory, &path, flags.into())?;
     let status = kernel.status_at(&location)?;
     kernel.store(result, &status.to_stat())
 }
@@ -53,24 +52,32 @@ pub(crate) fn fstat(kernel: &mut Kernel, fd: Fd, result: UserPtr<Stat>) -> Outco
 }
 
 pub(crate) fn statfs(kernel: &mut Kernel, path: PathPtr, result: UserPtr<Statfs>) -> Outcome {
-    access(kernel, path, AccessFlags::F_OK)?;
-    kernel.store(result, &disk_status())
+    let location = kernel.locate(Fd::WORKING_DIRECTORY, path, LastLink::Follow)?;
+    kernel.status_at(&location)?;
+    let volume = if let Location::Own(own) = &location { Some(&own.volume) } else { None };
+    kernel.store(result, &disk_status(volume))
 }
 
-pub(crate) fn fstatfs(kernel: &mut Kernel, _fd: Fd, result: UserPtr<Statfs>) -> Outcome {
-    kernel.store(result, &disk_status())
+pub(crate) fn fstatfs(kernel: &mut Kernel, fd: Fd, result: UserPtr<Statfs>) -> Outcome {
+    let file = kernel.description(fd)?.own_file();
+    kernel.store(result, &disk_status(file.as_ref().map(|file| file.inode.volume())))
 }
 
-fn disk_status() -> Statfs {
+/// Describes a disk. A full one keeps its size, as if another program had taken the space.
+fn disk_status(volume: Option<&Volume>) -> Statfs {
+    let capacity = volume.and_then(Volume::capacity_bytes).unwrap_or(DISK_BYTES);
+    let free_blocks = capacity.saturating_sub(volume.map_or(0, Volume::used_bytes)) / BLOCK_BYTES;
+    let blocks = DISK_BYTES / BLOCK_BYTES;
+
     Statfs {
         magic: EXT4_SUPER_MAGIC,
         block_bytes: BLOCK_BYTES,
         fragment_bytes: BLOCK_BYTES,
-        blocks: DISK_BLOCKS,
-        free_blocks: DISK_BLOCKS,
-        available_blocks: DISK_BLOCKS,
-        inodes: DISK_BLOCKS,
-        free_inodes: DISK_BLOCKS,
+        blocks,
+        free_blocks,
+        available_blocks: free_blocks,
+        inodes: blocks,
+        free_inodes: blocks,
         max_name_bytes: 255,
         ..Statfs::new_zeroed()
     }
@@ -86,16 +93,28 @@ pub(crate) fn faccessat(
     path: PathPtr,
     wanted: AccessFlags,
 ) -> Outcome {
-    let location = kernel.locate(directory, path, LastLink::Follow)?;
+    faccessat2(kernel, directory, path, wanted, AtFlags::empty())
+}
+
+pub(crate) fn faccessat2(
+    kernel: &mut Kernel,
+    directory: Fd,
+    path: PathPtr,
+    wanted: AccessFlags,
+    flags: AtFlags,
+) -> Outcome {
+    if !AccessFlags::all().contains(wanted) {
+        return Err(Errno::EINVAL);
+    }
+    let location = kernel.locate(directory, path, flags.into())?;
     let status = kernel.status_at(&location)?;
 
-    if wanted.contains(AccessFlags::W_OK) && matches!(location, Location::Host(_)) {
+    let is_read_only =
+        matches!(&location, Location::Host(path) if !kernel.namespace.is_overlaid(path));
+    if is_read_only && wanted.contains(AccessFlags::W_OK) {
         return Err(Errno::EROFS);
     }
-    if wanted.contains(AccessFlags::X_OK) && !status.is_executable() {
-        return Err(Errno::EACCES);
-    }
-    OK
+    status.check_access(wanted).and(OK)
 }
 
 pub(crate) fn readlink(
@@ -114,6 +133,9 @@ pub(crate) fn readlinkat(
     buffer: UserPtr,
     capacity: usize,
 ) -> Outcome {
+    if capacity as c_int <= 0 {
+        return Err(Errno::EINVAL);
+    }
     let location = kernel.locate(directory, path, LastLink::Keep)?;
     kernel.status_at(&location)?;
     let target = kernel.link_target(&location).ok_or(Errno::EINVAL)?;

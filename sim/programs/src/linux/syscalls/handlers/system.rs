@@ -1,63 +1,31 @@
 //! The calls that describe the machine and its limits. Their answers are the same on every host.
 
-use libc::{
-    RLIM_INFINITY, RLIMIT_CORE, RLIMIT_DATA, RLIMIT_NOFILE, RLIMIT_NPROC, RLIMIT_STACK, c_int,
-};
+use libc::{CLOCK_BOOTTIME, RLIMIT_NOFILE, RLIMIT_STACK};
 use zerocopy::FromZeros as _;
 
 use crate::linux::{
-    abi::{
-        CORES, Id, MAX_DATA_BYTES, MAX_DESCRIPTORS, MAX_THREADS, MEMORY_BYTES, Rlimit, STACK_BYTES,
-        Sysinfo, UserPtr, Utsname, padded,
-    },
+    abi::{Id, MEMORY_BYTES, Rlimit, SECOND_NS, STACK_BYTES, Sysinfo, UserPtr, Utsname, padded},
     kernel::{
         operations::call::{Outcome, value},
         state::Kernel,
+        task::limits::default_limit,
     },
 };
 
 /// The most random bytes that one call returns.
 const MAX_RANDOM_BYTES: usize = 1 << 20;
-/// The result of `getpriority` for the default niceness.
-const DEFAULT_PRIORITY: i64 = 20;
 
 pub(crate) fn getrandom(kernel: &mut Kernel, buffer: UserPtr, length: usize) -> Outcome {
     let bytes = kernel.entropy.bytes(length.min(MAX_RANDOM_BYTES));
     kernel.store_array(buffer, &bytes).and(value(bytes.len()))
 }
 
-pub(crate) fn sched_getaffinity(
-    kernel: &mut Kernel,
-    _thread: Id,
-    _capacity: usize,
-    cores: UserPtr<u64>,
-) -> Outcome {
-    kernel.store(cores, &((1 << CORES) - 1)).and(value(size_of::<u64>()))
-}
-
-pub(crate) fn sched_getparam(
-    kernel: &mut Kernel,
-    _thread: Id,
-    priority: UserPtr<c_int>,
-) -> Outcome {
-    kernel.store(priority, &0)
-}
-
-pub(crate) fn getpriority(_: &mut Kernel) -> Outcome {
-    value(DEFAULT_PRIORITY)
-}
-
-pub(crate) fn getcpu(kernel: &mut Kernel, core: UserPtr<u32>, numa_node: UserPtr<u32>) -> Outcome {
-    kernel.store(core, &0)?;
-    kernel.store(numa_node, &0)
-}
-
 pub(crate) fn sysinfo(kernel: &mut Kernel, result: UserPtr<Sysinfo>) -> Outcome {
     let info = Sysinfo {
-        uptime_seconds: 1,
+        uptime_seconds: kernel.clock.read(CLOCK_BOOTTIME) / SECOND_NS,
         memory: MEMORY_BYTES,
         free_memory: MEMORY_BYTES / 2,
-        processes: 1,
+        processes: kernel.tasks.processes().count() as u16,
         unit_bytes: 1,
         ..Sysinfo::new_zeroed()
     };
@@ -77,23 +45,38 @@ pub(crate) fn uname(kernel: &mut Kernel, result: UserPtr<Utsname>) -> Outcome {
 }
 
 pub(crate) fn getrlimit(kernel: &mut Kernel, resource: u32, result: UserPtr<Rlimit>) -> Outcome {
-    let limit = match resource {
-        RLIMIT_STACK => STACK_BYTES,
-        RLIMIT_DATA => MAX_DATA_BYTES,
-        RLIMIT_NOFILE => MAX_DESCRIPTORS as u64,
-        RLIMIT_NPROC => MAX_THREADS as u64,
-        RLIMIT_CORE => 0,
-        _ => RLIM_INFINITY,
-    };
-    kernel.store(result, &Rlimit { soft: limit, hard: limit })
+    let limit = kernel.tasks.process().limits.get(resource)?;
+    kernel.store(result, &limit)
+}
+
+pub(crate) fn setrlimit(kernel: &mut Kernel, resource: u32, new: UserPtr<Rlimit>) -> Outcome {
+    prlimit64(kernel, 0, resource, new, UserPtr::NULL)
 }
 
 pub(crate) fn prlimit64(
     kernel: &mut Kernel,
-    _process: Id,
+    process: Id,
     resource: u32,
-    _new: UserPtr<Rlimit>,
+    new: UserPtr<Rlimit>,
     old: UserPtr<Rlimit>,
 ) -> Outcome {
-    getrlimit(kernel, resource, old)
+    let new = kernel.load_optional(new)?;
+    let (_, process) = kernel.tasks.named_process(process)?;
+    let before = process.limits.get(resource)?;
+
+    if let Some(mut new) = new {
+        // The C library and runtimes derive the bounds of the stack from this limit, so it must not exceed the real one.
+        let exceeds_stack = resource == RLIMIT_STACK && new.soft > STACK_BYTES;
+        if exceeds_stack {
+            new.soft = STACK_BYTES;
+        }
+        process.limits.set(resource, new)?;
+
+        if exceeds_stack || resource != RLIMIT_NOFILE && new.soft < default_limit(resource) {
+            kernel.recorder.report(format!(
+                "sets the resource limit {resource}, which keeps the simulation's value"
+            ));
+        }
+    }
+    kernel.store_optional(old, &before)
 }

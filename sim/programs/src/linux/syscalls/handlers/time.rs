@@ -1,35 +1,41 @@
-//! Clocks, sleeps, interval timers and timerfd.
-
-use std::mem::offset_of;
+//! Clocks and sleeps.
 
 use libc::{
-    CLOCK_MONOTONIC, CLOCK_REALTIME, ITIMER_REAL, TFD_TIMER_ABSTIME, TIMER_ABSTIME, c_int,
-    clockid_t,
+    CLOCK_MONOTONIC, CLOCK_REALTIME, RUSAGE_CHILDREN, RUSAGE_SELF, RUSAGE_THREAD, TIMER_ABSTIME,
+    c_int, clockid_t,
 };
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
 
 use crate::linux::{
-    abi::{
-        Fd, Itimerspec, Itimerval, OFlag, Rusage, SECOND_NS, TimerSetting, Timespec, Timeval,
-        Timezone, Tms, UserPtr,
-    },
+    abi::{CLOCK_TICK_NS, ClockKind, Rusage, SECOND_NS, Timespec, Timeval, Timezone, Tms, UserPtr},
     kernel::{
-        clock::Timer,
-        file::timerfd::TimerFd,
         operations::call::{OK, Outcome, value},
         state::Kernel,
         task::thread::Wait,
     },
 };
 
-/// The period of the clock of `times`.
-const TICK_NS: u64 = SECOND_NS / 100;
-
 /// Reads a clock for the program. The vDSO must not show an earlier time afterwards.
-fn read_clock(kernel: &mut Kernel, clock: clockid_t) -> u64 {
+fn read_clock(kernel: &mut Kernel, clock: clockid_t) -> Result<u64, Errno> {
     kernel.tasks.process().memory.expire_time();
-    kernel.clock.read(clock)
+
+    let time = match ClockKind::of(clock)? {
+        ClockKind::Wall | ClockKind::Monotonic => Ok(kernel.clock.read(clock)),
+        ClockKind::ProcessTime(id) => kernel.tasks.named_process(id).map(|(_, it)| it.cpu_time()),
+        ClockKind::ThreadTime(id) => kernel.tasks.named_thread(id).map(|it| it.cpu_time()),
+    };
+    time.map_err(|_| Errno::EINVAL)
+}
+
+/// Requires a clock that moves while all threads wait.
+pub(super) fn check_timer_clock(kernel: &mut Kernel, clock: clockid_t) -> Result<(), Errno> {
+    match ClockKind::of(clock)? {
+        ClockKind::Wall | ClockKind::Monotonic => Ok(()),
+        ClockKind::ProcessTime(_) | ClockKind::ThreadTime(_) => {
+            kernel.recorder.refuse("a timer on CPU time", Errno::EINVAL)
+        }
+    }
 }
 
 pub(crate) fn clock_gettime(
@@ -37,16 +43,17 @@ pub(crate) fn clock_gettime(
     clock: clockid_t,
     result: UserPtr<Timespec>,
 ) -> Outcome {
-    let now = read_clock(kernel, clock);
+    let now = read_clock(kernel, clock)?;
     kernel.store(result, &Timespec::from_nanos(now))
 }
 
 pub(crate) fn clock_getres(
     kernel: &mut Kernel,
-    _clock: clockid_t,
+    clock: clockid_t,
     result: UserPtr<Timespec>,
 ) -> Outcome {
-    kernel.store(result, &Timespec::from_nanos(1))
+    read_clock(kernel, clock)?;
+    kernel.store_optional(result, &Timespec::from_nanos(1))
 }
 
 pub(crate) fn gettimeofday(
@@ -54,23 +61,36 @@ pub(crate) fn gettimeofday(
     result: UserPtr<Timeval>,
     zone: UserPtr<Timezone>,
 ) -> Outcome {
-    let now = read_clock(kernel, CLOCK_REALTIME);
-    kernel.store(zone, &Timezone::new_zeroed())?;
-    kernel.store(result, &Timeval::from_nanos(now))
+    let now = read_clock(kernel, CLOCK_REALTIME)?;
+    kernel.store_optional(zone, &Timezone::new_zeroed())?;
+    kernel.store_optional(result, &Timeval::from_nanos(now))
 }
 
 pub(crate) fn time(kernel: &mut Kernel, result: UserPtr<u64>) -> Outcome {
-    let seconds = read_clock(kernel, CLOCK_REALTIME) / SECOND_NS;
-    kernel.store(result, &seconds).and(value(seconds))
+    let seconds = read_clock(kernel, CLOCK_REALTIME)? / SECOND_NS;
+    kernel.store_optional(result, &seconds).and(value(seconds))
 }
 
 pub(crate) fn times(kernel: &mut Kernel, result: UserPtr<Tms>) -> Outcome {
-    let ticks = read_clock(kernel, CLOCK_MONOTONIC) / TICK_NS;
-    kernel.store(result, &Tms::new_zeroed()).and(value(ticks))
+    let process = kernel.tasks.process();
+    let used = Tms {
+        user: process.cpu_time() / CLOCK_TICK_NS,
+        children_user: process.children_cpu_time() / CLOCK_TICK_NS,
+        ..Tms::new_zeroed()
+    };
+
+    kernel.store_optional(result, &used)?;
+    value(read_clock(kernel, CLOCK_MONOTONIC)? / CLOCK_TICK_NS)
 }
 
-pub(crate) fn getrusage(kernel: &mut Kernel, _who: c_int, result: UserPtr<Rusage>) -> Outcome {
-    kernel.store(result, &Rusage::new_zeroed())
+pub(crate) fn getrusage(kernel: &mut Kernel, who: c_int, result: UserPtr<Rusage>) -> Outcome {
+    let cpu_time = match who {
+        RUSAGE_SELF => kernel.tasks.process().cpu_time(),
+        RUSAGE_CHILDREN => kernel.tasks.process().children_cpu_time(),
+        RUSAGE_THREAD => kernel.tasks.thread().cpu_time(),
+        _ => return Err(Errno::EINVAL),
+    };
+    kernel.store(result, &Rusage::of(cpu_time))
 }
 
 pub(crate) fn nanosleep(
@@ -88,80 +108,13 @@ pub(crate) fn clock_nanosleep(
     time: UserPtr<Timespec>,
     remaining: UserPtr<Timespec>,
 ) -> Outcome {
+    check_timer_clock(kernel, clock)?;
     let mut duration = kernel.load_time(time)?.ok_or(Errno::EFAULT)?;
-    if flags == TIMER_ABSTIME {
+    if flags & TIMER_ABSTIME != 0 {
         duration = duration.saturating_sub(kernel.clock.read(clock));
     } else {
         kernel.progress().remaining = remaining;
     }
 
     kernel.wait(Wait::Sleep, Some(duration), OK)
-}
-
-pub(crate) fn alarm(kernel: &mut Kernel, seconds: u32) -> Outcome {
-    let delay = u64::from(seconds) * SECOND_NS;
-    let before = kernel.tasks.process().alarm.arm(&mut kernel.clock, delay, 0);
-    value(before.remaining(&kernel.clock).div_ceil(SECOND_NS))
-}
-
-/// Reads the period and the first expiry of a timer, in nanoseconds.
-fn load_setting<const UNIT_NS: u64>(
-    kernel: &mut Kernel,
-    setting: UserPtr<TimerSetting<UNIT_NS>>,
-) -> Result<(u64, u64), Errno> {
-    let mut load = |offset| kernel.load_time::<UNIT_NS>(setting.at(offset))?.ok_or(Errno::EFAULT);
-    let period = load(offset_of!(TimerSetting<UNIT_NS>, period))?;
-    let delay = load(offset_of!(TimerSetting<UNIT_NS>, delay))?;
-    Ok((period, delay))
-}
-
-pub(crate) fn setitimer(
-    kernel: &mut Kernel,
-    which: c_int,
-    new: UserPtr<Itimerval>,
-    old: UserPtr<Itimerval>,
-) -> Outcome {
-    let (period, delay) = load_setting(kernel, new)?;
-    let before = match which {
-        ITIMER_REAL => kernel.tasks.process().alarm.arm(&mut kernel.clock, delay, period),
-        _ if delay == 0 => Timer::default(),
-        // Computing takes no simulated time, and the real timer on CPU time is the one that finds spins.
-        _ => return kernel.recorder.refuse("an interval timer on CPU time", Errno::EINVAL),
-    };
-    kernel.store(old, &before.setting(&kernel.clock))
-}
-
-pub(crate) fn getitimer(kernel: &mut Kernel, which: c_int, result: UserPtr<Itimerval>) -> Outcome {
-    let timer = if which == ITIMER_REAL { kernel.tasks.process().alarm } else { Timer::default() };
-    kernel.store(result, &timer.setting(&kernel.clock))
-}
-
-pub(crate) fn timerfd_create(kernel: &mut Kernel, clock: clockid_t, flags: OFlag) -> Outcome {
-    let file = TimerFd::new(&mut kernel.clock, clock);
-    value(kernel.install(file, flags | OFlag::O_RDWR)?)
-}
-
-pub(crate) fn timerfd_settime(
-    kernel: &mut Kernel,
-    fd: Fd,
-    flags: c_int,
-    new: UserPtr<Itimerspec>,
-    old: UserPtr<Itimerspec>,
-) -> Outcome {
-    let description = kernel.description(fd)?;
-    let mut file = description.downcast::<TimerFd>().ok_or(Errno::EINVAL)?;
-
-    let (period, mut delay) = load_setting(kernel, new)?;
-    if flags & TFD_TIMER_ABSTIME != 0 && delay > 0 {
-        // A time that has passed must fire, whereas a delay of zero would disarm the timer.
-        delay = delay.saturating_sub(kernel.clock.read(file.clock_id())).max(1);
-    }
-
-    let before = file.arm(&mut kernel.clock, delay, period);
-    kernel.store(old, &before.setting(&kernel.clock))
-}
-
-pub(crate) fn timerfd_gettime(kernel: &mut Kernel, fd: Fd, result: UserPtr<Itimerspec>) -> Outcome {
-    let timer = kernel.description(fd)?.downcast::<TimerFd>().ok_or(Errno::EINVAL)?.timer();
-    kernel.store(result, &timer.setting(&kernel.clock))
 }

@@ -1,0 +1,82 @@
+//! The parts of a volume that only an emulated kernel uses: times, space, named pipes, and state that survives a kill.
+
+#![allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
+
+use std::{
+    any::Any,
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use super::{
+    inode::Inode,
+    names::FileId,
+    tree::{InodeStatus, InodeTimes},
+    volume::Volume,
+};
+
+impl Volume {
+    /// Returns a value that lasts until the power fails. A guest must always use the same type.
+    pub fn kernel_state<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let state = self.lock().kernel_state.get_or_insert_with(|| Arc::new(T::default())).clone();
+        state.downcast().expect("a guest keeps one type")
+    }
+
+    /// Returns the time of the current step, since the run began.
+    pub fn elapsed(&self) -> Duration {
+        Duration::from_micros(self.0.now_us.load(Relaxed))
+    }
+
+    /// Sets the clock from which files get their times, in nanoseconds since the Unix epoch.
+    pub fn set_wall_clock(&self, nanos: u64) {
+        self.0.guest_clock_ns.store(nanos, Relaxed);
+    }
+
+    /// Returns the number of bytes in use.
+    pub fn used_bytes(&self) -> u64 {
+        self.read(|tree| tree.disk.used_bytes())
+    }
+
+    /// Returns the size of the disk while a fault keeps it full.
+    pub fn capacity_bytes(&self) -> Option<u64> {
+        self.read(|tree| tree.disk.capacity_bytes)
+    }
+
+    /// Returns the times of an inode whose status it has just returned.
+    pub fn times(&self, status: &InodeStatus) -> InodeTimes {
+        self.read(|tree| tree.attributes(FileId(status.number)).times)
+    }
+
+    /// Returns whether such an inode is a named pipe.
+    pub fn is_fifo(&self, status: &InodeStatus) -> bool {
+        self.read(|tree| tree.attributes(FileId(status.number)).is_fifo)
+    }
+}
+
+impl Inode {
+    /// Returns a path that leads to it, unless it has been removed.
+    pub fn current_path(&self) -> io::Result<Option<String>> {
+        self.read(|tree| tree.current_name(self.id).cloned())
+    }
+
+    /// Changes its times, given the present one.
+    pub fn update_times(&self, update: impl FnOnce(&mut InodeTimes, i64)) -> io::Result<()> {
+        self.read(|tree| update(&mut tree.attributes(self.id).times, self.volume().wall_clock()))
+    }
+
+    /// Makes a new file a named pipe.
+    pub fn make_fifo(&self) -> io::Result<()> {
+        self.read(|tree| tree.attributes(self.id).is_fifo = true)
+    }
+
+    /// Reserves the space for its first `length` bytes, so that writes to those succeed on a full disk.
+    pub fn reserve(&self, length: u64) -> io::Result<()> {
+        self.read(|tree| tree.disk.reserve(self.id, length))?
+    }
+
+    /// Returns the length up to which writes find space.
+    pub fn max_length(&self) -> io::Result<u64> {
+        self.read(|tree| tree.disk.max_length(self.id))
+    }
+}

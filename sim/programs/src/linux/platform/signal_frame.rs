@@ -1,0 +1,103 @@
+//! The start of a signal's handler.
+//!
+//! The real kernel knows none of the program's handlers, and blocks no signal. So the tick that finds spins reaches every
+//! thread, and real-time signals need no support from ptrace. But only the kernel can save the vector registers in a
+//! frame. It builds one for a *carrier* signal, whose real handler is the stub's trap. The supervisor then makes that
+//! frame the one of the program's signal.
+
+use std::mem::offset_of;
+
+use libc::{REG_ERR, SA_NODEFER, SA_ONSTACK, SA_SIGINFO, c_int, sighandler_t};
+use nix::{errno::Errno, sys::signal::Signal};
+use syscalls::Sysno;
+use zerocopy::{FromZeros as _, IntoBytes as _};
+
+use super::ptrace::{RealThread, Registers, SCRATCH, STUB_TRAP, Stop};
+use crate::linux::abi::{SAVED_MASK_OFFSET, SaFlags, SignalAction, SignalInfo, SignalSet};
+
+/// The carriers for a handler on the thread's own stack, and on its alternate stack.
+const CARRIER: Signal = Signal::SIGUSR1;
+const ALTERNATE_CARRIER: Signal = Signal::SIGUSR2;
+/// The flag that `libc` hides, because only the C library sets it.
+const SA_RESTORER: c_int = 0x0400_0000;
+
+/// A signal whose handler is to run.
+pub(crate) struct Delivery {
+    pub(crate) info: SignalInfo,
+    pub(crate) action: SignalAction,
+    /// The mask that applies again when the handler returns.
+    pub(crate) saved_mask: SignalSet,
+}
+
+/// The origin of a delivery.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Cause {
+    Sent,
+    /// The thread has stopped at a fault, whose details only the real kernel has.
+    Fault,
+}
+
+/// Installs the handlers of the carriers in a new program.
+pub(super) fn install_carriers(thread: RealThread, base: &Registers) -> Result<(), Errno> {
+    for (carrier, stack_flag) in [(CARRIER, 0), (ALTERNATE_CARRIER, SA_ONSTACK)] {
+        let flags = SA_SIGINFO | SA_NODEFER | SA_RESTORER | stack_flag;
+        let action = SignalAction {
+            handler: STUB_TRAP as sighandler_t,
+            flags,
+            ..SignalAction::new_zeroed()
+        };
+        thread.write(SCRATCH, action.as_bytes())?;
+        thread.call(base, Sysno::rt_sigaction, &[carrier as u64, SCRATCH, 0, 8])?;
+    }
+    Ok(())
+}
+
+/// Saves a thread's state in a frame, and returns the registers with which the handler starts. Fails if the stack has no
+/// space.
+pub(super) fn push_frame(
+    thread: RealThread,
+    interrupted: &Registers,
+    delivery: &Delivery,
+    cause: Cause,
+) -> Result<Registers, Errno> {
+    let Delivery { info, action, saved_mask } = delivery;
+    let carrier = if action.has_flag(SaFlags::SA_ONSTACK) { ALTERNATE_CARRIER } else { CARRIER };
+    match cause {
+        Cause::Sent => thread.raise(interrupted, carrier),
+        Cause::Fault => thread.replace_signal(carrier),
+    }
+
+    thread.set_registers(*interrupted);
+    let mut stop = thread.resume(Some(carrier));
+    while stop != Stop::Call {
+        if stop == Stop::Signal(Signal::SIGSEGV) {
+            return Err(Errno::EFAULT);
+        }
+        stop = thread.resume(None);
+    }
+
+    // The frame begins with the handler's return address. Its arguments point to the `siginfo_t` and the context.
+    let Registers { rsp, rsi: info_at, rdx: context_at, eflags, .. } = thread.registers();
+    thread.write(rsp, action.restorer.as_bytes())?;
+    thread.write(context_at + SAVED_MASK_OFFSET, saved_mask.as_bytes())?;
+    if cause == Cause::Fault {
+        thread.write(info_at, info.number.as_bytes())?;
+    } else {
+        // The context's last four registers describe the latest real trap, which may be a step at a real time.
+        let trap =
+            offset_of!(libc::ucontext_t, uc_mcontext.gregs) + REG_ERR as usize * size_of::<u64>();
+        thread.write(context_at + trap as u64, [0_u64; 4].as_bytes())?;
+        thread.write(info_at, info.as_bytes())?;
+    }
+
+    Ok(Registers {
+        rip: action.handler as u64,
+        rsp,
+        rdi: info.number as u64,
+        rsi: info_at,
+        rdx: context_at,
+        rax: 0,
+        eflags,
+        ..*interrupted
+    })
+}

@@ -1,0 +1,180 @@
+//! Alarms, POSIX timers and timerfd.
+
+use libc::{
+    CLOCK_BOOTTIME, CLOCK_MONOTONIC, CLOCK_PROCESS_CPUTIME_ID, CLOCK_REALTIME, ITIMER_PROF,
+    ITIMER_REAL, ITIMER_VIRTUAL, SIGALRM, SIGEV_NONE, SIGEV_SIGNAL, SIGEV_THREAD_ID,
+    TFD_TIMER_CANCEL_ON_SET, TIMER_ABSTIME, c_int, clockid_t,
+};
+use nix::errno::Errno;
+
+use super::time::check_timer_clock;
+use crate::linux::{
+    abi::{
+        Fd, Itimerspec, Itimerval, MAX_PENDING_SIGNALS, MAX_SIGNAL, OFlag, SECOND_NS, SignalEvent,
+        TimerSetting, UserPtr,
+    },
+    kernel::{
+        clock::Timer,
+        file::timerfd::TimerFd,
+        operations::call::{OK, Outcome, value},
+        state::Kernel,
+        task::{table::Tasks, timers::PosixTimer},
+    },
+};
+
+/// Reads the first expiry of a timer as a delay, and its period. With `TIMER_ABSTIME` the expiry is a time on `clock`.
+fn load_setting<const UNIT_NS: u64>(
+    kernel: &mut Kernel,
+    setting: UserPtr<TimerSetting<UNIT_NS>>,
+    clock: clockid_t,
+    flags: c_int,
+) -> Result<(u64, u64), Errno> {
+    let TimerSetting { period, delay } = kernel.load(setting)?;
+    if [period, delay].iter().any(|time| time.is_negative() || !time.is_normalized()) {
+        return Err(Errno::EINVAL);
+    }
+
+    let mut delay = delay.as_nanos();
+    if flags & TIMER_ABSTIME != 0 && delay > 0 {
+        // A time that has passed must fire, whereas a delay of zero would disarm the timer.
+        delay = delay.saturating_sub(kernel.clock.read(clock)).max(1);
+    }
+    Ok((delay, period.as_nanos()))
+}
+
+pub(crate) fn alarm(kernel: &mut Kernel, seconds: u32) -> Outcome {
+    let delay = u64::from(seconds) * SECOND_NS;
+    let before = kernel.tasks.process().alarm.arm(&mut kernel.clock, delay, 0);
+
+    let rounded = (before.remaining(&kernel.clock) + SECOND_NS / 2) / SECOND_NS;
+    value(rounded.max(before.is_armed().into()))
+}
+
+pub(crate) fn setitimer(
+    kernel: &mut Kernel,
+    which: c_int,
+    new: UserPtr<Itimerval>,
+    old: UserPtr<Itimerval>,
+) -> Outcome {
+    let (delay, period) = load_setting(kernel, new, CLOCK_MONOTONIC, 0)?;
+    let before = interval_timer(kernel, which)?;
+
+    if which == ITIMER_REAL {
+        kernel.tasks.process().alarm.arm(&mut kernel.clock, delay, period);
+    } else if delay > 0 {
+        check_timer_clock(kernel, CLOCK_PROCESS_CPUTIME_ID)?;
+    }
+    kernel.store_optional(old, &before.setting(&kernel.clock))
+}
+
+pub(crate) fn getitimer(kernel: &mut Kernel, which: c_int, result: UserPtr<Itimerval>) -> Outcome {
+    let timer = interval_timer(kernel, which)?;
+    kernel.store(result, &timer.setting(&kernel.clock))
+}
+
+fn interval_timer(kernel: &mut Kernel, which: c_int) -> Result<Timer, Errno> {
+    match which {
+        ITIMER_REAL => Ok(kernel.tasks.process().alarm),
+        ITIMER_VIRTUAL | ITIMER_PROF => Ok(Timer::default()),
+        _ => Err(Errno::EINVAL),
+    }
+}
+
+pub(crate) fn timer_create(
+    kernel: &mut Kernel,
+    clock: clockid_t,
+    event: UserPtr<SignalEvent>,
+    result: UserPtr<c_int>,
+) -> Outcome {
+    check_timer_clock(kernel, clock)?;
+    let timers = &kernel.tasks.process().timers;
+    let id = (0..MAX_PENDING_SIGNALS as c_int)
+        .find(|id| !timers.contains_key(id))
+        .ok_or(Errno::EAGAIN)?;
+
+    let default =
+        SignalEvent { value: id as u64, number: SIGALRM, notification: SIGEV_SIGNAL, thread: 0 };
+    let event = kernel.load_optional(event)?.unwrap_or(default);
+    let SignalEvent { number, notification, thread, .. } = event;
+    let is_valid = match notification {
+        SIGEV_NONE => true,
+        _ if !(1..=MAX_SIGNAL).contains(&number) => false,
+        SIGEV_THREAD_ID => kernel.tasks.threads_of(kernel.tasks.process_id()).contains(&thread),
+        _ => notification == SIGEV_SIGNAL,
+    };
+    if !is_valid {
+        return Err(Errno::EINVAL);
+    }
+
+    kernel.store(result, &id)?;
+    kernel.tasks.process().timers.insert(id, PosixTimer::new(clock, event));
+    OK
+}
+
+fn posix_timer(tasks: &mut Tasks, id: c_int) -> Result<&mut PosixTimer, Errno> {
+    tasks.process().timers.get_mut(&id).ok_or(Errno::EINVAL)
+}
+
+pub(crate) fn timer_settime(
+    kernel: &mut Kernel,
+    id: c_int,
+    flags: c_int,
+    new: UserPtr<Itimerspec>,
+    old: UserPtr<Itimerspec>,
+) -> Outcome {
+    let clock = posix_timer(&mut kernel.tasks, id)?.clock_id;
+    let (delay, period) = load_setting(kernel, new, clock, flags)?;
+
+    let before = posix_timer(&mut kernel.tasks, id)?.timer.arm(&mut kernel.clock, delay, period);
+    kernel.store_optional(old, &before.setting(&kernel.clock))
+}
+
+pub(crate) fn timer_gettime(
+    kernel: &mut Kernel,
+    id: c_int,
+    result: UserPtr<Itimerspec>,
+) -> Outcome {
+    let timer = posix_timer(&mut kernel.tasks, id)?.timer;
+    kernel.store(result, &timer.setting(&kernel.clock))
+}
+
+pub(crate) fn timer_getoverrun(kernel: &mut Kernel, id: c_int) -> Outcome {
+    value(posix_timer(&mut kernel.tasks, id)?.overruns())
+}
+
+pub(crate) fn timer_delete(kernel: &mut Kernel, id: c_int) -> Outcome {
+    kernel.tasks.process().timers.remove(&id).ok_or(Errno::EINVAL).and(OK)
+}
+
+pub(crate) fn timerfd_create(kernel: &mut Kernel, clock: clockid_t, flags: OFlag) -> Outcome {
+    let is_known = [CLOCK_REALTIME, CLOCK_MONOTONIC, CLOCK_BOOTTIME].contains(&clock);
+    if !is_known || !(OFlag::O_NONBLOCK | OFlag::O_CLOEXEC).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
+    let file = TimerFd::new(&mut kernel.clock, clock);
+    value(kernel.install(file, flags | OFlag::O_RDWR)?)
+}
+
+pub(crate) fn timerfd_settime(
+    kernel: &mut Kernel,
+    fd: Fd,
+    flags: c_int,
+    new: UserPtr<Itimerspec>,
+    old: UserPtr<Itimerspec>,
+) -> Outcome {
+    let description = kernel.description(fd)?;
+    let mut file = description.downcast::<TimerFd>().ok_or(Errno::EINVAL)?;
+    if flags & TFD_TIMER_CANCEL_ON_SET != 0 {
+        kernel.recorder.report("has a timerfd that a jump of the clock does not cancel");
+    }
+
+    let (delay, period) = load_setting(kernel, new, file.clock_id(), flags)?;
+    let before = file.arm(&mut kernel.clock, delay, period);
+    kernel.store_optional(old, &before.setting(&kernel.clock))
+}
+
+pub(crate) fn timerfd_gettime(kernel: &mut Kernel, fd: Fd, result: UserPtr<Itimerspec>) -> Outcome {
+    let timer = kernel.description(fd)?.downcast::<TimerFd>().ok_or(Errno::EINVAL)?.timer();
+    kernel.store(result, &timer.setting(&kernel.clock))
+}
