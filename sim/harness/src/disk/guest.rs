@@ -1,13 +1,8 @@
-//! The parts of a volume that only an emulated kernel uses: times, space, named pipes, and state that survives a kill.
+//! The parts of a volume that only an emulated kernel uses: times, space and named pipes.
 
 #![allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
 
-use std::{
-    any::Any,
-    io,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use super::{
     inode::Inode,
@@ -17,12 +12,6 @@ use super::{
 };
 
 impl Volume {
-    /// Returns a value that lasts until the power fails. A guest must always use the same type.
-    pub fn kernel_state<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
-        let state = self.lock().kernel_state.get_or_insert_with(|| Arc::new(T::default())).clone();
-        state.downcast().expect("a guest keeps one type")
-    }
-
     /// Returns the time of the current step, since the run began.
     pub fn elapsed(&self) -> Duration {
         Duration::from_micros(self.0.now_us.load(Relaxed))

@@ -72,8 +72,8 @@ pub(super) struct VolumeState {
     /// Whether the process writes through mappings, of which the volume learns only later.
     pub(super) has_mappings: bool,
     pub(super) activity: Activity,
-    /// The state of a guest's kernel, which a kill leaves alone.
-    pub(super) kernel_state: Option<Arc<dyn Any + Send + Sync>>,
+    /// The values that a guest's kernel holds until the power fails.
+    kernel_memory: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 pub(super) struct SharedVolume {
@@ -138,7 +138,7 @@ impl Volume {
             locks: Vec::new(),
             has_mappings: false,
             activity: Activity::default(),
-            kernel_state: None,
+            kernel_memory: Vec::new(),
         };
         Self(Arc::new(SharedVolume {
             options,
@@ -153,6 +153,18 @@ impl Volume {
     /// Creates a volume that no fault reaches, for temporary files.
     pub fn scratch(&self) -> Self {
         Self::new(VolumeOptions { keeps_text: false, has_write_back: false, ..self.0.options })
+    }
+
+    /// Returns the node's one value of a type, which survives a kill and is lost in a power failure.
+    pub fn kernel_memory<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let values = &mut self.lock().kernel_memory;
+        if let Some(value) = values.iter().find_map(|value| value.clone().downcast().ok()) {
+            return value;
+        }
+
+        let value = Arc::new(T::default());
+        values.push(value.clone());
+        value
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, VolumeState> {
@@ -228,8 +240,10 @@ impl Volume {
         state.draws = 0;
         state.locks.clear();
         state.has_mappings = false;
-        state.kernel_state.take_if(|_| !is_kill);
         state.crash_points.crashed();
+        if !is_kill {
+            state.kernel_memory.clear();
+        }
 
         // Whatever the step did after its crash point never happened.
         if let Some(at_crash) = state.at_crash.take() {
@@ -257,6 +271,6 @@ impl Volume {
     pub(crate) fn wipe(&self) {
         let state = &mut *self.lock();
         state.tree = None;
-        state.kernel_state = None;
+        state.kernel_memory.clear();
     }
 }

@@ -14,6 +14,8 @@ pub(crate) const MAX_STEPS: u64 = 500_000;
 pub(crate) const MAX_EFFECTS: u64 = 100_000;
 /// The maximum traffic for each node and simulated second, in bytes of `Debug` output.
 pub(crate) const MAX_TRAFFIC: u64 = 16 << 20;
+/// The same in a cluster with programs, whose snapshots and backups have real sizes.
+pub(crate) const MAX_PROGRAM_TRAFFIC: u64 = 256 << 20;
 /// A message counts for this fraction of its size, unless it is the largest so far. Large messages are fine; growing ones are not.
 const STEADY_DIVISOR: usize = 16;
 

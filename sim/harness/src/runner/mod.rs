@@ -29,7 +29,7 @@ use crate::{
         scenario::Plan,
         watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
     },
-    platform::limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_TRAFFIC, TRAFFIC},
+    platform::limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_PROGRAM_TRAFFIC, MAX_TRAFFIC, TRAFFIC},
     record::history::Outcome,
     run::{LIVENESS, RUNAWAY, Run, STEP_LIMIT, Verdict, clients::AUDITOR, pinned},
     util::{names::with_node_names, panics::quiet_this_thread},
@@ -293,7 +293,8 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let checks = &plan.cluster.checks;
     let nodes = u64::from(plan.cluster.nodes);
     let max_pending = checks.scaled(MAX_EFFECTS + 100 * nodes * nodes);
-    let max_traffic = checks.scaled(MAX_TRAFFIC * nodes);
+    let node_traffic = if checks.has_programs() { MAX_PROGRAM_TRAFFIC } else { MAX_TRAFFIC };
+    let max_traffic = checks.scaled(node_traffic * nodes);
 
     let mut run = Run::of_plan(plan, keep_text);
     run.world_mut().attach_volumes(plan.seed, &plan.extension.aimed);
@@ -329,7 +330,9 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
         } else {
             continue;
         };
-        run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or raise `max_steps`")));
+        // The file of a test of programs has no `max_steps`.
+        let remedy = if checks.has_programs() { "use less data" } else { "raise `max_steps`" };
+        run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or {remedy}")));
     }
     run.close()
 }

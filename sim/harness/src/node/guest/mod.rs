@@ -21,7 +21,13 @@ pub use crate::{
         tree::{InodeKind, InodeStatus, InodeTimes},
         volume::Volume,
     },
-    platform::fs::path::ROOT,
+    platform::{
+        fs::path::ROOT,
+        tcp::{
+            header::IpHeader,
+            options::{Keepalive, StreamOptions},
+        },
+    },
 };
 
 /// The property of a mistake in the test, which is reported without shrinking.

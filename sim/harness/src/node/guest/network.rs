@@ -2,13 +2,20 @@
 
 #![allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
 
-use std::io::{self, ErrorKind};
+use std::{
+    collections::BTreeMap,
+    io::{self, ErrorKind},
+    net::IpAddr,
+    time::Duration,
+};
 
 use crate::platform::{
     tcp::{
         connection::{Connection, Phase, StreamError},
         datagrams::UdpPort,
-        packet::{Bytes, Udp},
+        header::{IpHeader, OptionalHeader},
+        options::StreamOptions,
+        packet::Udp,
         sockets::{Backlog, Sockets, StreamKey},
     },
     topology::NodeId,
@@ -42,6 +49,29 @@ impl Network {
         Stream { sockets: self.0.clone(), key: self.0.lock().connect(peer, port), port }
     }
 
+    /// Begins to open a stream that only a listener of the header's target accepts.
+    pub fn connect_with(&self, peer: NodeId, header: IpHeader) -> Stream {
+        let stream = self.connect(peer, header.target.port());
+        stream.connection(|connection| connection.header = OptionalHeader::new(header));
+        stream
+    }
+
+    /// Returns the port that [`connect`](Self::connect) would give to the next stream.
+    pub fn next_client_port(&self) -> u16 {
+        self.0.lock().next_client_port()
+    }
+
+    /// Returns the time since the run began, which goes on across restarts.
+    pub fn elapsed(&self) -> Duration {
+        let table = self.0.lock();
+        table.platform.started + table.now
+    }
+
+    /// Makes the node drop a late acknowledgement for a stream that it has closed, instead of responding with a reset.
+    pub fn drop_late_acks(&self) {
+        self.0.lock().drops_late_acks = true;
+    }
+
     /// Binds a UDP port that has no socket.
     pub fn bind_udp(&self, port: u16) -> UdpSocket {
         self.0.lock().udp.ports.insert(port, UdpPort::default());
@@ -58,12 +88,18 @@ pub struct Listener {
 impl Listener {
     fn backlog<T>(&self, action: impl FnOnce(&mut Backlog) -> T) -> T {
         let mut table = self.sockets.lock();
-        action(table.listeners.get_mut(&self.port).expect("a port outlives its listener"))
+        // A kill closes the port before the guest's destructors run.
+        action(table.listeners.get_mut(&self.port).unwrap_or(&mut Backlog::default()))
     }
 
     /// Sets whether only the node itself can connect.
     pub fn set_local(&self, is_local: bool) {
         self.backlog(|backlog| backlog.is_local = is_local);
+    }
+
+    /// Sets its addresses, each with the number of further streams that may wait there. They bind only clients with a header.
+    pub fn set_capacities(&self, capacities: BTreeMap<IpAddr, usize>) {
+        self.backlog(|backlog| backlog.capacities = Some(capacities));
     }
 
     /// Returns the number of streams that wait to be accepted, and the peer of the first.
@@ -121,7 +157,32 @@ fn io_error(error: StreamError) -> io::Error {
 
 impl Stream {
     fn connection<T>(&self, action: impl FnOnce(&mut Connection) -> T) -> T {
-        action(self.sockets.lock().connection(self.key).expect("a guest's sockets do not crash"))
+        match self.sockets.lock().find_connection(self.key) {
+            Some(connection) => action(connection),
+            // A kill may remove it before the guest's destructors run.
+            None => action(&mut Connection::default()),
+        }
+    }
+
+    /// Returns the header with which its client has opened it, if any.
+    pub fn header(&self) -> Option<IpHeader> {
+        self.connection(|connection| connection.header.get())
+    }
+
+    /// Sets its options. From then on, the simulation's keepalive also stops when the peer ends its direction.
+    pub fn configure(&self, options: StreamOptions) {
+        let now = self.sockets.lock().now;
+        self.connection(|connection| connection.configure(options, now));
+    }
+
+    /// Returns the number of bytes that have been written, and not acknowledged.
+    pub fn in_flight(&self) -> usize {
+        self.connection(|connection| connection.in_flight())
+    }
+
+    /// Makes further bytes reset the stream, once this direction has ended too.
+    pub fn stop_reading(&self) {
+        self.connection(|connection| connection.has_stopped_reading = true);
     }
 
     /// Returns the node at the other end.
@@ -129,7 +190,7 @@ impl Stream {
         self.key.peer
     }
 
-    /// Returns the ports of this end and of the other.
+    /// Returns the ports of this end and of the other. A [header](Self::header) overrides that of the client.
     pub fn ports(&self) -> (u16, u16) {
         self.key.ports(self.port)
     }
@@ -191,6 +252,11 @@ impl Stream {
         self.connection(Connection::shut_down);
     }
 
+    /// Fails a stream that is still connecting, as a reset does.
+    pub fn cancel(&self) {
+        self.connection(|connection| connection.fail(StreamError::Disconnected, &mut Vec::new()));
+    }
+
     /// Makes the close of the stream a reset.
     pub fn abort(self) {
         self.connection(Connection::abort);
@@ -242,8 +308,20 @@ impl UdpSocket {
 
     /// Sends a datagram.
     pub fn send(&self, to: NodeId, to_port: u16, bytes: Vec<u8>) {
-        let datagram = Udp { from_port: self.port, to_port, bytes: Bytes(bytes) };
+        let datagram = Udp::new(self.port, to_port, bytes);
         self.sockets.lock().udp.send(to, datagram);
+    }
+
+    /// Sends a datagram to the port of a header's target.
+    pub fn send_with(&self, to: NodeId, header: IpHeader, bytes: Vec<u8>) {
+        let mut datagram = Udp::new(self.port, header.target.port(), bytes);
+        datagram.header = OptionalHeader::new(header);
+        self.sockets.lock().udp.send(to, datagram);
+    }
+
+    /// Returns the header of the oldest datagram, if it has one.
+    pub fn next_header(&self) -> Option<IpHeader> {
+        self.port(|port| port.received.front().and_then(|(_, datagram)| datagram.header.get()))
     }
 
     /// Returns the oldest datagram, and removes it unless it only `peeks`.

@@ -8,14 +8,16 @@ use std::{
     time::Duration,
 };
 
-use super::packet::{Ack, Body, Bytes, ResetCause};
+use super::{
+    header::OptionalHeader,
+    options::{BUFFER_BYTES, StreamOptions},
+    packet::{Ack, Body, Bytes, ResetCause},
+};
 use crate::{
     platform::{kernel::Platform, limits::count_traffic},
     util::random::Random,
 };
 
-/// The maximum number of bytes that one end has written and the other has not read.
-const WINDOW_BYTES: u64 = 64 << 10;
 const SEGMENT_BYTES: usize = 4 << 10;
 /// The traffic for which a write counts by itself, so that a storm of tiny writes meets the limit as soon as one of large ones.
 const WRITE_COST_BYTES: usize = 32;
@@ -85,6 +87,12 @@ pub(crate) struct Connection {
     pub(crate) server: u32,
     pub(crate) phase: Phase,
     platform: Platform,
+    /// The addresses with which a guest has opened it.
+    pub(crate) header: OptionalHeader,
+    options: StreamOptions,
+    /// Whether a program holds it, to which `poll` shows every reset.
+    is_polled: bool,
+    pub(crate) has_stopped_reading: bool,
     pub(crate) error: Option<StreamError>,
     /// Whether an operation has returned the error.
     is_error_reported: bool,
@@ -111,6 +119,8 @@ pub(crate) struct Connection {
     owes_ack: bool,
     /// The time of the last segment from the peer, from which the timeout counts.
     received_at: Duration,
+    /// The last time at which an end with timeouts of its own was idle. Its wait for a response counts from then.
+    idle_at: Duration,
     /// The time of the last transmission that requests a response. `None` makes the next one due at once.
     requested_at: Option<Duration>,
 }
@@ -127,6 +137,21 @@ impl Connection {
         Self { port, server, phase, platform, received_at: now, requested_at, ..Self::default() }
     }
 
+    pub(crate) fn configure(&mut self, options: StreamOptions, now: Duration) {
+        // A writer that has filled the old buffer sends nothing whose acknowledgement would announce the new one.
+        let has_grown = options.receive_buffer > self.options.receive_buffer;
+        self.owes_ack |= has_grown && self.unread.len() as u64 >= BUFFER_BYTES;
+
+        // A shorter keepalive must not fail the stream for a silence in which it has sent no probe.
+        if options.keepalive != self.options.keepalive && self.is_idle() {
+            self.received_at = now;
+        }
+
+        self.options = options;
+        self.is_polled = true;
+        self.note_idleness(now);
+    }
+
     /// Buffers as many bytes as the window allows, and returns their number.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> usize {
         count_traffic(WRITE_COST_BYTES);
@@ -137,7 +162,21 @@ impl Connection {
 
     /// Returns the number of bytes that can be written.
     pub(crate) fn window(&self) -> u64 {
-        WINDOW_BYTES.saturating_sub(self.sent + self.unsent.len() as u64 - self.peer_read)
+        let limit = self.peer_read + BUFFER_BYTES + u64::from(self.options.send_buffer);
+        limit.saturating_sub(self.sent + self.unsent.len() as u64)
+    }
+
+    /// Returns the number of bytes that have been written, and not acknowledged.
+    pub(crate) fn in_flight(&self) -> usize {
+        let sent: usize = self.unacknowledged.iter().map(|(_, bytes)| bytes.0.len()).sum();
+        sent + self.unsent.len()
+    }
+
+    /// Returns whether a segment brings new bytes to an end that has shut down both directions, which resets the stream.
+    pub(crate) fn rejects(&self, body: &Body) -> bool {
+        let Body::Data(_, offset, Bytes(bytes)) = body else { return false };
+        let is_new = !bytes.is_empty() && *offset >= self.progress.received;
+        is_new && self.has_stopped_reading && !self.is_writable()
     }
 
     /// Returns the error for a read or a write that cannot go on. Linux reports it once, and only if the peer has not ended
@@ -169,8 +208,8 @@ impl Connection {
     pub(crate) fn read(&mut self, limit: usize) -> Vec<u8> {
         let count = limit.min(self.unread.len());
         self.progress.read += count as u64;
-        // The writer learns of the free space once half of the window has been read.
-        self.owes_ack |= self.progress.read - self.advertised >= WINDOW_BYTES / 2;
+        // The writer learns of the free space once half of the default window has been read.
+        self.owes_ack |= self.progress.read - self.advertised >= BUFFER_BYTES;
         self.unread.drain(..count).collect()
     }
 
@@ -182,7 +221,7 @@ impl Connection {
 
     /// Handles the drop of the service's handle. Bytes that nobody will read reset the stream.
     pub(crate) fn close(&mut self) {
-        if self.unread.is_empty() && self.out_of_order.is_empty() {
+        if self.unread.is_empty() && self.out_of_order.is_empty() && !self.options.resets_on_close {
             self.is_orphan = true;
             self.shut_down();
         } else {
@@ -294,19 +333,59 @@ impl Connection {
         }
     }
 
+    /// Returns whether this end waits for neither an acknowledgement nor space.
+    fn is_idle(&self) -> bool {
+        self.phase == Phase::Established && self.unacknowledged.is_empty() && self.window() > 0
+    }
+
+    fn note_idleness(&mut self, now: Duration) {
+        let has_timeouts = self.options.keepalive.is_some() || self.options.user_timeout.is_some();
+        if has_timeouts && self.is_idle() {
+            self.idle_at = now;
+        }
+    }
+
+    /// Returns whether the simulation's keepalive applies. A peer that has closed would respond with a reset, which a program
+    /// would not see on Linux.
+    fn has_default_probes(&self) -> bool {
+        self.platform.has_keepalive && !(self.is_polled && self.has_ended)
+    }
+
     /// Returns whether this end neither waits for the peer nor probes it, and so cannot notice that the peer is gone.
     fn is_dormant(&self) -> bool {
-        !self.platform.has_keepalive
-            && self.phase == Phase::Established
-            && self.unacknowledged.is_empty()
-            && self.window() > 0
+        !self.has_default_probes() && self.options.keepalive.is_none() && self.is_idle()
+    }
+
+    /// Returns when the stream fails if the peer stays silent.
+    fn timeout_at(&self) -> Duration {
+        let StreamOptions { keepalive, user_timeout, .. } = self.options;
+        let timeout = user_timeout.unwrap_or(TIMEOUT);
+        if self.phase != Phase::Established || !self.unacknowledged.is_empty() {
+            return self.received_at.max(self.idle_at).saturating_add(timeout);
+        }
+
+        // A short user timeout must not expire between two probes.
+        let timeout = timeout.max(TIMEOUT);
+        match keepalive {
+            Some(keepalive) if self.is_idle() => self.received_at + keepalive.timeout(user_timeout),
+            _ => self.received_at.saturating_add(timeout),
+        }
+    }
+
+    /// Returns the silence that precedes the next probe.
+    fn probe_delay(&self, is_repeated: bool) -> Duration {
+        match self.options.keepalive.filter(|_| self.is_idle() && !self.has_default_probes()) {
+            Some(keepalive) if is_repeated => keepalive.interval,
+            Some(keepalive) => keepalive.idle,
+            None => PROBE_INTERVAL,
+        }
     }
 
     /// Returns when a retransmission or a probe is due.
     fn retry_at(&self) -> Duration {
         let Some(requested_at) = self.requested_at else { return Duration::ZERO };
         if self.phase == Phase::Established && self.unacknowledged.is_empty() {
-            requested_at.max(self.received_at) + PROBE_INTERVAL
+            requested_at.max(self.received_at) + self.probe_delay(requested_at > self.received_at)
         } else {
             requested_at + RETRANSMIT_INTERVAL
         }
@@ -331,7 +410,8 @@ impl Connection {
         }
 
         // Data and probes carry the acknowledgement, so it needs a segment of its own only if neither is sent.
-        let ack = self.progress;
+        let extra_space = u64::from(self.options.receive_buffer).saturating_sub(BUFFER_BYTES);
+        let ack = Ack { received: self.progress.received, read: self.progress.read + extra_space };
         let has_data = self.unacknowledged.len() > first_to_send;
         if has_data {
             for (offset, bytes) in self.unacknowledged.iter().skip(first_to_send) {
@@ -343,7 +423,7 @@ impl Connection {
             send(Body::Ack(ack));
         }
         if has_data || is_due || self.owes_ack {
-            self.advertised = ack.read;
+            self.advertised = self.progress.read;
             self.owes_ack = false;
         }
 
@@ -357,15 +437,16 @@ impl Connection {
             self.write_state = WriteState::Aborted;
             send(Body::Reset(ResetCause::Closed));
         }
-        (!self.is_dormant()).then(|| self.retry_at().min(self.received_at + TIMEOUT))
+        (!self.is_dormant()).then(|| self.retry_at().min(self.timeout_at()))
     }
 
     /// Moves the clock, and fails the stream if the peer has been silent for too long.
     pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
+        self.note_idleness(now);
         if self.is_dormant() {
             // No response is expected, so the silence does not count toward the timeout.
             self.received_at = now;
-        } else if self.error.is_none() && now >= self.received_at + TIMEOUT {
+        } else if self.error.is_none() && now >= self.timeout_at() {
             self.fail(StreamError::TimedOut, wakers);
         }
     }

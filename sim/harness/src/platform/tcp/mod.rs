@@ -7,6 +7,8 @@
 
 pub(crate) mod connection;
 pub(crate) mod datagrams;
+pub(crate) mod header;
 pub(crate) mod loopback;
+pub(crate) mod options;
 pub(crate) mod packet;
 pub(crate) mod sockets;

@@ -5,6 +5,7 @@ use std::{any::Any, fmt, hash::BuildHasher as _};
 use rustc_hash::FxBuildHasher;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::header::OptionalHeader;
 use crate::{interface::segment::SegmentSummary, util::text::count};
 
 /// The number of bytes of a segment that a story shows.
@@ -28,11 +29,30 @@ pub(crate) enum Payload<Call, Answer> {
 }
 
 /// A datagram between two UDP sockets.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Udp {
     pub(crate) from_port: u16,
     pub(crate) to_port: u16,
     pub(crate) bytes: Bytes,
+    pub(crate) header: OptionalHeader,
+}
+
+impl Udp {
+    pub(crate) fn new(from_port: u16, to_port: u16, bytes: Vec<u8>) -> Self {
+        Self { from_port, to_port, bytes: Bytes(bytes), header: OptionalHeader::NONE }
+    }
+}
+
+impl fmt::Debug for Udp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { from_port, to_port, bytes, header } = self;
+        header.finish(
+            f.debug_struct("Udp")
+                .field("from_port", from_port)
+                .field("to_port", to_port)
+                .field("bytes", bytes),
+        )
+    }
 }
 
 /// A payload in a form that does not depend on the type of a service.
@@ -115,7 +135,7 @@ impl Side {
 }
 
 /// A segment of a stream.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Segment {
     pub(crate) stream: Id,
     pub(crate) to: Side,
@@ -123,6 +143,22 @@ pub(crate) struct Segment {
     /// The incarnation of the server that accepted the stream.
     pub(crate) server: u32,
     pub(crate) body: Body,
+    /// Only the segments that may open a stream carry it.
+    pub(crate) header: OptionalHeader,
+}
+
+impl fmt::Debug for Segment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { stream, to, port, server, body, header } = self;
+        header.finish(
+            f.debug_struct("Segment")
+                .field("stream", stream)
+                .field("to", to)
+                .field("port", port)
+                .field("server", server)
+                .field("body", body),
+        )
+    }
 }
 
 impl Segment {
@@ -148,7 +184,12 @@ impl Segment {
             // The kernel still holds a closed stream, and takes the acknowledgements of its last segments.
             Body::Accept | Body::Ack(_) | Body::Reset(_) => return None,
         };
-        Some(Self { to: self.to.opposite(), body: Body::Reset(cause), ..*self })
+        Some(Self {
+            to: self.to.opposite(),
+            body: Body::Reset(cause),
+            header: OptionalHeader::NONE,
+            ..*self
+        })
     }
 }
 
@@ -174,7 +215,7 @@ pub(crate) enum Body {
     Reset(ResetCause),
 }
 
-/// The offsets up to which an end has received the stream, and read it.
+/// The offsets up to which an end has received the stream, and read it. Space beyond the default buffer counts as read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Ack {
     pub(crate) received: u64,

@@ -4,6 +4,7 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     io::{self, ErrorKind},
+    net::IpAddr,
     ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::Waker,
@@ -13,6 +14,7 @@ use std::{
 use super::{
     connection::{Connection, Phase, StreamError, piece},
     datagrams::UdpTable,
+    header::{IpHeader, OptionalHeader},
     packet::{Body, Id, ResetCause, Segment, Side},
 };
 use crate::{
@@ -37,6 +39,11 @@ fn ephemeral_port(number: u32) -> u16 {
     EPHEMERAL_PORTS.start() + (number % count) as u16
 }
 
+/// Returns the port of a client that has not chosen one. Each process begins elsewhere, as a kernel does.
+fn client_port(stream: Id) -> u16 {
+    ephemeral_port(stream.number.wrapping_add(stream.incarnation.wrapping_mul(1_009)))
+}
+
 /// The key of a stream's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StreamKey {
@@ -48,9 +55,7 @@ pub(crate) struct StreamKey {
 impl StreamKey {
     /// Returns the ports of this end and of the other.
     pub(crate) fn ports(&self, server_port: u16) -> (u16, u16) {
-        // Each process begins elsewhere, as a kernel does.
-        let client_port =
-            ephemeral_port(self.id.number.wrapping_add(self.id.incarnation.wrapping_mul(1_009)));
+        let client_port = client_port(self.id);
         if self.side == Side::Client {
             (client_port, server_port)
         } else {
@@ -68,6 +73,24 @@ pub(crate) struct Backlog {
     pub(crate) shared_wakers: Vec<Waker>,
     /// Whether it is bound to the loopback address, which no other node reaches.
     pub(crate) is_local: bool,
+    /// The addresses on which a guest listens, each with the number of further streams that may wait there.
+    pub(crate) capacities: Option<BTreeMap<IpAddr, usize>>,
+}
+
+impl Backlog {
+    /// Returns the remaining capacity of the address that a header names, if both sides have addresses and they match.
+    fn capacity(&mut self, header: Option<IpHeader>) -> Option<&mut usize> {
+        let capacities = self.capacities.as_mut()?;
+        let address = header?.receivers().into_iter().find(|ip| capacities.contains_key(ip))?;
+        capacities.get_mut(&address)
+    }
+
+    fn is_reached(&self, header: Option<IpHeader>, is_from_own_node: bool) -> bool {
+        match header.zip(self.capacities.as_ref()) {
+            Some((header, bound)) => header.receivers().iter().any(|ip| bound.contains_key(ip)),
+            None => is_from_own_node || !self.is_local,
+        }
+    }
 }
 
 pub(crate) struct SocketTable {
@@ -80,6 +103,8 @@ pub(crate) struct SocketTable {
     last_id: Id,
     pub(crate) platform: Platform,
     has_crashed: bool,
+    /// Whether a late acknowledgement for a closed stream is dropped, as in `TIME_WAIT`. A service responds with a reset.
+    pub(crate) drops_late_acks: bool,
     /// The node's files, at whose crash points the sockets stop too.
     pub(crate) volume: Option<Volume>,
     /// Whether a stream has ever been opened.
@@ -116,6 +141,7 @@ impl Sockets {
             last_id: Id { incarnation, number: 0 },
             platform,
             has_crashed: false,
+            drops_late_acks: false,
             volume: None,
             has_streams: false,
             is_fragmenting: false,
@@ -176,6 +202,15 @@ impl SocketTable {
     pub(crate) fn connection(&mut self, key: StreamKey) -> io::Result<&mut Connection> {
         self.check_alive()?;
         Ok(self.connections.get_mut(&key).expect("a connection outlives its handle"))
+    }
+
+    /// Returns a connection, unless the end of its process has removed it.
+    pub(crate) fn find_connection(&mut self, key: StreamKey) -> Option<&mut Connection> {
+        self.connections.get_mut(&key)
+    }
+
+    pub(crate) fn next_client_port(&self) -> u16 {
+        client_port(Id { number: self.last_id.number + 1, ..self.last_id })
     }
 
     /// Returns a port that is free, if there is one.
@@ -260,15 +295,27 @@ impl SocketTable {
 
     /// Handles a segment from `peer`: passes it to its connection, opens one for it, or queues a response.
     pub(crate) fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
-        let Segment { stream, to, port, server, body } = segment;
+        let Segment { stream, to, port, server, body, header } = segment;
         let key = StreamKey { peer, id: stream, side: to };
         let incarnation = self.last_id.incarnation;
         // The incarnation of this node for which the segment is meant.
         let owner = if to == Side::Client { stream.incarnation } else { server };
-        let is_open = self.connections.get(&key).map(|connection| connection.error.is_none());
-        let listener = self.listeners.get_mut(&port).filter(|it| peer == self.node || !it.is_local);
+
+        let is_open = self.connections.get_mut(&key).map(|connection| {
+            if connection.rejects(&body) {
+                connection.fail(StreamError::Reset(ResetCause::Closed), wakers);
+            }
+            connection.error.is_none()
+        });
+        let mut listener = self
+            .listeners
+            .get_mut(&port)
+            .filter(|it| it.is_reached(header.get(), peer == self.node));
+        let is_full = listener.as_mut().and_then(|it| it.capacity(header.get())) == Some(&mut 0);
 
         let response = match (&body, is_open, listener) {
+            // A full backlog drops the handshake, which the client repeats.
+            (_, None, _) if is_full => return,
             // The server accepts without keeping any state, so a duplicate of `Connect` opens nothing.
             (Body::Connect, None, Some(_)) => Body::Accept,
             (Body::Connect, None, None) => Body::Reset(ResetCause::Refused),
@@ -284,6 +331,10 @@ impl SocketTable {
                 let mut connection =
                     Connection::new(port, server, Phase::Established, self.platform, self.now);
                 connection.receive(server, body, self.now, wakers);
+                if let Some(capacity) = backlog.capacity(header.get()) {
+                    *capacity -= 1;
+                }
+                connection.header = header;
                 self.connections.insert(key, connection);
                 self.has_streams = true;
 
@@ -291,12 +342,16 @@ impl SocketTable {
                 wakers.append(&mut backlog.shared_wakers);
                 return wakers.extend(backlog.waker.take());
             }
+            (Body::Ack(_), None, _) if self.drops_late_acks => return,
             _ => Body::Reset(ResetCause::Closed),
         };
 
         let server = if to == Side::Server { incarnation } else { server };
-        self.responses
-            .push((peer, Segment { stream, to: to.opposite(), port, server, body: response }));
+        let header = OptionalHeader::NONE;
+        self.responses.push((
+            peer,
+            Segment { stream, to: to.opposite(), port, server, body: response, header },
+        ));
     }
 
     /// Sends what is due, and returns when to call this again.
@@ -314,9 +369,14 @@ impl SocketTable {
             let to = key.side.opposite();
             let port = connection.port;
             let server = connection.server;
+            let header = if connection.phase == Phase::Established {
+                OptionalHeader::NONE
+            } else {
+                connection.header.clone()
+            };
             let fragments = self.is_fragmenting.then_some(&mut self.fragments);
             let due = connection.transmit(self.now, fragments, |body| {
-                send(key.peer, Segment { stream, to, port, server, body })
+                send(key.peer, Segment { stream, to, port, server, body, header: header.clone() })
             });
 
             if connection.is_finished() {

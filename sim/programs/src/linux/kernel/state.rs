@@ -79,7 +79,7 @@ pub(crate) struct Kernel {
 impl Kernel {
     /// Creates a kernel without a process.
     pub(crate) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
-        let remains = volume.kernel_state::<Mutex<Option<Remains>>>();
+        let remains = volume.kernel_memory::<Mutex<Option<Remains>>>();
         let earlier = remains.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Remains { machine, temporary, first_id, monotonic, stopped_at } =
             earlier.unwrap_or_else(|| Remains::after_boot(launch.seed, &volume));

@@ -132,8 +132,7 @@ impl UdpSocket {
                 if table.is_past_crash_point() {
                     return Poll::Pending;
                 }
-                let datagram =
-                    Udp { from_port: self.address.port(), to_port, bytes: Bytes(bytes.to_vec()) };
+                let datagram = Udp::new(self.address.port(), to_port, bytes.to_vec());
                 Poll::Ready(Ok(table.udp.send(peer, datagram)))
             })
         });
