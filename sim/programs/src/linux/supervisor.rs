@@ -55,6 +55,7 @@ impl Supervisor {
         let quantum_end = uptime.as_nanos() as u64 + QUANTUM_NS;
 
         // The network may have changed any socket.
+        kernel.network.distribute();
         kernel.tasks.notify();
 
         let deadline = loop {

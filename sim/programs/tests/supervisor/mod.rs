@@ -4,5 +4,6 @@ mod bad_input;
 mod calls;
 mod crashes;
 mod disk;
+mod network;
 mod nondeterminism;
 mod probe;

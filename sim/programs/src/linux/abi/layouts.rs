@@ -8,7 +8,10 @@ use super::{
     netlink::{InterfaceList, InterfaceValue, NetlinkAddress, NetlinkHeader},
     process::{Rlimit, Rusage, Sysinfo, Tms, Utsname},
     signal::{SignalInfo, SignalfdInfo},
-    socket::{ControlHeader, Credentials, Ipv4Endpoint, Ipv6Endpoint, Linger, MessageHeader},
+    socket::{
+        ControlHeader, Credentials, Ipv4Endpoint, Ipv4PacketInfo, Ipv6Endpoint, Ipv6PacketInfo,
+        Linger, MessageHeader,
+    },
     time::{Itimerspec, Itimerval},
 };
 
@@ -53,6 +56,8 @@ prefix_of!(MessageHeader, libc::msghdr, msg_flags);
 prefix_of!(Ipv4Endpoint, libc::sockaddr_in, sin_zero);
 prefix_of!(Ipv6Endpoint, libc::sockaddr_in6, sin6_scope_id);
 same_layout!(ControlHeader, libc::cmsghdr, kind = cmsg_type);
+same_layout!(Ipv4PacketInfo, libc::in_pktinfo, local = ipi_spec_dst);
+same_layout!(Ipv6PacketInfo, libc::in6_pktinfo, interface = ipi6_ifindex);
 same_layout!(Linger, libc::linger, seconds = l_linger);
 same_layout!(Credentials, libc::ucred, user = uid);
 same_layout!(NetlinkAddress, libc::sockaddr_nl, process = nl_pid);

@@ -4,6 +4,7 @@
 //! `libc` cannot be converted to bytes without unsafe code. `layouts` compares the two.
 
 mod argument;
+mod control;
 mod error;
 mod file;
 mod flags;
@@ -17,6 +18,6 @@ mod socket;
 mod time;
 
 pub(crate) use self::{
-    argument::*, error::*, file::*, flags::*, ipc::*, machine::*, netlink::*, process::*,
-    signal::*, socket::*, time::*,
+    argument::*, control::*, error::*, file::*, flags::*, ipc::*, machine::*, netlink::*,
+    process::*, signal::*, socket::*, time::*,
 };

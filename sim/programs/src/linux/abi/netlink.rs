@@ -15,8 +15,6 @@ pub(crate) struct NetlinkAddress {
 }
 
 impl NetlinkAddress {
-    pub(crate) const KERNEL: Self = Self::of(0);
-
     pub(crate) const fn of(process: Id) -> Self {
         Self { family: AF_NETLINK as u16, _padding: 0, process, groups: 0 }
     }
@@ -30,6 +28,13 @@ pub(crate) struct NetlinkHeader {
     pub(crate) flags: u16,
     pub(crate) sequence: u32,
     pub(crate) process: Id,
+}
+
+impl NetlinkHeader {
+    /// Returns whether it only reads. Each table has four kinds of request in a row: new, delete, get and set.
+    pub(crate) fn is_query(self) -> bool {
+        self.kind % 4 == libc::RTM_GETLINK % 4
+    }
 }
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]

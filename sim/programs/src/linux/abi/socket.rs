@@ -1,8 +1,8 @@
 //! The structures of sockets.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 
-use libc::{AF_INET, AF_INET6, AF_UNIX, c_int};
+use libc::{AF_INET, AF_INET6, AF_NETLINK, AF_UNIX, AF_UNSPEC, SHUT_RD, SHUT_RDWR, SHUT_WR, c_int};
 use nix::errno::Errno;
 use zerocopy::{FromBytes, Immutable, IntoBytes, network_endian::U16};
 
@@ -10,7 +10,8 @@ use super::{
     argument::{Argument, UserPtr, padded, split_structure},
     file::Buffer,
     flags::OFlag,
-    machine::Id,
+    machine::{Id, USER_ID},
+    netlink::NetlinkAddress,
 };
 
 /// The second argument of `socket`: a type such as `SOCK_STREAM`, with the flags of the descriptor.
@@ -24,6 +25,34 @@ impl Argument for SocketType {
     fn from_register(register: u64) -> Self {
         let flags = OFlag::from_register(register) & (OFlag::O_NONBLOCK | OFlag::O_CLOEXEC);
         Self { kind: register as c_int & !flags.bits(), flags }
+    }
+}
+
+bitflags::bitflags! {
+    /// The directions of a socket that have ended.
+    #[derive(Clone, Copy, Default)]
+    pub(crate) struct Shutdown: u8 {
+        const READ = 1;
+        const WRITE = 2;
+    }
+}
+
+impl Shutdown {
+    pub(crate) fn parse(how: c_int) -> Result<Self, Errno> {
+        match how {
+            SHUT_RD => Ok(Self::READ),
+            SHUT_WR => Ok(Self::WRITE),
+            SHUT_RDWR => Ok(Self::all()),
+            _ => Err(Errno::EINVAL),
+        }
+    }
+
+    /// Returns the same directions as the peer sees them.
+    pub(crate) fn mirrored(self) -> Self {
+        let mut mirrored = Self::empty();
+        mirrored.set(Self::READ, self.contains(Self::WRITE));
+        mirrored.set(Self::WRITE, self.contains(Self::READ));
+        mirrored
     }
 }
 
@@ -65,12 +94,48 @@ pub(crate) struct Linger {
 }
 
 /// A `ucred`.
-#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
+#[derive(Clone, Copy, PartialEq, FromBytes, IntoBytes, Immutable)]
 #[repr(C)]
 pub(crate) struct Credentials {
     pub(crate) process: Id,
     pub(crate) user: u32,
     pub(crate) group: u32,
+}
+
+impl Credentials {
+    /// Those of a socket without a peer on this node.
+    pub(crate) const NONE: Self = Self { process: 0, user: u32::MAX, group: u32::MAX };
+
+    pub(crate) fn of(process: Id) -> Self {
+        Self { process, user: USER_ID, group: USER_ID }
+    }
+}
+
+/// An `in_pktinfo`.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
+pub(crate) struct Ipv4PacketInfo {
+    pub(crate) interface: u32,
+    pub(crate) local: [u8; 4],
+    pub(crate) target: [u8; 4],
+}
+
+/// An `in6_pktinfo`.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
+pub(crate) struct Ipv6PacketInfo {
+    pub(crate) address: [u8; 16],
+    pub(crate) interface: u32,
+}
+
+/// The states that `TCP_INFO` reports.
+pub(crate) enum TcpState {
+    Established = 1,
+    SynSent = 2,
+    FinWait2 = 5,
+    Close = 7,
+    CloseWait = 8,
+    Listen = 10,
 }
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
@@ -105,6 +170,9 @@ pub(crate) enum Address {
     Internet(SocketAddr),
     /// A path, an abstract name that begins with a zero byte, or nothing.
     Unix(Vec<u8>),
+    Netlink(Id),
+    /// `AF_UNSPEC`, with which `connect` dissolves an association.
+    Unspecified,
 }
 
 /// Returns whether the name of a Unix socket is a path, rather than abstract or empty.
@@ -113,20 +181,13 @@ pub(crate) fn is_socket_path(name: &[u8]) -> bool {
 }
 
 impl Address {
-    /// Returns the address of a socket that is not bound.
-    pub(crate) fn unspecified(family: c_int) -> Self {
-        match family {
-            AF_INET => Self::Internet((Ipv4Addr::UNSPECIFIED, 0).into()),
-            AF_INET6 => Self::Internet((Ipv6Addr::UNSPECIFIED, 0).into()),
-            _ => Self::Unix(Vec::new()),
-        }
-    }
-
     /// Parses a `sockaddr`. Its padding is ignored.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Errno> {
         let (family, name) = split_structure::<u16>(bytes)?;
 
         match c_int::from(family) {
+            AF_INET if bytes.len() < size_of::<libc::sockaddr_in>() => Err(Errno::EINVAL),
+            AF_UNIX if bytes.len() > size_of::<libc::sockaddr_un>() => Err(Errno::EINVAL),
             AF_INET => {
                 let (Ipv4Endpoint { octets, port, .. }, _) = split_structure(bytes)?;
                 Ok(Self::Internet((octets, port.get()).into()))
@@ -139,6 +200,8 @@ impl Address {
                 Ok(Self::Unix(name.iter().copied().take_while(|byte| *byte != 0).collect()))
             }
             AF_UNIX => Ok(Self::Unix(name.to_vec())),
+            AF_NETLINK => Ok(Self::Netlink(split_structure::<NetlinkAddress>(bytes)?.0.process)),
+            AF_UNSPEC => Ok(Self::Unspecified),
             _ => Err(Errno::EAFNOSUPPORT),
         }
     }
@@ -146,7 +209,14 @@ impl Address {
     pub(crate) fn internet(&self) -> Result<SocketAddr, Errno> {
         match self {
             Self::Internet(address) => Ok(*address),
-            Self::Unix(_) => Err(Errno::EAFNOSUPPORT),
+            _ => Err(Errno::EAFNOSUPPORT),
+        }
+    }
+
+    pub(crate) fn unix(&self) -> Result<&[u8], Errno> {
+        match self {
+            Self::Unix(name) => Ok(name),
+            _ => Err(Errno::EINVAL),
         }
     }
 
@@ -174,6 +244,8 @@ impl Address {
                 let terminator: &[u8] = if is_socket_path(name) { &[0] } else { &[] };
                 [(AF_UNIX as u16).as_bytes(), name, terminator].concat()
             }
+            Self::Netlink(port) => NetlinkAddress::of(*port).as_bytes().to_vec(),
+            Self::Unspecified => (AF_UNSPEC as u16).as_bytes().to_vec(),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The buffers of pipes, and of the connections of Unix sockets.
+//! The buffer of a pipe. As on Linux it is a ring of pages, so a page that is partly used takes a whole slot.
 
-use std::{any::Any, cell::RefCell, collections::VecDeque, rc::Rc};
+use std::{cell::RefCell, collections::VecDeque, rc::Rc};
 
 use libc::PIPE_BUF;
 use nix::errno::Errno;
@@ -8,170 +8,194 @@ use nix::errno::Errno;
 use super::readiness::Readiness;
 use crate::linux::abi::EpollFlags;
 
-/// The capacities of a pipe and of each direction of a Unix socket, as on Linux.
+/// The default capacity, and the largest that a user may set.
 pub(crate) const PIPE_BYTES: usize = 64 << 10;
-const SOCKET_BYTES: usize = 208 << 10;
+const MAX_PIPE_BYTES: usize = 1 << 20;
 
-/// The bytes of one write, with the descriptions that it has passed. Their type is hidden, because they may hold endpoints.
-#[derive(Clone, Default)]
-pub(crate) struct Chunk {
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) passed: Vec<Rc<dyn Any>>,
+struct Page {
+    bytes: Vec<u8>,
+    /// The number of its bytes that have been read.
+    taken: usize,
+    /// Whether a write may append to it. Linux shares a spliced page with its origin.
+    can_grow: bool,
 }
 
-impl From<Vec<u8>> for Chunk {
-    fn from(bytes: Vec<u8>) -> Self {
-        Self { bytes, passed: Vec::new() }
+impl Page {
+    fn new(bytes: &[u8], can_grow: bool) -> Self {
+        Self { bytes: bytes.to_vec(), taken: 0, can_grow }
+    }
+
+    /// Returns up to `limit` of its unread bytes.
+    fn unread(&self, limit: usize) -> &[u8] {
+        let rest = &self.bytes[self.taken..];
+        &rest[..rest.len().min(limit)]
     }
 }
 
-/// One direction.
-#[derive(Default)]
-struct Channel {
-    chunks: VecDeque<Chunk>,
-    capacity: usize,
-    /// The number of bytes in `chunks`.
-    unread: usize,
-    /// The number of writes so far, each of which is an edge for the reader.
-    writes: u64,
-    keeps_boundaries: bool,
-    /// Whether the writer has shut down, and whether the reader is gone.
-    has_ended: bool,
-    is_abandoned: bool,
+pub(crate) struct Channel {
+    pages: VecDeque<Page>,
+    max_pages: usize,
+    pub(crate) has_reader: bool,
+    pub(crate) has_writer: bool,
+    /// Each write is an edge for the reader, and each read that ends a full ring is one for the writer.
+    reader_edges: u64,
+    writer_edges: u64,
 }
 
-type Shared = Rc<RefCell<Channel>>;
+pub(crate) type SharedChannel = Rc<RefCell<Channel>>;
 
-fn channel(capacity: usize, keeps_boundaries: bool) -> Shared {
-    Rc::new(RefCell::new(Channel { capacity, keeps_boundaries, ..Channel::default() }))
-}
-
-/// One end of a pipe or of a Unix connection.
-pub(crate) struct Endpoint {
-    incoming: Option<Shared>,
-    outgoing: Option<Shared>,
-}
-
-impl Endpoint {
-    /// Returns the reader and the writer of a new pipe.
-    pub(crate) fn pipe() -> [Self; 2] {
-        let channel = channel(PIPE_BYTES, false);
-        [
-            Self { incoming: Some(channel.clone()), outgoing: None },
-            Self { incoming: None, outgoing: Some(channel) },
-        ]
+impl Channel {
+    pub(crate) fn shared() -> SharedChannel {
+        Rc::new(RefCell::new(Self {
+            pages: VecDeque::new(),
+            max_pages: PIPE_BYTES / PIPE_BUF,
+            has_reader: true,
+            has_writer: true,
+            reader_edges: 0,
+            writer_edges: 0,
+        }))
     }
 
-    /// Returns the two ends of a new Unix connection.
-    pub(crate) fn pair(keeps_boundaries: bool) -> [Self; 2] {
-        let forth = Some(channel(SOCKET_BYTES, keeps_boundaries));
-        let back = Some(channel(SOCKET_BYTES, keeps_boundaries));
-        [
-            Self { incoming: back.clone(), outgoing: forth.clone() },
-            Self { incoming: forth, outgoing: back },
-        ]
+    pub(crate) fn capacity(&self) -> usize {
+        self.max_pages * PIPE_BUF
+    }
+
+    /// Sets the capacity to the next power of two.
+    pub(crate) fn resize(&mut self, bytes: u32) -> Result<(), Errno> {
+        let bytes = bytes.checked_next_power_of_two().ok_or(Errno::EINVAL)? as usize;
+        if bytes > MAX_PIPE_BYTES {
+            return Err(Errno::EPERM);
+        }
+        let max_pages = bytes.div_ceil(PIPE_BUF);
+        if max_pages < self.pages.len() {
+            return Err(Errno::EBUSY);
+        }
+
+        self.max_pages = max_pages;
+        self.writer_edges += 1;
+        Ok(())
     }
 
     pub(crate) fn unread(&self) -> usize {
-        self.incoming.as_ref().map_or(0, |channel| channel.borrow().unread)
+        self.pages.iter().map(|page| page.unread(PIPE_BUF).len()).sum()
     }
 
-    /// Returns up to `limit` bytes, or one whole message. No bytes are the end.
-    pub(crate) fn read(&self, limit: usize, peeks: bool) -> Result<Chunk, Errno> {
-        let channel = &mut *self.incoming.as_ref().ok_or(Errno::EBADF)?.borrow_mut();
-        if channel.chunks.is_empty() {
-            return if channel.has_ended || limit == 0 {
-                Ok(Chunk::default())
-            } else {
-                Err(Errno::EAGAIN)
-            };
-        }
-
-        let limit = if channel.keeps_boundaries { channel.chunks[0].bytes.len() } else { limit };
-        if peeks {
-            let bytes =
-                channel.chunks.iter().flat_map(|chunk| &chunk.bytes).take(limit).copied().collect();
-            return Ok(Chunk { bytes, passed: Vec::new() });
-        }
-
-        // A read joins chunks, but stops after one that has passed descriptions.
-        let mut taken = Chunk::default();
-        while let Some(chunk) = channel.chunks.front_mut() {
-            let count = chunk.bytes.len().min(limit - taken.bytes.len());
-            taken.bytes.extend(chunk.bytes.drain(..count));
-            taken.passed = std::mem::take(&mut chunk.passed);
-            channel.chunks.pop_front_if(|chunk| chunk.bytes.is_empty());
-            if taken.bytes.len() == limit || !taken.passed.is_empty() {
-                break;
-            }
-        }
-        channel.unread -= taken.bytes.len();
-        Ok(taken)
+    fn free_pages(&self) -> usize {
+        self.max_pages - self.pages.len()
     }
 
-    /// Writes the bytes that fit, and returns their number. A message, and a write of at most `PIPE_BUF` bytes, is not split.
-    pub(crate) fn write(&self, mut chunk: Chunk) -> Result<usize, Errno> {
-        let channel = &mut *self.outgoing.as_ref().ok_or(Errno::EBADF)?.borrow_mut();
-        if channel.is_abandoned || channel.has_ended {
+    /// Returns the number of bytes that fit in the free pages, or the error of a writer that cannot go on.
+    pub(crate) fn space(&self) -> Result<usize, Errno> {
+        match self.free_pages() {
+            _ if !self.has_reader => Err(Errno::EPIPE),
+            0 => Err(Errno::EAGAIN),
+            pages => Ok(pages * PIPE_BUF),
+        }
+    }
+
+    fn check_readable(&self) -> Result<(), Errno> {
+        if self.pages.is_empty() && self.has_writer { Err(Errno::EAGAIN) } else { Ok(()) }
+    }
+
+    /// Returns up to `limit` bytes, and keeps them. No bytes are the end.
+    pub(crate) fn peek(&self, limit: usize) -> Result<Vec<u8>, Errno> {
+        if limit > 0 {
+            self.check_readable()?;
+        }
+
+        let mut bytes = Vec::new();
+        for page in &self.pages {
+            bytes.extend_from_slice(page.unread(limit - bytes.len()));
+        }
+        Ok(bytes)
+    }
+
+    /// Removes the first bytes.
+    pub(crate) fn consume(&mut self, mut count: usize) {
+        let was_full = self.free_pages() == 0;
+        while count > 0
+            && let Some(page) = self.pages.front_mut()
+        {
+            let length = page.unread(count).len();
+            page.taken += length;
+            count -= length;
+            self.pages.pop_front_if(|page| page.taken == page.bytes.len());
+        }
+        self.writer_edges += u64::from(was_full && self.free_pages() > 0);
+    }
+
+    /// Writes the bytes that fit, and returns their number. A write of at most `PIPE_BUF` bytes is not split.
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize, Errno> {
+        if bytes.is_empty() {
+            return Ok(0);
+        }
+        if !self.has_reader {
             return Err(Errno::EPIPE);
         }
 
-        let length = chunk.bytes.len();
-        if channel.keeps_boundaries && length > channel.capacity {
-            return Err(Errno::EMSGSIZE);
+        // The bytes beyond a number of whole pages join the last page, if all of them fit.
+        let excess = bytes.len() % PIPE_BUF;
+        let merged = match self.pages.back_mut() {
+            Some(last) if excess > 0 && last.can_grow && last.bytes.len() + excess <= PIPE_BUF => {
+                last.bytes.extend_from_slice(&bytes[..excess]);
+                excess
+            }
+            _ => self.space().and(Ok(0))?,
+        };
+        Ok(merged + self.append(&bytes[merged..], true))
+    }
+
+    /// Fills free pages, and returns the number of bytes that fit.
+    pub(crate) fn append(&mut self, bytes: &[u8], can_grow: bool) -> usize {
+        let count = bytes.len().min(self.free_pages() * PIPE_BUF);
+        self.pages.extend(bytes[..count].chunks(PIPE_BUF).map(|part| Page::new(part, can_grow)));
+        self.reader_edges += 1;
+        count
+    }
+
+    /// Copies or moves up to `limit` bytes to another pipe, page by page, and returns their number.
+    pub(crate) fn transfer(
+        &mut self,
+        target: &mut Self,
+        limit: usize,
+        moves: bool,
+    ) -> Result<usize, Errno> {
+        self.check_readable()?;
+        target.space()?;
+
+        let mut count = 0;
+        for page in self.pages.iter().take(target.free_pages()) {
+            let part = page.unread(limit - count);
+            if part.is_empty() {
+                break;
+            }
+
+            let end = page.taken + part.len();
+            let can_grow = page.can_grow && moves && end == page.bytes.len();
+            target.pages.push_back(Page {
+                bytes: page.bytes[..end].to_vec(),
+                taken: page.taken,
+                can_grow,
+            });
+            target.reader_edges += 1;
+            count += part.len();
         }
 
-        let space = channel.capacity - channel.unread;
-        let needed = if channel.keeps_boundaries || length <= PIPE_BUF { length } else { 1 };
-        if space < needed {
-            return Err(Errno::EAGAIN);
-        }
-
-        let count = length.min(space);
-        if count > 0 {
-            chunk.bytes.truncate(count);
-            channel.chunks.push_back(chunk);
-            channel.unread += count;
-            channel.writes += 1;
+        if moves {
+            self.consume(count);
         }
         Ok(count)
     }
 
-    pub(crate) fn shut_down(&self) {
-        if let Some(channel) = &self.outgoing {
-            channel.borrow_mut().has_ended = true;
-        }
+    pub(crate) fn reader_readiness(&self) -> Readiness {
+        Readiness::new(self.reader_edges)
+            .with(EpollFlags::EPOLLIN, !self.pages.is_empty())
+            .with(EpollFlags::EPOLLHUP, !self.has_writer)
     }
 
-    pub(crate) fn readiness(&self) -> Readiness {
-        let incoming = self.incoming.as_deref().map(RefCell::borrow);
-        let outgoing = self.outgoing.as_deref().map(RefCell::borrow);
-        let has_ended = incoming.as_ref().is_some_and(|channel| channel.has_ended);
-        let is_abandoned = outgoing.as_ref().is_some_and(|channel| channel.is_abandoned);
-        let has_space =
-            outgoing.as_ref().is_some_and(|channel| channel.capacity - channel.unread >= PIPE_BUF);
-        let cannot_write =
-            outgoing.as_ref().is_none_or(|channel| channel.has_ended || is_abandoned);
-
-        // The end of a socket's input makes it readable, whereas that of a pipe is only a hang-up. The writer of a pipe
-        // without a reader has an error.
-        Readiness::new(incoming.as_ref().map_or(0, |channel| channel.writes))
-            .with(EpollFlags::EPOLLIN, self.unread() > 0)
-            .with(EpollFlags::EPOLLIN | EpollFlags::EPOLLRDHUP, has_ended && outgoing.is_some())
-            .with(EpollFlags::EPOLLOUT, has_space)
-            .with(EpollFlags::EPOLLHUP, has_ended && cannot_write)
-            .with(EpollFlags::EPOLLERR, is_abandoned && incoming.is_none())
-    }
-}
-
-impl Drop for Endpoint {
-    fn drop(&mut self) {
-        self.shut_down();
-        let Some(channel) = &self.incoming else { return };
-        channel.borrow_mut().is_abandoned = true;
-
-        // The chunks may hold the other end, whose destructor borrows the channel.
-        let chunks = std::mem::take(&mut channel.borrow_mut().chunks);
-        drop(chunks);
+    pub(crate) fn writer_readiness(&self) -> Readiness {
+        Readiness::new(self.writer_edges)
+            .with(EpollFlags::EPOLLOUT, self.free_pages() > 0)
+            .with(EpollFlags::EPOLLERR, !self.has_reader)
     }
 }

@@ -18,7 +18,7 @@ use super::{
     },
     ipc::{IpcTable, Segment, SemaphoreSet},
     memory::page_cache::PageCache,
-    net::{hosts::Hosts, stack::NetworkStack},
+    net::stack::NetworkStack,
     recorder::Recorder,
     task::table::Tasks,
 };
@@ -86,6 +86,7 @@ impl Kernel {
         let downtime = volume.elapsed().saturating_sub(stopped_at).as_nanos() as u64;
 
         let mut tasks = Tasks::new(launch.scheduler_seed, first_id);
+        let network = NetworkStack::new(launch, network, volume.kernel_memory());
         Self {
             clock: Clock::new(tasks.draw_start_delay(), monotonic + downtime),
             tasks,
@@ -94,7 +95,7 @@ impl Kernel {
             fifos: Fifos::default(),
             machine,
             locks: Locks::default(),
-            network: NetworkStack::new(Hosts::new(launch), network),
+            network,
             entropy: Entropy::new(launch.seed),
             recorder: Recorder::default(),
             last_number: 0,

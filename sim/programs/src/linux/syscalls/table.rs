@@ -9,8 +9,8 @@ use syscalls::Sysno;
 use super::{
     handlers::{
         attributes, descriptors, durability, exec, futex, identity, io, ipc, locks, memory,
-        messages, names, open, poll, process, scheduling, signal, socket, status, system, time,
-        timers,
+        messages, names, open, poll, process, scheduling, signal, socket, splice, status, system,
+        time, timers,
     },
     row::{Polls, Row, emulated, ignored, partial, passed_through, refused},
 };
@@ -48,7 +48,7 @@ fn descriptor_calls() -> Vec<Row> {
         partial(
             Sysno::fcntl,
             descriptors::fcntl,
-            "Duplicates, flags and locks. A pipe keeps its size",
+            "Duplicates, flags, locks and the size of a pipe",
         ),
         partial(
             Sysno::ioctl,
@@ -72,8 +72,9 @@ fn transfer_calls() -> Vec<Row> {
         emulated(Sysno::lseek, io::lseek),
         partial(Sysno::preadv2, io::preadv2, "No RWF_NOWAIT on streams"),
         partial(Sysno::pwritev2, io::pwritev2, "No RWF_NOWAIT or RWF_APPEND"),
-        refused(Sysno::copy_file_range, Errno::ENOSYS, OLDER_CALL),
-        refused(Sysno::splice, Errno::ENOSYS, OLDER_CALL),
+        partial(Sysno::copy_file_range, splice::copy_file_range, "Not to a file with O_SYNC"),
+        partial(Sysno::splice, splice::splice, "Not to a file with O_SYNC"),
+        emulated(Sysno::tee, splice::tee),
         emulated(Sysno::fadvise64, durability::advise),
         emulated(Sysno::readahead, durability::advise),
     ]
@@ -83,7 +84,9 @@ fn event_calls() -> Vec<Row> {
     vec![
         emulated(Sysno::poll, poll::poll).polls(Polls::IfZero).never_restarted(),
         emulated(Sysno::ppoll, poll::ppoll).polls(Polls::IfZero).never_restarted(),
-        emulated(Sysno::select, poll::select).polls(Polls::IfZero).never_restarted(),
+        partial(Sysno::select, poll::select, "A signal leaves its timeout unchanged")
+            .polls(Polls::IfZero)
+            .never_restarted(),
         emulated(Sysno::pselect6, poll::pselect6).polls(Polls::IfZero).never_restarted(),
         emulated(Sysno::epoll_wait, poll::epoll_wait).polls(Polls::IfZero).never_restarted(),
         emulated(Sysno::epoll_pwait, poll::epoll_pwait).polls(Polls::IfZero).never_restarted(),
@@ -178,10 +181,12 @@ fn status_calls() -> Vec<Row> {
 }
 
 fn socket_calls() -> Vec<Row> {
+    const CONTROL: &str = "Control messages carry descriptors, credentials and fields of IP";
+
     vec![
         partial(Sysno::socket, socket::socket, "TCP, UDP, Unix, and netlink's list of interfaces"),
-        partial(Sysno::bind, socket::bind, "A stream socket takes its name only when it listens"),
-        partial(Sysno::listen, socket::listen, "The backlog is ignored"),
+        partial(Sysno::bind, socket::bind, "A reset does not free a connection's port early"),
+        emulated(Sysno::listen, socket::listen),
         emulated(Sysno::socketpair, socket::socketpair),
         emulated(Sysno::connect, socket::connect),
         emulated(Sysno::accept, socket::accept),
@@ -189,14 +194,26 @@ fn socket_calls() -> Vec<Row> {
         emulated(Sysno::shutdown, socket::shutdown),
         emulated(Sysno::getsockname, socket::getsockname),
         emulated(Sysno::getpeername, socket::getpeername),
-        partial(Sysno::getsockopt, socket::getsockopt, "Most options are only stored"),
-        partial(Sysno::setsockopt, socket::setsockopt, "Most options are only stored"),
+        partial(
+            Sysno::getsockopt,
+            socket::getsockopt,
+            "TCP_INFO has only the state. An unknown option is reported",
+        ),
+        partial(
+            Sysno::setsockopt,
+            socket::setsockopt,
+            "An option without its effect is reported, unless it only tunes",
+        ),
         emulated(Sysno::recvfrom, messages::recvfrom),
-        emulated(Sysno::sendto, messages::sendto),
-        partial(Sysno::recvmsg, messages::recvmsg, "Control messages only pass descriptors"),
-        partial(Sysno::sendmsg, messages::sendmsg, "Control messages only pass descriptors"),
-        partial(Sysno::recvmmsg, messages::recvmmsg, "One message in each call"),
-        partial(Sysno::sendmmsg, messages::sendmmsg, "One message in each call"),
+        partial(Sysno::sendto, messages::sendto, "No urgent data, and no Fast Open"),
+        partial(Sysno::recvmsg, messages::recvmsg, CONTROL),
+        partial(Sysno::sendmsg, messages::sendmsg, CONTROL),
+        partial(Sysno::recvmmsg, messages::recvmmsg, "A timeout ends at the first message"),
+        partial(
+            Sysno::sendmmsg,
+            messages::sendmmsg,
+            "On a full stream, its last message may be short",
+        ),
     ]
 }
 

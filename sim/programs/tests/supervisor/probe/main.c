@@ -79,6 +79,10 @@ static int events_of(int fd, short events, int timeout) {
 
 #include "files.c"
 #include "sockets.c"
+#include "ports.c"
+#include "messages.c"
+#include "waiting.c"
+#include "socket_sequences.c"
 #include "processes.c"
 #include "sources.c"
 #include "faults.c"

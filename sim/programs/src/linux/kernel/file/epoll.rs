@@ -19,6 +19,9 @@ use crate::linux::{
     },
 };
 
+/// The maximum length of a chain of epolls that contain each other, as on Linux.
+const MAX_CHAIN: usize = 5;
+
 /// A description in the set.
 struct Interest {
     description: Weak<Description>,
@@ -52,11 +55,61 @@ impl Interest {
 pub(crate) struct Epoll {
     /// The members, by their descriptors and the numbers of their descriptions.
     interests: BTreeMap<(Fd, u64), Interest>,
+    /// The epolls to which it has been added, by the numbers of their descriptions. They may have removed it since.
+    watchers: BTreeMap<u64, Weak<Description>>,
+}
+
+/// Some epolls, by the numbers of their descriptions.
+type Level = BTreeMap<u64, Rc<Description>>;
+
+fn nested_in(description: &Description) -> Level {
+    let members = description.downcast::<Epoll>().map(|epoll| {
+        Vec::from_iter(epoll.interests.values().filter_map(|it| it.description.upgrade()))
+    });
+    let epolls = members.into_iter().flatten().filter(|it| it.downcast::<Epoll>().is_some());
+    epolls.map(|epoll| (epoll.number(), epoll)).collect()
+}
+
+fn watchers_of(description: &Description) -> Level {
+    let watchers = description
+        .downcast::<Epoll>()
+        .map(|epoll| Vec::from_iter(epoll.watchers.values().filter_map(Weak::upgrade)));
+    let current = watchers
+        .into_iter()
+        .flatten()
+        .filter(|it| nested_in(it).contains_key(&description.number()));
+    current.map(|epoll| (epoll.number(), epoll)).collect()
+}
+
+/// Returns an epoll, its neighbors in one direction, theirs, and so on.
+fn levels_from(start: &Rc<Description>, neighbors: fn(&Description) -> Level) -> Vec<Level> {
+    let first = Level::from([(start.number(), start.clone())]);
+    let next = |level: &Level| Some(level.values().flat_map(|epoll| neighbors(epoll)).collect());
+    std::iter::successors(Some(first), next).take_while(|level| !level.is_empty()).collect()
+}
+
+/// Prepares the addition of a member that may itself be an epoll. Fails if that would close a cycle, or nest too deeply.
+pub(crate) fn nest(outer: &Rc<Description>, member: &Rc<Description>) -> Result<(), Errno> {
+    {
+        let Some(mut inner) = member.downcast::<Epoll>() else { return Ok(()) };
+        inner.watchers.retain(|_, watcher| watcher.strong_count() > 0);
+        inner.watchers.insert(outer.number(), Rc::downgrade(outer));
+    }
+
+    let below = levels_from(member, nested_in);
+    let above = levels_from(outer, watchers_of);
+    let is_cycle = below.iter().any(|level| level.contains_key(&outer.number()));
+    if is_cycle || above.len() + below.len() > MAX_CHAIN { Err(Errno::ELOOP) } else { Ok(()) }
 }
 
 impl Epoll {
     pub(crate) fn contains(&self, fd: Fd, member: &Description) -> bool {
         self.interests.contains_key(&(fd, member.number()))
+    }
+
+    pub(crate) fn is_exclusive(&self, fd: Fd, member: &Description) -> bool {
+        let events = self.interests.get(&(fd, member.number())).and_then(|it| it.events);
+        events.is_some_and(|events| events.contains(EpollFlags::EPOLLEXCLUSIVE))
     }
 
     /// Adds a member, or replaces its events.

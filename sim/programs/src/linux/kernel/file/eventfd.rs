@@ -9,6 +9,8 @@ use crate::linux::{
     kernel::{fs::status::Status, readiness::Readiness},
 };
 
+const MAX_COUNT: u64 = u64::MAX - 1;
+
 pub(crate) struct EventFd {
     count: u64,
     is_semaphore: bool,
@@ -33,10 +35,10 @@ impl File for EventFd {
     fn readiness(&self, _: SignalSet) -> Readiness {
         Readiness::new(self.writes)
             .with(EpollFlags::EPOLLIN, self.count > 0)
-            .with(EpollFlags::EPOLLOUT, true)
+            .with(EpollFlags::EPOLLOUT, self.count < MAX_COUNT)
     }
 
-    fn read(&mut self, _: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
+    fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
         if limit < size_of::<u64>() {
             return Err(Errno::EINVAL);
         }
@@ -46,12 +48,16 @@ impl File for EventFd {
 
         let taken = if self.is_semaphore { 1 } else { self.count };
         self.count -= taken;
+        context.wakes_waiters = true;
         Ok(taken.as_bytes().to_vec())
     }
 
     fn write(&mut self, context: &mut Context<'_>, _: u64, bytes: Vec<u8>) -> Result<usize, Errno> {
-        let added = u64::read_from_bytes(&bytes).map_err(|_| Errno::EINVAL)?;
-        let sum = self.count.checked_add(added).filter(|sum| *sum < u64::MAX);
+        let added = u64::read_from_bytes(&bytes)
+            .ok()
+            .filter(|added| *added <= MAX_COUNT)
+            .ok_or(Errno::EINVAL)?;
+        let sum = self.count.checked_add(added).filter(|sum| *sum <= MAX_COUNT);
 
         self.count = sum.ok_or(Errno::EAGAIN)?;
         self.writes += 1;

@@ -1,20 +1,18 @@
-//! Named pipes. Each is one pipe that stays open, with counts of its readers and writers.
+//! Named pipes. Each is the buffer of a pipe, with counts of its readers and writers.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::Cell,
     collections::BTreeMap,
     rc::{Rc, Weak},
 };
 
 use nix::errno::Errno;
 
-use super::{
-    interface::{Context, File},
-    pipe::Pipe,
-};
+use super::interface::{Context, File};
 use crate::linux::{
     abi::{EpollFlags, OFlag, SignalSet, allows_writes},
     kernel::{
+        channel::{Channel, SharedChannel},
         fs::{
             namespace::{FileKey, OwnFile},
             status::Status,
@@ -46,10 +44,17 @@ impl Openers {
 }
 
 struct Shared {
-    output: RefCell<Pipe>,
-    input: RefCell<Pipe>,
+    channel: SharedChannel,
     readers: Openers,
     writers: Openers,
+}
+
+impl Shared {
+    fn update_channel(&self) {
+        let mut channel = self.channel.borrow_mut();
+        channel.has_reader = !self.readers.is_empty();
+        channel.has_writer = !self.writers.is_empty();
+    }
 }
 
 /// The named pipes that are open.
@@ -60,10 +65,8 @@ impl Fifos {
     pub(crate) fn open(&mut self, file: OwnFile, flags: OFlag) -> Result<Fifo, Errno> {
         self.0.retain(|_, shared| shared.strong_count() > 0);
         let shared = self.0.get(&file.key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let [output, input] = Pipe::pair().map(RefCell::new);
             Rc::new(Shared {
-                output,
-                input,
+                channel: Channel::shared(),
                 readers: Openers::default(),
                 writers: Openers::default(),
             })
@@ -80,6 +83,7 @@ impl Fifos {
         for side in fifo.sides() {
             side.add();
         }
+        fifo.shared.update_channel();
         Ok(fifo)
     }
 }
@@ -119,33 +123,37 @@ impl File for Fifo {
         Status::of(&self.file)
     }
 
-    fn readiness(&self, pending: SignalSet) -> Readiness {
-        let output = self.shared.output.borrow().readiness(pending);
-        let input = self.shared.input.borrow().readiness(pending);
-        let is_alone = self.has_met_peer() && self.peers().is_empty();
+    fn readiness(&self, _: SignalSet) -> Readiness {
+        // A reader gets no hang-up before its first writer.
+        let channel = self.shared.channel.borrow();
+        let Readiness { mut events, edges } = channel.reader_readiness();
+        if !self.has_met_peer() {
+            events -= EpollFlags::EPOLLHUP;
+        }
 
-        Readiness::new(output.edges + self.peers().departed())
-            .with(output.events, self.reads)
-            .with(input.events, self.writes)
-            .with(if self.reads { EpollFlags::EPOLLHUP } else { EpollFlags::EPOLLERR }, is_alone)
+        Readiness::new(edges + self.peers().departed())
+            .with(events, self.reads)
+            .with(channel.writer_readiness().events, self.writes)
     }
 
     fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
-        match self.shared.output.borrow_mut().read(context, 0, limit) {
-            Err(Errno::EAGAIN) if self.shared.writers.is_empty() => Ok(Vec::new()),
-            bytes => bytes,
-        }
+        let mut channel = self.shared.channel.borrow_mut();
+        let bytes = channel.peek(limit)?;
+        channel.consume(bytes.len());
+        context.wakes_waiters = true;
+        Ok(bytes)
     }
 
     fn write(&mut self, context: &mut Context<'_>, _: u64, bytes: Vec<u8>) -> Result<usize, Errno> {
-        if self.shared.readers.is_empty() && !bytes.is_empty() {
-            return Err(Errno::EPIPE);
-        }
-        self.shared.input.borrow_mut().write(context, 0, bytes)
+        self.shared.channel.borrow_mut().write(&bytes).inspect(|_| context.wakes_waiters = true)
     }
 
     fn unread(&self) -> usize {
-        self.shared.output.borrow().unread()
+        self.shared.channel.borrow().unread()
+    }
+
+    fn channel(&self) -> Option<SharedChannel> {
+        Some(self.shared.channel.clone())
     }
 }
 
@@ -154,5 +162,6 @@ impl Drop for Fifo {
         for side in self.sides() {
             side.present.update(|count| count - 1);
         }
+        self.shared.update_channel();
     }
 }

@@ -7,6 +7,7 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{Id, SignalSet},
     kernel::{
+        channel::SharedChannel,
         entropy::Entropy,
         fs::{namespace::OwnFile, status::Status},
         memory::page_cache::PageCache,
@@ -81,6 +82,11 @@ pub(crate) trait File: Any {
     /// Returns the number of bytes that wait in a stream.
     fn unread(&self) -> usize {
         0
+    }
+
+    /// Returns its buffer, if it is a pipe.
+    fn channel(&self) -> Option<SharedChannel> {
+        None
     }
 
     /// Returns for how many nanoseconds a transfer may wait.

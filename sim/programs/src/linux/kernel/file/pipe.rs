@@ -3,34 +3,40 @@
 use libc::S_IFIFO;
 use nix::errno::Errno;
 
-use super::interface::{Context, File};
+use super::interface::{Context, Direction, File};
 use crate::linux::{
     abi::SignalSet,
     kernel::{
-        channel::{Endpoint, PIPE_BYTES},
+        channel::{Channel, PIPE_BYTES, SharedChannel},
         fs::status::Status,
         readiness::Readiness,
     },
 };
 
-pub(crate) struct Pipe(Endpoint);
+pub(crate) struct Pipe {
+    channel: SharedChannel,
+    direction: Direction,
+}
 
 impl Pipe {
     pub(crate) const CAPACITY: usize = PIPE_BYTES;
 
     /// Returns the reader and the writer of a new pipe.
     pub(crate) fn pair() -> [Self; 2] {
-        Endpoint::pipe().map(Self)
+        let channel = Channel::shared();
+        [Direction::Input, Direction::Output]
+            .map(|direction| Self { channel: channel.clone(), direction })
     }
 
     /// Removes up to `limit` bytes, without waking a writer.
     pub(crate) fn take(&self, limit: usize) -> Result<Vec<u8>, Errno> {
-        Ok(self.0.read(limit, false)?.bytes)
+        let mut channel = self.channel.borrow_mut();
+        channel.peek(limit).inspect(|bytes| channel.consume(bytes.len()))
     }
 
     /// Adds the bytes that fit, without waking a reader.
     pub(crate) fn put(&self, bytes: Vec<u8>) -> Result<usize, Errno> {
-        self.0.write(bytes.into())
+        self.channel.borrow_mut().write(&bytes)
     }
 }
 
@@ -44,7 +50,10 @@ impl File for Pipe {
     }
 
     fn readiness(&self, _: SignalSet) -> Readiness {
-        self.0.readiness()
+        match self.direction {
+            Direction::Input => self.channel.borrow().reader_readiness(),
+            Direction::Output => self.channel.borrow().writer_readiness(),
+        }
     }
 
     fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
@@ -56,6 +65,19 @@ impl File for Pipe {
     }
 
     fn unread(&self) -> usize {
-        self.0.unread()
+        self.channel.borrow().unread()
+    }
+
+    fn channel(&self) -> Option<SharedChannel> {
+        Some(self.channel.clone())
+    }
+}
+
+impl Drop for Pipe {
+    fn drop(&mut self) {
+        match self.direction {
+            Direction::Input => self.channel.borrow_mut().has_reader = false,
+            Direction::Output => self.channel.borrow_mut().has_writer = false,
+        }
     }
 }

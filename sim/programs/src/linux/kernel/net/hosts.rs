@@ -5,9 +5,10 @@ use std::{
     ops::Range,
 };
 
-use harness::NodeId;
+use harness::{NodeId, guest::IpHeader};
 use nix::errno::Errno;
 
+use super::ports::Binding;
 use crate::{
     linux::kernel::recorder::Recorder,
     supervision::{Launch, address_of},
@@ -35,8 +36,12 @@ impl Hosts {
         &self.names[self.own as usize - 1]
     }
 
+    pub(crate) fn is_own(&self, ip: IpAddr) -> bool {
+        self.node_at(ip) == Some(self.own)
+    }
+
     /// Returns the node that has an address.
-    pub(crate) fn node_at(&self, ip: IpAddr) -> Option<NodeId> {
+    fn node_at(&self, ip: IpAddr) -> Option<NodeId> {
         let ip = ip.to_canonical();
         if ip.is_loopback() || ip.is_unspecified() {
             return Some(self.own);
@@ -77,12 +82,33 @@ pub(crate) fn ipv6_of(node: NodeId) -> Ipv6Addr {
     Ipv6Addr::new(UNIQUE_LOCAL_PREFIX, 0, 0, 0, 0, 0, 0, node as u16)
 }
 
-/// Returns the address of a node, or that of the loopback interface, in the same form as `like`.
+/// Returns the address of a node, or that of the loopback interface, in the same family as `like`.
 pub(crate) fn address_like(like: IpAddr, node: Option<NodeId>) -> IpAddr {
     let v4 = node.map_or(Ipv4Addr::LOCALHOST, address_of);
     match like {
         IpAddr::V4(_) => v4.into(),
-        IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => v4.to_ipv6_mapped().into(),
         IpAddr::V6(_) => node.map_or(Ipv6Addr::LOCALHOST, ipv6_of).into(),
     }
+}
+
+/// Returns the addresses of a packet from a service or from the harness's driver, which name only a node and a port. It goes
+/// to the first of the port's sockets that its sender can reach, and to one of IPv4 before others.
+pub(super) fn implied_header(
+    bindings: impl Iterator<Item = Binding>,
+    own: NodeId,
+    peer: NodeId,
+    peer_port: u16,
+) -> Option<IpHeader> {
+    let mut target = bindings
+        .flat_map(|binding| {
+            binding.addresses().map(move |ip| SocketAddr::new(ip, binding.address.port()))
+        })
+        .filter(|address| peer == own || !address.ip().is_loopback())
+        .min_by_key(SocketAddr::is_ipv6)?;
+    if target.ip().is_unspecified() {
+        target.set_ip(address_like(target.ip(), (peer != own).then_some(own)));
+    }
+
+    let source = address_like(target.ip(), (!target.ip().is_loopback()).then_some(peer));
+    Some(IpHeader::new(SocketAddr::new(source, peer_port), target))
 }

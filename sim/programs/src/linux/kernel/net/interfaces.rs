@@ -2,7 +2,7 @@
 
 use std::{
     collections::VecDeque,
-    net::{Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
 use harness::NodeId;
@@ -26,6 +26,13 @@ use crate::{
 };
 
 const MTU: u32 = 1_500;
+const LOOPBACK_INDEX: u32 = 1;
+const ETHERNET_INDEX: u32 = 2;
+
+/// Returns the index of the interface that has one of the node's addresses.
+pub(crate) fn index_of(ip: IpAddr) -> u32 {
+    if ip.is_loopback() { LOOPBACK_INDEX } else { ETHERNET_INDEX }
+}
 
 pub(crate) struct Interface {
     index: u32,
@@ -56,7 +63,7 @@ impl Interface {
         let up = IFF_UP | IFF_RUNNING;
         [
             Self {
-                index: 1,
+                index: LOOPBACK_INDEX,
                 name: "lo",
                 ipv4: Ipv4Addr::LOCALHOST,
                 ipv4_prefix_bits: 8,
@@ -67,7 +74,7 @@ impl Interface {
                 hardware: [0; 6],
             },
             Self {
-                index: 2,
+                index: ETHERNET_INDEX,
                 name: "eth0",
                 ipv4: address_of(node),
                 ipv4_prefix_bits: 24,

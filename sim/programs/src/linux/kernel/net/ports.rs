@@ -1,118 +1,165 @@
-//! The ports of a node, and their sharing between sockets.
+//! The reservation of a node's ports, by the rules of ip(7) and socket(7).
 
 use std::{
-    cell::RefCell,
+    cell::Cell,
     collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     rc::{Rc, Weak},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-use derive_where::derive_where;
-use harness::{
-    NodeId,
-    guest::{Listener, UdpSocket},
-};
+use harness::guest::Network;
 use nix::errno::Errno;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A port of the harness, which several sockets share if they are bound to different addresses or set `SO_REUSEPORT`.
-pub(crate) struct Port<T> {
-    pub(crate) inner: T,
-    own: NodeId,
-    /// The addresses to which its sockets are bound. Each socket holds its own.
-    addresses: RefCell<Vec<Weak<IpAddr>>>,
+/// For how long the end of a connection that has closed first keeps its port.
+const TIME_WAIT: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Protocol {
+    Tcp,
+    Udp,
 }
 
-/// A socket's share of a port.
-pub(crate) struct Share<T> {
-    pub(crate) port: Rc<Port<T>>,
-    address: Rc<IpAddr>,
+/// The address of a socket, with all that decides whether another may share it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Binding {
+    pub(crate) protocol: Protocol,
+    /// An address of IPv4 is never in its mapped form.
+    pub(crate) address: SocketAddr,
+    pub(crate) is_ipv6_only: bool,
+    pub(crate) reuses_address: bool,
+    pub(crate) reuses_port: bool,
+    pub(crate) is_listening: bool,
 }
 
-impl<T> Port<T> {
-    fn addresses(&self) -> Vec<Rc<IpAddr>> {
-        self.addresses.borrow().iter().filter_map(Weak::upgrade).collect()
+impl Binding {
+    /// Returns its address, and the wildcard of IPv4 if it is a dual-stack socket.
+    pub(super) fn addresses(self) -> impl Iterator<Item = IpAddr> {
+        let ip = self.address.ip();
+        let is_dual = ip.is_ipv6() && ip.is_unspecified() && !self.is_ipv6_only;
+        std::iter::once(ip).chain(is_dual.then_some(Ipv4Addr::UNSPECIFIED.into()))
     }
 
-    /// Returns whether only the node itself can reach it.
-    pub(crate) fn is_local(&self) -> bool {
-        self.addresses().iter().all(|address| address.to_canonical().is_loopback())
-    }
-}
-
-impl<T> Share<T> {
-    /// Returns whether this is the socket of its port that receives from a peer: the first that the peer can reach, and
-    /// one of IPv4 before others.
-    fn serves(&self, peer: NodeId) -> bool {
-        let reachable = self
-            .port
-            .addresses()
-            .into_iter()
-            .filter(|address| peer == self.port.own || !address.to_canonical().is_loopback());
-        reachable
-            .min_by_key(|address| address.is_ipv6())
-            .is_some_and(|address| Rc::ptr_eq(&address, &self.address))
-    }
-}
-
-impl Share<Listener> {
-    /// Returns the number of connections that wait, if the first is for this socket.
-    pub(crate) fn pending(&self) -> usize {
-        match self.port.inner.pending() {
-            (count, Some(peer)) if self.serves(peer) => count,
-            _ => 0,
-        }
-    }
-}
-
-impl Share<UdpSocket> {
-    /// Returns the number of datagrams that wait, if the first is for this socket.
-    pub(crate) fn pending(&self) -> usize {
-        let socket = &self.port.inner;
-        let is_served = || socket.receive(true).is_some_and(|datagram| self.serves(datagram.from));
-        if Rc::strong_count(&self.port) == 1 || is_served() { socket.pending() } else { 0 }
-    }
-}
-
-/// The ports of one protocol.
-#[derive_where(Default)]
-pub(crate) struct PortTable<T>(BTreeMap<u16, Weak<Port<T>>>);
-
-impl<T> PortTable<T> {
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = u16> {
-        self.0.iter().filter(|(_, port)| port.strong_count() > 0).map(|(number, _)| *number)
+    /// Returns whether it receives what is sent to an address.
+    pub(super) fn covers(self, target: IpAddr) -> bool {
+        self.addresses()
+            .any(|ip| ip == target || ip.is_unspecified() && ip.is_ipv4() == target.is_ipv4())
     }
 
-    /// Fails if another socket has an address that overlaps this one.
-    pub(crate) fn check_free(&self, address: SocketAddr) -> Result<(), Errno> {
-        let wanted = address.ip();
-        let overlaps = |other: &Rc<IpAddr>| {
-            other.is_ipv4() == wanted.is_ipv4()
-                && (**other == wanted || other.is_unspecified() || wanted.is_unspecified())
-        };
-        let port = self.0.get(&address.port()).and_then(Weak::upgrade);
-        if port.is_some_and(|port| port.addresses().iter().any(overlaps)) {
-            Err(Errno::EADDRINUSE)
-        } else {
-            Ok(())
+    /// Ranks the sockets that cover an address: an exact match wins over a wildcard, and that over a dual-stack one.
+    pub(super) fn rank(self) -> u8 {
+        match self.address.ip() {
+            ip if !ip.is_unspecified() => 2,
+            IpAddr::V4(_) => 1,
+            IpAddr::V6(_) => 0,
         }
     }
 
-    /// Joins the port of an address. If no socket has that port, `open` creates it in the harness.
-    pub(crate) fn share(
-        &mut self,
-        address: SocketAddr,
-        own: NodeId,
-        open: impl FnOnce(u16) -> T,
-    ) -> Share<T> {
-        self.0.retain(|_, port| port.strong_count() > 0);
-        let existing = self.0.get(&address.port()).and_then(Weak::upgrade);
-        let port = existing.unwrap_or_else(|| {
-            Rc::new(Port { inner: open(address.port()), own, addresses: RefCell::default() })
+    fn conflicts_with(self, holder: Self) -> bool {
+        let overlaps = self.addresses().any(|ip| holder.covers(ip))
+            || holder.addresses().any(|ip| self.covers(ip));
+        let is_shared = self.reuses_address && holder.reuses_address && !holder.is_listening
+            || self.reuses_port && holder.reuses_port;
+        self.protocol == holder.protocol && overlaps && !is_shared
+    }
+}
+
+/// Chooses among the sockets that share a port. A sender always reaches the same one.
+pub(super) fn spread<T>(sockets: &[T], sender: SocketAddr, seed: u64) -> Option<&T> {
+    if sockets.len() < 2 {
+        return sockets.first();
+    }
+    let hash = xxh3_64_with_seed(sender.to_string().as_bytes(), seed);
+    sockets.get(hash as usize % sockets.len())
+}
+
+/// The times of the run until which closed connections hold one port.
+type Expiries = BTreeMap<Binding, Duration>;
+
+/// The ports of closed connections. The kernel holds them, so they outlast a kill.
+#[derive(Default)]
+pub(crate) struct LingeringPorts(Mutex<BTreeMap<u16, Expiries>>);
+
+impl LingeringPorts {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u16, Expiries>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A socket's hold on a port, which ends when it is dropped.
+pub(crate) struct Reservation {
+    pub(crate) binding: Cell<Binding>,
+    lingering: Arc<LingeringPorts>,
+    network: Network,
+}
+
+impl Reservation {
+    /// Keeps the port for [`TIME_WAIT`] from now.
+    pub(crate) fn linger(&self) {
+        let binding = self.binding.get();
+        let expiry = self.network.elapsed() + TIME_WAIT;
+        self.lingering.lock().entry(binding.address.port()).or_default().insert(binding, expiry);
+    }
+}
+
+pub(crate) struct PortTable {
+    reservations: BTreeMap<u16, Vec<Weak<Reservation>>>,
+    lingering: Arc<LingeringPorts>,
+    network: Network,
+}
+
+impl PortTable {
+    pub(super) fn new(network: Network, lingering: Arc<LingeringPorts>) -> Self {
+        Self { reservations: BTreeMap::new(), lingering, network }
+    }
+
+    /// Fails if a reservation other than the socket's `own` excludes a binding.
+    pub(crate) fn check_free(
+        &self,
+        binding: Binding,
+        own: Option<&Rc<Reservation>>,
+    ) -> Result<(), Errno> {
+        let port = binding.address.port();
+        let open = self.reservations.get(&port).into_iter().flatten().filter_map(Weak::upgrade);
+        let others = open.filter(|other| own.is_none_or(|own| !Rc::ptr_eq(own, other)));
+        let mut holders = Vec::from_iter(others.map(|other| other.binding.get()));
+
+        if let Some(expiries) = self.lingering.lock().get_mut(&port) {
+            expiries.retain(|_, expiry| *expiry > self.network.elapsed());
+            holders.extend(expiries.keys());
+        }
+
+        let is_taken = holders.into_iter().any(|holder| binding.conflicts_with(holder));
+        if is_taken { Err(Errno::EADDRINUSE) } else { Ok(()) }
+    }
+
+    /// Returns an ephemeral port that a binding would share with no other.
+    pub(crate) fn choose(&self, binding: Binding, preferred: Option<u16>) -> Result<u16, Errno> {
+        let mut exclusive = Binding { reuses_address: false, reuses_port: false, ..binding };
+        let candidates = std::iter::from_fn(|| self.network.free_port()).take(u16::MAX.into());
+
+        for port in preferred.into_iter().chain(candidates) {
+            exclusive.address.set_port(port);
+            if self.check_free(exclusive, None).is_ok() {
+                return Ok(port);
+            }
+        }
+        Err(Errno::EADDRINUSE)
+    }
+
+    /// Reserves a port, without a check.
+    pub(crate) fn reserve(&mut self, binding: Binding) -> Rc<Reservation> {
+        let reservation = Rc::new(Reservation {
+            binding: Cell::new(binding),
+            lingering: self.lingering.clone(),
+            network: self.network.clone(),
         });
-        self.0.insert(address.port(), Rc::downgrade(&port));
 
-        let address = Rc::new(address.ip());
-        port.addresses.borrow_mut().push(Rc::downgrade(&address));
-        Share { port, address }
+        let holders = self.reservations.entry(binding.address.port()).or_default();
+        holders.retain(|holder| holder.strong_count() > 0);
+        holders.push(Rc::downgrade(&reservation));
+        reservation
     }
 }

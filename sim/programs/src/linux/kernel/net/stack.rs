@@ -2,52 +2,59 @@
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, VecDeque},
-    net::SocketAddr,
+    collections::BTreeMap,
     rc::{Rc, Weak},
+    sync::Arc,
 };
 
 use harness::{
     NodeId,
-    guest::{Listener, Network, Stream, UdpSocket},
+    guest::{IpHeader, Network, Stream},
 };
-use libc::{SOCK_DGRAM, c_int};
-use nix::errno::Errno;
 
 use super::{
+    datagrams::{Datagram, Inbox, Receiver, UdpPort},
     hosts::Hosts,
-    ports::{PortTable, Share},
+    listeners::{AcceptQueue, TcpPort},
+    ports::{Binding, LingeringPorts, PortTable, Reservation},
+    unix::UnixTable,
 };
-use crate::linux::kernel::{channel::Endpoint, fs::namespace::FileKey};
-
-/// The connections that wait at a Unix socket.
-pub(crate) type Backlog = RefCell<VecDeque<Endpoint>>;
-
-/// The identity of a bound Unix socket.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum UnixKey {
-    /// A path stands for its inode, so that a client finds the socket by any path that leads there.
-    Inode(FileKey),
-    Abstract(Vec<u8>),
-}
+use crate::supervision::Launch;
 
 pub(crate) struct NetworkStack {
+    pub(crate) ports: PortTable,
+    pub(crate) unix: UnixTable,
     hosts: Hosts,
     network: Network,
-    tcp: PortTable<Listener>,
-    udp: PortTable<UdpSocket>,
-    /// The Unix sockets that listen.
-    unix: BTreeMap<UnixKey, Weak<Backlog>>,
+    tcp: BTreeMap<u16, Weak<TcpPort>>,
+    udp: BTreeMap<u16, Weak<UdpPort>>,
+    /// It decides which of the sockets that share a port a sender reaches.
+    seed: u64,
+}
+
+/// Returns the port with a number, which `open` creates if no socket has it.
+fn find_or_open<T>(
+    ports: &mut BTreeMap<u16, Weak<T>>,
+    number: u16,
+    open: impl FnOnce() -> Rc<T>,
+) -> Rc<T> {
+    ports.retain(|_, port| port.strong_count() > 0);
+    let port = ports.get(&number).and_then(Weak::upgrade).unwrap_or_else(open);
+    ports.insert(number, Rc::downgrade(&port));
+    port
 }
 
 impl NetworkStack {
-    pub(crate) fn new(hosts: Hosts, network: Network) -> Self {
+    pub(crate) fn new(launch: &Launch, network: Network, lingering: Arc<LingeringPorts>) -> Self {
+        network.drop_late_acks();
         Self {
-            hosts,
+            ports: PortTable::new(network.clone(), lingering),
+            unix: UnixTable::default(),
+            hosts: Hosts::new(launch),
             network,
-            tcp: PortTable::default(),
-            udp: PortTable::default(),
-            unix: BTreeMap::new(),
+            tcp: BTreeMap::new(),
+            udp: BTreeMap::new(),
+            seed: launch.seed,
         }
     }
 
@@ -56,60 +63,47 @@ impl NetworkStack {
     }
 
     pub(crate) fn listening_ports(&self) -> Vec<u16> {
-        self.tcp.numbers().collect()
+        self.tcp.keys().copied().filter(|port| self.network.is_listening(*port)).collect()
     }
 
-    pub(crate) fn has_udp_port(&self, port: u16) -> bool {
-        self.udp.numbers().any(|number| number == port)
-    }
-
-    /// Checks that an address is the node's own, and gives it a free port if it has none.
-    pub(crate) fn assign(&self, mut address: SocketAddr) -> Result<SocketAddr, Errno> {
-        if self.hosts.node_at(address.ip()) != Some(self.hosts.own()) {
-            return Err(Errno::EADDRNOTAVAIL);
+    /// Hands the connections and the datagrams that have arrived since the last step to their sockets.
+    pub(crate) fn distribute(&self) {
+        for port in self.tcp.values().filter_map(Weak::upgrade) {
+            port.distribute(self.hosts.own(), self.seed);
         }
-
-        if address.port() == 0 {
-            address.set_port(self.network.free_port().ok_or(Errno::EADDRINUSE)?);
+        for port in self.udp.values().filter_map(Weak::upgrade) {
+            port.distribute(self.hosts.own(), self.seed);
         }
-        Ok(address)
     }
 
-    /// Fails if another socket of this type has an address that overlaps this one.
-    pub(crate) fn check_free(&self, kind: c_int, address: SocketAddr) -> Result<(), Errno> {
-        if kind == SOCK_DGRAM { self.udp.check_free(address) } else { self.tcp.check_free(address) }
+    pub(crate) fn listen_tcp(&mut self, binding: Binding) -> Rc<AcceptQueue> {
+        let number = binding.address.port();
+        find_or_open(&mut self.tcp, number, || TcpPort::new(self.network.listen(number)))
+            .join(binding)
     }
 
-    pub(crate) fn bind_udp(&mut self, address: SocketAddr) -> Share<UdpSocket> {
-        let share = self.udp.share(address, self.hosts.own(), |port| self.network.bind_udp(port));
-        share.port.inner.set_local(share.port.is_local());
-        share
+    /// Returns a port for a client, which no connection of the harness's own driver has.
+    pub(crate) fn next_client_port(&self) -> u16 {
+        self.network.next_client_port()
     }
 
-    pub(crate) fn listen_tcp(&mut self, address: SocketAddr) -> Share<Listener> {
-        let share = self.tcp.share(address, self.hosts.own(), |port| self.network.listen(port));
-        share.port.inner.set_local(share.port.is_local());
-        share
+    pub(crate) fn connect_tcp(&self, node: NodeId, header: IpHeader) -> Stream {
+        self.network.connect_with(node, header)
     }
 
-    pub(crate) fn connect_tcp(&self, node: NodeId, port: u16) -> Stream {
-        self.network.connect(node, port)
+    pub(crate) fn open_udp(
+        &mut self,
+        reservation: Rc<Reservation>,
+        inbox: Rc<RefCell<Inbox>>,
+    ) -> Rc<Receiver> {
+        let number = reservation.binding.get().address.port();
+        find_or_open(&mut self.udp, number, || UdpPort::new(self.network.bind_udp(number)))
+            .join(reservation, inbox)
     }
 
-    pub(crate) fn listen_unix(&mut self, key: UnixKey) -> Rc<Backlog> {
-        let backlog = Rc::default();
-        self.unix.insert(key, Rc::downgrade(&backlog));
-        backlog
-    }
-
-    pub(crate) fn connect_unix(
-        &self,
-        key: &UnixKey,
-        keeps_boundaries: bool,
-    ) -> Result<Endpoint, Errno> {
-        let backlog = self.unix.get(key).and_then(Weak::upgrade).ok_or(Errno::ECONNREFUSED)?;
-        let [client, server] = Endpoint::pair(keeps_boundaries);
-        backlog.borrow_mut().push_back(server);
-        Ok(client)
+    /// Delivers a datagram within the node, and returns whether a socket has its address.
+    pub(crate) fn loop_back(&self, datagram: Datagram) -> bool {
+        let port = self.udp.get(&datagram.header.target.port()).and_then(Weak::upgrade);
+        port.is_some_and(|port| port.deliver(datagram, self.seed))
     }
 }

@@ -1,6 +1,11 @@
-//! Sockets of TCP, UDP, Unix and netlink.
+//! Sockets. A `Socket` is the file, with its options. Its `Transport` is TCP, UDP, Unix or netlink.
 
-mod connection;
+mod internet;
+mod netlink;
+mod option_table;
 mod options;
 pub(crate) mod state;
-pub(crate) mod transfer;
+mod tcp;
+pub(crate) mod transport;
+mod udp;
+mod unix;

@@ -1,79 +1,183 @@
-//! The options of sockets. Most only tune a real kernel, so they are stored and have no effect.
+//! The options that a program sets on a socket.
+
+use std::collections::BTreeMap;
 
 use libc::{
-    IP_OPTIONS, IPPROTO_IP, IPPROTO_TCP, SO_ACCEPTCONN, SO_DOMAIN, SO_ERROR, SO_LINGER,
-    SO_PEERCRED, SO_RCVBUF, SO_RCVTIMEO, SO_SNDBUF, SO_SNDTIMEO, SO_TYPE, SOL_SOCKET, TCP_INFO,
-    TCP_MAXSEG, c_int,
+    IP_ADD_MEMBERSHIP, IP_OPTIONS, IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, IPPROTO_UDP,
+    IPV6_ADD_MEMBERSHIP, MCAST_JOIN_GROUP, SO_ACCEPTCONN, SO_DOMAIN, SO_ERROR, SO_LINGER,
+    SO_PASSCRED, SO_PEERCRED, SO_PROTOCOL, SO_RCVBUF, SO_RCVBUFFORCE, SO_RCVTIMEO, SO_SNDBUF,
+    SO_SNDBUFFORCE, SO_SNDLOWAT, SO_SNDTIMEO, SO_TYPE, SO_ZEROCOPY, SOL_SOCKET, TCP_CONGESTION,
+    TCP_ULP, UDP_GRO, UDP_SEGMENT, c_int,
 };
 use nix::errno::Errno;
-use zerocopy::{FromBytes, FromZeros as _, IntoBytes as _};
+use zerocopy::{FromBytes, IntoBytes as _};
 
-use super::state::{Link, Socket};
-use crate::linux::abi::{Credentials, Id, Linger, TcpInfo, Timeval, USER_ID, errno_of};
+use super::option_table::Definition;
+use crate::linux::{
+    abi::{Linger, Timeval, padded, split_structure},
+    kernel::recorder::Recorder,
+};
 
-const MAX_OPTIONS: usize = 64;
-const BUFFER_BYTES: c_int = 208 << 10;
-const SEGMENT_BYTES: c_int = 1_460;
-const TCP_ESTABLISHED: u8 = 1;
+const MAX_OPTIONS: usize = 128;
+/// The default size of a buffer, which is also the most that a program can request. Linux doubles a request.
+const BUFFER_BYTES: u32 = 208 << 10;
+const MIN_SEND_BYTES: u32 = 4_608;
+const MIN_RECEIVE_BYTES: u32 = 2_304;
+/// The default sizes for TCP. Unlike those of Linux, they do not grow with the traffic.
+const TCP_SEND_BYTES: u32 = 32 << 10;
+const TCP_RECEIVE_BYTES: u32 = 128 << 10;
+const ALGORITHM_NAME_BYTES: usize = 16;
 
-impl Socket {
-    pub(crate) fn set_option(
+#[derive(Clone, Default)]
+pub(crate) struct Options {
+    is_tcp: bool,
+    /// The values that have been set, by level and name, as they read back.
+    values: BTreeMap<(c_int, c_int), Vec<u8>>,
+}
+
+/// Returns whether an option turns on an offload, which programs try first and can do without.
+pub(super) fn is_offload(level: c_int, name: c_int) -> bool {
+    matches!(
+        (level, name),
+        (SOL_SOCKET, SO_ZEROCOPY) | (IPPROTO_TCP, TCP_ULP) | (IPPROTO_UDP, UDP_SEGMENT | UDP_GRO)
+    )
+}
+
+/// Checks a setting, reports one that will have no effect, and returns it as it reads back.
+fn parse(
+    level: c_int,
+    name: c_int,
+    bytes: &[u8],
+    recorder: &mut Recorder,
+) -> Result<Vec<u8>, Errno> {
+    match (level, name) {
+        _ if is_offload(level, name) => Err(Errno::ENOPROTOOPT),
+        (
+            SOL_SOCKET,
+            SO_TYPE | SO_DOMAIN | SO_PROTOCOL | SO_ERROR | SO_ACCEPTCONN | SO_PEERCRED
+            | SO_SNDLOWAT,
+        ) => Err(Errno::ENOPROTOOPT),
+        (SOL_SOCKET, SO_SNDBUFFORCE | SO_RCVBUFFORCE) => Err(Errno::EPERM),
+        (IPPROTO_IP, IP_ADD_MEMBERSHIP | MCAST_JOIN_GROUP)
+        | (IPPROTO_IPV6, IPV6_ADD_MEMBERSHIP | MCAST_JOIN_GROUP) => {
+            recorder.refuse("multicast", Errno::ENODEV)
+        }
+
+        (SOL_SOCKET, SO_SNDBUF | SO_RCVBUF) => {
+            let (request, _) = split_structure::<u32>(bytes)?;
+            let least = if name == SO_SNDBUF { MIN_SEND_BYTES } else { MIN_RECEIVE_BYTES };
+            Ok((request.min(BUFFER_BYTES) * 2).max(least).as_bytes().to_vec())
+        }
+        (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => {
+            let (timeout, _) = split_structure::<Timeval>(bytes)?;
+            if timeout.fraction < 1_000_000 {
+                Ok(timeout.as_bytes().to_vec())
+            } else {
+                Err(Errno::EDOM)
+            }
+        }
+        (SOL_SOCKET, SO_LINGER) => {
+            let (Linger { is_enabled, seconds }, _) = split_structure(bytes)?;
+            if is_enabled != 0 && seconds != 0 {
+                recorder.report("sets a time for SO_LINGER, for which close does not wait");
+            }
+            Ok(Linger { is_enabled: (is_enabled != 0).into(), seconds }.as_bytes().to_vec())
+        }
+
+        // The network has no congestion.
+        (IPPROTO_TCP, TCP_CONGESTION) => Ok(padded::<ALGORITHM_NAME_BYTES>(bytes).to_vec()),
+        _ => parse_number(level, name, bytes, recorder),
+    }
+}
+
+fn parse_number(
+    level: c_int,
+    name: c_int,
+    bytes: &[u8],
+    recorder: &mut Recorder,
+) -> Result<Vec<u8>, Errno> {
+    let gap = || format!("sets the socket option {name} of level {level}, which has no effect");
+    let Some(definition) = Definition::of(level, name) else {
+        recorder.report(gap());
+        return Ok(bytes.to_vec());
+    };
+
+    let number = definition.normalize(match bytes {
+        [byte] if level == IPPROTO_IP => (*byte).into(),
+        _ => split_structure(bytes)?.0,
+    })?;
+    if definition.is_reported && number != definition.default {
+        recorder.report(gap());
+    }
+    Ok(number.as_bytes().to_vec())
+}
+
+impl Options {
+    pub(super) fn new(is_tcp: bool) -> Self {
+        Self { is_tcp, values: BTreeMap::new() }
+    }
+
+    /// Returns the options that a connection inherits from this Unix listener. One of TCP inherits all.
+    pub(super) fn of_unix_connection(&self) -> Self {
+        let mut inherited = self.clone();
+        inherited.values.retain(|option, _| *option == (SOL_SOCKET, SO_PASSCRED));
+        inherited
+    }
+
+    pub(super) fn set(
         &mut self,
         level: c_int,
         name: c_int,
-        value: Vec<u8>,
+        bytes: &[u8],
+        recorder: &mut Recorder,
     ) -> Result<(), Errno> {
-        if self.options.len() >= MAX_OPTIONS {
+        let value = parse(level, name, bytes, recorder)?;
+        if self.values.len() >= MAX_OPTIONS && !self.values.contains_key(&(level, name)) {
             return Err(Errno::ENOPROTOOPT);
         }
-        self.options.insert((level, name), value);
+
+        self.values.insert((level, name), value);
         Ok(())
     }
 
-    /// Returns the value of an option, as this process sees it.
-    pub(crate) fn option(&self, level: c_int, name: c_int, process: Id) -> Vec<u8> {
-        if let Some(value) = self.options.get(&(level, name)) {
-            return value.clone();
+    /// Returns the value of an option, if it has been set or its default is known.
+    pub(super) fn get(&self, level: c_int, name: c_int) -> Option<Vec<u8>> {
+        if let Some(value) = self.values.get(&(level, name)) {
+            return Some(value.clone());
         }
 
-        match (level, name) {
+        Some(match (level, name) {
+            (SOL_SOCKET, SO_SNDBUF) => self.send_buffer().as_bytes().to_vec(),
+            (SOL_SOCKET, SO_RCVBUF) => self.receive_buffer().as_bytes().to_vec(),
             (SOL_SOCKET, SO_LINGER) => vec![0; size_of::<Linger>()],
             (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => vec![0; size_of::<Timeval>()],
-            (SOL_SOCKET, SO_PEERCRED) => {
-                Credentials { process, user: USER_ID, group: USER_ID }.as_bytes().to_vec()
-            }
             (IPPROTO_IP, IP_OPTIONS) => Vec::new(),
-            (IPPROTO_TCP, TCP_INFO) => {
-                TcpInfo { state: TCP_ESTABLISHED, ..TcpInfo::new_zeroed() }.as_bytes().to_vec()
-            }
-            _ => self.default_number(level, name).as_bytes().to_vec(),
-        }
+            (IPPROTO_TCP, TCP_CONGESTION) => padded::<ALGORITHM_NAME_BYTES>(b"cubic").to_vec(),
+            _ => Definition::of(level, name)?.default.as_bytes().to_vec(),
+        })
     }
 
-    /// Returns the value of a numeric option that has not been set.
-    fn default_number(&self, level: c_int, name: c_int) -> c_int {
-        match (level, name) {
-            (SOL_SOCKET, SO_TYPE) => self.kind,
-            (SOL_SOCKET, SO_DOMAIN) => self.family,
-            (SOL_SOCKET, SO_SNDBUF | SO_RCVBUF) => BUFFER_BYTES,
-            (SOL_SOCKET, SO_ACCEPTCONN) => self.is_listening().into(),
-            (SOL_SOCKET, SO_ERROR) => match &self.link {
-                Link::Stream(stream) => {
-                    stream.take_error().map_or(0, |error| errno_of(error) as c_int)
-                }
-                _ => 0,
-            },
-            (IPPROTO_TCP, TCP_MAXSEG) => SEGMENT_BYTES,
-            _ => 0,
-        }
+    /// Returns an option that has been set.
+    pub(super) fn typed<T: FromBytes>(&self, level: c_int, name: c_int) -> Option<T> {
+        T::read_from_bytes(self.values.get(&(level, name))?).ok()
     }
 
-    pub(super) fn has_option(&self, level: c_int, name: c_int) -> bool {
-        self.options.get(&(level, name)).is_some_and(|value| value.iter().any(|byte| *byte != 0))
+    pub(super) fn number(&self, level: c_int, name: c_int) -> c_int {
+        self.typed(level, name)
+            .unwrap_or_else(|| Definition::of(level, name).map_or(0, |it| it.default))
     }
 
-    /// Returns an option that has been set to a value of this type's size.
-    pub(super) fn typed_option<T: FromBytes>(&self, level: c_int, name: c_int) -> Option<T> {
-        T::read_from_bytes(self.options.get(&(level, name))?).ok()
+    pub(super) fn is_on(&self, level: c_int, name: c_int) -> bool {
+        self.number(level, name) != 0
+    }
+
+    pub(super) fn send_buffer(&self) -> u32 {
+        let default = if self.is_tcp { TCP_SEND_BYTES } else { BUFFER_BYTES };
+        self.typed(SOL_SOCKET, SO_SNDBUF).unwrap_or(default)
+    }
+
+    pub(super) fn receive_buffer(&self) -> u32 {
+        let default = if self.is_tcp { TCP_RECEIVE_BYTES } else { BUFFER_BYTES };
+        self.typed(SOL_SOCKET, SO_RCVBUF).unwrap_or(default)
     }
 }

@@ -1,88 +1,72 @@
-//! The state of a socket, and its events.
+//! A socket as a file.
 
-use std::{
-    cell::RefMut,
-    collections::{BTreeMap, VecDeque},
-    rc::Rc,
-};
+use std::{cell::RefMut, rc::Rc};
 
-use harness::guest::{Listener, Stream, UdpSocket};
 use libc::{
-    AF_NETLINK, AF_UNIX, S_IFSOCK, SO_LINGER, SO_RCVTIMEO, SO_SNDTIMEO, SOCK_STREAM, SOL_SOCKET,
+    AF_INET, AF_INET6, AF_NETLINK, AF_UNIX, IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, IPPROTO_UDP,
+    IPV6_V6ONLY, S_IFSOCK, SO_ACCEPTCONN, SO_DOMAIN, SO_ERROR, SO_PEERCRED, SO_PROTOCOL,
+    SO_RCVTIMEO, SO_SNDLOWAT, SO_SNDTIMEO, SO_TYPE, SOCK_STREAM, SOL_NETLINK, SOL_SOCKET, TCP_INFO,
     c_int,
 };
 use nix::errno::Errno;
+use zerocopy::{FromZeros as _, IntoBytes as _};
 
+use super::{
+    netlink::Netlink,
+    options::{Options, is_offload},
+    tcp::Tcp,
+    transport::{Envelope, Transport},
+    udp::Udp,
+    unix::Unix,
+};
 use crate::linux::{
-    abi::{Address, EpollFlags, Linger, SignalSet, Timeval},
+    abi::{Address, Credentials, EpollFlags, Id, SignalSet, TcpInfo, Timeval},
     kernel::{
-        channel::Endpoint,
         file::{
             description::Description,
             interface::{Context, Direction, File},
         },
         fs::status::Status,
-        net::{
-            ports::Share,
-            stack::{Backlog, UnixKey},
-        },
         readiness::Readiness,
+        recorder::Recorder,
     },
 };
 
-/// The connection or the port of a socket.
-pub(super) enum Link {
-    None,
-    Listener(Share<Listener>),
-    Stream(Stream),
-    Udp(Share<UdpSocket>),
-    UnixListener(Rc<Backlog>),
-    Unix(Endpoint),
-    /// A netlink socket, with the messages that wait.
-    Netlink(VecDeque<Vec<u8>>),
+pub(crate) struct Socket {
+    family: c_int,
+    kind: c_int,
+    options: Rc<Options>,
+    pub(crate) transport: Box<dyn Transport>,
 }
 
-pub(crate) struct Socket {
-    pub(super) family: c_int,
-    pub(super) kind: c_int,
-    pub(super) local: Address,
-    pub(super) peer: Option<Address>,
-    pub(super) unix_key: Option<UnixKey>,
-    pub(super) link: Link,
-    /// The values that the program has set, by level and name.
-    pub(super) options: BTreeMap<(c_int, c_int), Vec<u8>>,
-    /// The number of connections or datagrams that it has taken.
-    pub(super) taken: u64,
-    /// Whether a `connect` has yet to return its result.
-    pub(super) is_connecting: bool,
-    pub(super) has_stopped_reading: bool,
+fn protocol_of(family: c_int, kind: c_int) -> c_int {
+    match (family, kind) {
+        (AF_UNIX | AF_NETLINK, _) => 0,
+        (_, SOCK_STREAM) => IPPROTO_TCP,
+        _ => IPPROTO_UDP,
+    }
 }
 
 impl Socket {
-    pub(crate) fn new(family: c_int, kind: c_int) -> Self {
-        let link = if family == AF_NETLINK { Link::Netlink(VecDeque::new()) } else { Link::None };
-        Self::with_link(family, kind, link)
+    pub(crate) fn new(family: c_int, kind: c_int, process: Id) -> Self {
+        let transport: Box<dyn Transport> = match (family, kind) {
+            (AF_UNIX, _) => Box::new(Unix::new(kind)),
+            (AF_NETLINK, _) => Box::new(Netlink::new(process)),
+            (_, SOCK_STREAM) => Box::new(Tcp::new(family)),
+            _ => Box::new(Udp::new(family)),
+        };
+        Self::with_transport(family, kind, transport)
     }
 
     /// Returns two Unix sockets that are connected to each other.
-    pub(crate) fn pair(kind: c_int) -> [Self; 2] {
-        Endpoint::pair(kind != SOCK_STREAM)
-            .map(|end| Self::with_link(AF_UNIX, kind, Link::Unix(end)))
+    pub(crate) fn pair(kind: c_int, process: Id) -> [Self; 2] {
+        Unix::pair(kind, process).map(|end| Self::with_transport(AF_UNIX, kind, Box::new(end)))
     }
 
-    pub(super) fn with_link(family: c_int, kind: c_int, link: Link) -> Self {
-        Self {
-            family,
-            kind,
-            local: Address::unspecified(family),
-            peer: matches!(link, Link::Unix(_)).then(|| Address::Unix(Vec::new())),
-            unix_key: None,
-            link,
-            options: BTreeMap::new(),
-            taken: 0,
-            is_connecting: false,
-            has_stopped_reading: false,
-        }
+    fn with_transport(family: c_int, kind: c_int, mut transport: Box<dyn Transport>) -> Self {
+        let options = Rc::new(Options::new(protocol_of(family, kind) == IPPROTO_TCP));
+        transport.configure(&options);
+        Self { family, kind, options, transport }
     }
 
     /// Borrows the socket of a description.
@@ -98,8 +82,107 @@ impl Socket {
         self.kind
     }
 
-    pub(super) fn is_listening(&self) -> bool {
-        matches!(self.link, Link::Listener(_) | Link::UnixListener(_))
+    pub(crate) fn protocol(&self) -> c_int {
+        protocol_of(self.family, self.kind)
+    }
+
+    pub(crate) fn has_event(&self, event: EpollFlags) -> bool {
+        self.transport.readiness().events.contains(event)
+    }
+
+    /// Returns whether its input has ended, so that no call waits for more.
+    pub(crate) fn has_input_ended(&self) -> bool {
+        self.has_event(EpollFlags::EPOLLRDHUP)
+    }
+
+    /// Takes the next connection, with the address of its client.
+    pub(crate) fn accept(&mut self, context: &mut Context<'_>) -> Result<(Self, Address), Errno> {
+        let (mut transport, peer) = self.transport.accept(context)?;
+        let options = if self.family == AF_UNIX {
+            Rc::new(self.options.of_unix_connection())
+        } else {
+            self.options.clone()
+        };
+
+        transport.configure(&options);
+        Ok((Self { family: self.family, kind: self.kind, options, transport }, peer))
+    }
+
+    fn has_level(&self, level: c_int) -> bool {
+        match level {
+            SOL_SOCKET => true,
+            SOL_NETLINK => self.family == AF_NETLINK,
+            IPPROTO_IP => matches!(self.family, AF_INET | AF_INET6),
+            IPPROTO_IPV6 => self.family == AF_INET6,
+            _ => level == self.protocol(),
+        }
+    }
+
+    pub(crate) fn set_option(
+        &mut self,
+        level: c_int,
+        name: c_int,
+        bytes: &[u8],
+        recorder: &mut Recorder,
+    ) -> Result<(), Errno> {
+        if !self.has_level(level) {
+            return Err(if self.family == AF_UNIX {
+                Errno::EOPNOTSUPP
+            } else {
+                Errno::ENOPROTOOPT
+            });
+        }
+        if level == IPPROTO_IPV6
+            && name == IPV6_V6ONLY
+            && self.transport.local_address().internet()?.port() != 0
+        {
+            return Err(Errno::EINVAL);
+        }
+
+        Rc::make_mut(&mut self.options).set(level, name, bytes, recorder)?;
+        self.transport.configure(&self.options);
+        Ok(())
+    }
+
+    pub(crate) fn option(
+        &mut self,
+        level: c_int,
+        name: c_int,
+        recorder: &mut Recorder,
+    ) -> Result<Vec<u8>, Errno> {
+        if !self.has_level(level) {
+            let is_unsupported = matches!(self.family, AF_UNIX | AF_INET);
+            return Err(if is_unsupported { Errno::EOPNOTSUPP } else { Errno::ENOPROTOOPT });
+        }
+
+        let number = |number: c_int| Ok(number.as_bytes().to_vec());
+        match (level, name) {
+            (SOL_SOCKET, SO_TYPE) => number(self.kind),
+            (SOL_SOCKET, SO_DOMAIN) => number(self.family),
+            (SOL_SOCKET, SO_PROTOCOL) => number(self.protocol()),
+            (SOL_SOCKET, SO_SNDLOWAT) => number(1),
+            (SOL_SOCKET, SO_ACCEPTCONN) => number(self.transport.is_listening().into()),
+            (SOL_SOCKET, SO_ERROR) => {
+                number(self.transport.take_error().map_or(0, |error| error as c_int))
+            }
+            (SOL_SOCKET, SO_PEERCRED) => {
+                let peer = self.transport.peer_process().map_or(Credentials::NONE, Credentials::of);
+                Ok(peer.as_bytes().to_vec())
+            }
+            (IPPROTO_TCP, TCP_INFO) => {
+                let info = TcpInfo { state: self.transport.tcp_state(), ..TcpInfo::new_zeroed() };
+                Ok(info.as_bytes().to_vec())
+            }
+
+            _ if is_offload(level, name) => Err(Errno::ENOPROTOOPT),
+            _ => match self.options.get(level, name) {
+                Some(value) => Ok(value),
+                None => recorder.refuse(
+                    format_args!("the socket option {name} of level {level}"),
+                    Errno::ENOPROTOOPT,
+                ),
+            },
+        }
     }
 }
 
@@ -113,63 +196,28 @@ impl File for Socket {
     }
 
     fn readiness(&self, _: SignalSet) -> Readiness {
-        // Taken and waiting items add up to all arrivals, so each arrival is an edge, and taking one is not.
-        let waiting = |count: usize| {
-            Readiness::new(self.taken + count as u64).with(EpollFlags::EPOLLIN, count > 0)
-        };
-
-        let readiness = match &self.link {
-            Link::None => Readiness::NONE
-                .with(EpollFlags::EPOLLOUT, true)
-                .with(EpollFlags::EPOLLHUP, self.kind == SOCK_STREAM),
-            Link::Listener(share) => waiting(share.pending()),
-            Link::UnixListener(backlog) => waiting(backlog.borrow().len()),
-            Link::Udp(share) => waiting(share.pending()).with(EpollFlags::EPOLLOUT, true),
-            Link::Netlink(messages) => waiting(messages.len()).with(EpollFlags::EPOLLOUT, true),
-            Link::Unix(endpoint) => endpoint.readiness(),
-            Link::Stream(stream) => {
-                let state = stream.state();
-                // A write that would fail does not block either.
-                let is_writable = state.has_failed
-                    || !state.is_connecting && (state.has_window || state.is_shut_down);
-
-                Readiness::new(state.received)
-                    .with(EpollFlags::EPOLLIN, state.unread > 0)
-                    .with(
-                        EpollFlags::EPOLLIN | EpollFlags::EPOLLRDHUP,
-                        state.has_ended || state.has_failed,
-                    )
-                    .with(EpollFlags::EPOLLOUT, is_writable)
-                    .with(
-                        EpollFlags::EPOLLHUP,
-                        state.has_failed || state.has_ended && state.is_shut_down,
-                    )
-                    .with(EpollFlags::EPOLLERR, state.has_error)
-            }
-        };
-
-        readiness.with(EpollFlags::EPOLLIN | EpollFlags::EPOLLRDHUP, self.has_stopped_reading)
+        self.transport.readiness()
     }
 
     fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
-        let mut bytes = self.receive(context, limit, false)?.bytes;
+        if limit == 0 {
+            return Ok(Vec::new());
+        }
+
+        let mut bytes = match self.transport.receive(context, limit, false) {
+            Err(Errno::EAGAIN) if self.has_input_ended() => Vec::new(),
+            message => message?.bytes,
+        };
         bytes.truncate(limit);
         Ok(bytes)
     }
 
     fn write(&mut self, context: &mut Context<'_>, _: u64, bytes: Vec<u8>) -> Result<usize, Errno> {
-        self.send(context, bytes, Vec::new(), None)
+        self.transport.send(context, bytes, &Envelope::default())
     }
 
     fn unread(&self) -> usize {
-        match &self.link {
-            Link::Stream(stream) => stream.state().unread,
-            Link::Unix(endpoint) => endpoint.unread(),
-            Link::Udp(share) => {
-                share.port.inner.receive(true).map_or(0, |datagram| datagram.bytes.len())
-            }
-            _ => 0,
-        }
+        self.transport.unread()
     }
 
     fn timeout(&self, direction: Direction) -> Option<u64> {
@@ -177,17 +225,12 @@ impl File for Socket {
             Direction::Input => SO_RCVTIMEO,
             Direction::Output => SO_SNDTIMEO,
         };
-        self.typed_option(SOL_SOCKET, name).map(Timeval::as_nanos).filter(|timeout| *timeout > 0)
-    }
-}
 
-impl Drop for Socket {
-    fn drop(&mut self) {
-        // `SO_LINGER` with a time of zero asks for a reset.
-        if let Some(Linger { is_enabled: 1, seconds: 0 }) = self.typed_option(SOL_SOCKET, SO_LINGER)
-            && let Link::Stream(stream) = std::mem::replace(&mut self.link, Link::None)
-        {
-            stream.abort();
+        let timeout: Timeval = self.options.typed(SOL_SOCKET, name)?;
+        if timeout.is_negative() {
+            Some(0)
+        } else {
+            Some(timeout.as_nanos()).filter(|nanos| *nanos > 0)
         }
     }
 }

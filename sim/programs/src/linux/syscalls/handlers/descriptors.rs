@@ -10,7 +10,8 @@ use nix::errno::Errno;
 
 use super::{
     locks::lock_range,
-    socket::{describe_interface, list_interfaces},
+    socket::{count_in_flight, describe_interface, list_interfaces},
+    splice::pipe_size,
 };
 use crate::linux::{
     abi::{EfdFlags, Fd, OFlag, UserPtr, Variadic},
@@ -26,6 +27,13 @@ pub(crate) fn pipe(kernel: &mut Kernel, fds: UserPtr<[Fd; 2]>) -> Outcome {
 }
 
 pub(crate) fn pipe2(kernel: &mut Kernel, fds: UserPtr<[Fd; 2]>, flags: OFlag) -> Outcome {
+    if flags.contains(OFlag::O_DIRECT) {
+        return kernel.recorder.refuse("a pipe of packets (O_DIRECT)", Errno::EINVAL);
+    }
+    if !(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
     let [reader, writer] = Pipe::pair();
     let reader = kernel.install(reader, flags | OFlag::O_RDONLY)?;
     let writer = kernel.install(writer, flags | OFlag::O_WRONLY)?;
@@ -37,6 +45,10 @@ pub(crate) fn eventfd(kernel: &mut Kernel, count: u32) -> Outcome {
 }
 
 pub(crate) fn eventfd2(kernel: &mut Kernel, count: u32, flags: EfdFlags) -> Outcome {
+    if !EfdFlags::all().contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
     let file = EventFd::new(count.into(), flags.contains(EfdFlags::EFD_SEMAPHORE));
     let flags = OFlag::from_bits_retain((flags - EfdFlags::EFD_SEMAPHORE).bits());
     value(kernel.install(file, flags | OFlag::O_RDWR)?)
@@ -113,7 +125,8 @@ pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Varia
         F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => {
             lock_range(kernel, &description, command, argument.get())
         }
-        F_GETPIPE_SZ | F_SETPIPE_SZ => value(Pipe::CAPACITY),
+        F_GETPIPE_SZ => pipe_size(kernel, &description, None),
+        F_SETPIPE_SZ => pipe_size(kernel, &description, Some(argument.get())),
         F_SETOWN => OK,
         _ => kernel.recorder.refuse(format_args!("the fcntl command {command}"), Errno::EINVAL),
     }
@@ -139,7 +152,7 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
         }
 
         FIONREAD => kernel.store(argument.get(), &(description.unread()? as c_int)),
-        TIOCOUTQ => kernel.store::<c_int>(argument.get(), &0),
+        TIOCOUTQ => count_in_flight(kernel, &description, argument.get()),
         FICLONE => Err(Errno::ENOTSUP),
 
         // Nothing is a terminal.

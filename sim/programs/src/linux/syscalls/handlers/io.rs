@@ -18,6 +18,7 @@ use crate::linux::{
             call::{Outcome, value},
             user_memory::total_length,
         },
+        socket::state::Socket,
         state::Kernel,
         task::thread::Progress,
     },
@@ -241,13 +242,22 @@ pub(super) fn write_stream(
             Err(_) if done > 0 => return value(done),
             Err(error) => {
                 if error == Errno::EPIPE && !flags.contains(MsgFlags::MSG_NOSIGNAL) {
-                    let info = SignalInfo::new(SIGPIPE, SI_USER, kernel.tasks.process_id());
-                    kernel.signal_thread(kernel.tasks.thread_id(), info);
+                    signal_broken_pipe(kernel, description);
                 }
                 return Err(error);
             }
         }
     }
+}
+
+/// Sends the signal that goes with `EPIPE`. A socket that keeps the boundaries of messages has none.
+pub(super) fn signal_broken_pipe(kernel: &mut Kernel, description: &Description) {
+    if Socket::of(description).is_ok_and(|socket| socket.kind() != libc::SOCK_STREAM) {
+        return;
+    }
+
+    let info = SignalInfo::new(SIGPIPE, SI_USER, kernel.tasks.process_id());
+    kernel.signal_thread(kernel.tasks.thread_id(), info);
 }
 
 pub(crate) fn sendfile(

@@ -2,15 +2,18 @@
 
 use std::{mem::offset_of, rc::Rc};
 
-use libc::{AF_NETLINK, SCM_RIGHTS, SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET, c_int};
+use libc::{
+    AF_UNIX, IPPROTO_TCP, IPPROTO_UDP, MSG_FASTOPEN, MSG_MORE, SCM_CREDENTIALS, SCM_RIGHTS,
+    SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET, c_int,
+};
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::io::write_stream;
+use super::{io::write_stream, socket::load_target};
 use crate::linux::{
     abi::{
-        Address, Buffer, ControlHeader, Fd, MessageHeader, MessageResult, MsgFlags, UserPtr,
-        split_structure,
+        Address, Buffer, ControlBuffer, ControlMessage, Credentials, EpollFlags, Fd, MessageHeader,
+        MessageResult, MsgFlags, OFlag, Timespec, UserPtr,
     },
     kernel::{
         file::{description::Description, interface::Direction},
@@ -18,19 +21,36 @@ use crate::linux::{
             call::{Outcome, Reply, value},
             user_memory::total_length,
         },
-        socket::{state::Socket, transfer::Message},
+        socket::{
+            state::Socket,
+            transport::{Envelope, Message, Name},
+        },
         state::Kernel,
     },
 };
 
-const MAX_CONTROL_BYTES: usize = 4_096;
+/// The limits of one call, as on Linux.
+const MAX_CONTROL_BYTES: usize = 20 << 10;
+const MAX_PASSED: usize = 253;
+const MAX_MESSAGES: u32 = 1_024;
 
 /// The result of an attempt to receive.
 enum Receipt {
-    /// The call waits, or ends without further data.
+    /// The call waits.
     Blocked(Reply),
     /// The call's result, with the last message that it has copied.
     Received { length: usize, message: Message, is_truncated: bool },
+}
+
+impl Receipt {
+    /// Ends a call with the bytes that it has already copied.
+    fn ended(length: usize, message: Message) -> Self {
+        Self::Received { length, message, is_truncated: false }
+    }
+}
+
+fn sender_of(message: &Message) -> Vec<u8> {
+    message.sender.as_ref().map(Address::bytes).unwrap_or_default()
 }
 
 pub(crate) fn recvfrom(
@@ -45,9 +65,16 @@ pub(crate) fn recvfrom(
     match receive(kernel, fd, &[Buffer { start, length }], flags)? {
         Receipt::Blocked(reply) => Ok(reply),
         Receipt::Received { length, message, .. } => {
-            kernel.store_sized(sender, sender_length, &message.sender).and(value(length))
+            kernel.store_sized(sender, sender_length, &sender_of(&message)).and(value(length))
         }
     }
+}
+
+fn load_data(kernel: &mut Kernel, header: &MessageHeader) -> Result<Vec<Buffer>, Errno> {
+    if header.buffer_count > libc::UIO_MAXIOV as usize {
+        return Err(Errno::EMSGSIZE);
+    }
+    kernel.load_buffers(header.buffers, header.buffer_count)
 }
 
 pub(crate) fn recvmsg(
@@ -57,28 +84,46 @@ pub(crate) fn recvmsg(
     flags: MsgFlags,
 ) -> Outcome {
     let header = kernel.load(argument)?;
-    let buffers = kernel.load_buffers(header.buffers, header.buffer_count)?;
-    let (length, mut message, is_truncated) = match receive(kernel, fd, &buffers, flags)? {
+    let buffers = load_data(kernel, &header)?;
+    let (length, message, is_truncated) = match receive(kernel, fd, &buffers, flags)? {
         Receipt::Blocked(reply) => return Ok(reply),
         Receipt::Received { length, message, is_truncated } => (length, message, is_truncated),
     };
 
-    // Descriptions that do not fit in the control buffer are dropped.
-    let max_passed =
-        header.control_length.saturating_sub(size_of::<ControlHeader>()) / size_of::<Fd>();
-    let mut losses = MsgFlags::empty();
-    losses.set(MsgFlags::MSG_TRUNC, is_truncated);
-    losses.set(MsgFlags::MSG_CTRUNC, message.passed.len() > max_passed);
-    message.passed.truncate(max_passed);
-    let control = attach_passed(kernel, message.passed, flags)?;
+    let mut control =
+        ControlBuffer::new(if header.control.is_null() { 0 } else { header.control_length });
+    for ControlMessage { level, kind, data } in &message.control {
+        control.push(*level, *kind, data);
+    }
+    attach_passed(kernel, &message.passed, flags, &mut control);
 
     let name_length = argument.at(offset_of!(MessageHeader, name_length));
-    kernel.store_sized(header.name.cast(), name_length, &message.sender)?;
-    kernel.store_array(header.control, &control)?;
+    kernel.store_sized(header.name.cast(), name_length, &sender_of(&message))?;
+    kernel.store_array(header.control, &control.bytes)?;
 
-    let result = MessageResult { control_length: control.len(), flags: losses.bits() };
+    let mut returned = flags & MsgFlags::MSG_CMSG_CLOEXEC;
+    returned.set(MsgFlags::MSG_TRUNC, is_truncated);
+    returned.set(MsgFlags::MSG_CTRUNC, control.is_truncated);
+    let result = MessageResult { control_length: control.bytes.len(), flags: returned.bits() };
     kernel.store(argument.at(offset_of!(MessageHeader, control_length)), &result)?;
     value(length)
+}
+
+/// Returns the header with an index in an array of `mmsghdr`.
+fn header_at(first: UserPtr<MessageHeader>, index: usize) -> UserPtr<MessageHeader> {
+    first.at(index * size_of::<libc::mmsghdr>())
+}
+
+/// Stores the result of one message of an array, which has not waited, and returns its length.
+fn store_length(
+    kernel: &mut Kernel,
+    header: UserPtr<MessageHeader>,
+    outcome: Outcome,
+) -> Result<usize, Errno> {
+    kernel.progress().transferred = 0;
+    let Reply::Value(length) = outcome? else { return Err(Errno::EAGAIN) };
+    kernel.store(header.at(offset_of!(libc::mmsghdr, msg_len)), &(length as u32))?;
+    Ok(length as usize)
 }
 
 pub(crate) fn recvmmsg(
@@ -87,8 +132,50 @@ pub(crate) fn recvmmsg(
     first: UserPtr<MessageHeader>,
     count: u32,
     flags: MsgFlags,
+    timeout: UserPtr<Timespec>,
 ) -> Outcome {
-    transfer_first(kernel, first, count, |kernel| recvmsg(kernel, fd, first, flags))
+    let description = kernel.description(fd)?;
+    let has_timeout = kernel.load_time(timeout)?.is_some();
+    let waits_for_all = !flags.contains(MsgFlags::MSG_WAITFORONE) && may_wait(&description, flags);
+
+    // Between its attempts, the progress of this call counts messages.
+    let mut done = std::mem::take(&mut kernel.progress().transferred);
+    while done < count.min(MAX_MESSAGES) as usize {
+        if done > 0 && Socket::of(&description)?.has_event(EpollFlags::EPOLLERR) {
+            break;
+        }
+
+        // A socket whose input has ended never parks the call, and returns its end only to one that may wait.
+        let header = header_at(first, done);
+        let is_at_end = done == 0 && Socket::of(&description)?.has_input_ended();
+        let outcome = recvmsg(
+            kernel,
+            fd,
+            header,
+            if is_at_end { flags } else { flags | MsgFlags::MSG_DONTWAIT },
+        );
+
+        match store_length(kernel, header, outcome) {
+            Ok(_) => done += 1,
+            Err(Errno::EAGAIN) if done > 0 && waits_for_all && has_timeout => {
+                kernel.recorder.report("gives recvmmsg a timeout, which ends at the first message");
+                break;
+            }
+            Err(Errno::EAGAIN)
+                if done == 0 || waits_for_all && !Socket::of(&description)?.has_input_ended() =>
+            {
+                kernel.progress().transferred = done;
+                return kernel.block(&description, Direction::Input, flags);
+            }
+            Err(error) if done == 0 => return Err(error),
+            Err(_) => break,
+        }
+    }
+    value(done)
+}
+
+fn may_wait(description: &Description, flags: MsgFlags) -> bool {
+    !description.flags().contains(OFlag::O_NONBLOCK) && !flags.contains(MsgFlags::MSG_DONTWAIT)
 }
 
 fn receive(
@@ -97,35 +184,64 @@ fn receive(
     buffers: &[Buffer],
     flags: MsgFlags,
 ) -> Result<Receipt, Errno> {
+    let description = kernel.description(fd)?;
+    let socket = || Socket::of(&description);
+    let is_stream = socket()?.kind() == SOCK_STREAM;
+    let protocol = socket()?.protocol();
+
     // No socket has urgent data or queued errors.
-    if flags.intersects(MsgFlags::MSG_OOB | MsgFlags::MSG_ERRQUEUE) {
+    if flags.contains(MsgFlags::MSG_OOB) && protocol != IPPROTO_UDP {
+        return Err(if is_stream { Errno::EINVAL } else { Errno::EOPNOTSUPP });
+    }
+    if flags.contains(MsgFlags::MSG_ERRQUEUE) {
         return Err(Errno::EAGAIN);
     }
 
-    let description = kernel.description(fd)?;
     let capacity = total_length(buffers);
     let peeks = flags.contains(MsgFlags::MSG_PEEK);
-    let is_stream = Socket::of(&description)?.kind() == SOCK_STREAM;
-    let waits_for_all = is_stream && !peeks && flags.contains(MsgFlags::MSG_WAITALL);
+    let waits_for_all = is_stream && flags.contains(MsgFlags::MSG_WAITALL);
+    let discards = protocol == IPPROTO_TCP && flags.contains(MsgFlags::MSG_TRUNC);
 
+    let mut last = Message::default();
     loop {
+        // The bytes that were copied count, and the next call meets the error.
         let done = kernel.progress().transferred;
-        let received = kernel.with_context(|context| {
-            Socket::of(&description)?.receive(context, capacity - done, peeks)
-        });
-        let message = match received {
+        if done > 0 && socket()?.has_input_ended() && socket()?.transport.unread() == 0 {
+            return Ok(Receipt::ended(done, last));
+        }
+
+        let message = match kernel
+            .with_context(|context| socket()?.transport.receive(context, capacity - done, peeks))
+        {
+            Err(Errno::EAGAIN) if may_wait(&description, flags) && socket()?.has_input_ended() => {
+                return Ok(Receipt::ended(done, last));
+            }
             Err(Errno::EAGAIN) => {
-                return kernel.block(&description, Direction::Input, flags).map(Receipt::Blocked);
+                return Ok(match kernel.block(&description, Direction::Input, flags)? {
+                    Reply::Value(_) => Receipt::ended(done, last),
+                    reply => Receipt::Blocked(reply),
+                });
             }
             message => message?,
         };
-        kernel.scatter(buffers, done, &message.bytes)?;
+        if !discards {
+            kernel.scatter(buffers, done, &message.bytes)?;
+        }
 
         // `MSG_WAITALL` goes on until the buffers are full or the stream ends, over several attempts if it must.
         let total = done + message.bytes.len();
-        if waits_for_all && !message.bytes.is_empty() && total < capacity {
-            kernel.progress().transferred = total;
-            continue;
+        if waits_for_all && total > done && total < capacity && message.passed.is_empty() {
+            if !peeks {
+                kernel.progress().transferred = total;
+                last = message;
+                continue;
+            }
+            if protocol == IPPROTO_TCP
+                && !socket()?.has_input_ended()
+                && let Ok(reply) = kernel.block(&description, Direction::Input, flags)
+            {
+                return Ok(Receipt::Blocked(reply));
+            }
         }
 
         // A datagram may be longer than the buffers. Its rest is lost, and `MSG_TRUNC` asks for its full length.
@@ -134,24 +250,23 @@ fn receive(
     }
 }
 
-/// Gives descriptors to descriptions that have been passed, and returns the control message with their numbers.
+/// Gives descriptors to descriptions that have been passed. Those that do not fit in the buffer or the table are dropped.
 fn attach_passed(
     kernel: &mut Kernel,
-    passed: Vec<Rc<Description>>,
+    passed: &[Rc<Description>],
     flags: MsgFlags,
-) -> Result<Vec<u8>, Errno> {
-    if passed.is_empty() {
-        return Ok(Vec::new());
-    }
-
+    control: &mut ControlBuffer,
+) {
+    let closes_on_exec = flags.contains(MsgFlags::MSG_CMSG_CLOEXEC);
     let mut fds = Vec::new();
-    for description in passed {
-        fds.push(kernel.attach(description, flags.contains(MsgFlags::MSG_CMSG_CLOEXEC), Fd(0))?);
+    for description in passed.iter().take(control.data_space() / size_of::<Fd>()) {
+        fds.extend(kernel.attach(description.clone(), closes_on_exec, Fd(0)));
     }
 
-    let length = size_of::<ControlHeader>() + size_of_val(&*fds);
-    let header = ControlHeader { length, level: SOL_SOCKET, kind: SCM_RIGHTS };
-    Ok([header.as_bytes(), fds.as_bytes()].concat())
+    control.is_truncated |= fds.len() < passed.len();
+    if !fds.is_empty() {
+        control.push(SOL_SOCKET, SCM_RIGHTS, fds.as_bytes());
+    }
 }
 
 pub(crate) fn sendto(
@@ -164,7 +279,7 @@ pub(crate) fn sendto(
     name_length: u32,
 ) -> Outcome {
     let header = MessageHeader { name, name_length, ..MessageHeader::new_zeroed() };
-    send(kernel, fd, &header, &[Buffer { start, length }], Vec::new(), flags)
+    send(kernel, fd, &header, &[Buffer { start, length }], flags)
 }
 
 pub(crate) fn sendmsg(
@@ -174,12 +289,8 @@ pub(crate) fn sendmsg(
     flags: MsgFlags,
 ) -> Outcome {
     let header = kernel.load(header)?;
-    let buffers = kernel.load_buffers(header.buffers, header.buffer_count)?;
-    let control =
-        kernel.load_array(header.control, header.control_length.min(MAX_CONTROL_BYTES))?;
-
-    let passed = passed_descriptions(kernel, &control)?;
-    send(kernel, fd, &header, &buffers, passed, flags)
+    let buffers = load_data(kernel, &header)?;
+    send(kernel, fd, &header, &buffers, flags)
 }
 
 pub(crate) fn sendmmsg(
@@ -189,27 +300,94 @@ pub(crate) fn sendmmsg(
     count: u32,
     flags: MsgFlags,
 ) -> Outcome {
-    transfer_first(kernel, first, count, |kernel| sendmsg(kernel, fd, first, flags))
+    let description = kernel.description(fd)?;
+    let is_stream = Socket::of(&description)?.kind() == SOCK_STREAM;
+
+    // Between its attempts, the progress of this call counts messages.
+    let mut done = std::mem::take(&mut kernel.progress().transferred);
+    while done < count.min(MAX_MESSAGES) as usize {
+        let header = header_at(first, done);
+        let outcome = sendmsg(kernel, fd, header, flags | MsgFlags::MSG_DONTWAIT);
+
+        match store_length(kernel, header, outcome) {
+            // Nothing may follow a message of which a stream has taken only a part.
+            Ok(sent) if is_stream && sent < message_length(kernel, header)? => {
+                return value(done + 1);
+            }
+            Ok(_) => done += 1,
+            Err(Errno::EAGAIN) => {
+                kernel.progress().transferred = done;
+                return kernel.block(&description, Direction::Output, flags);
+            }
+            Err(error) if done == 0 => return Err(error),
+            Err(_) => break,
+        }
+    }
+    value(done)
 }
 
-/// Parses control messages. Only those that pass descriptors have an effect.
-fn passed_descriptions(
-    kernel: &mut Kernel,
-    mut control: &[u8],
-) -> Result<Vec<Rc<Description>>, Errno> {
-    let mut passed = Vec::new();
-    while let Ok((header, _)) = split_structure::<ControlHeader>(control) {
-        let data = control.get(size_of::<ControlHeader>()..header.length).ok_or(Errno::EINVAL)?;
-        if header.level == SOL_SOCKET && header.kind == SCM_RIGHTS {
-            for fd in data.as_chunks().0 {
-                passed.push(kernel.description(Fd(c_int::from_ne_bytes(*fd)))?);
-            }
-        }
+fn message_length(kernel: &mut Kernel, header: UserPtr<MessageHeader>) -> Result<usize, Errno> {
+    let header = kernel.load(header)?;
+    Ok(total_length(&load_data(kernel, &header)?))
+}
 
-        let padded_length = header.length.next_multiple_of(align_of::<ControlHeader>());
-        control = control.get(padded_length..).unwrap_or_default();
+/// Reads the control messages of a send. Each protocol ignores those of the others.
+fn load_control(
+    kernel: &mut Kernel,
+    header: &MessageHeader,
+    is_unix: bool,
+) -> Result<Envelope, Errno> {
+    let mut envelope = Envelope::default();
+    let bytes = match header.control_length {
+        0 => return Ok(envelope),
+        length @ 1..=MAX_CONTROL_BYTES => kernel.load_array(header.control, length)?,
+        _ => return Err(Errno::ENOBUFS),
+    };
+
+    for message in ControlMessage::parse_all(&bytes)? {
+        match (message.level, message.kind) {
+            (SOL_SOCKET, SCM_RIGHTS | SCM_CREDENTIALS) if !is_unix => {}
+            (SOL_SOCKET, SCM_RIGHTS) => {
+                for fd in message.data.as_chunks().0 {
+                    envelope.passed.push(kernel.description(Fd(c_int::from_ne_bytes(*fd)))?);
+                }
+            }
+            // A user can claim only the credentials that every packet has anyway.
+            (SOL_SOCKET, SCM_CREDENTIALS) => {
+                if message.value::<Credentials>()? != Credentials::of(kernel.tasks.process_id()) {
+                    return Err(Errno::EPERM);
+                }
+            }
+            (SOL_SOCKET, kind) => {
+                let what = format_args!("the control message {kind} of level {SOL_SOCKET}");
+                return kernel.recorder.refuse(what, Errno::EINVAL);
+            }
+            _ => envelope.control.push(message),
+        }
     }
-    Ok(passed)
+    if envelope.passed.len() > MAX_PASSED { Err(Errno::EINVAL) } else { Ok(envelope) }
+}
+
+/// Reads the address of a send, if its socket uses one.
+fn load_recipient(
+    kernel: &mut Kernel,
+    description: &Description,
+    header: &MessageHeader,
+) -> Result<Option<Name>, Errno> {
+    if header.name.is_null() || header.name_length == 0 {
+        return Ok(None);
+    }
+
+    let family = Socket::of(description)?.family();
+    let kind = Socket::of(description)?.kind();
+    match kind {
+        SOCK_DGRAM => load_target(kernel, family, header.name, header.name_length).map(Some),
+        SOCK_STREAM if family == AF_UNIX => {
+            let is_connected = Socket::of(description)?.transport.peer_address().is_some();
+            Err(if is_connected { Errno::EISCONN } else { Errno::EOPNOTSUPP })
+        }
+        _ => Ok(None),
+    }
 }
 
 fn send(
@@ -217,41 +395,26 @@ fn send(
     fd: Fd,
     header: &MessageHeader,
     buffers: &[Buffer],
-    mut passed: Vec<Rc<Description>>,
     flags: MsgFlags,
 ) -> Outcome {
     let description = kernel.description(fd)?;
     let socket = || Socket::of(&description);
-    let takes_name = socket()?.kind() == SOCK_DGRAM && socket()?.family() != AF_NETLINK;
-    let has_name = takes_name && !header.name.is_null();
-    let to = has_name.then(|| kernel.load_address(header.name, header.name_length)).transpose()?;
+    let is_unix = socket()?.family() == AF_UNIX;
+    if flags.contains(MsgFlags::MSG_OOB) {
+        return kernel.recorder.refuse("urgent data (MSG_OOB)", Errno::EOPNOTSUPP);
+    }
+    if flags.bits() & MSG_FASTOPEN != 0 {
+        return kernel.recorder.refuse("TCP Fast Open (MSG_FASTOPEN)", Errno::EOPNOTSUPP);
+    }
 
     // Descriptions travel with the first chunk, which an earlier attempt may have sent.
-    if kernel.progress().transferred > 0 {
-        passed.clear();
-    }
+    let has_begun = kernel.progress().transferred > 0;
+    let mut envelope =
+        if has_begun { Envelope::default() } else { load_control(kernel, header, is_unix)? };
+    envelope.to = load_recipient(kernel, &description, header)?;
+    envelope.has_more = flags.bits() & MSG_MORE != 0;
 
     write_stream(kernel, &description, buffers, flags, |context, bytes| {
-        socket()?.send(context, bytes, std::mem::take(&mut passed), to.as_ref())
+        socket()?.transport.send(context, bytes, &std::mem::take(&mut envelope))
     })
-}
-
-/// Handles `sendmmsg` or `recvmmsg`, which may always stop after their first message.
-fn transfer_first(
-    kernel: &mut Kernel,
-    first: UserPtr<MessageHeader>,
-    count: u32,
-    transfer: impl FnOnce(&mut Kernel) -> Outcome,
-) -> Outcome {
-    if count == 0 {
-        return kernel.refuse_call();
-    }
-
-    match transfer(kernel)? {
-        Reply::Value(length) => {
-            kernel.store(first.at(offset_of!(libc::mmsghdr, msg_len)), &(length as u32))?;
-            value(1)
-        }
-        other => Ok(other),
-    }
 }

@@ -27,6 +27,7 @@ pub(crate) mod process;
 pub(crate) mod scheduling;
 pub(crate) mod signal;
 pub(crate) mod socket;
+pub(crate) mod splice;
 pub(crate) mod status;
 pub(crate) mod system;
 pub(crate) mod time;

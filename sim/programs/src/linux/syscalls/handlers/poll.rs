@@ -8,11 +8,14 @@ use nix::errno::Errno;
 use super::status::access;
 use crate::linux::{
     abi::{
-        AccessFlags, EpollEvent, EpollFlags, Fd, MAX_DESCRIPTORS, OFlag, PathPtr, PollFd,
+        AccessFlags, Buffer, EpollEvent, EpollFlags, Fd, MAX_DESCRIPTORS, OFlag, PathPtr, PollFd,
         PollTimeout, SignalSet, Time, Timespec, Timeval, UserPtr,
     },
     kernel::{
-        file::{epoll::Epoll, inotify::Inotify},
+        file::{
+            epoll::{Epoll, nest},
+            inotify::Inotify,
+        },
         operations::call::{OK, Outcome, Reply, value},
         readiness::ALWAYS_REPORTED,
         state::Kernel,
@@ -29,13 +32,25 @@ const SELECTED: [EpollFlags; 3] = [
 /// The number of descriptors in each word of such a set.
 const WORD_BITS: usize = u64::BITS as usize;
 
+/// The events that may go with `EPOLLEXCLUSIVE`. That flag needs no effect, because Linux wakes "one or more" waiters.
+const EXCLUSIVE_EVENTS: EpollFlags = ALWAYS_REPORTED
+    .union(EpollFlags::EPOLLIN)
+    .union(EpollFlags::EPOLLOUT)
+    .union(EpollFlags::EPOLLET)
+    .union(EpollFlags::EPOLLWAKEUP)
+    .union(EpollFlags::EPOLLEXCLUSIVE);
+const MAX_EVENTS: c_int = c_int::MAX / size_of::<EpollEvent>() as c_int;
+
 type FdSetPtr = UserPtr<u64>;
 
-pub(crate) fn epoll_create(kernel: &mut Kernel) -> Outcome {
-    epoll_create1(kernel, OFlag::empty())
+pub(crate) fn epoll_create(kernel: &mut Kernel, size: c_int) -> Outcome {
+    if size > 0 { epoll_create1(kernel, OFlag::empty()) } else { Err(Errno::EINVAL) }
 }
 
 pub(crate) fn epoll_create1(kernel: &mut Kernel, flags: OFlag) -> Outcome {
+    if !OFlag::O_CLOEXEC.contains(flags) {
+        return Err(Errno::EINVAL);
+    }
     value(kernel.install(Epoll::default(), flags | OFlag::O_RDWR)?)
 }
 
@@ -55,19 +70,32 @@ pub(crate) fn epoll_ctl(
         return Err(Errno::EINVAL);
     }
 
-    let mut epoll = description.downcast::<Epoll>().ok_or(Errno::EINVAL)?;
-    let is_member = epoll.contains(fd, &member);
+    let epoll = || description.downcast::<Epoll>().ok_or(Errno::EINVAL);
+    let is_member = epoll()?.contains(fd, &member);
+    if operation == EPOLL_CTL_DEL {
+        epoll()?.remove(fd, &member);
+        return if is_member { OK } else { Err(Errno::ENOENT) };
+    }
+
+    let event = kernel.load(event)?;
+    let events = EpollFlags::from_bits_retain(event.events);
+    let may_be_exclusive = operation == EPOLL_CTL_ADD
+        && EXCLUSIVE_EVENTS.contains(events)
+        && member.downcast::<Epoll>().is_none();
     match operation {
-        EPOLL_CTL_ADD if is_member => return Err(Errno::EEXIST),
-        EPOLL_CTL_MOD | EPOLL_CTL_DEL if !is_member => return Err(Errno::ENOENT),
-        EPOLL_CTL_DEL => epoll.remove(fd, &member),
-        EPOLL_CTL_ADD | EPOLL_CTL_MOD => {
-            epoll.insert(fd, &member, kernel.load(event)?);
-            // Another thread may already wait on this epoll.
-            kernel.tasks.notify();
+        _ if events.contains(EpollFlags::EPOLLEXCLUSIVE) && !may_be_exclusive => {
+            return Err(Errno::EINVAL);
         }
+        EPOLL_CTL_ADD if is_member => return Err(Errno::EEXIST),
+        EPOLL_CTL_ADD => nest(&description, &member)?,
+        EPOLL_CTL_MOD if !is_member => return Err(Errno::ENOENT),
+        EPOLL_CTL_MOD if !epoll()?.is_exclusive(fd, &member) => {}
         _ => return Err(Errno::EINVAL),
     }
+
+    // Another thread may already wait on this epoll.
+    epoll()?.insert(fd, &member, event);
+    kernel.tasks.notify();
     OK
 }
 
@@ -80,7 +108,7 @@ pub(crate) fn epoll_wait(
 ) -> Outcome {
     let description = kernel.description(fd)?;
     let mut epoll = description.downcast::<Epoll>().ok_or(Errno::EINVAL)?;
-    if capacity <= 0 {
+    if !(1..=MAX_EVENTS).contains(&capacity) {
         return Err(Errno::EINVAL);
     }
 
@@ -100,9 +128,25 @@ pub(crate) fn epoll_pwait(
     capacity: c_int,
     timeout: PollTimeout,
     mask: UserPtr<SignalSet>,
+    mask_bytes: usize,
 ) -> Outcome {
-    kernel.set_wait_mask(mask)?;
+    set_mask(kernel, mask, mask_bytes)?;
     epoll_wait(kernel, fd, result, capacity, timeout)
+}
+
+fn set_mask(kernel: &mut Kernel, mask: UserPtr<SignalSet>, bytes: usize) -> Result<(), Errno> {
+    if !mask.is_null() && bytes != size_of::<SignalSet>() {
+        return Err(Errno::EINVAL);
+    }
+    kernel.set_wait_mask(mask)
+}
+
+/// Replaces a timeout with the time that is left, as Linux does. A constant timeout may be in read-only memory.
+fn store_time_left<const UNIT_NS: u64>(kernel: &mut Kernel, timeout: UserPtr<Time<UNIT_NS>>) {
+    if let Some(deadline) = kernel.progress().deadline {
+        let left = deadline.saturating_sub(kernel.clock.now());
+        let _ = kernel.store(timeout, &Time::from_nanos(left));
+    }
 }
 
 fn events_of(kernel: &mut Kernel, fd: Fd) -> Result<EpollFlags, Errno> {
@@ -145,10 +189,17 @@ pub(crate) fn ppoll(
     count: usize,
     timeout: UserPtr<Timespec>,
     mask: UserPtr<SignalSet>,
+    mask_bytes: usize,
 ) -> Outcome {
-    kernel.set_wait_mask(mask)?;
-    let timeout = kernel.load_time(timeout)?;
-    poll(kernel, list, count, PollTimeout(timeout))
+    set_mask(kernel, mask, mask_bytes)?;
+    let duration = kernel.load_time(timeout)?;
+    kernel.progress().remaining = timeout;
+
+    let reply = poll(kernel, list, count, PollTimeout(duration))?;
+    if matches!(reply, Reply::Value(_)) {
+        store_time_left(kernel, timeout);
+    }
+    Ok(reply)
 }
 
 pub(crate) fn select(
@@ -162,7 +213,7 @@ pub(crate) fn select(
     select_sets(kernel, count, [readable, writable, exceptional], timeout)
 }
 
-/// The last argument points to the address of the mask, because a call has no seventh for its size.
+/// The last argument points to the address and the size of the mask, because a call has no seventh.
 pub(crate) fn pselect6(
     kernel: &mut Kernel,
     count: c_int,
@@ -170,10 +221,12 @@ pub(crate) fn pselect6(
     writable: FdSetPtr,
     exceptional: FdSetPtr,
     timeout: UserPtr<Timespec>,
-    mask: UserPtr<UserPtr<SignalSet>>,
+    mask: UserPtr<Buffer>,
 ) -> Outcome {
-    let mask = kernel.load_optional(mask)?.unwrap_or_default();
-    kernel.set_wait_mask(mask)?;
+    if let Some(mask) = kernel.load_optional(mask)? {
+        set_mask(kernel, mask.start.cast(), mask.length)?;
+    }
+    kernel.progress().remaining = timeout;
     select_sets(kernel, count, [readable, writable, exceptional], timeout)
 }
 
@@ -207,11 +260,7 @@ fn select_sets<const UNIT_NS: u64>(
         return Ok(Reply::Park(wait));
     }
 
-    // Linux replaces the timeout with the time that is left. A constant timeout may be in read-only memory.
-    if let Some(deadline) = kernel.progress().deadline {
-        let _ =
-            kernel.store(timeout, &Time::from_nanos(deadline.saturating_sub(kernel.clock.now())));
-    }
+    store_time_left(kernel, timeout);
     for (set, result) in results {
         kernel.store_array(set, &result)?;
     }
@@ -223,6 +272,9 @@ pub(crate) fn inotify_init(kernel: &mut Kernel) -> Outcome {
 }
 
 pub(crate) fn inotify_init1(kernel: &mut Kernel, flags: OFlag) -> Outcome {
+    if !(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
     value(kernel.install(Inotify::default(), flags)?)
 }
 

@@ -4,32 +4,71 @@ use std::mem::offset_of;
 
 use harness::guest::InodeKind;
 use libc::{
-    AF_INET, AF_INET6, AF_NETLINK, AF_UNIX, IP_ADD_MEMBERSHIP, IPPROTO_IP, IPPROTO_IPV6,
-    IPPROTO_MPTCP, IPPROTO_TCP, IPPROTO_UDP, IPV6_ADD_MEMBERSHIP, NETLINK_ROUTE, SIOCGIFADDR,
-    SO_ZEROCOPY, SOCK_DGRAM, SOCK_SEQPACKET, SOCK_STREAM, SOL_SOCKET, TCP_KEEPIDLE, TCP_ULP,
-    TCP_USER_TIMEOUT, c_int, c_ulong,
+    AF_INET, AF_INET6, AF_NETLINK, AF_UNIX, IPPROTO_MPTCP, IPPROTO_TCP, IPPROTO_UDP, NETLINK_ROUTE,
+    S_IFSOCK, SIOCGIFADDR, SOCK_DGRAM, SOCK_RAW, SOCK_SEQPACKET, SOCK_STREAM, c_int, c_ulong,
 };
 use nix::errno::Errno;
-use zerocopy::IntoBytes as _;
 
 use crate::linux::{
     abi::{
-        Address, Fd, InterfaceList, InterfaceQuery, InterfaceValue, MsgFlags, NetlinkAddress,
-        OFlag, SocketType, UserPtr, is_socket_path,
+        Address, EpollFlags, Fd, InterfaceList, InterfaceQuery, InterfaceValue, MsgFlags, OFlag,
+        Shutdown, SocketType, UserPtr, is_socket_path,
     },
     kernel::{
         file::{description::Description, interface::Direction},
-        net::{interfaces::Interface, stack::UnixKey},
+        fs::namespace::Location,
+        net::interfaces::Interface,
         operations::{
             call::{OK, Outcome, value},
             paths::LastLink,
         },
-        socket::state::Socket,
+        socket::{state::Socket, transport::Name},
         state::Kernel,
     },
 };
 
-const MAX_OPTION_BYTES: u32 = 256;
+const MAX_OPTION_BYTES: usize = 256;
+/// The value of `net.core.somaxconn`.
+const MAX_BACKLOG: u32 = 4_096;
+/// The highest type of socket that Linux knows.
+const MAX_KIND: c_int = 10;
+
+/// Checks the arguments of `socket`, and returns the type that the socket gets.
+fn check_kind(
+    kernel: &mut Kernel,
+    family: c_int,
+    kind: c_int,
+    protocol: c_int,
+) -> Result<c_int, Errno> {
+    match (family, kind, protocol) {
+        _ if !(0..=MAX_KIND).contains(&kind) => Err(Errno::EINVAL),
+        (AF_INET | AF_INET6, SOCK_STREAM, 0 | IPPROTO_TCP)
+        | (AF_INET | AF_INET6, SOCK_DGRAM, 0 | IPPROTO_UDP)
+        | (AF_UNIX, SOCK_STREAM | SOCK_SEQPACKET | SOCK_DGRAM, 0 | AF_UNIX)
+        | (AF_NETLINK, SOCK_RAW | SOCK_DGRAM, NETLINK_ROUTE) => Ok(kind),
+        (AF_UNIX, SOCK_RAW, 0 | AF_UNIX) => Ok(SOCK_DGRAM),
+        (AF_UNIX, _, 0 | AF_UNIX) => Err(Errno::ESOCKTNOSUPPORT),
+
+        // Go tries multipath TCP first for every listener.
+        (AF_UNIX, ..)
+        | (
+            AF_INET | AF_INET6,
+            SOCK_STREAM | SOCK_DGRAM,
+            IPPROTO_MPTCP | IPPROTO_TCP | IPPROTO_UDP,
+        ) => Err(Errno::EPROTONOSUPPORT),
+        _ => {
+            let error = match family {
+                AF_INET | AF_INET6 if kind == SOCK_RAW => Errno::EPERM,
+                AF_INET | AF_INET6 | AF_NETLINK => Errno::EPROTONOSUPPORT,
+                _ => Errno::EAFNOSUPPORT,
+            };
+            let what = format_args!(
+                "a socket of the family {family}, the type {kind} and the protocol {protocol}"
+            );
+            kernel.recorder.refuse(what, error)
+        }
+    }
+}
 
 pub(crate) fn socket(
     kernel: &mut Kernel,
@@ -37,98 +76,90 @@ pub(crate) fn socket(
     socket_type: SocketType,
     protocol: c_int,
 ) -> Outcome {
-    let SocketType { kind, flags } = socket_type;
-    match (family, kind, protocol) {
-        (AF_INET | AF_INET6, SOCK_STREAM, 0 | IPPROTO_TCP)
-        | (AF_INET | AF_INET6, SOCK_DGRAM, 0 | IPPROTO_UDP)
-        | (AF_UNIX, SOCK_STREAM | SOCK_SEQPACKET | SOCK_DGRAM, _)
-        | (AF_NETLINK, _, NETLINK_ROUTE) => {
-            value(kernel.install(Socket::new(family, kind), flags | OFlag::O_RDWR)?)
-        }
-        // Go tries this first for every listener.
-        (AF_INET | AF_INET6, _, IPPROTO_MPTCP) => Err(Errno::EPROTONOSUPPORT),
-        _ => {
-            let what = format_args!(
-                "a socket of the family {family}, the type {kind} and the protocol {protocol}"
-            );
-            kernel.recorder.refuse(what, Errno::EAFNOSUPPORT)
-        }
-    }
+    let kind = check_kind(kernel, family, socket_type.kind, protocol)?;
+    let socket = Socket::new(family, kind, kernel.tasks.process_id());
+    value(kernel.install(socket, socket_type.flags | OFlag::O_RDWR)?)
 }
 
 pub(crate) fn socketpair(
     kernel: &mut Kernel,
     family: c_int,
     socket_type: SocketType,
-    _protocol: c_int,
+    protocol: c_int,
     fds: UserPtr<[Fd; 2]>,
 ) -> Outcome {
+    let kind = check_kind(kernel, family, socket_type.kind, protocol)?;
     if family != AF_UNIX {
-        return Err(Errno::ENOTSUP);
+        return Err(Errno::EOPNOTSUPP);
     }
 
-    let [one, other] = Socket::pair(socket_type.kind);
+    let [one, other] = Socket::pair(kind, kernel.tasks.process_id());
     let flags = socket_type.flags | OFlag::O_RDWR;
-    let pair = [kernel.install(one, flags)?, kernel.install(other, flags)?];
-    kernel.store(fds, &pair)
+    let one = kernel.install(one, flags)?;
+    let other = kernel.install(other, flags).or_else(|error| kernel.close(one).and(Err(error)))?;
+    kernel.store(fds, &[one, other])
+}
+
+/// Resolves an address that is the path of a Unix socket.
+fn locate(
+    kernel: &mut Kernel,
+    family: c_int,
+    address: &Address,
+    last_link: LastLink,
+) -> Result<Option<Location>, Errno> {
+    match address {
+        Address::Unix(name) if family == AF_UNIX && is_socket_path(name) => {
+            match str::from_utf8(name) {
+                Ok(path) => kernel.resolve(Fd::WORKING_DIRECTORY, path, last_link).map(Some),
+                Err(_) => kernel.recorder.refuse("a path that is not UTF-8", Errno::EILSEQ),
+            }
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Reads the address to which a socket of a family connects or sends.
+pub(super) fn load_target(
+    kernel: &mut Kernel,
+    family: c_int,
+    address: UserPtr<Address>,
+    length: u32,
+) -> Result<Name, Errno> {
+    let mut name = Name { address: kernel.load_address(address, length)?, inode: None };
+    if let Some(location) = locate(kernel, family, &name.address, LastLink::Follow)? {
+        if kernel.status_at(&location)?.kind() != S_IFSOCK {
+            return Err(Errno::ECONNREFUSED);
+        }
+        name.inode = Some(kernel.require_own(location)?.open()?.key);
+    }
+    Ok(name)
 }
 
 pub(crate) fn bind(kernel: &mut Kernel, fd: Fd, address: UserPtr<Address>, length: u32) -> Outcome {
     let description = kernel.description(fd)?;
-    let family = Socket::of(&description)?.family();
-    if family == AF_NETLINK {
-        return OK;
-    }
-    if Socket::of(&description)?.is_bound() {
-        return Err(Errno::EINVAL);
-    }
+    let socket = || Socket::of(&description);
+    let family = socket()?.family();
+    let mut name = Name { address: kernel.load_address(address, length)?, inode: None };
 
-    match kernel.load_address(address, length)? {
-        Address::Internet(address) if family != AF_UNIX => {
-            Socket::of(&description)?.bind_port(&mut kernel.network, address).and(OK)
+    if let Some(location) = locate(kernel, family, &name.address, LastLink::Keep)? {
+        if kernel.status_at(&location).is_ok() {
+            return Err(Errno::EADDRINUSE);
         }
-        Address::Unix(name) if family == AF_UNIX => {
-            if Socket::of(&description)?.kind() == SOCK_DGRAM {
-                kernel
-                    .recorder
-                    .report("has bound a Unix socket for datagrams, to which nothing can send");
-            }
-            let key = create_name(kernel, &name)?;
-            Socket::of(&description)?.bind_name(name, key);
-            OK
+        if !socket()?.transport.local_address().unix()?.is_empty() {
+            return Err(Errno::EINVAL);
         }
-        _ => Err(Errno::EINVAL),
+        name.inode = Some(kernel.create_inode(location, InodeKind::Socket, 0o777)?.key);
     }
+    kernel.with_context(|context| socket()?.transport.bind(context, &name)).and(OK)
 }
 
-/// Creates the inode of a Unix socket, if its name is a path.
-fn create_name(kernel: &mut Kernel, name: &[u8]) -> Result<UnixKey, Errno> {
-    if !is_socket_path(name) {
-        return Ok(UnixKey::Abstract(name.to_vec()));
-    }
-
-    let location =
-        kernel.resolve(Fd::WORKING_DIRECTORY, &String::from_utf8_lossy(name), LastLink::Keep)?;
-    match kernel.create_inode(location, InodeKind::Socket, 0o777) {
-        Err(Errno::EEXIST) => Err(Errno::EADDRINUSE),
-        file => Ok(UnixKey::Inode(file?.key)),
-    }
-}
-
-fn find_name(kernel: &mut Kernel, name: &[u8]) -> Result<UnixKey, Errno> {
-    if !is_socket_path(name) {
-        return Ok(UnixKey::Abstract(name.to_vec()));
-    }
-
-    let location =
-        kernel.resolve(Fd::WORKING_DIRECTORY, &String::from_utf8_lossy(name), LastLink::Follow)?;
-    kernel.status_at(&location)?;
-    Ok(UnixKey::Inode(kernel.require_own(location)?.open()?.key))
-}
-
-pub(crate) fn listen(kernel: &mut Kernel, fd: Fd) -> Outcome {
+pub(crate) fn listen(kernel: &mut Kernel, fd: Fd, backlog: u32) -> Outcome {
+    // Linux lets one more connection wait than the backlog says.
+    let capacity = backlog.min(MAX_BACKLOG) as usize + 1;
     let description = kernel.description(fd)?;
-    Socket::of(&description)?.listen(&mut kernel.network).and(OK)
+    kernel
+        .with_context(|context| Socket::of(&description)?.transport.listen(context, capacity))
+        .and(OK)
 }
 
 pub(crate) fn connect(
@@ -137,46 +168,21 @@ pub(crate) fn connect(
     address: UserPtr<Address>,
     length: u32,
 ) -> Outcome {
-    // Only the first attempt starts a connection. A later one, or a second call, finds it in progress.
     let description = kernel.description(fd)?;
-    let is_first_attempt = Socket::of(&description)?.can_connect();
-    if is_first_attempt {
-        start_connection(kernel, &description, address, length)?;
-    } else if !Socket::of(&description)?.is_connecting() {
-        return Err(Errno::EISCONN);
-    }
+    let family = Socket::of(&description)?.family();
+    let name = load_target(kernel, family, address, length)?;
 
-    if Socket::of(&description)?.poll_connection()? {
-        return OK;
-    }
+    // A later attempt finds the handshake that the first has begun.
+    let connected =
+        kernel.with_context(|context| Socket::of(&description)?.transport.connect(context, &name));
+    let unfinished = match connected {
+        Err(Errno::EALREADY) if kernel.progress().parked.is_some() => Errno::EINPROGRESS,
+        Err(error @ (Errno::EINPROGRESS | Errno::EALREADY | Errno::EAGAIN)) => error,
+        result => return result.and(OK),
+    };
 
-    // A call that cannot wait, or times out, leaves the connection in progress.
-    let is_repeated = !is_first_attempt && description.flags().contains(OFlag::O_NONBLOCK);
-    let waited = kernel.block(&description, Direction::Output, MsgFlags::empty());
-    waited.map_err(|_| if is_repeated { Errno::EALREADY } else { Errno::EINPROGRESS })
-}
-
-fn start_connection(
-    kernel: &mut Kernel,
-    description: &Description,
-    address: UserPtr<Address>,
-    length: u32,
-) -> Result<(), Errno> {
-    let socket = || Socket::of(description);
-    match kernel.load_address(address, length) {
-        // This dissolves the association of a UDP socket.
-        Err(Errno::EAFNOSUPPORT) if socket()?.kind() == SOCK_DGRAM => {
-            socket()?.disconnect();
-            Ok(())
-        }
-        Ok(Address::Unix(name)) if socket()?.family() == AF_UNIX => {
-            let key = find_name(kernel, &name)?;
-            kernel.with_context(|context| socket()?.connect_to_name(context, name, &key))
-        }
-        address => {
-            kernel.with_context(|context| socket()?.connect_to_port(context, address?.internet()?))
-        }
-    }
+    // A call that cannot wait, or times out, leaves the handshake in progress.
+    kernel.block(&description, Direction::Output, MsgFlags::empty()).map_err(|_| unfinished)
 }
 
 pub(crate) fn accept(
@@ -196,15 +202,29 @@ pub(crate) fn accept4(
     flags: OFlag,
 ) -> Outcome {
     let description = kernel.description(fd)?;
-    let Some(socket) = Socket::of(&description)?.accept(kernel.network.hosts().own())? else {
-        return kernel.block(&description, Direction::Input, MsgFlags::empty());
+    let listener = || Socket::of(&description);
+    if !(OFlag::O_NONBLOCK | OFlag::O_CLOEXEC).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
+    // Without a free descriptor, the connection must stay in its queue.
+    if listener()?.has_event(EpollFlags::EPOLLIN) {
+        let free = kernel.attach(description.clone(), false, Fd(0))?;
+        kernel.tasks.process().descriptors.remove(free)?;
+    }
+
+    let may_wait = !description.flags().contains(OFlag::O_NONBLOCK);
+    let (socket, peer) = match kernel.with_context(|context| listener()?.accept(context)) {
+        Err(Errno::EAGAIN) if may_wait && listener()?.has_input_ended() => {
+            return Err(Errno::EINVAL);
+        }
+        Err(Errno::EAGAIN) => {
+            return kernel.block(&description, Direction::Input, MsgFlags::empty());
+        }
+        accepted => accepted?,
     };
 
-    // The next connection may be for another socket of the port.
-    kernel.tasks.notify();
-
-    let peer = socket.peer_address().map(Address::bytes).unwrap_or_default();
-    kernel.store_sized(address, length, &peer)?;
+    kernel.store_sized(address, length, &peer.bytes())?;
     value(kernel.install(socket, flags | OFlag::O_RDWR)?)
 }
 
@@ -213,7 +233,19 @@ pub(crate) fn shutdown(kernel: &mut Kernel, fd: Fd, how: c_int) -> Outcome {
     kernel.tasks.notify();
 
     let description = kernel.description(fd)?;
-    Socket::of(&description)?.shut_down(how).and(OK)
+    Socket::of(&description)?.transport.shut_down(Shutdown::parse(how)?).and(OK)
+}
+
+/// Writes a result that the program cannot omit, cut to the capacity at `length`, and replaces that with its full length.
+fn store_required(
+    kernel: &mut Kernel,
+    to: UserPtr,
+    length: UserPtr<c_int>,
+    bytes: &[u8],
+) -> Outcome {
+    let capacity = kernel.load_capacity(length)?;
+    kernel.store_array(to, &bytes[..bytes.len().min(capacity)])?;
+    kernel.store(length, &(bytes.len() as c_int))
 }
 
 pub(crate) fn getsockname(
@@ -223,14 +255,8 @@ pub(crate) fn getsockname(
     length: UserPtr<c_int>,
 ) -> Outcome {
     let description = kernel.description(fd)?;
-    let socket = Socket::of(&description)?;
-
-    let bytes = if socket.family() == AF_NETLINK {
-        NetlinkAddress::of(kernel.tasks.process_id()).as_bytes().to_vec()
-    } else {
-        socket.local_address().bytes()
-    };
-    kernel.store_sized(address, length, &bytes)
+    let local = Socket::of(&description)?.transport.local_address();
+    store_required(kernel, address, length, &local.bytes())
 }
 
 pub(crate) fn getpeername(
@@ -240,10 +266,8 @@ pub(crate) fn getpeername(
     length: UserPtr<c_int>,
 ) -> Outcome {
     let description = kernel.description(fd)?;
-    let socket = Socket::of(&description)?;
-
-    let peer = socket.peer_address().filter(|_| socket.is_established()).ok_or(Errno::ENOTCONN)?;
-    kernel.store_sized(address, length, &peer.bytes())
+    let peer = Socket::of(&description)?.transport.peer_address().ok_or(Errno::ENOTCONN)?;
+    store_required(kernel, address, length, &peer.bytes())
 }
 
 pub(crate) fn getsockopt(
@@ -255,10 +279,10 @@ pub(crate) fn getsockopt(
     length: UserPtr<c_int>,
 ) -> Outcome {
     let description = kernel.description(fd)?;
-    let mut bytes = Socket::of(&description)?.option(level, name, kernel.tasks.process_id());
+    let mut bytes = Socket::of(&description)?.option(level, name, &mut kernel.recorder)?;
 
     bytes.truncate(kernel.load_capacity(length)?);
-    kernel.store_sized(result, length, &bytes)
+    store_required(kernel, result, length, &bytes)
 }
 
 pub(crate) fn setsockopt(
@@ -267,24 +291,30 @@ pub(crate) fn setsockopt(
     level: c_int,
     name: c_int,
     setting: UserPtr,
-    length: u32,
+    length: c_int,
 ) -> Outcome {
-    match (level, name) {
-        (IPPROTO_IP, IP_ADD_MEMBERSHIP) | (IPPROTO_IPV6, IPV6_ADD_MEMBERSHIP) => {
-            return kernel.recorder.refuse("multicast", Errno::ENODEV);
-        }
-        (IPPROTO_TCP, TCP_ULP) | (SOL_SOCKET, SO_ZEROCOPY) | (IPPROTO_UDP, _) => {
-            return Err(Errno::ENOPROTOOPT);
-        }
-        (IPPROTO_TCP, TCP_USER_TIMEOUT | TCP_KEEPIDLE) => {
-            kernel.recorder.report("sets timeouts of TCP, which keep the simulation's values")
-        }
-        _ => {}
-    }
-
-    let bytes = kernel.load_array(setting, length.min(MAX_OPTION_BYTES) as usize)?;
     let description = kernel.description(fd)?;
-    Socket::of(&description)?.set_option(level, name, bytes).and(OK)
+    let mut socket = Socket::of(&description)?;
+    let length = usize::try_from(length).map_err(|_| Errno::EINVAL)?;
+
+    let bytes = kernel.load_array(setting, length.min(MAX_OPTION_BYTES))?;
+    socket.set_option(level, name, &bytes, &mut kernel.recorder)?;
+
+    // A larger buffer lets a writer go on.
+    if name == libc::SO_SNDBUF {
+        kernel.tasks.notify();
+    }
+    OK
+}
+
+/// Handles `SIOCOUTQ`.
+pub(super) fn count_in_flight(
+    kernel: &mut Kernel,
+    description: &Description,
+    result: UserPtr<c_int>,
+) -> Outcome {
+    let count = Socket::of(description).map_err(|_| Errno::ENOTTY)?.transport.in_flight();
+    kernel.store(result, &(count as c_int))
 }
 
 /// Handles `SIOCGIFCONF`. Without a buffer, it only returns the length that it needs.
@@ -294,9 +324,9 @@ pub(super) fn list_interfaces(kernel: &mut Kernel, argument: UserPtr<InterfaceLi
     let mut entries = Vec::from_iter(interfaces.iter().filter_map(|it| it.describe(SIOCGIFADDR)));
     if !list.entries.is_null() {
         entries.truncate(list.length as usize / size_of::<InterfaceValue>());
+        kernel.store_array(list.entries, &entries)?;
     }
 
-    kernel.store_array(list.entries, &entries)?;
     kernel.store(argument.at(offset_of!(InterfaceList, length)), &(size_of_val(&*entries) as c_int))
 }
 

@@ -1,0 +1,144 @@
+//! The queues of UDP sockets. The harness has one socket for each port, whose datagrams are distributed here.
+
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    net::SocketAddr,
+    rc::{Rc, Weak},
+};
+
+use harness::{
+    NodeId,
+    guest::{IpHeader, UdpSocket},
+};
+
+use super::{
+    hosts::implied_header,
+    ports::{Binding, Reservation, spread},
+};
+
+/// The space that a datagram takes beyond its bytes. As on Linux, the default buffer holds about 256 small ones.
+const OVERHEAD_BYTES: usize = 832;
+
+#[derive(Clone)]
+pub(crate) struct Datagram {
+    pub(crate) header: IpHeader,
+    pub(crate) bytes: Vec<u8>,
+}
+
+/// The datagrams that wait at one socket.
+#[derive(Default)]
+pub(crate) struct Inbox {
+    /// The only sender that it accepts, once it is connected.
+    pub(crate) peer: Option<SocketAddr>,
+    pub(crate) capacity: usize,
+    pub(crate) edges: u64,
+    datagrams: VecDeque<Datagram>,
+    used: usize,
+}
+
+impl Inbox {
+    pub(crate) fn first(&self) -> Option<&Datagram> {
+        self.datagrams.front()
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<Datagram> {
+        self.datagrams.pop_front().inspect(|first| self.used -= first.bytes.len() + OVERHEAD_BYTES)
+    }
+
+    /// Adds a datagram, or drops it if the buffer is full.
+    fn push(&mut self, datagram: Datagram) {
+        if self.used < self.capacity {
+            self.used += datagram.bytes.len() + OVERHEAD_BYTES;
+            self.datagrams.push_back(datagram);
+            self.edges += 1;
+        }
+    }
+}
+
+/// A socket's share of a port.
+pub(crate) struct Receiver {
+    port: Rc<UdpPort>,
+    reservation: Rc<Reservation>,
+    inbox: Rc<RefCell<Inbox>>,
+}
+
+impl Receiver {
+    /// Sends a datagram from its port to another node.
+    pub(crate) fn send(&self, to: NodeId, datagram: Datagram) {
+        self.port.socket.send_with(to, datagram.header, datagram.bytes);
+    }
+
+    fn binding(&self) -> Binding {
+        self.reservation.binding.get()
+    }
+
+    /// Returns how well it matches a datagram, if it does. A connected socket wins.
+    fn rank(&self, header: &IpHeader) -> Option<u8> {
+        match self.inbox.borrow().peer {
+            _ if !self.binding().covers(header.target.ip()) => None,
+            Some(peer) => (peer == header.source).then_some(u8::MAX),
+            None => Some(self.binding().rank()),
+        }
+    }
+}
+
+pub(super) struct UdpPort {
+    socket: UdpSocket,
+    receivers: RefCell<Vec<Weak<Receiver>>>,
+}
+
+impl UdpPort {
+    pub(super) fn new(socket: UdpSocket) -> Rc<Self> {
+        Rc::new(Self { socket, receivers: RefCell::default() })
+    }
+
+    pub(super) fn join(
+        self: Rc<Self>,
+        reservation: Rc<Reservation>,
+        inbox: Rc<RefCell<Inbox>>,
+    ) -> Rc<Receiver> {
+        let receiver = Rc::new(Receiver { port: self.clone(), reservation, inbox });
+
+        let mut receivers = self.receivers.borrow_mut();
+        receivers.retain(|other| other.strong_count() > 0);
+        receivers.push(Rc::downgrade(&receiver));
+        receiver
+    }
+
+    fn receivers(&self) -> Vec<Rc<Receiver>> {
+        self.receivers.borrow().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Hands a datagram to its socket, and returns whether it has one.
+    pub(super) fn deliver(&self, datagram: Datagram, seed: u64) -> bool {
+        let header = datagram.header;
+        let mut receivers = self.receivers();
+        let best = receivers.iter().filter_map(|receiver| receiver.rank(&header)).max();
+        receivers.retain(|receiver| best.is_some() && receiver.rank(&header) == best);
+
+        // With `SO_REUSEADDR` alone, the socket that was bound last gets all.
+        let chosen = match receivers.last() {
+            Some(last) if last.binding().reuses_port => spread(&receivers, header.source, seed),
+            last => last,
+        };
+        let Some(receiver) = chosen else { return false };
+        receiver.inbox.borrow_mut().push(datagram);
+        true
+    }
+
+    /// Delivers the datagrams that have arrived from other nodes.
+    pub(super) fn distribute(&self, own: NodeId, seed: u64) {
+        loop {
+            let header = self.socket.next_header();
+            let Some(arrived) = self.socket.receive(false) else { return };
+
+            let bound = self.receivers().into_iter().map(|receiver| receiver.binding());
+            if let Some(header) =
+                header.or_else(|| implied_header(bound, own, arrived.from, arrived.port))
+            {
+                self.deliver(Datagram { header, bytes: arrived.bytes }, seed);
+            }
+        }
+    }
+}

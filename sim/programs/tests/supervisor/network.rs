@@ -1,0 +1,131 @@
+//! Sockets, pipes and polling. The real kernel runs each case in a network namespace that has only loopback.
+
+use std::{ops::Range, process::Command, time::Duration};
+
+use tempfile::TempDir;
+
+use super::probe::{Test, executable, probe, require_support};
+
+/// The exit code of a probe that cannot create a namespace.
+const NO_NAMESPACE: i32 = 77;
+const SEQUENCES_PER_PROCESS: u32 = 250;
+
+/// Runs a case on the real kernel, and returns its output, unless this machine forbids the namespace.
+fn run_isolated(case: &str, variables: &[(&str, &str)]) -> Option<Vec<u8>> {
+    let directory = TempDir::new().unwrap();
+    let mut command = Command::new(executable());
+    command.arg(case).env("ISOLATE", "1").envs(variables.iter().copied()).current_dir(&directory);
+
+    let output = command.output().unwrap();
+    if output.status.code() == Some(NO_NAMESPACE) {
+        crate::skip("the comparison with the real kernel needs a network namespace");
+        return None;
+    }
+    assert!(output.status.success(), "{case}: {output:?}");
+    Some(output.stdout)
+}
+
+macro_rules! cases {
+    ($($case:ident),+ $(,)?) => {$(
+        #[test]
+        fn $case() {
+            require_support!();
+            run_isolated(stringify!($case), &[]);
+            assert_eq!(Test::of(probe(stringify!($case))).repeats(), [""; 0]);
+        }
+    )+};
+}
+
+cases!(
+    bind_reserves_its_address,
+    closed_connection_holds_its_port,
+    listener_serves_only_its_address,
+    reuseport_spreads_connections,
+    full_backlog_delays_a_client,
+    buffers_widen_the_window,
+    heavy_traffic,
+    options_are_checked,
+    credentials_name_the_peer,
+    packet_info_names_the_target,
+    named_datagrams,
+    batches_of_messages,
+    splice_moves_bytes,
+    copy_file_range_moves_offsets,
+    half_close_is_an_edge,
+    epoll_checks_its_arguments,
+    every_wait_times_out,
+);
+
+#[test]
+fn calls_without_their_effect_are_reported() {
+    require_support!();
+    run_isolated("missing_effects", &[]);
+    let gaps = Test::of(probe("missing_effects")).repeats().join("\n");
+
+    for expected in ["socket option 18 of level 1", "SO_LINGER", "MSG_OOB", "inotify"] {
+        assert!(gaps.contains(expected), "{gaps}");
+    }
+}
+
+#[test]
+fn port_lingers_across_a_kill() {
+    require_support!();
+    let failure = Test::of(probe("serve_after_restart")).failure();
+    assert!(failure.violation.what.contains("Address already in use"), "{failure}");
+
+    Test::of(probe("serve_after_restart").env("REUSE", "1")).sim.check();
+}
+
+/// Replays a run in which the server loses power after a second, and returns the story.
+fn story_of_silent_server(without_keepalive: bool) -> String {
+    let scenario = format!(
+        r#"(version: 2, scenario: (version: 1, seed: 0,
+            cluster: (nodes: 2, roles: [(name: "server", nodes: 1, spares: 0), (name: "client", nodes: 1, spares: 0)],
+                revision: 1, without_keepalive: {without_keepalive}, sync_us: (100, 1000), client_timeout_us: 1000000),
+            network: (usual: (latency_us: (100, 500), loss: 0, duplicate: 0, reorder: 0), links: []),
+            operations: [], faults: [], heal_at_ms: 60000, converge_within_ms: 1000),
+            extension: (faults: [(at_us: 1000000, for_us: 58000000, kind: Basic(Crash([1])))]))"#
+    );
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("silence.ron");
+    std::fs::write(&path, scenario).unwrap();
+
+    let test = Test::new(|sim| {
+        sim.role(probe("echo_server").role("server", 1..=1))
+            .role(probe("own_timeouts").role("client", 1..=1))
+    });
+    test.sim.replay(path).unwrap_or_else(|failure| panic!("{failure}"))
+}
+
+#[test]
+fn keepalive_and_user_timeout_are_those_of_the_program() {
+    require_support!();
+    for without_keepalive in [false, true] {
+        let story = story_of_silent_server(without_keepalive);
+        assert!(story.contains("timeouts at 4 26 28 48"), "{story}");
+    }
+}
+
+/// Records some random sequences on the real kernel. Under the supervisor, the probe compares each result with that record.
+fn compare_sequences(seeds: Range<u32>) {
+    let seeds = format!("{seeds:?}");
+    let Some(expected) = run_isolated("socket_sequences", &[("SEEDS", &seeds)]) else { return };
+
+    let program = probe("socket_sequences").env("SEEDS", seeds).file("expected", expected);
+    assert_eq!(Test::of(program.ready_within(Duration::from_secs(60))).repeats(), [""; 0]);
+}
+
+#[test]
+fn random_sequences_match_the_real_kernel() {
+    require_support!();
+    compare_sequences(0..120);
+}
+
+#[test]
+#[ignore = "takes minutes; run by `cargo verify --long`"]
+fn long_random_sequences_match_the_real_kernel() {
+    require_support!();
+    for first in (0..10_000).step_by(SEQUENCES_PER_PROCESS as usize) {
+        compare_sequences(first..first + SEQUENCES_PER_PROCESS);
+    }
+}
