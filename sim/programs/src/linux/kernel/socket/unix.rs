@@ -214,7 +214,10 @@ impl Unix {
                 packet.passed = None;
                 finished += usize::from(packet.unread().is_empty());
             }
-            if message.bytes.len() == limit || !message.passed.is_empty() {
+
+            // As on Linux, a peek at a stream finds descriptions even beyond its bytes.
+            let looks_ahead = peeks && self.own.kind == SOCK_STREAM;
+            if message.bytes.len() == limit && !looks_ahead || !message.passed.is_empty() {
                 break;
             }
         }

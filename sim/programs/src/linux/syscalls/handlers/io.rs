@@ -8,7 +8,7 @@ use nix::errno::Errno;
 
 use super::durability::sync_files;
 use crate::linux::{
-    abi::{Buffer, Fd, MsgFlags, OFlag, SignalInfo, UserPtr, errno_of},
+    abi::{Buffer, EpollFlags, Fd, MsgFlags, OFlag, SignalInfo, UserPtr, errno_of},
     kernel::{
         file::{
             description::{Description, check_offset},
@@ -229,6 +229,9 @@ pub(super) fn write_stream(
     loop {
         // An earlier attempt may have written a part, which must not be sent twice.
         let done = kernel.progress().transferred;
+        if done > 0 && Socket::of(description).is_ok_and(|it| it.has_event(EpollFlags::EPOLLERR)) {
+            return value(done);
+        }
         let bytes = kernel.gather(buffers, done, (length - done).min(MAX_CHUNK_BYTES))?;
 
         match kernel.with_context(|context| put(context, bytes)) {

@@ -204,9 +204,13 @@ fn receive(
 
     let mut last = Message::default();
     loop {
-        // The bytes that were copied count, and the next call meets the error.
+        // The bytes that were copied count. TCP keeps its error for the next call, and a Unix socket drops it.
         let done = kernel.progress().transferred;
-        if done > 0 && socket()?.has_input_ended() && socket()?.transport.unread() == 0 {
+        if done > 0
+            && protocol == IPPROTO_TCP
+            && socket()?.has_input_ended()
+            && socket()?.transport.unread() == 0
+        {
             return Ok(Receipt::ended(done, last));
         }
 
@@ -222,6 +226,8 @@ fn receive(
                     reply => Receipt::Blocked(reply),
                 });
             }
+            Err(_) if done > 0 => return Ok(Receipt::ended(done, last)),
+            Ok(end) if done > 0 && end.bytes.is_empty() => return Ok(Receipt::ended(done, last)),
             message => message?,
         };
         if !discards {
