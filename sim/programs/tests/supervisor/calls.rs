@@ -3,14 +3,18 @@
 use super::probe::{Test, probe, require_support, run_for_real};
 
 macro_rules! cases {
-    ($($case:ident),+ $(,)?) => {$(
+    ($($case:ident),+ $(,)?) => {
+        pub const CASES: &[&str] = &[$(stringify!($case)),+];
+        $(cases!(@test $case);)+
+    };
+    (@test $case:ident) => {
         #[test]
         fn $case() {
             require_support!();
             run_for_real(stringify!($case));
             assert_eq!(Test::of(probe(stringify!($case))).repeats(), [""; 0]);
         }
-    )+};
+    };
 }
 
 cases!(
@@ -36,6 +40,7 @@ cases!(
     vectors_and_descriptors,
     fifos,
     two_upgrades_of_a_lock,
+    private_memory,
     many_mappings_in_turn,
     realtime_signals,
     handler_of_a_fault,

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod calls;
+mod coverage;
 mod crashes;
 mod disk;
 mod network;

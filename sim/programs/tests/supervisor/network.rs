@@ -26,14 +26,18 @@ fn run_isolated(case: &str, variables: &[(&str, &str)]) -> Option<Vec<u8>> {
 }
 
 macro_rules! cases {
-    ($($case:ident),+ $(,)?) => {$(
+    ($($case:ident),+ $(,)?) => {
+        pub const CASES: &[&str] = &[$(stringify!($case)),+];
+        $(cases!(@test $case);)+
+    };
+    (@test $case:ident) => {
         #[test]
         fn $case() {
             require_support!();
             run_isolated(stringify!($case), &[]);
             assert_eq!(Test::of(probe(stringify!($case))).repeats(), [""; 0]);
         }
-    )+};
+    };
 }
 
 cases!(

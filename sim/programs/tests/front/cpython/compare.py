@@ -31,6 +31,7 @@ UNAVAILABLE = 77
 # The real time for one test, in seconds.
 TIMEOUT = 180
 REPORT = "orrery-sim: not checked here: "
+DISK_LIMIT = "orrery-sim: the command fills its disk"
 ENVIRONMENT = {"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "LANG": "C.UTF-8", "TZ": "UTC"}
 # A network with loopback alone, and then a user without privileges, as on a node.
 NATIVE = [
@@ -103,13 +104,15 @@ def read_results(lines: Iterator[str], run: ModuleRun) -> bool:
     for line in lines:
         if REPORT in line:
             reports.add(line.partition(REPORT)[2])
+        elif line.startswith(DISK_LIMIT):
+            reports.add(line)
         elif line.startswith(MARK):
             event, name, detail = json.loads(line[len(MARK) :])
             if event == "loaded":
                 run.import_reports |= reports
             elif event == "fixture":
                 run.errors.append(f"{name}: {detail}")
-            elif event in ("passed", "failed", "skipped"):
+            elif event in ("passed", "failed", "skipped", "disabled"):
                 run.tests[name] = Result(event, detail, reports)
             reports = set()
             output = []
@@ -169,7 +172,7 @@ def differences(run: ModuleRun, expected: list[str], noise: set[str]) -> dict[st
         reports = relevant(result.reports)
 
         # A module probes for features when it is imported, and skips the tests of those that are refused.
-        if result.outcome == "skipped" and not reports:
+        if result.outcome == "disabled" and not reports:
             reports = {f"at import: {report}" for report in relevant(run.import_reports)}
         if result.outcome != "passed":
             differing[name] = Result(result.outcome, result.detail, reports)

@@ -20,6 +20,12 @@ FIRST_DESCRIPTOR = 200
 MAX_DETAIL = 1500
 
 
+def is_disabled(test: unittest.TestCase) -> bool:
+    """Returns whether a decorator has skipped a test when its module was imported."""
+    method = getattr(test, test.id().rpartition(".")[2], None)
+    return any(getattr(item, "__unittest_skip__", False) for item in (test, method))
+
+
 class Reporter(unittest.TestResult):
     def __init__(self) -> None:
         super().__init__()
@@ -52,7 +58,7 @@ class Reporter(unittest.TestResult):
         elif self.unexpectedSuccesses:
             self.mark("failed", test.id(), "unexpected success")
         elif self.skipped:
-            self.mark("skipped", test.id(), self.skipped[0][1])
+            self.mark("disabled" if is_disabled(test) else "skipped", test.id(), self.skipped[0][1])
         else:
             self.mark("passed", test.id())
         self.clear()

@@ -87,6 +87,9 @@ CASE(vectors_and_descriptors) {
     CHECK(readahead(file, 0, 1) == 0 && sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE) == 0);
     FAILS(syncfs(99), EBADF);
 
+    eventfd_t count;
+    CHECK(eventfd_read(syscall(SYS_eventfd, 3), &count) == 0 && count == 3);
+
     CHECK(dup2(fd, 50) == 50 && dup3(fd, 51, O_CLOEXEC) == 51 && fcntl(51, F_GETFD) == FD_CLOEXEC);
     CHECK(ioctl(51, FIONCLEX) == 0 && fcntl(51, F_GETFD) == 0 && syscall(SYS_close_range, 50, 51, 0) == 0);
     FAILS(close(51), EBADF);
@@ -118,6 +121,13 @@ static void *upgrade_lock(void *index) {
 CASE(two_upgrades_of_a_lock) {
     for (int index = 0; index < 2; index++) CHECK(flock(lock_holders[index] = creat("lock", 0666), LOCK_SH) == 0);
     run_threads(2, upgrade_lock);
+}
+
+CASE(private_memory) {
+    char *page = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    *page = 'x';
+    page = mremap(page, 4096, 1 << 20, MREMAP_MAYMOVE);
+    CHECK(*page == 'x' && madvise(page, 4096, MADV_FREE) == 0 && sysconf(_SC_AVPHYS_PAGES) < sysconf(_SC_PHYS_PAGES));
 }
 
 CASE(many_mappings_in_turn) {

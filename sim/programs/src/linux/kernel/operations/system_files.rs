@@ -72,8 +72,9 @@ fn fixed_file(path: &str) -> Option<SystemFile> {
 
         "/etc/passwd" => {
             format!("root:x:0:0::/root:/bin/sh\n{USER}:x:{USER_ID}:{USER_ID}::{ROOT}:/bin/sh\n")
+                + "nobody:x:65534:65534::/:/bin/false\n"
         }
-        "/etc/group" => format!("root:x:0:\n{USER}:x:{USER_ID}:\n"),
+        "/etc/group" => format!("root:x:0:\n{USER}:x:{USER_ID}:\nnogroup:x:65534:\n"),
         "/etc/nsswitch.conf" => {
             "passwd: files\ngroup: files\nhosts: files\nservices: files\nprotocols: files\n".into()
         }

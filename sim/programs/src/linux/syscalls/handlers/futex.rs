@@ -10,6 +10,7 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{RobustList, Timespec, UserPtr, Variadic},
     kernel::{
+        clock::TIMER_SLACK_NS,
         operations::call::{OK, Outcome, value},
         state::Kernel,
         task::thread::{FutexKey, Wait},
@@ -43,7 +44,10 @@ pub(crate) fn futex(
             let now =
                 kernel.clock.read(if is_monotonic { CLOCK_MONOTONIC } else { CLOCK_REALTIME });
             let deadline = kernel.load_time(timeout.get::<UserPtr<Timespec>>())?;
-            let timeout = deadline.map(|at| at.saturating_sub(now));
+
+            // A deadline that has passed by less than the timer's slack still lets other threads run, as on Linux.
+            let timeout =
+                deadline.map(|at| at.saturating_sub(now).max((at + TIMER_SLACK_NS > now).into()));
 
             wait_if_equal(kernel, word, expected, Wait::Futex { key, bits: last }, timeout)
         }

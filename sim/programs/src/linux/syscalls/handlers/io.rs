@@ -276,6 +276,16 @@ pub(crate) fn sendfile(
         return Err(Errno::EBADF);
     }
 
+    if !source.is_readable() {
+        return Err(Errno::EBADF);
+    }
+    if target.flags().contains(OFlag::O_APPEND) {
+        return Err(Errno::EINVAL);
+    }
+    if target.flags().contains(OFlag::O_DSYNC) {
+        return kernel.recorder.refuse("sendfile to a file with O_SYNC", Errno::EINVAL);
+    }
+
     // The source is read at an explicit offset, so that it moves only by what the target takes.
     let at = kernel.load_optional(offset)?.unwrap_or(source.offset());
     let bytes =
@@ -286,6 +296,9 @@ pub(crate) fn sendfile(
     let sent = kernel.with_context(|context| target.write(context, None, bytes));
     if sent != Ok(length) {
         target.count_short_write();
+    }
+    if sent == Err(Errno::EPIPE) {
+        signal_broken_pipe(kernel, &target);
     }
     if sent == Err(Errno::EAGAIN) {
         return kernel.block(&target, Direction::Output, MsgFlags::empty());

@@ -13,7 +13,7 @@ use crate::linux::{
     kernel::{
         operations::call::{OK, Outcome, value},
         state::Kernel,
-        task::{scheduler::QUANTUM_NS, thread::ThreadAttributes},
+        task::{process::INIT_ID, scheduler::QUANTUM_NS, thread::ThreadAttributes},
     },
 };
 
@@ -72,6 +72,9 @@ pub(crate) fn getcpu(kernel: &mut Kernel, core: UserPtr<u32>, numa_node: UserPtr
 }
 
 pub(crate) fn sched_getscheduler(kernel: &mut Kernel, thread: pid_t) -> Outcome {
+    if thread.cast_unsigned() == INIT_ID {
+        return value(SCHED_OTHER);
+    }
     value(attributes_of(kernel, thread)?.policy)
 }
 

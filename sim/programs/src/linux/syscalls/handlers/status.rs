@@ -18,6 +18,9 @@ use crate::linux::{
     },
 };
 
+/// The space that an empty file system uses.
+const METADATA_BYTES: u64 = 1 << 30;
+
 pub(crate) fn stat(kernel: &mut Kernel, path: PathPtr, result: UserPtr<Stat>) -> Outcome {
     newfstatat(kernel, Fd::WORKING_DIRECTORY, path, result, AtFlags::empty())
 }
@@ -65,7 +68,7 @@ pub(crate) fn fstatfs(kernel: &mut Kernel, fd: Fd, result: UserPtr<Statfs>) -> O
 
 /// Describes a disk. A full one keeps its size, as if another program had taken the space.
 fn disk_status(volume: Option<&Volume>) -> Statfs {
-    let capacity = volume.and_then(Volume::capacity_bytes).unwrap_or(DISK_BYTES);
+    let capacity = volume.and_then(Volume::capacity_bytes).unwrap_or(DISK_BYTES - METADATA_BYTES);
     let free_blocks = capacity.saturating_sub(volume.map_or(0, Volume::used_bytes)) / BLOCK_BYTES;
     let blocks = DISK_BYTES / BLOCK_BYTES;
 
