@@ -115,8 +115,8 @@ impl<N: Node> Sim<N> {
     }
 
     /// Sets whether [files](crate::fs) promise only what POSIX does. Otherwise they behave as on ext4: a power failure tears no
-    /// sector and leaves no gap in what was appended, and the fsync of a file makes its name durable too. Default: `true`, but
-    /// `false` for programs.
+    /// sector and leaves no gap in what was appended, the fsync of a file makes its name durable too, a write is durable after
+    /// 35 s, and a file that replaces another is old or new. Default: `true`, but `false` for programs.
     pub fn strict_disks(mut self, enabled: bool) -> Self {
         self.inner.settings.strict_disks = enabled;
         self

@@ -50,19 +50,23 @@ impl Experiment {
 
     /// Returns the case's conclusion, and a directory whose `files/node` is the node's disk.
     fn run(self, seed: u64) -> (bool, TempDir) {
+        self.replay(&self.scenario(seed), seed)
+    }
+
+    fn replay(self, scenario: &str, first_sequence: u64) -> (bool, TempDir) {
         let test = format!(
             r#"workload.name = "register"
             client.resp = {{ port = 1, requests = {{ read = ["R"], write = ["W", "{{value}}"] }} }}
             [[role]]
             name = "node"
             command = [{:?}, "{}", "simulated"]
-            environment = {{ FIRST = "{seed}", COUNT = "{SEQUENCES_PER_RUN}" }}"#,
+            environment = {{ FIRST = "{first_sequence}", COUNT = "{SEQUENCES_PER_RUN}" }}"#,
             executable(),
             self.case
         );
         let directory = TempDir::new().unwrap();
         fs::write(directory.path().join("test.toml"), test).unwrap();
-        fs::write(directory.path().join("run.ron"), self.scenario(seed)).unwrap();
+        fs::write(directory.path().join("run.ron"), scenario).unwrap();
 
         // The exit of the program ends the run, and the violation has its last output.
         let mut replay = Command::new(env!("CARGO_BIN_EXE_orrery-sim"));
@@ -101,7 +105,10 @@ fn write_back_is_absent_from_strict_disks_and_earlier_revisions() {
     require_support!();
     let late = Experiment { at_seconds: 90, ..Experiment::of("write_survives") };
     assert!(Experiment { is_strict: true, ..late }.holds().contains(&false));
-    assert!(Experiment { revision: 1, ..late }.holds().contains(&false));
+
+    let sample = include_str!("revision-2.ron");
+    assert!(late.replay(sample, 0).0);
+    assert!(!late.replay(&sample.replace("revision: 2", "revision: 1"), 0).0);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What a scenario of programs records of the run that it was saved from. None of it changes a run.
+//! The record of the run that a scenario of programs was saved from. None of it changes a run.
 
 use std::collections::BTreeMap;
 

@@ -26,8 +26,8 @@ fn target(
     flags: AtFlags,
 ) -> Result<OwnFile, Errno> {
     let name = if path.is_null() { String::new() } else { kernel.load_path(path)? };
-    let has_path = !path.is_null() && !(name.is_empty() && flags.contains(AtFlags::AT_EMPTY_PATH));
-    if has_path {
+    let is_empty = name.is_empty() && flags.contains(AtFlags::AT_EMPTY_PATH);
+    if !path.is_null() && !is_empty {
         let location = kernel.resolve(directory, &name, flags.into())?;
         return kernel.open_own(location);
     }
