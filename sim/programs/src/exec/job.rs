@@ -51,7 +51,7 @@ impl Job {
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;
         launch.mode = Mode::Command(input);
-        launch.host_paths.extend(self.snapshot.linked.iter().filter_map(|it| temporary_entry(it)));
+        launch.host_paths.extend(self.snapshot.shown.iter().filter_map(|it| temporary_entry(it)));
 
         Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
             .map_err(|violation| violation.what)

@@ -51,8 +51,8 @@ pub(super) struct Snapshot {
     /// A directory precedes its contents, and names are sorted, so the host's order has no effect.
     entries: Vec<Entry>,
     bytes: u64,
-    /// The absolute paths that the copy links to, instead of holding them.
-    pub(super) linked: Vec<String>,
+    /// The absolute paths to which the copy may refer: the original, and the parts that it links to.
+    pub(super) shown: Vec<String>,
     /// The sockets, FIFOs and devices, which are left out.
     pub(super) omitted: Vec<String>,
 }
@@ -68,7 +68,7 @@ impl Snapshot {
         };
         let read_only: Vec<PathBuf> = read_only.iter().map(resolve).collect::<Result<_, _>>()?;
 
-        let mut snapshot = Self::default();
+        let mut snapshot = Self { shown: vec![text_of(&root)?], ..Self::default() };
         let mut pending = children(&root)?;
         while let Some(source) = pending.pop() {
             let path = text_of(source.strip_prefix(&root).expect("it is below the root"))?;
@@ -78,7 +78,8 @@ impl Snapshot {
             let content = if metadata.is_symlink() {
                 Content::Link(text_of(&source.read_link().map_err(unreadable)?)?)
             } else if read_only.contains(&source) || is_read_in_place(&source) {
-                snapshot.linked.push(text_of(&source)?);
+                snapshot.shown.push(text_of(&source)?);
+
                 Content::Link(text_of(&source)?)
             } else if source.join(CACHE_TAG).exists() {
                 // A tool must be able to write its hidden cache, such as `.pytest_cache`, and can do without the old one.

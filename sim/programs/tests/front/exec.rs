@@ -166,3 +166,15 @@ fn manual_commands_have_their_exit_codes() {
         assert_eq!(command.output().unwrap().status.code(), Some(code), "{line}");
     }
 }
+
+#[test]
+fn absolute_path_in_a_file_reaches_the_original() {
+    if !can_run(&["sh"]) {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write("library", "echo found");
+    directory.write("test", format!(". {:?}", directory.path("library")));
+
+    assert_eq!(directory.run("exec -- sh test").exits_with(0).stdout, "found\n");
+}

@@ -40,6 +40,7 @@ cases!(
     vectors_and_descriptors,
     fifos,
     two_upgrades_of_a_lock,
+    lock_on_a_file_of_the_host,
     private_memory,
     many_mappings_in_turn,
     realtime_signals,

@@ -23,12 +23,23 @@ pub(crate) struct Reading {
     epoch: u64,
 }
 
+/// The expiries of a timer that is being armed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Schedule {
+    /// The time until the first, or zero for none.
+    pub(crate) delay: u64,
+    pub(crate) period: u64,
+    /// How long before that the first was due. The later ones count from then.
+    pub(crate) lateness: u64,
+}
+
 /// A timer, which counts its expiries.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Timer {
     /// Its next expiry, unless it is disarmed.
     deadline: Option<u64>,
     period: u64,
+    lateness: u64,
     expiries: u64,
 }
 
@@ -52,11 +63,13 @@ impl Timer {
         }
     }
 
-    /// Makes it expire after `delay`, or never if that is zero. Returns its previous state.
-    pub(crate) fn arm(&mut self, clock: &mut Clock, delay: u64, period: u64) -> Self {
+    /// Replaces its schedule, and returns its previous state.
+    pub(crate) fn arm(&mut self, clock: &mut Clock, schedule: Schedule) -> Self {
+        let Schedule { delay, period, lateness } = schedule;
         let before = *self;
         self.deadline = (delay > 0).then(|| clock.wake_at(clock.now() + delay));
         self.period = if delay > 0 { period } else { 0 };
+        self.lateness = lateness;
         before
     }
 
@@ -65,8 +78,10 @@ impl Timer {
         let due = self.deadline.filter(|deadline| *deadline <= clock.now());
         if let Some(deadline) = due {
             // A timer without a period expires once.
-            let overruns = (clock.now() - deadline).checked_div(self.period);
-            self.deadline = overruns.map(|overruns| deadline + (overruns + 1) * self.period);
+            let lateness = std::mem::take(&mut self.lateness);
+            let overruns = (clock.now() - deadline + lateness).checked_div(self.period);
+            self.deadline =
+                overruns.map(|overruns| deadline + (overruns + 1) * self.period - lateness);
             self.expiries += overruns.unwrap_or(0) + 1;
         }
 

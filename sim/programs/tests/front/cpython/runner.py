@@ -18,6 +18,8 @@ MARK = "@@cpython "
 # Some tests replace the standard error, and others count on the low descriptors.
 FIRST_DESCRIPTOR = 200
 MAX_DETAIL = 1500
+# A network namespace does not confine the sockets of a virtual machine, or a change of the host's name.
+UNCONFINED = ("VSOCK", "sethostname")
 
 
 def is_disabled(test: unittest.TestCase) -> bool:
@@ -68,7 +70,7 @@ def flatten(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
     for test in suite:
         if isinstance(test, unittest.TestSuite):
             yield from flatten(test)
-        else:
+        elif not any(name in test.id() for name in UNCONFINED):
             yield test
 
 

@@ -42,6 +42,8 @@ CASE(file_modes) {
     CHECK(mkdirat(AT_FDCWD, "d", 0700) == 0 && creat("d/a", 0666) >= 0 && chmod("d", 0500) == 0);
     FAILS(creat("d/b", 0666), EACCES);
     FAILS(unlink("d/a"), EACCES);
+    CHECK(mkdir("e", 0700) == 0);
+    FAILS(rename("d", "e/d"), EACCES);
     CHECK(fchmodat(AT_FDCWD, "d", 0600, 0) == 0);
     FAILS(access("d/a", F_OK), EACCES);
     CHECK(chmod("d", 0700) == 0);
@@ -87,6 +89,8 @@ CASE(vectors_and_descriptors) {
     CHECK(readahead(file, 0, 1) == 0 && sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE) == 0);
     FAILS(syncfs(99), EBADF);
 
+    CHECK(read(open("/dev/zero", O_RDONLY), megabyte, sizeof megabyte) == sizeof megabyte);
+
     eventfd_t count;
     CHECK(eventfd_read(syscall(SYS_eventfd, 3), &count) == 0 && count == 3);
 
@@ -121,6 +125,11 @@ static void *upgrade_lock(void *index) {
 CASE(two_upgrades_of_a_lock) {
     for (int index = 0; index < 2; index++) CHECK(flock(lock_holders[index] = creat("lock", 0666), LOCK_SH) == 0);
     run_threads(2, upgrade_lock);
+}
+
+CASE(lock_on_a_file_of_the_host) {
+    CHECK(flock(open("/proc/self/exe", O_RDONLY), LOCK_SH) == 0);
+    FAILS(flock(open("/proc/self/exe", O_RDONLY), LOCK_EX | LOCK_NB), EWOULDBLOCK);
 }
 
 CASE(private_memory) {

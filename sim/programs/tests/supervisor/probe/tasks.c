@@ -124,6 +124,11 @@ CASE(posix_timers) {
     CHECK(timerfd_gettime(timerfd_create(CLOCK_MONOTONIC, 0), &present) == 0 && nanos_of(present.it_value) == 0);
     CHECK(alarm(900) == 0 && getitimer(ITIMER_REAL, &alarm_setting) == 0 && alarm_setting.it_value.tv_sec > 800);
     CHECK(alarm(0) > 800);
+
+    // A timer that starts in the past counts the expiries since then.
+    long expiries, fd = timerfd_create(CLOCK_REALTIME, 0);
+    CHECK(timerfd_settime(fd, TFD_TIMER_ABSTIME, &(struct itimerspec){{1000, 0}, {time(NULL) - 2500, 0}}, NULL) == 0);
+    CHECK(read(fd, &expiries, 8) == 8 && expiries == 3 && timerfd_gettime(fd, &present) == 0 && present.it_value.tv_sec <= 500);
 }
 
 CASE(clocks) {
@@ -172,7 +177,7 @@ static void *execute_script(void *unused) {
 }
 
 CASE(execution) {
-    const char text[] = "#!./shell -e\ntest $0 = ./script; exit $1\n";
+    const char text[] = "#!./shell -e\nread name < /proc/self/comm; test $0 = ./$name; exit $1\n";
     int shell = creat("shell", 0777), script = creat("script", 0666), source = open("/bin/sh", O_RDONLY);
     while (sendfile(shell, source, NULL, 1 << 20) > 0) continue;
     CHECK(write(script, text, strlen(text)) > 0 && close(script) == 0 && close(shell) == 0);
@@ -247,6 +252,13 @@ CASE(process_files) {
     CHECK(file_has("/proc/self/status", "\nUid:") && file_has("/proc/self/maps", "r-xp"));
     CHECK(file_has("/proc/self/mountinfo", " - "));
     CHECK(file_has("/proc/sys/kernel/random/uuid", "-4") && file_has("/proc/sys/kernel/random/boot_id", "-4"));
+
+    char path[32];
+    pid_t child = fork();
+    if (child == 0) _exit(pause());
+    sprintf(path, "/proc/%d/stat", child);
+    while (!file_has(path, ") S ")) usleep(20000);
+    CHECK(kill(child, SIGKILL) == 0 && waitid(P_PID, child, NULL, WEXITED | WNOWAIT) == 0 && file_has(path, ") Z "));
 }
 
 // AddressSanitizer maps this much, and touches little of it.

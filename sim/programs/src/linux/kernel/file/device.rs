@@ -3,7 +3,7 @@
 use libc::S_IFCHR;
 use nix::errno::Errno;
 
-use super::interface::{Context, File, MAX_CHUNK_BYTES};
+use super::interface::{Context, File};
 use crate::linux::{
     abi::SignalSet,
     kernel::{fs::status::Status, readiness::Readiness},
@@ -34,8 +34,8 @@ impl File for Device {
     fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
         Ok(match self {
             Self::Null | Self::Log => Vec::new(),
-            Self::Zero => vec![0; limit.min(MAX_CHUNK_BYTES)],
-            Self::Random => context.entropy.bytes(limit.min(MAX_CHUNK_BYTES)),
+            Self::Zero => vec![0; limit],
+            Self::Random => context.entropy.bytes(limit),
         })
     }
 

@@ -18,7 +18,7 @@ use crate::linux::{
     },
 };
 
-/// The most bytes that one attempt moves to or from a stream or a device.
+/// The most bytes that one attempt moves to or from a stream.
 pub(crate) const MAX_CHUNK_BYTES: usize = 256 << 10;
 
 /// The parts of the kernel that a file may use, on behalf of the calling thread.

@@ -10,7 +10,7 @@ use super::interface::{Context, File};
 use crate::linux::{
     abi::{EpollFlags, SignalSet},
     kernel::{
-        clock::{Clock, Timer},
+        clock::{Clock, Schedule, Timer},
         fs::status::Status,
         readiness::Readiness,
     },
@@ -37,9 +37,9 @@ impl TimerFd {
     }
 
     /// Discards its expiries, sets its timer, and returns the previous one.
-    pub(crate) fn arm(&mut self, clock: &mut Clock, delay: u64, period: u64) -> Timer {
+    pub(crate) fn arm(&mut self, clock: &mut Clock, schedule: Schedule) -> Timer {
         self.taken = self.timer().expiries();
-        self.timer.borrow_mut().arm(clock, delay, period)
+        self.timer.borrow_mut().arm(clock, schedule)
     }
 }
 

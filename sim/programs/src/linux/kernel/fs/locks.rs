@@ -2,12 +2,12 @@
 
 use std::{any::Any, ops::Range, rc::Weak};
 
-use super::namespace::FileKey;
+use super::status::InodeId;
 use crate::linux::abi::Id;
 
 #[derive(Clone)]
 pub(crate) struct Lock {
-    pub(crate) file: FileKey,
+    pub(crate) file: InodeId,
     pub(crate) owner: LockOwner,
     /// The bytes that it covers. A lock of `flock` has none, and conflicts only with its like.
     pub(crate) range: Option<Range<u64>>,
@@ -49,6 +49,10 @@ impl Lock {
 pub(crate) struct Locks(Vec<Lock>);
 
 impl Locks {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn conflict_with(&mut self, wanted: &Lock) -> Option<&Lock> {
         self.0.retain(Lock::is_held);
 
@@ -88,7 +92,7 @@ impl Locks {
     }
 
     /// Releases the ranges that a process has locked in one file, or in all.
-    pub(crate) fn release(&mut self, process: Id, file: Option<FileKey>) {
+    pub(crate) fn release(&mut self, process: Id, file: Option<InodeId>) {
         let is_released = |lock: &Lock| {
             matches!(lock.owner, LockOwner::Process(owner) if owner == process)
                 && file.is_none_or(|file| file == lock.file)

@@ -161,7 +161,11 @@ impl TemporaryFiles {
     pub(crate) fn new(data: &Volume) -> Self {
         let volume = data.scratch();
         for directory in TEMPORARY_DIRECTORIES {
-            volume.install(&format!("{}/", &directory[1..]), &[]).expect("a new volume has space");
+            let path = &directory[1..];
+            let installed = volume.install(&format!("{path}/"), &[]);
+            installed
+                .and_then(|()| volume.open(path)?.set_mode(0o1777))
+                .expect("a new volume has space");
         }
         Self { volume, copied: BTreeSet::new() }
     }

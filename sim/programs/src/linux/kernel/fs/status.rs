@@ -18,6 +18,13 @@ const SECTOR_BYTES: u64 = 512;
 const HOST_DEVICE: u64 = 3;
 const VIRTUAL_DEVICE: u64 = 4;
 
+/// The identity of any file, including those of the host.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct InodeId {
+    device: u64,
+    number: u64,
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Status {
     device: u64,
@@ -98,6 +105,10 @@ impl Status {
     /// Describes a file that has no type, such as an eventfd.
     pub(crate) fn anonymous(number: u64) -> Self {
         Self::made_up(number, 0o600, 0)
+    }
+
+    pub(crate) fn id(self) -> InodeId {
+        InodeId { device: self.device, number: self.number }
     }
 
     pub(crate) fn kind(self) -> mode_t {

@@ -63,8 +63,10 @@ impl Kernel {
         let descriptor = self.tasks.process().descriptors.remove(fd)?;
 
         // POSIX releases a process's ranges in a file when it closes any descriptor of that file.
-        if let Some(file) = descriptor.description.own_file() {
-            self.locks.release(self.tasks.process_id(), Some(file.key));
+        if !self.locks.is_empty()
+            && let Ok(status) = descriptor.description.status()
+        {
+            self.locks.release(self.tasks.process_id(), Some(status.id()));
         }
 
         // If this was the last descriptor, the other end of a pipe or a waiter for a lock can go on.

@@ -4,6 +4,7 @@ use harness::guest::{InodeKind, ROOT};
 use libc::mode_t;
 use nix::errno::Errno;
 
+use super::system_files::without_numbers;
 use crate::linux::{
     abi::{AccessFlags, errno_of},
     kernel::{
@@ -28,11 +29,14 @@ impl Kernel {
             Location::Host(path) if self.namespace.is_overlaid(&path) => {
                 self.recorder.check_change(self.namespace.copy_up(&path))
             }
-            other => self.recorder.refuse(
-                format_args!("a change to {}, which is outside {ROOT}", other.absolute()),
-                Errno::EROFS,
-            ),
+            Location::Host(path) => self.refuse_change(&path),
+            Location::System(path) => self.refuse_change(&without_numbers(&path)),
         }
+    }
+
+    fn refuse_change(&mut self, path: &str) -> Result<OwnPath, Errno> {
+        self.recorder
+            .refuse(format_args!("a change to {path}, which is outside {ROOT}"), Errno::EROFS)
     }
 
     /// Requires a name that is not in use, and that the program may add.

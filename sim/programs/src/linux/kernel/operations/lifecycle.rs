@@ -22,7 +22,7 @@ impl Kernel {
         thread.leave_call();
         thread.exit_futex = UserPtr::NULL;
         thread.robust_list = UserPtr::NULL;
-        thread.attributes.set_name(path.rsplit('/').next().unwrap_or(path));
+        thread.attributes.name_after(path);
         if process.memory.has_shadow_memory() {
             thread.tracee.limit_data(MAX_DATA_BYTES)?;
         }

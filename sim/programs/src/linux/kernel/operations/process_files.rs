@@ -48,11 +48,17 @@ impl Task<'_> {
     fn stat(&self) -> String {
         let Self { id, thread, process, siblings } = self;
         let ThreadAttributes { name, niceness, .. } = &thread.attributes;
+        let state = if thread.is_waiting() { 'S' } else { 'R' };
         let [ticks, children_ticks] =
             [process.cpu_time(), process.children_cpu_time()].map(|time| time / CLOCK_TICK_NS);
 
         let fields = [
-            format!("{id} ({name}) R {} {} {}", process.parent(), process.group, process.session),
+            format!(
+                "{id} ({name}) {state} {} {} {}",
+                process.parent(),
+                process.group,
+                process.session
+            ),
             format!("0 -1 0 0 0 0 0 {ticks} 0 {children_ticks} 0"),
             format!("{} {niceness} {} 0 1", 20 + niceness, siblings.len()),
             format!("{} {RESIDENT_PAGES} {}", RESIDENT_PAGES * PAGE_BYTES, u64::MAX),
@@ -70,7 +76,7 @@ impl Task<'_> {
         let fields = [
             ("Name", thread.attributes.name.clone()),
             ("Umask", format!("{:04o}", process.umask)),
-            ("State", "R (running)".into()),
+            ("State", if thread.is_waiting() { "S (sleeping)" } else { "R (running)" }.into()),
             ("Tgid", thread.process().to_string()),
             ("Pid", id.to_string()),
             ("PPid", process.parent().to_string()),
@@ -102,9 +108,29 @@ impl Task<'_> {
     }
 }
 
+fn zombie_file(id: Id, process: &Process, name: &str) -> Option<SystemFile> {
+    let Process { group, session, .. } = process;
+    let parent = process.parent();
+
+    Some(match name {
+        "" => directory(["cmdline", "stat", "status"]),
+        "cmdline" => SystemFile::Text(String::new()),
+        "stat" => SystemFile::Text(format!(
+            "{id} (defunct) Z {parent} {group} {session}{}\n",
+            " 0".repeat(46)
+        )),
+        "status" => SystemFile::Text(format!("State:\tZ (zombie)\nPid:\t{id}\nPPid:\t{parent}\n")),
+        _ => return None,
+    })
+}
+
 impl Kernel {
     /// Returns a file of the directory of a process or a thread.
     pub(super) fn process_file(&self, id: Id, name: &str) -> Option<SystemFile> {
+        if let Some(zombie) = self.tasks.find_process(id).filter(|process| !process.is_running()) {
+            return zombie_file(id, zombie, name);
+        }
+
         // A process outlives its main thread.
         let process_id = self.tasks.find_thread(id).map_or(id, Thread::process);
         let siblings = self.tasks.threads_of(process_id);

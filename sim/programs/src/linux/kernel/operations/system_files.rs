@@ -1,7 +1,7 @@
 //! The files of `/proc`, `/sys`, `/dev` and `/etc` that would reveal the host.
 
 use harness::guest::ROOT;
-use libc::CLOCK_MONOTONIC;
+use libc::{CLOCK_BOOTTIME, CLOCK_MONOTONIC, CLOCK_REALTIME};
 use zerocopy::IntoBytes as _;
 
 use crate::{
@@ -42,6 +42,12 @@ pub(crate) enum SystemFile {
 
 pub(super) fn directory(names: impl IntoIterator<Item: ToString>) -> SystemFile {
     SystemFile::Directory(names.into_iter().map(|name| name.to_string()).collect())
+}
+
+/// Replaces the ids in a path, so that one report covers all threads and processes.
+pub(super) fn without_numbers(path: &str) -> String {
+    let names = path.split('/').map(|name| if name.parse::<Id>().is_ok() { "N" } else { name });
+    Vec::from_iter(names).join("/")
 }
 
 /// Formats 16 bytes as a UUID of version 4.
@@ -88,10 +94,7 @@ fn fixed_file(path: &str) -> Option<SystemFile> {
         "/proc/cpuinfo" => for_each_core(|core| {
             format!("processor\t: {core}\nmodel name\t: simulated\ncpu MHz\t\t: 1000.000\n\n")
         }),
-        "/proc/stat" => {
-            let cores = for_each_core(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n"));
-            format!("cpu  0 0 0 {CORES} 0 0 0 0 0 0\n{cores}btime 1\n")
-        }
+
         "/proc/meminfo" => format!(
             "MemTotal: {memory_kib} kB\nMemFree: {free_kib} kB\nMemAvailable: {free_kib} kB\nBuffers: 0 kB\nCached: 0 kB\n\
              SwapTotal: 0 kB\nSwapFree: 0 kB\n"
@@ -137,6 +140,15 @@ impl Kernel {
                 Some(SystemFile::Link(path))
             }
             "/proc/self" => Some(SystemFile::Link(self.tasks.process_id().to_string())),
+            "/proc/stat" => {
+                let cores = String::from_iter(
+                    (0..CORES).map(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n")),
+                );
+                let boot =
+                    self.clock.read(CLOCK_REALTIME).saturating_sub(self.clock.read(CLOCK_BOOTTIME))
+                        / SECOND_NS;
+                text(format!("cpu  0 0 0 {CORES} 0 0 0 0 0 0\n{cores}btime {boot}\n"))
+            }
             "/proc/uptime" => {
                 text(format!("{}.00 0.00\n", self.clock.read(CLOCK_MONOTONIC) / SECOND_NS))
             }
@@ -161,10 +173,7 @@ impl Kernel {
         };
 
         if is_expected {
-            let generic =
-                names.iter().map(|name| if name.parse::<Id>().is_ok() { "N" } else { name });
-            self.recorder
-                .report(format!("was refused the file /{}", Vec::from_iter(generic).join("/")));
+            self.recorder.report(format!("was refused the file {}", without_numbers(path)));
         }
     }
 }

@@ -94,6 +94,11 @@ impl Default for ThreadAttributes {
 }
 
 impl ThreadAttributes {
+    /// Takes the name of an executed file.
+    pub(crate) fn name_after(&mut self, path: &str) {
+        self.set_name(path.rsplit('/').next().unwrap_or(path));
+    }
+
     pub(crate) fn set_name(&mut self, name: &str) {
         self.name = name[..name.floor_char_boundary(MAX_NAME_BYTES)].into();
     }
@@ -162,6 +167,11 @@ impl Thread {
 
     pub(crate) fn process(&self) -> Id {
         self.process
+    }
+
+    /// Returns whether its call has begun to wait.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.progress.parked.is_some()
     }
 
     pub(crate) fn is_calling(&self) -> bool {

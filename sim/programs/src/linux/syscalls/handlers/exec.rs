@@ -49,7 +49,7 @@ pub(crate) fn execveat(
     }
 
     // Each interpreter goes before the words that replace the first argument.
-    let mut words = vec![path];
+    let mut words = vec![path.clone()];
     for _ in 0..=MAX_INTERPRETERS {
         let location = kernel.resolve(Fd::WORKING_DIRECTORY, &words[0], LastLink::Follow)?;
         let header = read_header(kernel, &location)?;
@@ -57,7 +57,9 @@ pub(crate) fn execveat(
             if words.len() > 1 {
                 arguments = replace_first_argument(kernel, arguments, &words)?;
             }
-            return load(kernel, &location, arguments, environment);
+            load(kernel, &location, arguments, environment)?;
+            kernel.tasks.thread().attributes.name_after(&path);
+            return Ok(Reply::Never);
         }
         words.splice(..0, interpreter_of(&header).ok_or(Errno::ENOEXEC)?);
     }
@@ -115,14 +117,13 @@ fn load(
     location: &Location,
     arguments: UserPtr<PathPtr>,
     environment: UserPtr<PathPtr>,
-) -> Outcome {
+) -> Result<(), Errno> {
     kernel.record_call();
     kernel.abandon_shared_mutexes(kernel.tasks.process_id());
     kernel.tasks.become_only_thread();
 
     let Location::Own(own) = location else {
-        kernel.execute(&location.absolute(), arguments, environment)?;
-        return Ok(Reply::Never);
+        return kernel.execute(&location.absolute(), arguments, environment);
     };
 
     // The real kernel loads a copy, by a path that is the same in every run.
@@ -132,8 +133,6 @@ fn load(
     process.memory.open_for_mapping(&mut thread.tracee, &source)?;
     kernel.execute(&format!("/proc/self/fd/{REAL_DESCRIPTOR}"), arguments, environment)?;
 
-    let (thread, process) = kernel.tasks.thread_and_process();
-    thread.attributes.set_name(own.path.rsplit('/').next().unwrap_or_default());
-    process.memory.set_executable(location.absolute());
-    Ok(Reply::Never)
+    kernel.tasks.process().memory.set_executable(location.absolute());
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! The calls that lock files. No program can change a file outside the node's volumes, so such a lock always succeeds.
+//! The calls that lock files.
 
 use std::{mem::offset_of, ops::Range, rc::Rc};
 
@@ -12,7 +12,7 @@ use zerocopy::FromZeros as _;
 use crate::linux::{
     abi::{Fd, Flock, Id, LockRequest, UserPtr},
     kernel::{
-        file::description::Description,
+        file::description::{Description, check_offset},
         fs::locks::{Lock, LockOwner},
         operations::call::{OK, Outcome},
         state::Kernel,
@@ -22,10 +22,9 @@ use crate::linux::{
 
 pub(crate) fn flock(kernel: &mut Kernel, fd: Fd, operation: c_int) -> Outcome {
     let description = kernel.description(fd)?;
-    let Some(file) = description.own_file() else { return OK };
+    let file = description.status()?.id();
     let owner = LockOwner::Description(Rc::<Description>::downgrade(&description));
-    let wanted =
-        Lock { file: file.key, owner, range: None, is_exclusive: operation & LOCK_EX != 0 };
+    let wanted = Lock { file, owner, range: None, is_exclusive: operation & LOCK_EX != 0 };
 
     match operation & !LOCK_NB {
         LOCK_UN => unlock(kernel, &wanted),
@@ -44,9 +43,7 @@ pub(super) fn lock_range(
     let request: LockRequest = kernel.load(argument.cast())?;
     let kind = c_int::from(request.kind);
     let is_query = matches!(command, F_GETLK | F_OFD_GETLK);
-    let Some(file) = description.own_file() else {
-        return if is_query { store_conflict(kernel, argument, None) } else { OK };
-    };
+    let file = description.status()?.id();
 
     match kind {
         F_RDLCK | F_WRLCK if is_query => {}
@@ -61,7 +58,7 @@ pub(super) fn lock_range(
         _ => LockOwner::Description(Rc::<Description>::downgrade(description)),
     };
     let range = Some(range_of(request, description)?);
-    let wanted = Lock { file: file.key, owner, range, is_exclusive: kind == F_WRLCK };
+    let wanted = Lock { file, owner, range, is_exclusive: kind == F_WRLCK };
 
     if is_query {
         let conflict = kernel.locks.conflict_with(&wanted).cloned();
@@ -86,7 +83,12 @@ fn range_of(request: LockRequest, description: &Description) -> Result<Range<u64
     Ok(match request.length {
         0 => start..u64::MAX,
         length @ ..0 => start.checked_add_signed(length).ok_or(Errno::EINVAL)?..start,
-        length => start..start.saturating_add_signed(length),
+        length => {
+            start
+                ..check_offset(start.saturating_add_signed(length - 1))
+                    .map_err(|_| Errno::EOVERFLOW)?
+                    + 1
+        }
     })
 }
 

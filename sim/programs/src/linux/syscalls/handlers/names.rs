@@ -5,9 +5,12 @@ use libc::{S_IFBLK, S_IFCHR, S_IFDIR, S_IFIFO, S_IFMT, S_IFREG, S_IFSOCK, mode_t
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{AtFlags, Fd, PathPtr, RenameFlags, UserPtr, c_string, errno_of},
+    abi::{AccessFlags, AtFlags, Fd, PathPtr, RenameFlags, UserPtr, c_string, errno_of},
     kernel::{
-        fs::namespace::{Anchor, Location, OwnFile, OwnPath},
+        fs::{
+            namespace::{Anchor, Location, OwnFile, OwnPath},
+            status::Status,
+        },
         operations::{
             call::{OK, Outcome, value},
             inodes::check_parent,
@@ -168,6 +171,9 @@ pub(crate) fn renameat2(
     }
     check_parent(&old)?;
     check_parent(&new)?;
+    if is_directory && old.parent().path != new.parent().path {
+        Status::at(&old)?.check_access(AccessFlags::W_OK)?;
+    }
 
     // The disk writes back a file that replaces another, so it needs the file's mapped pages.
     let file = old.open()?;

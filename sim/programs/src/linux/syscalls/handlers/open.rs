@@ -112,7 +112,7 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
     match (system_file, location) {
         (Some(SystemFile::Descriptor(fd)), _) => match kernel.description(fd)?.own_file() {
             Some(removed) => open_own(kernel, removed, flags),
-            None => value(kernel.duplicate(fd, flags.contains(OFlag::O_CLOEXEC), Fd(0))?),
+            None => reopen_stream(kernel, fd, flags),
         },
         (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
         (Some(SystemFile::Text(text)), _) if !writes => {
@@ -131,6 +131,20 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
             open_own(kernel, file, flags)
         }
     }
+}
+
+/// Opens `/dev/fd/N` of a stream. That duplicates the descriptor, which is right only if the flags agree.
+fn reopen_stream(kernel: &mut Kernel, fd: Fd, flags: OFlag) -> Outcome {
+    let description = kernel.description(fd)?;
+    let has_access =
+        if allows_writes(flags) { description.is_writable() } else { description.is_readable() };
+    if !has_access || (flags ^ description.flags()).contains(OFlag::O_NONBLOCK) {
+        kernel
+            .recorder
+            .report("opens a stream again through /dev/fd, which keeps the flags of the original");
+    }
+
+    value(kernel.duplicate(fd, flags.contains(OFlag::O_CLOEXEC), Fd(0))?)
 }
 
 fn open_own(kernel: &mut Kernel, file: OwnFile, flags: OFlag) -> Outcome {
@@ -169,7 +183,7 @@ fn wait_for_peer(kernel: &mut Kernel, description: Rc<Description>, flags: OFlag
 /// Creates a temporary file, and removes its name at once.
 pub(crate) fn memfd_create(kernel: &mut Kernel, _name: PathPtr, flags: MFdFlags) -> Outcome {
     let path = format!("/dev/shm/memfd:{}", kernel.next_number());
-    let file = kernel.create_inode(kernel.namespace.location_of(&path), InodeKind::File, 0o600)?;
+    let file = kernel.create_inode(kernel.namespace.location_of(&path), InodeKind::File, 0o777)?;
     file.inode.volume().remove_file(&path[1..]).map_err(errno_of)?;
 
     let mut open_flags = OFlag::O_RDWR;

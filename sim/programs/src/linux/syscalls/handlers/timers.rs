@@ -14,7 +14,7 @@ use crate::linux::{
         TimerSetting, UserPtr,
     },
     kernel::{
-        clock::Timer,
+        clock::{Schedule, Timer},
         file::timerfd::TimerFd,
         operations::call::{OK, Outcome, value},
         state::Kernel,
@@ -22,29 +22,37 @@ use crate::linux::{
     },
 };
 
-/// Reads the first expiry of a timer as a delay, and its period. With `TIMER_ABSTIME` the expiry is a time on `clock`.
+/// Reads the setting of a timer. With `TIMER_ABSTIME` its first expiry is a time on `clock`.
 fn load_setting<const UNIT_NS: u64>(
     kernel: &mut Kernel,
     setting: UserPtr<TimerSetting<UNIT_NS>>,
     clock: clockid_t,
     flags: c_int,
-) -> Result<(u64, u64), Errno> {
+) -> Result<Schedule, Errno> {
     let TimerSetting { period, delay } = kernel.load(setting)?;
     if [period, delay].iter().any(|time| time.is_negative() || !time.is_normalized()) {
         return Err(Errno::EINVAL);
     }
 
-    let mut delay = delay.as_nanos();
-    if flags & TIMER_ABSTIME != 0 && delay > 0 {
-        // A time that has passed must fire, whereas a delay of zero would disarm the timer.
-        delay = delay.saturating_sub(kernel.clock.read(clock)).max(1);
+    let first = delay.as_nanos();
+    let period = period.as_nanos();
+    if flags & TIMER_ABSTIME == 0 || first == 0 {
+        return Ok(Schedule { delay: first, period, lateness: 0 });
     }
-    Ok((delay, period.as_nanos()))
+
+    // A time that has passed must fire, whereas a delay of zero would disarm the timer.
+    let now = kernel.clock.read(clock);
+    let delay = first.saturating_sub(now).max(1);
+    Ok(Schedule { delay, period, lateness: now + delay - first })
 }
 
 pub(crate) fn alarm(kernel: &mut Kernel, seconds: u32) -> Outcome {
     let delay = u64::from(seconds) * SECOND_NS;
-    let before = kernel.tasks.process().alarm.arm(&mut kernel.clock, delay, 0);
+    let before = kernel
+        .tasks
+        .process()
+        .alarm
+        .arm(&mut kernel.clock, Schedule { delay, ..Schedule::default() });
 
     let rounded = (before.remaining(&kernel.clock) + SECOND_NS / 2) / SECOND_NS;
     value(rounded.max(before.is_armed().into()))
@@ -56,12 +64,12 @@ pub(crate) fn setitimer(
     new: UserPtr<Itimerval>,
     old: UserPtr<Itimerval>,
 ) -> Outcome {
-    let (delay, period) = load_setting(kernel, new, CLOCK_MONOTONIC, 0)?;
+    let schedule = load_setting(kernel, new, CLOCK_MONOTONIC, 0)?;
     let before = interval_timer(kernel, which)?;
 
     if which == ITIMER_REAL {
-        kernel.tasks.process().alarm.arm(&mut kernel.clock, delay, period);
-    } else if delay > 0 {
+        kernel.tasks.process().alarm.arm(&mut kernel.clock, schedule);
+    } else if schedule.delay > 0 {
         check_timer_clock(kernel, CLOCK_PROCESS_CPUTIME_ID)?;
     }
     kernel.store_optional(old, &before.setting(&kernel.clock))
@@ -123,9 +131,9 @@ pub(crate) fn timer_settime(
     old: UserPtr<Itimerspec>,
 ) -> Outcome {
     let clock = posix_timer(&mut kernel.tasks, id)?.clock_id;
-    let (delay, period) = load_setting(kernel, new, clock, flags)?;
+    let schedule = load_setting(kernel, new, clock, flags)?;
 
-    let before = posix_timer(&mut kernel.tasks, id)?.timer.arm(&mut kernel.clock, delay, period);
+    let before = posix_timer(&mut kernel.tasks, id)?.timer.arm(&mut kernel.clock, schedule);
     kernel.store_optional(old, &before.setting(&kernel.clock))
 }
 
@@ -169,8 +177,8 @@ pub(crate) fn timerfd_settime(
         kernel.recorder.report("has a timerfd that a jump of the clock does not cancel");
     }
 
-    let (delay, period) = load_setting(kernel, new, file.clock_id(), flags)?;
-    let before = file.arm(&mut kernel.clock, delay, period);
+    let schedule = load_setting(kernel, new, file.clock_id(), flags)?;
+    let before = file.arm(&mut kernel.clock, schedule);
     kernel.store_optional(old, &before.setting(&kernel.clock))
 }
 
