@@ -77,6 +77,7 @@ fn nodes_that_start_at_one_instant_read_different_clocks() {
 fn spin_without_a_call_is_preempted_at_the_same_place() {
     require_support!();
     assert_eq!(Test::of(probe("spin_lock")).repeats(), [""; 0]);
+    assert_eq!(Test::of(probe("long_spin")).repeats(), [""; 0]);
 }
 
 #[test]

@@ -79,6 +79,17 @@ impl Recorder {
         }
     }
 
+    pub(crate) fn trace_preemption(&mut self, thread: Id, instruction: u64, is_computing: bool) {
+        if self.traces {
+            let cause = if is_computing {
+                "loops without a call, and its state does not repeat"
+            } else {
+                "spins"
+            };
+            self.trace(format!("thread {thread}: {cause}; it is preempted at {instruction:#x}"));
+        }
+    }
+
     /// Adds a call to the hash, and to the trace.
     pub(crate) fn record_call(&mut self, thread: Id, now: u64, call: &Call, result: i64) {
         let context =

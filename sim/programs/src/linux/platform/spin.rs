@@ -20,8 +20,10 @@ const TICK_NS: u64 = 20_000_000;
 /// The CPU time without a call after which a thread is preempted, even if its state does not repeat.
 pub(crate) const MAX_COMPUTING_SECONDS: u64 = 2;
 pub(super) const MAX_TICKS: u32 = (MAX_COMPUTING_SECONDS * SECOND_NS / TICK_NS) as u32;
-/// The maximum number of instructions in a cycle.
+/// The maximum number of instructions in a cycle. Stepping is slow, so only the search at one late tick finds long ones.
 const MAX_CYCLE: usize = 1_000;
+const MAX_LONG_CYCLE: usize = 20_000;
+const LONG_SEARCH_TICK: u32 = 64;
 /// The number of pages that are hashed at once.
 const CHUNK_PAGES: u64 = 256;
 /// The trap and resume flags. A system call copies the flags to r11, where these would show that the thread was stepped.
@@ -142,14 +144,14 @@ fn digest_of(thread: RealThread) -> u64 {
 }
 
 /// Steps the thread until its general registers and the top of its stack repeat, and returns the states of that cycle.
-fn find_cycle(thread: RealThread) -> Result<Option<Vec<[u64; 18]>>, Stop> {
+fn find_cycle(thread: RealThread, max_length: usize) -> Result<Option<Vec<[u64; 18]>>, Stop> {
     let first = thread.registers();
     // The 128 bytes below the stack pointer are the red zone, in which a leaf function keeps its variables.
     let stack = || thread.read(first.rsp - 128, 512);
     let first_stack = stack();
 
     let mut states = vec![state_of(first)];
-    while states.len() < MAX_CYCLE {
+    while states.len() < max_length {
         let next = state_of(step(thread)?);
         if next == states[0] && stack() == first_stack {
             return Ok(Some(states));
@@ -161,8 +163,9 @@ fn find_cycle(thread: RealThread) -> Result<Option<Vec<[u64; 18]>>, Stop> {
 
 /// Returns whether the thread's state repeats, and if so moves it to the least of its states. The error is a stop that
 /// has ended the search, such as a call.
-pub(super) fn settle_in_cycle(thread: RealThread) -> Result<bool, Stop> {
-    let Some(states) = find_cycle(thread)? else { return Ok(false) };
+pub(super) fn settle_in_cycle(thread: RealThread, tick: u32) -> Result<bool, Stop> {
+    let max_length = if tick == LONG_SEARCH_TICK { MAX_LONG_CYCLE } else { MAX_CYCLE };
+    let Some(states) = find_cycle(thread, max_length)? else { return Ok(false) };
 
     // An interpreter's loop repeats its registers too, and counts on the heap. One more round shows that.
     let digest = digest_of(thread);

@@ -203,7 +203,8 @@ impl Tracee {
         // The search for a cycle is slow, so it runs only at the ticks 2, 4, 8 and so on.
         let is_computing = self.ticks == MAX_TICKS;
         let is_search_due = self.ticks > 1 && self.ticks.is_power_of_two();
-        let is_preempted = is_computing || is_search_due && settle_in_cycle(self.thread)?;
+        let is_preempted =
+            is_computing || is_search_due && settle_in_cycle(self.thread, self.ticks)?;
         if !is_preempted {
             return Ok(None);
         }

@@ -112,6 +112,18 @@ CASE(spin_lock) {
     run_threads(4, wait_for_turn);
 }
 
+static void *wait_in_a_long_loop(void *unused) {
+    while (counter == 0) asm volatile(".rept 3000; nop; .endr");
+    return NULL;
+}
+
+CASE(long_spin) {
+    pthread_t thread;
+    CHECK(pthread_create(&thread, NULL, wait_in_a_long_loop, NULL) == 0 && usleep(20) == 0);
+    counter = 1;
+    CHECK(pthread_join(thread, NULL) == 0);
+}
+
 // Each of these loops repeats its general registers and its stack. A preemption would take simulated time.
 CASE(count_in_memory) {
     long start = now_us();

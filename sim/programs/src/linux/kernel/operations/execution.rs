@@ -68,6 +68,7 @@ impl Kernel {
     fn preempt(&mut self, instruction: u64, is_computing: bool) {
         // The address joins the hash, so a preemption that does not repeat fails the check of determinism.
         self.recorder.hash(instruction.as_bytes());
+        self.recorder.trace_preemption(self.tasks.thread_id(), instruction, is_computing);
         if is_computing {
             self.recorder.report(format!(
                 "a thread has computed for {MAX_COMPUTING_SECONDS} s without a system call, and was preempted at a \
