@@ -3,7 +3,7 @@
 use zerocopy::IntoBytes as _;
 
 use crate::linux::{
-    kernel::state::Kernel,
+    kernel::{state::Kernel, task::scheduler::QUANTUM_NS},
     platform::{Cause, MAX_COMPUTING_SECONDS, Trap},
 };
 
@@ -70,6 +70,8 @@ impl Kernel {
         self.recorder.hash(instruction.as_bytes());
         self.recorder.trace_preemption(self.tasks.thread_id(), instruction, is_computing);
         if is_computing {
+            // This ends the step, so that the preemption is the first event in which two runs differ.
+            self.clock.advance(QUANTUM_NS + 1);
             self.recorder.report(format!(
                 "a thread has computed for {MAX_COMPUTING_SECONDS} s without a system call, and was preempted at a \
                  random instruction"
