@@ -6,7 +6,7 @@ use harness::{NodeId, Violation, guest::HostReads};
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
-/// The directories of which each start of a program has empty ones.
+/// The directories that a power failure empties.
 pub(crate) const TEMPORARY_DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
 /// The maximum number of distinct gaps that one start reports.
 pub(crate) const MAX_GAPS: usize = 64;
