@@ -46,7 +46,7 @@ pub struct InodeStatus {
     pub length: u64,
     /// The number of its names.
     pub links: u64,
-    /// Its permission bits, which nothing enforces.
+    /// Its permission bits, which the volume does not enforce.
     pub mode: u32,
     /// The time of its last change, in microseconds since the Unix epoch.
     pub modified_us: u64,

@@ -150,7 +150,7 @@ pub(crate) enum RoleRule {
     Converted,
 }
 
-/// What a run of programs does with the generated faults of a type.
+/// The rule for the generated faults of a type in a run of programs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AmongPrograms {
     Kept,
@@ -158,7 +158,7 @@ pub(crate) enum AmongPrograms {
     Sampled,
 }
 
-/// What the aimed run of a single node with files does with the faults of a type, before it adds those of files.
+/// The rule for the faults of a type in the aimed run of a single node with files, before it adds those of files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnLoneNode {
     Kept,

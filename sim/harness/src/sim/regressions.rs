@@ -28,7 +28,7 @@ pub(super) struct Regressions {
     pub(super) count: usize,
     /// The failures, if the sweep keeps going after them.
     pub(super) failures: Vec<Failure>,
-    /// What the passes leave unchecked.
+    /// The lines that the passes add under `not checked`.
     pub(super) gaps: Vec<String>,
 }
 

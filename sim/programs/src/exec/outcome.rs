@@ -69,7 +69,7 @@ pub struct Output {
     pub stdout: Vec<u8>,
     /// Its standard error.
     pub stderr: Vec<u8>,
-    /// What it was refused, or has done beyond the simulation's control: at most 64 lines.
+    /// Its refused calls, and its actions beyond the simulation's control: at most 64 lines.
     pub not_checked: Vec<String>,
     /// The hash of its system calls. Equal hashes show that two runs are the same.
     pub hash: u64,
