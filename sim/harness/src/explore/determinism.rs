@@ -121,6 +121,9 @@ fn likely_cause(one: &str, other: &str) -> Option<&'static str> {
 
     if left == right {
         Some("the iteration order of a HashMap or HashSet, because only the order differs")
+    } else if first.starts_with("0x") {
+        // Two addresses share their first digits as timestamps do, and differ for many reasons.
+        None
     } else if is_clock || is_timestamp || ["ns", "µs", "ms", "s"].contains(&unit) {
         Some("a real clock, such as SystemTime or std's Instant")
     } else if is_long_number(first) && is_long_number(second) {
@@ -155,6 +158,7 @@ mod tests {
                 Some("the iteration order"),
             ),
             ("send Accept", "send Reject", None),
+            ("preempted at 0x5555555551bf", "preempted at 0x555555555257", None),
         ] {
             let cause = likely_cause(one, other);
             assert_eq!(cause.and_then(|cause| cause.get(..expected?.len())), expected, "{one}");
