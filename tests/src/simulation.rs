@@ -28,6 +28,7 @@ fn installed(program: &str) -> Option<PathBuf> {
         "mini-redis-server" => "cargo install --quiet --debug --root \"$0\" mini-redis@0.4.1".into(),
         "redis-py" => "python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet redis==5.2.1 && ln -s python3 \"$0/bin/redis-py\"".into(),
         "node" => conda("nodejs"),
+        "redis-sentinel" => conda("redis-server"),
         package => conda(package),
     };
     find_or_install(program, &install)

@@ -43,7 +43,8 @@ fn long_redis_with_always_passes() {
 #[test]
 #[ignore = "installs Redis and redis-py; run by `cargo verify --long`"]
 fn long_sentinel_loses_a_write_in_a_failover() {
-    assert_finds(Simulation::new("sentinel", &["redis-py", "redis-server"]), "lost element");
+    let programs = ["redis-py", "redis-sentinel", "redis-server"];
+    assert_finds(Simulation::new("sentinel", &programs), "lost element");
 }
 
 #[test]
