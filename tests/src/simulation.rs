@@ -19,6 +19,8 @@ use crate::{
 const EXAMPLES: &str = "sim/programs/examples";
 const CLUSTERS: &str = "tests/tests/servers/clusters";
 
+const APPLICATION_PACKAGES: &str = "antithesis==0.4.0 Flask==3.1.3 gunicorn==27.0.1 psycopg2-binary==2.9.13 redis==8.2.1 rq==3.1.0";
+
 static SIMULATOR: LazyLock<PathBuf> = LazyLock::new(|| build("orrery-sim"));
 
 /// Returns a program, which is installed if it is missing. If that fails, reports the test as skipped.
@@ -27,6 +29,8 @@ fn installed(program: &str) -> Option<PathBuf> {
         "orrery" => return Some(binary().canonicalize().unwrap()),
         "mini-redis-server" => "cargo install --quiet --debug --root \"$0\" mini-redis@0.4.1".into(),
         "redis-py" => "python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet redis==5.2.1 && ln -s python3 \"$0/bin/redis-py\"".into(),
+        "application-python" => format!("/usr/bin/python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet {APPLICATION_PACKAGES} && ln -s python3 \"$0/bin/{program}\""),
+        "initdb" => conda("postgresql=15"),
         "node" => conda("nodejs"),
         "redis-sentinel" => conda("redis-server"),
         package => conda(package),
@@ -57,10 +61,13 @@ impl Simulation {
         path.extend(env::split_paths(&env::var_os("PATH")?));
 
         let directory = TempDir::new().unwrap();
-        for file in [EXAMPLES, CLUSTERS]
-            .iter()
-            .flat_map(|sources| fs::read_dir(root().join(sources)).unwrap().flatten())
-        {
+        let own = root().join(EXAMPLES).join(name);
+        let sources = if own.is_dir() {
+            vec![own]
+        } else {
+            vec![root().join(EXAMPLES), root().join(CLUSTERS)]
+        };
+        for file in sources.iter().flat_map(|source| fs::read_dir(source).unwrap().flatten()) {
             if file.path().is_file() {
                 fs::copy(file.path(), directory.path().join(file.file_name())).unwrap();
             }
@@ -90,6 +97,14 @@ impl Simulation {
         self
     }
 
+    /// Adds a file beside the test, or replaces one.
+    pub fn with_file(self, name: &str, bytes: impl AsRef<[u8]>) -> Self {
+        let path = self.directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, bytes).unwrap();
+        self
+    }
+
     /// Starts the nodes as another executable, which each run then replaces with the one that the file names.
     pub fn upgraded_from(self, release: &Path) -> Self {
         self.with(
@@ -108,6 +123,7 @@ impl Simulation {
     fn output(&self, name: &str, arguments: &[&str], code: i32) -> String {
         let mut command = Command::new(&*SIMULATOR);
         command.arg(name).arg(self.file()).args(arguments);
+        command.env("ORRERY_SIM_CACHE", root().join("target/tmp/orrery-sim"));
         let output = command.env("PATH", env::join_paths(&self.path).unwrap()).output().unwrap();
 
         let [stdout, stderr] =

@@ -12,6 +12,7 @@ use harness::{
 };
 
 use crate::{
+    assertions::without_announcements,
     protocol::{Decoded, Exchange, Protocol},
     target::Supervisor,
 };
@@ -57,6 +58,16 @@ pub(crate) enum Route {
     Port(u16),
     Pipes,
 }
+
+/// The end of a request.
+pub(crate) enum Answer<R> {
+    /// It has not reached the program, for this reason.
+    Unsent(String),
+    /// The meaning of its reply. One that is incomplete will stay so.
+    Reply(Decoded<R>),
+}
+
+pub(crate) type Answers<S> = Vec<(RequestId, Answer<<S as Spec>::Response>)>;
 
 /// A request that is in flight.
 pub(crate) struct Call<S: Spec> {
@@ -120,21 +131,23 @@ pub(crate) struct Driver<S: Spec> {
     route: Route,
     waiting: VecDeque<(RequestId, S::Request)>,
     connections: VecDeque<Connection<S>>,
-    /// The outcomes for the harness. `None` rejects a request, which has had no effect.
-    pub(crate) replies: VecDeque<(RequestId, Option<S::Response>)>,
+    pub(crate) answers: Answers<S>,
 }
 
 impl<S: Spec> Driver<S> {
     pub(crate) fn new(codec: Arc<dyn Codec<S>>, route: Route) -> Self {
         let connections =
             (route == Route::Pipes).then(|| Connection::new(None)).into_iter().collect();
-        Self { codec, route, waiting: VecDeque::new(), connections, replies: VecDeque::new() }
+        Self { codec, route, waiting: VecDeque::new(), connections, answers: Vec::new() }
     }
 
     pub(crate) fn request(&mut self, id: RequestId, request: S::Request) {
         self.waiting.push_back((id, request));
         if self.waiting.len() > MAX_CONNECTIONS {
-            self.replies.extend(self.waiting.pop_front().map(|(id, _)| (id, None)));
+            let dropped = self.waiting.pop_front();
+            self.answers.extend(
+                dropped.map(|(id, _)| (id, Answer::Unsent("too many requests wait".into()))),
+            );
         }
     }
 
@@ -153,9 +166,9 @@ impl<S: Spec> Driver<S> {
         supervisor: &mut Supervisor,
     ) -> Result<bool, String> {
         // Replies come first, because they free connections for the requests that wait.
-        let mut has_moved = self.serve(machine, supervisor)?;
+        let mut has_moved = self.serve(supervisor)?;
         if self.assign(machine) {
-            has_moved |= self.serve(machine, supervisor)?;
+            has_moved |= self.serve(supervisor)?;
         }
 
         if self.deadline().is_some_and(|deadline| deadline <= machine.uptime()) {
@@ -185,8 +198,9 @@ impl<S: Spec> Driver<S> {
                 (None, Route::Port(port)) if machine.network().is_listening(port) => {
                     self.connect(machine, port)
                 }
-                (None, Route::Port(_)) => {
-                    self.replies.push_back((id, None));
+                (None, Route::Port(port)) => {
+                    self.answers
+                        .push((id, Answer::Unsent(format!("nothing listens on port {port}"))));
                     continue;
                 }
             };
@@ -194,7 +208,7 @@ impl<S: Spec> Driver<S> {
             let connection = &mut self.connections[index];
             let is_first = !connection.is_used;
             let Some(unsent) = self.codec.encode(&request, is_first) else {
-                self.replies.push_back((id, None));
+                self.answers.push((id, Answer::Unsent("the protocol has no such request".into())));
                 continue;
             };
 
@@ -224,11 +238,7 @@ impl<S: Spec> Driver<S> {
     }
 
     /// Moves the bytes of every call, and ends those that have their replies. Returns whether any bytes have moved.
-    fn serve(
-        &mut self,
-        machine: &mut Machine<'_>,
-        supervisor: &mut Supervisor,
-    ) -> Result<bool, String> {
+    fn serve(&mut self, supervisor: &mut Supervisor) -> Result<bool, String> {
         let mut has_moved = false;
         for connection in &mut self.connections {
             // Each round takes what has arrived, until nothing has or the call ends.
@@ -251,27 +261,25 @@ impl<S: Spec> Driver<S> {
                     ));
                 }
 
-                // An outcome that is unknown is abandoned, never rejected. The server may still answer it, so its TCP
-                // connection is not used again.
-                match self.codec.decode(call, has_ended) {
-                    _ if has_ended && !call.has_sent => self.replies.push_back((call.id, None)),
+                if connection.stream.is_none() && call.reply.ends_with(b"\n") {
+                    call.reply = without_announcements(&call.reply);
+                }
+
+                let answer = match self.codec.decode(call, has_ended) {
+                    _ if has_ended && !call.has_sent => {
+                        Answer::Unsent("the connection has closed".into())
+                    }
                     Decoded::Incomplete if !has_ended => continue,
-                    Decoded::Incomplete => machine.abandon(call.id),
-                    Decoded::Ok(response) => self.replies.push_back((call.id, Some(response))),
-                    Decoded::Failed(reason) => {
-                        machine.note(format_args!("refuses a request: {reason}"));
-                        self.replies.push_back((call.id, None));
-                    }
-                    Decoded::Unknown(reason) => {
-                        machine.note(format_args!("leaves a request undecided: {reason}"));
-                        machine.abandon(call.id);
-                        connection.is_broken = connection.stream.is_some();
-                    }
                     Decoded::Invalid(reason) => {
                         return Err(format!("has answered {:?} wrongly: {reason}", call.request));
                     }
-                }
-                connection.is_broken |= has_ended;
+                    decoded => Answer::Reply(decoded),
+                };
+
+                // The server may still answer a request whose outcome is unknown, so its TCP connection is not used again.
+                let is_unknown = matches!(answer, Answer::Reply(Decoded::Unknown(_)));
+                connection.is_broken |= has_ended || is_unknown && connection.stream.is_some();
+                self.answers.push((call.id, answer));
                 connection.call = None;
             }
         }

@@ -20,19 +20,25 @@ pub(crate) struct Executable {
     /// Its absolute path. Links are not resolved, because a program may act on its name.
     pub(crate) path: String,
     pub(crate) hash: u64,
+    /// The name in its first line, if that is `#!/usr/bin/env NAME`.
+    pub(crate) interpreter: Option<String>,
 }
 
-fn locate(name: &Path) -> Result<PathBuf, String> {
+/// Returns the directories in which a bare name is searched.
+pub(crate) fn search_path() -> Vec<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let directories = std::env::split_paths(&path).filter(|directory| directory.is_absolute());
+    directories.chain([SYSTEM_DIRECTORY.into()]).collect()
+}
+
+pub(crate) fn locate(name: &Path) -> Result<PathBuf, String> {
     if name.components().count() > 1 {
         return std::path::absolute(name)
             .map_err(|error| format!("the path {} is invalid: {error}", name.display()));
     }
 
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories = std::env::split_paths(&path)
-        .filter(|directory| directory.is_absolute())
-        .chain([SYSTEM_DIRECTORY.into()]);
-    let found = directories.map(|directory| directory.join(name)).find(|path| path.is_file());
+    let found =
+        search_path().into_iter().map(|directory| directory.join(name)).find(|path| path.is_file());
     found.ok_or_else(|| {
         format!("the program {name:?} is in no directory of PATH; install it, or give its path")
     })
@@ -63,11 +69,48 @@ impl Executable {
             ));
         }
 
+        let interpreter = env_interpreter(&chunk[..count]);
         let mut hasher = Xxh3::new();
         while count > 0 {
             hasher.update(&chunk[..count]);
             count = file.read(&mut chunk).map_err(unreadable)?;
         }
-        Ok(Self { path, hash: hasher.digest() })
+        Ok(Self { path, hash: hasher.digest(), interpreter })
+    }
+}
+
+fn env_interpreter(start: &[u8]) -> Option<String> {
+    let line = start.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
+    match Vec::from_iter(str::from_utf8(line).ok()?.split_whitespace())[..] {
+        ["/usr/bin/env", name] => Some(name.into()),
+        _ => None,
+    }
+}
+
+/// A command whose executable has been found.
+#[derive(Clone, Debug)]
+pub(crate) struct CommandLine {
+    /// The executable, after its interpreter if the user's `PATH` decides that.
+    pub(crate) program: Vec<String>,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) hash: u64,
+}
+
+impl CommandLine {
+    pub(crate) fn resolve(words: &[String]) -> Result<Self, String> {
+        let (name, arguments) = words.split_first().ok_or("the command is empty")?;
+        if let Some(word) = words.iter().find(|word| word.contains('\0')) {
+            return Err(format!("{word:?} has a zero byte, which no command can have"));
+        }
+
+        let Executable { path, hash, interpreter } = Executable::find(name.as_ref())?;
+        let interpreter = interpreter.map(|name| Executable::find(name.as_ref())).transpose()?;
+        let program = interpreter.map(|it| it.path).into_iter().chain([path]).collect();
+        Ok(Self { program, arguments: arguments.to_vec(), hash })
+    }
+
+    /// Returns the file name of its executable.
+    pub(crate) fn name(&self) -> &str {
+        self.program.last().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
     }
 }

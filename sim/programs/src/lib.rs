@@ -33,6 +33,9 @@
 //! | Send them to a server | [`Program::serving`], with RESP, HTTP or a [`protocol`] of your own |
 //! | Send them through a real client library | [`Program::client`] |
 //! | Add a server that only other nodes reach | [`Program::role`] |
+//! | Prepare disks, order the starts, and run jobs | [`Program::setup`], [`Program::after`], [`Program::restart`] |
+//! | Test an application's own operations and properties | [`operations::OwnOperations`], [`Check`], [`Action`] |
+//! | Test a tool without a server | [`protocol::ToolBuilder`] |
 //! | Set seeds, faults and limits | The [`Sim`](harness::Sim) that [`cluster`] returns |
 //! | Run one command, such as a flaky test, repeatably | [`exec`] |
 //! | Describe the test in TOML, without Rust | The command `orrery-sim`, which this crate builds |
@@ -44,6 +47,7 @@
 //! It runs on Linux for x86-64 with glibc, and [`unsupported`] lets a test skip elsewhere. Threads switch at system
 //! calls, so a race that needs a switch between two calls is not explored. It is not a sandbox for hostile programs.
 
+mod assertions;
 #[doc(hidden)]
 pub mod cli;
 mod config;
@@ -51,23 +55,32 @@ mod driver;
 pub mod exec;
 mod executable;
 mod history;
+mod image;
 mod instance;
 #[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 mod linux;
+mod node_command;
 pub mod operations;
 mod placeholders;
 mod program;
 mod program_log;
 pub mod protocol;
 mod recipe;
+mod setup;
+mod snapshot;
 mod supervision;
 mod target;
+mod task;
 mod text;
 mod text_file;
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")))]
 mod unsupported;
+mod vocabulary;
 
-pub use self::program::{Program, ProgramNode, cluster};
+pub use self::{
+    program::{Program, ProgramNode, Restart, cluster},
+    task::{Action, Check},
+};
 
 /// Returns why this platform cannot run programs, if it cannot. A test can print that and return.
 pub fn unsupported() -> Option<&'static str> {

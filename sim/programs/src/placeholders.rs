@@ -20,6 +20,11 @@ pub(crate) struct View<'a> {
     pub(crate) roles: &'a [(String, Range<NodeId>)],
 }
 
+/// Escapes all that would be taken for a placeholder.
+pub(crate) fn literal(text: &str) -> String {
+    text.replace('{', "{{")
+}
+
 /// Returns the length of the text up to the brace that closes one that is open.
 fn closing_brace(text: &str) -> Option<usize> {
     let mut depth = 1;

@@ -1,6 +1,7 @@
 //! The builder of a role whose nodes run a program.
 
 use std::{
+    collections::BTreeMap,
     ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::Arc,
@@ -9,18 +10,25 @@ use std::{
 
 use harness::{
     Role, Roles, Sim, Spec,
-    guest::{Hosted, ProgramTraits, ROOT},
+    guest::{Duties, Hosted, ProgramTraits, ROOT, Vocabulary},
+    low_level::text::one_line,
     workload::Requests,
 };
-use xxhash_rust::xxh3::xxh3_64;
+use serde::Deserialize;
 
 use crate::{
-    driver::{Codec, Route},
-    executable::Executable,
-    instance::{Instance, Setup},
-    protocol::Protocol,
+    assertions::Catalog,
+    driver::Route,
+    executable::{CommandLine, Executable},
+    instance::{Entrance, Instance, RoleProgram},
+    operations::NamedWorkload,
+    protocol::{Protocol, Tool},
     recipe::{Contents, Readiness, Recipe},
+    setup::Disks,
+    snapshot::Snapshot,
     target::UNSUPPORTED,
+    task::{Action, Check, Definition, TaskBody, test_commands},
+    vocabulary::JsonVocabulary,
 };
 
 /// The node type of a role that runs a program, and serves the requests of `S`.
@@ -43,6 +51,22 @@ pub fn cluster() -> Sim<Roles> {
         .step_timeout(Duration::from_secs(60))
         .shrink_runs(300)
         .shrink_for(Duration::from_secs(150))
+}
+
+/// The maximum number of a role's set-up steps, and that of its actions, checks and test commands.
+const MAX_COMMANDS: usize = 100;
+
+/// The consequence of a program's exit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Restart {
+    /// It is restarted, as by a service manager.
+    Always,
+    /// It is a job, which is retried until it exits with 0.
+    OnFailure,
+    /// It is a job, which must exit with 0. A job runs once in each run, before any request or fault.
+    Never,
 }
 
 /// An unmodified Linux program, with its arguments, its environment and its initial files.
@@ -69,16 +93,34 @@ pub fn cluster() -> Sim<Roles> {
 #[derive(Clone, Debug)]
 #[must_use = "make a role of it"]
 pub struct Program {
-    executable: PathBuf,
+    executable: Option<PathBuf>,
     upgrade: Option<PathBuf>,
     recipe: Recipe,
+    restart: Option<Restart>,
+    after: Vec<String>,
+    tasks: Vec<Definition>,
+    /// The first mistake in its options.
+    mistake: Option<String>,
 }
 
 impl Program {
     /// Describes the program at a path, or with a name in `PATH`. It may be a script that begins with `#!`.
     pub fn new(executable: impl AsRef<Path>) -> Self {
+        Self { executable: Some(executable.as_ref().into()), ..Self::idle() }
+    }
+
+    /// Describes a node without a server, which only runs a tool, checks, actions or test commands.
+    pub fn idle() -> Self {
         let recipe = Recipe { start_limit: Duration::from_secs(30), ..Recipe::default() };
-        Self { executable: executable.as_ref().into(), upgrade: None, recipe }
+        Self {
+            executable: None,
+            upgrade: None,
+            recipe,
+            restart: None,
+            after: Vec::new(),
+            tasks: Vec::new(),
+            mistake: None,
+        }
     }
 
     /// Adds an argument.
@@ -108,6 +150,54 @@ impl Program {
         self.with_file(&path.into(), Contents::Template(text.into()))
     }
 
+    /// Copies a directory of the host, of at most 3,000 entries and 128 MiB, to a path in each node's directory.
+    pub fn directory(self, path: impl Into<String>, source: impl AsRef<Path>) -> Self {
+        match Snapshot::read(source.as_ref(), &[]) {
+            Ok(snapshot) => self.with_file(
+                path.into().trim_end_matches('/'),
+                Contents::Directory(Arc::new(snapshot)),
+            ),
+            Err(error) => self.with_mistake(error),
+        }
+    }
+
+    /// Makes a path in each node's directory a link to a file or a directory of the host. That is read-only, beyond the reach
+    /// of faults, and of any size.
+    pub fn code(self, path: impl Into<String>, source: impl AsRef<Path>) -> Self {
+        match source.as_ref().canonicalize() {
+            Ok(source) => self.with_file(
+                path.into().trim_end_matches('/'),
+                Contents::Code(source.to_string_lossy().into()),
+            ),
+            Err(error) => {
+                self.with_mistake(format!("cannot read {}: {error}", source.as_ref().display()))
+            }
+        }
+    }
+
+    fn with_mistake(mut self, mistake: String) -> Self {
+        self.mistake.get_or_insert(mistake);
+        self
+    }
+
+    /// Finds the executable of a further command, or keeps the mistake.
+    fn add_command(
+        &mut self,
+        subject: &str,
+        words: impl IntoIterator<Item: Into<String>>,
+    ) -> Option<CommandLine> {
+        match CommandLine::resolve(&Vec::from_iter(words.into_iter().map(Into::into))) {
+            Ok(line) => {
+                self.recipe.commands.push(line.clone());
+                Some(line)
+            }
+            Err(error) => {
+                self.mistake.get_or_insert(format!("{subject} cannot start: {error}"));
+                None
+            }
+        }
+    }
+
     fn with_file(mut self, path: &str, contents: Contents) -> Self {
         let relative =
             path.strip_prefix(&format!("{ROOT}/")).or(path.strip_prefix("./")).unwrap_or(path);
@@ -127,6 +217,18 @@ impl Program {
         self
     }
 
+    /// Declares that it has started once a command on its node exits with 0.
+    pub fn ready_when_succeeds(mut self, command: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.recipe.readiness = self.add_command("`ready.command`", command).map(Readiness::Probe);
+        self
+    }
+
+    /// Declares that it has started once it calls `setup_complete` in an SDK of Antithesis.
+    pub fn ready_when_setup_complete(mut self) -> Self {
+        self.recipe.readiness = Some(Readiness::Announced);
+        self.assertions()
+    }
+
     /// Sets the simulated time within which it must start when there is no fault. Default: 30 seconds.
     pub fn ready_within(mut self, limit: Duration) -> Self {
         self.recipe.start_limit = limit;
@@ -139,6 +241,69 @@ impl Program {
         self
     }
 
+    /// Sets what follows its exit. By default that fails the run.
+    pub fn restart(mut self, policy: Restart) -> Self {
+        self.restart = Some(policy);
+        self
+    }
+
+    /// Adds a command that prepares each node's disk. The commands run once, in their order and without other nodes, and
+    /// every run starts from their result.
+    pub fn setup(mut self, command: impl IntoIterator<Item: Into<String>>) -> Self {
+        let line =
+            self.add_command(&format!("set-up step {}", self.recipe.setup.len() + 1), command);
+        self.recipe.setup.extend(line);
+        self
+    }
+
+    /// Delays its first start until all nodes of a role are ready, or have done their job. A restart does not wait.
+    pub fn after(mut self, role: impl Into<String>) -> Self {
+        self.after.push(role.into());
+        self
+    }
+
+    /// Fails a run in which it, or a command on its node, logs a line with this text.
+    pub fn forbids_log(mut self, text: impl Into<String>) -> Self {
+        let text = text.into();
+        if text.is_empty() || text.contains(['\n', '\r']) {
+            return self
+                .with_mistake(format!("the forbidden text {text:?} must be a part of one line"));
+        }
+        self.recipe.forbidden_logs.push(one_line(&text.replace('\t', " ")));
+        self
+    }
+
+    /// Checks the assertions that its nodes make through Antithesis's open SDKs.
+    pub fn assertions(mut self) -> Self {
+        self.recipe.accepts_assertions = true;
+        self
+    }
+
+    /// Adds a check.
+    pub fn check(mut self, check: Check) -> Self {
+        self.tasks.push(check.0);
+        self
+    }
+
+    /// Adds an action.
+    pub fn action(mut self, action: Action) -> Self {
+        self.tasks.push(action.0);
+        self
+    }
+
+    /// Adds the test commands of a directory, whose names have prefixes such as `parallel_driver_`, and checks their
+    /// [assertions](Self::assertions).
+    pub fn test_commands(mut self, directory: impl AsRef<Path>) -> Self {
+        match test_commands(directory.as_ref()) {
+            Ok(commands) => self.tasks.extend(commands),
+            Err(error) => return self.with_mistake(error),
+        }
+
+        // Their directory is read-only.
+        self.recipe.environment.entry("PYTHONDONTWRITEBYTECODE".into()).or_insert("1".into());
+        self.assertions()
+    }
+
     /// Stops the nodes one after another in each run, and restarts them as another executable.
     pub fn upgrades_to(mut self, executable: impl AsRef<Path>) -> Self {
         self.upgrade = Some(executable.as_ref().into());
@@ -147,7 +312,7 @@ impl Program {
 
     /// Makes a role to which the harness sends no requests. Other nodes reach it over the network.
     pub fn role(self, name: &str, sizes: RangeInclusive<u32>) -> Role<ProgramNode> {
-        self.into_role(name, sizes, None)
+        self.into_role(name, sizes, Entrance::None, None)
     }
 
     /// Makes a role that serves the workload's requests on a TCP port.
@@ -159,7 +324,12 @@ impl Program {
         protocol: P,
     ) -> Role<ProgramNode<Requests<P::Workload>>> {
         self.recipe.readiness.get_or_insert(Readiness::Listening(port));
-        self.into_role(name, sizes, Some((Arc::new(protocol), Route::Port(port))))
+        self.into_role(
+            name,
+            sizes,
+            Entrance::Protocol(Arc::new(protocol), Route::Port(port)),
+            Some(vocabulary_of::<P>()),
+        )
     }
 
     /// Makes a role of clients, which read requests from their standard input, and write replies to their standard output. They
@@ -170,40 +340,152 @@ impl Program {
         sizes: RangeInclusive<u32>,
         protocol: P,
     ) -> Role<ProgramNode<Requests<P::Workload>>> {
-        self.into_role(name, sizes, Some((Arc::new(protocol), Route::Pipes))).reliable()
+        self.into_role(
+            name,
+            sizes,
+            Entrance::Protocol(Arc::new(protocol), Route::Pipes),
+            Some(vocabulary_of::<P>()),
+        )
+        .reliable()
+    }
+
+    /// Makes a role whose nodes run a command of a tool for each request.
+    pub fn running<W: NamedWorkload>(
+        mut self,
+        name: &str,
+        sizes: RangeInclusive<u32>,
+        tool: Tool<W>,
+    ) -> Role<ProgramNode<Requests<W>>> {
+        self.recipe.commands.extend(tool.lines());
+        let vocabulary = JsonVocabulary::<W> { call: W::call, result: W::result };
+        self.into_role(name, sizes, Entrance::Tool(Arc::new(tool)), Some(Arc::new(vocabulary)))
+    }
+
+    pub(crate) fn has_tasks(&self) -> bool {
+        !self.tasks.is_empty()
+    }
+
+    fn is_job(&self) -> bool {
+        matches!(self.restart, Some(Restart::Never | Restart::OnFailure))
     }
 
     fn into_role<S: Spec>(
         mut self,
         name: &str,
         sizes: RangeInclusive<u32>,
-        requests: Option<(Arc<dyn Codec<S>>, Route)>,
+        entrance: Entrance<S>,
+        vocabulary: Option<Arc<dyn Vocabulary>>,
     ) -> Role<ProgramNode<S>> {
+        if matches!(entrance, Entrance::Protocol(..))
+            && (self.executable.is_none() || self.is_job())
+        {
+            self = self.with_mistake(
+                "it takes the requests, so it needs a command that keeps running".into(),
+            );
+        }
+
+        let mut duties = Duties::default();
+        duties.after = self.after.clone();
+        duties.vocabulary = vocabulary;
+        duties.has_no_server = self.executable.is_none() || self.is_job();
+        duties.holds_load = self.is_job()
+            || matches!(self.recipe.readiness, Some(Readiness::Probe(_) | Readiness::Announced));
+
         // A builder cannot fail, so the role carries a mistake until the simulation runs.
-        let resolved = self.resolve();
+        let mut tasks = BTreeMap::new();
+        let resolved = self.resolve_tasks(&mut duties, &mut tasks).and_then(|()| self.resolve());
         let traits = ProgramTraits {
             fingerprint: resolved.clone().unwrap_or(0),
             has_upgrade: self.upgrade.is_some(),
-            is_client: matches!(requests, Some((_, Route::Pipes))),
+            is_client: entrance.is_client(),
             mistake: resolved.err(),
         };
-        Role::new(name, sizes).program(traits).config(Setup { recipe: self.recipe, requests })
+
+        let mut role = Role::new(name, sizes).program(traits).duties(duties);
+        if self.is_job() {
+            role = role.reliable();
+        }
+        role.config(RoleProgram {
+            recipe: self.recipe,
+            entrance,
+            tasks,
+            disks: Disks::default(),
+            assertions: Catalog::default(),
+        })
     }
 
-    /// Finds the executables, and returns a hash of them, the command and the files.
+    fn resolve_tasks(
+        &mut self,
+        duties: &mut Duties,
+        bodies: &mut BTreeMap<String, TaskBody>,
+    ) -> Result<(), String> {
+        if self.tasks.len().max(self.recipe.setup.len()) > MAX_COMMANDS {
+            return Err(format!(
+                "a role has at most {MAX_COMMANDS} set-up steps, and as many actions, checks and test commands"
+            ));
+        }
+
+        for definition in &self.tasks {
+            let (task, body) = definition.resolve()?;
+            if let TaskBody::Command(line) = &body {
+                self.recipe.commands.push(line.clone());
+            }
+            if bodies.insert(definition.name.clone(), body).is_some() {
+                return Err(format!(
+                    "two of its actions or checks have the name {:?}",
+                    definition.name
+                ));
+            }
+            duties.tasks.push(task);
+        }
+        Ok(())
+    }
+
+    /// Finds the executables, and returns a hash of them, the commands and the files.
     fn resolve(&mut self) -> Result<u64, String> {
-        if let Some(reason) = UNSUPPORTED {
-            return Err(reason.into());
+        if self.is_job() {
+            self.resolve_job()?;
+        }
+        if let Some(mistake) = UNSUPPORTED.map(String::from).or(self.mistake.take()) {
+            return Err(mistake);
         }
         self.recipe.validate()?;
-        let executable = Executable::find(&self.executable)?;
+        self.recipe.allows_exit |= self.restart == Some(Restart::Always);
+
+        let executable = self.executable.as_deref().map(Executable::find).transpose()?;
         let upgrade = self.upgrade.as_deref().map(Executable::find).transpose()?;
-
-        let hashes = (executable.hash, upgrade.as_ref().map(|it| it.hash));
-        self.recipe.executable = executable.path;
+        let hashes =
+            (executable.as_ref().map_or(0, |it| it.hash), upgrade.as_ref().map(|it| it.hash));
+        self.recipe.executable = executable.map(|it| it.path);
         self.recipe.upgrade = upgrade.map(|it| it.path);
-
-        let Recipe { arguments, environment, files, .. } = &self.recipe;
-        Ok(xxh3_64(format!("{hashes:?} {arguments:?} {environment:?} {files:?}").as_bytes()))
+        Ok(self.recipe.fingerprint(&hashes))
     }
+
+    /// Turns the program into the command whose success makes an idle node ready.
+    fn resolve_job(&mut self) -> Result<(), String> {
+        if self.mistake.is_none()
+            && (self.recipe.readiness.is_some()
+                || self.recipe.allows_exit
+                || self.upgrade.is_some())
+        {
+            return Err("a job is ready when it has exited, so it takes no other sign of readiness, `allows_exit` or `upgrade`".into());
+        }
+
+        let executable = self.executable.take().ok_or("a job needs a command")?;
+        let words =
+            [vec![executable.to_string_lossy().into_owned()], self.recipe.arguments.clone()]
+                .concat();
+        let is_retried = self.restart == Some(Restart::OnFailure);
+        self.recipe.readiness = self
+            .add_command("the job", words)
+            .map(|command| Readiness::Job { command, is_retried });
+        Ok(())
+    }
+}
+
+fn vocabulary_of<P: Protocol>() -> Arc<dyn Vocabulary> {
+    Arc::new(JsonVocabulary::<P::Workload> {
+        call: P::describe_request,
+        result: P::describe_response,
+    })
 }

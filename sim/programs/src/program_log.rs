@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use harness::low_level::text::one_line;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::assertions::is_announcement;
+
 /// The maximum length of a line. A longer one is split.
 const MAX_LINE_BYTES: usize = 2_000;
 /// The number of lines that an error shows.
@@ -27,7 +29,8 @@ impl ProgramLog {
             if *byte == b'\n' || self.unfinished.len() == MAX_LINE_BYTES {
                 let line =
                     String::from_utf8_lossy(self.unfinished.trim_ascii_end()).replace('\t', " ");
-                lines.extend((!line.is_empty()).then(|| one_line(&line).to_string()));
+                let is_shown = !line.is_empty() && !is_announcement(line.as_bytes());
+                lines.extend(is_shown.then(|| one_line(&line).to_string()));
                 self.unfinished.clear();
             }
         }
@@ -37,12 +40,26 @@ impl ProgramLog {
         lines
     }
 
+    /// Returns the line that has no line break yet.
+    pub(crate) fn unfinished(&self) -> String {
+        one_line(&String::from_utf8_lossy(&self.unfinished))
+    }
+
+    pub(crate) fn last_line(&self) -> Option<&str> {
+        self.last.back().map(String::as_str)
+    }
+
+    /// Returns the last lines. All but the first are indented.
+    pub(crate) fn tail(&self) -> String {
+        Vec::from(self.last.clone()).join("\n  ")
+    }
+
     /// Describes the end of the log, as the last sentence of an error.
     pub(crate) fn ending(&self) -> String {
         if self.last.is_empty() {
             return "It has logged nothing".into();
         }
-        format!("Its log ends with:\n  {}", Vec::from(self.last.clone()).join("\n  "))
+        format!("Its log ends with:\n  {}", self.tail())
     }
 }
 

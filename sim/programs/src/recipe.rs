@@ -1,12 +1,25 @@
 //! The description of a role's program, from which each of its nodes starts.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    io,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
-use harness::guest::{ROOT, Volume};
+use harness::guest::{InodeKind, ROOT, Volume};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
+    executable::{CommandLine, search_path},
     placeholders::View,
-    supervision::{Launch, Mode, TEMPORARY_DIRECTORIES, USER},
+    snapshot::Snapshot,
+    supervision::{
+        Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES, USER,
+        USER_PROGRAMS,
+    },
 };
 
 const DEFAULT_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin";
@@ -15,6 +28,9 @@ const DEFAULT_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin";
 pub(crate) enum Contents {
     Bytes(Vec<u8>),
     Template(String),
+    Directory(Arc<Snapshot>),
+    /// A link to this path of the host.
+    Code(String),
 }
 
 /// The sign that a program has started.
@@ -22,12 +38,21 @@ pub(crate) enum Contents {
 pub(crate) enum Readiness {
     Listening(u16),
     Logged(String),
+    /// This command has exited with 0. It is retried until then.
+    Probe(CommandLine),
+    /// The role's own command has exited with 0.
+    Job {
+        command: CommandLine,
+        is_retried: bool,
+    },
+    /// An SDK has reported that the set-up is complete.
+    Announced,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recipe {
     /// The absolute paths of its executable, and of the one to which it upgrades.
-    pub(crate) executable: String,
+    pub(crate) executable: Option<String>,
     pub(crate) upgrade: Option<String>,
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: BTreeMap<String, String>,
@@ -35,6 +60,11 @@ pub(crate) struct Recipe {
     pub(crate) readiness: Option<Readiness>,
     pub(crate) start_limit: Duration,
     pub(crate) allows_exit: bool,
+    pub(crate) setup: Vec<CommandLine>,
+    /// All commands that may run beside the program. The host's files that they name must be visible.
+    pub(crate) commands: Vec<CommandLine>,
+    pub(crate) forbidden_logs: Vec<String>,
+    pub(crate) accepts_assertions: bool,
 }
 
 impl Recipe {
@@ -64,6 +94,13 @@ impl Recipe {
         for (path, contents) in &self.files {
             let installed = match contents {
                 Contents::Bytes(bytes) => volume.install(path, bytes),
+                Contents::Directory(snapshot) => {
+                    let directory = format!("{path}/");
+                    volume.install(&directory, &[]).and_then(|()| {
+                        snapshot.image.install(volume, &directory).map_err(io::Error::other)
+                    })
+                }
+                Contents::Code(target) => install_link(volume, path, target),
                 Contents::Template(text) => {
                     let text = view
                         .expand(text)
@@ -76,71 +113,139 @@ impl Recipe {
         Ok(())
     }
 
-    /// Describes one start of a node, with its placeholders replaced.
+    /// Returns a hash of its arguments, its environment, its files and its other commands.
+    pub(crate) fn fingerprint(&self, executables: &impl Debug) -> u64 {
+        let Self { arguments, environment, .. } = self;
+        let mut plain = BTreeMap::new();
+        let mut rest = String::new();
+        for (path, contents) in &self.files {
+            match contents {
+                Contents::Directory(snapshot) => {
+                    rest += &format!(" {path} {}", snapshot.image.hash())
+                }
+                Contents::Code(_) => rest += &format!(" {path}"),
+                Contents::Bytes(_) | Contents::Template(_) => _ = plain.insert(path, contents),
+            }
+        }
+
+        rest.extend(self.commands.iter().map(|it| format!(" {} {:?}", it.hash, it.arguments)));
+        xxh3_64(format!("{executables:?} {arguments:?} {environment:?} {plain:?}{rest}").as_bytes())
+    }
+
+    /// Iterates over the paths of its code on the host.
+    fn code(&self) -> impl Iterator<Item = &String> {
+        self.files.values().filter_map(|contents| match contents {
+            Contents::Code(path) => Some(path),
+            _ => None,
+        })
+    }
+
+    /// Describes a process of a node, with the placeholders of its arguments and variables replaced.
+    pub(crate) fn process(
+        &self,
+        program: &[String],
+        arguments: &[String],
+        view: View<'_>,
+    ) -> Result<ProcessArguments, String> {
+        let mut words = program.to_vec();
+        for argument in arguments {
+            words.push(view.expand(argument)?);
+        }
+
+        let directory = program[0].rsplit_once('/').map_or("", |(directory, _)| directory);
+        let mut environment = BTreeMap::from([
+            ("HOME", ROOT.to_owned()),
+            ("LANG", "C.UTF-8".into()),
+            ("PATH", format!("{DEFAULT_PATH}:{directory}:{USER_PROGRAMS}")),
+            ("TZ", "UTC".into()),
+            ("USER", USER.into()),
+        ]);
+        if self.accepts_assertions {
+            environment.insert("ANTITHESIS_SDK_LOCAL_OUTPUT", SDK_FILE.into());
+            environment.insert("ANTITHESIS_OUTPUT_DIR", SDK_DIRECTORY.into());
+        }
+
+        // Python would cache a module's bytecode beside its link, where a power failure can tear it.
+        if self.code().next().is_some() {
+            environment.insert("PYTHONDONTWRITEBYTECODE", "1".into());
+        }
+        for (name, value) in &self.environment {
+            environment.insert(name, view.expand(value)?);
+        }
+
+        let environment =
+            environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        Ok(ProcessArguments { words, environment })
+    }
+
+    /// Describes one start of a node.
     pub(crate) fn launch(
         &self,
         view: View<'_>,
         seed: u64,
         is_upgraded: bool,
     ) -> Result<Launch, String> {
-        let executable = self.upgrade.as_ref().filter(|_| is_upgraded).unwrap_or(&self.executable);
-        let mut arguments = vec![executable.clone()];
-        for argument in &self.arguments {
-            arguments.push(view.expand(argument)?);
-        }
-
-        let directory = executable.rsplit_once('/').map_or("", |(directory, _)| directory);
-        let mut environment = BTreeMap::from([
-            ("HOME", ROOT.to_owned()),
-            ("LANG", "C.UTF-8".into()),
-            ("PATH", format!("{DEFAULT_PATH}:{directory}")),
-            ("TZ", "UTC".into()),
-            ("USER", USER.into()),
-        ]);
-        for (name, value) in &self.environment {
-            environment.insert(name, view.expand(value)?);
-        }
-        let environment =
-            Vec::from_iter(environment.iter().map(|(name, value)| format!("{name}={value}")));
+        let executable = self.upgrade.as_ref().filter(|_| is_upgraded).or(self.executable.as_ref());
+        let program =
+            executable.map(|path| self.process(std::slice::from_ref(path), &self.arguments, view));
 
         Ok(Launch {
-            executable: executable.clone(),
-            host_paths: self.host_paths(arguments.iter().chain(&environment), executable),
-            arguments,
-            environment,
+            program: program.transpose()?,
+            host_paths: self.host_paths(executable),
             seed,
             scheduler_seed: seed,
             node: view.node,
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),
             host_reads: None,
+            lookups: None,
+            read_only: self.code().cloned().collect(),
+            accepts_assertions: self.accepts_assertions,
             mode: Mode::Server,
         })
     }
 
-    /// Returns the directories within the host's temporary ones that the command or a template names, and the executable's.
-    fn host_paths<'a>(
-        &'a self,
-        command: impl Iterator<Item = &'a String>,
-        executable: &str,
-    ) -> Vec<String> {
-        let target =
-            std::fs::canonicalize(executable).unwrap_or_default().to_string_lossy().into_owned();
-        let templates = self.files.values().filter_map(|contents| match contents {
-            Contents::Template(text) => Some(text),
-            Contents::Bytes(_) => None,
-        });
+    /// Returns the entries of the host's temporary directories that its commands, variables and files name.
+    fn host_paths(&self, executable: Option<&String>) -> Vec<String> {
+        let mut paths = search_path();
+        for program in self.commands.iter().flat_map(|it| &it.program).chain(executable) {
+            paths.push(program.into());
+            paths.extend(std::fs::canonicalize(program));
+        }
 
-        let mut paths = temporary_entries(&target);
-        paths.extend(command.chain(templates).flat_map(|text| temporary_entries(text)));
-        paths
+        let mut texts = Vec::from_iter(self.arguments.iter().chain(self.environment.values()));
+        texts.extend(self.commands.iter().flat_map(|it| &it.arguments));
+        for contents in self.files.values() {
+            match contents {
+                Contents::Bytes(_) => {}
+                Contents::Template(text) => texts.push(text),
+                Contents::Directory(snapshot) => {
+                    paths.extend(snapshot.shown.iter().map(Into::into))
+                }
+                Contents::Code(path) => paths.push(path.into()),
+            }
+        }
+
+        let mut entries =
+            BTreeSet::from_iter(paths.iter().filter_map(|path| temporary_entry(path.to_str()?)));
+        entries.extend(texts.into_iter().flat_map(|text| temporary_entries(text)));
+        entries.into_iter().collect()
     }
+}
+
+fn install_link(volume: &Volume, path: &str, target: &str) -> io::Result<()> {
+    if let Some(end) = path.rfind('/') {
+        volume.install(&path[..=end], &[])?;
+    }
+    volume.install_inode(path, InodeKind::Symlink(target.into()), &[], 0)?;
+    volume.settle();
+    Ok(())
 }
 
 /// Returns the existing entries of the temporary directories in which the paths of a text are.
 fn temporary_entries(text: &str) -> Vec<String> {
     let is_separator = |character: char| character.is_whitespace() || "=:,;\"'".contains(character);
-    text.split(is_separator).filter_map(temporary_entry).collect()
+    text.split(is_separator).chain([text]).filter_map(temporary_entry).collect()
 }
 
 /// Returns the existing entry of a temporary directory in which a path is.

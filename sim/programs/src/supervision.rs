@@ -1,8 +1,12 @@
 //! What a node and the supervisor of its processes exchange.
 
-use std::{cell::RefCell, fmt, io::Read, net::Ipv4Addr, ops::Range, rc::Rc, time::Duration};
+use std::{
+    cell::RefCell, collections::BTreeSet, fmt, io::Read, net::Ipv4Addr, ops::Range, rc::Rc,
+    time::Duration,
+};
 
 use harness::{NodeId, Violation, guest::HostReads};
+use serde::{Deserialize, Serialize};
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
@@ -11,16 +15,53 @@ pub(crate) const TEMPORARY_DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/run",
 /// The maximum number of distinct gaps that one start reports.
 pub(crate) const MAX_GAPS: usize = 64;
 
+/// The file to which Antithesis's SDKs write, and its directory.
+pub(crate) const SDK_FILE: &str = "/dev/antithesis/sdk.jsonl";
+pub(crate) const SDK_DIRECTORY: &str = "/dev/antithesis";
+
+/// The directory that has a link to each program of the user's `PATH`. That variable itself would make a run depend on the shell.
+pub(crate) const USER_PROGRAMS: &str = "/dev/path";
+
 pub(crate) fn address_of(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(node).expect("a run has at most 100 hosts"))
 }
 
-/// One start of a program.
-pub(crate) struct Launch {
-    pub(crate) executable: String,
-    /// The arguments, with the program's name first, and the environment as `NAME=value`.
-    pub(crate) arguments: Vec<String>,
+/// The arguments of `execve`.
+#[derive(Debug)]
+pub(crate) struct ProcessArguments {
+    /// The first is the absolute path of the executable.
+    pub(crate) words: Vec<String>,
+    /// The variables, as `NAME=value`.
     pub(crate) environment: Vec<String>,
+}
+
+/// The outputs and the end of a command that runs beside a node's program.
+#[derive(Default)]
+pub(crate) struct Capture {
+    pub(crate) process: u32,
+    pub(crate) stdout: Vec<u8>,
+    /// Both outputs, in their order, until they are taken.
+    pub(crate) log: Vec<u8>,
+    pub(crate) total_bytes: usize,
+    pub(crate) exit: Option<Exit>,
+}
+
+/// A way in which a program has depended on the host.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Lookup {
+    /// It has used a path, which need not exist.
+    Path(String),
+    Listing(String),
+    /// It has searched the user's `PATH` for this name.
+    Program(String),
+}
+
+pub(crate) type Lookups = Rc<RefCell<BTreeSet<Lookup>>>;
+
+/// One start of a node.
+pub(crate) struct Launch {
+    /// Its program. Without one, it only runs commands.
+    pub(crate) program: Option<ProcessArguments>,
     /// The seed of its random numbers, and that of the order of its threads.
     pub(crate) seed: u64,
     pub(crate) scheduler_seed: u64,
@@ -31,6 +72,10 @@ pub(crate) struct Launch {
     pub(crate) host_paths: Vec<String>,
     /// Where it records the files of the host that it reads, if anywhere.
     pub(crate) host_reads: Option<HostReads>,
+    pub(crate) lookups: Option<Lookups>,
+    /// The paths of the host that it cannot change, even in a temporary directory.
+    pub(crate) read_only: Vec<String>,
+    pub(crate) accepts_assertions: bool,
     pub(crate) mode: Mode,
 }
 
@@ -70,6 +115,8 @@ pub(crate) struct Step {
     pub(crate) events: Vec<Event>,
     /// What it has been refused, or has done that the simulation does not control.
     pub(crate) gaps: Vec<String>,
+    /// The lines that it has written to [`SDK_FILE`].
+    pub(crate) sdk_lines: Vec<Vec<u8>>,
     /// The limit that it has exceeded.
     pub(crate) failure: Option<Violation>,
     pub(crate) exit: Option<Exit>,

@@ -1,13 +1,13 @@
 //! The stand-in for the supervisor on a platform that has none.
 
-use std::time::Duration;
+use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
     guest::{CONFIGURATION, Network, Volume},
 };
 
-use crate::supervision::{Launch, Step};
+use crate::supervision::{Capture, Launch, ProcessArguments, Step};
 
 const REASON: &str = "programs run only in a test that is built for x86_64-unknown-linux-gnu, because the supervisor uses its ptrace and seccomp";
 
@@ -24,6 +24,16 @@ impl Supervisor {
     pub(crate) fn run(&mut self, _: Duration, _: Duration, _: bool) -> Step {
         match *self {}
     }
+
+    pub(crate) fn spawn(
+        &mut self,
+        _: &ProcessArguments,
+        _: Vec<u8>,
+    ) -> Result<Rc<RefCell<Capture>>, String> {
+        match *self {}
+    }
+
+    pub(crate) fn kill_command(&mut self, _: u32) {}
 
     pub(crate) fn terminate(&mut self) {}
 

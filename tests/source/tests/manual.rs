@@ -89,9 +89,10 @@ fn readme_and_architecture_stay_within_their_size_limits() {
 fn orrery_sim_page_lists_exactly_the_keys_of_the_schema() {
     let schema = read("sim/programs/src/config/schema.rs");
     let fields = schema.lines().filter_map(|line| line.strip_prefix("    pub(super) "));
+    let fields = fields.filter(|field| !field.starts_with("fn "));
     let keys = BTreeSet::from_iter(fields.filter_map(|field| Some(field.split_once(':')?.0)));
 
-    let page = read("docs/reference/orrery-sim.md");
+    let page = read("docs/reference/orrery-sim.md") + &read("docs/reference/applications.md");
     let tables = page.split("\n\n").filter(|block| block.starts_with("| Key |"));
     let cells = tables.flat_map(str::lines).filter_map(|row| row.split('|').nth(1));
     let spans = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));

@@ -9,6 +9,9 @@ const SOURCES: [&str; 3] = ["libraries", "secure", "zones"];
 /// The scripts that have type annotations.
 const TYPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/front/cpython");
 
+/// The flags of mypy for scripts whose libraries are not installed.
+const LENIENT: &str = "--disallow-untyped-defs --ignore-missing-imports";
+
 /// A copy of the `lint` directory, with a copy of each directory of scripts in `sources`.
 static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
     let directory = installed::directory().join("lint");
@@ -41,7 +44,8 @@ fn python_scripts_pass_ruff_and_mypy() {
     let arguments = format!("--config ruff.toml sources/*/*.py '{examples}' '{TYPED}'");
     let check = format!(
         "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
-         && python/bin/mypy --strict '{TYPED}'"
+         && python/bin/mypy --strict '{TYPED}' \
+         && for example in '{examples}'/*/; do python/bin/mypy {LENIENT} \"$example\" || exit; done"
     );
     lint("ruff", "requirements.txt", PIP_INSTALL, &check);
 }

@@ -2,6 +2,7 @@
 //!
 //! `cargo verify --all` runs the tests whose names begin with `unmodified_`, and `--long` those with `long_`.
 
+mod applications;
 mod failures;
 mod released;
 mod repetition;

@@ -7,8 +7,9 @@ use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 use super::{
     inode::Inode,
     names::FileId,
-    tree::{InodeStatus, InodeTimes},
+    tree::{InodeKind, InodeStatus, InodeTimes},
     volume::Volume,
+    write_back::WriteBack,
 };
 
 impl Volume {
@@ -20,6 +21,43 @@ impl Volume {
     /// Sets the clock from which files get their times, in nanoseconds since the Unix epoch.
     pub fn set_wall_clock(&self, nanos: u64) {
         self.0.guest_clock_ns.store(nanos, Relaxed);
+    }
+
+    /// Creates an inode before the run, with no entry in the log. A file has `bytes`, and then zeros up to `length`. Its
+    /// name is durable after [`settle`](Self::settle).
+    pub fn install_inode(
+        &self,
+        path: &str,
+        kind: InodeKind,
+        bytes: &[u8],
+        length: u64,
+    ) -> io::Result<Inode> {
+        self.read(|tree| -> io::Result<()> {
+            let id = tree.create(path, kind, self.wall_clock())?;
+            if length > 0 {
+                tree.write(id, 0, bytes)?;
+                tree.set_len(id, length)?;
+                tree.disk.content(id).sync();
+            }
+            Ok(())
+        })?;
+        self.open(path)
+    }
+
+    /// Like [`install_inode`](Self::install_inode), for a further name of a file.
+    pub fn install_link(&self, original: &str, link: &str) -> io::Result<()> {
+        self.read(|tree| tree.link(original, link))
+    }
+
+    /// Makes all names and contents durable, as an idle minute does.
+    pub fn settle(&self) {
+        if let Some(tree) = &mut self.lock().tree {
+            tree.disk.names.sync();
+            for inode in tree.disk.files.values_mut() {
+                inode.content.sync();
+            }
+            tree.write_back = self.0.options.has_write_back.then(WriteBack::default);
+        }
     }
 
     /// Returns the number of bytes in use.

@@ -8,3 +8,4 @@ mod program_run;
 pub(crate) mod role_plans;
 pub(crate) mod settings;
 mod storage_run;
+mod tasks;

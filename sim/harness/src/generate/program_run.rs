@@ -47,7 +47,7 @@ const OUTAGES: [Outage; 8] = [
 ];
 
 /// Removes random items until at most `count` remain.
-fn thin_out<T>(items: &mut Vec<T>, count: usize, random: &mut Random) {
+pub(super) fn thin_out<T>(items: &mut Vec<T>, count: usize, random: &mut Random) {
     while items.len() > count {
         items.remove(random.random_range(0..items.len()));
     }
@@ -92,11 +92,8 @@ impl Settings {
         let layout = plan.cluster.layout();
         let servers: Vec<u32> = layout.hosts_for(Purpose::Server).collect();
         // Each role gets the same share, so that a lone primary among many helpers is hit as often as they are together.
-        let roles: Vec<usize> = (0..layout.roles.len())
-            .filter(|role| {
-                layout.roles[*role].purpose == Purpose::Server && !layout.roles[*role].is_client()
-            })
-            .collect();
+        let roles: Vec<usize> =
+            (0..layout.roles.len()).filter(|role| layout.roles[*role].is_under_test()).collect();
         if roles.is_empty() {
             return;
         }

@@ -115,7 +115,14 @@ impl Settings {
         let settings = Self { is_fault_free: true, warm_up_ms: 0, ..self.clone() };
         let mut plan = settings.plan(0, 0, checks);
         plan.operations.clear();
+        plan.changes.clear();
         plan.cluster.is_rehearsal = true;
+
+        // A start in several steps depends on the latencies, and the warm-up must suffice for every seed.
+        if checks.has_start_up() {
+            plan.network.usual.latency_us.1 = self.max_latency_us;
+            plan.cluster.sync_us = SYNC_US[1];
+        }
         plan
     }
 
@@ -144,6 +151,7 @@ impl Settings {
             remove_faults(&mut plan);
         }
 
+        self.add_tasks(&mut plan);
         add_warm_up(&mut plan, self.warm_up_ms);
         fit_to_roles(&mut plan);
         plan
@@ -203,11 +211,14 @@ impl Settings {
         let max_think_us =
             self.load_ms * 1_000 * u64::from(self.clients) / u64::from(self.operations.max(1));
         let mut random = Random::new(seed, "operations");
-        let operations = (1..=self.operations).map(|unique| Operation {
-            client: random.random_range(0..self.clients),
-            after_us: random.random_range(0..=max_think_us.min(self.load_ms * 500)),
-            node: random.random_range(1..=nodes),
-            action: Call((checks.spec().generate)(&mut random, u64::from(unique))),
+        let mut earlier = Vec::new();
+        let operations = (1..=self.operations).map(|unique| {
+            let client = random.random_range(0..self.clients);
+            let after_us = random.random_range(0..=max_think_us.min(self.load_ms * 500));
+            let node = random.random_range(1..=nodes);
+            let request = (checks.spec().generate)(&earlier, &mut random, u64::from(unique));
+            earlier.push(request.clone());
+            Operation { client, after_us, node, action: Call(request) }
         });
 
         let mut scenario = Scenario {

@@ -81,6 +81,10 @@ impl BoxedValue {
         Self(Arc::new(value))
     }
 
+    pub(crate) fn as_any(&self) -> &dyn Any {
+        &*self.0
+    }
+
     pub(crate) fn get<T: Any>(&self) -> &T {
         unbox(&*self.0)
     }
@@ -149,6 +153,10 @@ impl BoxedRequest {
 
     fn of_workload<W: Workload>(request: W::Request) -> Self {
         Self(Arc::new(RequestOf { request, key: |_| "", is_read_only: |_| false }))
+    }
+
+    pub(crate) fn as_any(&self) -> &dyn Any {
+        self.0.as_any()
     }
 
     pub(crate) fn get<R: Any>(&self) -> &R {
@@ -245,7 +253,7 @@ impl StateMachine for BoxedState {
 /// An operation of a history, in its boxes.
 pub(crate) type BoxedOperation<'a> = RecordedOperation<&'a BoxedRequest, &'a BoxedValue>;
 
-type Generate = Arc<dyn Fn(&mut Random, u64) -> BoxedRequest + Send + Sync>;
+type Generate = Arc<dyn Fn(&[BoxedRequest], &mut Random, u64) -> BoxedRequest + Send + Sync>;
 type CheckHistory = Arc<dyn Fn(&[BoxedOperation<'_>]) -> Result<(), Anomaly> + Send + Sync>;
 
 /// The associated functions of a specification or a workload.
@@ -260,7 +268,9 @@ pub(crate) struct SpecType {
     pub(crate) initial_state: Option<fn() -> BoxedState>,
     /// The check of a workload that has none.
     pub(crate) check_history: Option<CheckHistory>,
+    /// Generates the request that follows some others.
     pub(crate) generate: Generate,
+    pub(crate) own_operations: Vec<String>,
     pub(crate) final_reads: Arc<dyn Fn() -> Vec<BoxedRequest> + Send + Sync>,
     /// Parses a request. It gets RON's own deserializer, which must see the request's types to read a tagged or untagged enum.
     pub(crate) parse: fn(&ron::Options, &str) -> ron::error::SpannedResult<BoxedRequest>,
@@ -274,7 +284,8 @@ impl SpecType {
             types: [TypeId::of::<S::Request>(), TypeId::of::<S::Response>()],
             initial_state: S::IS_SEQUENTIAL.then_some(|| BoxedState(Box::new(S::default()))),
             check_history: None,
-            generate: Arc::new(|random, unique| {
+            own_operations: Vec::new(),
+            generate: Arc::new(|_, random, unique| {
                 BoxedRequest::new::<S>(S::generate(random, unique))
             }),
             final_reads: Arc::new(|| {
@@ -300,8 +311,12 @@ impl SpecType {
             check_history: Some(Arc::new(move |history| {
                 checker.check_history(&Vec::from_iter(history.iter().map(unbox_operation)))
             })),
-            generate: Arc::new(move |random, unique| {
-                BoxedRequest::of_workload::<W>(generator.next_request(random, unique))
+            own_operations: workload.own_operations(),
+            generate: Arc::new(move |earlier, random, unique| {
+                let earlier = &mut earlier.iter().rev().map(BoxedRequest::get);
+                BoxedRequest::of_workload::<W>(
+                    generator.next_request_after(earlier, random, unique),
+                )
             }),
             final_reads: Arc::new(move || {
                 workload.final_requests().into_iter().map(BoxedRequest::of_workload::<W>).collect()

@@ -6,7 +6,9 @@ use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
     boxed_spec::{BoxedState, SpecType},
     context::Context,
+    guest::RUNAWAY,
     role::{Purpose, RoleOptions},
+    task::{Task, Vocabulary},
     watchdog::{Progress, run_callback},
 };
 use crate::{
@@ -14,6 +16,7 @@ use crate::{
         linearizability::{self, DEFAULT_BUDGET, Operation, Verdict},
         violation::Violation,
     },
+    explore::sweep::DETERMINISM,
     input::{
         fault_table::{FaultType, NodeKinds},
         scenario::validation::within,
@@ -23,7 +26,11 @@ use crate::{
         site::{Config, ConfigValue, Site},
         topology::{DEFAULT_ROLE, NodeId},
     },
-    util::{ambient, text::count},
+    run::{LIVENESS, STEP_LIMIT},
+    util::{
+        ambient,
+        text::{count, intern, one_line},
+    },
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
 };
@@ -42,6 +49,19 @@ const DEFAULT_SCRIPT_LIMIT: Duration = Duration::from_secs(60);
 
 const NO_HOOKS: &str = "the hooks have no effect in this program. They need Linux on x86-64 with the GNU C library, and a test \
     program that does not also link madsim under `--cfg madsim`, whose own hooks take their place";
+
+/// The number of bytes of a user's text that the name of a property keeps. It is a part of file names.
+const MAX_PROPERTY_BYTES: usize = 160;
+
+/// Returns the property that a user's check or assertion names. It is none of those that change how a failure is handled.
+pub fn own_property(name: &str) -> &'static str {
+    let fits = |(at, _): &(usize, char)| *at < MAX_PROPERTY_BYTES;
+    let name = String::from_iter(one_line(name).char_indices().take_while(fits).map(|(_, it)| it));
+
+    let is_reserved = ["", CONFIGURATION, DETERMINISM, LIVENESS, RUNAWAY, STEP_LIMIT, UNDECIDED]
+        .contains(&name.as_str());
+    intern(if is_reserved { format!("{name:?}") } else { name })
+}
 
 /// Converts a duration to microseconds, saturating.
 pub(crate) fn micros(duration: Duration) -> u64 {
@@ -81,6 +101,10 @@ pub(crate) struct Checks {
     /// The time limit for each final request. `None` turns the check off.
     pub(crate) liveness_limit: Option<Duration>,
     pub(crate) every_node_serves: bool,
+    /// The time for which the final reads are repeated while the history fails its check.
+    pub(crate) final_reads_limit: Option<Duration>,
+    /// Whether a run reports a request and a response of each operation.
+    pub(crate) keeps_samples: bool,
     pub(crate) goals: Vec<(&'static str, Goal)>,
     /// The time without messages that an idle cluster must reach.
     pub(crate) quiet_period: Option<Duration>,
@@ -120,6 +144,8 @@ impl Checks {
             linearizability: Some(DEFAULT_BUDGET),
             liveness_limit: Some(DEFAULT_LIVENESS_LIMIT),
             every_node_serves: false,
+            final_reads_limit: None,
+            keeps_samples: false,
             goals: Vec::new(),
             quiet_period: None,
             tolerated: 0,
@@ -178,6 +204,20 @@ impl Checks {
             Some((role.name.clone(), format!("{:016x}", role.program.as_ref()?.fingerprint)))
         };
         self.roles.iter().filter_map(fingerprint).collect()
+    }
+
+    /// Returns whether requests and faults wait until all nodes are ready.
+    pub(crate) fn has_start_up(&self) -> bool {
+        self.roles.iter().any(|role| role.duties.needs_start_up())
+    }
+
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.roles.iter().flat_map(|role| &role.duties.tasks)
+    }
+
+    /// Returns the names of the requests, if a program takes them.
+    pub(crate) fn vocabulary(&self) -> Option<&dyn Vocabulary> {
+        self.roles[self.entry_role()?].duties.vocabulary.as_deref()
     }
 
     pub(crate) fn has_role_for(&self, purpose: Purpose) -> bool {
@@ -258,9 +298,11 @@ impl Checks {
 
     /// Checks the options, for a cluster of `nodes` nodes whose network may or may not partition.
     pub(crate) fn validate(&self, nodes: u32, has_partitions: bool) -> Result<(), String> {
-        for (name, duration) in
-            [("liveness, in ms,", self.liveness_limit), ("goes_quiet, in ms,", self.quiet_period)]
-        {
+        for (name, duration) in [
+            ("liveness, in ms,", self.liveness_limit),
+            ("goes_quiet, in ms,", self.quiet_period),
+            ("converges_within, in ms,", self.final_reads_limit),
+        ] {
             within(name, duration.map_or(0, micros) / 1_000, 0..=3_600_000)
                 .map_err(|error| error.to_string())?;
         }
@@ -356,8 +398,12 @@ impl Checks {
     pub(crate) fn identity(&self) -> String {
         let predicates = self.always.iter().chain(&self.sometimes).map(|(name, _)| *name);
         let names: Vec<_> = predicates.chain(self.goals.iter().map(|(name, _)| *name)).collect();
-        let limits =
-            [self.linearizability, self.liveness_limit.map(micros), self.quiet_period.map(micros)];
+        let limits = [
+            self.linearizability,
+            self.liveness_limit.map(micros),
+            self.quiet_period.map(micros),
+            self.final_reads_limit.map(micros),
+        ];
         let switches = [
             self.every_node_serves,
             self.consistent_replies,

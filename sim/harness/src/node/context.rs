@@ -74,6 +74,8 @@ pub(crate) struct GuestEffects {
     pub(crate) marks: Vec<u64>,
     /// What it was refused, or has done beyond the simulation's control.
     pub(crate) gaps: Vec<String>,
+    /// The assertions in its code that a sweep must reach, each with whether this step has.
+    pub(crate) assertions: Vec<(String, bool)>,
 }
 
 /// The payload that unwinds a step with too many effects.

@@ -8,7 +8,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     future::poll_fn,
     rc::Rc,
     task::{Poll, Waker},
@@ -20,6 +20,7 @@ use super::{
     boxed_spec::{BoxedRequest, BoxedValue},
     context::RequestId,
     fault_points::FaultPoints,
+    task::{Instruction, TaskId},
     view::Nodes,
 };
 use crate::{
@@ -137,6 +138,8 @@ pub(crate) enum Command {
     /// Reports an attempt at the current administrative step.
     EndStep(Result<(), String>),
     EndScript(Result<(), String>),
+    /// Reports that a task has ended.
+    EndTask(TaskId, Result<(), String>),
     /// Reports that all earlier commands have been applied.
     Acknowledge(Slot<()>),
 }
@@ -147,6 +150,10 @@ pub(crate) struct RunLink {
     pub(crate) fault_points: RefCell<FaultPoints>,
     /// The commands that the run has yet to apply, each with its sender.
     pub(crate) commands: RefCell<Vec<(NodeId, Command)>>,
+    /// The nodes' own texts for the requests that have not succeeded.
+    pub(crate) errors: RefCell<BTreeMap<RequestId, String>>,
+    /// Whether the run waits for its nodes to become ready.
+    pub(crate) is_starting: Cell<bool>,
 }
 
 /// An administrative step for the test's code.
@@ -164,12 +171,13 @@ pub(crate) struct Inbox {
     pub(crate) operations: VecDeque<(RequestId, BoxedRequest)>,
     pub(crate) messages: VecDeque<(NodeId, BoxedMessage)>,
     pub(crate) admin_task: Option<AdminTask>,
+    pub(crate) instructions: VecDeque<Instruction>,
 }
 
 /// The link of one process.
 pub(crate) struct ProcessLink {
     node: NodeId,
-    run: Rc<RunLink>,
+    pub(super) run: Rc<RunLink>,
     pub(crate) volume: Rc<Volume>,
     pub(crate) inbox: RefCell<Inbox>,
     /// The messages of this step to other types of node.

@@ -28,6 +28,8 @@ pub(crate) enum AdminStep {
     Wipe(NodeId),
     /// Runs the test's step of this name, with a number to choose by.
     Custom(String, u32),
+    /// Starts the action or the test command of this name on a node. Other steps do not wait for its end.
+    Task(String, NodeId),
 }
 
 impl AdminStep {
@@ -41,7 +43,7 @@ impl AdminStep {
             Self::Remove(_) => Self::REMOVE,
             Self::Fail(_) => "permanent failure",
             Self::Wipe(_) => "wipe",
-            Self::Custom(name, _) => name,
+            Self::Custom(name, _) | Self::Task(name, _) => name,
         }
     }
 }
@@ -49,9 +51,11 @@ impl AdminStep {
 impl AdminOperation for AdminStep {
     fn node(&self) -> Option<NodeId> {
         match *self {
-            Self::Add(node) | Self::Remove(node) | Self::Fail(node) | Self::Wipe(node) => {
-                Some(node)
-            }
+            Self::Add(node)
+            | Self::Remove(node)
+            | Self::Fail(node)
+            | Self::Wipe(node)
+            | Self::Task(_, node) => Some(node),
             Self::Custom(..) => None,
         }
     }
@@ -64,6 +68,7 @@ impl fmt::Display for AdminStep {
             Self::Remove(node) => write!(f, "remove n{node}"),
             Self::Fail(node) => write!(f, "lose n{node} for good"),
             Self::Wipe(node) => write!(f, "wipe the disk of n{node}"),
+            Self::Task(name, node) => write!(f, "run {name:?} on n{node}"),
             Self::Custom(name, choice) => write!(f, "{name} ({choice})"),
         }
     }
@@ -143,7 +148,7 @@ impl Membership {
                 role.failures_left = role.failures_left.saturating_sub(1);
             }
             AdminStep::Wipe(_) => role.wipes_left = role.wipes_left.saturating_sub(1),
-            AdminStep::Custom(..) => {}
+            AdminStep::Custom(..) | AdminStep::Task(..) => {}
         }
     }
 

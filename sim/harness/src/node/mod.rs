@@ -40,6 +40,7 @@ pub(crate) mod scenario;
 #[cfg(feature = "async")]
 pub mod service;
 pub(crate) mod shared;
+pub(crate) mod task;
 pub(crate) mod timers;
 pub(crate) mod view;
 pub(crate) mod watchdog;

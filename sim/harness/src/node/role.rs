@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
-use super::boxed_node::NodeType;
+use super::{boxed_node::NodeType, task::Duties};
 use crate::{
     input::scenario::validation::{Validation, invalid, within},
     platform::{
@@ -62,6 +62,7 @@ pub(crate) struct RoleOptions {
     pub(crate) on_remove: Option<ConfigValue>,
     pub(crate) on_wipe: Option<ConfigValue>,
     pub(crate) program: Option<ProgramTraits>,
+    pub(crate) duties: Duties,
 }
 
 impl RoleOptions {
@@ -81,6 +82,7 @@ impl RoleOptions {
             on_remove: None,
             on_wipe: None,
             program: None,
+            duties: Duties::default(),
         }
     }
 
@@ -91,6 +93,12 @@ impl RoleOptions {
     pub(crate) fn is_client(&self) -> bool {
         self.purpose == Purpose::Client
             || self.program.as_ref().is_some_and(|program| program.is_client)
+    }
+
+    /// Returns whether the role is a part of the system under test.
+    pub(crate) fn is_under_test(&self) -> bool {
+        let is_helper = self.duties.has_no_server && self.is_reliable;
+        self.purpose == Purpose::Server && !self.is_client() && !is_helper
     }
 
     /// Returns whether the role's hosts are exempt from the faults of a single node, and not only from crashes.
@@ -162,6 +170,7 @@ impl RoleOptions {
 pub(crate) fn validate(roles: &[RoleOptions]) -> Validation {
     for role in roles {
         role.validate()?;
+        validate_order(roles, role)?;
     }
     if roles.iter().all(|role| role.purpose != Purpose::Server) {
         return invalid("the cluster has no nodes; add a `role` or a `host`".to_string());
@@ -178,6 +187,33 @@ pub(crate) fn validate(roles: &[RoleOptions]) -> Validation {
             return invalid(format!(
                 "two roles or hosts have the name {name:?}; `own_clients` takes \"client\", and administrative steps \"admin\""
             ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a role waits only for roles that exist, and not for itself.
+fn validate_order(roles: &[RoleOptions], role: &RoleOptions) -> Validation {
+    let mut visited = BTreeSet::new();
+    let mut pending = vec![(role, role.name.clone())];
+
+    while let Some((waiting, path)) = pending.pop() {
+        for name in &waiting.duties.after {
+            let Some(next) = roles.iter().find(|other| other.name == *name) else {
+                let known = Vec::from_iter(roles.iter().map(|it| it.name.as_str())).join(", ");
+                return invalid(format!(
+                    "{} starts after {name:?}, but the roles are {known}",
+                    waiting.name
+                ));
+            };
+
+            let path = format!("{path} after {name}");
+            if *name == role.name {
+                return invalid(format!("`after` has a cycle, so none of these can start: {path}"));
+            }
+            if visited.insert(name) {
+                pending.push((next, path));
+            }
         }
     }
     Ok(())

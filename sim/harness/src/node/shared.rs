@@ -43,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) membership: RefCell<Membership>,
     /// Whether the test's code is taking an administrative step.
     pub(crate) is_admin_busy: Cell<bool>,
+    pub(crate) has_running_tasks: Cell<bool>,
 }
 
 impl Shared {
@@ -74,6 +75,7 @@ impl Shared {
             link: Rc::new(link),
             membership: Membership::new(layout.roles, &layout.topology, cut_off.is_empty()).into(),
             is_admin_busy: Cell::default(),
+            has_running_tasks: Cell::default(),
         })
     }
 

@@ -80,7 +80,7 @@ impl<S: HasProperties> Run<'_, S> {
                 };
                 self.audit_since + self.operator.audit_limit_us().unwrap_or(default_us)
             }
-            Phase::Settle | Phase::Over => self.audit_since + limit_us,
+            Phase::Settle | Phase::Check | Phase::Over => self.audit_since + limit_us,
         }
     }
 
@@ -140,6 +140,7 @@ impl<S: HasProperties> Run<'_, S> {
             | Phase::ServeWithout
             | Phase::Converge
             | Phase::Serve
+            | Phase::Check
             | Phase::Over => {
                 self.converged_us = Some(self.world.at() - self.healed_at);
                 let audit = self.operator.audit(&self.world, &self.history);
@@ -155,6 +156,10 @@ impl<S: HasProperties> Run<'_, S> {
         let follow_up = self.operator.follow_up(&self.history);
         if !follow_up.is_empty() {
             return self.begin_audit(Phase::Serve, "read back", follow_up);
+        }
+
+        if self.control.ends_on_demand {
+            return self.enter(Phase::Check, "check");
         }
 
         // The probe repeats one of the scenario's operations, preferably one that writes no unique value.
@@ -177,6 +182,22 @@ impl<S: HasProperties> Run<'_, S> {
                 vec![(node, operation.action.clone())],
             ),
         }
+    }
+
+    /// Sends the final reads again. Their earlier results are discarded, as if they had failed.
+    pub(crate) fn repeat_final_reads(&mut self) {
+        let mut reads = Vec::new();
+        for op in self.history.iter_mut().filter(|op| op.client == AUDITOR) {
+            if op.outcome.answer().is_some() && !self.operator.repeats(&op.action) {
+                op.outcome = Outcome::Failed("not converged yet");
+                reads.push((op.node, op.action.clone()));
+            }
+        }
+
+        self.enter(Phase::Serve, "read again");
+        self.audit_since = self.world.at();
+        self.audit.extend(reads);
+        self.world.wake(self.world.at() + 1, Wake::Phase);
     }
 
     /// Returns the first node after `node` that may be audited, wrapping around.

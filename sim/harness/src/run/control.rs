@@ -51,6 +51,21 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
+    /// Returns whether only [`end_now`](Self::end_now) is left.
+    pub(crate) fn awaits_end(&self) -> bool {
+        self.phase == Phase::Check
+    }
+
+    pub(crate) fn end_now(&mut self) {
+        self.enter(Phase::Over, "over");
+    }
+
+    /// Starts a node that has been held back.
+    pub(crate) fn join(&mut self, node: u32, birth: S::Birth) {
+        self.world.join(node, birth, Vec::new());
+        self.handle_exits();
+    }
+
     pub(crate) fn release_load(&mut self) {
         for client in self.control.held_clients.take().unwrap_or_default() {
             self.world.wake(self.world.at(), Wake::Client(client));

@@ -47,6 +47,10 @@ impl<S: HasProperties> Run<'_, S> {
     /// Begins a fault that the scenario does not list, such as one from the agenda.
     pub(super) fn planned_fault_begins(&mut self, fault: PlannedFault) {
         self.world.skip_to(fault.at_us);
+        if self.control.skips_faults {
+            return;
+        }
+
         self.world.log.annotate(fault.at_us, || Annotation::FaultBegan(fault.clone()));
         self.operator.planned_fault_began(&fault);
         self.faults.push(FaultState::new(fault.kind, fault.for_us));
@@ -55,7 +59,7 @@ impl<S: HasProperties> Run<'_, S> {
 
     /// Applies a fault, and schedules its end. After the load it does nothing.
     pub(super) fn fault_begins(&mut self, index: usize) {
-        if self.phase != Phase::Load {
+        if self.phase != Phase::Load || self.control.skips_faults {
             return;
         }
 

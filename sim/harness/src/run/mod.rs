@@ -133,6 +133,8 @@ enum Phase {
     Serve,
     /// The cluster must converge again. Follow-up requests or a liveness probe lead back to `Serve`.
     Settle,
+    /// The controller runs checks of its own. It may lead back to `Serve`.
+    Check,
     /// The run has completed or failed.
     Over,
 }
@@ -144,6 +146,10 @@ pub(crate) struct Control {
     pub(crate) has_own_clients: bool,
     /// Whether the faults heal at [`Run::heal_now`], and not at the scenario's time.
     pub(crate) heals_on_demand: bool,
+    /// Whether a run that has settled goes on until [`Run::end_now`].
+    pub(crate) ends_on_demand: bool,
+    /// Whether faults that are due do not begin.
+    pub(crate) skips_faults: bool,
     /// The clients that wait for [`Run::release_load`], if the load is held.
     pub(crate) held_clients: Option<Vec<usize>>,
 }
@@ -360,7 +366,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
                     self.poll_convergence();
                 }
                 Phase::ServeWithout | Phase::Serve => self.continue_audit(),
-                Phase::Ready | Phase::Over => {}
+                Phase::Ready | Phase::Check | Phase::Over => {}
             },
         }
     }

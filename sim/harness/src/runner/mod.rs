@@ -4,6 +4,7 @@ pub(crate) mod director;
 mod isolation;
 
 use std::{
+    collections::BTreeMap,
     path::Path,
     sync::{Arc, OnceLock},
 };
@@ -24,6 +25,7 @@ use crate::{
     node::{
         adapter::Adapter,
         checks::Checks,
+        context::RequestId,
         fault_points::firings,
         role::Purpose,
         scenario::Plan,
@@ -36,6 +38,7 @@ use crate::{
     verdict::{
         escapes::NOT_CHECKED,
         failure::{Failure, Output},
+        outcomes,
         properties::check_workload,
     },
     workload::Dependency,
@@ -158,7 +161,10 @@ impl Runner {
             plan.converge_within_ms = (limit_us + plan.cluster.client_timeout_us) / 1_000;
         }
         let checks = &plan.cluster.checks;
-        if checks.has_role_for(Purpose::Client) || checks.has_role_for(Purpose::Admin) {
+        if checks.has_role_for(Purpose::Client)
+            || checks.has_role_for(Purpose::Admin)
+            || checks.has_start_up()
+        {
             // Their operations and steps may take their time before the goals get theirs.
             plan.converge_within_ms += checks.time_limit_us() / 1_000;
         }
@@ -176,7 +182,6 @@ impl Runner {
             }
             omit_late_messages(&mut verdict.told);
         }
-        explain_rejection(&mut verdict);
 
         if let Some(violation) = &mut verdict.violation {
             violation.what = with_node_names(&violation.what, &origin.plan.cluster.node_names());
@@ -246,12 +251,17 @@ pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String,
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
 }
 
-/// Adds advice to a failure of liveness if every attempt at the last final request has failed, and none has timed out.
+/// Adds the node's own error to a failure of liveness, or else advice if the last final request was always rejected.
 #[cfg_attr(feature = "lazy-engine", inline)]
-fn explain_rejection(verdict: &mut Verdict<Adapter>) {
+fn explain_rejection(verdict: &mut Verdict<Adapter>, errors: &BTreeMap<RequestId, String>) {
     let Some(violation) = &mut verdict.violation else { return };
     let Some(last) = verdict.history.last() else { return };
     if violation.property != LIVENESS || last.client != AUDITOR {
+        return;
+    }
+
+    if let Some(error) = errors.get(&(verdict.history.len() as u64 - 1)) {
+        violation.what += &format!(". Its last error: {error}");
         return;
     }
 
@@ -297,7 +307,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let max_traffic = checks.scaled(node_traffic * nodes);
 
     let mut run = Run::of_plan(plan, keep_text);
-    run.world_mut().attach_volumes(plan.seed, &plan.extension.aimed);
+    run.world_mut().attach_volumes(plan.seed);
     let mut director = Director::new(plan, &mut run);
     TRAFFIC.set(0);
     LARGEST_MESSAGE.set(0);
@@ -334,5 +344,9 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
         let remedy = if checks.has_programs() { "use less data" } else { "raise `max_steps`" };
         run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or {remedy}")));
     }
-    run.close()
+    let errors = run.operator_mut().shared.link.errors.take();
+    let mut verdict = run.close();
+    outcomes::count_operations(plan, &verdict.history, &errors, &mut verdict.tally);
+    explain_rejection(&mut verdict, &errors);
+    verdict
 }

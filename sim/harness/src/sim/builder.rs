@@ -274,6 +274,13 @@ impl<N: Node> Sim<N> {
         self
     }
 
+    /// Repeats the final reads for up to this much simulated time, at most an hour, until the history passes its check. It suits
+    /// a system that finishes its work in the background. By default their first results count.
+    pub fn converges_within(mut self, limit: Duration) -> Self {
+        self.inner.checks.final_reads_limit = Some(truncate_to_micros(limit));
+        self
+    }
+
     /// Sets whether every node must serve the final requests. Otherwise the client tries the nodes in turn, as it would to
     /// find a leader. Default: `false`.
     pub fn every_node_serves(mut self, required: bool) -> Self {

@@ -4,6 +4,7 @@ pub(crate) mod arguments;
 mod builder;
 mod cli;
 mod cluster;
+mod coverage;
 #[cfg(feature = "fuzz")]
 mod fuzz;
 #[cfg(feature = "async")]

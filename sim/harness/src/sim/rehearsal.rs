@@ -1,13 +1,16 @@
 //! The runs without faults: the rehearsal that precedes a sweep of programs, and the one of `doctor`.
 
-use super::{simulation::Simulation, summary::Summary};
+use super::{coverage::check_successes, simulation::Simulation, summary::Summary};
 use crate::{
     explore::sweep::Sweep,
     node::{checks::CONFIGURATION, role::Purpose},
     record::tally::Topic,
-    runner::Runner,
-    util::panics::quiet_this_thread,
-    verdict::failure::{Failure, invalid},
+    runner::{Runner, director::START_UP_US},
+    util::{panics::quiet_this_thread, text::one_line},
+    verdict::{
+        failure::{Failure, invalid},
+        outcomes::{self, Attempts},
+    },
 };
 
 /// The multiple of milliseconds to which a measured warm-up is rounded up.
@@ -53,7 +56,7 @@ impl Simulation {
             .iter()
             .find(|op| op.outcome.answer().is_some())
             .and_then(|op| op.returned_us);
-        Ok(served_us.unwrap_or(verdict.simulated_us) / 1_000)
+        Ok(served_us.unwrap_or(verdict.tally.count(Topic::Event, START_UP_US)) / 1_000)
     }
 
     /// Runs one seed twice without faults, and fails unless the system serves and repeats.
@@ -63,6 +66,7 @@ impl Simulation {
         calm.settings.is_fault_free = true;
         calm.aimed_runs = Some(0);
         calm.time_limit = None;
+        calm.checks.keeps_samples = true;
 
         let sweep = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
         let swept = calm.sweep(runner, &sweep, |_| {})?;
@@ -72,6 +76,8 @@ impl Simulation {
             failure.replay = failure.replay.filter(|_| failure.scenario.is_some());
             failure
         })?;
+
+        check_successes(&swept.tally)?;
 
         Ok(Summary {
             regressions: 0,
@@ -86,10 +92,18 @@ pub(super) fn diagnosis(summary: &Summary) -> String {
     let tally = &summary.swept.tally;
     let succeeded = tally.count(Topic::Operation, "request ok");
     let mut text = format!(
-        "serves:  {succeeded} of {} requests succeed without faults\nrepeats: two runs have the same {} events",
-        tally.total(Topic::Operation),
-        summary.swept.events
+        "serves:  {succeeded} of {} requests succeed without faults",
+        tally.total(Topic::Operation)
     );
+    for Attempts { label, total, successes, commonest_error, sample } in outcomes::attempts(tally) {
+        text += &format!("\n  {label}: {successes} of {total}");
+        text.extend(sample.map(|sample| format!(", such as {sample}")));
+        text.extend(
+            commonest_error.map(|error| format!("\n    its commonest error: {}", one_line(error))),
+        );
+    }
+
+    text += &format!("\nrepeats: two runs have the same {} events", summary.swept.events);
 
     text += if summary.not_checked.is_empty() { "\nrefused: nothing" } else { "\nrefused:" };
     for gap in &summary.not_checked {

@@ -7,6 +7,7 @@ use crate::{
         boxed_node::{Goal, NodeType, Predicate, agreement, in_role, predicate},
         interface::{Input, Io, Node},
         role::{ProgramTraits, RoleOptions},
+        task::Duties,
     },
     platform::site::Config,
     util::random::Random,
@@ -142,6 +143,13 @@ impl<N: Node> Role<N> {
     #[doc(hidden)]
     pub fn program(mut self, traits: ProgramTraits) -> Self {
         self.inner.options.program = Some(traits);
+        self
+    }
+
+    /// Sets the tasks and the order of a role that runs a program.
+    #[doc(hidden)]
+    pub fn duties(mut self, duties: Duties) -> Self {
+        self.inner.options.duties = duties;
         self
     }
 

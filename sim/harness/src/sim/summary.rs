@@ -20,7 +20,7 @@ use crate::{
         escapes::{self, NOT_CHECKED},
         failure::{Failure, invalid},
         observer::{CONFLICTING_REPLY, FLAG, SOMETIMES},
-        stats,
+        outcomes, stats,
     },
     workload::UNDECIDED,
 };
@@ -109,9 +109,14 @@ impl fmt::Display for Summary {
             } else if !name.starts_with(FLAG)
                 && !stats::is_statistic(name)
                 && !escapes::is_counter(name)
+                && !outcomes::is_counter(name)
             {
                 write!(f, "\n  {name}: {checks} checks")?;
             }
+        }
+
+        for line in outcomes::summary_lines(tally) {
+            write!(f, "\n  {line}")?;
         }
 
         if !self.not_checked.is_empty() {
@@ -149,10 +154,15 @@ impl Simulation {
             return Err(Failure::new("vacuity", message));
         }
 
+        self.check_program_coverage(swept)?;
+
         let cases = stats::cases(tally);
         let kinds: Vec<&str> =
             cases.keys().filter_map(|case| case.strip_suffix(&stats::success("", false))).collect();
-        if let Some(kind) = self.checks.rejected.iter().find(|kind| !kinds.contains(kind)) {
+        let is_own = |kind: &str| self.checks.spec().own_operations.iter().any(|name| name == kind);
+        if let Some(kind) =
+            self.checks.rejected.iter().find(|kind| !kinds.contains(kind) && !is_own(kind))
+        {
             return Err(invalid(format!(
                 "expects_rejection names {kind:?}, but the kinds of request are {kinds:?}"
             )));
@@ -314,11 +324,7 @@ impl Simulation {
 
         let mut gaps = Vec::new();
         let mut add_gap = |what: &str, option: &str, applies: fn(&RoleOptions) -> bool| {
-            let servers = self
-                .checks
-                .roles
-                .iter()
-                .filter(|role| role.purpose == Purpose::Server && !role.is_client());
+            let servers = self.checks.roles.iter().filter(|role| role.is_under_test());
             let names: Vec<_> =
                 servers.filter(|role| applies(role)).map(|role| role.name.as_str()).collect();
             if !names.is_empty() {
@@ -436,6 +442,7 @@ impl Simulation {
     pub(super) fn summary(&self, regressions: &Regressions, swept: SweepResult) -> Summary {
         let tally = &swept.tally;
         let mut gaps = self.gaps_of_the_machine(tally);
+        gaps.extend(self.gaps_of_programs(tally));
         gaps.extend(self.gaps_of_the_checks(tally));
         gaps.extend(self.gaps_of_the_world(tally));
         gaps.extend(self.gaps_of_roles(tally));

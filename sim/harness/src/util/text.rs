@@ -1,6 +1,11 @@
 //! Text formatting and wrapping for terminals.
 
-use std::{fmt::Display, io::Write as _};
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    io::Write as _,
+    sync::{Mutex, PoisonError},
+};
 
 /// The width to assume when there is no terminal.
 const DEFAULT_WIDTH: usize = 80;
@@ -121,6 +126,18 @@ fn fill_lines(
         is_empty = false;
     }
     text + line.trim_end() + "\n"
+}
+
+/// Returns a property's name as the static string that a violation needs. Leaks each distinct name once.
+pub(crate) fn intern(name: String) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    names.get(name.as_str()).copied().unwrap_or_else(|| {
+        let name: &'static str = name.leak();
+        names.insert(name);
+        name
+    })
 }
 
 /// Escapes control characters, so that a node's text can neither forge a line nor control the terminal.

@@ -255,6 +255,12 @@ impl Operator<Adapter> for Auditor {
     }
 
     fn unsettled(&mut self, world: &World<Adapter>) -> Option<String> {
+        if self.shared.link.is_starting.get() {
+            return Some("the nodes have never all been ready".into());
+        }
+        if self.shared.has_running_tasks.get() {
+            return Some("an action or a test command has not ended".into());
+        }
         if self.shared.is_admin_busy.get() {
             return Some("an administrative step has not ended".into());
         }

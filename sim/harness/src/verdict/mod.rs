@@ -8,6 +8,7 @@ pub(crate) mod escapes;
 pub(crate) mod failure;
 mod file_export;
 pub(crate) mod observer;
+pub(crate) mod outcomes;
 pub(crate) mod properties;
 pub(crate) mod requests;
 pub(crate) mod stats;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
-use super::escapes;
+use super::{escapes, outcomes};
 use crate::{
     check::violation::Violation,
     events::annotation::Annotation,
@@ -102,6 +102,9 @@ impl Invariant<Adapter> for Observer {
         if let Some(guest) = guest {
             if let Some(digest) = guest.digest {
                 step.log.record_digest(step.at_us, node, digest, &guest.lines);
+            }
+            for (assertion, is_reached) in guest.assertions {
+                outcomes::count_assertion(&assertion, is_reached, step.tally);
             }
             for gap in guest.gaps {
                 step.tally.add_checks(format!("{}{gap}", escapes::NOT_CHECKED), 1);

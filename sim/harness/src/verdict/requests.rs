@@ -18,7 +18,7 @@ use crate::{
 pub(super) const SAMPLES: u64 = 64;
 
 /// Returns the kind of a request: the name of its first variant.
-pub(super) fn kind(request: &BoxedRequest) -> String {
+pub(crate) fn kind(request: &BoxedRequest) -> String {
     let path = request.type_name().split('<').next().unwrap_or_default();
     let type_name = path.rsplit(':').next();
     let text = abridged(request, 200);
@@ -41,8 +41,8 @@ pub(crate) fn final_reads(
     rejected: &[&str],
 ) -> Vec<BoxedRequest> {
     let mut requests = (spec.final_reads)();
-    if requests.is_empty() {
-        requests.push((spec.generate)(&mut Random::new(seed, "audit"), used + 1));
+    if requests.is_empty() && spec.own_operations.is_empty() {
+        requests.push((spec.generate)(&[], &mut Random::new(seed, "audit"), used + 1));
     }
     requests.retain(|request| !rejected.contains(&&*kind(request)));
     requests
@@ -60,9 +60,9 @@ pub(crate) fn final_writes(
     let mut kinds = BTreeMap::new();
     let mut sample = Vec::new();
     for index in 0..SAMPLES {
-        sample.push((spec.generate)(&mut random, 1 + index % used.max(1)));
+        sample.push((spec.generate)(&[], &mut random, 1 + index % used.max(1)));
         // The sample reuses the values of the run. A candidate takes one beyond them, so that it writes a new one.
-        let request = (spec.generate)(&mut random, used + 2 + kinds.len() as u64);
+        let request = (spec.generate)(&[], &mut random, used + 2 + kinds.len() as u64);
         kinds.entry(kind(&request)).or_insert(request);
     }
 

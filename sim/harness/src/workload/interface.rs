@@ -38,6 +38,25 @@ pub trait Workload: Send + Sync + 'static {
     /// values from it, so that a read identifies its write.
     fn next_request(&self, random: &mut Random, unique: u64) -> Self::Request;
 
+    /// Like [`next_request`](Self::next_request), which is its default, for a request that may refer to the `earlier` ones of its
+    /// plan. The newest comes first.
+    fn next_request_after(
+        &self,
+        earlier: &mut dyn Iterator<Item = &Self::Request>,
+        random: &mut Random,
+        unique: u64,
+    ) -> Self::Request {
+        let _ = earlier;
+        self.next_request(random, unique)
+    }
+
+    /// Returns the names of its operations, if a user has defined them. Each must succeed in a sweep, none is a final request
+    /// unless it is listed as one, and only the user's checks know their results.
+    #[doc(hidden)]
+    fn own_operations(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the requests that read the entire state once the faults have healed. Their client is
     /// [`AUDITOR`](crate::low_level::history::AUDITOR). By default there are none, and a generated request runs
     /// instead.

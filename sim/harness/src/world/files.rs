@@ -24,8 +24,8 @@ const ARMED_US: u64 = 500_000;
 
 impl<S: HasInvariants> World<S> {
     /// Gives each host a volume.
-    pub(crate) fn attach_volumes(&mut self, seed: u64, aiming: &Aiming) {
-        for (node, host) in (1..).zip(&self.hosts.0) {
+    pub(crate) fn attach_volumes(&mut self, seed: u64) {
+        for (node, host) in (1_u32..).zip(&self.hosts.0) {
             let volume = Volume::new(VolumeOptions {
                 seed: derive_seed([seed, node.into(), 0]),
                 epoch_us: START_US,
@@ -34,10 +34,15 @@ impl<S: HasInvariants> World<S> {
                 has_write_back: self.setup.has_write_back(),
                 keeps_text: self.log.keeps_text(),
             });
-            if aiming.file_nodes.contains(&node) {
-                volume.aim(aiming.files, aiming.from_us);
-            }
+
             host.io.0.borrow_mut().volume = Some(volume);
+        }
+    }
+
+    /// Begins to aim crashes at the file operations of some nodes.
+    pub(crate) fn aim_at_files(&self, aiming: &Aiming) {
+        for volume in aiming.file_nodes.iter().filter_map(|node| self.volume(*node)) {
+            volume.aim(aiming.files, aiming.from_us);
         }
     }
 

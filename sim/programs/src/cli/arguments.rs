@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use harness::arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration};
 
 use crate::operations::choice::Choice;
@@ -20,11 +20,14 @@ pub(super) struct Cli {
 
 #[derive(Subcommand)]
 pub(super) enum Command {
-    /// Write a commented test, and the small Python server that it runs.
+    /// Write a commented test, and the small Python program that it runs.
     Init {
         /// The directory, which is created if it is missing.
         #[arg(default_value = ".")]
         directory: PathBuf,
+        /// The example to write.
+        #[arg(long, value_name = "NAME", default_value = "counter")]
+        example: Example,
     },
     /// Start the cluster without faults, and report whether it serves, repeats, and was refused anything.
     Doctor(Test),
@@ -71,6 +74,19 @@ pub(super) enum Command {
         /// The directory, which is created if it is missing.
         directory: PathBuf,
     },
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(super) enum Example {
+    /// A replicated counter, with a built-in workload.
+    Counter,
+    /// A bank on PostgreSQL, with a set-up, a job and a check.
+    Bank,
+    /// Orders with an outbox and a queue.
+    Outbox,
+    /// A command-line tool that saves a file.
+    #[value(alias = "cli")]
+    Tool,
 }
 
 #[derive(Args)]

@@ -14,7 +14,7 @@ use super::{
 pub fn main() -> ExitCode {
     let succeeded = |()| ExitCode::SUCCESS;
     let outcome = match Cli::parse().command {
-        Command::Init { directory } => init::write(&directory).map(succeeded),
+        Command::Init { directory, example } => init::write(&directory, example).map(succeeded),
         Command::Doctor(test) => simulate::command(&test, SimCommand::Doctor),
         Command::Run(run) => simulate::run(run),
         Command::Replay { test, replay } => simulate::command(&test, SimCommand::Replay(replay)),

@@ -1,4 +1,4 @@
-//! `init`: writes the example of the tutorial.
+//! `init`: writes an example of the tutorials.
 
 use std::{
     fs::{self, File},
@@ -6,27 +6,44 @@ use std::{
     path::Path,
 };
 
+use super::arguments::Example;
 use crate::text::{print, shell_word};
 
-const FILES: [(&str, &str); 2] = [
-    ("counter.toml", include_str!("../../examples/counter.toml")),
-    ("counter.py", include_str!("../../examples/counter.py")),
-];
+/// The name and the text of each file of an example.
+macro_rules! files {
+    ($directory:literal: $($name:literal),+) => {
+        &[$(($name, include_str!(concat!("../../examples/", $directory, $name)))),+]
+    };
+}
 
-pub(super) fn write(directory: &Path) -> Result<(), String> {
-    let paths = FILES.map(|(name, _)| directory.join(name));
-    let paths = paths.each_ref().map(|path| path.strip_prefix(".").unwrap_or(path));
+/// Returns the files of an example, with its test first.
+fn files(example: Example) -> &'static [(&'static str, &'static str)] {
+    match example {
+        Example::Counter => files!("": "counter.toml", "counter.py"),
+        Example::Bank => files!("bank/": "bank.toml", "bank.py", "schema.sql", "audit.py"),
+        Example::Outbox => {
+            files!("outbox/": "outbox.toml", "shop.py", "tasks.py", "mail.py", "audit.py")
+        }
+        Example::Tool => files!("tool/": "tool.toml", "todo.py", "audit.py"),
+    }
+}
+
+pub(super) fn write(directory: &Path, example: Example) -> Result<(), String> {
+    let relative = directory.strip_prefix(".").unwrap_or(directory);
+    let paths = Vec::from_iter(files(example).iter().map(|(name, _)| relative.join(name)));
     if let Some(path) = paths.iter().find(|path| path.symlink_metadata().is_ok()) {
         let path = path.display();
         return Err(format!("{path} exists, so nothing was written; name another directory"));
     }
 
-    for (path, (_, text)) in paths.iter().zip(FILES) {
+    for (path, (_, text)) in paths.iter().zip(files(example)) {
         fs::create_dir_all(directory)
             .and_then(|()| File::create_new(path)?.write_all(text.as_bytes()))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     }
 
-    let [test, server] = paths.map(shell_word);
-    print(&format!("wrote {test} and {server}, a server with one bug\nnext: orrery-sim run {test}"))
+    let test = shell_word(&paths[0]);
+    let rest = Vec::from_iter(paths[1..].iter().map(|path| shell_word(path))).join(", ");
+    let subject = if matches!(example, Example::Counter) { "a server" } else { "an application" };
+    print(&format!("wrote {test} and {rest}, {subject} with one bug\nnext: orrery-sim run {test}"))
 }

@@ -1,59 +1,93 @@
 //! The client, and the roles that it talks to.
 
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::ops::RangeInclusive;
 
-use harness::{Roles, Sim};
+use harness::{Node, Role, Roles, Sim};
 use toml::Spanned;
 
 use super::{
     error::Mistake,
     program::{Base, with_faults},
+    protocols,
     schema::{self, Client, File},
+    tasks::{CLIENT_ROLE, with_tasks},
 };
-use crate::{
-    operations::NamedWorkload,
-    protocol::{
-        Http, HttpBuilder, HttpRequest, JsonLines, Protocol, Resp, RespBuilder, TemplateError,
-    },
-    text::unknown,
-};
+use crate::{operations::NamedWorkload, program::Program, protocol::JsonLines, text::unknown};
 
 /// The number of client programs unless the file sets it, which is that of the harness's own clients.
 const DEFAULT_CLIENTS: u32 = 3;
 
+const ONE_CLIENT: &str = "the file needs exactly one of [client.resp], [client.http], [client.program] and [client.tool]";
+
 /// Adds the roles, the client and the workload.
 pub(super) fn add_cluster<W: NamedWorkload>(
-    mut sim: Sim<Roles>,
+    sim: Sim<Roles>,
     file: &File,
     base: &Base,
     workload: W,
 ) -> Result<Sim<Roles>, Mistake> {
-    sim = sim.workload(workload);
+    let client = file
+        .client
+        .as_ref()
+        .ok_or_else(|| Mistake::in_file(format!("missing key `client`; {ONE_CLIENT}")))?;
+    let Client { resp, http, program, tool, count, .. } = client.get_ref();
 
-    match file.client.get_ref() {
-        Client { resp: Some(table), http: None, program: None, .. } => {
+    let sim = match (resp, http, program, tool) {
+        (Some(table), None, None, None) => {
             let schema::Resp { role, port, .. } = table.get_ref();
-            let serving = serving_role(file, role.as_ref(), table)?;
-            add_roles(sim, file, base, serving, *port, &resp::<W>(table)?)
+            let name = serving_role(file, role.as_ref(), table)?;
+            let protocol = protocols::resp(table, &workload)?;
+            add_roles(sim, file, base, name, |program, sizes| {
+                program.serving(name, sizes, *port, protocol.clone())
+            })?
         }
-        Client { resp: None, http: Some(table), program: None, .. } => {
+        (None, Some(table), None, None) => {
             let schema::Http { role, port, .. } = table.get_ref();
-            let serving = serving_role(file, role.as_ref(), table)?;
-            add_roles(sim, file, base, serving, *port, &http::<W>(table)?)
+            let name = serving_role(file, role.as_ref(), table)?;
+            let protocol = protocols::http(table, &workload)?;
+            add_roles(sim, file, base, name, |program, sizes| {
+                program.serving(name, sizes, *port, protocol.clone())
+            })?
         }
-        Client { resp: None, http: None, program: Some(program), count, .. } => {
-            for role in &file.role {
-                sim = add_plain_role(sim, role.get_ref(), base)?;
-            }
+        (None, None, None, Some(table)) => {
+            let name = serving_role(file, table.get_ref().role.as_ref(), table)?;
+            let tool = protocols::tool(table, base, &workload)?;
+            add_roles(sim, file, base, name, |program, sizes| {
+                program.running(name, sizes, tool.clone())
+            })?
+        }
+        (None, None, Some(keys), None) => {
+            let sim = add_roles(sim, file, base, CLIENT_ROLE, |program, sizes| {
+                program.role(CLIENT_ROLE, sizes)
+            })?;
+            let program = with_tasks(base.client(keys)?, CLIENT_ROLE, CLIENT_ROLE, file, base)?;
             let count = count.unwrap_or(DEFAULT_CLIENTS);
-            let protocol = JsonLines::<W>::new();
-            Ok(sim.role(base.client(program)?.client("client", count..=count, protocol)))
+            sim.role(program.client(CLIENT_ROLE, count..=count, JsonLines::<W>::new()))
         }
-        _ => Err(Mistake::at(
-            &file.client,
-            "the file needs exactly one of [client.resp], [client.http] and [client.program]",
-        )),
-    }
+        _ => return Err(Mistake::at(client, ONE_CLIENT)),
+    };
+    Ok(sim.workload(workload))
+}
+
+/// Adds the roles of a file whose own commands do the work.
+pub(super) fn add_cluster_without_workload(
+    sim: Sim<Roles>,
+    file: &File,
+    base: &Base,
+) -> Result<Sim<Roles>, Mistake> {
+    let checks_something =
+        file.has_test_commands() || !file.check.is_empty() || file.assertions == Some(true);
+    let first = file.role.first().filter(|_| checks_something && file.client.is_none());
+
+    let Some(name) = first.map(|role| &role.get_ref().name) else {
+        return Err(match &file.workload {
+            Some(table) => Mistake::at(table, "missing key `name`, or else [workload.operations]"),
+            None => Mistake::in_file(
+                "missing key `workload`, which only a file with test commands or checks and no client can omit",
+            ),
+        });
+    };
+    add_roles(sim, file, base, name, |program, sizes| program.role(name, sizes))
 }
 
 /// Returns the name of the role that takes the requests.
@@ -73,95 +107,40 @@ fn serving_role<'a, T>(
     }
 }
 
-fn add_roles<P: Protocol + Clone>(
+/// Adds the roles of the file. `main_role` makes the one with the name `main`.
+fn add_roles<N: Node>(
     mut sim: Sim<Roles>,
     file: &File,
     base: &Base,
-    serving: &str,
-    port: u16,
-    protocol: &P,
+    main: &str,
+    main_role: impl Fn(Program, RangeInclusive<u32>) -> Role<N>,
 ) -> Result<Sim<Roles>, Mistake> {
-    for keys in file.role.iter().map(Spanned::get_ref) {
-        if keys.name == serving {
-            let role = base.server(keys)?.serving(&keys.name, sizes(keys), port, protocol.clone());
-            sim = sim.role(with_faults(role, keys));
-        } else {
-            sim = add_plain_role(sim, keys, base)?;
+    for table in &file.role {
+        let keys = table.get_ref();
+        let program = with_tasks(base.server(table)?, &keys.name, main, file, base)?;
+
+        let is_tool =
+            keys.name == main && file.client().is_some_and(|client| client.tool.is_some());
+        if keys.command.is_none()
+            && !is_tool
+            && keys.test_commands.is_none()
+            && !program.has_tasks()
+        {
+            return Err(Mistake::at(table, "missing key `command`"));
         }
+
+        // Commands that only drive other roles do not expect to lose their own files.
+        let is_driver = keys.command.is_none() && !is_tool && file.role.len() > 1;
+        let is_reliable = keys.reliable.unwrap_or(is_driver);
+        sim = if keys.name == main {
+            sim.role(with_faults(main_role(program, sizes(keys)), keys, is_reliable))
+        } else {
+            sim.role(with_faults(program.role(&keys.name, sizes(keys)), keys, is_reliable))
+        };
     }
     Ok(sim)
 }
 
-fn add_plain_role(
-    sim: Sim<Roles>,
-    keys: &schema::Role,
-    base: &Base,
-) -> Result<Sim<Roles>, Mistake> {
-    let role = base.server(keys)?.role(&keys.name, sizes(keys));
-    Ok(sim.role(with_faults(role, keys)))
-}
-
 fn sizes(role: &schema::Role) -> RangeInclusive<u32> {
     role.count.as_ref().map_or(1..=1, |count| count.0.clone())
-}
-
-fn resp<W: NamedWorkload>(table: &Spanned<schema::Resp>) -> Result<Resp<W>, Mistake> {
-    let keys = table.get_ref();
-    let mut builder = RespBuilder::new();
-    for command in &keys.handshake {
-        builder = builder.handshake(&command.0);
-    }
-    for prefix in &keys.not_applied {
-        builder = builder.not_applied(prefix);
-    }
-    for (operation, command) in &keys.requests {
-        builder = builder.command(operation, &command.get_ref().0);
-    }
-
-    builder.build().map_err(|error| locate(&error, table, &keys.requests))
-}
-
-fn http<W: NamedWorkload>(table: &Spanned<schema::Http>) -> Result<Http<W>, Mistake> {
-    let keys = table.get_ref();
-    let mut builder = HttpBuilder::new();
-    for (name, value) in &keys.headers {
-        builder = builder.header(name, value);
-    }
-    for text in &keys.not_applied {
-        builder = builder.not_applied(text);
-    }
-    for &status in &keys.not_applied_statuses {
-        builder = builder.not_applied_status(status);
-    }
-    for (operation, request) in &keys.requests {
-        builder = builder.request(operation, http_request(request.get_ref()));
-    }
-
-    builder.build().map_err(|error| locate(&error, table, &keys.requests))
-}
-
-fn http_request(keys: &schema::HttpRequest) -> HttpRequest {
-    let mut request = HttpRequest::new(&keys.method, &keys.path).body(&keys.body);
-    if let Some(pointer) = &keys.result {
-        request = request.result(pointer);
-    }
-    if keys.base64 {
-        request = request.base64_result();
-    }
-    for &status in &keys.null_statuses {
-        request = request.null_status(status);
-    }
-    request
-}
-
-/// Places an error at its request, or else at the client's table.
-fn locate<T, R>(
-    error: &TemplateError,
-    table: &Spanned<T>,
-    requests: &BTreeMap<String, Spanned<R>>,
-) -> Mistake {
-    match error.operation.as_ref().and_then(|operation| requests.get(operation)) {
-        Some(request) => Mistake::at(request, error.to_string()),
-        None => Mistake::at(table, error.to_string()),
-    }
 }

@@ -20,6 +20,11 @@ impl Mistake {
         Self { offset: Some(place.span().start), message: message.into() }
     }
 
+    /// Creates a mistake that has no line.
+    pub(super) fn in_file(message: impl Into<String>) -> Self {
+        Self { offset: None, message: message.into() }
+    }
+
     /// Formats the mistake with its line of `text`, which is the content of `path`.
     pub(super) fn describe(&self, path: &Path, text: &str) -> String {
         let Self { offset, message } = self;

@@ -5,8 +5,9 @@ use std::{path::Path, time::Duration};
 use harness::{Roles, Sim};
 
 use super::{
-    client::add_cluster,
+    client::{add_cluster, add_cluster_without_workload},
     error::Mistake,
+    operations::own_operations,
     options,
     program::Base,
     schema::{File, Workload},
@@ -48,13 +49,20 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, String> {
 }
 
 fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {
-    let keys = file.workload.get_ref();
-    let choice = choice(keys).map_err(|message| Mistake::at(&file.workload, message))?;
+    let sim = crate::program::cluster();
+    let Some(table) = &file.workload else { return add_cluster_without_workload(sim, file, base) };
+    let keys = table.get_ref();
+    let Some(choice) = choice(keys).map_err(|message| Mistake::at(table, message))? else {
+        return match own_operations(table)? {
+            Some(workload) => add_cluster(sim, file, base, workload),
+            None => add_cluster_without_workload(sim, file, base),
+        };
+    };
+
     let is_conditional =
         keys.conditional_writes.unwrap_or(has_request(file, "cas") || has_request(file, "create"));
     let has_removes = keys.removes.unwrap_or(has_request(file, "remove"));
 
-    let sim = crate::program::cluster();
     match choice.name {
         WorkloadName::Register => add_cluster(sim, file, base, Register::default()),
         WorkloadName::KeyValue if is_conditional => {
@@ -76,25 +84,46 @@ fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {
     }
 }
 
-fn choice(keys: &Workload) -> Result<Choice, &'static str> {
+/// Checks the keys of the workload, and returns the built-in one that they name, if any.
+fn choice(keys: &Workload) -> Result<Option<Choice>, &'static str> {
     let Workload { name, isolation, stale_reads, duplicates, .. } = *keys;
-    if keys.keys.is_some() && name != WorkloadName::Transactions {
+    if keys.keys.is_some() && name != Some(WorkloadName::Transactions) {
         return Err("only the workload `transactions` has a number of keys");
     }
-    if keys.conditional_writes.is_some() && name != WorkloadName::KeyValue {
+    if keys.conditional_writes.is_some() && name != Some(WorkloadName::KeyValue) {
         return Err("only the workload `key-value` has conditional writes");
     }
-    if keys.removes.is_some() && name != WorkloadName::Set {
+    if keys.removes.is_some() && name != Some(WorkloadName::Set) {
         return Err("only the workload `set` has removes");
     }
 
+    if keys.operations.is_none() && !keys.final_reads.is_empty() {
+        return Err("`final_reads` names some of [workload.operations]");
+    }
+
+    let Some(name) = name else {
+        if isolation.is_some()
+            || stale_reads.or(duplicates).is_some()
+            || keys.converges_within.is_some()
+        {
+            return Err(
+                "the options of a checker need a built-in workload in `name`; a [[check]] has `within`",
+            );
+        }
+        return Ok(None);
+    };
+    if keys.operations.is_some() {
+        return Err("a workload has either a `name` or its own `operations`");
+    }
+
     let choice = Choice { name, isolation, stale_reads, duplicates };
-    choice.validate().map(|()| choice)
+    choice.validate().map(|()| Some(choice))
 }
 
 /// Returns whether the client has a template for an operation.
 fn has_request(file: &File, operation: &str) -> bool {
-    let client = file.client.get_ref();
-    client.resp.as_ref().is_some_and(|resp| resp.get_ref().requests.contains_key(operation))
+    let Some(client) = file.client() else { return false };
+    client.tool.as_ref().is_some_and(|tool| tool.get_ref().requests.contains_key(operation))
+        || client.resp.as_ref().is_some_and(|resp| resp.get_ref().requests.contains_key(operation))
         || client.http.as_ref().is_some_and(|http| http.get_ref().requests.contains_key(operation))
 }

@@ -3,8 +3,11 @@
 mod client;
 mod error;
 mod load;
+mod operations;
 mod options;
 mod program;
+mod protocols;
 mod schema;
+mod tasks;
 
 pub(crate) use self::load::{Loaded, load};

@@ -1,21 +1,31 @@
 //! The keys that are options of the simulation: the shape of a run, the faults and the budget.
 
 use harness::{Roles, Sim};
+use toml::Spanned;
 
 use super::schema::{Budget, Faults, File};
 
 type Cluster = Sim<Roles>;
 
-pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
-    let workload = file.workload.get_ref();
-    sim = set(sim, workload.requests, Cluster::requests);
-    sim = set(sim, workload.duration, |sim, time| sim.duration(time.0));
-    sim = set(sim, workload.warm_up, |sim, time| sim.warm_up(time.0));
-    sim = set(sim, workload.liveness, |sim, time| sim.liveness(Some(time.0)));
+/// The number of requests or test commands in a run, if each starts a process.
+const DEFAULT_COMMANDS: u32 = 20;
 
-    let client = file.client.get_ref();
-    sim = set(sim, client.count, Cluster::clients);
-    sim = set(sim, client.timeout, |sim, time| sim.client_timeout(time.0));
+pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
+    if file.client().is_none_or(|client| client.tool.is_some()) {
+        sim = sim.requests(DEFAULT_COMMANDS);
+    }
+
+    if let Some(workload) = file.workload.as_ref().map(Spanned::get_ref) {
+        sim = set(sim, workload.requests, Cluster::requests);
+        sim = set(sim, workload.duration, |sim, time| sim.duration(time.0));
+        sim = set(sim, workload.warm_up, |sim, time| sim.warm_up(time.0));
+        sim = set(sim, workload.liveness, |sim, time| sim.liveness(Some(time.0)));
+        sim = set(sim, workload.converges_within, |sim, time| sim.converges_within(time.0));
+    }
+    if let Some(client) = file.client() {
+        sim = set(sim, client.count, Cluster::clients);
+        sim = set(sim, client.timeout, |sim, time| sim.client_timeout(time.0));
+    }
 
     apply_budget(apply_faults(sim, &file.faults), &file.budget)
 }

@@ -22,21 +22,26 @@ const MAX_FILE_MEBIBYTES: u64 = 16;
 pub(super) struct Base(pub(super) PathBuf);
 
 impl Base {
-    pub(super) fn server(&self, role: &schema::Role) -> Result<Program, Mistake> {
-        let mut program =
-            self.program(&role.command, &role.environment, &role.files, &role.templates)?;
+    pub(super) fn server(&self, table: &Spanned<schema::Role>) -> Result<Program, Mistake> {
+        let role = table.get_ref();
+        let mut program = self.program(role.command.as_ref(), &role.environment, &role.templates);
+        program = self.with_files(program, &role.files, &role.code)?;
+        program = self
+            .with_readiness(program, &role.ready)
+            .map_err(|message| Mistake::at(table, message))?;
 
-        if let Some(port) = role.ready.port {
-            program = program.ready_when_listening(port);
-        }
-        if let Some(text) = &role.ready.log {
-            program = program.ready_when_logged(text);
-        }
-        if let Some(limit) = role.ready.within {
-            program = program.ready_within(limit.0);
+        program = role.setup.iter().fold(program, |program, step| program.setup(self.words(step)));
+        program = role.after.iter().fold(program, Program::after);
+        program = role.forbidden_logs.iter().fold(program, Program::forbids_log);
+
+        if let Some(directory) = &role.test_commands {
+            program = program.test_commands(self.0.join(directory));
         }
         if let Some(executable) = &role.upgrade {
             program = program.upgrades_to(self.executable(executable));
+        }
+        if let Some(policy) = role.restart {
+            program = program.restart(policy);
         }
         if role.allows_exit {
             program = program.allows_exit();
@@ -45,19 +50,29 @@ impl Base {
     }
 
     pub(super) fn client(&self, client: &ClientProgram) -> Result<Program, Mistake> {
-        self.program(&client.command, &client.environment, &client.files, &client.templates)
+        let program = self.program(Some(&client.command), &client.environment, &client.templates);
+        self.with_files(
+            client.after.iter().fold(program, Program::after),
+            &client.files,
+            &client.code,
+        )
+    }
+
+    /// Returns the words of a command, with the paths that refer to the file resolved.
+    pub(super) fn words(&self, Command(words): &Command) -> Vec<String> {
+        let executable = self.executable(&words[0]).to_string_lossy().into_owned();
+        [executable].into_iter().chain(words[1..].iter().map(|word| self.expand(word))).collect()
     }
 
     fn program(
         &self,
-        command: &Spanned<Command>,
+        command: Option<&Spanned<Command>>,
         environment: &BTreeMap<String, String>,
-        files: &[Spanned<PathBuf>],
         templates: &BTreeMap<String, String>,
-    ) -> Result<Program, Mistake> {
-        let (executable, arguments) = command.get_ref().0.split_first().expect("a first word");
-        let arguments = arguments.iter().map(|argument| self.expand(argument));
-        let mut program = Program::new(self.executable(executable)).args(arguments);
+    ) -> Program {
+        let words = command.map(|command| self.words(command.get_ref()));
+        let mut program =
+            words.map_or_else(Program::idle, |words| Program::new(&words[0]).args(&words[1..]));
 
         for (name, value) in environment {
             program = program.env(name, self.expand(value));
@@ -65,12 +80,59 @@ impl Base {
         for (path, text) in templates {
             program = program.template(path, self.expand(text));
         }
+        program
+    }
+
+    fn with_readiness(
+        &self,
+        mut program: Program,
+        ready: &schema::Ready,
+    ) -> Result<Program, &'static str> {
+        let schema::Ready { port, log, command, setup_complete, within } = ready;
+        if let Some(limit) = within {
+            program = program.ready_within(limit.0);
+        }
+
+        match (port, log, command, setup_complete) {
+            (None, None, None, false) => Ok(program),
+            (Some(port), None, None, false) => Ok(program.ready_when_listening(*port)),
+            (_, Some(text), None, false) => Ok(program.ready_when_logged(text)),
+            (None, None, Some(command), false) => {
+                Ok(program.ready_when_succeeds(self.words(command)))
+            }
+            (None, None, None, true) => Ok(program.ready_when_setup_complete()),
+            _ => Err("`ready` takes only one of `port`, `log`, `command` and `setup_complete`"),
+        }
+    }
+
+    fn with_files(
+        &self,
+        mut program: Program,
+        files: &[Spanned<PathBuf>],
+        code: &[Spanned<PathBuf>],
+    ) -> Result<Program, Mistake> {
+        let unreadable = |file: &Spanned<PathBuf>, cause| {
+            Mistake::at(file, format!("cannot read {}: {cause}", file.get_ref().display()))
+        };
+
         for file in files {
             let path = file.get_ref();
-            let bytes = self.read(path).map_err(|cause| {
-                Mistake::at(file, format!("cannot read {}: {cause}", path.display()))
-            })?;
-            program = program.file(name_in_node(path), bytes);
+            program = if self.0.join(path).is_dir() {
+                program.directory(name_in_node(path), self.0.join(path))
+            } else {
+                program.file(
+                    name_in_node(path),
+                    self.read(path).map_err(|cause| unreadable(file, cause))?,
+                )
+            };
+        }
+        for file in code {
+            let source = self
+                .0
+                .join(file.get_ref())
+                .canonicalize()
+                .map_err(|cause| unreadable(file, cause))?;
+            program = program.code(name_in_node(file.get_ref()), source);
         }
         Ok(program)
     }
@@ -108,8 +170,12 @@ fn name_in_node(path: &Path) -> String {
 }
 
 /// Applies the keys that say which faults a role's nodes take.
-pub(super) fn with_faults<N: Node>(mut role: Role<N>, keys: &schema::Role) -> Role<N> {
-    if keys.reliable {
+pub(super) fn with_faults<N: Node>(
+    mut role: Role<N>,
+    keys: &schema::Role,
+    is_reliable: bool,
+) -> Role<N> {
+    if is_reliable {
         role = role.reliable();
     }
     if let Some(nodes) = keys.tolerates {

@@ -5,31 +5,59 @@ use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive, path::Pat
 use serde::{Deserialize, Deserializer, de::Error as _};
 use toml::Spanned;
 
-use crate::operations::choice::{IsolationName, WorkloadName};
+use crate::{
+    operations::choice::{IsolationName, WorkloadName},
+    program::Restart,
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     pub(super) directory: Option<PathBuf>,
     pub(super) role: Vec<Spanned<Role>>,
-    pub(super) workload: Spanned<Workload>,
-    pub(super) client: Spanned<Client>,
+    pub(super) assertions: Option<bool>,
+    pub(super) workload: Option<Spanned<Workload>>,
+    pub(super) client: Option<Spanned<Client>>,
+    #[serde(default)]
+    pub(super) action: Vec<Spanned<Action>>,
+    #[serde(default)]
+    pub(super) check: Vec<Spanned<Check>>,
     #[serde(default)]
     pub(super) faults: Faults,
     #[serde(default)]
     pub(super) budget: Budget,
 }
 
+impl File {
+    pub(super) fn client(&self) -> Option<&Client> {
+        self.client.as_ref().map(Spanned::get_ref)
+    }
+
+    pub(super) fn has_test_commands(&self) -> bool {
+        self.role.iter().any(|role| role.get_ref().test_commands.is_some())
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Role {
     pub(super) name: String,
-    pub(super) command: Spanned<Command>,
+    pub(super) command: Option<Spanned<Command>>,
     pub(super) count: Option<Count>,
+    #[serde(default)]
+    pub(super) setup: Vec<Command>,
+    #[serde(default)]
+    pub(super) after: Vec<String>,
+    pub(super) restart: Option<Restart>,
+    #[serde(default)]
+    pub(super) forbidden_logs: Vec<String>,
+    pub(super) test_commands: Option<PathBuf>,
     #[serde(default)]
     pub(super) environment: BTreeMap<String, String>,
     #[serde(default)]
     pub(super) files: Vec<Spanned<PathBuf>>,
+    #[serde(default)]
+    pub(super) code: Vec<Spanned<PathBuf>>,
     #[serde(default)]
     pub(super) templates: BTreeMap<String, String>,
     #[serde(default)]
@@ -37,8 +65,7 @@ pub(super) struct Role {
     pub(super) upgrade: Option<String>,
     #[serde(default)]
     pub(super) allows_exit: bool,
-    #[serde(default)]
-    pub(super) reliable: bool,
+    pub(super) reliable: Option<bool>,
     pub(super) tolerates: Option<u32>,
     pub(super) wipes: Option<u32>,
 }
@@ -48,13 +75,20 @@ pub(super) struct Role {
 pub(super) struct Ready {
     pub(super) port: Option<u16>,
     pub(super) log: Option<String>,
+    pub(super) command: Option<Command>,
+    #[serde(default)]
+    pub(super) setup_complete: bool,
     pub(super) within: Option<Duration>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Workload {
-    pub(super) name: WorkloadName,
+    pub(super) name: Option<WorkloadName>,
+    pub(super) operations: Option<BTreeMap<String, Spanned<toml::Table>>>,
+    #[serde(default)]
+    pub(super) final_reads: Vec<Spanned<String>>,
+    pub(super) converges_within: Option<Duration>,
     pub(super) isolation: Option<IsolationName>,
     pub(super) keys: Option<NonZeroU32>,
     pub(super) stale_reads: Option<bool>,
@@ -75,6 +109,39 @@ pub(super) struct Client {
     pub(super) resp: Option<Spanned<Resp>>,
     pub(super) http: Option<Spanned<Http>>,
     pub(super) program: Option<ClientProgram>,
+    pub(super) tool: Option<Spanned<Tool>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Tool {
+    pub(super) role: Option<Spanned<String>>,
+    #[serde(default)]
+    pub(super) not_applied_codes: Vec<u8>,
+    #[serde(default)]
+    pub(super) concurrent: bool,
+    pub(super) requests: BTreeMap<String, Spanned<Command>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Action {
+    pub(super) name: Option<String>,
+    pub(super) role: Option<Spanned<String>>,
+    pub(super) command: Option<Command>,
+    pub(super) http: Option<HttpRequest>,
+    pub(super) resp: Option<Command>,
+    pub(super) port: Option<u16>,
+    pub(super) every: Option<Duration>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Check {
+    pub(super) name: String,
+    pub(super) role: Option<Spanned<String>>,
+    pub(super) command: Command,
+    pub(super) within: Option<Duration>,
 }
 
 #[derive(Deserialize)]
@@ -109,6 +176,8 @@ pub(super) struct HttpRequest {
     pub(super) method: String,
     pub(super) path: String,
     #[serde(default)]
+    pub(super) headers: BTreeMap<String, String>,
+    #[serde(default)]
     pub(super) body: String,
     pub(super) result: Option<String>,
     #[serde(default)]
@@ -120,11 +189,15 @@ pub(super) struct HttpRequest {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClientProgram {
+    #[serde(default)]
+    pub(super) after: Vec<String>,
     pub(super) command: Spanned<Command>,
     #[serde(default)]
     pub(super) environment: BTreeMap<String, String>,
     #[serde(default)]
     pub(super) files: Vec<Spanned<PathBuf>>,
+    #[serde(default)]
+    pub(super) code: Vec<Spanned<PathBuf>>,
     #[serde(default)]
     pub(super) templates: BTreeMap<String, String>,
 }

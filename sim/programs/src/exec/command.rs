@@ -12,9 +12,11 @@ use std::{
 use super::{
     job::Job,
     outcome::{Ending, Error, Output},
-    snapshot::Snapshot,
 };
-use crate::{executable::Executable, recipe::Recipe, supervision::Event, target::UNSUPPORTED};
+use crate::{
+    executable::Executable, placeholders::literal, recipe::Recipe, snapshot::Snapshot,
+    supervision::Event, target::UNSUPPORTED,
+};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
 const MAX_TIMEOUT_DAYS: u64 = 365;
@@ -171,20 +173,15 @@ impl Command {
         let base = self.directory.as_ref().filter(|_| is_relative_path);
         let on_host = base.map_or_else(|| self.program.clone(), |base| base.join(&self.program));
         let mut recipe =
-            Recipe { executable: Executable::find(&on_host)?.path, ..self.recipe.clone() };
+            Recipe { executable: Some(Executable::find(&on_host)?.path), ..self.recipe.clone() };
 
         // A script finds its neighbors by its own path, so it must run from the copy. A node's first program is the host's.
         if base.is_some() && self.program.components().all(|part| part != Component::ParentDir) {
             let launcher =
                 ["-c", r#"exec "$0" "$@""#, &self.program.to_string_lossy()].map(literal);
             recipe.arguments.splice(..0, launcher);
-            recipe.executable = "/bin/sh".into();
+            recipe.executable = Some("/bin/sh".into());
         }
         Ok(recipe)
     }
-}
-
-/// Escapes what a recipe would take for a placeholder.
-fn literal(text: &str) -> String {
-    text.replace('{', "{{")
 }

@@ -10,13 +10,11 @@ use harness::{
     guest::{LoneMachine, Machine},
 };
 
-use super::{
-    outcome::{Ending, Output},
-    snapshot::Snapshot,
-};
+use super::outcome::{Ending, Output};
 use crate::{
     placeholders::View,
     recipe::{Recipe, temporary_entry},
+    snapshot::Snapshot,
     supervision::{Event, Exit, Input, MAX_GAPS, Mode},
     target::Supervisor,
 };
@@ -46,7 +44,7 @@ impl Job {
     }
 
     fn start(&self, machine: &Machine<'_>, input: Input) -> Result<Supervisor, String> {
-        self.snapshot.install(machine.volume())?;
+        self.snapshot.image.install(machine.volume(), "")?;
 
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;

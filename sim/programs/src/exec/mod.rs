@@ -15,7 +15,6 @@
 mod command;
 pub(crate) mod job;
 mod outcome;
-mod snapshot;
 
 pub use self::{
     command::Command,

@@ -1,6 +1,7 @@
 //! The program and the descriptors of a node's first process.
 
-use harness::{Violation, guest::CONFIGURATION};
+use std::{cell::RefCell, io::Cursor, rc::Rc};
+
 use nix::errno::Errno;
 
 use super::{
@@ -10,7 +11,7 @@ use super::{
         state::Kernel,
     },
 };
-use crate::supervision::{Launch, Mode};
+use crate::supervision::{Capture, Launch, Mode, ProcessArguments};
 
 /// Our ends of the standard input and output of a client program.
 pub(crate) struct ClientPipes {
@@ -18,7 +19,8 @@ pub(crate) struct ClientPipes {
     pub(crate) output: Pipe,
 }
 
-pub(crate) fn load_program(kernel: &mut Kernel, launch: &Launch) -> Result<(), Violation> {
+pub(crate) fn load_program(kernel: &mut Kernel, program: &ProcessArguments) -> Result<(), String> {
+    let executable = &program.words[0];
     let unrunnable = |error: Errno| {
         let remedy = match error {
             Errno::ENOENT => "; its interpreter or its dynamic loader is missing",
@@ -28,15 +30,31 @@ pub(crate) fn load_program(kernel: &mut Kernel, launch: &Launch) -> Result<(), V
             Errno::EACCES => "; make it executable, on a file system that allows that",
             _ => "",
         };
-        Violation::new(
-            CONFIGURATION,
-            format!("failed to execute {}: {}{remedy}", launch.executable, error.desc()),
-        )
+        format!("failed to execute {executable}: {}{remedy}", error.desc())
     };
 
-    let arguments = kernel.store_strings(&launch.arguments, &[]).map_err(unrunnable)?;
-    let environment = kernel.store_strings(&launch.environment, &[]).map_err(unrunnable)?;
-    kernel.execute(&launch.executable, arguments, environment).map_err(unrunnable)
+    let arguments = kernel.store_strings(&program.words, &[]).map_err(unrunnable)?;
+    let environment = kernel.store_strings(&program.environment, &[]).map_err(unrunnable)?;
+    kernel.execute(executable, arguments, environment).map_err(unrunnable)
+}
+
+/// Opens the descriptors 0 to 2 of a command that runs beside the node's program.
+pub(crate) fn open_captured_streams(
+    kernel: &mut Kernel,
+    input: Vec<u8>,
+    capture: &Rc<RefCell<Capture>>,
+) -> Result<(), Errno> {
+    kernel.install(
+        StandardStream::Input(Rc::new(RefCell::new(Cursor::new(input)))),
+        OFlag::O_RDONLY,
+    )?;
+    for is_stdout in [true, false] {
+        kernel.install(
+            StandardStream::Captured { capture: Rc::downgrade(capture), is_stdout },
+            OFlag::O_WRONLY,
+        )?;
+    }
+    Ok(())
 }
 
 /// Opens the descriptors 0 to 2. A server's output goes to the log, and a client program has pipes to the driver.

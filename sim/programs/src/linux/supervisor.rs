@@ -1,16 +1,16 @@
 //! The run loop of a node's program.
 
-use std::{rc::Rc, time::Duration};
+use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
-    guest::{Network, Volume},
+    guest::{CONFIGURATION, Network, Volume},
 };
-use libc::{SI_USER, SIGTERM};
+use libc::{SI_USER, SIGKILL, SIGTERM};
 
 use super::{
-    abi::SignalInfo,
-    boot::{ClientPipes, load_program, open_standard_streams},
+    abi::{CloneFlags, Id, SignalInfo},
+    boot::{ClientPipes, load_program, open_captured_streams, open_standard_streams},
     kernel::{
         file::pipe::Pipe,
         state::Kernel,
@@ -19,7 +19,7 @@ use super::{
     platform::{Binding, Tracee},
     syscalls::dispatch::TABLE,
 };
-use crate::supervision::{Launch, Step};
+use crate::supervision::{Capture, Launch, ProcessArguments, Step};
 
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
 pub(crate) struct Supervisor {
@@ -38,13 +38,49 @@ impl Supervisor {
         let binding = Binding::acquire();
         let mut kernel = Kernel::new(launch, volume, network);
         kernel.recorder.set_mode(&launch.mode);
-        kernel.namespace.host().record_in(launch.host_reads.clone());
-        kernel.tasks.add_first_process(Tracee::launch(&TABLE.filter())?);
+        kernel.recorder.accepts_assertions = launch.accepts_assertions;
+        kernel.namespace.host().record_in(launch.host_reads.clone(), launch.lookups.clone());
 
-        load_program(&mut kernel, launch)?;
-        let pipes =
-            open_standard_streams(&mut kernel, launch).expect("a new process has free descriptors");
+        let mut pipes = None;
+        if let Some(program) = &launch.program {
+            kernel.tasks.add_first_process(Tracee::launch(&TABLE.filter())?);
+            load_program(&mut kernel, program)
+                .map_err(|error| Violation::new(CONFIGURATION, error))?;
+            pipes = open_standard_streams(&mut kernel, launch)
+                .expect("a new process has free descriptors");
+        }
         Ok(Self { kernel, pipes, _binding: binding })
+    }
+
+    /// Loads a command beside the program. It ends with its first process, and may leave others behind.
+    pub(crate) fn spawn(
+        &mut self,
+        command: &ProcessArguments,
+        input: Vec<u8>,
+    ) -> Result<Rc<RefCell<Capture>>, String> {
+        let kernel = &mut self.kernel;
+        if !kernel.tasks.has_capacity(CloneFlags::empty()) {
+            return Err("the node has too many processes or threads".into());
+        }
+
+        let tracee = Tracee::launch(&TABLE.filter()).map_err(|violation| violation.what)?;
+        let process = kernel.tasks.add_command(tracee);
+        load_program(kernel, command)?;
+
+        let capture = Rc::new(RefCell::new(Capture { process, ..Capture::default() }));
+        open_captured_streams(kernel, input, &capture).expect("a new process has free descriptors");
+        kernel.recorder.watch_command(process, capture.clone());
+
+        // A short command could end within one step. Those that start together must overlap.
+        kernel.tasks.delay(&mut kernel.clock, QUANTUM_NS);
+        Ok(capture)
+    }
+
+    /// Kills the first process of a command, and all its descendants.
+    pub(crate) fn kill_command(&mut self, process: Id) {
+        for id in self.kernel.tasks.processes_of(Some(process)) {
+            self.kernel.signal_process(id, SignalInfo::new(SIGKILL, SI_USER, INIT_ID));
+        }
     }
 
     /// Sets the clocks, and runs threads until all wait or the quantum is used up.
@@ -87,7 +123,7 @@ impl Supervisor {
 
     /// Sends SIGTERM to the first process, or to all if that has detached them.
     pub(crate) fn terminate(&mut self) {
-        let all = self.kernel.tasks.process_ids();
+        let all = self.kernel.tasks.processes_of(None);
         let first = self.kernel.tasks.first_id();
         let targets = if all.contains(&first) { vec![first] } else { all };
         for id in targets {

@@ -34,6 +34,17 @@ pub trait NamedWorkload: Workload {
     ///
     /// Describes a result of the wrong type.
     fn response(request: &Self::Request, result: &Value) -> Result<Self::Response, String>;
+
+    /// Returns the result that a response stands for, as a check reads it. By default it is the response's `Debug` text.
+    fn result(request: &Self::Request, response: &Self::Response) -> Value {
+        let _ = request;
+        format!("{response:?}").into()
+    }
+
+    /// Returns its operations, if they depend on its value. By default they are [`OPERATIONS`](Self::OPERATIONS).
+    fn signatures(&self) -> Vec<Signature> {
+        Self::OPERATIONS.to_vec()
+    }
 }
 
 /// The name of an operation, and the names of its arguments.
@@ -41,17 +52,19 @@ pub trait NamedWorkload: Workload {
 pub struct Signature {
     pub(crate) name: &'static str,
     pub(crate) arguments: &'static [&'static str],
+    /// Whether a user has defined it. Its values may then be any text, and are encoded for their places.
+    pub(crate) is_own: bool,
 }
 
 impl Signature {
     /// Creates a signature.
     pub const fn new(name: &'static str, arguments: &'static [&'static str]) -> Self {
-        Self { name, arguments }
+        Self { name, arguments, is_own: false }
     }
 }
 
 /// An operation with its arguments. As JSON it is one object, such as `{"op":"put","key":"a","value":3}`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct Call {
     pub(crate) op: String,
     #[serde(flatten)]

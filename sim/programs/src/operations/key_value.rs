@@ -133,6 +133,14 @@ impl NamedWorkload for ConditionalKeyValue {
             KvRequest::Put(..) | KvRequest::Cas(..) => Ok(KeyValueResponse::Written),
         }
     }
+
+    fn result(request: &KvRequest, response: &KeyValueResponse) -> Value {
+        match (request, *response) {
+            (_, KeyValueResponse::Value(value)) => value.into(),
+            (KvRequest::Cas(..), response) => (response == KeyValueResponse::Written).into(),
+            _ => Value::Null,
+        }
+    }
 }
 
 impl NamedWorkload for KeyValue {
@@ -148,5 +156,9 @@ impl NamedWorkload for KeyValue {
 
     fn response(request: &KvRequest, result: &Value) -> Result<KeyValueResponse, String> {
         ConditionalKeyValue::response(request, result)
+    }
+
+    fn result(request: &KvRequest, response: &KeyValueResponse) -> Value {
+        ConditionalKeyValue::result(request, response)
     }
 }

@@ -92,4 +92,12 @@ impl NamedWorkload for Lock {
             LockRequest::Release(_) => Ok(LockResponse::Released),
         }
     }
+
+    fn result(_: &LockRequest, response: &LockResponse) -> Value {
+        match *response {
+            LockResponse::Acquired | LockResponse::Released => true.into(),
+            LockResponse::Refused => false.into(),
+            LockResponse::Holder(owner) => owner.into(),
+        }
+    }
 }

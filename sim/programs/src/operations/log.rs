@@ -1,7 +1,7 @@
 //! The log workload.
 
 use harness::workload::{Log, LogRequest, LogResponse};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     interface::{Call, NamedWorkload, Signature},
@@ -35,6 +35,13 @@ impl NamedWorkload for Log {
                 let entries = entries.map(|(item, position)| entry(item, position));
                 entries.collect::<Result<_, _>>().map(LogResponse::Entries)
             }
+        }
+    }
+
+    fn result(_: &LogRequest, response: &LogResponse) -> Value {
+        match response {
+            LogResponse::Offset(offset) => json!(offset),
+            LogResponse::Entries(entries) => json!(entries),
         }
     }
 }

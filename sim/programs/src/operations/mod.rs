@@ -8,6 +8,8 @@ mod key_value;
 mod lock;
 mod log;
 mod numbers;
+mod own;
+mod own_request;
 mod set;
 mod transactions;
 pub(crate) mod values;
@@ -21,5 +23,7 @@ pub use self::{
     interface::{Call, NamedWorkload, Signature},
     key_value::{ConditionalKeyValue, KeyValue, KeyValueResponse},
     lock::{Lock, LockResponse},
+    own::{Argument, DefinitionError, Operation, OwnOperations},
+    own_request::{OwnRequest, OwnResponse},
     set::GrowOnlySet,
 };

@@ -33,6 +33,10 @@ impl NamedWorkload for Register {
             RegisterRequest::Write(value) => Ok(value),
         }
     }
+
+    fn result(_: &RegisterRequest, response: &u64) -> Value {
+        (*response).into()
+    }
 }
 
 impl NamedWorkload for Counter {
@@ -59,5 +63,9 @@ impl NamedWorkload for Counter {
             CounterRequest::Read => Ok(optional_number(result)?.unwrap_or(0)),
             CounterRequest::Increment => number(result),
         }
+    }
+
+    fn result(_: &CounterRequest, response: &u64) -> Value {
+        (*response).into()
     }
 }

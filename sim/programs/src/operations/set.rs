@@ -4,7 +4,7 @@ use harness::{
     Random,
     workload::{Anomaly, OperationOf, Set, SetRequest, SetResponse, Workload},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     interface::{Call, NamedWorkload, Signature},
@@ -75,6 +75,15 @@ impl NamedWorkload for Set {
             SetRequest::Read => numbers(result).map(SetResponse::Elements),
         }
     }
+
+    fn result(_: &SetRequest, response: &SetResponse) -> Value {
+        match response {
+            SetResponse::Added => Value::Null,
+            SetResponse::Removed => true.into(),
+            SetResponse::Absent => false.into(),
+            SetResponse::Elements(elements) => json!(elements),
+        }
+    }
 }
 
 impl NamedWorkload for GrowOnlySet {
@@ -90,5 +99,9 @@ impl NamedWorkload for GrowOnlySet {
 
     fn response(request: &SetRequest, result: &Value) -> Result<SetResponse, String> {
         Set::response(request, result)
+    }
+
+    fn result(request: &SetRequest, response: &SetResponse) -> Value {
+        Set::result(request, response)
     }
 }

@@ -46,6 +46,15 @@ impl NamedWorkload for Transactions {
         let reads = reads.filter(|(access, _)| matches!(access, Access::Read(_)));
         reads.map(|(_, elements)| numbers(elements)).collect()
     }
+
+    fn result(request: &Transaction, response: &Vec<Vec<u64>>) -> Value {
+        let mut reads = response.iter();
+        let item = |access: &Access| match access {
+            Access::Append(..) => Value::Null,
+            Access::Read(_) => json!(reads.next()),
+        };
+        request.0.iter().map(item).collect()
+    }
 }
 
 fn access(value: &Value) -> Result<Access, String> {

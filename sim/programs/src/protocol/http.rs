@@ -6,13 +6,15 @@ use data_encoding::BASE64;
 use serde_json::Value;
 
 use super::{
+    encoding::Place,
     http_reply::{self, Reply},
     interface::{Decoded, Exchange, Protocol},
     outcome::success,
     template::{Template, TemplateError, parse_each},
 };
 use crate::{
-    operations::{NamedWorkload, Signature},
+    operations::{Call, NamedWorkload, Signature},
+    placeholders::literal,
     text::excerpt,
 };
 
@@ -24,6 +26,7 @@ use crate::{
 pub struct HttpRequest {
     method: String,
     path: String,
+    headers: Vec<(String, String)>,
     body: String,
     reading: Reading,
 }
@@ -41,9 +44,16 @@ impl HttpRequest {
         Self {
             method: method.into(),
             path: path.into(),
+            headers: Vec::new(),
             body: String::new(),
             reading: Reading::default(),
         }
+    }
+
+    /// Adds a header, whose value may have placeholders.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
     }
 
     /// Sets the body, which may have placeholders.
@@ -133,16 +143,30 @@ impl HttpBuilder {
     /// # Errors
     ///
     /// Fails if an operation has no request, or if a request is malformed or has an unknown operation or placeholder.
-    pub fn build<W: NamedWorkload>(mut self) -> Result<Http<W>, TemplateError> {
-        let routes = parse_each(&self.requests, W::OPERATIONS, Route::parse)?;
+    pub fn build<W: NamedWorkload>(self) -> Result<Http<W>, TemplateError> {
+        self.build_with(W::OPERATIONS)
+    }
 
+    /// Like [`build`](Self::build), for a workload whose operations depend on its value.
+    ///
+    /// # Errors
+    ///
+    /// As for `build`.
+    pub fn build_for<W: NamedWorkload>(self, workload: &W) -> Result<Http<W>, TemplateError> {
+        self.build_with(&workload.signatures())
+    }
+
+    pub(crate) fn build_with<W: NamedWorkload>(
+        mut self,
+        operations: &[Signature],
+    ) -> Result<Http<W>, TemplateError> {
         if !self.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
             self.headers.insert(0, ("Host".to_owned(), "localhost".to_owned()));
         }
-        let headers = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n"));
-        let headers = headers.collect();
-
-        Ok(Http { routes, headers, not_applied: self.not_applied, workload: PhantomData })
+        let routes = parse_each(&self.requests, operations, |request, signature| {
+            Route::parse(request, &self.headers, signature)
+        })?;
+        Ok(Http { routes, not_applied: self.not_applied, workload: PhantomData })
     }
 }
 
@@ -151,13 +175,18 @@ impl HttpBuilder {
 struct Route {
     method: String,
     path: Template,
+    headers: Vec<(String, Template)>,
     body: Template,
     reading: Reading,
 }
 
 impl Route {
-    fn parse(request: &HttpRequest, signature: &Signature) -> Result<Self, String> {
-        let HttpRequest { method, path, body, reading } = request;
+    fn parse(
+        request: &HttpRequest,
+        common: &[(String, String)],
+        signature: &Signature,
+    ) -> Result<Self, String> {
+        let HttpRequest { method, path, headers, body, reading } = request;
         if method.is_empty() || !method.bytes().all(|byte| byte.is_ascii_uppercase()) {
             return Err("the method must be a word in upper case, such as `POST`".to_owned());
         }
@@ -168,13 +197,35 @@ impl Route {
             return Err("the result must be a JSON pointer, such as `/value`".to_owned());
         }
 
+        // The request's own headers replace the common ones of their names.
+        let kept = common.iter().filter(|(name, _)| header(headers, name).is_none());
+        let mut all = Vec::from_iter(kept.map(|(name, value)| (name.clone(), literal(value))));
+        all.extend_from_slice(headers);
+
+        let content_type = header(&all, "content-type");
+        let place = Place::of_body(body, content_type);
+        if signature.is_own && place == Place::Json && content_type.is_none() {
+            all.push(("Content-Type".into(), "application/json".into()));
+        }
+
+        let parse_header = |(name, value): (String, String)| {
+            Ok((name, Template::parse(&value, signature, Place::Header)?))
+        };
         Ok(Self {
             method: method.clone(),
-            path: Template::parse(path, signature)?,
-            body: Template::parse(body, signature)?,
+            path: Template::parse(path, signature, Place::Url)?,
+            headers: all.into_iter().map(parse_header).collect::<Result<_, String>>()?,
+            body: Template::parse(body, signature, place)?,
             reading: reading.clone(),
         })
     }
+}
+
+fn header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    headers
+        .iter()
+        .find(|(other, _)| other.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value.as_str())
 }
 
 impl Reading {
@@ -202,7 +253,7 @@ impl Reading {
 #[derive_where::derive_where(Clone, Debug)]
 pub struct Http<W> {
     routes: BTreeMap<String, Route>,
-    headers: String,
+
     not_applied: NotApplied,
     workload: PhantomData<fn() -> W>,
 }
@@ -233,13 +284,24 @@ impl<W: NamedWorkload> Http<W> {
 impl<W: NamedWorkload> Protocol for Http<W> {
     type Workload = W;
 
+    fn describe_request(request: &W::Request) -> Call {
+        W::call(request)
+    }
+
+    fn describe_response(request: &W::Request, response: &W::Response) -> Value {
+        W::result(request, response)
+    }
+
     fn encode(&self, exchange: &Exchange<'_, W>) -> Option<Vec<u8>> {
         let call = W::call(exchange.request);
         let route = self.routes.get(call.operation())?;
         let body = route.body.fill(&call);
 
         let start = format!("{} {} HTTP/1.1", route.method, route.path.fill(&call));
-        let headers = format!("{}Content-Length: {}\r\n", self.headers, body.len());
+        let mut headers = String::from_iter(
+            route.headers.iter().map(|(name, value)| format!("{name}: {}\r\n", value.fill(&call))),
+        );
+        headers += &format!("Content-Length: {}\r\n", body.len());
         Some(format!("{start}\r\n{headers}\r\n{body}").into_bytes())
     }
 

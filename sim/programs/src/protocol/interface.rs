@@ -1,6 +1,9 @@
 //! The trait of a protocol.
 
 use harness::workload::Workload;
+use serde_json::Value;
+
+use crate::operations::Call;
 
 /// The translation between a workload's requests and a program's bytes.
 ///
@@ -19,6 +22,31 @@ pub trait Protocol: Send + Sync + 'static {
         exchange: &Exchange<'_, Self::Workload>,
         reply: &[u8],
     ) -> Decoded<<Self::Workload as Workload>::Response>;
+
+    /// Returns the name and the arguments of a request, for checks and summaries. By default the name is the first word of
+    /// its `Debug` text, and the one argument is `request`.
+    fn describe_request(request: &<Self::Workload as Workload>::Request) -> Call
+    where
+        Self: Sized,
+    {
+        let text = format!("{request:?}");
+        let name =
+            text.split(|it: char| !it.is_alphabetic()).next().filter(|name| !name.is_empty());
+        Call::new(name.unwrap_or("request"))
+            .with("request", serde_json::to_value(request).unwrap_or_default())
+    }
+
+    /// Returns the result that a check reads. By default it is the response's `Debug` text.
+    fn describe_response(
+        request: &<Self::Workload as Workload>::Request,
+        response: &<Self::Workload as Workload>::Response,
+    ) -> Value
+    where
+        Self: Sized,
+    {
+        let _ = request;
+        format!("{response:?}").into()
+    }
 }
 
 /// A request, with the state of its connection.
@@ -53,4 +81,11 @@ pub enum Decoded<R> {
     Unknown(String),
     /// The bytes are not a reply of this protocol. That ends the test with an error, and is not a verdict on the system.
     Invalid(String),
+    /// The client has found that a property of its own does not hold, which fails the run.
+    Violation {
+        /// The name of the property.
+        property: String,
+        /// The evidence.
+        message: String,
+    },
 }

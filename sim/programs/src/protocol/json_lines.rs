@@ -8,12 +8,16 @@ use super::{
     interface::{Decoded, Exchange, Protocol},
     outcome::success,
 };
-use crate::{operations::NamedWorkload, text::excerpt};
+use crate::{
+    operations::{Call, NamedWorkload},
+    text::excerpt,
+};
 
 /// JSON lines for the workload `W`.
 ///
 /// A request is its [`Call`](crate::operations::Call). The outcome is `{"ok": RESULT}`, `{"failed": "reason"}` if the request
 /// had no effect, or any other object, such as `{"unknown": "reason"}`, if it may have had one.
+/// `{"violation": "evidence", "property": "name"}` fails the run.
 #[derive_where::derive_where(Clone, Debug)]
 pub struct JsonLines<W>(PhantomData<fn() -> W>);
 
@@ -32,6 +36,14 @@ impl<W> Default for JsonLines<W> {
 
 impl<W: NamedWorkload> Protocol for JsonLines<W> {
     type Workload = W;
+
+    fn describe_request(request: &W::Request) -> Call {
+        W::call(request)
+    }
+
+    fn describe_response(request: &W::Request, response: &W::Response) -> Value {
+        W::result(request, response)
+    }
 
     fn encode(&self, exchange: &Exchange<'_, W>) -> Option<Vec<u8>> {
         let mut line = serde_json::to_vec(&W::call(exchange.request)).ok()?;
@@ -57,6 +69,14 @@ impl<W: NamedWorkload> Protocol for JsonLines<W> {
             Value::String(text) => excerpt(text.as_bytes()),
             value => excerpt(value.to_string().as_bytes()),
         };
+        if let Some(message) =
+            outcome.get("violation").filter(|it| !matches!(it, Value::Null | Value::Bool(false)))
+        {
+            let property =
+                outcome.get("property").and_then(Value::as_str).unwrap_or("client check");
+            return Decoded::Violation { property: property.into(), message: reason(message) };
+        }
+
         match (outcome.get("ok"), outcome.get("failed"), outcome.get("unknown")) {
             (Some(result), None, None) => success(exchange, result),
             (None, Some(cause @ Value::String(_)), None) => Decoded::Failed(reason(cause)),

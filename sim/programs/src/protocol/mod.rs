@@ -1,5 +1,6 @@
 //! The protocols in which the harness's clients talk to a program.
 
+mod encoding;
 mod http;
 mod http_reply;
 mod interface;
@@ -8,6 +9,7 @@ mod outcome;
 mod resp;
 mod resp_reply;
 mod template;
+mod tool;
 
 pub use self::{
     http::{Http, HttpBuilder, HttpRequest},
@@ -15,4 +17,5 @@ pub use self::{
     json_lines::JsonLines,
     resp::{Resp, RespBuilder},
     template::TemplateError,
+    tool::{Tool, ToolBuilder},
 };

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, marker::PhantomData};
 use serde_json::Value;
 
 use super::{
+    encoding::Place,
     interface::{Decoded, Exchange, Protocol},
     outcome::success,
     resp_reply::{self, ParseError, Reply},
@@ -71,7 +72,23 @@ impl RespBuilder {
     ///
     /// Fails if an operation has no command, or if a command is empty or has an unknown operation or placeholder.
     pub fn build<W: NamedWorkload>(self) -> Result<Resp<W>, TemplateError> {
-        let operations = if W::STEPS.is_empty() { W::OPERATIONS } else { W::STEPS };
+        self.build_with(W::OPERATIONS)
+    }
+
+    /// Like [`build`](Self::build), for a workload whose operations depend on its value.
+    ///
+    /// # Errors
+    ///
+    /// As for `build`.
+    pub fn build_for<W: NamedWorkload>(self, workload: &W) -> Result<Resp<W>, TemplateError> {
+        self.build_with(&workload.signatures())
+    }
+
+    pub(crate) fn build_with<W: NamedWorkload>(
+        self,
+        operations: &[Signature],
+    ) -> Result<Resp<W>, TemplateError> {
+        let operations = if W::STEPS.is_empty() { operations } else { W::STEPS };
         let commands =
             parse_each(&self.commands, operations, |words, signature| parse(words, signature))?;
         Ok(Resp {
@@ -87,7 +104,7 @@ fn parse(words: &[String], signature: &Signature) -> Result<Vec<Template>, Strin
     if words.is_empty() {
         return Err("the command is empty".to_owned());
     }
-    words.iter().map(|word| Template::parse(word, signature)).collect()
+    words.iter().map(|word| Template::parse(word, signature, Place::Text)).collect()
 }
 
 /// RESP2 for the workload `W`. [`RespBuilder`] creates it.
@@ -154,6 +171,14 @@ impl<W: NamedWorkload> Resp<W> {
 
 impl<W: NamedWorkload> Protocol for Resp<W> {
     type Workload = W;
+
+    fn describe_request(request: &W::Request) -> Call {
+        W::call(request)
+    }
+
+    fn describe_response(request: &W::Request, response: &W::Response) -> Value {
+        W::result(request, response)
+    }
 
     fn encode(&self, exchange: &Exchange<'_, W>) -> Option<Vec<u8>> {
         let mut commands = self.handshake(exchange).to_vec();

@@ -1,12 +1,12 @@
 //! Text with placeholders for the arguments of an operation.
 //!
-//! `{word}` and `{word:base64}` are placeholders, and `{{` is a brace. Any other brace is text, so JSON needs no escapes.
+//! `{word}` and `{word:ENCODING}` are placeholders, and `{{` is a brace. Any other brace is text, so JSON needs no escapes.
 
 use std::collections::BTreeMap;
 
-use data_encoding::BASE64;
 use serde_json::Value;
 
+use super::encoding::{Encoding, Place};
 use crate::{
     operations::{Call, Signature},
     text::unknown,
@@ -52,11 +52,12 @@ pub(super) struct Template(Vec<Part>);
 #[derive(Clone, Debug)]
 enum Part {
     Text(String),
-    Argument { name: String, is_base64: bool },
+    Argument { name: String, encoding: Encoding },
 }
 
 impl Template {
-    pub(super) fn parse(mut text: &str, signature: &Signature) -> Result<Self, String> {
+    pub(super) fn parse(source: &str, signature: &Signature, place: Place) -> Result<Self, String> {
+        let mut text = source;
         let mut parts = Vec::new();
         while let Some((before, after)) = text.split_once('{') {
             parts.push(Part::Text(before.to_owned()));
@@ -64,7 +65,10 @@ impl Template {
             if let Some((inside, rest)) = after.split_once('}')
                 && is_placeholder(inside)
             {
-                parts.push(argument(inside, signature)?);
+                let preceding = &source[..source.len() - after.len() - 1];
+                let default =
+                    if signature.is_own { place.encoding_after(preceding) } else { Encoding::Raw };
+                parts.push(argument(inside, signature, default)?);
                 text = rest;
             } else {
                 parts.push(Part::Text("{".to_owned()));
@@ -76,18 +80,18 @@ impl Template {
         Ok(Self(parts))
     }
 
+    pub(super) fn has_placeholders(&self) -> bool {
+        self.0.iter().any(|part| matches!(part, Part::Argument { .. }))
+    }
+
     /// Returns the text for a call. An argument that is not a string appears as JSON.
     pub(super) fn fill(&self, call: &Call) -> String {
         let mut text = String::new();
         for part in &self.0 {
             match part {
                 Part::Text(literal) => text.push_str(literal),
-                Part::Argument { name, is_base64 } => {
-                    let value = match call.arguments.get(name).unwrap_or(&Value::Null) {
-                        Value::String(value) => value.clone(),
-                        value => value.to_string(),
-                    };
-                    text += &if *is_base64 { BASE64.encode(value.as_bytes()) } else { value };
+                Part::Argument { name, encoding } => {
+                    text += &encoding.apply(call.arguments.get(name).unwrap_or(&Value::Null));
                 }
             }
         }
@@ -100,15 +104,14 @@ fn is_placeholder(inside: &str) -> bool {
         && inside.chars().all(|next| next.is_ascii_alphanumeric() || matches!(next, '_' | ':'))
 }
 
-fn argument(placeholder: &str, signature: &Signature) -> Result<Part, String> {
-    let (name, is_base64) = match placeholder.split_once(':') {
-        None => (placeholder, false),
-        Some((name, "base64")) => (name, true),
-        Some((_, encoding)) => return Err(unknown("encoding", encoding, ["base64"])),
+fn argument(placeholder: &str, signature: &Signature, default: Encoding) -> Result<Part, String> {
+    let (name, encoding) = match placeholder.split_once(':') {
+        None => (placeholder, default),
+        Some((name, encoding)) => (name, Encoding::named(encoding)?),
     };
 
     if !signature.arguments.contains(&name) {
         return Err(unknown("placeholder", name, signature.arguments.iter().copied()));
     }
-    Ok(Part::Argument { name: name.to_owned(), is_base64 })
+    Ok(Part::Argument { name: name.to_owned(), encoding })
 }

@@ -48,6 +48,32 @@ impl Directory {
         fs::write(self.path(name), content).unwrap();
     }
 
+    /// Creates a directory whose `test.toml` has this text, unless programs cannot run here.
+    pub(crate) fn with_test(text: &str) -> Option<Self> {
+        let directory = can_run(&["sh"]).then(Self::new)?;
+        directory.write("test.toml", text);
+        Some(directory)
+    }
+
+    /// Writes an executable shell script.
+    pub(crate) fn write_script(&self, name: &str, body: &str) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+
+        // No descriptor of this process may have it open for writing, or a child of another test could keep it busy.
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"printf '#!/bin/sh\n%s\n' "$1" > "$0" && chmod +x "$0""#]);
+        assert!(command.arg(self.path(name)).arg(body).status().unwrap().success());
+    }
+
+    /// Asserts that a sweep of `test.toml` violates a property, and returns the failure.
+    #[track_caller]
+    pub(crate) fn assert_violates(&self, property: &str, evidence: &str) -> Value {
+        let failure = self.run("run test.toml --seeds 40 --json").exits_with(1).json();
+        assert_eq!(failure["violation"]["property"], property, "{failure:#}");
+        assert!(failure["violation"]["what"].as_str().unwrap().contains(evidence), "{failure:#}");
+        failure
+    }
+
     pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap()
     }
@@ -64,6 +90,11 @@ impl Directory {
     pub(crate) fn run(&self, arguments: &str) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_orrery-sim"));
         command.args(arguments.split(' ')).current_dir(&self.0).env("COLUMNS", "160");
+
+        // The cache and the first directory of the PATH belong to the test.
+        let path = env::var("PATH").unwrap_or_default();
+        command.env("PATH", format!("{}:{path}", self.path("bin").display()));
+        command.env("ORRERY_SIM_CACHE", self.path("cache"));
 
         let output = command.output().unwrap();
         Output {
@@ -86,6 +117,13 @@ impl Output {
     pub(crate) fn assert_error(self, text: &str) {
         let stderr = self.exits_with(2).stderr;
         assert!(stderr.contains(text), "expected {text:?} in: {stderr}");
+    }
+
+    /// Asserts a pass whose output contains `text`.
+    #[track_caller]
+    pub(crate) fn assert_passes_with(self, text: &str) {
+        let stdout = self.exits_with(0).stdout;
+        assert!(stdout.contains(text), "expected {text:?} in: {stdout}");
     }
 
     pub(crate) fn json(&self) -> Value {

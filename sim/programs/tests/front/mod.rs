@@ -1,6 +1,8 @@
 //! The front end: protocols, the TOML file, recorded histories and the program `orrery-sim`.
 
 mod anomalies;
+mod applications;
+mod assertions;
 mod browser;
 mod check;
 mod clusters;
@@ -10,5 +12,7 @@ mod cpython;
 mod examples;
 mod exec;
 mod history;
+mod own_operations;
 mod protocols;
 mod regressions;
+mod start_up;

@@ -3,12 +3,7 @@
 //! The checksum covers the contents as this module serializes them, so whitespace does not matter. It catches edits, and
 //! tools that round 64-bit numbers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,6 +16,7 @@ use crate::{
         sweep::{Failed, Sweep, SweepResult},
     },
     record::tally::{Tally, Topic},
+    util::text::intern,
 };
 
 const VERSION: u64 = 1;
@@ -239,15 +235,4 @@ impl Failure {
         let also = also.into_iter().map(intern).collect();
         Failed { seed, violation: Violation { property, what, key, operations, also } }
     }
-}
-
-/// Returns a property's name as the static string that a [`Violation`] needs. Leaks each distinct name once.
-fn intern(name: String) -> &'static str {
-    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-    names.get(name.as_str()).copied().unwrap_or_else(|| {
-        let name: &'static str = name.leak();
-        names.insert(name);
-        name
-    })
 }

@@ -29,7 +29,7 @@ use crate::input::{
 };
 
 /// The maximum number of administrative operations in a run.
-const MAX_CHANGES: usize = 100;
+pub(crate) const MAX_CHANGES: usize = 100;
 /// The maximum number of clients in a run.
 const MAX_CLIENTS: u32 = 10_000;
 /// The maximum number of timer firings before the run heals. A replay keeps the events of each, which takes about a

@@ -20,7 +20,6 @@ use crate::{
     util::random::derive_seed,
 };
 
-const ID: NodeId = 1;
 /// The least and the greatest latency of an fsync, in microseconds.
 const SYNC_US: (u64, u64) = (100, 1_000);
 
@@ -30,29 +29,40 @@ pub struct LoneMachine {
     context: Context,
     stack: Stack,
     volume: Volume,
+    /// The wall clock at its start.
+    epoch: Duration,
 }
 
 impl LoneMachine {
     /// Creates a machine with a host name and an empty disk.
     pub fn new(name: &str, seed: u64) -> Self {
+        let topology = Topology(vec![RoleSize { name: name.into(), nodes: 1, spares: 0 }]);
+        Self::of_site(1, Site::new(topology, 0, Vec::new()), seed, Duration::from_micros(START_US))
+    }
+
+    /// Creates a machine with the name and the address of a node, `lead` before any run. It reaches no other node.
+    pub fn preceding(node: &Machine<'_>, seed: u64, lead: Duration) -> Self {
+        let epoch = Duration::from_micros(START_US).saturating_sub(lead);
+        Self::of_site(node.id(), node.context.site.clone(), seed, epoch)
+    }
+
+    fn of_site(id: NodeId, site: Arc<Site>, seed: u64, epoch: Duration) -> Self {
         let volume = Volume::new(VolumeOptions {
-            seed: derive_seed([seed, ID.into(), 0]),
-            epoch_us: START_US,
+            seed: derive_seed([seed, id.into(), 0]),
+            epoch_us: micros(epoch),
             sync_us: SYNC_US,
             is_strict: false,
             has_write_back: true,
             keeps_text: false,
         });
 
-        let topology = Topology(vec![RoleSize { name: name.into(), nodes: 1, spares: 0 }]);
-        let site = Site::new(topology, 0, Vec::new());
-        let mut context = Context::new(ID, 1, site, &[], MAX_EFFECTS, Arc::default());
-        context.process_seed = derive_seed([seed, ID.into(), 1]);
-        context.now = Duration::from_micros(START_US);
+        let hosts = site.topology.0.iter().map(RoleSize::hosts).sum();
+        let mut context = Context::new(id, hosts, site, &[], MAX_EFFECTS, Arc::default());
+        context.process_seed = derive_seed([seed, id.into(), 1]);
+        context.now = epoch;
         context.volume = Some(volume.clone());
         context.keeps_notes = false;
-
-        Self { stack: Stack::new(&context), context, volume }
+        Self { stack: Stack::new(&context), context, volume, epoch }
     }
 
     /// Returns the guest's access to it, for one step.
@@ -72,7 +82,7 @@ impl LoneMachine {
 
         let mut packets = Vec::new();
         let due = self.stack.collect(&self.context, &mut packets)?;
-        packets.retain(|(to, _)| *to == ID);
+        packets.retain(|(to, _)| *to == self.context.id);
         let arrival = (!packets.is_empty()).then_some(self.context.uptime);
         let Some(next) = [deadline, due, arrival].into_iter().flatten().min() else {
             return Ok(None);
@@ -81,12 +91,12 @@ impl LoneMachine {
         // Each step takes some time, so that a limit on time ends every loop.
         let uptime = next.max(self.context.uptime + Duration::from_micros(1));
         self.context.uptime = uptime;
-        self.context.now = Duration::from_micros(START_US) + uptime;
+        self.context.now = self.epoch + uptime;
         self.volume.set_time(micros(uptime));
 
         self.stack.receive(None, &self.context);
         for (_, Packet(payload)) in packets {
-            self.stack.receive(Some((ID, payload)), &self.context);
+            self.stack.receive(Some((self.context.id, payload)), &self.context);
         }
         Ok(Some(uptime))
     }

@@ -9,6 +9,7 @@ use crate::{
         context::{Context, GuestEffects, RequestId},
         host_reads::HostReads,
         link::{Command, ProcessLink},
+        task::{Instruction, TaskId},
     },
     platform::topology::NodeId,
     record::history::Outcome,
@@ -129,6 +130,43 @@ impl Machine<'_> {
     pub fn not_checked(&mut self, what: &str) {
         let gap = format!("{}: {}", self.context.site.role_name(), one_line(what));
         self.effects().gaps.push(gap);
+    }
+
+    /// Declares an assertion in the guest's code that a sweep must reach, and records whether this step has.
+    pub fn cover(&mut self, assertion: String, is_reached: bool) {
+        self.effects().assertions.push((assertion, is_reached));
+    }
+
+    /// Returns whether the run waits for its nodes to become ready. No fault occurs until they are.
+    pub fn is_starting(&self) -> bool {
+        ProcessLink::current().is_some_and(|link| link.run.is_starting.get())
+    }
+
+    /// Removes the run's next instruction.
+    pub fn take_instruction(&mut self) -> Option<Instruction> {
+        ProcessLink::current()?.inbox.borrow_mut().instructions.pop_front()
+    }
+
+    /// Reports the result of a task.
+    pub fn end_task(&mut self, task: TaskId, result: Result<(), String>) {
+        if let Some(link) = ProcessLink::current() {
+            link.command(Command::EndTask(task, result));
+        }
+    }
+
+    /// Records why a request has not succeeded.
+    pub fn record_error(&mut self, request: RequestId, error: &str) {
+        if let Some(link) = ProcessLink::current() {
+            link.run.errors.borrow_mut().insert(request, one_line(error));
+        }
+    }
+
+    /// Does work that has limits of its own, and that the limit on the real time of a step does not count.
+    pub fn without_watchdog<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.context.progress.count();
+        let result = work();
+        self.context.progress.count();
+        result
     }
 
     /// Ends a request whose outcome is unknown, so that its client need not wait for its timeout.

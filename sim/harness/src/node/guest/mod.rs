@@ -14,7 +14,12 @@ pub use self::{
     network::{Datagram, Listener, Network, Stream, StreamState, UdpSocket},
     node::{Guest, Hosted},
 };
-pub use super::{host_reads::HostReads, role::ProgramTraits};
+pub use super::{
+    checks::own_property,
+    host_reads::HostReads,
+    role::ProgramTraits,
+    task::{Duties, Instruction, Task, TaskId, TaskKind, TestStage, Vocabulary},
+};
 pub use crate::{
     disk::{
         inode::Inode,

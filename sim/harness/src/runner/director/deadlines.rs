@@ -87,6 +87,8 @@ impl Director<'_> {
             self.client_deadline(run).map(|(_, at)| at),
             self.step_deadline(run),
             self.script_deadline,
+            self.task_deadline(),
+            self.retry_at(),
         ];
 
         let Some(next) = times.into_iter().flatten().min() else { return };

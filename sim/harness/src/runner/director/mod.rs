@@ -2,7 +2,10 @@
 //! fails the run if one of them does not end.
 
 mod deadlines;
+mod final_checks;
+mod start_up;
 mod steps;
+mod tasks;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -38,6 +41,9 @@ use crate::{
 pub(crate) const ADMIN_STEP: &str = "administrative step ";
 /// The event of a run in which the condition of `load_after` has held.
 pub(crate) const READY: &str = "the cluster is ready";
+/// The counter in which a rehearsal reports the time at which all nodes are ready.
+pub(crate) const START_UP_US: &str = "start-up, in microseconds";
+
 /// The maximum number of commands in a run, under the default `max_steps`. Each takes only a microsecond of simulated time.
 const MAX_COMMANDS: u64 = 20_000;
 
@@ -71,6 +77,9 @@ pub(super) struct Director<'a> {
     /// The administrative steps that have yet to begin, in time order.
     steps: VecDeque<ScheduledAdminOperation<AdminStep>>,
     current_step: Option<CurrentStep>,
+    start_up: Option<start_up::StartUp>,
+    tasks: tasks::Tasks<'a>,
+    final_checks: Option<final_checks::FinalChecks<'a>>,
     waits: Vec<Wait>,
     requests: Vec<ScriptRequest>,
     /// For each client whose function has returned since its last operation, how it last did.
@@ -94,6 +103,8 @@ impl<'a> Director<'a> {
         let has_script = !layout.hosts_for(Purpose::Script).is_empty();
 
         let control = run.control_mut();
+        control.ends_on_demand =
+            checks.tasks().next().is_some() || checks.final_reads_limit.is_some();
         control.has_own_clients = checks.has_role_for(Purpose::Client);
         control.heals_on_demand = has_script || plan.cluster.is_rehearsal;
         control.held_clients = checks.readiness.as_ref().map(|_| Vec::new());
@@ -115,6 +126,9 @@ impl<'a> Director<'a> {
             shared,
             steps: steps.into(),
             current_step: None,
+            start_up: None,
+            tasks: tasks::Tasks::default(),
+            final_checks: None,
             waits: Vec::new(),
             requests: Vec::new(),
             ended_sessions: BTreeMap::new(),
@@ -123,6 +137,7 @@ impl<'a> Director<'a> {
             polled_events: None,
             wake_at: None,
         };
+        director.begin_start_up(run);
         director.prepare(run, 0);
         director.schedule_wake(run);
         director
@@ -139,7 +154,9 @@ impl<'a> Director<'a> {
     #[inline]
     pub(super) fn direct(&mut self, run: &mut NodeRun<'_>) {
         // A cluster without roles has no clients, scripts or administrative steps of the test's own.
-        let is_idle = self.plan.cluster.roles.is_empty() && self.checks.readiness.is_none();
+        let is_idle = self.plan.cluster.roles.is_empty()
+            && self.checks.readiness.is_none()
+            && self.checks.final_reads_limit.is_none();
         if is_idle || run.is_over() {
             return;
         }
@@ -159,11 +176,11 @@ impl<'a> Director<'a> {
             }
         }
 
+        self.continue_start_up(run);
         self.poll_conditions(run)?;
-        if self.plan.cluster.is_rehearsal && are_all_ready(run) {
-            run.heal_now();
-        }
         self.begin_due_steps(run)?;
+        self.continue_tasks(run);
+        self.continue_final_checks(run)?;
         self.return_outcomes(run);
         self.check_deadlines(run)?;
         self.schedule_wake(run);
@@ -224,6 +241,7 @@ impl<'a> Director<'a> {
                 self.waits.push(Wait { host, name, probe });
                 self.polled_events = None;
             }
+            Command::EndTask(task, result) => self.end_task(run, task, result)?,
             Command::EndStep(Ok(())) => self.end_step(run),
             Command::EndStep(Err(error)) => {
                 if let Some(current) = &mut self.current_step {
@@ -271,7 +289,7 @@ impl<'a> Director<'a> {
 
     /// Polls the conditions for which the load and the scripts wait.
     fn poll_conditions(&mut self, run: &mut NodeRun<'_>) -> Result<(), Violation> {
-        let is_held = run.control_mut().held_clients.is_some();
+        let is_held = run.control_mut().held_clients.is_some() && self.start_up.is_none();
         if !is_held && self.waits.is_empty() {
             return Ok(());
         }
@@ -314,12 +332,6 @@ impl<'a> Director<'a> {
             }
         }
     }
-}
-
-fn are_all_ready(run: &NodeRun<'_>) -> bool {
-    let hosts = &run.world().hosts;
-    let is_ready = |node| Some(hosts.node(node)?.process()?.is_ready());
-    hosts.that_go_on().all(|node| is_ready(node) == Some(true))
 }
 
 /// Lets a host see what the run has for it.

@@ -28,7 +28,7 @@ impl Director<'_> {
             AdminStep::Add(node) => run.world_mut().join(node, self.shared.clone(), Vec::new()),
             AdminStep::Fail(node) => run.stop_for_good(node),
             AdminStep::Wipe(node) => run.wipe(node),
-            AdminStep::Remove(_) | AdminStep::Custom(..) => {}
+            AdminStep::Remove(_) | AdminStep::Custom(..) | AdminStep::Task(..) => {}
         }
     }
 
@@ -43,6 +43,10 @@ impl Director<'_> {
             && let Some(ScheduledAdminOperation { kind: step, .. }) =
                 self.steps.pop_front_if(|it| it.at_ms * 1_000 <= run.world().at())
         {
+            if let AdminStep::Task(name, node) = &step {
+                self.queue_task(name, *node)?;
+                continue;
+            }
             if !self.shared.membership.borrow().allows(&step) {
                 let text = format!("skipped, because the roles do not allow it now: {step}");
                 log_line(run, "admin", text);
@@ -83,6 +87,7 @@ impl Director<'_> {
                 (role.and_then(|role| role.on_remove.as_ref()), *node)
             }
             AdminStep::Wipe(node) => (role.and_then(|role| role.on_wipe.as_ref()), *node),
+            AdminStep::Task(_, node) => (None, *node),
             AdminStep::Custom(name, choice) => {
                 let known = self.checks.admin_steps.iter().find(|(known, _)| known == name);
                 let Some((_, handler)) = known else {

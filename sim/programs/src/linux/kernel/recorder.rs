@@ -1,9 +1,11 @@
 //! All that a program's step returns to the harness: the hash of its calls, their trace, its output, and its gaps.
 
 use std::{
-    collections::BTreeSet,
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
     fmt::Display,
     io::{self, ErrorKind},
+    rc::Rc,
     time::Duration,
 };
 
@@ -15,7 +17,7 @@ use zerocopy::IntoBytes as _;
 
 use crate::{
     linux::abi::{Call, ERROR_RESULTS, Id, errno_of},
-    supervision::{Event, Exit, MAX_GAPS, Mode, Step},
+    supervision::{Capture, Event, Exit, MAX_GAPS, Mode, Step},
 };
 
 /// The maximum output of one start of a program.
@@ -36,6 +38,9 @@ pub(crate) struct Recorder {
     log_bytes: usize,
     gaps: BTreeSet<String>,
     step: Step,
+    /// The commands that run beside the program, by their first processes.
+    commands: BTreeMap<Id, Rc<RefCell<Capture>>>,
+    pub(crate) accepts_assertions: bool,
 }
 
 impl Recorder {
@@ -130,11 +135,45 @@ impl Recorder {
 
     /// Notes that the program has ended with a wait status.
     pub(crate) fn record_exit(&mut self, status: c_int) {
-        self.step.exit = Some(if WIFEXITED(status) {
-            Exit::Code(WEXITSTATUS(status))
-        } else {
-            Exit::Signal { number: WTERMSIG(status), name: signal_name(WTERMSIG(status)) }
-        });
+        self.step.exit = Some(exit_of(status));
+    }
+
+    pub(crate) fn watch_command(&mut self, process: Id, capture: Rc<RefCell<Capture>>) {
+        self.commands.insert(process, capture);
+    }
+
+    /// Notes that a process has ended, which may be the first of a command.
+    pub(crate) fn record_command_exit(&mut self, process: Id, status: c_int) {
+        if let Some(capture) = self.commands.remove(&process) {
+            capture.borrow_mut().exit = Some(exit_of(status));
+        }
+    }
+
+    /// Adds to the output of a command.
+    pub(crate) fn capture(
+        &mut self,
+        capture: &mut Capture,
+        bytes: &[u8],
+        is_stdout: bool,
+    ) -> Result<(), Errno> {
+        capture.total_bytes += bytes.len();
+        if capture.total_bytes > MAX_LOG_BYTES {
+            return self.exceed(format!(
+                "has written more than {} MiB of output in one command",
+                MAX_LOG_BYTES >> 20
+            ));
+        }
+
+        capture.log.extend(bytes);
+        if is_stdout {
+            capture.stdout.extend(bytes);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn record_sdk_line(&mut self, line: Vec<u8>) {
+        self.buffered_bytes += line.len();
+        self.step.sdk_lines.push(line);
     }
 
     pub(crate) fn log(&mut self, bytes: &[u8]) -> Result<(), Errno> {
@@ -190,4 +229,12 @@ impl Recorder {
 
 fn signal_name(number: c_int) -> &'static str {
     Signal::try_from(number).map_or("a real-time signal", Signal::as_str)
+}
+
+fn exit_of(status: c_int) -> Exit {
+    if WIFEXITED(status) {
+        Exit::Code(WEXITSTATUS(status))
+    } else {
+        Exit::Signal { number: WTERMSIG(status), name: signal_name(WTERMSIG(status)) }
+    }
 }

@@ -90,7 +90,7 @@ impl Kernel {
         Self {
             clock: Clock::new(tasks.draw_start_delay(), monotonic + downtime),
             tasks,
-            namespace: Namespace::new(volume, temporary, &launch.host_paths),
+            namespace: Namespace::new(volume, temporary, launch),
             page_cache: PageCache::new(launch.seed),
             fifos: Fifos::default(),
             machine,

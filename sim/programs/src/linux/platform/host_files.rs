@@ -12,6 +12,11 @@ use std::{
 use harness::guest::HostReads;
 use libc::mode_t;
 
+use crate::{
+    executable::locate,
+    supervision::{Lookup, Lookups},
+};
+
 const MAX_CACHED_LINKS: usize = 4_096;
 /// The time of the host's files, which is before that of any run. A checkout or a `touch` must not change a run.
 const MODIFIED_SECONDS: u64 = 1_600_000_000;
@@ -47,18 +52,38 @@ pub(crate) struct HostFiles {
     /// directories for each library.
     links: BTreeMap<String, Option<String>>,
     reads: Option<HostReads>,
+    lookups: Option<Lookups>,
     /// The entries of the latest listing that it has yet to describe. That is not a use of them.
     listed: RefCell<BTreeSet<String>>,
 }
 
 impl HostFiles {
     /// Sets where the files that the program uses are recorded.
-    pub(crate) fn record_in(&mut self, reads: Option<HostReads>) {
+    pub(crate) fn record_in(&mut self, reads: Option<HostReads>, lookups: Option<Lookups>) {
         self.reads = reads;
+        self.lookups = lookups;
+    }
+
+    fn record_lookup(&self, kind: fn(String) -> Lookup, name: &str) {
+        if let Some(lookups) = &self.lookups {
+            lookups.borrow_mut().insert(kind(name.into()));
+        }
+    }
+
+    /// Returns the path of the program with this name in the user's `PATH`.
+    pub(crate) fn find_program(&self, name: &str) -> Option<String> {
+        if name.contains('/') {
+            return None;
+        }
+        self.record_lookup(Lookup::Program, name);
+        locate(name.as_ref()).ok()?.into_os_string().into_string().ok()
     }
 
     /// Describes a path, without following it.
     pub(crate) fn status(&self, path: &str) -> io::Result<HostStatus> {
+        if !self.listed.borrow().contains(path) {
+            self.record_lookup(Lookup::Path, path);
+        }
         let metadata = std::fs::symlink_metadata(path)?;
 
         // This is all that is seen here of a file that the real kernel executes.
@@ -76,6 +101,7 @@ impl HostFiles {
             return target.clone();
         }
 
+        self.record_lookup(Lookup::Path, path);
         let target = std::fs::read_link(path).ok();
         let target = target.and_then(|target| target.into_os_string().into_string().ok());
         if self.links.len() < MAX_CACHED_LINKS {
@@ -86,6 +112,7 @@ impl HostFiles {
 
     /// Returns the names in a directory, in the host's order.
     pub(crate) fn list(&self, path: &str) -> io::Result<Vec<String>> {
+        self.record_lookup(Lookup::Listing, path);
         let entries = std::fs::read_dir(path)?.flatten();
         let names =
             Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));

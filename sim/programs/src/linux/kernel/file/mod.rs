@@ -10,6 +10,7 @@ pub(crate) mod inotify;
 pub(crate) mod interface;
 pub(crate) mod pipe;
 pub(crate) mod regular;
+pub(crate) mod sdk_output;
 pub(crate) mod signalfd;
 pub(crate) mod standard_stream;
 pub(crate) mod timerfd;

@@ -1,7 +1,7 @@
 //! The standard streams of a command. Each looks like a pipe whose other end is infinitely fast, so the pace of the real reader
 //! or writer has no effect on a run.
 
-use std::io::Read;
+use std::{cell::RefCell, io::Read, rc::Weak};
 
 use libc::S_IFIFO;
 use nix::errno::Errno;
@@ -12,13 +12,18 @@ use crate::{
         abi::{EpollFlags, SignalSet},
         kernel::{fs::status::Status, readiness::Readiness},
     },
-    supervision::{Event, Input},
+    supervision::{Capture, Event, Input},
 };
 
 pub(crate) enum StandardStream {
     Input(Input),
     Output,
     Error,
+    /// An output of a command beside the node's program. That of a process which outlives the command joins the node's log.
+    Captured {
+        capture: Weak<RefCell<Capture>>,
+        is_stdout: bool,
+    },
 }
 
 impl File for StandardStream {
@@ -33,7 +38,7 @@ impl File for StandardStream {
     fn readiness(&self, _: SignalSet) -> Readiness {
         let events = match self {
             Self::Input(_) => EpollFlags::EPOLLIN,
-            Self::Output | Self::Error => EpollFlags::EPOLLOUT,
+            Self::Output | Self::Error | Self::Captured { .. } => EpollFlags::EPOLLOUT,
         };
         Readiness { events, ..Readiness::ALWAYS }
     }
@@ -52,11 +57,17 @@ impl File for StandardStream {
 
     fn write(&mut self, context: &mut Context<'_>, _: u64, bytes: Vec<u8>) -> Result<usize, Errno> {
         let count = bytes.len();
-        context.recorder.emit(match self {
+        match self {
             Self::Input(_) => return Err(Errno::EBADF),
-            Self::Output => Event::Stdout(bytes),
-            Self::Error => Event::Stderr(bytes),
-        });
+            Self::Output => context.recorder.emit(Event::Stdout(bytes)),
+            Self::Error => context.recorder.emit(Event::Stderr(bytes)),
+            Self::Captured { capture, is_stdout } => match capture.upgrade() {
+                Some(capture) => {
+                    context.recorder.capture(&mut capture.borrow_mut(), &bytes, *is_stdout)?
+                }
+                None => context.recorder.log(&bytes)?,
+            },
+        }
         Ok(count)
     }
 }

@@ -15,8 +15,11 @@ use nix::errno::Errno;
 
 use crate::{
     linux::{abi::errno_of, kernel::clock::Clock, platform::HostFiles},
-    supervision::TEMPORARY_DIRECTORIES,
+    supervision::{Launch, TEMPORARY_DIRECTORIES},
 };
+
+/// The native library that Antithesis's SDKs would prefer to their file. No node has it.
+pub(crate) const SDK_LIBRARY: &str = "/usr/lib/libvoidstar.so";
 
 /// The directories and the files that the supervisor makes up.
 const DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
@@ -145,7 +148,8 @@ fn is_temporary_path(path: &str) -> bool {
 }
 
 fn is_system_path(path: &str) -> bool {
-    SETTINGS.contains(&path)
+    path == SDK_LIBRARY
+        || SETTINGS.contains(&path)
         || DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
 }
 
@@ -182,11 +186,18 @@ pub(crate) struct Namespace {
     host: HostFiles,
     /// The entries of the host's temporary directories that the program's command names.
     host_paths: Vec<String>,
+    read_only: Vec<String>,
 }
 
 impl Namespace {
-    pub(crate) fn new(data: Volume, temporary: TemporaryFiles, host_paths: &[String]) -> Self {
-        Self { data, temporary, host: HostFiles::default(), host_paths: host_paths.to_vec() }
+    pub(crate) fn new(data: Volume, temporary: TemporaryFiles, launch: &Launch) -> Self {
+        Self {
+            data,
+            temporary,
+            host: HostFiles::default(),
+            host_paths: launch.host_paths.clone(),
+            read_only: launch.read_only.clone(),
+        }
     }
 
     /// Returns the node's volume.
@@ -215,7 +226,9 @@ impl Namespace {
 
     /// Returns whether a path of the host is in a temporary directory, so that the program may change a copy of it.
     pub(crate) fn is_overlaid(&self, path: &str) -> bool {
-        self.is_shown(path) && is_temporary_path(path)
+        self.is_shown(path)
+            && is_temporary_path(path)
+            && self.read_only.iter().all(|code| within(path, code).is_none())
     }
 
     fn temporary_path(&self, path: &str) -> OwnPath {

@@ -35,6 +35,14 @@ impl Kernel {
     }
 
     fn refuse_change(&mut self, path: &str) -> Result<OwnPath, Errno> {
+        // Python tries once for each module, and does without.
+        if path.contains("/__pycache__") {
+            return self.recorder.refuse(
+                "a change to Python's bytecode on the host, so each start compiles it",
+                Errno::EROFS,
+            );
+        }
+
         self.recorder
             .refuse(format_args!("a change to {path}, which is outside {ROOT}"), Errno::EROFS)
     }

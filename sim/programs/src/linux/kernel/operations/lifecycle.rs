@@ -44,6 +44,7 @@ impl Kernel {
     /// Ends a process with a wait status.
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) {
         self.abandon_shared_mutexes(id);
+        let is_of_command = self.tasks.find_process(id).is_some_and(|it| it.command.is_some());
         let signals = self.tasks.end_process(id, status);
         self.machine.semaphores.undo(Some(id));
         self.locks.release(id, None);
@@ -54,9 +55,13 @@ impl Kernel {
             self.signal_process(target, info);
         }
 
+        if is_of_command {
+            return self.recorder.record_command_exit(id, status);
+        }
+
         // A server that detaches from its launcher outlives the first process.
         let is_detached = status == 0 && !self.recorder.is_command();
-        if !self.tasks.has_threads() || id == self.tasks.first_id() && !is_detached {
+        if self.tasks.processes_of(None).is_empty() || id == self.tasks.first_id() && !is_detached {
             self.recorder.record_exit(status);
         }
     }

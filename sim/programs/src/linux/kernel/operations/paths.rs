@@ -181,6 +181,7 @@ impl Kernel {
             SystemFile::Text(text) => made_up(S_IFREG | 0o444, text.len()),
             SystemFile::Directory(_) => made_up(S_IFDIR | 0o555, 0),
             SystemFile::Link(target) => made_up(S_IFLNK | 0o777, target.len()),
+            SystemFile::SdkOutput => made_up(S_IFREG | 0o666, 0),
             SystemFile::Device(_) => made_up(S_IFCHR | 0o666, 0),
             SystemFile::Descriptor(fd) => self.description(fd)?.status(),
         }

@@ -7,9 +7,13 @@ use zerocopy::IntoBytes as _;
 use crate::{
     linux::{
         abi::{CORES, Fd, Id, MAX_DESCRIPTORS, MEMORY_BYTES, SECOND_NS, USER_ID},
-        kernel::{file::device::Device, fs::namespace::within, state::Kernel},
+        kernel::{
+            file::device::Device,
+            fs::namespace::{SDK_LIBRARY, within},
+            state::Kernel,
+        },
     },
-    supervision::USER,
+    supervision::{SDK_DIRECTORY, SDK_FILE, USER, USER_PROGRAMS},
 };
 
 /// The names in `/proc` that depend on the kernel's configuration or on the moment, so that programs expect them to be
@@ -36,6 +40,7 @@ pub(crate) enum SystemFile {
     Directory(Vec<String>),
     Link(String),
     Device(Device),
+    SdkOutput,
     /// A descriptor of the process that has no path.
     Descriptor(Fd),
 }
@@ -127,6 +132,14 @@ impl Kernel {
     pub(crate) fn system_file(&mut self, path: &str) -> Option<SystemFile> {
         let text = |text| Some(SystemFile::Text(text));
         match path {
+            SDK_DIRECTORY => self.recorder.accepts_assertions.then(|| directory(["sdk.jsonl"])),
+            SDK_FILE => self.recorder.accepts_assertions.then_some(SystemFile::SdkOutput),
+            SDK_LIBRARY if !self.recorder.accepts_assertions => {
+                self.recorder
+                    .report("uses an SDK of Antithesis, whose assertions are off (`assertions`)");
+                None
+            }
+            USER_PROGRAMS => Some(SystemFile::Directory(Vec::new())),
             "/etc/hosts" => text(self.network.hosts().table()),
             "/etc/hostname" | "/proc/sys/kernel/hostname" => {
                 text(format!("{}\n", self.network.hosts().own_name()))
@@ -153,6 +166,10 @@ impl Kernel {
                 text(format!("{}.00 0.00\n", self.clock.read(CLOCK_MONOTONIC) / SECOND_NS))
             }
             _ => fixed_file(path).or_else(|| {
+                if let Some(name) = within(path, USER_PROGRAMS) {
+                    return self.namespace.host().find_program(name).map(SystemFile::Link);
+                }
+
                 let rest = within(path, "/proc")?;
                 let id = rest.split('/').next()?;
                 self.process_file(id.parse().ok()?, within(rest, id)?)

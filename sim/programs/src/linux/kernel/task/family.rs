@@ -25,8 +25,22 @@ impl Tasks {
         self.threads.insert(id, thread);
     }
 
-    pub(crate) fn has_threads(&self) -> bool {
-        !self.threads.is_empty()
+    /// Adds the first process of a command, in a group of its own, and makes it the current one.
+    pub(crate) fn add_command(&mut self, tracee: Tracee) -> Id {
+        self.last_id += 2;
+        let id = self.last_id;
+        let choices = self.choices.of_thread(id - self.first_id);
+
+        self.processes.insert(id, Process { command: Some(id), ..Process::first(id - 1) });
+        self.threads.insert(id, Thread::new(tracee, id, ThreadAttributes::default(), choices));
+        self.current = id;
+        id
+    }
+
+    /// Returns the running processes of a command, or else those of the node's program.
+    pub(crate) fn processes_of(&self, command: Option<Id>) -> Vec<Id> {
+        let own = self.processes.iter().filter(|(_, it)| it.command == command && it.is_running());
+        own.map(|(id, _)| *id).collect()
     }
 
     pub(crate) fn has_capacity(&self, flags: CloneFlags) -> bool {

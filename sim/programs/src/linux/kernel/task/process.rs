@@ -34,6 +34,8 @@ pub(crate) struct Process {
     /// The signal that it gets when its parent ends.
     pub(crate) death_signal: Option<c_int>,
 
+    /// The first process of the command from which it descends, unless it belongs to the node's program.
+    pub(crate) command: Option<Id>,
     pub(super) parent: Id,
     /// Its wait status, once it has ended.
     pub(super) status: Option<c_int>,
@@ -58,6 +60,7 @@ impl Process {
             group,
             session: group,
             death_signal: None,
+            command: None,
             parent: INIT_ID,
             status: None,
             cpu_time: 0,
@@ -80,6 +83,7 @@ impl Process {
             group: self.group,
             session: self.session,
             death_signal: None,
+            command: self.command,
             parent,
             status: None,
             cpu_time: 0,

@@ -186,9 +186,16 @@ impl Tasks {
         thread.spins += 1;
 
         // Finding a spin is slow, so each further one in a row sleeps twice as long.
-        let deadline = clock.wake_at(clock.now() + (TIMER_SLACK_NS << thread.spins));
+        let spins = thread.spins;
+        self.delay(clock, TIMER_SLACK_NS << spins);
+        spins
+    }
+
+    /// Keeps the current thread from running its own code for some nanoseconds.
+    pub(crate) fn delay(&mut self, clock: &mut Clock, duration: u64) {
+        let deadline = clock.wake_at(clock.now() + duration);
+        let thread = self.thread();
         thread.progress = Progress { deadline: Some(deadline), ..Progress::default() };
         thread.state = State::Parked(Wait::Preempted);
-        thread.spins
     }
 }

@@ -74,6 +74,7 @@ pub(crate) struct Progress {
 /// The attributes that a new thread inherits. Those of scheduling only read back, because the seed decides the order.
 #[derive(Clone)]
 pub(crate) struct ThreadAttributes {
+    pub(crate) has_no_new_privileges: bool,
     pub(crate) name: String,
     pub(crate) blocked: SignalSet,
     pub(crate) niceness: c_int,
@@ -84,6 +85,7 @@ pub(crate) struct ThreadAttributes {
 impl Default for ThreadAttributes {
     fn default() -> Self {
         Self {
+            has_no_new_privileges: false,
             name: String::new(),
             blocked: SignalSet::default(),
             niceness: 0,

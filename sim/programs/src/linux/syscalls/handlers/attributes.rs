@@ -11,7 +11,7 @@ use crate::linux::{
         UserPtr, errno_of,
     },
     kernel::{
-        file::description::check_offset,
+        file::{description::check_offset, sdk_output::SdkOutput},
         fs::{namespace::OwnFile, status::Status},
         operations::call::{OK, Outcome},
         state::Kernel,
@@ -151,6 +151,10 @@ pub(crate) fn truncate(kernel: &mut Kernel, path: PathPtr, length: u64) -> Outco
 pub(crate) fn ftruncate(kernel: &mut Kernel, fd: Fd, length: u64) -> Outcome {
     check_offset(length)?;
     let description = kernel.description(fd)?;
+    if description.downcast::<SdkOutput>().is_some() {
+        return OK;
+    }
+
     let file = description.own_file().filter(|_| description.is_writable()).ok_or(Errno::EINVAL)?;
     set_length(kernel, &file, length)
 }

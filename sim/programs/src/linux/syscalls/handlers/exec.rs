@@ -6,17 +6,20 @@
 use libc::S_IFREG;
 use nix::errno::Errno;
 
-use crate::linux::{
-    abi::{AccessFlags, AtFlags, Fd, PathPtr, UserPtr, errno_of},
-    kernel::{
-        fs::namespace::Location,
-        operations::{
-            call::{Outcome, Reply},
-            paths::LastLink,
+use crate::{
+    linux::{
+        abi::{AccessFlags, AtFlags, Fd, PathPtr, UserPtr, errno_of},
+        kernel::{
+            fs::namespace::{Location, within},
+            operations::{
+                call::{Outcome, Reply},
+                paths::LastLink,
+            },
+            state::Kernel,
         },
-        state::Kernel,
+        platform::{MappingSource, REAL_DESCRIPTOR},
     },
-    platform::{MappingSource, REAL_DESCRIPTOR},
+    supervision::USER_PROGRAMS,
 };
 
 /// The length of a script's first line and the depth of interpreters that Linux allows.
@@ -48,13 +51,18 @@ pub(crate) fn execveat(
         path = format!("/dev/fd/{}/{path}", directory.0);
     }
 
+    // A program finds its neighbors by its own path, so it must not see that of the link.
+    let of_user =
+        within(&path, USER_PROGRAMS).and_then(|name| kernel.namespace.host().find_program(name));
+    let is_renamed = of_user.is_some();
+
     // Each interpreter goes before the words that replace the first argument.
-    let mut words = vec![path.clone()];
+    let mut words = vec![of_user.unwrap_or_else(|| path.clone())];
     for _ in 0..=MAX_INTERPRETERS {
         let location = kernel.resolve(Fd::WORKING_DIRECTORY, &words[0], LastLink::Follow)?;
         let header = read_header(kernel, &location)?;
         if header.starts_with(b"\x7fELF") {
-            if words.len() > 1 {
+            if words.len() > 1 || is_renamed {
                 arguments = replace_first_argument(kernel, arguments, &words)?;
             }
             load(kernel, &location, arguments, environment)?;

@@ -14,6 +14,7 @@ use crate::linux::{
             directory::Directory,
             fifo::Fifo,
             regular::{HostFile, TextFile},
+            sdk_output::SdkOutput,
         },
         fs::{
             namespace::{Location, OwnFile},
@@ -115,6 +116,7 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
             None => reopen_stream(kernel, fd, flags),
         },
         (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
+        (Some(SystemFile::SdkOutput), _) => value(kernel.install(SdkOutput::default(), flags)?),
         (Some(SystemFile::Text(text)), _) if !writes => {
             value(kernel.install(TextFile(text), flags)?)
         }

@@ -1,10 +1,10 @@
 //! The calls that start, end and wait for threads and processes.
 
 use libc::{
-    P_ALL, P_PGID, P_PID, PR_CAPBSET_READ, PR_GET_DUMPABLE, PR_GET_NAME, PR_GET_PDEATHSIG,
-    PR_GET_THP_DISABLE, PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME, PR_SET_NO_NEW_PRIVS,
-    PR_SET_PDEATHSIG, PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, W_EXITCODE, c_int,
-    idtype_t, pid_t,
+    P_ALL, P_PGID, P_PID, PR_CAP_AMBIENT, PR_CAP_AMBIENT_IS_SET, PR_CAPBSET_READ, PR_GET_DUMPABLE,
+    PR_GET_NAME, PR_GET_NO_NEW_PRIVS, PR_GET_PDEATHSIG, PR_GET_SECUREBITS, PR_GET_THP_DISABLE,
+    PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME, PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG,
+    PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, W_EXITCODE, c_int, idtype_t, pid_t,
 };
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
@@ -181,8 +181,15 @@ pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> O
 
         // The machine has no core dumps, huge pages or privileges, and any timer may be late.
         PR_GET_DUMPABLE => value(1),
+        PR_GET_SECUREBITS => value(0),
+        PR_GET_NO_NEW_PRIVS => value(i32::from(thread.attributes.has_no_new_privileges)),
+        PR_SET_NO_NEW_PRIVS => {
+            thread.attributes.has_no_new_privileges = true;
+            OK
+        }
+        PR_CAP_AMBIENT if argument.get::<c_int>() == PR_CAP_AMBIENT_IS_SET => value(0),
         PR_SET_VMA | PR_SET_THP_DISABLE | PR_GET_THP_DISABLE | PR_SET_DUMPABLE
-        | PR_SET_TIMERSLACK | PR_CAPBSET_READ | PR_SET_NO_NEW_PRIVS | PR_SET_KEEPCAPS => OK,
+        | PR_SET_TIMERSLACK | PR_CAPBSET_READ | PR_SET_KEEPCAPS => OK,
         _ => kernel.recorder.refuse(format_args!("the prctl option {option}"), Errno::EINVAL),
     }
 }

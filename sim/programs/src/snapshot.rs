@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::guest::{InodeKind, Volume};
+use crate::image::{Content, Image};
 
 /// The limits of a copy. They leave the command a good part of a node's disk.
 const MAX_ENTRIES: usize = 3_000;
@@ -18,48 +18,20 @@ const ENVIRONMENT_TAG: &str = "pyvenv.cfg";
 /// Other directories that are large, and that a test only reads.
 const READ_ONLY_NAMES: [&str; 2] = [".git", "node_modules"];
 
-enum Content {
-    File(Vec<u8>),
-    Directory,
-    Link(String),
-}
-
-struct Entry {
-    path: String,
-    mode: u32,
-    content: Content,
-}
-
-impl Entry {
-    fn create(&self, volume: &Volume) -> io::Result<()> {
-        let (kind, mode) = match &self.content {
-            Content::File(_) => (InodeKind::File, self.mode),
-            Content::Directory => (InodeKind::Directory, self.mode),
-            Content::Link(target) => (InodeKind::Symlink(target.clone()), 0o777),
-        };
-
-        let inode = volume.create(&self.path, kind)?;
-        if let Content::File(bytes) = &self.content {
-            inode.write_at(0, bytes)?;
-        }
-        inode.set_mode(mode)
-    }
-}
-
-#[derive(Default)]
-pub(super) struct Snapshot {
-    /// A directory precedes its contents, and names are sorted, so the host's order has no effect.
-    entries: Vec<Entry>,
+#[derive(Debug, Default)]
+pub(crate) struct Snapshot {
+    /// Its names are sorted, so the host's order has no effect.
+    pub(crate) image: Image,
     bytes: u64,
     /// The absolute paths to which the copy may refer: the original, and the parts that it links to.
-    pub(super) shown: Vec<String>,
+    pub(crate) shown: Vec<String>,
     /// The sockets, FIFOs and devices, which are left out.
-    pub(super) omitted: Vec<String>,
+    pub(crate) omitted: Vec<String>,
 }
 
 impl Snapshot {
     /// Reads a directory. The paths of `read_only` are relative to it.
-    pub(super) fn read(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
+    pub(crate) fn read(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
         let root = directory.canonicalize().map_err(|error| unreadable(directory, &error))?;
         let resolve = |path: &PathBuf| match root.join(path).canonicalize() {
             Ok(resolved) if resolved.starts_with(&root) && resolved != root => Ok(resolved),
@@ -90,21 +62,21 @@ impl Snapshot {
             } else if metadata.is_file() {
                 snapshot.bytes += metadata.len();
                 snapshot.check_size(&root, &path)?;
-                Content::File(fs::read(&source).map_err(unreadable)?)
+                snapshot.image.store(&fs::read(&source).map_err(unreadable)?)
             } else {
                 snapshot.omitted.push(path);
                 continue;
             };
 
             snapshot.check_size(&root, &path)?;
-            snapshot.entries.push(Entry { path, mode: mode_of(&metadata), content });
+            snapshot.image.add(path, mode_of(&metadata), content);
         }
         Ok(snapshot)
     }
 
     /// Checks that the entry at `path` still fits.
     fn check_size(&self, root: &Path, path: &str) -> Result<(), String> {
-        let limit = if self.entries.len() >= MAX_ENTRIES {
+        let limit = if self.image.len() >= MAX_ENTRIES {
             format!("{MAX_ENTRIES} files and directories")
         } else if self.bytes > MAX_MEBIBYTES << 20 {
             format!("{MAX_MEBIBYTES} MiB")
@@ -113,19 +85,9 @@ impl Snapshot {
         };
         Err(format!(
             "{} is too large to copy: it exceeds {limit} at {path:?}. Start in a smaller directory, or name its large parts \
-             with --read-only (`read_only` in Rust)",
+             with --read-only (`read_only` in Rust, `code` in a role)",
             root.display()
         ))
-    }
-
-    /// Writes the copy to a new volume, without an fsync.
-    pub(super) fn install(&self, volume: &Volume) -> Result<(), String> {
-        for entry in &self.entries {
-            entry
-                .create(volume)
-                .map_err(|error| format!("cannot copy {:?}: {error}", entry.path))?;
-        }
-        Ok(())
     }
 }
 
@@ -155,11 +117,11 @@ fn text_of(path: &Path) -> Result<String, String> {
 }
 
 #[cfg(unix)]
-fn mode_of(metadata: &Metadata) -> u32 {
+pub(crate) fn mode_of(metadata: &Metadata) -> u32 {
     std::os::unix::fs::MetadataExt::mode(metadata) & 0o7777
 }
 
 #[cfg(not(unix))]
-fn mode_of(_: &Metadata) -> u32 {
+pub(crate) fn mode_of(_: &Metadata) -> u32 {
     0o755
 }

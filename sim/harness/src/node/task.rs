@@ -1,0 +1,149 @@
+//! Tasks: the commands and requests that a run starts on a node, beside its program.
+//!
+//! The harness decides when a task runs, and what its result means. The node's guest knows what it does.
+
+use std::{any::Any, sync::Arc, time::Duration};
+
+use crate::record::history::RecordedOperation;
+
+/// The number of one execution of a task, which is unique within a run.
+pub type TaskId = u64;
+
+/// A task of a role.
+#[derive(Clone, Debug)]
+pub struct Task {
+    pub(crate) name: String,
+    pub(crate) kind: TaskKind,
+}
+
+impl Task {
+    /// Creates a task, whose name is unique within its role.
+    pub fn new(name: &str, kind: TaskKind) -> Self {
+        Self { name: name.into(), kind }
+    }
+
+    /// Returns the name under which a sweep counts it.
+    pub(crate) fn label(&self) -> String {
+        let noun = match self.kind {
+            TaskKind::Action { .. } => "action",
+            TaskKind::Check { .. } => "check",
+            TaskKind::Test(_) => "test command",
+        };
+        format!("{noun} {:?}", self.name)
+    }
+}
+
+/// The point of a run at which a task starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TaskKind {
+    /// At planned times. It may fail.
+    Action {
+        /// The mean time between two starts, unless the generator chooses it.
+        interval: Option<Duration>,
+    },
+    /// After the final requests, with the history as its input, until it succeeds.
+    Check {
+        /// The time for which it is retried.
+        within: Duration,
+        /// Whether it runs on each node of the role, and not only on the first.
+        on_each_node: bool,
+    },
+    /// As its stage says. It must not fail.
+    Test(TestStage),
+}
+
+/// The stage of a test command, in the terms of Antithesis's test templates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TestStage {
+    /// One of these runs before any fault.
+    First,
+    /// Repeatedly, beside other parallel drivers.
+    ParallelDriver,
+    /// Repeatedly, beside no other driver.
+    SerialDriver,
+    /// Once, as the only driver of its run.
+    SingletonDriver,
+    /// Repeatedly, beside any driver.
+    Anytime,
+    /// After healing.
+    Eventually,
+    /// After healing, if no test command was interrupted.
+    Finally,
+}
+
+impl TaskKind {
+    /// Returns whether its starts are entries of a plan.
+    pub(crate) fn is_planned(self) -> bool {
+        self.is_driver() || matches!(self, Self::Action { .. } | Self::Test(TestStage::Anytime))
+    }
+
+    pub(crate) fn is_driver(self) -> bool {
+        self.is_exclusive() || self == Self::Test(TestStage::ParallelDriver)
+    }
+
+    /// Returns whether no other driver may run beside it.
+    pub(crate) fn is_exclusive(self) -> bool {
+        matches!(self, Self::Test(TestStage::SerialDriver | TestStage::SingletonDriver))
+    }
+}
+
+/// An instruction to a guest.
+#[derive(Debug)]
+pub enum Instruction {
+    /// Starts a task.
+    Start {
+        /// The number of this execution.
+        id: TaskId,
+        /// The name of the task.
+        name: String,
+        /// Its input.
+        input: Vec<u8>,
+    },
+    /// Ends an execution with an error.
+    Cancel(TaskId),
+}
+
+/// The names and the format in which users see the requests of a role.
+pub trait Vocabulary: Send + Sync {
+    /// Returns the name of a request's operation.
+    fn operation(&self, request: &dyn Any) -> String;
+
+    /// Describes a request and its response, in one line.
+    fn sample(&self, request: &dyn Any, response: &dyn Any) -> String;
+
+    /// Formats an operation as a line of the history that a check reads. `error` is the node's own text.
+    fn history_line(
+        &self,
+        operation: &RecordedOperation<&dyn Any, &dyn Any>,
+        error: Option<&str>,
+    ) -> String;
+}
+
+/// The part that a role of programs has in a run, apart from its main program.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Duties {
+    /// Its tasks.
+    pub tasks: Vec<Task>,
+    /// The roles that must be ready before its first start.
+    pub after: Vec<String>,
+    /// Whether requests and faults wait until it is ready.
+    pub holds_load: bool,
+    /// Whether it only runs commands. If it is also reliable, as a job is, no outage is spent on it.
+    pub has_no_server: bool,
+    /// The names of its requests, if it takes any.
+    pub vocabulary: Option<Arc<dyn Vocabulary>>,
+}
+
+impl Duties {
+    pub(crate) fn task(&self, name: &str) -> Option<&Task> {
+        self.tasks.iter().find(|task| task.name == name)
+    }
+
+    /// Returns whether a run begins with a phase in which only the nodes start.
+    pub(crate) fn needs_start_up(&self) -> bool {
+        self.holds_load || !self.after.is_empty() || !self.tasks.is_empty()
+    }
+}

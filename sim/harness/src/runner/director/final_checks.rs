@@ -1,0 +1,137 @@
+//! The end of a run: the final reads are repeated until they have converged, and each check until it holds.
+
+use std::{collections::VecDeque, time::Duration};
+
+use super::{
+    Director, NodeRun,
+    tasks::{Assignment, TEST_TIMEOUT},
+};
+use crate::{
+    check::violation::Violation,
+    node::task::{TaskKind, TestStage},
+    record::tally::Tally,
+    verdict::{outcomes, properties::check_history},
+};
+
+/// The pause before the first retry. Each further one doubles the time that has passed, because an attempt starts a process.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The least time that one attempt at a check may take.
+const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy)]
+enum FinalCheck<'a> {
+    /// The history must pass its check within this time.
+    Convergence(Duration),
+    Task(Assignment<'a>),
+}
+
+impl FinalCheck<'_> {
+    /// Returns the time for which it is retried.
+    fn limit(self) -> Duration {
+        match self {
+            Self::Convergence(limit) => limit,
+            Self::Task(assignment) => match assignment.task.kind {
+                TaskKind::Check { within, .. } => within,
+                // A test command is only retried if its node has stopped.
+                TaskKind::Action { .. } | TaskKind::Test(_) => TEST_TIMEOUT,
+            },
+        }
+    }
+}
+
+pub(super) struct FinalChecks<'a> {
+    remaining: VecDeque<FinalCheck<'a>>,
+    /// The time of the first attempt at the front one.
+    since: Duration,
+    retry_at: Option<Duration>,
+}
+
+impl<'a> Director<'a> {
+    pub(super) fn retry_at(&self) -> Option<Duration> {
+        self.final_checks.as_ref()?.retry_at
+    }
+
+    /// Takes the next steps of the final checks, if the run has reached them.
+    pub(super) fn continue_final_checks(&mut self, run: &mut NodeRun<'_>) -> Result<(), Violation> {
+        let now = run.world().elapsed();
+
+        while run.awaits_end() && self.tasks.is_idle() && self.retry_at().is_none_or(|at| at <= now)
+        {
+            let mut checks =
+                self.final_checks.take().unwrap_or_else(|| self.list_final_checks(now));
+            let Some(&check) = checks.remaining.front() else {
+                run.end_now();
+                break;
+            };
+
+            let deadline = checks.since + check.limit();
+            let is_retry = checks.retry_at.take().is_some();
+            match (self.attempt(run, check, is_retry), check) {
+                (None, _) => {}
+                (Some(Ok(())), _) => {
+                    checks.remaining.pop_front();
+                    checks.since = now;
+                }
+                (Some(Err(_)), _) if now < deadline => {
+                    checks.retry_at =
+                        Some(deadline.min(now + MIN_RETRY_DELAY.max(now - checks.since)));
+                }
+                (Some(Err(error)), FinalCheck::Task(assignment)) => {
+                    return Err(self.task_failure(assignment, &error));
+                }
+                // The check of the history, which ends every run, reports it.
+                (Some(Err(_)), FinalCheck::Convergence(_)) => run.end_now(),
+            }
+            self.final_checks = Some(checks);
+        }
+        Ok(())
+    }
+
+    fn list_final_checks(&self, now: Duration) -> FinalChecks<'a> {
+        let mut tasks = self.assignments(|kind| matches!(kind, TaskKind::Check { .. }));
+
+        // These commands may assume that a driver has run.
+        if self.tasks.has_started_driver || !self.checks.tasks().any(|task| task.kind.is_driver()) {
+            tasks.extend(self.assignments(|kind| kind == TaskKind::Test(TestStage::Eventually)));
+            if !self.tasks.has_interrupted_test {
+                tasks.extend(self.assignments(|kind| kind == TaskKind::Test(TestStage::Finally)));
+            }
+        }
+
+        let convergence = self.checks.final_reads_limit.map(FinalCheck::Convergence);
+        let remaining =
+            convergence.into_iter().chain(tasks.into_iter().map(FinalCheck::Task)).collect();
+        FinalChecks { remaining, since: now, retry_at: None }
+    }
+
+    /// Returns the result of the latest attempt at a check, or else begins one.
+    fn attempt(
+        &mut self,
+        run: &mut NodeRun<'_>,
+        check: FinalCheck<'a>,
+        is_retry: bool,
+    ) -> Option<Result<(), String>> {
+        let assignment = match check {
+            FinalCheck::Task(assignment) => assignment,
+            FinalCheck::Convergence(_) if is_retry => {
+                run.repeat_final_reads();
+                return None;
+            }
+            FinalCheck::Convergence(_) => {
+                let result =
+                    check_history(&self.plan.cluster, run.history(), &mut Tally::default());
+                return Some(result.map_err(|violation| violation.what));
+            }
+        };
+        if let Some(result) = self.tasks.final_result.take() {
+            return Some(result);
+        }
+
+        let history =
+            outcomes::history_text(self.checks, run.history(), &self.shared.link.errors.borrow());
+        let timeout = check.limit().max(MIN_ATTEMPT_TIMEOUT);
+        let has_started = self.start_task(run, assignment, history.into_bytes(), Some(timeout));
+        (!has_started).then(|| Err("the node is down".into()))
+    }
+}

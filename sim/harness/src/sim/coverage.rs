@@ -1,0 +1,93 @@
+//! The proof that a sweep of programs has tested something: each operation, task and assertion has had its turn.
+
+use super::simulation::Simulation;
+use crate::{
+    explore::sweep::SweepResult,
+    node::task::{Task, TaskKind},
+    record::tally::Tally,
+    util::text::count,
+    verdict::{
+        failure::{Failure, invalid},
+        outcomes,
+    },
+};
+
+/// The maximum number of assertions that a failure names.
+const MAX_NAMED_ASSERTIONS: usize = 20;
+
+/// Withholds the verdict if an operation or a task was tried, and never succeeded.
+pub(super) fn check_successes(tally: &Tally) -> Result<(), Box<Failure>> {
+    let Some(attempts) = outcomes::attempts(tally).find(|it| it.successes == 0) else {
+        return Ok(());
+    };
+
+    Err(invalid(format!(
+        "there is no verdict, because the {} never succeeded in {}. Its commonest error: {}",
+        attempts.label,
+        count(attempts.total, "attempt"),
+        attempts.commonest_error.unwrap_or("none")
+    )))
+}
+
+fn has_run(label: &str, tally: &Tally) -> bool {
+    outcomes::attempts(tally).any(|it| it.label == label)
+}
+
+fn is_action(task: &&Task) -> bool {
+    matches!(task.kind, TaskKind::Action { .. })
+}
+
+impl Simulation {
+    /// Withholds the verdict unless each operation and check has succeeded, and fails unless each assertion was reached.
+    pub(super) fn check_program_coverage(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
+        let tally = &swept.tally;
+        let seeds = count(swept.seeds, "seed");
+        check_successes(tally)?;
+
+        let is_required = |name: &&String| {
+            self.checks.vocabulary().is_some() && !self.checks.rejected.contains(&name.as_str())
+        };
+        let operations = self.checks.spec().own_operations.iter().filter(is_required);
+        let tasks = self.checks.tasks().filter(|task| !is_action(task));
+        let mut labels =
+            operations.map(|name| outcomes::operation_label(name)).chain(tasks.map(Task::label));
+        if let Some(label) = labels.find(|label| !has_run(label, tally)) {
+            return Err(invalid(format!(
+                "there is no verdict, because the {label} never ran in {seeds}; run more"
+            )));
+        }
+
+        let unreached =
+            Vec::from_iter(outcomes::assertions(tally).filter(|(_, count)| *count == 0));
+        if unreached.is_empty() {
+            return Ok(());
+        }
+
+        let mut message =
+            format!("{seeds} never reached or satisfied {}:", count(unreached.len(), "assertion"));
+        message.extend(
+            unreached.iter().take(MAX_NAMED_ASSERTIONS).map(|(name, _)| format!("\n  {name}")),
+        );
+        Err(Failure::new("coverage", message))
+    }
+
+    /// Describes what the user's own operations and tasks leave unchecked.
+    pub(super) fn gaps_of_programs(&self, tally: &Tally) -> Vec<String> {
+        let mut gaps = Vec::new();
+        let spec = self.checks.spec();
+        if !spec.own_operations.is_empty() && self.checks.tasks().all(|task| is_action(&task)) {
+            gaps.push("the results of the operations, unless the client or an assertion checks them (`[[check]]`)".into());
+        }
+        if !spec.own_operations.is_empty() && (spec.final_reads)().is_empty() {
+            gaps.push("whether any operation succeeds after healing (`final_reads`)".into());
+        }
+
+        let actions = self.checks.tasks().filter(is_action).map(Task::label);
+        gaps.extend(
+            actions
+                .filter(|label| !has_run(label, tally))
+                .map(|label| format!("the {label}, which never ran")),
+        );
+        gaps
+    }
+}

@@ -1,0 +1,192 @@
+//! The outcomes of a program's operations, tasks and assertions, by the names that their user knows.
+//!
+//! They are counters of a tally, so that they add up over runs and shards.
+
+use std::collections::BTreeMap;
+
+use super::requests::kind;
+use crate::{
+    interface::system::RecordedOperationOf,
+    node::{
+        adapter::Adapter,
+        boxed_spec::BoxedValue,
+        checks::Checks,
+        context::RequestId,
+        scenario::{Call, Plan},
+    },
+    record::{
+        history::{Outcome, RecordedOperation},
+        tally::Tally,
+    },
+    run::clients::AUDITOR,
+};
+
+/// The prefixes of the counters. The label of an operation or a task follows, and in the last two a tab and a text.
+const ATTEMPTS: &str = "attempts: ";
+const SUCCESSES: &str = "successes: ";
+const ERRORS: &str = "errors: ";
+const SAMPLE: &str = "sample: ";
+
+/// The prefix of the counter of the processes that have reached an assertion.
+const ASSERTION: &str = "assertion: ";
+
+const PLANNED: &str = "requests planned";
+const SENT: &str = "planned requests sent";
+
+/// The number of characters of an error that a tally keeps, from its end.
+const MAX_ERROR_CHARS: usize = 300;
+
+/// The number of distinct errors of one label that a run counts.
+const MAX_ERRORS: usize = 4;
+
+type Errors = BTreeMap<RequestId, String>;
+
+pub(crate) fn is_counter(name: &str) -> bool {
+    [ATTEMPTS, SUCCESSES, ERRORS, SAMPLE, ASSERTION, PLANNED, SENT]
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
+}
+
+pub(crate) fn operation_label(name: &str) -> String {
+    format!("operation {name:?}")
+}
+
+/// Iterates over the counters with a prefix, without it.
+fn counters(tally: &Tally, prefix: String) -> impl Iterator<Item = (&str, u64)> {
+    tally.checks().filter_map(move |(name, count)| Some((name.strip_prefix(&prefix)?, count)))
+}
+
+fn value(tally: &Tally, name: &str) -> u64 {
+    tally.checks().find(|(other, _)| *other == name).map_or(0, |(_, count)| count)
+}
+
+/// Counts one attempt, which has succeeded unless it has an error.
+pub(crate) fn count(label: &str, error: Option<&str>, tally: &mut Tally) {
+    tally.add_checks(format!("{ATTEMPTS}{label}"), 1);
+    let Some(error) = error else { return tally.add_checks(format!("{SUCCESSES}{label}"), 1) };
+
+    let skipped = error.chars().count().saturating_sub(MAX_ERROR_CHARS);
+    let prefix = format!("{ERRORS}{label}\t");
+    let name = String::from_iter(prefix.chars().chain(error.chars().skip(skipped)));
+    if counters(tally, prefix).count() < MAX_ERRORS || value(tally, &name) > 0 {
+        tally.add_checks(name, 1);
+    }
+}
+
+pub(crate) fn count_assertion(name: &str, is_reached: bool, tally: &mut Tally) {
+    tally.add_checks(format!("{ASSERTION}{name}"), is_reached.into());
+}
+
+/// Counts the operations of a run, if a program takes them.
+pub(crate) fn count_operations(
+    plan: &Plan,
+    history: &[RecordedOperationOf<Adapter>],
+    errors: &Errors,
+    tally: &mut Tally,
+) {
+    let checks = &plan.cluster.checks;
+    let Some(vocabulary) = checks.vocabulary() else { return };
+
+    tally.add_checks(PLANNED, plan.operations.len() as u64);
+    tally.add_checks(SENT, history.iter().filter(|op| op.client != AUDITOR).count() as u64);
+
+    let mut samples = BTreeMap::new();
+    for (id, op) in (0..).zip(history) {
+        let Call(request) = &op.action;
+        let name = vocabulary.operation(request.as_any());
+        if checks.rejected.iter().any(|it| *it == name || *it == kind(request)) {
+            continue;
+        }
+
+        let label = operation_label(&name);
+        match &op.outcome {
+            Outcome::Ok(response) => {
+                count(&label, None, tally);
+                samples.insert(label, (request, response));
+            }
+            Outcome::Failed(reason) | Outcome::Unknown(reason) => {
+                count(&label, Some(errors.get(&id).map_or(reason, String::as_str)), tally);
+            }
+        }
+    }
+
+    for (label, (request, response)) in samples.iter().filter(|_| checks.keeps_samples) {
+        let sample = vocabulary.sample(request.as_any(), response.as_any());
+        tally.add_checks(format!("{SAMPLE}{label}\t{sample}"), 1);
+    }
+}
+
+/// Formats a history for a check, with a line for each operation.
+pub(crate) fn history_text(
+    checks: &Checks,
+    history: &[RecordedOperationOf<Adapter>],
+    errors: &Errors,
+) -> String {
+    let Some(vocabulary) = checks.vocabulary() else { return String::new() };
+
+    let mut text = String::new();
+    for (id, op) in (0..).zip(history) {
+        let operation = RecordedOperation {
+            client: op.client,
+            node: op.node,
+            action: op.action.0.as_any(),
+            invoked: op.invoked,
+            invoked_us: op.invoked_us,
+            returned: op.returned,
+            returned_us: op.returned_us,
+            outcome: op.outcome.map(BoxedValue::as_any),
+        };
+        text += &vocabulary.history_line(&operation, errors.get(&id).map(String::as_str));
+        text.push('\n');
+    }
+    text
+}
+
+/// The outcomes of one operation or task in a sweep.
+pub(crate) struct Attempts<'a> {
+    pub(crate) label: &'a str,
+    pub(crate) total: u64,
+    pub(crate) successes: u64,
+    pub(crate) commonest_error: Option<&'a str>,
+    pub(crate) sample: Option<&'a str>,
+}
+
+/// Returns the outcomes of all that a sweep has tried.
+pub(crate) fn attempts(tally: &Tally) -> impl Iterator<Item = Attempts<'_>> {
+    counters(tally, ATTEMPTS.into()).map(|(label, total)| {
+        let commonest = |prefix| {
+            let texts = counters(tally, format!("{prefix}{label}\t"));
+            texts.max_by_key(|(_, count)| *count).map(|(text, _)| text)
+        };
+
+        let successes = value(tally, &format!("{SUCCESSES}{label}"));
+        Attempts {
+            label,
+            total,
+            successes,
+            commonest_error: commonest(ERRORS),
+            sample: commonest(SAMPLE),
+        }
+    })
+}
+
+/// Returns each assertion in the programs' code, with the number of times that it was reported as reached.
+pub(crate) fn assertions(tally: &Tally) -> impl Iterator<Item = (&str, u64)> {
+    counters(tally, ASSERTION.into())
+}
+
+/// Describes the outcomes of a sweep, for its summary.
+pub(crate) fn summary_lines(tally: &Tally) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let planned @ 1.. = value(tally, PLANNED) {
+        lines.push(format!("planned requests: {} of {planned} were sent", value(tally, SENT)));
+    }
+    for Attempts { label, total, successes, .. } in attempts(tally) {
+        lines.push(format!("{label}: {successes} of {total} succeeded"));
+    }
+    if let total @ 1.. = assertions(tally).count() {
+        let reached = assertions(tally).filter(|(_, count)| *count > 0).count();
+        lines.push(format!("assertions in the code: {reached} of {total} were reached"));
+    }
+    lines
+}

@@ -1,0 +1,448 @@
+//! One start of a program on a node.
+
+mod shell;
+mod start_command;
+mod tasks;
+mod tool_driver;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use harness::{
+    RequestId, Spec, Violation,
+    guest::{CONFIGURATION, Guest, Machine, own_property},
+    low_level::text::one_line,
+};
+
+use self::{
+    shell::{Shell, check_line, record_line},
+    start_command::StartCommand,
+    tasks::RunningTasks,
+    tool_driver::{ToolCodec, ToolDriver},
+};
+use crate::{
+    assertions::Catalog,
+    driver::{Answer, Answers, Codec, Driver, Route},
+    executable::CommandLine,
+    placeholders::View,
+    program_log::ProgramLog,
+    protocol::Decoded,
+    recipe::{Readiness, Recipe},
+    setup::Disks,
+    supervision::{Exit, Mode, Step},
+    target::Supervisor,
+    task::TaskBody,
+};
+
+/// The property that an unexpected exit violates.
+const EXIT: &str = "exit";
+/// The number of the latest refusals that an error names.
+const MAX_REFUSALS: usize = 4;
+/// The time between SIGTERM and a kill.
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// The time after an allowed exit before the program restarts, as a service manager's.
+const RESTART_DELAY: Duration = Duration::from_millis(250);
+
+/// The way in which the workload's requests reach a role.
+pub(crate) enum Entrance<S: Spec> {
+    None,
+    Protocol(Arc<dyn Codec<S>>, Route),
+    Tool(Arc<dyn ToolCodec<S>>),
+}
+
+impl<S: Spec> Entrance<S> {
+    pub(crate) fn is_client(&self) -> bool {
+        matches!(self, Self::Protocol(_, Route::Pipes))
+    }
+}
+
+/// All that the nodes of a role share.
+pub(crate) struct RoleProgram<S: Spec> {
+    pub(crate) recipe: Recipe,
+    pub(crate) entrance: Entrance<S>,
+    pub(crate) tasks: BTreeMap<String, TaskBody>,
+    pub(crate) disks: Disks,
+    pub(crate) assertions: Catalog,
+}
+
+/// One start of a program on a node.
+pub struct Instance<S: Spec> {
+    role: Arc<RoleProgram<S>>,
+    name: String,
+    /// The program, until it exits.
+    supervisor: Option<Supervisor>,
+    driver: Option<Driver<S>>,
+    tool: Option<ToolDriver<S>>,
+    /// The outcomes for the harness. `None` rejects a request, which has had no effect.
+    replies: VecDeque<(RequestId, Option<S::Response>)>,
+    tasks: RunningTasks,
+    start_command: StartCommand,
+    log: ProgramLog,
+    /// What it has been refused, which may explain an error.
+    refusals: Vec<String>,
+
+    is_ready: bool,
+    /// The number of the node's graceful stops before this start. A further one is meant for this instance.
+    stop_requests: u32,
+    /// The uptime at which the node restarts, after a SIGTERM or an allowed exit.
+    restart_at: Option<Duration>,
+}
+
+impl<S: Spec> Instance<S> {
+    fn violation(&self, property: &'static str, what: impl std::fmt::Display) -> Violation {
+        let refusals: String = self
+            .refusals
+            .iter()
+            .rev()
+            .take(MAX_REFUSALS)
+            .map(|it| format!("It {}. ", one_line(it)))
+            .collect();
+        Violation::new(
+            property,
+            format!(
+                "the program of {} {what}. {}{refusals}{}",
+                self.name,
+                self.tasks.describe(),
+                self.log.ending()
+            ),
+        )
+    }
+
+    fn is_client(&self) -> bool {
+        self.role.entrance.is_client()
+    }
+
+    /// Passes on what the program has done, and returns its deadline.
+    fn report(
+        &mut self,
+        mut step: Step,
+        machine: &mut Machine<'_>,
+    ) -> Result<Option<Duration>, Violation> {
+        if let Some(digest) = step.digest {
+            machine.record(digest, std::mem::take(&mut step.calls));
+        }
+        for gap in std::mem::take(&mut step.gaps) {
+            machine.not_checked(&gap);
+            if gap.starts_with("was refused") {
+                self.refusals.push(gap);
+            }
+        }
+
+        self.read_output(&step, machine)?;
+
+        // Nothing that follows a crash point has happened.
+        if machine.volume().has_struck() {
+            return Ok(None);
+        }
+
+        if let Some(failure) = step.failure {
+            return Err(self.violation(failure.property, failure.what));
+        }
+        if let Some(exit) = step.exit {
+            self.handle_exit(exit, machine)?;
+        }
+        Ok(step.deadline)
+    }
+
+    /// Fails the run for an exit that is neither requested nor allowed, or else schedules the restart.
+    fn handle_exit(&mut self, exit: Exit, machine: &mut Machine<'_>) -> Result<(), Violation> {
+        let is_requested = self.restart_at.is_some()
+            && matches!(exit, Exit::Code(_) | Exit::Signal { name: "SIGTERM", .. });
+        let is_unable_to_start = machine.is_rehearsal() && !self.is_ready;
+        if self.is_client() || is_unable_to_start {
+            return Err(self.violation(
+                CONFIGURATION,
+                format_args!("{exit}, but must run until the test ends"),
+            ));
+        }
+        if !is_requested && !self.role.recipe.allows_exit {
+            return Err(
+                self.violation(EXIT, format_args!("{exit}, which `allows_exit` would allow"))
+            );
+        }
+
+        machine.note(exit);
+        self.kill();
+        self.supervisor = None;
+        let delay = if is_requested { Duration::ZERO } else { RESTART_DELAY };
+        self.restart_at = Some(machine.uptime() + delay);
+        Ok(())
+    }
+
+    /// Reads the assertions and the log of a step. A step ends at a crash point, so they all precede one.
+    fn read_output(&mut self, step: &Step, machine: &mut Machine<'_>) -> Result<(), Violation> {
+        let recipe = &self.role.recipe;
+        let has_ended = step.exit.is_some() || step.failure.is_some();
+        for line in self.log.extend(&step.log, has_ended) {
+            self.is_ready |=
+                matches!(&recipe.readiness, Some(Readiness::Logged(text)) if line.contains(text));
+            if !machine.volume().has_struck() {
+                record_line(&line, machine);
+            }
+            check_line(&line, recipe, &self.name)?;
+        }
+        if !step.log.is_empty() {
+            check_line(&self.log.unfinished(), recipe, &self.name)?;
+        }
+
+        for line in &step.sdk_lines {
+            let is_set_up = self.role.assertions.read(line, &self.name, machine)?;
+            self.is_ready |= is_set_up && matches!(recipe.readiness, Some(Readiness::Announced));
+        }
+        Ok(())
+    }
+
+    /// Advances the requests, the tasks and the readiness. Returns the uptime at which one of them must run again.
+    fn advance_parts(&mut self, machine: &mut Machine<'_>) -> Result<Option<Duration>, Violation> {
+        let Some(mut supervisor) = self.supervisor.take() else { return Ok(None) };
+        let role = self.role.clone();
+        let node = self.name.clone();
+        let shell = &mut Shell {
+            node: &node,
+            recipe: &role.recipe,
+            machine,
+            supervisor: &mut supervisor,
+            deadline: None,
+        };
+
+        for (id, answer) in self.exchange(shell)? {
+            self.answer(id, answer, shell)?;
+        }
+        self.tasks.advance(&role.tasks, shell)?;
+        if !self.is_ready {
+            self.check_readiness(shell)?;
+        }
+
+        let deadline = shell.deadline;
+        self.supervisor = Some(supervisor);
+        Ok(deadline)
+    }
+
+    /// Updates the readiness. A rehearsal, and a job in any run, fail if it takes too long.
+    fn check_readiness(&mut self, shell: &mut Shell<'_, '_>) -> Result<(), Violation> {
+        let Recipe { readiness, start_limit, .. } = shell.recipe;
+        let is_job = matches!(readiness, Some(Readiness::Job { .. }));
+
+        let awaited = match readiness {
+            Some(Readiness::Listening(port)) if !shell.machine.network().is_listening(*port) => {
+                format!(
+                    "does not listen on port {port} (its ports are {:?})",
+                    shell.supervisor.listening_ports()
+                )
+            }
+            Some(Readiness::Logged(text)) => format!("has not logged {text:?}"),
+            Some(Readiness::Announced) => "has not called its SDK's `setup_complete`".into(),
+            Some(Readiness::Probe(line))
+                if shell.machine.is_starting()
+                    && self.start_command.advance("`ready.command`", line, shell)?
+                        != Some(Exit::Code(0)) =>
+            {
+                "does not pass its `ready.command`".into()
+            }
+            Some(Readiness::Job { command, is_retried })
+                if !self.has_job_succeeded(command, *is_retried, shell)? =>
+            {
+                "has not succeeded".into()
+            }
+            _ => {
+                self.is_ready = true;
+                return Ok(());
+            }
+        };
+
+        if !is_job && !shell.machine.is_rehearsal() {
+            return Ok(());
+        }
+        if shell.machine.uptime() < *start_limit {
+            shell.wake_at(*start_limit);
+            return Ok(());
+        }
+
+        let remedy =
+            "correct its command, or give it longer with `ready.within` (`ready_within` in Rust)";
+        let what = format!("{awaited} after {start_limit:?} of simulated time; {remedy}");
+        let ending = self.start_command.ending(shell);
+        if is_job {
+            return Err(shell.mistake("the job", &format!("{what}. {ending}")));
+        }
+
+        let mut violation = self.violation(CONFIGURATION, what);
+        violation.what.extend(
+            (!ending.is_empty()).then(|| format!("\n`ready.command` has failed. {ending}")),
+        );
+        Err(violation)
+    }
+
+    fn has_job_succeeded(
+        &mut self,
+        line: &CommandLine,
+        is_retried: bool,
+        shell: &mut Shell<'_, '_>,
+    ) -> Result<bool, Violation> {
+        match self.start_command.advance("the job", line, shell)? {
+            Some(Exit::Code(0)) => Ok(true),
+            Some(exit) if !is_retried => {
+                let ending = self.start_command.ending(shell);
+                Err(shell.mistake("the job", &format!("{exit}. {ending}")))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Passes requests to the program or the tool, and returns the answers that have arrived.
+    fn exchange(&mut self, shell: &mut Shell<'_, '_>) -> Result<Answers<S>, Violation> {
+        if let Some(tool) = &mut self.tool {
+            return tool.exchange(shell);
+        }
+        let Some(driver) = &mut self.driver else { return Ok(Vec::new()) };
+
+        match driver.exchange(shell.machine, shell.supervisor) {
+            Ok(true) => shell.wake_now(),
+            Ok(false) => {}
+            Err(what) => return Err(self.violation(CONFIGURATION, what)),
+        }
+        if let Some(deadline) = driver.deadline() {
+            shell.wake_at(deadline);
+        }
+        Ok(std::mem::take(&mut driver.answers))
+    }
+
+    /// Ends a request. One whose outcome is unknown is abandoned, and never rejected.
+    fn answer(
+        &mut self,
+        id: RequestId,
+        answer: Answer<S::Response>,
+        shell: &mut Shell<'_, '_>,
+    ) -> Result<(), Violation> {
+        let machine = &mut *shell.machine;
+        match answer {
+            Answer::Reply(Decoded::Ok(response)) => self.replies.push_back((id, Some(response))),
+            Answer::Unsent(reason) => {
+                machine.record_error(id, &reason);
+                self.replies.push_back((id, None));
+            }
+            Answer::Reply(Decoded::Failed(reason)) => {
+                machine.note(format_args!("refuses a request: {reason}"));
+                machine.record_error(id, &reason);
+                self.replies.push_back((id, None));
+            }
+            Answer::Reply(Decoded::Unknown(reason)) => {
+                machine.note(format_args!("leaves a request undecided: {reason}"));
+                machine.record_error(id, &reason);
+                machine.abandon(id);
+            }
+            Answer::Reply(Decoded::Incomplete) => {
+                machine.record_error(id, "the connection has closed without a reply");
+                machine.abandon(id);
+            }
+            Answer::Reply(Decoded::Invalid(reason)) => {
+                return Err(shell.mistake("the tool", &format!("has answered wrongly: {reason}")));
+            }
+            Answer::Reply(Decoded::Violation { property, message }) => {
+                return Err(Violation::new(own_property(&property), one_line(&message))
+                    .shown_by("", &[id as usize]));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<S: Spec> Guest for Instance<S> {
+    type Spec = S;
+
+    fn start(machine: &mut Machine<'_>) -> Result<Self, Violation> {
+        let role: Arc<RoleProgram<S>> = machine.config();
+        let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
+        let name = view.hosts[view.node as usize - 1].clone();
+        let mistake =
+            |error| Violation::new(CONFIGURATION, format!("the program of {name}: {error}"));
+
+        if machine.volume().is_new() {
+            let installed = role.disks.install(&role.recipe, view, machine);
+            installed.map_err(mistake)?;
+        }
+        let mut launch = role
+            .recipe
+            .launch(view, machine.process_seed(), machine.is_upgraded())
+            .map_err(mistake)?;
+        launch.scheduler_seed = machine.scheduler_seed();
+        launch.host_reads = machine.host_reads();
+        if role.entrance.is_client() {
+            launch.mode = Mode::Client;
+        }
+        let supervisor =
+            Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())?;
+
+        let (driver, tool) = match &role.entrance {
+            Entrance::None => (None, None),
+            Entrance::Protocol(codec, route) => (Some(Driver::new(codec.clone(), *route)), None),
+            Entrance::Tool(codec) => (None, Some(ToolDriver::new(codec.clone()))),
+        };
+        Ok(Self {
+            supervisor: Some(supervisor),
+            driver,
+            tool,
+            replies: VecDeque::new(),
+            tasks: RunningTasks::default(),
+            start_command: StartCommand::default(),
+            role,
+            name,
+            log: ProgramLog::default(),
+            refusals: Vec::new(),
+            is_ready: false,
+            stop_requests: machine.stop_requests(),
+            restart_at: None,
+        })
+    }
+
+    fn request(&mut self, id: RequestId, request: S::Request) {
+        match (&mut self.driver, &mut self.tool) {
+            (None, None) => {}
+            _ if self.supervisor.is_none() => self.replies.push_back((id, None)),
+            (Some(driver), _) => driver.request(id, request),
+            (_, Some(tool)) => tool.request(id, request),
+        }
+    }
+
+    fn run(&mut self, machine: &mut Machine<'_>) -> Result<Option<Duration>, Violation> {
+        let uptime = machine.uptime();
+        let mut deadline = None;
+        if let Some(supervisor) = &mut self.supervisor {
+            // A graceful stop sends SIGTERM once. The restart kills a program that is still running by then.
+            if machine.stop_requests() > self.stop_requests && self.restart_at.is_none() {
+                supervisor.terminate();
+                let has_program = self.role.recipe.executable.is_some();
+                self.restart_at = Some(if has_program { uptime + GRACE_PERIOD } else { uptime });
+            }
+
+            let step = supervisor.run(uptime, machine.now(), machine.keeps_text());
+            deadline = self.report(step, machine)?;
+        }
+
+        if self.restart_at.is_some_and(|at| at <= uptime) {
+            harness::exit();
+            return Ok(None);
+        }
+
+        // The node runs again at the earliest time at which any of its parts needs to.
+        let deadlines = [deadline, self.advance_parts(machine)?, self.restart_at];
+        Ok(deadlines.into_iter().flatten().min())
+    }
+
+    fn take_reply(&mut self) -> Option<(RequestId, Option<S::Response>)> {
+        self.replies.pop_front()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    fn kill(&mut self) {
+        if let Some(supervisor) = &mut self.supervisor {
+            supervisor.flush_mappings();
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The command whose success makes a node ready: a job, or the probe of a server.
+
+use std::time::Duration;
+
+use harness::Violation;
+
+use super::shell::Shell;
+use crate::{executable::CommandLine, node_command::NodeCommand, supervision::Exit};
+
+/// The least pause between two attempts. It grows with the uptime, because each starts a process.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+#[derive(Default)]
+pub(super) struct StartCommand {
+    /// The latest attempt.
+    command: Option<NodeCommand>,
+    retry_at: Option<Duration>,
+}
+
+impl StartCommand {
+    /// Starts an attempt if one is due, and returns the exit of one that has just ended.
+    pub(super) fn advance(
+        &mut self,
+        subject: &str,
+        line: &CommandLine,
+        shell: &mut Shell<'_, '_>,
+    ) -> Result<Option<Exit>, Violation> {
+        let uptime = shell.machine.uptime();
+        let mut exit = None;
+
+        match (&mut self.command, self.retry_at) {
+            (Some(command), None) => {
+                exit = shell.poll(command)?;
+                self.retry_at = exit.map(|_| uptime + MIN_RETRY_DELAY.max(uptime / 4));
+            }
+            (Some(_), Some(at)) if uptime < at => {}
+            _ => {
+                self.command = Some(shell.start(subject, line, Vec::new())?);
+                self.retry_at = None;
+            }
+        }
+
+        if let Some(at) = self.retry_at {
+            shell.wake_at(at);
+        }
+        Ok(exit)
+    }
+
+    /// Ends the latest attempt, and describes the end of its log.
+    pub(super) fn ending(&mut self, shell: &mut Shell<'_, '_>) -> String {
+        let Some(command) = &mut self.command else { return String::new() };
+        shell.kill(command);
+        command.log.ending()
+    }
+}
