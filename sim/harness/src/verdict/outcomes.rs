@@ -37,7 +37,7 @@ const SENT: &str = "planned requests sent";
 const MAX_ERROR_CHARS: usize = 300;
 
 /// The number of distinct errors of one label that a run counts.
-const MAX_ERRORS: usize = 4;
+const MAX_ERRORS: usize = 8;
 
 type Errors = BTreeMap<RequestId, String>;
 
@@ -60,6 +60,10 @@ fn value(tally: &Tally, name: &str) -> u64 {
     tally.checks().find(|(other, _)| *other == name).map_or(0, |(_, count)| count)
 }
 
+fn wording(text: &str) -> String {
+    text.replace(|it: char| it.is_ascii_digit(), "")
+}
+
 /// Counts one attempt, which has succeeded unless it has an error.
 pub(crate) fn count(label: &str, error: Option<&str>, tally: &mut Tally) {
     tally.add_checks(format!("{ATTEMPTS}{label}"), 1);
@@ -67,9 +71,13 @@ pub(crate) fn count(label: &str, error: Option<&str>, tally: &mut Tally) {
 
     let skipped = error.chars().count().saturating_sub(MAX_ERROR_CHARS);
     let prefix = format!("{ERRORS}{label}\t");
-    let name = String::from_iter(prefix.chars().chain(error.chars().skip(skipped)));
-    if counters(tally, prefix).count() < MAX_ERRORS || value(tally, &name) > 0 {
-        tally.add_checks(name, 1);
+    let text = String::from_iter(error.chars().skip(skipped));
+
+    // Errors that differ only in their numbers count as the first of them.
+    let known = Vec::from_iter(counters(tally, prefix.clone()).map(|(text, _)| text));
+    let similar = known.iter().copied().find(|other| wording(other) == wording(&text));
+    if let Some(text) = similar.or((known.len() < MAX_ERRORS).then_some(&text)) {
+        tally.add_checks(format!("{prefix}{text}"), 1);
     }
 }
 
@@ -156,7 +164,11 @@ pub(crate) fn attempts(tally: &Tally) -> impl Iterator<Item = Attempts<'_>> {
     counters(tally, ATTEMPTS.into()).map(|(label, total)| {
         let commonest = |prefix| {
             let texts = counters(tally, format!("{prefix}{label}\t"));
-            texts.max_by_key(|(_, count)| *count).map(|(text, _)| text)
+            let mut groups = BTreeMap::new();
+            for (text, count) in texts {
+                groups.entry(wording(text)).or_insert((0, text)).0 += count;
+            }
+            groups.into_values().max().map(|(_, text)| text)
         };
 
         let successes = value(tally, &format!("{SUCCESSES}{label}"));

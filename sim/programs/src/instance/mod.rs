@@ -164,6 +164,9 @@ impl<S: Spec> Instance<S> {
             );
         }
 
+        if !is_requested && exit == Exit::Code(0) {
+            machine.not_checked("ends with code 0 by itself, and runs again; `restart = \"never\"` makes a job that runs once");
+        }
         machine.note(exit);
         self.kill();
         self.supervisor = None;

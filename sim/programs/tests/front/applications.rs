@@ -127,7 +127,7 @@ fn history_of_a_check_is_one_that_the_command_check_reads() {
 fn operation_or_action_that_never_succeeds_gets_no_verdict() {
     for (text, error) in [
         (
-            TOOL.replace(": > items/$0", "echo no such table; exit 1"),
+            TOOL.replace(": > items/$0", "echo no such table $0; exit 1"),
             "the operation \"add\" never succeeded",
         ),
         (
@@ -137,7 +137,8 @@ fn operation_or_action_that_never_succeeds_gets_no_verdict() {
     ] {
         let Some(directory) = Directory::with_test(&text) else { return };
         directory.run("run test.toml --seeds 2").assert_error(error);
-        directory.run("doctor test.toml").assert_error("no such table");
+        directory.run("run test.toml --seeds 2").assert_error("no such table");
+        directory.run("doctor test.toml").assert_error(error);
     }
 }
 

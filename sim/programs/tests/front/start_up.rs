@@ -117,6 +117,16 @@ fn broken_step_is_named_with_its_log() {
 }
 
 #[test]
+fn program_that_ends_and_runs_again_is_listed() {
+    let Some(directory) = prepared(
+        &TEST.replace("exec sleep 1000\"]\nafter", "sleep 1\"]\nallows_exit = true\nafter"),
+    ) else {
+        return;
+    };
+    directory.run("run test.toml --seeds 1").assert_passes_with("web: ends with code 0 by itself");
+}
+
+#[test]
 fn job_is_retried_on_failure() {
     let text = TEST.replace("never", "on-failure").replace("sleep 1;", "mkdir tried && exit 1;");
     let Some(directory) = prepared(&text) else { return };

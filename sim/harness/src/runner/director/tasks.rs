@@ -128,7 +128,9 @@ impl<'a> Director<'a> {
             id,
             Execution { assignment, starts: machine.starts, deadline, is_canceled: false },
         );
-        log_line(run, LABEL, format!("n{node} starts the {}", task.label()));
+        if !matches!(task.kind, TaskKind::Check { .. }) {
+            log_line(run, LABEL, format!("n{node} starts the {}", task.label()));
+        }
         wake(run, node);
         true
     }
@@ -226,11 +228,11 @@ impl<'a> Director<'a> {
         Assignment { task, node }: Assignment<'_>,
         result: &Result<(), String>,
     ) {
-        let verb = if result.is_ok() { "succeeds" } else { "fails" };
-        log_line(run, LABEL, format!("the {} {verb} on n{node}", task.label()));
-
         // A check counts once, when it holds.
         if result.is_ok() || task.kind.is_planned() {
+            let verb = if result.is_ok() { "succeeds" } else { "fails" };
+            log_line(run, LABEL, format!("the {} {verb} on n{node}", task.label()));
+
             let error = result.as_ref().err().map(String::as_str);
             outcomes::count(&task.label(), error, &mut run.world_mut().tally);
         }
