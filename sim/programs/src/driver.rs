@@ -20,7 +20,7 @@ use crate::{
 /// The maximum number of a node's connections, and of the requests that wait for a client program.
 const MAX_CONNECTIONS: usize = 64;
 const MAX_REPLY_BYTES: usize = 16 << 20;
-/// The simulated time within which a client program must answer.
+/// The simulated time after healing within which a client program must answer. Before that, a fault may keep it waiting.
 const CLIENT_LIMIT: Duration = Duration::from_secs(20);
 
 /// A [`Protocol`], in the terms of a `Spec`.
@@ -132,13 +132,24 @@ pub(crate) struct Driver<S: Spec> {
     waiting: VecDeque<(RequestId, S::Request)>,
     connections: VecDeque<Connection<S>>,
     pub(crate) answers: Answers<S>,
+    /// The uptime at which it has noticed that the faults have healed, and that of its next poll until then.
+    healed_at: Option<Duration>,
+    next_poll: Duration,
 }
 
 impl<S: Spec> Driver<S> {
     pub(crate) fn new(codec: Arc<dyn Codec<S>>, route: Route) -> Self {
         let connections =
             (route == Route::Pipes).then(|| Connection::new(None)).into_iter().collect();
-        Self { codec, route, waiting: VecDeque::new(), connections, answers: Vec::new() }
+        Self {
+            codec,
+            route,
+            waiting: VecDeque::new(),
+            connections,
+            answers: Vec::new(),
+            healed_at: None,
+            next_poll: Duration::ZERO,
+        }
     }
 
     pub(crate) fn request(&mut self, id: RequestId, request: S::Request) {
@@ -155,7 +166,10 @@ impl<S: Spec> Driver<S> {
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let call =
             self.connections.front().filter(|_| self.route == Route::Pipes)?.call.as_ref()?;
-        Some(call.since + CLIENT_LIMIT)
+        Some(
+            self.healed_at
+                .map_or(self.next_poll, |healed_at| call.since.max(healed_at) + CLIENT_LIMIT),
+        )
     }
 
     /// Takes the replies that have arrived, and sends requests. Returns whether it has used a client program's pipes, which
@@ -165,6 +179,10 @@ impl<S: Spec> Driver<S> {
         machine: &mut Machine<'_>,
         supervisor: &mut Supervisor,
     ) -> Result<bool, String> {
+        self.healed_at =
+            self.healed_at.or(Some(machine.uptime())).filter(|_| !machine.may_have_faults());
+        self.next_poll = machine.uptime() + CLIENT_LIMIT / 4;
+
         // Replies come first, because they free connections for the requests that wait.
         let mut has_moved = self.serve(supervisor)?;
         if self.assign(machine) {

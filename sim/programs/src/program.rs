@@ -36,7 +36,7 @@ pub type ProgramNode<S = ()> = Hosted<Instance<S>>;
 
 /// Creates a simulation with the defaults that suit programs, and no nodes. Add them with [`Sim::role`].
 ///
-/// It has 20 seeds with one aimed run each, 3 clients, 120 requests in 6 simulated seconds, a client timeout of one second, disks
+/// It has 20 seeds with one aimed run each, 3 clients, runs whose length and load each seed chooses, a client timeout of one second, disks
 /// that behave as ext4 does, and 300 runs in at most 150 seconds for shrinking.
 pub fn cluster() -> Sim<Roles> {
     Sim::cluster()
@@ -45,6 +45,7 @@ pub fn cluster() -> Sim<Roles> {
         .clients(3)
         .requests(120)
         .duration(Duration::from_secs(6))
+        .varied_runs()
         .client_timeout(Duration::from_secs(1))
         .max_latency(Duration::from_millis(20))
         .strict_disks(false)

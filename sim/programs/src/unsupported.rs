@@ -35,6 +35,8 @@ impl Supervisor {
 
     pub(crate) fn kill_command(&mut self, _: u32) {}
 
+    pub(crate) fn stall_threads(&mut self, _: bool) {}
+
     pub(crate) fn terminate(&mut self) {}
 
     pub(crate) fn flush_mappings(&mut self) {}

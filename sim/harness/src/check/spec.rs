@@ -73,6 +73,19 @@ pub trait Spec: Clone + Debug + Default + Eq + Hash + Send + Sync + 'static {
     #[doc(hidden)]
     const IS_SEQUENTIAL: bool = true;
 
+    /// Moves a request to the keys of a later generation, if the specification can. Runs of programs rotate their keys.
+    #[doc(hidden)]
+    fn rotate_keys(request: &mut Self::Request, generation: u32) {
+        let _ = (request, generation);
+    }
+
+    /// Returns a read of the keys that a request writes, if keys rotate.
+    #[doc(hidden)]
+    fn read_back(request: &Self::Request) -> Option<Self::Request> {
+        let _ = request;
+        None
+    }
+
     /// Applies a request, and returns its response.
     fn apply(&mut self, request: &Self::Request) -> Self::Response;
 

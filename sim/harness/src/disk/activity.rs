@@ -5,6 +5,7 @@ use std::{hash::BuildHasher as _, io};
 use rustc_hash::FxBuildHasher;
 
 use super::{crash_points::Strike, operation::FileOperation};
+use crate::input::plan::CodeSite;
 
 /// The maximum number of operations of one step that are described. The hash covers all.
 const MAX_LINES: usize = 10_000;
@@ -25,6 +26,8 @@ pub(crate) struct Activity {
     pub(crate) story: Vec<String>,
     /// The crash point that the step has reached, if any.
     pub(crate) strike: Option<Strike>,
+    /// The sites of the operations, if the node runs a program.
+    pub(crate) sites: Vec<CodeSite>,
     last_writes: Option<Writes>,
 }
 

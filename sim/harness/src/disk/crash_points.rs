@@ -7,9 +7,13 @@
 use std::hash::{Hash as _, Hasher as _};
 
 use rustc_hash::{FxHashMap, FxHasher};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::operation::FileOperation;
-use crate::{input::plan::FileAiming, util::random::Random};
+use crate::{
+    input::plan::{CodeSite, FileAiming},
+    util::random::Random,
+};
 
 /// The number of aimed crashes of one node that may come in quick succession.
 const BURST: u64 = 4;
@@ -45,6 +49,8 @@ pub(super) struct CrashPoints {
     /// The planned points, each with the number of operations that it still lets pass.
     armed: Vec<(FileCrashPoint, u32)>,
     aim: Option<Box<Aim>>,
+    /// The sites at which a crash waits, each with whether it is a kill.
+    pub(super) armed_sites: Vec<(CodeSite, bool)>,
     /// The latest instant with an operation, and the number of its operations.
     instant_us: u64,
     operations: u32,
@@ -65,6 +71,7 @@ impl CrashPoints {
     pub(super) fn heal(&mut self) {
         self.aim = None;
         self.armed.clear();
+        self.armed_sites.clear();
     }
 
     pub(super) fn arm(&mut self, point: FileCrashPoint, is_on: bool) {
@@ -98,6 +105,24 @@ impl CrashPoints {
         strike
     }
 
+    /// Returns the site of an operation that is about to pass. Numbers in the file's name do not count.
+    pub(super) fn site_of(&self, operation: FileOperation<'_>) -> CodeSite {
+        let words = operation.path().split(|it: char| !it.is_alphanumeric());
+        let name =
+            String::from_iter(words.filter(|word| !word.contains(|it: char| it.is_ascii_digit())));
+        CodeSite::File(xxh3_64_with_seed(
+            name.as_bytes(),
+            u16::from_le_bytes([operation.bit(), self.previous]).into(),
+        ) as u32)
+    }
+
+    /// Returns the crash that waits at a site. A kill cannot strike within the step of a process with mappings.
+    pub(super) fn strike_at(&self, site: CodeSite, has_mappings: bool) -> Option<Strike> {
+        let &(_, is_kill) = self.armed_sites.iter().find(|(armed, _)| *armed == site)?;
+        (!is_kill || !has_mappings)
+            .then_some(Strike { point: FileCrashPoint { operations: 0, is_kill }, is_aimed: false })
+    }
+
     fn pass_planned(&mut self) -> Option<Strike> {
         if let Some((point, _)) = self.armed.extract_if(.., |(_, left)| *left == 0).next() {
             return Some(Strike { point, is_aimed: false });
@@ -110,7 +135,7 @@ impl CrashPoints {
 
     fn pass_aimed(&mut self, operation: FileOperation<'_>, at_us: u64) -> Option<Strike> {
         let aim = self.aim.as_mut().filter(|aim| at_us >= aim.from_us)?;
-        let FileAiming { hit_percent, kill_percent, interval_us, max_crashes } = aim.aiming;
+        let FileAiming { hit_percent, kill_percent, interval_us } = aim.aiming;
 
         // Count the points of this kind. Without its digits, each numbered segment of a log has the same name.
         let mut hasher = FxHasher::default();
@@ -123,8 +148,7 @@ impl CrashPoints {
         *count += 1;
 
         // Beyond a first burst, the node earns one crash for each interval, so that it also makes progress.
-        let is_affordable = aim.strikes < BURST + (at_us - aim.from_us) / interval_us
-            && max_crashes.is_none_or(|max| aim.strikes < max);
+        let is_affordable = aim.strikes < BURST + (at_us - aim.from_us) / interval_us;
         let chance = f64::from(hit_percent) / 100.0 / f64::from(*count);
         if !is_affordable || !aim.random.random_bool(chance) {
             return None;

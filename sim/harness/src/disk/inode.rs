@@ -55,11 +55,16 @@ impl Volume {
         self.0.has_activity.store(true, Relaxed);
         state.write_back(self.0.now_us.load(Relaxed));
 
+        let site = (state.has_sites && state.at_crash.is_none())
+            .then(|| state.crash_points.site_of(operation));
+        state.activity.sites.extend(site);
+        let at_site = site.and_then(|site| state.crash_points.strike_at(site, state.has_mappings));
+
         // At a crash point, keep a copy of the files for the crash to return to. The operation still runs, on the
         // original.
         if state.at_crash.is_none()
             && let Some(mut strike) =
-                state.crash_points.pass(operation, self.0.now_us.load(Relaxed))
+                state.crash_points.pass(operation, self.0.now_us.load(Relaxed)).or(at_site)
         {
             state.at_crash = Some(Box::new(state.tree(options).copy()));
             // The copy lacks the latest writes to mappings, which only a power failure may lose.

@@ -21,7 +21,7 @@ use super::{
     write_back::WriteBack,
 };
 use crate::{
-    input::plan::FileAiming,
+    input::plan::{CodeSite, FileAiming},
     util::random::{Random, derive_seed},
 };
 
@@ -71,6 +71,8 @@ pub(super) struct VolumeState {
     pub(super) locks: Vec<FileLock>,
     /// Whether the process writes through mappings, of which the volume learns only later.
     pub(super) has_mappings: bool,
+    /// Whether the sites of its operations are reported.
+    pub(super) has_sites: bool,
     pub(super) activity: Activity,
     /// The values that a guest's kernel holds until the power fails.
     kernel_memory: Vec<Arc<dyn Any + Send + Sync>>,
@@ -137,6 +139,7 @@ impl Volume {
             faults: Vec::new(),
             locks: Vec::new(),
             has_mappings: false,
+            has_sites: false,
             activity: Activity::default(),
             kernel_memory: Vec::new(),
         };
@@ -207,6 +210,13 @@ impl Volume {
         self.lock().crash_points.arm(point, is_on);
     }
 
+    /// Reports the sites of operations from now on, and crashes at these, with a kill or a power failure.
+    pub(crate) fn watch_sites(&self, armed: Vec<(CodeSite, bool)>) {
+        let state = &mut *self.lock();
+        state.has_sites = true;
+        state.crash_points.armed_sites = armed;
+    }
+
     pub(crate) fn heal(&self) {
         self.lock().crash_points.heal();
     }
@@ -254,6 +264,7 @@ impl Volume {
         }
 
         let mut random = state.random(&self.0.options);
+        let restores_names = self.0.options.has_write_back || state.has_sites;
         let tree = state.tree(&self.0.options);
         tree.disk.invalidate_handles();
         if is_kill {
@@ -262,7 +273,7 @@ impl Volume {
 
         // The names are in the event log, which a scenario of an earlier revision must keep.
         let report = power_report::power_off(tree, &mut random);
-        if self.0.options.has_write_back {
+        if restores_names {
             tree.restore_names();
         }
         report

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::sweep::SweepResult;
 use crate::{
-    record::tally::{Tally, Topic},
+    record::tally::{SITE, Tally, Topic},
     util::text,
 };
 
@@ -137,7 +137,7 @@ pub fn json(swept: &SweepResult, missing: &[String], verdict: &str) -> Value {
         "messages": topic(Topic::Message),
         "branches": topic(Topic::Note),
         "events": topic(Topic::Event),
-        "checks": swept.tally.checks().collect::<Value>(),
+        "checks": swept.tally.checks().filter(|(name, _)| !name.starts_with(SITE)).collect::<Value>(),
         "never_happened": missing,
         "pairs": swept.novelty.pairs(),
         "seeds_with_a_pair_of_their_own": seeds_with_own_pair,

@@ -65,8 +65,11 @@ pub(super) fn source(fault: FaultType) -> Source {
         FaultType::LateDuplicate | FaultType::HotSpot | FaultType::LongOutage => Source::Shared,
         // In `storage_run`.
         FaultType::FileCrashPoint => Source::Shared,
-        // In `program_run`.
-        FaultType::GracefulStop | FaultType::Upgrade => Source::Shared,
+        // In `programs`.
+        FaultType::GracefulStop
+        | FaultType::Upgrade
+        | FaultType::ThreadStall
+        | FaultType::AtSite => Source::Shared,
     }
 }
 

@@ -4,8 +4,8 @@
 
 pub(crate) mod aimed_run;
 mod faults;
-mod program_run;
+mod programs;
 pub(crate) mod role_plans;
 pub(crate) mod settings;
+pub(crate) mod steering;
 mod storage_run;
-mod tasks;

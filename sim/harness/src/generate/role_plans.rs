@@ -152,8 +152,10 @@ pub(super) fn add_warm_up(plan: &mut Plan, delay_ms: u64) {
     }
     let delay_us = delay_ms * 1_000;
 
+    let is_paced = plan.extension.paced;
     let mut started = BTreeSet::new();
-    for operation in plan.operations.iter_mut().filter(|operation| started.insert(operation.client))
+    for operation in
+        plan.operations.iter_mut().filter(|operation| started.insert(operation.client) || is_paced)
     {
         operation.after_us += delay_us;
     }

@@ -2,7 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use super::role_plans::{add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults};
+use super::{
+    role_plans::{add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults},
+    steering::Steering,
+};
 use crate::{
     explore::swarm,
     input::{
@@ -17,6 +20,7 @@ use crate::{
         scenario::{Call, Cluster, Plan, Scenario},
     },
     platform::topology::RoleSize,
+    record::tally::Tally,
     util::random::Random,
 };
 
@@ -46,6 +50,7 @@ pub(crate) struct Settings {
     pub(crate) clock_jumps: bool,
     pub(crate) message_loss: bool,
     pub(crate) message_duplication: bool,
+    pub(crate) steering: Steering,
 }
 
 impl Default for Settings {
@@ -68,12 +73,13 @@ impl Default for Settings {
             clock_jumps: false,
             message_loss: true,
             message_duplication: true,
+            steering: Steering::default(),
         }
     }
 }
 
 /// Returns the seed of the scenario of an aimed run. Each part of the scenario hashes it into a stream of its own.
-fn aimed_seed(seed: u64, round: u32) -> u64 {
+pub(super) fn aimed_seed(seed: u64, round: u32) -> u64 {
     seed ^ (u64::from(round) << 40)
 }
 
@@ -81,6 +87,10 @@ impl Settings {
     /// Generates one run of a seed. Round 0 has faults at random times, and later rounds aim them.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
+        if checks.has_programs() {
+            return self.program_plan(seed, round, &Tally::default(), checks);
+        }
+
         let plan = if round == 0 {
             self.scenario(seed, checks).into()
         } else {
@@ -126,8 +136,16 @@ impl Settings {
         plan
     }
 
+    /// Generates the run that measures how long the cluster needs to recover.
+    pub(crate) fn probe(&self, checks: &Checks) -> Plan {
+        let mut plan = Self { is_fault_free: true, ..self.clone() }.plan(0, 0, checks);
+        plan.operations.clear();
+        plan.cluster.is_probe = true;
+        plan
+    }
+
     /// Adds the settings that all runs share.
-    fn with_platform(&self, mut plan: Plan) -> Plan {
+    pub(super) fn with_platform(&self, mut plan: Plan) -> Plan {
         plan.cluster.without_keepalive = !self.keepalive;
 
         if self.drift_ppm > 0 {
@@ -141,12 +159,10 @@ impl Settings {
         }
 
         plan.extension.ordered_links = self.ordered_links;
-        plan.cluster.draws_fault_points = true;
+        plan.cluster.draws_fault_points =
+            plan.cluster.checks.roles.iter().any(|role| role.program.is_none());
         plan.cluster.ordered_disks = !self.strict_disks;
 
-        if plan.cluster.checks.has_programs() {
-            self.fit_to_programs(&mut plan);
-        }
         if self.is_fault_free {
             remove_faults(&mut plan);
         }

@@ -52,7 +52,6 @@ impl Settings {
                 hit_percent: pick(&HIT_PERCENTS, &mut random),
                 kill_percent: kill_percent * u32::from(self.allows(FaultType::ProcessCrash)),
                 interval_us: if is_alone { ALONE_INTERVAL_US } else { CLUSTER_INTERVAL_US },
-                max_crashes: None,
             };
         }
 
@@ -80,7 +79,7 @@ impl Settings {
         }
     }
 
-    fn add_optional_faults(&self, plan: &mut Plan, nodes: &[u32]) {
+    pub(super) fn add_optional_faults(&self, plan: &mut Plan, nodes: &[u32]) {
         let load_us = plan.heal_at_ms * 1_000;
 
         for fault in FaultType::all() {

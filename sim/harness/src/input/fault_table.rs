@@ -3,7 +3,7 @@
 /// Defines [`FaultType`] and its rows from one list, so that no type lacks a row, and no row a column.
 macro_rules! fault_table {
     ($(
-        $type:ident $name:literal $default:ident $nodes:ident $timing:ident $roles:ident $programs:ident $alone:ident
+        $type:ident $name:literal $default:ident $nodes:ident $timing:ident $roles:ident $alone:ident
         [$($prerequisite:ident $(($other:ident))?),*]
     )*) => {
         /// Any kind of fault, without its parameters.
@@ -18,7 +18,6 @@ macro_rules! fault_table {
             nodes: NodeKinds::$nodes,
             timing: Timing::$timing,
             roles: RoleRule::$roles,
-            programs: AmongPrograms::$programs,
             alone: OnLoneNode::$alone,
             prerequisites: &[$(Prerequisite::$prerequisite $((FaultType::$other))?),*],
         },)*];
@@ -27,37 +26,39 @@ macro_rules! fault_table {
 
 // Generators and messages follow the order of the rows, so a new row goes last.
 fault_table! {
-    // type        name                            default nodes      timing roles     programs alone   prerequisites
-    Crash          "crash"                         On      All        Span   Crashable Sampled  Dropped []
-    CrashAll       "crash of all"                  On      All        Span   Converted Sampled  Dropped []
-    CrashPoint     "crash within a step"           On      All        Span   Crashable Sampled  Dropped []
-    Rot            "rot"                           On      OwnJournal Span   Any       Sampled  Dropped []
-    FullDisk       "full disk"                     Off     Files      Span   Any       Kept     Dropped []
-    SlowDisk       "slow disk"                     On      All        Span   Any       Sampled  Dropped [Fault(Pause)]
-    Pause          "pause"                         On      All        Span   Pausable  Sampled  Dropped []
-    Stall          "pause with requests"           On      All        Span   Converted Sampled  Dropped []
-    Slow           "slow node"                     On      All        Span   Any       Sampled  Dropped []
-    Partition      "partition"                     On      All        Span   Any       Sampled  Dropped []
-    OneWay         "one-way partition"             On      All        Span   Any       Sampled  Dropped []
-    Flapping       "flapping partition"            On      All        Span   Any       Sampled  Dropped []
-    Storm          "storm"                         On      All        Span   Any       Sampled  Dropped []
-    LongTail       "long tail"                     On      All        Span   Any       Sampled  Dropped []
-    ClockJump      "clock jump"                    On      All        Span   Any       Sampled  Dropped [ClockJumps]
-    Clog           "clogged link"                  On      All        Span   Any       Sampled  Dropped [Fault(Slow), Fault(LongTail)]
-    StalledFsync   "stalled fsync"                 On      All        Span   Any       Sampled  Dropped [Fault(SlowDisk)]
-    TornLog        "torn log"                      On      Rust       Span   Crashable Kept     Kept    [AnyCrash]
-    LateDuplicate  "late duplicate"                On      Rust       Event  Any       Kept     Dropped [Duplicates, Fault(Clog)]
-    HotSpot        "hot spot"                      On      All        Span   Entry     Kept     Dropped []
-    ProcessCrash   "process crash"                 On      Streams    Span   Crashable Kept     Dropped [AnyCrash]
-    Fragmentation  "fragmentation"                 On      Streams    Span   Any       Kept     Dropped []
-    StreamReset    "stream reset"                  On      Streams    Event  Any       Sampled  Dropped []
-    TaskReordering "task reordering"               On      Services   Early  Any       Kept     Kept    [Fault(Pause)]
-    LongOutage     "long outage"                   On      Timers     Span   Converted Sampled  Dropped []
-    FileCrashPoint "crash between file operations" On      Files      Early  Crashable Kept     Dropped [Fault(Crash), Fault(CrashPoint)]
-    FailedFsync    "failed fsync"                  Off     Files      Span   Any       Kept     Dropped []
-    Corruption     "disk corruption"               Off     Files      Event  Any       Kept     Dropped []
-    GracefulStop   "graceful stop"                 On      Programs   Event  Crashable Kept     Dropped [AnyCrash]
-    Upgrade        "upgrade"                       On      Programs   Event  Any       Kept     Dropped []
+    // type        name                            default nodes      timing roles     alone   prerequisites
+    Crash          "crash"                         On      All        Span   Crashable Dropped []
+    CrashAll       "crash of all"                  On      All        Span   Converted Dropped []
+    CrashPoint     "crash within a step"           On      All        Span   Crashable Dropped []
+    Rot            "rot"                           On      OwnJournal Span   Any       Dropped []
+    FullDisk       "full disk"                     Off     Files      Span   Any       Dropped []
+    SlowDisk       "slow disk"                     On      All        Span   Any       Dropped [Fault(Pause)]
+    Pause          "pause"                         On      All        Span   Pausable  Dropped []
+    Stall          "pause with requests"           On      All        Span   Converted Dropped []
+    Slow           "slow node"                     On      All        Span   Any       Dropped []
+    Partition      "partition"                     On      All        Span   Any       Dropped []
+    OneWay         "one-way partition"             On      All        Span   Any       Dropped []
+    Flapping       "flapping partition"            On      All        Span   Any       Dropped []
+    Storm          "storm"                         On      All        Span   Any       Dropped []
+    LongTail       "long tail"                     On      All        Span   Any       Dropped []
+    ClockJump      "clock jump"                    On      All        Span   Any       Dropped [ClockJumps]
+    Clog           "clogged link"                  On      All        Span   Any       Dropped [Fault(Slow), Fault(LongTail)]
+    StalledFsync   "stalled fsync"                 On      All        Span   Any       Dropped [Fault(SlowDisk)]
+    TornLog        "torn log"                      On      Rust       Span   Crashable Kept    [AnyCrash]
+    LateDuplicate  "late duplicate"                On      Rust       Event  Any       Dropped [Duplicates, Fault(Clog)]
+    HotSpot        "hot spot"                      On      All        Span   Entry     Dropped []
+    ProcessCrash   "process crash"                 On      Streams    Span   Crashable Dropped [AnyCrash]
+    Fragmentation  "fragmentation"                 On      Streams    Span   Any       Dropped []
+    StreamReset    "stream reset"                  On      Streams    Event  Any       Dropped []
+    TaskReordering "task reordering"               On      Services   Early  Any       Kept    [Fault(Pause)]
+    LongOutage     "long outage"                   On      Timers     Span   Converted Dropped []
+    FileCrashPoint "crash between file operations" On      Files      Early  Crashable Dropped [Fault(Crash), Fault(CrashPoint)]
+    FailedFsync    "failed fsync"                  Off     Files      Span   Any       Dropped []
+    Corruption     "disk corruption"               Off     Files      Event  Any       Dropped []
+    GracefulStop   "graceful stop"                 On      Programs   Event  Crashable Dropped [AnyCrash]
+    Upgrade        "upgrade"                       On      Programs   Event  Any       Dropped []
+    ThreadStall    "stalled thread"                On      Programs   Span   Pausable  Dropped [Fault(Pause)]
+    AtSite         "fault at a site"               On      Programs   Span   Any       Dropped []
 }
 
 impl FaultType {
@@ -93,7 +94,6 @@ pub(crate) struct Row {
     pub(crate) nodes: NodeKinds,
     pub(crate) timing: Timing,
     pub(crate) roles: RoleRule,
-    pub(crate) programs: AmongPrograms,
     pub(crate) alone: OnLoneNode,
     /// The fault is off unless all of these hold.
     pub(crate) prerequisites: &'static [Prerequisite],
@@ -148,14 +148,6 @@ pub(crate) enum RoleRule {
     Entry,
     /// The fault may become another type, so a pass does not report its absence.
     Converted,
-}
-
-/// The rule for the generated faults of a type in a run of programs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AmongPrograms {
-    Kept,
-    /// They interrupt service, and a real server needs seconds to recover, so only a sample remains.
-    Sampled,
 }
 
 /// The rule for the faults of a type in the aimed run of a single node with files, before it adds those of files.

@@ -254,6 +254,7 @@ impl StateMachine for BoxedState {
 pub(crate) type BoxedOperation<'a> = RecordedOperation<&'a BoxedRequest, &'a BoxedValue>;
 
 type Generate = Arc<dyn Fn(&[BoxedRequest], &mut Random, u64) -> BoxedRequest + Send + Sync>;
+type RotateKeys = Arc<dyn Fn(&BoxedRequest, u32) -> BoxedRequest + Send + Sync>;
 type CheckHistory = Arc<dyn Fn(&[BoxedOperation<'_>]) -> Result<(), Anomaly> + Send + Sync>;
 
 /// The associated functions of a specification or a workload.
@@ -271,6 +272,8 @@ pub(crate) struct SpecType {
     /// Generates the request that follows some others.
     pub(crate) generate: Generate,
     pub(crate) own_operations: Vec<String>,
+    pub(crate) rotate_keys: RotateKeys,
+    pub(crate) read_back: fn(&BoxedRequest) -> Option<BoxedRequest>,
     pub(crate) final_reads: Arc<dyn Fn() -> Vec<BoxedRequest> + Send + Sync>,
     /// Parses a request. It gets RON's own deserializer, which must see the request's types to read a tagged or untagged enum.
     pub(crate) parse: fn(&ron::Options, &str) -> ron::error::SpannedResult<BoxedRequest>,
@@ -285,6 +288,12 @@ impl SpecType {
             initial_state: S::IS_SEQUENTIAL.then_some(|| BoxedState(Box::new(S::default()))),
             check_history: None,
             own_operations: Vec::new(),
+            rotate_keys: Arc::new(|request, generation| {
+                let mut request = request.get::<S::Request>().clone();
+                S::rotate_keys(&mut request, generation);
+                BoxedRequest::new::<S>(request)
+            }),
+            read_back: |request| S::read_back(request.get()).map(BoxedRequest::new::<S>),
             generate: Arc::new(|_, random, unique| {
                 BoxedRequest::new::<S>(S::generate(random, unique))
             }),
@@ -303,6 +312,7 @@ impl SpecType {
         let workload = Arc::new(workload);
         let generator = workload.clone();
         let checker = workload.clone();
+        let rotator = workload.clone();
         Self {
             name: type_name::<W>(),
             has_clients: true,
@@ -312,6 +322,12 @@ impl SpecType {
                 checker.check_history(&Vec::from_iter(history.iter().map(unbox_operation)))
             })),
             own_operations: workload.own_operations(),
+            rotate_keys: Arc::new(move |request, generation| {
+                let mut request = request.get::<W::Request>().clone();
+                rotator.rotate_keys_of(&mut request, generation);
+                BoxedRequest::of_workload::<W>(request)
+            }),
+            read_back: |request| W::read_back_of(request.get()).map(BoxedRequest::of_workload::<W>),
             generate: Arc::new(move |earlier, random, unique| {
                 let earlier = &mut earlier.iter().rev().map(BoxedRequest::get);
                 BoxedRequest::of_workload::<W>(

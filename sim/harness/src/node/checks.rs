@@ -7,6 +7,7 @@ use super::{
     boxed_spec::{BoxedState, SpecType},
     context::Context,
     guest::RUNAWAY,
+    known_failure::KnownFailure,
     role::{Purpose, RoleOptions},
     task::{Task, Vocabulary},
     watchdog::{Progress, run_callback},
@@ -105,6 +106,7 @@ pub(crate) struct Checks {
     pub(crate) final_reads_limit: Option<Duration>,
     /// Whether a run reports a request and a response of each operation.
     pub(crate) keeps_samples: bool,
+    pub(crate) known_failures: Vec<KnownFailure>,
     pub(crate) goals: Vec<(&'static str, Goal)>,
     /// The time without messages that an idle cluster must reach.
     pub(crate) quiet_period: Option<Duration>,
@@ -146,6 +148,7 @@ impl Checks {
             every_node_serves: false,
             final_reads_limit: None,
             keeps_samples: false,
+            known_failures: Vec::new(),
             goals: Vec::new(),
             quiet_period: None,
             tolerated: 0,
@@ -414,7 +417,16 @@ impl Checks {
 
         format!(
             "{:?}",
-            (names, limits, switches, self.tolerated, &self.rejected, roles, self.spec.name)
+            (
+                names,
+                limits,
+                switches,
+                self.tolerated,
+                &self.rejected,
+                roles,
+                self.spec.name,
+                &self.known_failures
+            )
         )
     }
 

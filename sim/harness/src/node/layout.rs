@@ -38,6 +38,23 @@ impl Layout<'_> {
         start..end
     }
 
+    /// Returns the initial nodes of each role of the system under test.
+    pub(crate) fn tested_roles(&self) -> Vec<Vec<NodeId>> {
+        let tested = (0..self.roles.len()).filter(|role| self.roles[*role].is_under_test());
+        tested.map(|role| self.topology.initial(role).collect()).collect()
+    }
+
+    /// Returns the hosts of client programs, of test commands and of the test's own clients.
+    pub(crate) fn clients(&self) -> Vec<NodeId> {
+        let is_client = |role: &RoleOptions| {
+            role.is_client()
+                || !role.is_under_test()
+                    && role.duties.tasks.iter().any(|task| task.kind.is_driver())
+        };
+        let roles = (0..self.roles.len()).filter(|role| is_client(&self.roles[*role]));
+        roles.flat_map(|role| self.topology.initial(role)).collect()
+    }
+
     pub(crate) fn servers(&self) -> u32 {
         self.hosts_for(Purpose::Server).end - 1
     }

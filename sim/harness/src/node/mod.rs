@@ -31,11 +31,13 @@ pub(crate) mod fault_points;
 pub(crate) mod guest;
 pub(crate) mod host_reads;
 pub(crate) mod interface;
+pub(crate) mod known_failure;
 pub(crate) mod layout;
 pub(crate) mod link;
 pub(crate) mod membership;
 pub(crate) mod process;
 pub(crate) mod role;
+pub(crate) mod role_site;
 pub(crate) mod scenario;
 #[cfg(feature = "async")]
 pub mod service;

@@ -124,6 +124,15 @@ pub(crate) struct Cluster {
     /// Whether files survive a power failure as on ext4, and not only as POSIX promises.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ordered_disks: bool,
+    /// Whether all that the nodes have written by the end of the warm-up is durable, as in a cluster that has run for a while.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) settled_disks: bool,
+    /// Whether the final reads go to every node, and cover every key that the operations name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) thorough_reads: bool,
+    /// Whether the run has no plan of its own, and measures how long the cluster needs to recover.
+    #[serde(skip)]
+    pub(crate) is_probe: bool,
     /// The name and the fingerprint of each role that runs a program.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) programs: Vec<(String, String)>,
@@ -181,6 +190,9 @@ impl Cluster {
             revision: REVISION,
             without_keepalive: false,
             ordered_disks: false,
+            settled_disks: false,
+            thorough_reads: false,
+            is_probe: false,
             programs: checks.fingerprints(),
             thread_order: 0,
             host_reads: None,

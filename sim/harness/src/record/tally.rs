@@ -10,6 +10,9 @@ use strum::{IntoStaticStr, VariantArray};
 
 use crate::input::{fault::FaultName, network::MessageCounter};
 
+/// The prefix of the checks that count the faults at each site of a program. A report shows only their totals.
+pub(crate) const SITE: &str = "site: ";
+
 /// A category of counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]

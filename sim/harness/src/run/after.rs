@@ -5,6 +5,7 @@ use crate::{
     check::violation::Violation,
     events::annotation::Annotation,
     input::scenario::{Action as _, Setup as _},
+    interface::system::RecordedOperationOf,
     record::{history::Outcome, tally::Sometimes},
     run::{operator::Operator as _, property::HasProperties},
     util::text::{length, nodes},
@@ -41,6 +42,8 @@ impl<S: HasProperties> Run<'_, S> {
 
         // Healing the world removes every partition, so that of the cut-off nodes comes afterwards.
         self.world.heal();
+        self.world.sites.is_active = false;
+        self.world.sites.triggered.clear();
         if !cut_off.is_empty() {
             self.world.network.isolate(cut_off, true);
         }
@@ -194,7 +197,35 @@ impl<S: HasProperties> Run<'_, S> {
             }
         }
 
-        self.enter(Phase::Serve, "read again");
+        self.is_audit_optional = false;
+        self.resume_audit("read again", reads);
+    }
+
+    /// Sends each final read once to each node that has not served it, until that node refuses one.
+    pub(crate) fn read_at_other_nodes(&mut self) {
+        let is_read = |op: &&RecordedOperationOf<S>| {
+            op.client == AUDITOR
+                && op.outcome.answer().is_some()
+                && !self.operator.repeats(&op.action)
+        };
+        let served = Vec::from_iter(self.history.iter().filter(is_read));
+
+        let mut reads = Vec::new();
+        for node in self.world.hosts.that_go_on().filter(|node| self.operator.may_be_audited(*node))
+        {
+            reads.extend(
+                served.iter().filter(|op| op.node != node).map(|op| (node, op.action.clone())),
+            );
+        }
+
+        if !reads.is_empty() {
+            self.is_audit_optional = true;
+            self.resume_audit("read at the other nodes", reads);
+        }
+    }
+
+    fn resume_audit(&mut self, name: &'static str, reads: Vec<(u32, S::Action)>) {
+        self.enter(Phase::Serve, name);
         self.audit_since = self.world.at();
         self.audit.extend(reads);
         self.world.wake(self.world.at() + 1, Wake::Phase);
@@ -314,6 +345,11 @@ impl<S: HasProperties> Run<'_, S> {
             _ => return self.next_audit_request(),
         };
 
+        if self.is_audit_optional {
+            self.audit.retain(|(node, _)| *node != op.node);
+            self.audit_since = self.world.at();
+            return self.world.wake(self.world.at() + 1, Wake::Phase);
+        }
         if self.world.at() >= self.deadline() {
             return self.fail(self.unserved(index, reason, tries_all_nodes));
         }

@@ -20,7 +20,10 @@ impl<S: HasProperties> Run<'_, S> {
     pub(super) fn schedule(&mut self, client: usize) {
         let next = self.clients.get(client).and_then(|remaining| remaining.front());
         if let Some(operation) = next.map(|index| &self.scenario.operations[*index]) {
-            self.world.wake(self.world.at() + operation.after_us, Wake::Client(client));
+            let now = self.world.at();
+            let at =
+                if self.is_paced { operation.after_us.max(now) } else { now + operation.after_us };
+            self.world.wake(at, Wake::Client(client));
         }
     }
 

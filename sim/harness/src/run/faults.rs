@@ -6,7 +6,7 @@ use crate::{
     input::{
         fault::FaultKind,
         fault_table::Timing,
-        plan::{MAX_FAULTS, PlannedFault},
+        plan::{MAX_FAULTS, PlannedFault, PlannedKind},
     },
     record::{history::Outcome, tally::Topic},
     run::{operator::Operator as _, property::HasProperties},
@@ -17,7 +17,13 @@ impl<S: HasProperties> Run<'_, S> {
     /// Puts the faults that the latest steps attracted on the agenda.
     #[inline]
     pub(super) fn schedule_aimed_faults(&mut self) {
-        while let Some(mut fault) = self.world.aim.as_mut().and_then(|aim| aim.chosen.pop()) {
+        while let Some(mut fault) = self
+            .world
+            .aim
+            .as_mut()
+            .and_then(|aim| aim.chosen.pop())
+            .or_else(|| self.world.sites.triggered.pop())
+        {
             let Some(kind) = self.operator.restrict_fault(fault.kind) else { continue };
             fault.kind = kind;
 
@@ -66,7 +72,11 @@ impl<S: HasProperties> Run<'_, S> {
         let kind = self.faults[index].kind.clone();
         let at = self.world.at();
         self.faults[index].is_active = !kind.is_instantaneous();
-        self.world.tally.add(Topic::Fault, kind.name());
+
+        // A fault at a site counts by its effect, if it has one.
+        if !matches!(kind, PlannedKind::AtSite(_)) {
+            self.world.tally.add(Topic::Fault, kind.name());
+        }
 
         if let Some(basic) = kind.basic() {
             self.world.record(&Event::FaultBegan(basic));
@@ -77,7 +87,7 @@ impl<S: HasProperties> Run<'_, S> {
             }
         } else {
             self.world.log.record_line(at, &format!("fault begins: {kind:?}"));
-            self.world.apply_planned(&kind, true);
+            self.apply_planned(&kind, true);
         }
 
         self.world.wake(at + self.faults[index].for_us, Wake::FaultEnds(index));
@@ -100,7 +110,7 @@ impl<S: HasProperties> Run<'_, S> {
         } else {
             self.world.log.record_line(at, &format!("fault ends: {kind:?}"));
             self.world.log.annotate(at, || Annotation::FaultEnded(kind.clone()));
-            self.world.apply_planned(&kind, false);
+            self.apply_planned(&kind, false);
         }
     }
 
@@ -114,6 +124,13 @@ impl<S: HasProperties> Run<'_, S> {
             fault.is_off = !on;
             fault.has_flapped |= !on;
             self.world.wake(self.world.at() + period_ms * 1_000, Wake::Flap(index, !on));
+        }
+    }
+
+    fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
+        let PlannedKind::Kill(nodes) = kind else { return self.world.apply_planned(kind, on) };
+        for node in nodes.iter().copied() {
+            if on { self.crash(node, CrashKind::Process) } else { self.world.restart(node) }
         }
     }
 

@@ -48,6 +48,10 @@ use crate::{
 pub const LIVENESS: &str = "liveness";
 /// The property that is violated if a node's step, messages or timers exceed a limit.
 pub(crate) const RUNAWAY: &str = "runaway";
+/// The property that is violated if a program exits. The first clause of its message ends with the code or the signal, and
+/// the indented lines are the log.
+pub(crate) const EXIT: &str = "exit";
+
 /// The property that is violated if a run takes too many steps.
 pub(crate) const STEP_LIMIT: &str = "step limit";
 /// The property that is violated if a converged node lacks an acknowledged write.
@@ -180,6 +184,9 @@ pub struct Run<'a, S: HasProperties> {
     /// order among simultaneous events would depend on when they were chosen.
     agenda: VecDeque<PlannedFault>,
     cut_off_is_down: bool,
+    is_paced: bool,
+    /// Whether a node may refuse the auditor's remaining requests.
+    is_audit_optional: bool,
     /// The time without a reply after which a client sends its next request, if the plan pipelines them.
     pipeline_after_us: Option<u64>,
     /// The pending operations whose clients have moved on.
@@ -248,6 +255,8 @@ impl<'a, S: HasProperties> Run<'a, S> {
             faults: faults.collect(),
             agenda: agenda.into(),
             cut_off_is_down: extension.cut_off_is_down,
+            is_paced: extension.paced,
+            is_audit_optional: false,
             pipeline_after_us: extension.pipeline_after_us,
             pipelined: BTreeSet::new(),
             diverted: vec![None; count],

@@ -6,7 +6,7 @@ mod isolation;
 use std::{
     collections::BTreeMap,
     path::Path,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use self::{director::Director, isolation::run_isolated};
@@ -28,6 +28,7 @@ use crate::{
         context::RequestId,
         fault_points::firings,
         role::Purpose,
+        role_site::RoleSite,
         scenario::Plan,
         watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
     },
@@ -59,6 +60,8 @@ pub(crate) struct Runner {
     skips_destructors: bool,
     /// What the run with hooks that precedes all others has not checked.
     warm_up: OnceLock<Vec<String>>,
+    /// The plans of programs that have failed, by their seeds. To find one again would take its seed's runs.
+    pub(crate) failed_plans: Mutex<BTreeMap<u64, Plan>>,
 }
 
 impl Runner {
@@ -77,6 +80,7 @@ impl Runner {
                     fatal_step: None,
                     skips_destructors,
                     warm_up: OnceLock::new(),
+                    failed_plans: Mutex::default(),
                 })
             })
         };
@@ -111,6 +115,7 @@ impl Runner {
                 fatal_step: Some(step),
                 skips_destructors: true,
                 warm_up: OnceLock::new(),
+                failed_plans: Mutex::default(),
             };
             let plan = runner.pinned(&origin.plan);
             let path = output.save(&plan, &violation, &output.scratch())?;
@@ -188,6 +193,22 @@ impl Runner {
             if keep_text {
                 annotate_cycle(&origin.plan, &mut verdict);
             }
+        }
+
+        let checks = &origin.plan.cluster.checks;
+        if let Some(known) = verdict
+            .violation
+            .as_ref()
+            .and_then(|it| checks.known_failures.iter().find(|known| known.matches(it)))
+        {
+            verdict.tally.add_checks(known.counter(), 1);
+            verdict.violation = None;
+        }
+        if let Some(seed) = seed.filter(|_| verdict.violation.is_some() && checks.has_programs()) {
+            self.failed_plans
+                .lock()
+                .expect("lock is not poisoned")
+                .insert(seed, origin.plan.clone());
         }
         verdict
     }
@@ -324,7 +345,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
             TRAFFIC.set(0);
         }
 
-        director.prepare(&run, at);
+        director.prepare(&mut run, at);
         run.advance(at);
         director.direct(&mut run);
 
@@ -345,7 +366,11 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
         run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or {remedy}")));
     }
     let errors = run.operator_mut().shared.link.errors.take();
+    let sites = std::mem::take(&mut run.world_mut().sites.passed);
     let mut verdict = run.close();
+    for ((node, site), faults) in sites {
+        RoleSite::of(node, site, &plan.cluster.layout()).count(faults, &mut verdict.tally);
+    }
     outcomes::count_operations(plan, &verdict.history, &errors, &mut verdict.tally);
     explain_rejection(&mut verdict, &errors);
     verdict

@@ -52,12 +52,14 @@ impl<N: Node> Sim<N> {
     pub fn requests(mut self, count: u32) -> Self {
         self.inner.settings.operations = count;
         self.inner.has_request_count = true;
+        self.inner.settings.steering.varies_requests = false;
         self
     }
 
     /// Sets the simulated time during which clients run and faults occur, from 100 ms to 10 minutes. Default: 4 s.
     pub fn duration(mut self, duration: Duration) -> Self {
         self.inner.settings.load_ms = micros(duration) / 1_000;
+        self.inner.settings.steering.varies_duration = false;
         self
     }
 

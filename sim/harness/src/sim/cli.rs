@@ -51,6 +51,10 @@ impl Simulation {
             self.time_limit = time.or(self.time_limit).filter(|_| shard.is_none());
         }
 
+        if invocation.reads_scenario() {
+            self.checks.known_failures.clear();
+        }
+
         let is_json = invocation.json;
         let junit = invocation.sweep().and_then(|args| args.junit.clone());
         let began = Instant::now();
@@ -105,7 +109,11 @@ impl Simulation {
                 let summary = self.examine(runner)?;
                 let mut json = report::json(&summary.swept, &[], "the cluster serves and repeats");
                 json["not_checked"] = json!(summary.not_checked);
-                return Ok(Printed { text: diagnosis(&summary), json, passed: true });
+                return Ok(Printed {
+                    text: diagnosis(&summary, self.settings.steering.recovery_ms),
+                    json,
+                    passed: true,
+                });
             }
             Command::Shrink(source) => {
                 let scenario = self.load(runner, source)?;
@@ -328,6 +336,8 @@ fn failure_json(failure: &Failure) -> Value {
         "scenario": path(scenario),
         "report": path(report),
         "replay": replay,
+        "failed_seeds": failure.failed_seeds,
+        "swept_seeds": failure.swept_seeds,
         "others": others.iter().map(failure_json).collect::<Vec<_>>(),
     })
 }

@@ -16,6 +16,7 @@ pub(crate) mod role;
 mod search;
 mod shrinking;
 mod simulation;
+mod steering;
 pub(crate) mod summary;
 
 use std::{ffi::OsString, marker::PhantomData, path::Path, process::ExitCode};

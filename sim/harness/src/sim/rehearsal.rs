@@ -3,10 +3,16 @@
 use super::{coverage::check_successes, simulation::Simulation, summary::Summary};
 use crate::{
     explore::sweep::Sweep,
-    node::{checks::CONFIGURATION, role::Purpose},
-    record::tally::Topic,
-    runner::{Runner, director::START_UP_US},
-    util::{panics::quiet_this_thread, text::one_line},
+    node::{checks::CONFIGURATION, role::Purpose, role_site::RoleSite},
+    record::tally::{Tally, Topic},
+    runner::{
+        Runner,
+        director::{START_UP_US, probe::RECOVERY_US},
+    },
+    util::{
+        panics::quiet_this_thread,
+        text::{length, one_line},
+    },
     verdict::{
         failure::{Failure, invalid},
         outcomes::{self, Attempts},
@@ -31,14 +37,32 @@ impl Simulation {
             rehearsed.settings.warm_up_ms =
                 (ready_ms + ready_ms / 4).next_multiple_of(WARM_UP_STEP_MS);
         }
+        let tally = rehearsed.guard(Self::probe)?;
+        let steering = &mut rehearsed.settings.steering;
+        steering.recovery_ms = tally.count(Topic::Event, RECOVERY_US) / 1_000;
+        steering.sites = RoleSite::all(&tally).map(|(site, _)| site).collect();
         Ok(rehearsed)
+    }
+
+    /// Measures the recovery from faults. A violation only ends that early, because a test may have turned those faults off.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn probe(&self, runner: &Runner) -> Result<Tally, Box<Failure>> {
+        quiet_this_thread();
+
+        // The test's own clients have no timeout, and might wait for a paused node forever.
+        if !self.checks.has_clients() || self.checks.has_role_for(Purpose::Client) {
+            return Ok(Tally::default());
+        }
+        Ok(runner.run(self.settings.probe(&self.checks), None, false).tally)
     }
 
     /// Returns the time by which all nodes are ready and one has served a request, in milliseconds.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn rehearse(&self, runner: &Runner) -> Result<u64, Box<Failure>> {
         quiet_this_thread();
-        let verdict = runner.run(self.settings.rehearsal(&self.checks), None, true);
+        let mut plan = self.settings.rehearsal(&self.checks);
+        plan.cluster.checks.known_failures.clear();
+        let verdict = runner.run(plan, None, true);
 
         if let Some(violation) = &verdict.violation {
             if violation.property == CONFIGURATION {
@@ -88,7 +112,7 @@ impl Simulation {
 }
 
 /// Describes the result of [`Simulation::examine`].
-pub(super) fn diagnosis(summary: &Summary) -> String {
+pub(super) fn diagnosis(summary: &Summary, recovery_ms: u64) -> String {
     let tally = &summary.swept.tally;
     let succeeded = tally.count(Topic::Operation, "request ok");
     let mut text = format!(
@@ -105,6 +129,9 @@ pub(super) fn diagnosis(summary: &Summary) -> String {
 
     text += &format!("\nrepeats: two runs have the same {} events", summary.swept.events);
 
+    if recovery_ms > 0 {
+        text += &format!("\nrecovers: within {} of a fault", length(recovery_ms * 1_000));
+    }
     text += if summary.not_checked.is_empty() { "\nrefused: nothing" } else { "\nrefused:" };
     for gap in &summary.not_checked {
         text += &format!("\n  {gap}");

@@ -139,6 +139,7 @@ impl Simulation {
             within("duration, in ms,", *load_ms, 100..=600_000)?;
             within("client_timeout, in ms,", client_timeout_us / 1_000, 1..=60_000)?;
             within("clock_drift, in ppm,", self.settings.drift_ppm, 0..=100_000)?;
+            self.settings.steering.validate()?;
             within("aimed_runs", self.aimed_runs.unwrap_or(0), 0..=1_000)
         };
         check().map_err(invalid)?;
@@ -179,9 +180,9 @@ impl Simulation {
         Ok(())
     }
 
-    /// Runs the aimed runs of a seed until one fails.
+    /// Runs the aimed runs of a seed until one fails. `first` has the counters of its first run, which programs need.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn run_aimed(&self, runner: &Runner, seed: u64, keep_text: bool) -> AimedRuns {
+    fn run_aimed(&self, runner: &Runner, seed: u64, first: &Tally, keep_text: bool) -> AimedRuns {
         // The default number grows as soon as a run has shown timers or files.
         let rounds = |tally: &Tally| {
             let needs_more =
@@ -197,11 +198,16 @@ impl Simulation {
 
             // A long outage comes last, because its length depends on the timers of the earlier runs.
             let is_last = round == rounds(&total.tally);
-            let long_plan = is_last.then(|| self.long_plan(seed, round, &total)).flatten();
+            let long_plan = (is_last && !self.checks.has_programs())
+                .then(|| self.long_plan(seed, round, &total))
+                .flatten();
             let plan = long_plan.unwrap_or_else(|| {
+                if self.checks.has_programs() {
+                    return self.settings.program_plan(seed, round, first, &self.checks);
+                }
+
                 // The first run shows whether the nodes use files, unless that is known.
-                let expects_files = self.checks.has_programs() || self.settings.names_file_fault();
-                if expects_files || total.tally.count(Topic::Event, FILES) > 0 {
+                if self.settings.names_file_fault() || total.tally.count(Topic::Event, FILES) > 0 {
                     self.settings.storage_plan(seed, round, &self.checks)
                 } else {
                     self.settings.plan(seed, round, &self.checks)
@@ -237,10 +243,16 @@ impl Simulation {
     pub(super) fn plan_of(&self, runner: &Runner, seed: u64) -> Plan {
         let find = || {
             quiet_this_thread();
+            let known = runner.failed_plans.lock().expect("lock is not poisoned").remove(&seed);
+            if let Some(plan) = known {
+                return runner.pinned(&plan);
+            }
+
             let first = self.settings.plan(seed, 0, &self.checks);
-            if runner.run(first.clone(), Some(seed), false).violation.is_none()
+            let Verdict { violation, tally, .. } = runner.run(first.clone(), Some(seed), false);
+            if violation.is_none()
                 && let AimedRuns { last_plan: Some(plan), verdict } =
-                    self.run_aimed(runner, seed, false)
+                    self.run_aimed(runner, seed, &tally, false)
                 && verdict.violation.is_some()
             {
                 return runner.pinned(&plan);
@@ -272,7 +284,8 @@ impl Simulation {
         if self.passes() == 2 || first.violation.is_some() || self.aimed_runs == Some(0) {
             return first;
         }
-        combine(first, self.run_aimed(runner, seed, keep_text).verdict)
+        let aimed = self.run_aimed(runner, seed, &first.tally, keep_text);
+        combine(first, aimed.verdict)
     }
 
     /// Runs the seeds. `progress` counts up to their number times that of the [passes](Self::passes).
@@ -289,7 +302,7 @@ impl Simulation {
                 // State that outlives a run may make only the very first runs differ, which no rerun would show again.
                 detail_this_thread();
                 if is_aimed {
-                    return self.run_aimed(runner, seed, keep_text).verdict;
+                    return self.run_aimed(runner, seed, &Tally::default(), keep_text).verdict;
                 }
                 let is_among_first = seed.wrapping_sub(sweep.from) < FIRST_RERUNS;
                 self.run_first(runner, seed, keep_text || is_among_first)
@@ -339,6 +352,18 @@ impl Simulation {
             regressions.iter().filter(|it| is_new(&it.violation)).cloned().collect();
         for failed in swept.failed.iter().filter(|it| is_new(&it.violation)) {
             failures.push(*self.report_seed(runner, failed, directory));
+        }
+
+        for failure in failures.iter_mut().filter(|_| self.keeps_going) {
+            let original = swept
+                .failed
+                .iter()
+                .find(|it| Some(it.seed) == failure.seed)
+                .map_or(&failure.violation, |it| &it.violation);
+            failure.failed_seeds =
+                swept.failed.iter().filter(|it| is_same_failure(original, &it.violation)).count()
+                    as u64;
+            failure.swept_seeds = swept.seeds;
         }
 
         let mut failures = failures.into_iter();

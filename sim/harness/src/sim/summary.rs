@@ -277,7 +277,7 @@ impl Simulation {
             gaps.push(format!("{omitted} more of that kind, which `doctor` lists"));
         }
         if self.checks.has_programs() {
-            gaps.push("races between the threads of a program that need a switch between two system calls".into());
+            gaps.push("races between the threads of a program that need a switch away from system calls and atomic instructions".into());
         }
 
         if tally.count(Topic::Event, FILES) > 0 {

@@ -5,7 +5,7 @@ use std::{cell::Cell, ops::Range, rc::Rc, time::Duration};
 use super::{
     file_export::export_files,
     observer::status_of,
-    requests::{always_changes, final_reads, final_writes},
+    requests::{always_changes, final_reads, final_writes, further_reads},
     stats,
 };
 use crate::{
@@ -78,6 +78,8 @@ pub(crate) struct Auditor {
     unmet_since: Option<Duration>,
     cluster: Cluster,
     operations: u64,
+    /// The reads of the keys that the workload's own final reads do not know.
+    further_reads: Vec<BoxedRequest>,
     writes: FinalWrites,
     /// Whether the final writes have yet to be read back. Linearizability makes that needless, and a clock jump unsound.
     reads_back: bool,
@@ -127,7 +129,8 @@ impl Auditor {
             nodes.truncate(1);
         }
 
-        let reads = final_reads(checks.spec(), self.seed, self.operations, &checks.rejected);
+        let mut reads = final_reads(checks.spec(), self.seed, self.operations, &checks.rejected);
+        reads.extend_from_slice(&self.further_reads);
         let reads =
             nodes.iter().flat_map(|node| reads.iter().map(|read| (*node, Call(read.clone()))));
         let mut requests: Vec<_> = reads.collect();
@@ -185,6 +188,7 @@ impl Operator<Adapter> for Auditor {
             unmet_since: None,
             cluster,
             operations: scenario.operations.len() as u64,
+            further_reads: further_reads(scenario),
             writes: writes.unwrap_or_default(),
             reads_back,
             audit_from: Cell::new(0),

@@ -92,6 +92,10 @@ pub struct Failure {
     pub replay: Option<String>,
     /// The sweep's other distinct failures, under [`Sim::keep_going`](crate::Sim::keep_going).
     pub others: Vec<Failure>,
+    /// The number of seeds that have had this failure, under `keep_going`.
+    pub failed_seeds: u64,
+    /// The number of seeds that have run, under `keep_going`.
+    pub swept_seeds: u64,
 }
 
 impl Failure {
@@ -104,6 +108,14 @@ impl Failure {
     fn write_origin(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(seed) = self.seed {
             write!(f, "\nfound at  seed {seed}")?;
+        }
+        if self.swept_seeds > 0 {
+            write!(
+                f,
+                "\nseen in   {} of {}",
+                self.failed_seeds,
+                text::count(self.swept_seeds, "seed")
+            )?;
         }
         for (label, path) in [("scenario", &self.scenario), ("report", &self.report)] {
             if let Some(path) = path {
@@ -132,6 +144,8 @@ impl From<Violation> for Box<Failure> {
             report: None,
             replay: None,
             others: Vec::new(),
+            failed_seeds: 0,
+            swept_seeds: 0,
         })
     }
 }
@@ -290,6 +304,8 @@ impl Output {
             report: is_written.then_some(html),
             replay: Some(replay),
             others: Vec::new(),
+            failed_seeds: 0,
+            swept_seeds: 0,
         }))
     }
 }

@@ -12,13 +12,16 @@ use crate::{
         boxed_spec::BoxedValue,
         checks::Checks,
         context::RequestId,
+        known_failure::KNOWN_FAILURE,
+        role_site::RoleSite,
         scenario::{Call, Plan},
     },
     record::{
         history::{Outcome, RecordedOperation},
-        tally::Tally,
+        tally::{SITE, Tally},
     },
     run::clients::AUDITOR,
+    util::text,
 };
 
 /// The prefixes of the counters. The label of an operation or a task follows, and in the last two a tab and a text.
@@ -42,7 +45,7 @@ const MAX_ERRORS: usize = 8;
 type Errors = BTreeMap<RequestId, String>;
 
 pub(crate) fn is_counter(name: &str) -> bool {
-    [ATTEMPTS, SUCCESSES, ERRORS, SAMPLE, ASSERTION, PLANNED, SENT]
+    [ATTEMPTS, SUCCESSES, ERRORS, SAMPLE, ASSERTION, PLANNED, SENT, SITE, KNOWN_FAILURE]
         .iter()
         .any(|prefix| name.starts_with(prefix))
 }
@@ -195,6 +198,13 @@ pub(crate) fn summary_lines(tally: &Tally) -> Vec<String> {
     }
     for Attempts { label, total, successes, .. } in attempts(tally) {
         lines.push(format!("{label}: {successes} of {total} succeeded"));
+    }
+    if let total @ 1.. = RoleSite::all(tally).count() {
+        let hit = RoleSite::all(tally).filter(|(_, faults)| *faults > 0).count();
+        lines.push(format!("sites in the programs: {hit} of {total} got a fault"));
+    }
+    for (name, runs) in counters(tally, KNOWN_FAILURE.into()) {
+        lines.push(format!("{KNOWN_FAILURE}{name}: it ended {}", text::count(runs, "run")));
     }
     if let total @ 1.. = assertions(tally).count() {
         let reached = assertions(tally).filter(|(_, count)| *count > 0).count();

@@ -149,13 +149,15 @@ fn check_linearizability(
 
     let mut checks = cluster.checks.clone();
     let is_aimed = cluster.final_writes_above.is_some();
-    if is_aimed {
+    if is_aimed && !cluster.thorough_reads {
         checks.linearizability = checks.linearizability.map(|steps| steps / AIMED_BUDGET_DIVISOR);
     }
     let result = checks.check_history(&entries, &numbers);
 
     // Aimed faults leave more outcomes unknown than the test has budgeted for. The summary counts these runs.
-    if is_aimed && result.as_ref().is_err_and(|it| it.property == UNDECIDED) {
+    if (is_aimed || cluster.thorough_reads)
+        && result.as_ref().is_err_and(|it| it.property == UNDECIDED)
+    {
         tally.add(Topic::Event, UNDECIDED);
         return Ok(());
     }

@@ -10,7 +10,10 @@ use rustc_hash::FxHashMap;
 
 use crate::{
     check::linearizability::StateMachine as _,
-    node::boxed_spec::{BoxedRequest, BoxedState, SpecType},
+    node::{
+        boxed_spec::{BoxedRequest, BoxedState, SpecType},
+        scenario::Scenario,
+    },
     util::{random::Random, text::abridged, variants},
 };
 
@@ -94,4 +97,30 @@ pub(super) fn changes(state: &BoxedState, request: &BoxedRequest) -> bool {
     let mut after = state.clone();
     after.advance(request);
     after != *state
+}
+
+/// The maximum number of final reads of keys that have rotated.
+const MAX_FURTHER_READS: usize = 40;
+
+/// Returns reads of the keys that a scenario writes beyond those of the workload's final reads, or an even sample of them.
+pub(super) fn further_reads(scenario: &Scenario) -> Vec<BoxedRequest> {
+    if !scenario.cluster.thorough_reads {
+        return Vec::new();
+    }
+
+    let checks = &scenario.cluster.checks;
+    let usual = (checks.spec().final_reads)();
+    let mut reads = Vec::new();
+    for read in scenario.operations.iter().filter_map(|it| (checks.spec().read_back)(&it.action.0))
+    {
+        if !usual.contains(&read)
+            && !reads.contains(&read)
+            && !checks.rejected.contains(&&*kind(&read))
+        {
+            reads.push(read);
+        }
+    }
+
+    let stride = reads.len().div_ceil(MAX_FURTHER_READS).max(1);
+    reads.into_iter().step_by(stride).collect()
 }

@@ -72,6 +72,19 @@ pub trait Workload: Send + Sync + 'static {
     /// Returns the first anomaly. A history that is malformed or cannot be decided is an error too.
     fn check_history(&self, history: &[OperationOf<Self>]) -> Result<(), Anomaly>;
 
+    /// As `Spec::rotate_keys`.
+    #[doc(hidden)]
+    fn rotate_keys_of(&self, request: &mut Self::Request, generation: u32) {
+        let _ = (request, generation);
+    }
+
+    /// As `Spec::read_back`.
+    #[doc(hidden)]
+    fn read_back_of(request: &Self::Request) -> Option<Self::Request> {
+        let _ = request;
+        None
+    }
+
     /// Passes the specification to `visitor`, if the workload is one.
     #[doc(hidden)]
     fn visit_spec<V: SpecVisitor>(visitor: V) -> Option<V::Output> {

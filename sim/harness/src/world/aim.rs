@@ -173,15 +173,6 @@ impl Aim {
         self.features.push(FxBuildHasher.hash_one(name));
     }
 
-    pub(super) fn mark_feature(&mut self, feature: u64) {
-        self.features.push(feature);
-    }
-
-    /// Returns whether the run has aimed as many faults as it may.
-    fn is_spent(&self) -> bool {
-        self.aiming.max_faults.is_some_and(|max| self.faults >= max)
-    }
-
     /// Ends a step of `node` at the time `at`, and may aim a fault at it.
     pub(super) fn end_step(&mut self, at: u64, node: u32, has_effect: bool, is_unsynced: bool) {
         // A message that makes a node send to the rest of its group has probably completed a quorum.
@@ -235,7 +226,7 @@ impl Aim {
     fn hit_node(&mut self, at: u64, node: u32, weight: f64, is_unsynced: bool) {
         let Aiming { faults, hit_percent, interval_us, .. } = &self.aiming;
         // Beyond an initial burst, the run earns one fault for each interval.
-        if self.faults >= BURST + at / interval_us || self.is_spent() {
+        if self.faults >= BURST + at / interval_us {
             return;
         }
 
@@ -261,7 +252,6 @@ impl Aim {
     /// Returns whether the run may cut the power after the current step, which replies to a client.
     pub(super) fn wants_power_cut(&self, at: u64) -> bool {
         self.aiming.cuts_power
-            && !self.is_spent()
             && at >= self.aiming.from_us
             && self.faults < at / self.aiming.interval_us
     }

@@ -10,6 +10,7 @@ use std::{
 
 use strum::VariantArray as _;
 
+use super::sites::Sites;
 use crate::{
     check::violation::Violation,
     events::{
@@ -108,6 +109,7 @@ pub struct World<S: HasInvariants> {
     pub(crate) tuning: Option<Rc<dyn Any>>,
     /// The source of aimed faults, until the run heals.
     pub(crate) aim: Option<Aim>,
+    pub(crate) sites: Sites,
     /// Each node's end of each connection, if links are ordered.
     pub(super) connections: Option<BTreeMap<(u32, u32), Endpoint>>,
     /// The active faults that hold events back, and those events.
@@ -166,6 +168,7 @@ impl<S: HasInvariants> World<S> {
             trace: None,
             meter: None,
             tuning: None,
+            sites: Sites::default(),
             aim: Aim::new(scenario.seed, setup.nodes(), &extension.aimed),
             connections: extension.ordered_links.then(BTreeMap::new),
             stalls: Vec::new(),

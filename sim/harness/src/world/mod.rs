@@ -27,6 +27,7 @@ mod power;
 mod queue;
 mod schedule;
 mod script;
+pub(crate) mod sites;
 mod stall;
 mod step;
 

@@ -16,7 +16,13 @@ impl<S: HasInvariants> World<S> {
     /// Begins (`on`) or ends a fault.
     pub(crate) fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
         match *kind {
-            PlannedKind::Basic(_) => unreachable!("the run applies basic faults"),
+            PlannedKind::Basic(_) | PlannedKind::Kill(_) => {
+                unreachable!("the run applies these faults")
+            }
+            PlannedKind::AtSite(ref fault) => self.arm_site(fault, on),
+            PlannedKind::ThreadStalls(node) => {
+                self.count_condition(node, on, |it| &mut it.thread_stalls);
+            }
             PlannedKind::Clog(ref senders, ref receivers) => {
                 let stall =
                     Stall::Messages { senders: senders.clone(), receivers: receivers.clone() };

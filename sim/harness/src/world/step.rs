@@ -96,6 +96,9 @@ impl<S: HasInvariants> World<S> {
         // The invariants and the aiming both read the effects from `io`, so they come before those are taken.
         self.look(|checker, context| checker.stepped(context, id, entries_before));
         self.aim_at_step(id, entries_before);
+        if self.sites.is_active {
+            self.pass_sites_of_step(id);
+        }
         self.take_effects(id, entries_before, traced_cause);
     }
 
@@ -104,11 +107,7 @@ impl<S: HasInvariants> World<S> {
         let Some(aim) = &mut self.aim else { return };
         let Some(host) = self.hosts.get(id) else { return };
 
-        // The step's kind consists of its input, which is already observed, the node's own marks, and its outputs.
-        let marks = std::mem::take(&mut host.io.0.borrow_mut().marks);
-        for mark in &marks {
-            aim.mark_feature(*mark);
-        }
+        // The step's kind consists of its input, which is already observed, and its outputs.
 
         let shared = host.io.0.borrow();
         let Effects { messages, replies, notes, .. } = &*shared.effects;
@@ -128,7 +127,7 @@ impl<S: HasInvariants> World<S> {
             aim.mark("reply");
         }
 
-        let has_effect = has_sent || entries.len() + notes.len() + replies.len() + marks.len() > 0;
+        let has_effect = has_sent || entries.len() + notes.len() + replies.len() > 0;
         aim.end_step(self.at, id, has_effect, journal.durable() < journal.len() as u64);
 
         // The step's messages are not sent yet, so those that the aiming has just chosen can still be copied.

@@ -17,6 +17,8 @@ pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
 
     if let Some(workload) = file.workload.as_ref().map(Spanned::get_ref) {
         sim = set(sim, workload.requests, Cluster::requests);
+        sim = set(sim, workload.rotating_keys, Cluster::rotating_keys);
+        sim = set(sim, workload.every_node_serves, Cluster::every_node_serves);
         sim = set(sim, workload.duration, |sim, time| sim.duration(time.0));
         sim = set(sim, workload.warm_up, |sim, time| sim.warm_up(time.0));
         sim = set(sim, workload.liveness, |sim, time| sim.liveness(Some(time.0)));
@@ -27,6 +29,9 @@ pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
         sim = set(sim, client.timeout, |sim, time| sim.client_timeout(time.0));
     }
 
+    for known in &file.known_failure {
+        sim = sim.known_failure(&known.property, &known.text);
+    }
     apply_budget(apply_faults(sim, &file.faults), &file.budget)
 }
 
@@ -41,6 +46,13 @@ fn apply_faults(mut sim: Cluster, faults: &Faults) -> Cluster {
     if faults.crashes == Some(false) {
         sim = sim.without_crashes();
     }
+
+    for (name, weight) in &faults.weights {
+        sim = sim.fault_weight(name, *weight);
+    }
+    sim = set(sim, faults.interval, |sim, time| sim.fault_interval(time.0));
+    sim = set(sim, faults.length, |sim, [min, max]| sim.fault_length(min.0..=max.0));
+    sim = set(sim, faults.power_failure_nodes, Cluster::power_failure_nodes);
 
     sim = set(sim, faults.max_latency, |sim, time| sim.max_latency(time.0));
     sim = set(sim, faults.keepalive, Cluster::keepalive);

@@ -23,6 +23,8 @@ pub(super) struct File {
     #[serde(default)]
     pub(super) check: Vec<Spanned<Check>>,
     #[serde(default)]
+    pub(super) known_failure: Vec<KnownFailure>,
+    #[serde(default)]
     pub(super) faults: Faults,
     #[serde(default)]
     pub(super) budget: Budget,
@@ -89,6 +91,8 @@ pub(super) struct Workload {
     #[serde(default)]
     pub(super) final_reads: Vec<Spanned<String>>,
     pub(super) converges_within: Option<Duration>,
+    pub(super) rotating_keys: Option<bool>,
+    pub(super) every_node_serves: Option<bool>,
     pub(super) isolation: Option<IsolationName>,
     pub(super) keys: Option<NonZeroU32>,
     pub(super) stale_reads: Option<bool>,
@@ -215,6 +219,19 @@ pub(super) struct Faults {
     pub(super) clock_jumps: Option<bool>,
     pub(super) clock_drift: Option<u32>,
     pub(super) strict_disks: Option<bool>,
+    pub(super) interval: Option<Duration>,
+    pub(super) length: Option<[Duration; 2]>,
+    #[serde(default)]
+    pub(super) weights: BTreeMap<String, u32>,
+    pub(super) power_failure_nodes: Option<u32>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct KnownFailure {
+    pub(super) property: String,
+    #[serde(default)]
+    pub(super) text: String,
 }
 
 #[derive(Default, Deserialize)]

@@ -59,6 +59,9 @@ impl Job {
         let mut host = LoneMachine::new(HOST_NAME, seed);
         let mut supervisor = self.start(&host.machine(), input)?;
 
+        // Half of the seeds stall threads. The default one keeps the timing of an idle machine.
+        supervisor.stall_threads(!seed.is_multiple_of(2));
+
         let mut not_checked = Vec::new();
         let mut hash = 0;
         let ending = loop {

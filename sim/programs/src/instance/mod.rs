@@ -13,7 +13,7 @@ use std::{
 
 use harness::{
     RequestId, Spec, Violation,
-    guest::{CONFIGURATION, Guest, Machine, own_property},
+    guest::{CONFIGURATION, EXIT, Guest, Machine, own_property},
     low_level::text::one_line,
 };
 
@@ -37,8 +37,6 @@ use crate::{
     task::TaskBody,
 };
 
-/// The property that an unexpected exit violates.
-const EXIT: &str = "exit";
 /// The number of the latest refusals that an error names.
 const MAX_REFUSALS: usize = 4;
 /// The time between SIGTERM and a kill.
@@ -421,6 +419,7 @@ impl<S: Spec> Guest for Instance<S> {
                 self.restart_at = Some(if has_program { uptime + GRACE_PERIOD } else { uptime });
             }
 
+            supervisor.stall_threads(machine.stalls_threads());
             let step = supervisor.run(uptime, machine.now(), machine.keeps_text());
             deadline = self.report(step, machine)?;
         }

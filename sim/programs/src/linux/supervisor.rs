@@ -121,6 +121,11 @@ impl Supervisor {
         kernel.recorder.end_step(deadline.map(Duration::from_nanos))
     }
 
+    /// Sets whether single threads are delayed at times.
+    pub(crate) fn stall_threads(&mut self, is_on: bool) {
+        self.kernel.tasks.stalls.is_on = is_on;
+    }
+
     /// Sends SIGTERM to the first process, or to all if that has detached them.
     pub(crate) fn terminate(&mut self) {
         let all = self.kernel.tasks.processes_of(None);

@@ -38,6 +38,15 @@ pub enum KeyValueResponse {
     Mismatch,
 }
 
+fn rotate_key(request: &mut KvRequest, generation: u32) {
+    let (KvRequest::Get(key) | KvRequest::Put(key, _) | KvRequest::Cas(key, ..)) = request;
+    key.push_str(&generation.to_string());
+}
+
+fn read_back(request: &KvRequest) -> Option<KvRequest> {
+    (!Kv::is_read_only(request)).then(|| KvRequest::Get(Kv::key(request).into()))
+}
+
 impl Spec for ConditionalKeyValue {
     type Request = KvRequest;
     type Response = KeyValueResponse;
@@ -64,6 +73,14 @@ impl Spec for ConditionalKeyValue {
 
     fn final_reads() -> Vec<KvRequest> {
         Kv::final_reads()
+    }
+
+    fn rotate_keys(request: &mut KvRequest, generation: u32) {
+        rotate_key(request, generation);
+    }
+
+    fn read_back(request: &KvRequest) -> Option<KvRequest> {
+        read_back(request)
     }
 }
 
@@ -94,6 +111,14 @@ impl Spec for KeyValue {
 
     fn final_reads() -> Vec<KvRequest> {
         Kv::final_reads()
+    }
+
+    fn rotate_keys(request: &mut KvRequest, generation: u32) {
+        rotate_key(request, generation);
+    }
+
+    fn read_back(request: &KvRequest) -> Option<KvRequest> {
+        read_back(request)
     }
 }
 

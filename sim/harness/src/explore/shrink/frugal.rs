@@ -38,6 +38,10 @@ where
         shrinker.keep_suspects();
     }
 
+    if plan.extension.paced {
+        shrinker.cut_rounds();
+    }
+
     // Cut with one seed for each candidate, and spend more only on what is left.
     for seeds in [1, LATE_SEEDS] {
         shrinker.max_seeds = seeds;
@@ -84,6 +88,9 @@ where
             let before = self.best.scenario.clone();
             self.cut_faults(usize::MAX);
             self.cut_operations(usize::MAX);
+            if self.best.scenario.extension.paced {
+                self.merge_outages();
+            }
             if before == self.best.scenario || self.is_exhausted() {
                 return;
             }
@@ -92,7 +99,11 @@ where
 
     /// Tries a shorter run, and one on a network without randomness, whose story is easier to follow.
     fn simplify_platform(&mut self) {
-        self.shorten();
+        if self.best.scenario.extension.paced {
+            self.cut_idle_time();
+        } else {
+            self.shorten();
+        }
 
         let mut steady = self.best.scenario.clone();
         steady.network.schedule = Some(Vec::new());

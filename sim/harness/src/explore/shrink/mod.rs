@@ -19,6 +19,7 @@
 mod candidates;
 pub(crate) mod frugal;
 mod passes;
+mod rounds;
 mod shrinker;
 
 pub(crate) use self::shrinker::is_same_failure;

@@ -13,7 +13,7 @@ use crate::{
     check::violation::Violation,
     explore::sweep::caught,
     input::{plan::Plan, scenario::Setup},
-    run::{Verdict, property::HasProperties},
+    run::{EXIT, Verdict, property::HasProperties},
     util::panics::panic_location,
     world::INVARIANT,
 };
@@ -194,6 +194,9 @@ pub(crate) fn is_same_failure(first: &Violation, other: &Violation) -> bool {
     if other.property != first.property {
         return !is_invariant && other.also.contains(&first.property);
     }
+    if first.property == EXIT {
+        return cause_of_exit(&first.what) == cause_of_exit(&other.what);
+    }
     if !is_invariant {
         return true;
     }
@@ -202,6 +205,18 @@ pub(crate) fn is_same_failure(first: &Violation, other: &Violation) -> bool {
         (Some(first_location), Some(other_location)) => first_location == other_location,
         _ => first_words(&first.what).eq(first_words(&other.what)),
     }
+}
+
+/// Returns the code or the signal of a program's exit, and the wording of the last line of its log.
+fn cause_of_exit(message: &str) -> (Option<&str>, Vec<&str>) {
+    let status = message.split(',').next().and_then(|clause| clause.rsplit(' ').next());
+    let last_line = message.lines().rfind(|line| line.starts_with(' ')).unwrap_or_default();
+
+    let words = last_line.split(|it: char| !it.is_alphanumeric());
+    (
+        status,
+        words.filter(|word| !word.is_empty() && word.chars().all(char::is_alphabetic)).collect(),
+    )
 }
 
 /// Returns the first words of a message that consist only of letters.

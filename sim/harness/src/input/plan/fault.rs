@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::site::SiteFault;
 use crate::{
     input::{
         fault::FaultKind,
@@ -50,6 +51,9 @@ impl PlannedFault {
             | PlannedKind::FailedFsync(_)
             | PlannedKind::Corruption(_)
             | PlannedKind::GracefulStop(_)
+            | PlannedKind::Kill(_)
+            | PlannedKind::ThreadStalls(_)
+            | PlannedKind::AtSite(_)
             | PlannedKind::Upgrade(_) => {}
         }
     }
@@ -75,7 +79,12 @@ impl PlannedFault {
             | PlannedKind::FailedFsync(_)
             | PlannedKind::Corruption(_)
             | PlannedKind::GracefulStop(_)
+            | PlannedKind::Kill(_)
+            | PlannedKind::ThreadStalls(_)
             | PlannedKind::Upgrade(_) => Ok(()),
+            PlannedKind::AtSite(fault) => {
+                within("a fault's effect_us", fault.effect_us, 0..=MAX_US)
+            }
         }
     }
 }
@@ -128,6 +137,13 @@ pub enum PlannedKind {
     GracefulStop(u32),
     /// Like [`GracefulStop`](Self::GracefulStop), but from then on the node starts its newer program.
     Upgrade(u32),
+    /// The processes of these nodes die, and restart when the fault ends. Their kernels close their streams, and keep their page
+    /// caches.
+    Kill(Vec<u32>),
+    /// Single threads of the node's program are delayed at system calls and atomic instructions, while the others go on.
+    ThreadStalls(u32),
+    /// A fault waits for a place in a program's code.
+    AtSite(SiteFault),
 }
 
 /// The numbers of active faults that act within one node.
@@ -137,6 +153,7 @@ pub(crate) struct Conditions {
     pub(crate) process_crash: u32,
     pub(crate) fragmentation: u32,
     pub(crate) task_reordering: u32,
+    pub(crate) thread_stalls: u32,
     /// The number of graceful stops so far, and whether one of them was an upgrade.
     pub(crate) stop_requests: u32,
     pub(crate) is_upgraded: bool,
@@ -160,7 +177,7 @@ impl PlannedKind {
             Self::Clog(..) => FaultType::Clog,
             Self::StalledFsync(_) => FaultType::StalledFsync,
             Self::TornLog(_) => FaultType::TornLog,
-            Self::ProcessCrash(_) => FaultType::ProcessCrash,
+            Self::ProcessCrash(_) | Self::Kill(_) => FaultType::ProcessCrash,
             Self::Fragmentation(_) => FaultType::Fragmentation,
             Self::TaskReordering(_) => FaultType::TaskReordering,
             Self::HotSpot(_) => FaultType::HotSpot,
@@ -171,6 +188,8 @@ impl PlannedKind {
             Self::Corruption(_) => FaultType::Corruption,
             Self::GracefulStop(_) => FaultType::GracefulStop,
             Self::Upgrade(_) => FaultType::Upgrade,
+            Self::ThreadStalls(_) => FaultType::ThreadStall,
+            Self::AtSite(_) => FaultType::AtSite,
         }
     }
 
@@ -198,7 +217,9 @@ impl PlannedKind {
             | Self::Corruption(node)
             | Self::GracefulStop(node)
             | Self::Upgrade(node)
+            | Self::ThreadStalls(node)
             | Self::TaskReordering(node) => vec![*node],
+            Self::Kill(nodes) | Self::AtSite(SiteFault { nodes, .. }) => nodes.clone(),
             Self::StreamReset(from, to) | Self::LateDuplicate { from, to, .. } => vec![*from, *to],
         }
     }
@@ -225,6 +246,11 @@ impl PlannedKind {
             Self::Corruption(node) => format!("a bit flips in n{node}'s files"),
             Self::GracefulStop(node) => format!("n{node} is stopped with SIGTERM"),
             Self::Upgrade(node) => format!("n{node} is stopped with SIGTERM, for an upgrade"),
+            Self::Kill(killed) => format!("kill of {}", nodes(killed)),
+            Self::ThreadStalls(node) => format!("threads of n{node} stall at times"),
+            Self::AtSite(fault) => {
+                format!("a fault waits for {} of {}", fault.site, nodes(&fault.nodes))
+            }
             Self::HotSpot(node) => format!("all requests go to n{node}"),
             Self::StreamReset(node, peer) => format!("n{node}'s streams to n{peer} are reset"),
             Self::LateDuplicate { from, to, sent_us } => {
@@ -245,7 +271,10 @@ impl PlannedKind {
             Self::TaskReordering(node) => format!("n{node}'s tasks run in queue order again"),
             Self::HotSpot(node) => format!("requests no longer all go to n{node}"),
             Self::FailedFsync(node) => format!("n{node}'s fsyncs succeed again"),
-            Self::StreamReset(..)
+            Self::Kill(killed) => format!("{} may restart", nodes(killed)),
+            Self::ThreadStalls(node) => format!("the stalls of n{node}'s threads end"),
+            Self::AtSite(_)
+            | Self::StreamReset(..)
             | Self::LateDuplicate { .. }
             | Self::FileCrashPoint { .. }
             | Self::Corruption(_)

@@ -2,15 +2,20 @@
 
 mod fault;
 mod saved_run;
+mod site;
 
 use std::ops::{Deref, DerefMut, Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-pub use self::fault::{PlannedFault, PlannedKind};
 pub(crate) use self::{
     fault::Conditions,
     saved_run::{FileHashes, SavedRun},
+    site::{CodeSite, SiteEffect},
+};
+pub use self::{
+    fault::{PlannedFault, PlannedKind},
+    site::SiteFault,
 };
 use super::{
     fault::FaultName,
@@ -55,6 +60,10 @@ pub(crate) struct Extension {
     /// healing. A late reply is often the only evidence of what a node did.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pipeline_after_us: Option<u64>,
+    /// Whether the `after_us` of an operation counts from the start of the run, so that the load is steady. It still waits for
+    /// its client's previous one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) paced: bool,
     /// The run that a scenario of programs was saved from, and the files of the host that it has read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) saved_run: Option<SavedRun>,
@@ -91,8 +100,6 @@ pub(crate) struct Aiming {
     /// The nodes at whose file operations crashes are aimed, and how.
     pub(crate) file_nodes: Vec<u32>,
     pub(crate) files: FileAiming,
-    /// The maximum number of crashes, pauses and partitions that are aimed at steps, if there is one.
-    pub(crate) max_faults: Option<u64>,
 }
 
 /// How a run aims crashes at file operations.
@@ -103,8 +110,6 @@ pub(crate) struct FileAiming {
     pub(crate) kill_percent: u32,
     /// The mean time between crashes beyond an initial burst, in microseconds.
     pub(crate) interval_us: u64,
-    /// The maximum number of crashes of one node, if there is one.
-    pub(crate) max_crashes: Option<u64>,
 }
 
 /// The parts of a cluster with several roles that aiming tells apart.

@@ -99,6 +99,11 @@ impl Machine<'_> {
         self.context.conditions.stop_requests
     }
 
+    /// Returns whether its threads must stall at times.
+    pub fn stalls_threads(&self) -> bool {
+        self.context.conditions.thread_stalls > 0
+    }
+
     /// Returns whether the node must start its newer program.
     pub fn is_upgraded(&self) -> bool {
         self.context.conditions.is_upgraded
@@ -121,7 +126,7 @@ impl Machine<'_> {
         effects.lines.extend(lines);
     }
 
-    /// Adds a feature to the kind of this step, so that faults can be aimed at it if it is rare.
+    /// Reports a site that this step has passed, so that faults can wait for it.
     pub fn mark(&mut self, feature: u64) {
         self.effects().marks.push(feature);
     }
@@ -135,6 +140,11 @@ impl Machine<'_> {
     /// Declares an assertion in the guest's code that a sweep must reach, and records whether this step has.
     pub fn cover(&mut self, assertion: String, is_reached: bool) {
         self.effects().assertions.push((assertion, is_reached));
+    }
+
+    /// Returns whether the run is between its warm-up and its healing.
+    pub fn may_have_faults(&self) -> bool {
+        ProcessLink::current().is_some_and(|link| link.run.fault_points.borrow().is_active)
     }
 
     /// Returns whether the run waits for its nodes to become ready. No fault occurs until they are.

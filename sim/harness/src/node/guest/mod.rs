@@ -39,3 +39,6 @@ pub use crate::{
 pub const CONFIGURATION: &str = super::checks::CONFIGURATION;
 /// The property of a node that exceeds a limit.
 pub const RUNAWAY: &str = crate::run::RUNAWAY;
+
+/// The property of a program that exits by itself.
+pub const EXIT: &str = crate::run::EXIT;

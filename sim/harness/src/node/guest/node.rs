@@ -88,6 +88,7 @@ impl Stack {
         let Conditions {
             fragmentation,
             task_reordering: _,
+            thread_stalls: _,
             torn_log: _,
             process_crash: _,
             stop_requests: _,

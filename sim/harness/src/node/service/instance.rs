@@ -163,6 +163,7 @@ impl<S: Service> Instance<S> {
             task_reordering,
             torn_log: _,
             process_crash: _,
+            thread_stalls: _,
             stop_requests: _,
             is_upgraded: _,
         } = context.conditions;

@@ -89,6 +89,7 @@ impl Director<'_> {
             self.script_deadline,
             self.task_deadline(),
             self.retry_at(),
+            self.probe_at(),
         ];
 
         let Some(next) = times.into_iter().flatten().min() else { return };

@@ -21,6 +21,8 @@ const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 enum FinalCheck<'a> {
+    /// The other nodes get the final reads too.
+    OtherNodes,
     /// The history must pass its check within this time.
     Convergence(Duration),
     Task(Assignment<'a>),
@@ -30,6 +32,7 @@ impl FinalCheck<'_> {
     /// Returns the time for which it is retried.
     fn limit(self) -> Duration {
         match self {
+            Self::OtherNodes => Duration::ZERO,
             Self::Convergence(limit) => limit,
             Self::Task(assignment) => match assignment.task.kind {
                 TaskKind::Check { within, .. } => within,
@@ -81,7 +84,9 @@ impl<'a> Director<'a> {
                     return Err(self.task_failure(assignment, &error));
                 }
                 // The check of the history, which ends every run, reports it.
-                (Some(Err(_)), FinalCheck::Convergence(_)) => run.end_now(),
+                (Some(Err(_)), FinalCheck::Convergence(_) | FinalCheck::OtherNodes) => {
+                    run.end_now()
+                }
             }
             self.final_checks = Some(checks);
         }
@@ -100,8 +105,15 @@ impl<'a> Director<'a> {
         }
 
         let convergence = self.checks.final_reads_limit.map(FinalCheck::Convergence);
-        let remaining =
-            convergence.into_iter().chain(tasks.into_iter().map(FinalCheck::Task)).collect();
+        let has_reads =
+            !self.checks.every_node_serves && !(self.checks.spec().final_reads)().is_empty();
+        let other_nodes =
+            (self.plan.cluster.thorough_reads && has_reads).then_some(FinalCheck::OtherNodes);
+        let remaining = other_nodes
+            .into_iter()
+            .chain(convergence)
+            .chain(tasks.into_iter().map(FinalCheck::Task))
+            .collect();
         FinalChecks { remaining, since: now, retry_at: None }
     }
 
@@ -114,6 +126,10 @@ impl<'a> Director<'a> {
     ) -> Option<Result<(), String>> {
         let assignment = match check {
             FinalCheck::Task(assignment) => assignment,
+            FinalCheck::OtherNodes => {
+                run.read_at_other_nodes();
+                return Some(Ok(()));
+            }
             FinalCheck::Convergence(_) if is_retry => {
                 run.repeat_final_reads();
                 return None;

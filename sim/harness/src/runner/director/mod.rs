@@ -3,6 +3,7 @@
 
 mod deadlines;
 mod final_checks;
+pub(crate) mod probe;
 mod start_up;
 mod steps;
 mod tasks;
@@ -78,6 +79,8 @@ pub(super) struct Director<'a> {
     steps: VecDeque<ScheduledAdminOperation<AdminStep>>,
     current_step: Option<CurrentStep>,
     start_up: Option<start_up::StartUp>,
+    probe: Option<probe::RecoveryProbe>,
+    is_warm: bool,
     tasks: tasks::Tasks<'a>,
     final_checks: Option<final_checks::FinalChecks<'a>>,
     waits: Vec<Wait>,
@@ -103,10 +106,11 @@ impl<'a> Director<'a> {
         let has_script = !layout.hosts_for(Purpose::Script).is_empty();
 
         let control = run.control_mut();
-        control.ends_on_demand =
-            checks.tasks().next().is_some() || checks.final_reads_limit.is_some();
+        control.ends_on_demand = plan.cluster.thorough_reads
+            || checks.tasks().next().is_some()
+            || checks.final_reads_limit.is_some();
         control.has_own_clients = checks.has_role_for(Purpose::Client);
-        control.heals_on_demand = has_script || plan.cluster.is_rehearsal;
+        control.heals_on_demand = has_script || plan.cluster.is_rehearsal || plan.cluster.is_probe;
         control.held_clients = checks.readiness.as_ref().map(|_| Vec::new());
 
         let world = run.world_mut();
@@ -127,6 +131,8 @@ impl<'a> Director<'a> {
             steps: steps.into(),
             current_step: None,
             start_up: None,
+            probe: None,
+            is_warm: false,
             tasks: tasks::Tasks::default(),
             final_checks: None,
             waits: Vec::new(),
@@ -145,9 +151,25 @@ impl<'a> Director<'a> {
 
     /// Prepares the instant `at_us`.
     #[inline]
-    pub(super) fn prepare(&self, run: &NodeRun<'_>, at_us: u64) {
+    pub(super) fn prepare(&mut self, run: &mut NodeRun<'_>, at_us: u64) {
         let is_warm = at_us >= self.plan.cluster.warm_up_ms * 1_000;
         self.shared.link.fault_points.borrow_mut().is_active = is_warm && run.healed_at().is_none();
+
+        if is_warm && self.start_up.is_none() && !std::mem::replace(&mut self.is_warm, true) {
+            self.end_warm_up(run);
+        }
+    }
+
+    fn end_warm_up(&mut self, run: &mut NodeRun<'_>) {
+        let world = run.world_mut();
+        if self.plan.cluster.settled_disks {
+            for volume in world.hosts.nodes().filter_map(|node| world.volume(node)) {
+                volume.settle();
+            }
+        }
+        if self.checks.has_programs() {
+            world.watch_sites();
+        }
     }
 
     /// Does what the latest instant of the run calls for.
@@ -180,6 +202,7 @@ impl<'a> Director<'a> {
         self.poll_conditions(run)?;
         self.begin_due_steps(run)?;
         self.continue_tasks(run);
+        self.continue_probe(run);
         self.continue_final_checks(run)?;
         self.return_outcomes(run);
         self.check_deadlines(run)?;

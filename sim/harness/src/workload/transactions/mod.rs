@@ -52,15 +52,17 @@ pub enum Isolation {
 pub struct Transactions {
     isolation: Isolation,
     keys: u32,
+    has_fixed_keys: bool,
 }
 
 impl Transactions {
     /// Creates a workload on three keys, for a store that promises this level.
     pub fn new(isolation: Isolation) -> Self {
-        Self { isolation, keys: DEFAULT_KEYS }
+        Self { isolation, keys: DEFAULT_KEYS, has_fixed_keys: false }
     }
 
-    /// Sets the number of keys, which are `0..keys`. Fewer keys cause more conflicts.
+    /// Sets the number of keys, which are `0..keys`. Fewer keys cause more conflicts. Without this, runs of programs also move on to
+    /// higher keys.
     ///
     /// # Panics
     ///
@@ -69,6 +71,7 @@ impl Transactions {
     pub fn keys(mut self, keys: u32) -> Self {
         assert!(keys > 0, "transactions need at least one key");
         self.keys = keys;
+        self.has_fixed_keys = true;
         self
     }
 }
@@ -90,6 +93,20 @@ impl Workload for Transactions {
 
     fn final_requests(&self) -> Vec<Transaction> {
         vec![Transaction((0..self.keys).map(Access::Read).collect())]
+    }
+
+    fn rotate_keys_of(&self, request: &mut Transaction, generation: u32) {
+        for Access::Append(key, _) | Access::Read(key) in &mut request.0 {
+            *key += if self.has_fixed_keys { 0 } else { generation };
+        }
+    }
+
+    fn read_back_of(request: &Transaction) -> Option<Transaction> {
+        let key = request.0.iter().find_map(|access| match access {
+            Access::Append(key @ DEFAULT_KEYS.., _) => Some(*key),
+            _ => None,
+        })?;
+        Some(Transaction(vec![Access::Read(key)]))
     }
 
     fn check_history(&self, history: &[OperationOf<Self>]) -> Result<(), Anomaly> {

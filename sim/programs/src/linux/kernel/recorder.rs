@@ -95,6 +95,16 @@ impl Recorder {
         }
     }
 
+    pub(crate) fn record_stall(&mut self, thread: Id, instruction: u64, length: u64) {
+        self.hash([instruction, length].as_bytes());
+        if self.traces {
+            self.trace(format!(
+                "thread {thread}: stalls for {} us at {instruction:#x}",
+                length / 1_000
+            ));
+        }
+    }
+
     /// Adds a call to the hash, and to the trace.
     pub(crate) fn record_call(&mut self, thread: Id, now: u64, call: &Call, result: i64) {
         let context =

@@ -5,6 +5,7 @@
 //! [`HostFiles`] are the other real resources of a program.
 
 mod affinity;
+mod atomics;
 mod cpuid;
 mod host_files;
 mod image;
@@ -20,6 +21,7 @@ mod vdso;
 
 pub(crate) use self::{
     affinity::Binding,
+    atomics::Search,
     host_files::{HostFiles, HostHandle, HostStatus},
     image::Image,
     launch::REAL_DESCRIPTOR,

@@ -7,6 +7,7 @@ use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
 use super::{
+    atomics::{Search, find_atomic},
     image::{Image, prepare_image},
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
@@ -178,6 +179,16 @@ impl Tracee {
             self.ticks = 0;
         }
         trap
+    }
+
+    /// Steps the thread past some atomic instructions and up to the next, unless a trap or the limit comes first.
+    pub(crate) fn step_to_atomic(&mut self, skipped: u64, limit: u32) -> Search {
+        if std::mem::take(&mut self.is_dirty) {
+            self.thread.set_registers(self.registers);
+        }
+        let search = find_atomic(self.thread, skipped, limit);
+        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        search
     }
 
     /// Handles a stop, and returns the trap that it is, if any.

@@ -3,8 +3,11 @@
 use zerocopy::IntoBytes as _;
 
 use crate::linux::{
-    kernel::{state::Kernel, task::scheduler::QUANTUM_NS},
-    platform::{Cause, MAX_COMPUTING_SECONDS, Trap},
+    kernel::{
+        state::Kernel,
+        task::{scheduler::QUANTUM_NS, stalls::Stall},
+    },
+    platform::{Cause, MAX_COMPUTING_SECONDS, Search, Trap},
 };
 
 /// The number of preemptions in a row that fail the run: of a thread that computes, and of one that waits in a cycle.
@@ -34,7 +37,28 @@ impl Kernel {
             }
         }
 
-        self.run_own_code();
+        match self.tasks.draw_stall() {
+            None => self.run_own_code(),
+            Some(Stall::AfterCall) => self.stall(),
+            Some(Stall::AtAtomic { skipped }) => self.stall_at_atomic(skipped),
+        }
+    }
+
+    fn stall(&mut self) {
+        let length = self.tasks.stalls.draw_length();
+        let instruction = self.tasks.thread().tracee.call().instruction;
+        self.recorder.record_stall(self.tasks.thread_id(), instruction, length);
+        self.tasks.delay(&mut self.clock, length);
+    }
+
+    fn stall_at_atomic(&mut self, skipped: u64) {
+        let limit = self.tasks.stalls.step_limit();
+        let (thread, process) = self.tasks.thread_and_process();
+        process.memory.publish_time(&thread.tracee, &self.clock);
+
+        let Search { steps, is_at_atomic } = thread.tracee.step_to_atomic(skipped, limit);
+        self.tasks.stalls.spend_steps(steps);
+        if is_at_atomic { self.stall() } else { self.run_own_code() }
     }
 
     /// Lets the real thread run until its turn ends: at a call, a read of the counter, a preemption or a fatal fault.

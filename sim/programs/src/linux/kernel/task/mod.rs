@@ -6,6 +6,7 @@ pub(crate) mod limits;
 pub(crate) mod process;
 pub(crate) mod scheduler;
 pub(crate) mod signals;
+pub(crate) mod stalls;
 pub(crate) mod table;
 pub(crate) mod thread;
 pub(crate) mod timers;

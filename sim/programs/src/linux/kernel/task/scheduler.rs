@@ -16,6 +16,7 @@
 use std::rc::Rc;
 
 use super::{
+    stalls::Stall,
     table::Tasks,
     thread::{FutexKey, Progress, State, Wait, YIELDED},
 };
@@ -189,6 +190,15 @@ impl Tasks {
         let spins = thread.spins;
         self.delay(clock, TIMER_SLACK_NS << spins);
         spins
+    }
+
+    /// Draws whether the current thread stalls before its own code goes on. That matters only if the node has another.
+    pub(crate) fn draw_stall(&mut self) -> Option<Stall> {
+        if !self.stalls.is_on || self.threads.len() == 1 {
+            return None;
+        }
+        let call = self.thread().tracee.call();
+        self.stalls.draw(&call)
     }
 
     /// Keeps the current thread from running its own code for some nanoseconds.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use nix::errno::Errno;
 
-use super::{choices::Choices, process::Process, thread::Thread};
+use super::{choices::Choices, process::Process, stalls::Stalls, thread::Thread};
 use crate::linux::{
     abi::{Id, Selection},
     kernel::{fs::namespace::FileKey, memory::address_space::Backing},
@@ -26,6 +26,7 @@ pub(crate) struct Tasks {
     pub(super) calls_per_priority: u64,
     /// The number of calls since all threads last waited.
     pub(super) busy_calls: u64,
+    pub(crate) stalls: Stalls,
 }
 
 impl Tasks {
@@ -44,6 +45,7 @@ impl Tasks {
             choices,
             calls_per_priority,
             busy_calls: 0,
+            stalls: Stalls::new(seed),
         }
     }
 

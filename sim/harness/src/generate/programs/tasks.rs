@@ -2,9 +2,9 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use super::{program_run::thin_out, settings::Settings};
 use crate::{
     explore::swarm::pick,
+    generate::settings::Settings,
     input::scenario::{MAX_CHANGES, ScheduledAdminOperation},
     node::{
         checks::micros,
@@ -37,7 +37,7 @@ impl Candidate<'_> {
 
 impl Settings {
     /// Adds the tasks that start at planned times.
-    pub(super) fn add_tasks(&self, plan: &mut Plan) {
+    pub(in crate::generate) fn add_tasks(&self, plan: &mut Plan) {
         let layout = plan.cluster.layout();
         let mut candidates = Vec::new();
         for (index, role) in layout.roles.iter().enumerate() {
@@ -65,7 +65,9 @@ impl Settings {
             if plan.cluster.checks.has_clients() { TESTS_BESIDE_WORKLOAD } else { self.operations };
         starts.extend(draw_tests(candidates, count, load_ms, random));
 
-        thin_out(&mut starts, MAX_CHANGES - plan.changes.len(), random);
+        while starts.len() + plan.changes.len() > MAX_CHANGES {
+            starts.swap_remove(random.random_range(0..starts.len()));
+        }
         plan.changes.extend(starts);
         plan.changes.sort_by_key(|step| step.at_ms);
     }

@@ -1,0 +1,129 @@
+//! The passes for long runs, which remove time. They need operations whose times count from the start of the run.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use super::{
+    candidates::{Shrinkable, TunedPlan},
+    shrinker::{ShrinkResult, Shrinker},
+};
+use crate::{
+    input::{
+        plan::{Plan, PlannedFault},
+        scenario::Setup,
+    },
+    run::{Verdict, property::HasProperties},
+};
+
+/// The finest division of a run of which parts are removed. A part is then about a round.
+const MAX_PARTS: u64 = 8;
+
+/// The least pause that is worth a run to shorten, and the most between two outages that are merged, in microseconds.
+const MIN_IDLE_US: u64 = 1_000_000;
+
+/// Returns the times at which a plan begins or ends something, in ascending order.
+fn instants<C, A, W>(plan: &Plan<C, A, W>) -> Vec<u64> {
+    let heal_us = plan.heal_at_ms * 1_000;
+    let mut times = BTreeSet::from([heal_us]);
+    times.extend(plan.operations.iter().map(|operation| operation.after_us));
+    times.extend(plan.changes.iter().map(|change| change.at_ms * 1_000));
+    times.extend(
+        plan.planned_faults().iter().flat_map(|fault| [fault.at_us, fault.at_us + fault.for_us]),
+    );
+    times.range(..=heal_us).copied().collect()
+}
+
+/// Returns a plan without a period and all that lies within it. The rest moves up.
+fn without_period<C: Clone, A: Clone, W: Clone>(
+    plan: &Plan<C, A, W>,
+    period: Range<u64>,
+) -> Plan<C, A, W> {
+    let moved = |at_us: u64| at_us - (at_us.clamp(period.start, period.end) - period.start);
+    let heal_us = plan.heal_at_ms * 1_000;
+    let mut plan = plan.clone();
+
+    plan.operations.retain(|operation| !period.contains(&operation.after_us));
+    for operation in &mut plan.operations {
+        operation.after_us = moved(operation.after_us);
+    }
+
+    plan.changes.retain(|change| !period.contains(&(change.at_ms * 1_000)));
+    for change in &mut plan.changes {
+        change.at_ms = moved(change.at_ms * 1_000) / 1_000;
+    }
+
+    plan.extension.faults.retain(|fault| {
+        !period.contains(&fault.at_us) || heal_us.min(fault.at_us + fault.for_us) > period.end
+    });
+    for fault in &mut plan.extension.faults {
+        fault.for_us = moved(fault.at_us + fault.for_us) - moved(fault.at_us);
+        fault.begin_at(moved(fault.at_us));
+    }
+
+    plan.heal_at_ms = moved(heal_us).div_ceil(1_000);
+    plan
+}
+
+impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+where
+    TunedPlan<S, C>: Sync + Send,
+    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
+    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+{
+    /// Removes halves, quarters and eighths of the run, which makes every later candidate cheaper.
+    pub(super) fn cut_rounds(&mut self) {
+        let start = instants(&self.best.scenario)[0];
+        let total = self.best.scenario.heal_at_ms * 1_000 - start;
+
+        for size in
+            (1..=MAX_PARTS.ilog2()).map(|halvings| total >> halvings).filter(|size| *size > 0)
+        {
+            let mut end = self.best.scenario.heal_at_ms * 1_000;
+            while end >= start + size && !self.is_exhausted() {
+                self.try_candidates(vec![without_period(&self.best.scenario, end - size..end)]);
+                end -= size;
+            }
+        }
+    }
+
+    /// Removes most of each long pause.
+    pub(super) fn cut_idle_time(&mut self) {
+        for pair in instants(&self.best.scenario).windows(2).rev() {
+            let idle = pair[1] - pair[0];
+            if idle >= MIN_IDLE_US {
+                self.try_candidates(vec![without_period(
+                    &self.best.scenario,
+                    pair[0] + idle / 8..pair[1],
+                )]);
+            }
+        }
+    }
+
+    /// Replaces two faults of the same nodes, of which one follows the other, by either for the time of both.
+    pub(super) fn merge_outages(&mut self) {
+        let plan = &self.best.scenario;
+        let faults = plan.planned_faults();
+        let mut candidates = Vec::new();
+
+        for (index, first) in faults.iter().enumerate() {
+            let end_us = first.at_us + first.for_us;
+            let follows = |it: &PlannedFault| {
+                it.kind.nodes() == first.kind.nodes()
+                    && it.at_us > first.at_us
+                    && it.at_us.abs_diff(end_us) < MIN_IDLE_US
+            };
+            let Some(next) = faults.iter().position(follows) else { continue };
+
+            for kind in [&first.kind, &faults[next].kind] {
+                let for_us = faults[next].at_us + faults[next].for_us - first.at_us;
+                let mut merged = plan.clone();
+                merged.extension.faults[index] =
+                    PlannedFault::new(first.at_us, for_us, kind.clone());
+                merged.extension.faults.remove(next);
+                candidates.push(merged);
+            }
+        }
+
+        candidates.dedup();
+        self.try_candidates(candidates);
+    }
+}

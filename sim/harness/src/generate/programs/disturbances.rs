@@ -1,0 +1,98 @@
+//! The faults that take no node out of service. Consecutive runs take turns among them, so that a short sweep has each.
+
+use super::{nemesis::Nemesis, shape::Theme};
+use crate::{
+    explore::swarm::pick,
+    input::{fault::FaultKind, plan::PlannedKind},
+    platform::topology::NodeId,
+};
+
+const MAX_CLOCK_JUMP_US: u64 = 100_000_000;
+
+/// The share of the runs without contention in which threads stall.
+const STALL_SHARE: f64 = 0.25;
+
+impl Nemesis<'_> {
+    pub(super) fn add_disturbances(&mut self, turn: u64) {
+        if self.roles.is_empty() {
+            return;
+        }
+        let node = self.draw_server();
+        let at_us = self.random.random_range(0..self.shape.load_us() - self.shape.round_us);
+        let for_us = self.random.random_range(self.shape.round_us / 8..=self.shape.round_us);
+
+        let mut kinds = self.disturbances_of(node);
+        kinds.retain(|kind| self.settings.allows(kind.fault_type()));
+        if !kinds.is_empty() {
+            self.add(at_us, for_us, kinds.swap_remove((turn % kinds.len() as u64) as usize));
+        }
+
+        // A test asks for these, so they do not wait for their turn.
+        if self.random.random_bool(0.5) {
+            let size = self.random.random_range(1..=MAX_CLOCK_JUMP_US)
+                >> self.random.random_range(0..8_u32);
+            let jump = FaultKind::ClockJump(
+                self.draw_server(),
+                size as i64 * pick(&[-1, 1], &mut self.random),
+            );
+            self.add(at_us, 2 * self.shape.round_us, jump);
+        }
+        self.add_thread_stalls();
+    }
+
+    fn disturbances_of(&mut self, node: NodeId) -> Vec<PlannedKind> {
+        let random = &mut self.random;
+        let mut kinds = vec![
+            FaultKind::SlowDisk(node, random.random_range(10_000..200_000)).into(),
+            PlannedKind::StalledFsync(node),
+            PlannedKind::Fragmentation(node),
+        ];
+        if self.power_nodes.contains(&node) {
+            kinds.push(
+                FaultKind::CrashPoint {
+                    node,
+                    steps: random.random_range(0..4),
+                    outputs: random.random_range(0..3),
+                }
+                .into(),
+            );
+        }
+
+        let mut peers = [self.roles.concat(), self.layout.clients()].concat();
+        peers.retain(|peer| *peer != node);
+        if peers.is_empty() {
+            return kinds;
+        }
+
+        let peer = pick(&peers, random);
+        let (from, to) = pick(
+            &[(vec![node], peers.clone()), (peers, vec![node]), (vec![node], vec![peer])],
+            random,
+        );
+        let loss = 100 * u32::from(self.settings.message_loss);
+        let duplicate = 100 * u32::from(self.settings.message_duplication);
+        kinds.extend([
+            FaultKind::OneWay(from.clone(), to.clone()).into(),
+            PlannedKind::StreamReset(node, peer),
+            FaultKind::Slow(node, random.random_range(10_000..200_000)).into(),
+            PlannedKind::Clog(from, to),
+            FaultKind::Flapping(vec![node], random.random_range(20..300)).into(),
+            PlannedKind::HotSpot(self.layout.route(node)),
+            FaultKind::Storm { loss, duplicate, reorder: 100 }.into(),
+            FaultKind::LongTail.into(),
+        ]);
+        kinds
+    }
+
+    /// Stalls the threads of some servers. Without contention, a stall matters if the node dies meanwhile.
+    fn add_thread_stalls(&mut self) {
+        if self.shape.theme == Theme::Contention {
+            for node in self.roles.concat() {
+                self.add(0, self.shape.load_us(), PlannedKind::ThreadStalls(node));
+            }
+        } else if self.random.random_bool(STALL_SHARE) {
+            let node = self.draw_server();
+            self.add(0, self.shape.load_us(), PlannedKind::ThreadStalls(node));
+        }
+    }
+}

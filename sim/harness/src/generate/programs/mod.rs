@@ -1,0 +1,117 @@
+//! The runs of programs.
+//!
+//! Real servers need seconds to recover, and many of their bugs need a chain of recoveries. So a run has a steady [`load`] and
+//! a series of [`rounds`], each somewhat longer than the recovery that the rehearsal has measured. A seed's aimed runs put
+//! their faults at the [`sites`] that the rehearsal and the seed's earlier runs have passed.
+
+mod disturbances;
+mod load;
+mod nemesis;
+mod rounds;
+mod shape;
+mod sites;
+mod tasks;
+
+use self::{nemesis::Nemesis, shape::Shape};
+use super::{
+    faults::add_node_faults,
+    settings::{SYNC_US, Settings, aimed_seed},
+};
+use crate::{
+    explore::swarm::pick,
+    input::plan::PlannedKind,
+    node::{checks::Checks, role_site::RoleSite, scenario::Plan},
+    record::tally::Tally,
+    util::random::Random,
+};
+
+/// The share of the runs whose links lose and reorder packets.
+const LOSSY_SHARE: f64 = 0.1;
+
+/// The maximum loss of such a link, in thousandths. Each loss stops a stream for 200 ms.
+const MAX_LOSS: u32 = 5;
+
+/// The share of the runs that start from settled disks. In the others, a power failure can undo the first start.
+const SETTLED_SHARE: f64 = 0.9;
+
+impl Settings {
+    /// Generates one run of a seed of programs. `earlier` has the counters of the seed's earlier runs.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(crate) fn program_plan(
+        &self,
+        seed: u64,
+        round: u32,
+        earlier: &Tally,
+        checks: &Checks,
+    ) -> Plan {
+        let run_seed = aimed_seed(seed, round);
+        let is_aimed = round > 0;
+        let random = &mut Random::new(run_seed, "programs");
+        let cluster = self.cluster(run_seed, checks);
+        let layout = cluster.layout();
+
+        let shape = Shape::draw(self, seed, is_aimed, &layout, random);
+        let sized =
+            Self { load_ms: shape.load_us() / 1_000, operations: shape.requests, ..self.clone() };
+        let mut plan = Plan::from(sized.scenario(run_seed, checks));
+        self.calm_the_platform(&mut plan, random);
+        self.pace_load(&mut plan, &shape, random);
+        self.add_conditions(&mut plan, is_aimed, random);
+
+        let mut nemesis = Nemesis::new(self, &layout, &shape, Random::new(run_seed, "nemesis"));
+        nemesis.add_rounds();
+        nemesis.add_disturbances(seed.wrapping_mul(2).wrapping_add(round.into()));
+        if is_aimed {
+            let learned = RoleSite::all(earlier).map(|(site, _)| site);
+            nemesis.add_site_faults(&learned.chain(self.steering.sites.iter().copied()).collect());
+        }
+
+        // In this order, shrinking removes entire rounds first.
+        plan.extension.faults.extend(nemesis.faults);
+        plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_type()));
+        plan.extension.faults.sort_by_key(|fault| fault.at_us);
+        self.with_platform(plan)
+    }
+
+    /// Gives the plan a fast network with at most a little loss, and fast disks.
+    fn calm_the_platform(&self, plan: &mut Plan, random: &mut Random) {
+        let is_lossy = random.random_bool(LOSSY_SHARE);
+        let max_latency_us = pick(&[500, 500, 5_000, 20_000], random);
+        let usual = &mut plan.network.usual;
+        usual.latency_us = (self.max_latency_us.min(100), self.max_latency_us.min(max_latency_us));
+        usual.loss = if is_lossy { usual.loss.min(MAX_LOSS) } else { 0 };
+        usual.reorder *= u32::from(is_lossy);
+        usual.duplicate *= u32::from(is_lossy);
+
+        plan.network.links.clear();
+        plan.faults.clear();
+        plan.cluster.sync_us = pick(&SYNC_US[..2], random);
+        plan.cluster.settled_disks = random.random_bool(SETTLED_SHARE);
+        plan.cluster.thorough_reads = true;
+    }
+
+    /// Adds the faults and the final requests that programs share with other kinds of node.
+    fn add_conditions(&self, plan: &mut Plan, is_aimed: bool, random: &mut Random) {
+        let checks = plan.cluster.checks.clone();
+        if is_aimed {
+            plan.cluster.final_writes_above = Some(plan.operations.len() as u32);
+            if checks.tolerated > 0 {
+                self.keep_nodes_cut_off(plan, random);
+                plan.extension.cut_off_is_down &= self.steering.power_failure_nodes.is_none();
+            }
+
+            add_node_faults(plan, &checks);
+            let is_of_rust = |kind: &PlannedKind| {
+                matches!(kind, PlannedKind::TornLog(_) | PlannedKind::TaskReordering(_))
+            };
+            plan.extension.faults.retain(|fault| is_of_rust(&fault.kind));
+        }
+
+        let layout = plan.cluster.layout();
+        let mut nodes = layout.tested_roles().concat();
+        nodes.retain(|node| layout.may_crash(*node));
+        if !nodes.is_empty() {
+            self.add_optional_faults(plan, &nodes);
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! The rounds of a run. In each, a minority may be out, and at its start any of the other nodes may restart.
+//!
+//! So a node lags, the majority changes, and a node returns to peers that have forgotten all that they did not persist.
+
+use std::ops::Range;
+
+use super::{
+    nemesis::{Nemesis, RESTART_US},
+    shape::Theme,
+};
+use crate::{
+    explore::swarm::pick,
+    input::{fault_table::FaultType, plan::PlannedKind},
+    platform::topology::NodeId,
+};
+
+const LASTING: [FaultType; 5] = [
+    FaultType::Crash,
+    FaultType::ProcessCrash,
+    FaultType::Partition,
+    FaultType::Partition,
+    FaultType::Pause,
+];
+
+/// The ways in which the nodes of a run restart. Each run takes one list, because power failures hide what only kills show.
+const RESTARTS: [&[FaultType]; 4] = [
+    &[FaultType::Crash],
+    &[FaultType::Crash, FaultType::ProcessCrash],
+    &[FaultType::ProcessCrash],
+    &[FaultType::Crash, FaultType::ProcessCrash, FaultType::GracefulStop],
+];
+
+/// The chances that a round has a lasting outage of a replica, and that of a node without which no request may succeed.
+const REPLICA_OUTAGE_SHARE: f64 = 0.8;
+const LONE_OUTAGE_SHARE: f64 = 0.3;
+
+/// The chances that a node crashes again while it recovers, and that a client is paused or cut off.
+const RELAPSE_SHARE: f64 = 0.15;
+const CLIENT_SHARE: f64 = 0.2;
+
+/// The share of the runs whose final reads follow a restart of all nodes.
+const FINAL_RESTART_SHARE: f64 = 0.25;
+
+impl Nemesis<'_> {
+    pub(super) fn add_rounds(&mut self) {
+        if self.roles.is_empty() {
+            return;
+        }
+        let shape = self.shape;
+        let restarts = if self.settings.steering.weights.is_empty() {
+            pick(&RESTARTS, &mut self.random)
+        } else {
+            RESTARTS[3]
+        };
+
+        let mut out = Vec::new();
+        for (index, round) in shape.inner_rounds().iter().enumerate() {
+            match shape.theme {
+                Theme::Backlog | Theme::LongOutage if index == 0 => {
+                    out = self.add_lasting_outage(round, &[], true)
+                }
+                Theme::Outages | Theme::Backlog | Theme::LongOutage => {
+                    out = self.add_round(round, &out, restarts)
+                }
+                // Some sites are passed only in a recovery.
+                Theme::Sites if index == 0 && self.random.random_bool(0.3) => {
+                    _ = self.add_round(round, &[], restarts)
+                }
+                Theme::Sites | Theme::Contention => {}
+            }
+            self.add_client_outage(round);
+        }
+
+        if self.random.random_bool(FINAL_RESTART_SHARE) {
+            self.restart(self.roles.concat(), restarts, shape.load_us() - 2_000);
+        }
+        self.add_upgrades();
+    }
+
+    /// Adds the faults of a round, and returns the nodes that are out in it.
+    fn add_round(
+        &mut self,
+        round: &Range<u64>,
+        returning: &[NodeId],
+        restarts: &[FaultType],
+    ) -> Vec<NodeId> {
+        let out = self.add_lasting_outage(round, returning, false);
+
+        let share =
+            pick(if out.is_empty() { &[0.5, 1.0][..] } else { &[0.0, 0.5, 1.0] }, &mut self.random);
+        let mut restarted = self.roles.concat();
+        restarted.retain(|node| !out.contains(node) && self.random.random_bool(share));
+        self.restart(restarted.clone(), restarts, round.start);
+
+        // The steps of a recovery are spread over several orders of magnitude.
+        restarted.extend(returning);
+        if !restarted.is_empty() && self.random.random_bool(RELAPSE_SHARE) {
+            let delay_us = self.random.random_range(0..self.shape.round_us)
+                >> self.random.random_range(0..5_u32);
+            let node = pick(&restarted, &mut self.random);
+            self.restart(vec![node], restarts, round.start + delay_us);
+        }
+        out
+    }
+
+    /// May take a minority of a role out for a round, preferably another than in the last, and returns it.
+    fn add_lasting_outage(
+        &mut self,
+        round: &Range<u64>,
+        last: &[NodeId],
+        is_certain: bool,
+    ) -> Vec<NodeId> {
+        let mut nodes = pick(&self.roles, &mut self.random);
+        let share = if self.roles.iter().any(|role| role.len() > 1) {
+            REPLICA_OUTAGE_SHARE
+        } else {
+            LONE_OUTAGE_SHARE
+        };
+        if !is_certain && !self.random.random_bool(share) {
+            return Vec::new();
+        }
+
+        let size = self.random.random_range(1..=((nodes.len() - 1) / 2).max(1));
+        if nodes.len() >= size + last.len() && self.random.random_bool(0.5) {
+            nodes.retain(|node| !last.contains(node));
+        }
+        while nodes.len() > size {
+            nodes.remove(self.random.random_range(0..nodes.len()));
+        }
+
+        let Some(fault) = self.draw_fault(&LASTING, nodes[0]) else { return Vec::new() };
+        nodes.retain(|node| fault != FaultType::Crash || self.power_nodes.contains(node));
+        let for_us = self.draw_length(round.end - round.start - 1);
+        self.add_outage(fault, nodes.clone(), round.start, for_us);
+        nodes
+    }
+
+    /// Restarts nodes at once. Those that cannot have the drawn fault are killed.
+    fn restart(&mut self, mut nodes: Vec<NodeId>, restarts: &[FaultType], at_us: u64) {
+        nodes.retain(|node| self.layout.may_crash(*node));
+        let Some(&first) =
+            nodes.iter().find(|node| self.power_nodes.contains(node)).or(nodes.first())
+        else {
+            return;
+        };
+        let Some(fault) =
+            self.draw_fault(restarts, first).or_else(|| self.draw_fault(RESTARTS[1], first))
+        else {
+            return;
+        };
+
+        // A test that turns off the crash of all assumes that some node keeps its memory.
+        if nodes.len() > 1 && !self.settings.allows(FaultType::CrashAll) {
+            nodes = vec![first];
+        }
+
+        let for_us = self.random.random_range(RESTART_US);
+        let (drawn, killed): (Vec<_>, Vec<_>) = nodes
+            .into_iter()
+            .partition(|node| fault != FaultType::Crash || self.power_nodes.contains(node));
+        self.add_outage(fault, drawn, at_us, for_us);
+        if !killed.is_empty() {
+            self.add_outage(FaultType::ProcessCrash, killed, at_us, for_us);
+        }
+    }
+
+    fn add_client_outage(&mut self, round: &Range<u64>) {
+        let clients = self.layout.clients();
+        if clients.is_empty() || !self.random.random_bool(CLIENT_SHARE) {
+            return;
+        }
+
+        let client = pick(&clients, &mut self.random);
+        if let Some(fault) = self
+            .draw_fault(&[FaultType::Pause, FaultType::Partition, FaultType::ProcessCrash], client)
+        {
+            let at_us = self.random.random_range(round.clone());
+            let for_us = self.draw_length(self.shape.round_us);
+            self.add_outage(fault, vec![client], at_us, for_us);
+        }
+    }
+
+    /// Upgrades the nodes of the roles that have a newer program, one after another.
+    fn add_upgrades(&mut self) {
+        let mut nodes = Vec::from_iter(1..=self.layout.servers());
+        nodes.retain(|node| {
+            self.layout
+                .role_of(*node)
+                .and_then(|role| role.program.as_ref())
+                .is_some_and(|it| it.has_upgrade)
+        });
+
+        let turn_us = self.shape.load_us() / (nodes.len() as u64 + 1);
+        for turn in 0..nodes.len() as u64 {
+            let node = nodes.remove(self.random.random_range(0..nodes.len()));
+            let at_us = turn * turn_us + self.random.random_range(turn_us / 2..=turn_us);
+            self.add(at_us, 0, PlannedKind::Upgrade(node));
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The length and the density of a run.
+
+use std::ops::Range;
+
+use crate::{
+    explore::swarm::pick,
+    generate::settings::Settings,
+    input::fault_table::FaultType,
+    node::{layout::Layout, role::Purpose},
+    util::random::Random,
+};
+
+/// The least length of a round. Even a server that restarts at once has timers of about this length.
+const MIN_ROUND_MS: u64 = 500;
+
+/// The length of the round with a long outage, in which leases, sessions and dirty pages expire.
+const LONG_ROUND_US: u64 = 70_000_000;
+
+/// The maximum number of rounds that a fixed duration is divided into.
+const MAX_ROUNDS: u64 = 100;
+
+/// The emphasis of a run.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Theme {
+    /// A chain of outages under a thin load.
+    Outages,
+    /// Many concurrent requests, and no outage.
+    Contention,
+    /// One node misses many requests, and must catch up.
+    Backlog,
+    LongOutage,
+    /// Faults at sites, and few others.
+    Sites,
+}
+
+/// The first runs of consecutive seeds, with their numbers of rounds. The cheap ones come first.
+const LADDER: [(Theme, u64); 16] = [
+    (Theme::Outages, 2),
+    (Theme::Contention, 2),
+    (Theme::Outages, 4),
+    (Theme::Outages, 8),
+    (Theme::Outages, 8),
+    (Theme::Contention, 2),
+    (Theme::Outages, 12),
+    (Theme::Outages, 8),
+    (Theme::Backlog, 3),
+    (Theme::Outages, 8),
+    (Theme::Contention, 4),
+    (Theme::Outages, 12),
+    (Theme::Outages, 4),
+    (Theme::LongOutage, 2),
+    (Theme::Contention, 2),
+    (Theme::Outages, 16),
+];
+
+pub(super) struct Shape {
+    pub(super) theme: Theme,
+    /// The times of the rounds. The first and the last are short, and have no outage.
+    pub(super) rounds: Vec<Range<u64>>,
+    /// The length of an ordinary round.
+    pub(super) round_us: u64,
+    pub(super) requests: u32,
+}
+
+impl Shape {
+    pub(super) fn draw(
+        settings: &Settings,
+        seed: u64,
+        is_aimed: bool,
+        layout: &Layout<'_>,
+        random: &mut Random,
+    ) -> Self {
+        let steering = &settings.steering;
+        let (theme, mut count) = if is_aimed {
+            (Theme::Sites, 3)
+        } else {
+            LADDER[(seed % LADDER.len() as u64) as usize]
+        };
+
+        // Without replicas there are no elections to chain, and a restart costs more than the time between two.
+        let is_replicated = layout.tested_roles().iter().any(|nodes| nodes.len() > 1);
+        if !is_replicated {
+            count = count.min(4);
+        }
+
+        let measured_ms = if theme == Theme::Contention { 0 } else { steering.recovery_ms * 5 / 4 };
+        let percent = pick(if is_replicated { &[100, 100, 150] } else { &[100, 200, 400] }, random);
+        let mut round_us =
+            1_000 * steering.round_ms.unwrap_or(measured_ms.max(MIN_ROUND_MS) * percent / 100);
+
+        // A run without faults, such as a script's, has nothing to vary.
+        let is_calm = settings.is_fault_free || !layout.hosts_for(Purpose::Script).is_empty();
+        let varies_duration = steering.varies_duration && !is_calm;
+        if !varies_duration {
+            count = (settings.load_ms * 1_000 / round_us).clamp(2, MAX_ROUNDS) - 1;
+            round_us = settings.load_ms * 1_000 / (count + 1);
+        }
+
+        let mut lengths = vec![round_us; count as usize];
+        if theme == Theme::LongOutage
+            && varies_duration
+            && settings.allows(FaultType::LongOutage)
+            && steering.round_ms.is_none()
+        {
+            lengths[0] = LONG_ROUND_US;
+        }
+        lengths.insert(0, round_us / 4);
+        lengths.push(if varies_duration {
+            round_us
+        } else {
+            settings.load_ms * 1_000 - lengths.iter().sum::<u64>()
+        });
+
+        let drawn = match theme {
+            Theme::Contention | Theme::Backlog => pick(&[200, 400], random),
+            Theme::Outages | Theme::LongOutage | Theme::Sites => {
+                lengths.len() as u32 * pick(&[6, 6, 12], random)
+            }
+        };
+        let requests =
+            if steering.varies_requests && !is_calm { drawn } else { settings.operations };
+
+        let mut rounds: Vec<Range<u64>> = Vec::new();
+        for length in lengths {
+            let start = rounds.last().map_or(0, |last| last.end);
+            rounds.push(start..start + length);
+        }
+        Self { theme, rounds, round_us, requests }
+    }
+
+    pub(super) fn load_us(&self) -> u64 {
+        self.rounds.last().map_or(0, |last| last.end)
+    }
+
+    /// Returns the rounds that have faults.
+    pub(super) fn inner_rounds(&self) -> &[Range<u64>] {
+        &self.rounds[1..self.rounds.len() - 1]
+    }
+}

@@ -1,0 +1,68 @@
+//! The options that shape the runs of programs, and the measurements of their rehearsal.
+
+use std::{collections::BTreeSet, ops::RangeInclusive};
+
+use crate::{
+    input::{
+        fault_table::FaultType,
+        scenario::validation::{Validation, invalid, within},
+    },
+    node::role_site::RoleSite,
+};
+
+/// The faults that take a node out of service, and that a test can weigh.
+pub(crate) const OUTAGES: [FaultType; 5] = [
+    FaultType::Crash,
+    FaultType::ProcessCrash,
+    FaultType::GracefulStop,
+    FaultType::Partition,
+    FaultType::Pause,
+];
+
+const MAX_WEIGHT: u32 = 1_000;
+const MAX_LENGTH_MS: u64 = 120_000;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Steering {
+    /// Whether each seed chooses its duration, and its number of requests.
+    pub(crate) varies_duration: bool,
+    pub(crate) varies_requests: bool,
+    pub(crate) has_fixed_keys: bool,
+    /// The length of a round, and that of an outage, if the test sets them.
+    pub(crate) round_ms: Option<u64>,
+    pub(crate) outage_ms: Option<RangeInclusive<u64>>,
+    pub(crate) weights: Vec<(String, u32)>,
+    /// The number of nodes that may lose power in one run, if that is limited.
+    pub(crate) power_failure_nodes: Option<u32>,
+    /// The longest time for which the rehearsal's cluster did not serve after a fault, and the sites that it has passed.
+    pub(crate) recovery_ms: u64,
+    pub(crate) sites: BTreeSet<RoleSite>,
+}
+
+impl Steering {
+    pub(crate) fn weight(&self, fault: FaultType) -> u32 {
+        self.weights.iter().rfind(|(name, _)| fault.is_named(name)).map_or(1, |(_, weight)| *weight)
+    }
+
+    pub(crate) fn validate(&self) -> Validation {
+        for (name, weight) in &self.weights {
+            if !OUTAGES.iter().any(|fault| fault.is_named(name)) {
+                let known = OUTAGES.map(FaultType::name).join(", ");
+                return invalid(format!(
+                    "{name:?} has a weight, but the faults that take one are: {known}"
+                ));
+            }
+            within(&format!("the weight of {name}"), *weight, 1..=MAX_WEIGHT)?;
+        }
+
+        if let Some(lengths) = &self.outage_ms {
+            within("the shortest length of a fault, in ms,", *lengths.start(), 1..=MAX_LENGTH_MS)?;
+            within(
+                "the longest length of a fault, in ms,",
+                *lengths.end(),
+                *lengths.start()..=MAX_LENGTH_MS,
+            )?;
+        }
+        within("the interval of faults, in ms,", self.round_ms.unwrap_or(100), 100..=MAX_LENGTH_MS)
+    }
+}
