@@ -41,7 +41,8 @@ struct Assertion {
     /// Whether it has been evaluated. Otherwise this is an entry of the catalog, whose condition means nothing.
     hit: bool,
     must_hit: bool,
-    condition: bool,
+    /// Python's SDK passes on any value.
+    condition: Value,
     #[serde(default)]
     details: Value,
     #[serde(default)]
@@ -102,7 +103,11 @@ impl Catalog {
         node: &str,
         machine: &mut Machine<'_>,
     ) -> Result<(), Violation> {
-        let Assertion { assert_type, hit, must_hit, condition, .. } = *assertion;
+        let Assertion { assert_type, hit, must_hit, .. } = *assertion;
+        let falsy =
+            [json!(false), json!(null), json!(0), json!(0.0), json!(""), json!([]), json!({})];
+        let condition = !falsy.contains(&assertion.condition);
+
         let (kind, is_reached) = match assert_type {
             AssertType::Always if hit && !condition => {
                 return Err(assertion.violation(node, "is false"));

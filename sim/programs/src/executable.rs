@@ -61,6 +61,19 @@ impl Executable {
         let mut file = File::open(&path).map_err(unreadable)?;
         let mut chunk = vec![0; 1 << 16];
         let mut count = file.read(&mut chunk).map_err(unreadable)?;
+        if chunk.starts_with(b"\xef\xbb\xbf#!") {
+            return Err(format!(
+                "Linux cannot run {path}, because a byte order mark precedes its `#!`"
+            ));
+        }
+        let interpreter = env_interpreter(&chunk[..count]);
+        let first_line = chunk.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        if first_line.starts_with(b"#!") && first_line.ends_with(b"\r") && interpreter.is_none() {
+            return Err(format!(
+                "Linux cannot run {path}, because its lines end with CRLF; save it with LF"
+            ));
+        }
+
         let is_native =
             chunk.starts_with(ELF_MAGIC) && chunk[MACHINE_OFFSET..].starts_with(&X86_64);
         if !is_native && !chunk.starts_with(b"#!") {
@@ -69,7 +82,6 @@ impl Executable {
             ));
         }
 
-        let interpreter = env_interpreter(&chunk[..count]);
         let mut hasher = Xxh3::new();
         while count > 0 {
             hasher.update(&chunk[..count]);
@@ -99,9 +111,6 @@ pub(crate) struct CommandLine {
 impl CommandLine {
     pub(crate) fn resolve(words: &[String]) -> Result<Self, String> {
         let (name, arguments) = words.split_first().ok_or("the command is empty")?;
-        if let Some(word) = words.iter().find(|word| word.contains('\0')) {
-            return Err(format!("{word:?} has a zero byte, which no command can have"));
-        }
 
         let Executable { path, hash, interpreter } = Executable::find(name.as_ref())?;
         let interpreter = interpreter.map(|name| Executable::find(name.as_ref())).transpose()?;

@@ -31,6 +31,9 @@ impl NodeCommand {
     ) -> Result<Self, String> {
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let process = recipe.process(&command.program, &command.arguments, view)?;
+        if let Some(word) = process.words.iter().find(|word| word.contains('\0')) {
+            return Err(format!("{word:?} has a zero byte, which no command can have"));
+        }
         Ok(Self { capture: supervisor.spawn(&process, input)?, log: ProgramLog::default() })
     }
 

@@ -22,6 +22,7 @@ use crate::{
     executable::{CommandLine, Executable},
     instance::{Entrance, Instance, RoleProgram},
     operations::NamedWorkload,
+    program_log::OVERLAP_BYTES,
     protocol::{Protocol, Tool},
     recipe::{Contents, Readiness, Recipe},
     setup::Disks,
@@ -266,9 +267,9 @@ impl Program {
     /// Fails a run in which it, or a command on its node, logs a line with this text.
     pub fn forbids_log(mut self, text: impl Into<String>) -> Self {
         let text = text.into();
-        if text.is_empty() || text.contains(['\n', '\r']) {
+        if !(1..=OVERLAP_BYTES).contains(&text.len()) || text.contains(['\n', '\r']) {
             return self
-                .with_mistake(format!("the forbidden text {text:?} must be a part of one line"));
+                .with_mistake(format!("the forbidden text {text:?} must be a part of one line, of up to {OVERLAP_BYTES} bytes"));
         }
         self.recipe.forbidden_logs.push(one_line(&text.replace('\t', " ")));
         self

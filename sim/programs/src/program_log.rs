@@ -9,6 +9,9 @@ use crate::assertions::is_announcement;
 
 /// The maximum length of a line. A longer one is split.
 const MAX_LINE_BYTES: usize = 2_000;
+/// The number of bytes that the parts of a split line share. A text of up to this length is in one of them.
+pub(crate) const OVERLAP_BYTES: usize = 200;
+
 /// The number of lines that an error shows.
 const LAST_LINES: usize = 12;
 
@@ -31,12 +34,16 @@ impl ProgramLog {
                     String::from_utf8_lossy(self.unfinished.trim_ascii_end()).replace('\t', " ");
                 let is_shown = !line.is_empty() && !is_announcement(line.as_bytes());
                 lines.extend(is_shown.then(|| one_line(&line).to_string()));
-                self.unfinished.clear();
+                let kept = if *byte == b'\n' { 0 } else { OVERLAP_BYTES };
+                self.unfinished.drain(..self.unfinished.len() - kept);
             }
         }
 
         self.last.extend(lines.iter().rev().take(LAST_LINES).rev().cloned());
         self.last.drain(..self.last.len().saturating_sub(LAST_LINES));
+        while self.last.iter().skip(1).map(String::len).sum::<usize>() > 2 * MAX_LINE_BYTES {
+            self.last.pop_front();
+        }
         lines
     }
 
@@ -79,8 +86,18 @@ mod tests {
         let mut log = ProgramLog::default();
         assert_eq!(log.extend(b"one\r\n\ntw", false), ["one"]);
         assert_eq!(log.extend(b"o", true), ["two"]);
-        assert_eq!(log.extend(&[b'x'; 100 * MAX_LINE_BYTES], false).len(), 100);
+        assert_eq!(log.extend(&[b'x'; 100 * MAX_LINE_BYTES], false).len(), 111);
+        assert_eq!(log.ending().lines().count(), 1 + 3);
+
+        log.extend(&b"short\n".repeat(100), false);
         assert_eq!(log.ending().lines().count(), 1 + LAST_LINES);
+    }
+
+    #[test]
+    fn text_survives_the_split_of_its_line() {
+        let line = "x".repeat(MAX_LINE_BYTES - 3) + "panic: oops\n";
+        let parts = ProgramLog::default().extend(line.as_bytes(), false);
+        assert!(parts.iter().any(|part| part.contains("panic:")));
     }
 
     #[test]

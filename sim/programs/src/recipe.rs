@@ -22,6 +22,9 @@ use crate::{
     },
 };
 
+const SDK_VARIABLES: [(&str, &str); 2] =
+    [("ANTITHESIS_SDK_LOCAL_OUTPUT", SDK_FILE), ("ANTITHESIS_OUTPUT_DIR", SDK_DIRECTORY)];
+
 const DEFAULT_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin";
 
 #[derive(Clone, Debug)]
@@ -86,7 +89,31 @@ impl Recipe {
         if let Some(text) = texts.find(|text| text.contains('\0')) {
             return Err(format!("{text:?} has a zero byte, which no command can have"));
         }
-        Ok(())
+
+        if self.accepts_assertions { self.validate_sdk_variables() } else { Ok(()) }
+    }
+
+    /// Rejects the variables with which an SDK would drop assertions silently.
+    fn validate_sdk_variables(&self) -> Result<(), String> {
+        if let Some((name, _)) =
+            SDK_VARIABLES.iter().find(|(name, _)| self.environment.contains_key(*name))
+        {
+            return Err(format!("it sets {name}, so its assertions would not be checked"));
+        }
+
+        let Some(path) = self.environment.get("ANTITHESIS_ASSERTION_CATALOG") else {
+            return Ok(());
+        };
+        let in_node = Path::new(ROOT).join(path);
+        let is_copied =
+            self.files.keys().any(|file| in_node.starts_with(Path::new(ROOT).join(file)));
+        let may_be_made = !self.setup.is_empty() && in_node.starts_with(ROOT);
+        if is_copied || may_be_made || in_node.exists() {
+            return Ok(());
+        }
+        Err(format!(
+            "its nodes have no catalog at {path:?}; for a file beside the test, start with `{{here}}/`"
+        ))
     }
 
     /// Writes the initial files to a new volume.
@@ -161,8 +188,7 @@ impl Recipe {
             ("USER", USER.into()),
         ]);
         if self.accepts_assertions {
-            environment.insert("ANTITHESIS_SDK_LOCAL_OUTPUT", SDK_FILE.into());
-            environment.insert("ANTITHESIS_OUTPUT_DIR", SDK_DIRECTORY.into());
+            environment.extend(SDK_VARIABLES.map(|(name, value)| (name, value.into())));
         }
 
         // Python would cache a module's bytecode beside its link, where a power failure can tear it.

@@ -187,6 +187,15 @@ pub(crate) fn test_commands(directory: &Path) -> Result<Vec<Definition>, String>
         let is_executable =
             path.metadata().is_ok_and(|it| it.is_file() && mode_of(&it) & 0o111 != 0);
 
+        if name.ends_with('~') || name.starts_with("helper_") || name == "__pycache__" {
+            continue;
+        }
+        if has_test_commands(&path) {
+            return Err(format!(
+                "{path:?} has test commands too; name the directory of one template"
+            ));
+        }
+
         // A misspelled prefix must not leave a test out silently.
         if let Some((_, stage)) = STAGES.iter().find(|(prefix, _)| name.starts_with(prefix)) {
             commands.push(Definition::command(
@@ -194,7 +203,7 @@ pub(crate) fn test_commands(directory: &Path) -> Result<Vec<Definition>, String>
                 TaskKind::Test(*stage),
                 [path.to_string_lossy()],
             ));
-        } else if is_executable && !name.starts_with("helper_") {
+        } else if is_executable {
             return Err(format!(
                 "the name of the executable {path:?} must start with `helper_`, `{prefixes}`"
             ));
@@ -209,4 +218,10 @@ pub(crate) fn test_commands(directory: &Path) -> Result<Vec<Definition>, String>
     }
     commands.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(commands)
+}
+
+fn has_test_commands(directory: &Path) -> bool {
+    let mut names =
+        std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.any(|name| STAGES.iter().any(|(prefix, _)| name.to_string_lossy().starts_with(prefix)))
 }

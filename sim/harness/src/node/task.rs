@@ -14,12 +14,14 @@ pub type TaskId = u64;
 pub struct Task {
     pub(crate) name: String,
     pub(crate) kind: TaskKind,
+    /// Its role, if an earlier role has a task of the same name.
+    pub(crate) role: Option<String>,
 }
 
 impl Task {
     /// Creates a task, whose name is unique within its role.
     pub fn new(name: &str, kind: TaskKind) -> Self {
-        Self { name: name.into(), kind }
+        Self { name: name.into(), kind, role: None }
     }
 
     /// Returns the name under which a sweep counts it.
@@ -29,7 +31,8 @@ impl Task {
             TaskKind::Check { .. } => "check",
             TaskKind::Test(_) => "test command",
         };
-        format!("{noun} {:?}", self.name)
+        let role = self.role.as_ref().map(|role| format!(" of {role}")).unwrap_or_default();
+        format!("{noun} {:?}{role}", self.name)
     }
 }
 

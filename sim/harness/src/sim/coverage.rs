@@ -52,8 +52,13 @@ impl Simulation {
         let mut labels =
             operations.map(|name| outcomes::operation_label(name)).chain(tasks.map(Task::label));
         if let Some(label) = labels.find(|label| !has_run(label, tally)) {
+            let advice = if label.contains("finally_") {
+                "it needs a run in which no test command is killed"
+            } else {
+                "run more"
+            };
             return Err(invalid(format!(
-                "there is no verdict, because the {label} never ran in {seeds}; run more"
+                "there is no verdict, because the {label} never ran in {seeds}; {advice}"
             )));
         }
 
@@ -77,9 +82,6 @@ impl Simulation {
         let spec = self.checks.spec();
         if !spec.own_operations.is_empty() && self.checks.tasks().all(|task| is_action(&task)) {
             gaps.push("the results of the operations, unless the client or an assertion checks them (`[[check]]`)".into());
-        }
-        if !spec.own_operations.is_empty() && (spec.final_reads)().is_empty() {
-            gaps.push("whether any operation succeeds after healing (`final_reads`)".into());
         }
 
         let actions = self.checks.tasks().filter(is_action).map(Task::label);

@@ -115,10 +115,10 @@ impl Simulation {
 pub(super) fn diagnosis(summary: &Summary, recovery_ms: u64) -> String {
     let tally = &summary.swept.tally;
     let succeeded = tally.count(Topic::Operation, "request ok");
-    let mut text = format!(
-        "serves:  {succeeded} of {} requests succeed without faults",
-        tally.total(Topic::Operation)
-    );
+    let mut text = match tally.total(Topic::Operation) {
+        0 => "starts:  all nodes, and there is no workload".into(),
+        total => format!("serves:  {succeeded} of {total} requests succeed without faults"),
+    };
     for Attempts { label, total, successes, commonest_error, sample } in outcomes::attempts(tally) {
         text += &format!("\n  {label}: {successes} of {total}");
         text.extend(sample.map(|sample| format!(", such as {sample}")));
@@ -127,6 +127,9 @@ pub(super) fn diagnosis(summary: &Summary, recovery_ms: u64) -> String {
         );
     }
 
+    if let total @ 1.. = outcomes::assertions(tally).count() {
+        text += &format!("\n  assertions in the code: {total}");
+    }
     text += &format!("\nrepeats: two runs have the same {} events", summary.swept.events);
 
     if recovery_ms > 0 {

@@ -117,7 +117,12 @@ impl Simulation {
         self.checks.spec = spec;
     }
 
-    pub(super) fn add_role(&mut self, role: RoleOptions) {
+    pub(super) fn add_role(&mut self, mut role: RoleOptions) {
+        for task in &mut role.duties.tasks {
+            task.role =
+                self.checks.tasks().any(|other| other.name == task.name).then(|| role.name.clone());
+        }
+
         // Without a workload, the first role that has clients sets the specification.
         if !self.has_workload && !self.checks.has_clients() {
             self.checks.spec = (role.node_type.spec)();

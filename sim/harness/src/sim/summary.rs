@@ -387,8 +387,14 @@ impl Simulation {
                 count(runs, "aimed run")
             ));
         }
-        if self.checks.spec().check_history.is_some() {
-            gaps.push("whether any but the workload's final requests succeed after healing".into());
+        let spec = self.checks.spec();
+        if spec.check_history.is_some() {
+            let has_none = !spec.own_operations.is_empty() && (spec.final_reads)().is_empty();
+            gaps.push(if has_none {
+                "whether any operation succeeds after healing (`final_reads`)".into()
+            } else {
+                "whether any but the workload's final requests succeed after healing".into()
+            });
         } else if self.checks.has_clients() && self.aimed_runs == Some(0) {
             gaps.push("whether writes succeed after healing (`aimed_runs`)".into());
         }

@@ -9,7 +9,7 @@ use crate::{
     text::{excerpt, unknown},
 };
 
-const FORMS: &str = r#"expected a range such as [1, 5], choices such as ["a", "b"] or { choice = [1, 5] }, "unique", or { used = "OPERATION.ARGUMENT" }"#;
+const FORMS: &str = r#"expected a range of integers such as [1, 5], choices such as ["a", "b"] or { choice = [1, 5] }, "unique", or { used = "OPERATION.ARGUMENT" }"#;
 
 pub(super) fn own_operations(table: &Spanned<Workload>) -> Result<Option<OwnOperations>, Mistake> {
     let Workload { operations: Some(tables), final_reads, .. } = table.get_ref() else {
@@ -59,11 +59,14 @@ fn argument(value: &Value) -> Option<Argument> {
     let choice = |values: &[Value]| Argument::choice(values.iter().map(|value| json!(value)));
     match value {
         Value::String(word) if word.eq_ignore_ascii_case("unique") => Some(Argument::unique()),
+        Value::Float(number) if !number.is_finite() => None,
         Value::Integer(_) | Value::Float(_) | Value::Boolean(_) => {
             Some(choice(std::slice::from_ref(value)))
         }
         Value::Array(values) => match values[..] {
             [Value::Integer(min), Value::Integer(max)] => Some(Argument::range(min..=max)),
+            // These look like a range, which only integers have.
+            [Value::Float(_), Value::Float(_)] => None,
             _ => Some(choice(values)),
         },
         Value::Table(table) if table.len() == 1 => match (table.get("choice"), table.get("used")) {

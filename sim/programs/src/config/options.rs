@@ -1,5 +1,7 @@
 //! The keys that are options of the simulation: the shape of a run, the faults and the budget.
 
+use std::time::Duration;
+
 use harness::{Roles, Sim};
 use toml::Spanned;
 
@@ -10,9 +12,11 @@ type Cluster = Sim<Roles>;
 /// The number of requests or test commands in a run, if each starts a process.
 const DEFAULT_COMMANDS: u32 = 20;
 
+const TOOL_TIMEOUT: Duration = Duration::from_secs(10);
+
 pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
     if file.client().is_none_or(|client| client.tool.is_some()) {
-        sim = sim.requests(DEFAULT_COMMANDS);
+        sim = sim.requests(DEFAULT_COMMANDS).client_timeout(TOOL_TIMEOUT);
     }
 
     if let Some(workload) = file.workload.as_ref().map(Spanned::get_ref) {

@@ -263,7 +263,7 @@ pub(super) struct Command(pub(super) Vec<String>);
 impl<'de> Deserialize<'de> for Command {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let words = Vec::<String>::deserialize(deserializer).ok();
-        let expected = r#"expected a command as an array of strings, such as ["name", "--port", "80"]; no shell splits it"#;
+        let expected = r#"expected a command as an array of strings, such as ["name", "--port", "80"]; no shell splits it, and `setup` is a list of such arrays"#;
         words.filter(|words| !words.is_empty()).map(Self).ok_or_else(|| D::Error::custom(expected))
     }
 }

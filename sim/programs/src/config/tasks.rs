@@ -28,6 +28,9 @@ pub(super) fn with_tasks(
     file: &File,
     base: &Base,
 ) -> Result<Program, Mistake> {
+    if file.assertions == Some(false) && file.has_test_commands() {
+        return Err(Mistake::in_file("test commands need `assertions`, so it cannot be false"));
+    }
     if file.assertions.unwrap_or(file.has_test_commands()) {
         program = program.assertions();
     }

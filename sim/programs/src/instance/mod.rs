@@ -7,7 +7,10 @@ mod tool_driver;
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
@@ -43,6 +46,12 @@ const MAX_REFUSALS: usize = 4;
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The time after an allowed exit before the program restarts, as a service manager's.
 const RESTART_DELAY: Duration = Duration::from_millis(250);
+
+/// The number of allowed exits before its readiness after which a rehearsal takes a program for broken.
+const MAX_FAILED_STARTS: u32 = 10;
+
+#[derive(Default)]
+struct FailedStarts(AtomicU32);
 
 /// The way in which the workload's requests reach a role.
 pub(crate) enum Entrance<S: Spec> {
@@ -149,7 +158,12 @@ impl<S: Spec> Instance<S> {
     fn handle_exit(&mut self, exit: Exit, machine: &mut Machine<'_>) -> Result<(), Violation> {
         let is_requested = self.restart_at.is_some()
             && matches!(exit, Exit::Code(_) | Exit::Signal { name: "SIGTERM", .. });
-        let is_unable_to_start = machine.is_rehearsal() && !self.is_ready;
+        let may_retry = || {
+            let failed_starts = machine.volume().kernel_memory::<FailedStarts>();
+            self.role.recipe.allows_exit
+                && failed_starts.0.fetch_add(1, Ordering::Relaxed) < MAX_FAILED_STARTS
+        };
+        let is_unable_to_start = machine.is_rehearsal() && !self.is_ready && !may_retry();
         if self.is_client() || is_unable_to_start {
             return Err(self.violation(
                 CONFIGURATION,
@@ -362,8 +376,9 @@ impl<S: Spec> Guest for Instance<S> {
             |error| Violation::new(CONFIGURATION, format!("the program of {name}: {error}"));
 
         if machine.volume().is_new() {
-            let installed = role.disks.install(&role.recipe, view, machine);
-            installed.map_err(mistake)?;
+            for line in role.disks.install(&role.recipe, view, machine).map_err(mistake)? {
+                role.assertions.read(line.as_bytes(), &name, machine)?;
+            }
         }
         let mut launch = role
             .recipe

@@ -1,6 +1,6 @@
 //! The actions, checks and test commands that run on a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use harness::{
     Violation,
@@ -34,7 +34,8 @@ pub(super) struct RunningTasks(BTreeMap<TaskId, RunningTask>);
 impl RunningTasks {
     /// Names them, in sentences of an error.
     pub(super) fn describe(&self) -> String {
-        self.0.values().map(|task| format!("It runs {:?}. ", task.name)).collect()
+        let names = BTreeSet::from_iter(self.0.values().map(|task| &task.name));
+        names.iter().map(|name| format!("It runs {name:?}. ")).collect()
     }
 
     /// Follows the run's instructions, and reports the tasks that have ended.
@@ -90,7 +91,10 @@ impl Progress {
     fn cancel(self, shell: &mut Shell<'_, '_>) -> String {
         let Self::Command(mut command) = self else { return "there is no reply".into() };
         shell.kill(&mut command);
-        format!("the command has not ended in time. {}", command.log.ending())
+        format!(
+            "the command has not ended in time (`within` for a check, and else `liveness`). {}",
+            command.log.ending()
+        )
     }
 
     /// Returns the result, once there is one.

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
+use serde_json::Value;
+
 use super::{
     encoding::Place,
     interface::{Decoded, Exchange},
@@ -148,8 +150,15 @@ impl<W: NamedWorkload> Tool<W> {
             format!("the command {exit}: {}", excerpt(last_line.unwrap_or("no output").as_bytes()));
         match exit {
             Exit::Code(0) => {
-                let result = serde_json::from_slice(stdout)
-                    .unwrap_or_else(|_| String::from_utf8_lossy(stdout).trim().into());
+                // A text such as the hash 12345e6 only looks like a number.
+                let text = String::from_utf8_lossy(stdout.trim_ascii());
+                let is_exact = |value: &Value| {
+                    value.as_number().is_none_or(|number| number.to_string() == text)
+                };
+                let result = serde_json::from_str(&text)
+                    .ok()
+                    .filter(is_exact)
+                    .unwrap_or_else(|| text.into());
                 success(&Exchange::<W>::new(request), &result)
             }
             Exit::Code(code) if self.not_applied_codes.contains(&(code as u8)) => {

@@ -25,19 +25,26 @@ const EXTENSION: &str = "orrery-disk";
 /// The size of all entries, beyond which the oldest are removed.
 const MAX_BYTES: u64 = 1 << 30;
 
+/// All that a set-up has reported, which each run repeats.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Reports {
+    pub(super) gaps: Vec<String>,
+    pub(super) sdk_lines: Vec<String>,
+}
+
 /// The result of a set-up.
 #[derive(Serialize, Deserialize)]
 pub(super) struct PreparedDisk {
     pub(super) image: Image,
-    pub(super) gaps: Vec<String>,
+    pub(super) reports: Reports,
     /// Its uses of the host, each with a hash of what it has found.
     inputs: Vec<(Lookup, Option<u64>)>,
 }
 
 impl PreparedDisk {
-    pub(super) fn new(image: Image, gaps: Vec<String>, lookups: BTreeSet<Lookup>) -> Self {
+    pub(super) fn new(image: Image, reports: Reports, lookups: BTreeSet<Lookup>) -> Self {
         let inputs = lookups.iter().map(|lookup| (lookup.clone(), hash_of(lookup))).collect();
-        Self { image, gaps, inputs }
+        Self { image, reports, inputs }
     }
 
     /// Iterates over the files of the host that the set-up has used.

@@ -18,7 +18,7 @@ use harness::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::cache::{Cache, PreparedDisk};
+use self::cache::{Cache, PreparedDisk, Reports};
 use crate::{
     assertions::Catalog,
     image::Image,
@@ -35,20 +35,22 @@ const TIME_LIMIT: Duration = Duration::from_secs(300);
 /// The real time after which a step that keeps busy counts as endless.
 const REAL_TIME_LIMIT: Duration = Duration::from_secs(600);
 
-/// The prepared disks of a role, by the hashes of their inputs.
+const MAX_SDK_BYTES: usize = 16 << 20;
+
+/// The prepared disks of a role, by a hash of their nodes and clusters.
 #[derive(Default)]
 pub(crate) struct Disks(Mutex<BTreeMap<u64, Result<Arc<PreparedDisk>, String>>>);
 
 impl Disks {
-    /// Fills the new volume of a node.
+    /// Fills the new volume of a node, and returns the lines that its set-up has written for an SDK.
     pub(crate) fn install(
         &self,
         recipe: &Recipe,
         view: View<'_>,
         machine: &mut Machine<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<String>, String> {
         if recipe.setup.is_empty() {
-            return recipe.install(machine.volume(), view);
+            return recipe.install(machine.volume(), view).map(|()| Vec::new());
         }
 
         let disk = machine.without_watchdog(|| {
@@ -60,7 +62,7 @@ impl Disks {
                 .clone()
         })?;
 
-        for gap in &disk.gaps {
+        for gap in &disk.reports.gaps {
             machine.not_checked(&format!("its set-up {gap}"));
         }
         if let Some(reads) = machine.host_reads() {
@@ -68,7 +70,8 @@ impl Disks {
                 reads.add_file(path);
             }
         }
-        disk.image.install(machine.volume(), "")
+        disk.image.install(machine.volume(), "")?;
+        Ok(disk.reports.sdk_lines.clone())
     }
 }
 
@@ -130,14 +133,14 @@ fn prepare(
         Supervisor::start(&launch, volume.clone(), host.machine().network().clone())
             .map_err(|violation| violation.what)?;
 
-    let mut gaps = Vec::new();
+    let mut reports = Reports::default();
     for (number, step) in (1..).zip(&recipe.setup) {
         let subject = format!("set-up step {number}, `{}`,", step.name());
         let mut command =
             NodeCommand::start(step, Vec::new(), recipe, &host.machine(), &mut supervisor)
                 .map_err(|error| format!("{subject} cannot start: {error}"))?;
 
-        if let Err(what) = run_to_end(&mut command, &mut host, &mut supervisor, &mut gaps) {
+        if let Err(what) = run_to_end(&mut command, &mut host, &mut supervisor, &mut reports) {
             command.kill(&mut supervisor);
             return Err(format!("{subject} {what}. {}", command.log.ending()));
         }
@@ -146,27 +149,36 @@ fn prepare(
     supervisor.flush_mappings();
     let image = Image::capture(&volume)
         .map_err(|error| format!("cannot copy the disk of its set-up: {error}"))?;
-    Ok(PreparedDisk::new(image, gaps, lookups.take()))
+    Ok(PreparedDisk::new(image, reports, lookups.take()))
 }
 
 fn run_to_end(
     command: &mut NodeCommand,
     host: &mut LoneMachine,
     supervisor: &mut Supervisor,
-    gaps: &mut Vec<String>,
+    reports: &mut Reports,
 ) -> Result<(), String> {
     let began = std::time::Instant::now();
     let catalog = Catalog::default();
+    let mut sdk_bytes = 0;
 
     while began.elapsed() < REAL_TIME_LIMIT {
         let mut machine = host.machine();
         let step = supervisor.run(machine.uptime(), machine.now(), false);
-        gaps.extend(step.gaps);
+        reports.gaps.extend(step.gaps);
         command.take_lines();
         for line in step.sdk_lines {
             catalog
                 .read(&line, "its node", &mut machine)
                 .map_err(|violation| format!("violates {violation}"))?;
+            sdk_bytes += line.len();
+            if sdk_bytes > MAX_SDK_BYTES {
+                return Err(format!(
+                    "has written more than {} MiB of assertions",
+                    MAX_SDK_BYTES >> 20
+                ));
+            }
+            reports.sdk_lines.push(String::from_utf8_lossy(&line).into());
         }
 
         match (step.failure, command.exit()) {

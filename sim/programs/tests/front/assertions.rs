@@ -104,9 +104,32 @@ fn bad_assertion_or_command_gets_no_verdict() {
     directory.run("run test.toml --seeds 1").assert_error("invalid line");
 
     directory.write_script("tests/parallel_driver_one", "mkdir first || sleep 9999");
+    directory.run("run test.toml --seeds 1").assert_passes_with(r#""parallel_driver_one" hangs"#);
     directory.write_script("tests/finally_check", "");
     directory.run("run test.toml --seeds 1").assert_error(r#""finally_check" never ran"#);
 
     directory.write_script("tests/paralel_driver_two", "");
     directory.run("run test.toml --seeds 1").assert_error("paralel_driver_two");
+}
+
+#[test]
+fn settings_that_would_drop_a_test_are_rejected() {
+    let Some(directory) = with_driver("[ $(hostname) = tester ] || sleep 9999") else { return };
+    for (keys, error) in [
+        ("environment.ANTITHESIS_SDK_LOCAL_OUTPUT = 'mine'", "would not be checked"),
+        ("environment.ANTITHESIS_ASSERTION_CATALOG = 'test.toml'", "no catalog at"),
+        ("count = 1 }, { name = 'other', test_commands = 'tests'", "of other never succeeded"),
+        ("count = 1 }, { name = 'other', test_commands = '.'", "one template"),
+    ] {
+        directory.write("test.toml", TEST.replace("reliable = true", keys));
+        directory.run("run test.toml --seeds 1").assert_error(error);
+    }
+}
+
+#[test]
+fn assertion_of_a_set_up_counts_for_coverage() {
+    let Some(directory) = with_driver(&report("sometimes", [false, true, false])) else { return };
+    directory.write_script("prepare", &report("sometimes", [true; 3]));
+    directory.edit("test.toml", "reliable", "setup = [['./prepare']], reliable");
+    directory.run("run test.toml --seeds 1").assert_passes_with("1 of 1 were reached");
 }

@@ -103,3 +103,15 @@ fn mistake_in_an_operation_is_reported_with_its_line() {
         directory.run("run test.toml --seeds 1").assert_error(error);
     }
 }
+
+#[test]
+fn tool_may_be_slow_and_verbose_and_keeps_its_text() {
+    let text = TEST
+        .replace(r#""echo", "{text}""#, r#""sh", "-c", "sleep 2; seq 110000 >&2; echo 12345e6""#);
+    let Some(directory) =
+        Directory::with_test(&text.replace("[workload]", "[workload]\nrequests = 1"))
+    else {
+        return;
+    };
+    directory.run("doctor test.toml").assert_passes_with(r#"→ "12345e6""#);
+}

@@ -146,3 +146,15 @@ check = [{ name = "files", command = ["./check"], within = "0s" }]"#;
     directory.run("doctor test.toml").assert_passes_with(r#"check "files": 1 of 1"#);
     assert!(!directory.path("copied/new").exists());
 }
+
+#[test]
+fn server_that_always_restarts_may_exit_before_it_is_ready() {
+    let text = TEST
+        .replace("sleep 2;", "mkdir tried && exit 1;")
+        .replace("ready.", "restart = 'always'\nready.");
+    let Some(directory) = prepared(&text) else { return };
+    directory.run("doctor test.toml").exits_with(0);
+
+    directory.edit("test.toml", "mkdir tried && ", "");
+    directory.run("doctor test.toml").assert_error("has exited with code 1");
+}

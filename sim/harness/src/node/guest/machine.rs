@@ -16,6 +16,9 @@ use crate::{
     util::{random::derive_seed, text::one_line},
 };
 
+/// The maximum number of lines that one step adds to a story.
+const MAX_NOTES: usize = 2_000;
+
 /// A guest's access to its machine during a step.
 pub struct Machine<'a> {
     pub(super) context: &'a mut Context,
@@ -116,7 +119,14 @@ impl Machine<'_> {
 
     /// Adds a line to the story.
     pub fn note(&mut self, text: impl Display) {
-        self.context.note(&text);
+        // A guest's output has a limit of its own, so a flood only loses its earlier lines.
+        if self.context.keeps_notes {
+            let notes = &mut self.context.effects.notes;
+            if notes.len() == MAX_NOTES {
+                notes.drain(..MAX_NOTES / 2);
+            }
+            notes.push(text.to_string());
+        }
     }
 
     /// Adds the guest's own actions to the determinism check, by their hash. `lines` describe them in the event log.

@@ -13,7 +13,7 @@ use crate::{
         task::{Instruction, Task, TaskId, TaskKind},
     },
     platform::topology::NodeId,
-    verdict::outcomes,
+    verdict::{escapes::NOT_CHECKED, outcomes},
 };
 
 /// The time limit of a test command that no fault can delay.
@@ -171,9 +171,9 @@ impl<'a> Director<'a> {
         };
 
         for (_, execution) in Vec::from_iter(self.tasks.running.extract_if(.., is_lost)) {
-            let Assignment { task, node } = execution.assignment;
+            let task = execution.assignment.task;
             self.tasks.has_interrupted_test |= matches!(task.kind, TaskKind::Test(_));
-            self.record_result(run, execution.assignment, &Err(format!("n{node} has stopped")));
+            self.record_result(run, execution.assignment, &Err("its node has stopped".into()));
         }
     }
 
@@ -216,6 +216,11 @@ impl<'a> Director<'a> {
 
         // A driver may run until it is stopped.
         if is_canceled && kind.is_planned() {
+            let gap = format!(
+                "{NOT_CHECKED}whether the {} hangs: some runs killed it after healing, and so skipped any `finally_` command",
+                assignment.task.label()
+            );
+            run.world_mut().tally.add_checks(gap, 1);
             self.tasks.has_interrupted_test = true;
             return Ok(());
         }
