@@ -1,0 +1,56 @@
+"""The cases and packages of cases.toml."""
+
+import tomllib
+from dataclasses import dataclass
+from enum import Enum
+from pathlib import Path
+
+BENCHMARK = Path(__file__).resolve().parents[1]
+REPOSITORY = BENCHMARK.parents[2]
+
+
+class Source(Enum):
+    CONDA_FORGE = "conda-forge"
+    DEBIAN = "debian"
+    PYPI = "pypi"
+
+
+@dataclass(frozen=True)
+class Package:
+    name: str
+    source: Source
+    pins: list[str]
+    bin: str
+    """A pattern for the directory of its executables, relative to its prefix."""
+
+
+@dataclass(frozen=True)
+class Case:
+    name: str
+    file: Path
+    packages: list[Package]
+    replacements: dict[str, str]
+    build: list[str]
+    finds: list[str]
+
+
+def load_cases(*, controls: bool) -> dict[str, Case]:
+    """Returns each case, or its control, by the name of the case."""
+    manifest = tomllib.loads((BENCHMARK / "cases.toml").read_text())
+    packages = {
+        name: Package(name, Source(table["source"]), table["pins"], table.get("bin", "bin"))
+        for name, table in manifest["packages"].items()
+    }
+
+    cases = {}
+    for name, table in manifest["cases"].items():
+        settings = table | table["control"] if controls else table
+        cases[name] = Case(
+            name=f"{name}-control" if controls else name,
+            file=BENCHMARK / settings["file"],
+            packages=[packages[package] for package in settings["packages"]],
+            replacements=settings.get("replace", {}),
+            build=settings.get("build", []),
+            finds=settings["finds"],
+        )
+    return cases
