@@ -45,7 +45,8 @@
 //! # Limits
 //!
 //! It runs on Linux for x86-64 with glibc, and [`unsupported`] lets a test skip elsewhere. Threads switch at system
-//! calls, so a race that needs a switch between two calls is not explored. It is not a sandbox for hostile programs.
+//! calls and at some atomic instructions, so a race that needs a switch elsewhere is not explored. It is
+//! not a sandbox for hostile programs.
 
 mod assertions;
 #[doc(hidden)]

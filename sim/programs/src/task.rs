@@ -167,7 +167,7 @@ impl Action {
         Self(Definition { name, kind: TaskKind::Action { interval: None }, body })
     }
 
-    /// Sets the mean simulated time between two of its starts. By default a run has up to three.
+    /// Sets the mean simulated time between two of its starts. By default a run has one to three.
     pub fn every(mut self, interval: Duration) -> Self {
         self.0.kind = TaskKind::Action { interval: Some(interval) };
         self

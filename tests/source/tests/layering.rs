@@ -365,7 +365,7 @@ fn harness_imports_bypass_the_crate_root() {
 /// Code that is generic over a node is compiled again in each user's test, after each edit.
 #[test]
 fn only_the_typed_layer_of_the_harness_is_generic_over_a_node() {
-    const TYPED_LAYER: [&str; 11] = [
+    const TYPED_LAYER: [&str; 12] = [
         "model/boxed_process.rs",
         "model/mod.rs",
         "node/boxed_node.rs",
@@ -374,6 +374,7 @@ fn only_the_typed_layer_of_the_harness_is_generic_over_a_node() {
         "node/service",
         "sim/builder.rs",
         "sim/cluster.rs",
+        "sim/steering.rs",
         "sim/hosts.rs",
         "sim/mod.rs",
         "sim/role.rs",

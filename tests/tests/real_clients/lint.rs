@@ -41,10 +41,12 @@ fn lint(linter: &str, list: &str, install: &str, check: &str) {
 #[ignore = "installs a linter; run by `cargo verify --all`"]
 fn python_scripts_pass_ruff_and_mypy() {
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/examples");
-    let arguments = format!("--config ruff.toml sources/*/*.py '{examples}' '{TYPED}'");
+    let benchmark = format!("{examples}/../benchmark");
+    let arguments =
+        format!("--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}'");
     let check = format!(
         "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
-         && python/bin/mypy --strict '{TYPED}' \
+         && python/bin/mypy --strict '{TYPED}' '{benchmark}' \
          && for example in '{examples}'/*/; do python/bin/mypy {LENIENT} \"$example\" || exit; done"
     );
     lint("ruff", "requirements.txt", PIP_INSTALL, &check);

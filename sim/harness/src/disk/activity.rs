@@ -28,6 +28,7 @@ pub(crate) struct Activity {
     pub(crate) strike: Option<Strike>,
     /// The sites of the operations, if the node runs a program.
     pub(crate) sites: Vec<CodeSite>,
+    pub(crate) has_fsync: bool,
     last_writes: Option<Writes>,
 }
 
@@ -39,6 +40,7 @@ impl Activity {
         keeps_text: bool,
     ) {
         self.hash = FxBuildHasher.hash_one((self.hash, operation, error.is_some()));
+        self.has_fsync |= operation.is_fsync();
         if !keeps_text || self.log.len() == MAX_LINES {
             return;
         }

@@ -6,7 +6,6 @@ use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
     boxed_spec::{BoxedState, SpecType},
     context::Context,
-    guest::RUNAWAY,
     known_failure::KnownFailure,
     role::{Purpose, RoleOptions},
     task::{Task, Vocabulary},
@@ -27,7 +26,7 @@ use crate::{
         site::{Config, ConfigValue, Site},
         topology::{DEFAULT_ROLE, NodeId},
     },
-    run::{LIVENESS, STEP_LIMIT},
+    run::{LIVENESS, RUNAWAY, STEP_LIMIT},
     util::{
         ambient,
         text::{count, intern, one_line},

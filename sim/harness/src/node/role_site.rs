@@ -5,19 +5,24 @@ use serde::{Deserialize, Serialize};
 use super::layout::Layout;
 use crate::{
     input::plan::CodeSite,
-    platform::topology::NodeId,
     record::tally::{SITE, Tally},
+    world::site_state::Pass,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct RoleSite {
     pub(crate) role: usize,
+    pub(crate) is_in_recovery: bool,
     pub(crate) site: CodeSite,
 }
 
 impl RoleSite {
-    pub(crate) fn of(node: NodeId, site: CodeSite, layout: &Layout<'_>) -> Self {
-        Self { role: layout.topology.role_of(node).expect("every host has a role"), site }
+    pub(crate) fn of(Pass { node, site, is_in_recovery }: Pass, layout: &Layout<'_>) -> Self {
+        Self {
+            role: layout.topology.role_of(node).expect("every host has a role"),
+            is_in_recovery,
+            site,
+        }
     }
 
     /// Records that it was passed, with a number of faults.

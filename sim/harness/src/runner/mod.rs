@@ -24,7 +24,7 @@ use crate::{
     input::scenario::Setup as _,
     node::{
         adapter::Adapter,
-        checks::Checks,
+        checks::{CONFIGURATION, Checks},
         context::RequestId,
         fault_points::firings,
         role::Purpose,
@@ -199,6 +199,7 @@ impl Runner {
         if let Some(known) = verdict
             .violation
             .as_ref()
+            .filter(|it| it.property != CONFIGURATION)
             .and_then(|it| checks.known_failures.iter().find(|known| known.matches(it)))
         {
             verdict.tally.add_checks(known.counter(), 1);
@@ -368,8 +369,8 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let errors = run.operator_mut().shared.link.errors.take();
     let sites = std::mem::take(&mut run.world_mut().sites.passed);
     let mut verdict = run.close();
-    for ((node, site), faults) in sites {
-        RoleSite::of(node, site, &plan.cluster.layout()).count(faults, &mut verdict.tally);
+    for (pass, faults) in sites {
+        RoleSite::of(pass, &plan.cluster.layout()).count(faults, &mut verdict.tally);
     }
     outcomes::count_operations(plan, &verdict.history, &errors, &mut verdict.tally);
     explain_rejection(&mut verdict, &errors);

@@ -39,14 +39,15 @@ impl Simulation {
 
         // Every run of a runaway takes as long as its limit allows.
         let mut is_cut_short = false;
-        let shrunk = if [RUNAWAY, STEP_LIMIT].contains(&violation.property) {
-            Some(scenario.clone())
-        } else {
-            self.shrink(runner, scenario).map(|shrunk| {
-                is_cut_short = !shrunk.is_done && !self.shrink_for.is_zero();
-                shrunk.scenario
-            })
-        };
+        let shrunk =
+            if [RUNAWAY, STEP_LIMIT].contains(&violation.property) || self.shrink_runs == Some(0) {
+                Some(scenario.clone())
+            } else {
+                self.shrink(runner, scenario).map(|shrunk| {
+                    is_cut_short = !shrunk.is_done && !self.shrink_for.is_zero();
+                    shrunk.scenario
+                })
+            };
 
         // The report comes from a replay of the saved plan, so it shows what the user's own replay will.
         let replayed = shrunk.map(|mut plan| {

@@ -20,7 +20,7 @@ use self::{
 };
 use crate::{
     events::annotation::Annotation,
-    input::scenario::Setup as _,
+    input::{plan::PlannedKind, scenario::Setup as _},
     interface::system::ScenarioOf,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
@@ -213,8 +213,11 @@ fn summary<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> St
         let _ = write!(text, " ({invoked} started before healing)");
     }
 
+    // A fault at a site counts by its effect.
+    let began =
+        verdict.planned_faults().filter(|fault| !matches!(fault.kind, PlannedKind::AtSite(_)));
     for (number, what) in [
-        (scenario.faults.len() + verdict.planned_faults().count(), "fault"),
+        (scenario.faults.len() + began.count(), "fault"),
         (scenario.changes.len(), S::CHANGE),
         (scenario.script.len(), "scripted step"),
     ] {

@@ -130,7 +130,7 @@ impl Invariant<Adapter> for Observer {
         check_replies(step, node, &conflicts)?;
 
         self.steps += 1;
-        if self.steps > checks.max_steps {
+        if self.steps > checks.max_steps && !is_within_rate_of_programs(self.steps, step) {
             let message = format!(
                 "the run exceeded {} steps; look for a storm of messages or timers, or raise `max_steps`",
                 checks.max_steps
@@ -155,6 +155,12 @@ impl Invariant<Adapter> for Observer {
         }
         Ok(())
     }
+}
+
+/// Returns whether a run of programs is within `max_steps` for each ten seconds. Its seed may have made it minutes long.
+fn is_within_rate_of_programs(steps: u64, step: &StepContext<'_, Adapter>) -> bool {
+    let checks = &step.setup.checks;
+    checks.has_programs() && steps <= checks.max_steps.saturating_mul(step.at_us / 10_000_000)
 }
 
 /// Returns a node's status. Only a story asks for it, so a panic must not change the verdict.

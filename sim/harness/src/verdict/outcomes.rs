@@ -2,7 +2,7 @@
 //!
 //! They are counters of a tally, so that they add up over runs and shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::requests::kind;
 use crate::{
@@ -199,8 +199,11 @@ pub(crate) fn summary_lines(tally: &Tally) -> Vec<String> {
     for Attempts { label, total, successes, .. } in attempts(tally) {
         lines.push(format!("{label}: {successes} of {total} succeeded"));
     }
-    if let total @ 1.. = RoleSite::all(tally).count() {
-        let hit = RoleSite::all(tally).filter(|(_, faults)| *faults > 0).count();
+    let sites = |min_faults| {
+        let selected = RoleSite::all(tally).filter(|(_, faults)| *faults >= min_faults);
+        BTreeSet::from_iter(selected.map(|(it, _)| (it.role, it.site))).len()
+    };
+    if let (total @ 1.., hit) = (sites(0), sites(1)) {
         lines.push(format!("sites in the programs: {hit} of {total} got a fault"));
     }
     for (name, runs) in counters(tally, KNOWN_FAILURE.into()) {

@@ -10,7 +10,7 @@ use std::{
 
 use strum::VariantArray as _;
 
-use super::sites::Sites;
+use super::site_state::Sites;
 use crate::{
     check::violation::Violation,
     events::{

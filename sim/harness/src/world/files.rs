@@ -72,8 +72,8 @@ impl<S: HasInvariants> World<S> {
             .and_then(|host| host.io.0.borrow().volume.as_ref()?.take_activity());
         let Some(activity) = activity else { return };
 
-        for site in &activity.sites {
-            self.pass_site(node, *site, None);
+        if !activity.sites.is_empty() {
+            self.pass_file_sites(node, &activity);
         }
         if let Some(Strike { point, is_aimed: true }) = activity.strike {
             // The plan that repeats this run lists the fault.

@@ -27,7 +27,8 @@ mod power;
 mod queue;
 mod schedule;
 mod script;
-pub(crate) mod sites;
+pub(crate) mod site_state;
+mod sites;
 mod stall;
 mod step;
 

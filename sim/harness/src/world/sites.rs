@@ -1,9 +1,12 @@
 //! The sites that programs pass, and the faults that wait for them.
 
-use std::collections::BTreeMap;
-
-use super::{cluster::World, invariant::HasInvariants};
+use super::{
+    cluster::World,
+    invariant::HasInvariants,
+    site_state::{Pass, Sites},
+};
 use crate::{
+    disk::activity::Activity,
     input::{
         fault::FaultKind,
         fault_table::FaultType,
@@ -15,16 +18,8 @@ use crate::{
 /// The maximum number of sites that a run records. A log with random words has a new one in each line.
 const MAX_SITES: usize = 2_000;
 
-#[derive(Default)]
-pub(crate) struct Sites {
-    /// Whether sites are watched, as they are during the load of programs.
-    pub(crate) is_active: bool,
-    armed: Vec<SiteFault>,
-    /// The sites that each node has passed, with the number of faults at each.
-    pub(crate) passed: BTreeMap<(u32, CodeSite), u64>,
-    /// The effects that the run has yet to schedule.
-    pub(crate) triggered: Vec<PlannedFault>,
-}
+/// The time after a restart during which a node counts as recovering, in microseconds.
+const RECOVERY_US: u64 = 2_000_000;
 
 impl<S: HasInvariants> World<S> {
     /// Begins to watch sites, and lets each volume know at which it must crash.
@@ -55,6 +50,15 @@ impl<S: HasInvariants> World<S> {
         self.watch_sites();
     }
 
+    pub(super) fn pass_file_sites(&mut self, node: u32, activity: &Activity) {
+        self.sites.unanswered_changes.insert(node);
+        self.sites.unsent_fsyncs.extend(activity.has_fsync.then_some(node));
+
+        for site in &activity.sites {
+            self.pass_site(node, *site, None);
+        }
+    }
+
     /// Passes the sites of the log lines, the messages and the replies of the step that a node has just taken.
     pub(super) fn pass_sites_of_step(&mut self, node: u32) {
         let Some(host) = self.hosts.get(node) else { return };
@@ -62,16 +66,25 @@ impl<S: HasInvariants> World<S> {
 
         let mut sites =
             Vec::from_iter(shared.marks.drain(..).map(|mark| (CodeSite::Log(mark as u32), None)));
-        for (to, message) in &shared.effects.messages {
+
+        // The pieces of a fragmented stream start anywhere.
+        for (to, message) in
+            shared.effects.messages.iter().filter(|_| shared.conditions.fragmentation == 0)
+        {
             let segment = S::summarize_segment(message);
             if segment.is_none_or(|segment| !segment.is_control) {
                 sites.push((
-                    CodeSite::Send(segment.map_or(0, |segment| segment.kind as u32)),
+                    CodeSite::Send(segment.map_or(0, |it| (it.kind ^ it.wording) as u32)),
                     Some(*to),
                 ));
+                sites.extend(
+                    self.sites.unsent_fsyncs.remove(&node).then_some((CodeSite::Ack, Some(*to))),
+                );
             }
         }
-        sites.extend((!shared.effects.replies.is_empty()).then_some((CodeSite::Reply, None)));
+        if !shared.effects.replies.is_empty() && self.sites.unanswered_changes.remove(&node) {
+            sites.push((CodeSite::Reply, None));
+        }
         drop(shared);
 
         for (site, receiver) in sites {
@@ -80,17 +93,23 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Records a site, and triggers the first fault that waits for it.
-    pub(super) fn pass_site(&mut self, node: u32, site: CodeSite, receiver: Option<u32>) {
-        let Sites { is_active, armed, passed, triggered } = &mut self.sites;
+    fn pass_site(&mut self, node: u32, site: CodeSite, receiver: Option<u32>) {
+        let Sites { is_active, armed, passed, triggered, .. } = &mut self.sites;
+
+        let is_in_recovery = self
+            .hosts
+            .get(node)
+            .is_some_and(|host| host.starts > 1 && host.clock.uptime_us(self.at) < RECOVERY_US);
+        let pass = Pass { node, site, is_in_recovery };
         if *is_active && passed.len() < MAX_SITES {
-            passed.entry((node, site)).or_default();
+            passed.entry(pass).or_default();
         }
         let Some(fault) =
             armed.extract_if(.., |it| it.site == site && it.nodes.contains(&node)).next()
         else {
             return;
         };
-        *passed.entry((node, site)).or_default() += 1;
+        *passed.entry(pass).or_default() += 1;
 
         let kinds: Vec<PlannedKind> = match (fault.effect, receiver) {
             (SiteEffect::PowerFailure, _) => vec![FaultKind::Crash(vec![node]).into()],

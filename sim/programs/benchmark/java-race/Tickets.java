@@ -11,6 +11,7 @@ public class Tickets {
 
     private static long issue() {
         long next = last + 1;
+        System.out.println(next);
         last = next;
         return next;
     }

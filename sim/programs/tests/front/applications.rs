@@ -8,7 +8,7 @@ use programs::{
 
 use super::command::Directory;
 
-/// A tool that stores each item as an empty file.
+/// A tool that stores each item as an empty file. A read syncs too, or it could show what a killed `add` has left unsynced.
 const TOOL: &str = r#"budget.shrink_runs = 20
 
 [[role]]
@@ -21,7 +21,7 @@ requests = 8
 
 [client.tool]
 requests.add = ["sh", "-c", ': > items/$0; sync', "{value}"]
-requests.read = ["sh", "-c", 'IFS=,; set -- $(ls -m items); echo "[$*]"']
+requests.read = ["sh", "-c", 'sync; IFS=,; set -- $(ls -m items); echo "[$*]"']
 "#;
 
 /// A check that each item which the history confirms has its file.

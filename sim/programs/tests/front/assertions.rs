@@ -4,7 +4,7 @@ use super::command::Directory;
 
 const TEST: &str = r#"role = [{ name = "tester", test_commands = "tests", reliable = true }]
 workload.requests = 6
-budget = { aimed_runs = 0, shrink_runs = 10 }
+budget = { aimed_runs = 0, shrink_runs = 30 }
 "#;
 
 /// Returns a line of a script that reports an assertion.

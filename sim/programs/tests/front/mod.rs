@@ -15,4 +15,5 @@ mod history;
 mod own_operations;
 mod protocols;
 mod regressions;
+mod search;
 mod start_up;

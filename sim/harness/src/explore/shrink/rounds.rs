@@ -16,6 +16,7 @@ use crate::{
 
 /// The finest division of a run of which parts are removed. A part is then about a round.
 const MAX_PARTS: u64 = 8;
+const MIN_PART_US: u64 = 2_000_000;
 
 /// The least pause that is worth a run to shorten, and the most between two outages that are merged, in microseconds.
 const MIN_IDLE_US: u64 = 1_000_000;
@@ -74,8 +75,9 @@ where
         let start = instants(&self.best.scenario)[0];
         let total = self.best.scenario.heal_at_ms * 1_000 - start;
 
-        for size in
-            (1..=MAX_PARTS.ilog2()).map(|halvings| total >> halvings).filter(|size| *size > 0)
+        for size in (1..=MAX_PARTS.ilog2())
+            .map(|halvings| total >> halvings)
+            .filter(|size| *size >= MIN_PART_US)
         {
             let mut end = self.best.scenario.heal_at_ms * 1_000;
             while end >= start + size && !self.is_exhausted() {

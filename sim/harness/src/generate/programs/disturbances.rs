@@ -1,4 +1,4 @@
-//! The faults that take no node out of service. Consecutive runs take turns among them, so that a short sweep has each.
+//! The faults that take no node out of service. Consecutive seeds take turns among them, so that a short sweep has each.
 
 use super::{nemesis::Nemesis, shape::Theme};
 use crate::{
@@ -13,7 +13,7 @@ const MAX_CLOCK_JUMP_US: u64 = 100_000_000;
 const STALL_SHARE: f64 = 0.25;
 
 impl Nemesis<'_> {
-    pub(super) fn add_disturbances(&mut self, turn: u64) {
+    pub(super) fn add_disturbances(&mut self, seed: u64, round: u32) {
         if self.roles.is_empty() {
             return;
         }
@@ -24,7 +24,9 @@ impl Nemesis<'_> {
         let mut kinds = self.disturbances_of(node);
         kinds.retain(|kind| self.settings.allows(kind.fault_type()));
         if !kinds.is_empty() {
-            self.add(at_us, for_us, kinds.swap_remove((turn % kinds.len() as u64) as usize));
+            // A seed's aimed run is half a cycle ahead of its first.
+            let turn = (seed % kinds.len() as u64) as usize + round as usize * kinds.len() / 2;
+            self.add(at_us, for_us, kinds.swap_remove(turn % kinds.len()));
         }
 
         // A test asks for these, so they do not wait for their turn.
@@ -38,6 +40,14 @@ impl Nemesis<'_> {
             self.add(at_us, 2 * self.shape.round_us, jump);
         }
         self.add_thread_stalls();
+
+        // The transactions of a slow client overlap several of the others.
+        if let Some(&client) =
+            self.layout.clients().first().filter(|_| self.shape.theme == Theme::Contention)
+        {
+            let delay_us = self.random.random_range(300..3_000);
+            self.add(0, self.shape.load_us(), FaultKind::Slow(client, delay_us));
+        }
     }
 
     fn disturbances_of(&mut self, node: NodeId) -> Vec<PlannedKind> {

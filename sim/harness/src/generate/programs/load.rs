@@ -23,8 +23,10 @@ impl Settings {
         let has_client_hosts = layout.role_of(hosts.start).is_some_and(RoleOptions::is_client);
 
         // In a burst, all clients send consecutive requests at once, and those mostly share a key.
-        let has_bursts = shape.theme == Theme::Contention || random.random_bool(0.3);
-        let burst = if has_bursts { self.clients } else { 1 };
+        let burst = match shape.theme {
+            Theme::Contention => self.clients * pick(&[1, 2, 3], random),
+            _ => pick(&[1, 1, self.clients], random),
+        };
         let times = draw_times(shape, shape.requests.div_ceil(burst), random);
         let period =
             if self.steering.has_fixed_keys { u32::MAX } else { pick(&KEY_PERIODS, random) };

@@ -12,7 +12,10 @@ mod shape;
 mod sites;
 mod tasks;
 
-use self::{nemesis::Nemesis, shape::Shape};
+use self::{
+    nemesis::Nemesis,
+    shape::{Shape, Theme},
+};
 use super::{
     faults::add_node_faults,
     settings::{SYNC_US, Settings, aimed_seed},
@@ -54,13 +57,14 @@ impl Settings {
         let sized =
             Self { load_ms: shape.load_us() / 1_000, operations: shape.requests, ..self.clone() };
         let mut plan = Plan::from(sized.scenario(run_seed, checks));
-        self.calm_the_platform(&mut plan, random);
+        self.calm_the_platform(&mut plan, shape.theme, random);
         self.pace_load(&mut plan, &shape, random);
         self.add_conditions(&mut plan, is_aimed, random);
 
         let mut nemesis = Nemesis::new(self, &layout, &shape, Random::new(run_seed, "nemesis"));
         nemesis.add_rounds();
-        nemesis.add_disturbances(seed.wrapping_mul(2).wrapping_add(round.into()));
+        nemesis.add_lost_acks();
+        nemesis.add_disturbances(seed, round);
         if is_aimed {
             let learned = RoleSite::all(earlier).map(|(site, _)| site);
             nemesis.add_site_faults(&learned.chain(self.steering.sites.iter().copied()).collect());
@@ -74,9 +78,14 @@ impl Settings {
     }
 
     /// Gives the plan a fast network with at most a little loss, and fast disks.
-    fn calm_the_platform(&self, plan: &mut Plan, random: &mut Random) {
+    fn calm_the_platform(&self, plan: &mut Plan, theme: Theme, random: &mut Random) {
         let is_lossy = random.random_bool(LOSSY_SHARE);
-        let max_latency_us = pick(&[500, 500, 5_000, 20_000], random);
+        let max_latency_us = match theme {
+            Theme::Contention | Theme::Backlog => pick(&[500, 2_000], random),
+            Theme::Outages | Theme::LongOutage | Theme::Sites => {
+                pick(&[500, 500, 5_000, 20_000], random)
+            }
+        };
         let usual = &mut plan.network.usual;
         usual.latency_us = (self.max_latency_us.min(100), self.max_latency_us.min(max_latency_us));
         usual.loss = if is_lossy { usual.loss.min(MAX_LOSS) } else { 0 };
@@ -85,7 +94,10 @@ impl Settings {
 
         plan.network.links.clear();
         plan.faults.clear();
-        plan.cluster.sync_us = pick(&SYNC_US[..2], random);
+
+        // With the slower disks, a reply can overtake its fsync.
+        plan.cluster.sync_us =
+            if theme == Theme::Sites { SYNC_US[1] } else { pick(&SYNC_US[..2], random) };
         plan.cluster.settled_disks = random.random_bool(SETTLED_SHARE);
         plan.cluster.thorough_reads = true;
     }

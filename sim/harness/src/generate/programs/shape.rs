@@ -55,7 +55,7 @@ const LADDER: [(Theme, u64); 16] = [
 
 pub(super) struct Shape {
     pub(super) theme: Theme,
-    /// The times of the rounds. The first and the last are short, and have no outage.
+    /// The times of the rounds. No lasting outage begins in the first or the last.
     pub(super) rounds: Vec<Range<u64>>,
     /// The length of an ordinary round.
     pub(super) round_us: u64,
@@ -83,10 +83,14 @@ impl Shape {
             count = count.min(4);
         }
 
-        let measured_ms = if theme == Theme::Contention { 0 } else { steering.recovery_ms * 5 / 4 };
-        let percent = pick(if is_replicated { &[100, 100, 150] } else { &[100, 200, 400] }, random);
-        let mut round_us =
-            1_000 * steering.round_ms.unwrap_or(measured_ms.max(MIN_ROUND_MS) * percent / 100);
+        let drawn_ms = match theme {
+            Theme::Contention if is_replicated => 2 * MIN_ROUND_MS,
+            Theme::Contention => 8 * MIN_ROUND_MS,
+            _ => (steering.recovery_ms * pick(&[110, 125, 175], random) / 100).max(
+                MIN_ROUND_MS * pick(if is_replicated { &[1, 2, 4] } else { &[2, 4, 8] }, random),
+            ),
+        };
+        let mut round_us = 1_000 * steering.round_ms.unwrap_or(drawn_ms);
 
         // A run without faults, such as a script's, has nothing to vary.
         let is_calm = settings.is_fault_free || !layout.hosts_for(Purpose::Script).is_empty();

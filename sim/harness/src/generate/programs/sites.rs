@@ -19,10 +19,11 @@ use crate::{
 const OUTAGES_PER_ROUND: usize = 2;
 
 /// The number of messages that are lost on the links between roles in each round. That costs no restart.
-const LOSSES_PER_ROUND: usize = 3;
+const LOSSES_PER_ROUND: usize = 2;
 
-const CRASHES: [FaultType; 4] =
-    [FaultType::Crash, FaultType::Crash, FaultType::ProcessCrash, FaultType::ProcessCrash];
+const CRASHES: [FaultType; 3] = [FaultType::Crash, FaultType::Crash, FaultType::ProcessCrash];
+const AFTER_REPLY: [FaultType; 4] =
+    [FaultType::Crash, FaultType::CrashAll, FaultType::CrashAll, FaultType::Partition];
 const ANY_OUTAGE: [FaultType; 6] = [
     FaultType::Crash,
     FaultType::Crash,
@@ -34,46 +35,61 @@ const ANY_OUTAGE: [FaultType; 6] = [
 
 impl Nemesis<'_> {
     pub(super) fn add_site_faults(&mut self, sites: &BTreeSet<RoleSite>) {
-        // A group is drawn first, so that a verbose log takes no faults from a few fsyncs.
-        let mut groups: Vec<Vec<RoleSite>> = Vec::new();
         let all = Vec::from_iter(sites.iter().copied());
-        for group in all.chunk_by(|one, other| {
-            one.role == other.role
-                && std::mem::discriminant(&one.site) == std::mem::discriminant(&other.site)
-        }) {
-            let shares = match group[0].site {
-                CodeSite::File(_) => {
-                    2 * usize::from(self.settings.allows(FaultType::FileCrashPoint))
-                }
-                CodeSite::Send(_) | CodeSite::Log(_) | CodeSite::Reply => 1,
-            };
-            groups.extend(std::iter::repeat_n(group.to_vec(), shares));
-        }
-
-        let mut sends = groups.clone();
-        sends.retain(|group| {
-            matches!(group[0].site, CodeSite::Send(_))
-                && self.settings.allows(FaultType::StreamReset)
+        let crashes_in_steps = self.settings.allows(FaultType::FileCrashPoint);
+        let for_outages = weighted_groups(&all, |it| match (it.site, it.is_in_recovery) {
+            (CodeSite::File(_), _) if !crashes_in_steps => 0,
+            (CodeSite::File(_), false) => 8,
+            (CodeSite::Reply, false) => 4,
+            (CodeSite::File(_), true) | (_, false) => 2,
+            (_, true) => 1,
         });
-        let losses = if sends.len() > 1 { LOSSES_PER_ROUND } else { sends.len() };
+        let for_losses = weighted_groups(&all, |it| match it.site {
+            _ if !self.settings.allows(FaultType::StreamReset) => 0,
+            CodeSite::Send(_) | CodeSite::Ack if it.is_in_recovery => 1,
+            CodeSite::Send(_) | CodeSite::Ack => 4,
+            CodeSite::File(_) | CodeSite::Log(_) | CodeSite::Reply => 0,
+        });
+        let losses = if self.has_one_role() { 1 } else { LOSSES_PER_ROUND };
 
         let shape = self.shape;
         for round in &shape.rounds[..shape.rounds.len() - 2] {
-            for _ in 0..OUTAGES_PER_ROUND.min(groups.len()) {
-                let site = pick(&pick(&groups, &mut self.random), &mut self.random);
+            for _ in 0..OUTAGES_PER_ROUND.min(for_outages.len()) {
+                let site = pick(pick(&for_outages, &mut self.random), &mut self.random);
                 self.add_site_outage(site, round);
             }
-            for _ in 0..losses {
-                let site = pick(&pick(&sends, &mut self.random), &mut self.random);
+            for _ in 0..losses.min(for_losses.len()) {
+                let site = pick(pick(&for_losses, &mut self.random), &mut self.random);
                 self.arm(site, SiteEffect::LostMessage, 0, round);
             }
         }
     }
 
+    /// Loses, once in each round, a role's confirmation of a write to another role, which must then retry or fail.
+    pub(super) fn add_lost_acks(&mut self) {
+        if self.has_one_role() || !self.settings.allows(FaultType::StreamReset) {
+            return;
+        }
+
+        let is_ack = |it: &RoleSite| it.site == CodeSite::Ack;
+        let acks = Vec::from_iter(self.settings.steering.sites.iter().copied().filter(is_ack));
+        for round in self.shape.inner_rounds().iter().filter(|_| !acks.is_empty()) {
+            let site = pick(&acks, &mut self.random);
+            self.arm(site, SiteEffect::LostMessage, 0, round);
+        }
+    }
+
+    fn has_one_role(&self) -> bool {
+        self.roles.len() == 1 && self.layout.clients().is_empty()
+    }
+
     fn add_site_outage(&mut self, site: RoleSite, round: &Range<u64>) {
         let node = self.random.random_range(self.layout.topology.initial(site.role));
-        let faults =
-            if matches!(site.site, CodeSite::File(_)) { &CRASHES[..] } else { &ANY_OUTAGE };
+        let faults = match site.site {
+            CodeSite::File(_) => &CRASHES[..],
+            CodeSite::Reply => &AFTER_REPLY,
+            CodeSite::Send(_) | CodeSite::Ack | CodeSite::Log(_) => &ANY_OUTAGE,
+        };
         let effect = match self.draw_fault(faults, node) {
             Some(FaultType::Crash) => SiteEffect::PowerFailure,
             Some(FaultType::CrashAll) => SiteEffect::PowerFailureOfAll,
@@ -96,7 +112,7 @@ impl Nemesis<'_> {
     /// Lets a fault wait from some time in a round to the end of the load.
     fn arm(
         &mut self,
-        RoleSite { role, site }: RoleSite,
+        RoleSite { role, site, .. }: RoleSite,
         effect: SiteEffect,
         effect_us: u64,
         round: &Range<u64>,
@@ -111,4 +127,12 @@ impl Nemesis<'_> {
             PlannedKind::AtSite(SiteFault { nodes, site, effect, effect_us }),
         );
     }
+}
+
+/// Groups sorted sites by role and kind, and repeats each group by its weight. A group is drawn before a site, so that a
+/// verbose log takes no faults from a few fsyncs.
+fn weighted_groups(sites: &[RoleSite], weight: impl Fn(RoleSite) -> usize) -> Vec<&[RoleSite]> {
+    let key = |it: &RoleSite| (it.role, it.is_in_recovery, std::mem::discriminant(&it.site));
+    let groups = sites.chunk_by(|one, other| key(one) == key(other));
+    groups.flat_map(|group| std::iter::repeat_n(group, weight(group[0]))).collect()
 }

@@ -81,8 +81,10 @@ impl Settings {
         let max =
             interval.map_or(MAX_DEFAULT_STARTS, |it| (2_000 * load_ms).div_ceil(micros(it).max(1)));
 
-        // The run of `doctor` shows each action.
-        random.random_range(u64::from(self.is_fault_free)..=max.min(MAX_CHANGES as u64))
+        // The run of `doctor` shows each action, and a seed learns its sites only if it runs.
+        random.random_range(
+            u64::from(self.is_fault_free || interval.is_none())..=max.min(MAX_CHANGES as u64),
+        )
     }
 }
 

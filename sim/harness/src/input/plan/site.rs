@@ -13,9 +13,11 @@ pub(crate) enum CodeSite {
     File(u32),
     /// After it has sent a kind of message.
     Send(u32),
+    /// After any message that follows an fsync, and so is likely to confirm a write.
+    Ack,
     /// After a shape of log line, an assertion or a new connection.
     Log(u32),
-    /// After a reply to the workload.
+    /// After a reply to the workload that follows a change to its files.
     Reply,
 }
 
@@ -24,8 +26,9 @@ impl fmt::Display for CodeSite {
         f.write_str(match self {
             Self::File(_) => "a certain file operation",
             Self::Send(_) => "a certain message",
+            Self::Ack => "the next message after an fsync",
             Self::Log(_) => "a certain line of the log",
-            Self::Reply => "the next reply",
+            Self::Reply => "the next reply after a write",
         })
     }
 }

@@ -172,6 +172,7 @@ impl Segment {
 
         SegmentSummary {
             kind: FxBuildHasher.hash_one((variant, self.port, self.to, size_class, tag(bytes))),
+            wording: wording(bytes),
             id: FxBuildHasher.hash_one((variant, self.stream, self.to, offset)),
             is_control: matches!(self.body, Body::Ack(_) | Body::Probe(_)),
         }
@@ -191,6 +192,17 @@ impl Segment {
             ..*self
         })
     }
+}
+
+/// Hashes the words at the start of a segment. A short one, or one with digits, is likely to be content.
+fn wording(bytes: &[u8]) -> u64 {
+    const START_BYTES: usize = 32;
+    const MIN_LETTERS: usize = 4;
+
+    let words = bytes[..bytes.len().min(START_BYTES)].split(|byte| !byte.is_ascii_alphanumeric());
+    let words =
+        words.filter(|word| word.len() >= MIN_LETTERS && word.iter().all(u8::is_ascii_alphabetic));
+    words.take(2).fold(0, |hash, word| FxBuildHasher.hash_one((hash, word)))
 }
 
 /// Returns the first bytes of a segment, as far as they are likely to name a kind of message, and not to be its content.

@@ -39,7 +39,7 @@ fn classify(code: &[u8]) -> Instruction {
         .count();
     match code[prefixes..] {
         // An exchange with memory needs no prefix.
-        [LOCK, ..] | [0x86 | 0x87, ..0xc0, ..] => Instruction::Atomic,
+        [LOCK, ..] | [0x86 | 0x87, 0..=0xbf, ..] => Instruction::Atomic,
         [0xa4..=0xa7 | 0xaa..=0xaf, ..] => Instruction::String,
         // SYSCALL, PUSHF, POPF, the interrupts, and a jump to itself.
         [0x0f, 0x05, ..] | [0x9c | 0x9d | 0xcc | 0xcd, ..] | [0xeb, 0xfe, ..] | [] => {

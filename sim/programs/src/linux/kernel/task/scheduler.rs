@@ -2,7 +2,7 @@
 //!
 //! The runnable thread with the highest priority runs. Priorities are random, and a thread draws a new one at some of its calls,
 //! as in PCT (Burckhardt et al., "A Randomized Scheduler with Probabilistic Guarantees of Finding Bugs", 2010). So a switch can
-//! come before and after each call, and nowhere else.
+//! come before and after each call, and elsewhere only by a [stall](super::stalls).
 //!
 //! | State of a thread | In its turn | Next state |
 //! | --- | --- | --- |

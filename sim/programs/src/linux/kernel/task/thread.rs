@@ -48,7 +48,7 @@ pub(crate) enum Wait {
     Disk,
     /// For the child of its vfork to execute a program or to end.
     Vfork(Id),
-    /// It has spun, and is not in a call.
+    /// It has spun or is stalled, and is not in a call.
     Preempted,
 }
 

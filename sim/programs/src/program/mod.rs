@@ -1,35 +1,27 @@
 //! The builder of a role whose nodes run a program.
 
+mod roles;
+
 use std::{
-    collections::BTreeMap,
-    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
 use harness::{
-    Role, Roles, Sim, Spec,
-    guest::{Duties, Hosted, ProgramTraits, ROOT, Vocabulary},
+    Roles, Sim,
+    guest::{Hosted, ROOT},
     low_level::text::one_line,
-    workload::Requests,
 };
 use serde::Deserialize;
 
 use crate::{
-    assertions::Catalog,
-    driver::Route,
-    executable::{CommandLine, Executable},
-    instance::{Entrance, Instance, RoleProgram},
-    operations::NamedWorkload,
+    executable::CommandLine,
+    instance::Instance,
     program_log::OVERLAP_BYTES,
-    protocol::{Protocol, Tool},
     recipe::{Contents, Readiness, Recipe},
-    setup::Disks,
     snapshot::Snapshot,
-    target::UNSUPPORTED,
-    task::{Action, Check, Definition, TaskBody, test_commands},
-    vocabulary::JsonVocabulary,
+    task::{Action, Check, Definition, test_commands},
 };
 
 /// The node type of a role that runs a program, and serves the requests of `S`.
@@ -54,9 +46,6 @@ pub fn cluster() -> Sim<Roles> {
         .shrink_runs(300)
         .shrink_for(Duration::from_secs(150))
 }
-
-/// The maximum number of a role's set-up steps, and that of its actions, checks and test commands.
-const MAX_COMMANDS: usize = 100;
 
 /// The consequence of a program's exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -311,183 +300,4 @@ impl Program {
         self.upgrade = Some(executable.as_ref().into());
         self
     }
-
-    /// Makes a role to which the harness sends no requests. Other nodes reach it over the network.
-    pub fn role(self, name: &str, sizes: RangeInclusive<u32>) -> Role<ProgramNode> {
-        self.into_role(name, sizes, Entrance::None, None)
-    }
-
-    /// Makes a role that serves the workload's requests on a TCP port.
-    pub fn serving<P: Protocol>(
-        mut self,
-        name: &str,
-        sizes: RangeInclusive<u32>,
-        port: u16,
-        protocol: P,
-    ) -> Role<ProgramNode<Requests<P::Workload>>> {
-        self.recipe.readiness.get_or_insert(Readiness::Listening(port));
-        self.into_role(
-            name,
-            sizes,
-            Entrance::Protocol(Arc::new(protocol), Route::Port(port)),
-            Some(vocabulary_of::<P>()),
-        )
-    }
-
-    /// Makes a role of clients, which read requests from their standard input, and write replies to their standard output. They
-    /// never crash.
-    pub fn client<P: Protocol>(
-        self,
-        name: &str,
-        sizes: RangeInclusive<u32>,
-        protocol: P,
-    ) -> Role<ProgramNode<Requests<P::Workload>>> {
-        self.into_role(
-            name,
-            sizes,
-            Entrance::Protocol(Arc::new(protocol), Route::Pipes),
-            Some(vocabulary_of::<P>()),
-        )
-        .reliable()
-    }
-
-    /// Makes a role whose nodes run a command of a tool for each request.
-    pub fn running<W: NamedWorkload>(
-        mut self,
-        name: &str,
-        sizes: RangeInclusive<u32>,
-        tool: Tool<W>,
-    ) -> Role<ProgramNode<Requests<W>>> {
-        self.recipe.commands.extend(tool.lines());
-        let vocabulary = JsonVocabulary::<W> { call: W::call, result: W::result };
-        self.into_role(name, sizes, Entrance::Tool(Arc::new(tool)), Some(Arc::new(vocabulary)))
-    }
-
-    pub(crate) fn has_tasks(&self) -> bool {
-        !self.tasks.is_empty()
-    }
-
-    fn is_job(&self) -> bool {
-        matches!(self.restart, Some(Restart::Never | Restart::OnFailure))
-    }
-
-    fn into_role<S: Spec>(
-        mut self,
-        name: &str,
-        sizes: RangeInclusive<u32>,
-        entrance: Entrance<S>,
-        vocabulary: Option<Arc<dyn Vocabulary>>,
-    ) -> Role<ProgramNode<S>> {
-        if matches!(entrance, Entrance::Protocol(..))
-            && (self.executable.is_none() || self.is_job())
-        {
-            self = self.with_mistake(
-                "it takes the requests, so it needs a command that keeps running".into(),
-            );
-        }
-
-        let mut duties = Duties::default();
-        duties.after = self.after.clone();
-        duties.vocabulary = vocabulary;
-        duties.has_no_server = self.executable.is_none() || self.is_job();
-        duties.holds_load = self.is_job()
-            || matches!(self.recipe.readiness, Some(Readiness::Probe(_) | Readiness::Announced));
-
-        // A builder cannot fail, so the role carries a mistake until the simulation runs.
-        let mut tasks = BTreeMap::new();
-        let resolved = self.resolve_tasks(&mut duties, &mut tasks).and_then(|()| self.resolve());
-        let traits = ProgramTraits {
-            fingerprint: resolved.clone().unwrap_or(0),
-            has_upgrade: self.upgrade.is_some(),
-            is_client: entrance.is_client(),
-            mistake: resolved.err(),
-        };
-
-        let mut role = Role::new(name, sizes).program(traits).duties(duties);
-        if self.is_job() {
-            role = role.reliable();
-        }
-        role.config(RoleProgram {
-            recipe: self.recipe,
-            entrance,
-            tasks,
-            disks: Disks::default(),
-            assertions: Catalog::default(),
-        })
-    }
-
-    fn resolve_tasks(
-        &mut self,
-        duties: &mut Duties,
-        bodies: &mut BTreeMap<String, TaskBody>,
-    ) -> Result<(), String> {
-        if self.tasks.len().max(self.recipe.setup.len()) > MAX_COMMANDS {
-            return Err(format!(
-                "a role has at most {MAX_COMMANDS} set-up steps, and as many actions, checks and test commands"
-            ));
-        }
-
-        for definition in &self.tasks {
-            let (task, body) = definition.resolve()?;
-            if let TaskBody::Command(line) = &body {
-                self.recipe.commands.push(line.clone());
-            }
-            if bodies.insert(definition.name.clone(), body).is_some() {
-                return Err(format!(
-                    "two of its actions or checks have the name {:?}",
-                    definition.name
-                ));
-            }
-            duties.tasks.push(task);
-        }
-        Ok(())
-    }
-
-    /// Finds the executables, and returns a hash of them, the commands and the files.
-    fn resolve(&mut self) -> Result<u64, String> {
-        if self.is_job() {
-            self.resolve_job()?;
-        }
-        if let Some(mistake) = UNSUPPORTED.map(String::from).or(self.mistake.take()) {
-            return Err(mistake);
-        }
-        self.recipe.validate()?;
-        self.recipe.allows_exit |= self.restart == Some(Restart::Always);
-
-        let executable = self.executable.as_deref().map(Executable::find).transpose()?;
-        let upgrade = self.upgrade.as_deref().map(Executable::find).transpose()?;
-        let hashes =
-            (executable.as_ref().map_or(0, |it| it.hash), upgrade.as_ref().map(|it| it.hash));
-        self.recipe.executable = executable.map(|it| it.path);
-        self.recipe.upgrade = upgrade.map(|it| it.path);
-        Ok(self.recipe.fingerprint(&hashes))
-    }
-
-    /// Turns the program into the command whose success makes an idle node ready.
-    fn resolve_job(&mut self) -> Result<(), String> {
-        if self.mistake.is_none()
-            && (self.recipe.readiness.is_some()
-                || self.recipe.allows_exit
-                || self.upgrade.is_some())
-        {
-            return Err("a job is ready when it has exited, so it takes no other sign of readiness, `allows_exit` or `upgrade`".into());
-        }
-
-        let executable = self.executable.take().ok_or("a job needs a command")?;
-        let words =
-            [vec![executable.to_string_lossy().into_owned()], self.recipe.arguments.clone()]
-                .concat();
-        let is_retried = self.restart == Some(Restart::OnFailure);
-        self.recipe.readiness = self
-            .add_command("the job", words)
-            .map(|command| Readiness::Job { command, is_retried });
-        Ok(())
-    }
-}
-
-fn vocabulary_of<P: Protocol>() -> Arc<dyn Vocabulary> {
-    Arc::new(JsonVocabulary::<P::Workload> {
-        call: P::describe_request,
-        result: P::describe_response,
-    })
 }

@@ -1,0 +1,180 @@
+//! The runs that seeds of programs generate, and the keys that steer them.
+
+use serde_json::Value;
+
+use super::command::Directory;
+
+/// Three idle nodes, with an operation that does nothing.
+const IDLE: &str = r#"role = [{ name = "node", count = 3 }]
+workload = { operations.ping = {}, final_reads = ["ping"], requests = 2 }
+client.tool.requests.ping = ["true"]
+budget.shrink_runs = 0
+"#;
+
+fn sweep(text: &str, seeds: u32) -> Option<Value> {
+    let directory = Directory::with_test(text)?;
+    Some(directory.run(&format!("run test.toml --seeds {seeds} --json")).exits_with(0).json())
+}
+
+/// Returns the time in milliseconds and the text of each line of a seed's event log that contains `part`.
+fn events(text: &str, seed: u32, part: &str) -> Option<Vec<(f64, String)>> {
+    let directory = Directory::with_test(text)?;
+    directory.run(&format!("replay test.toml --seed {seed} --log log")).exits_with(0);
+
+    let log = directory.read("log");
+    let lines = log
+        .lines()
+        .filter(|line| line.contains(part))
+        .filter_map(|line| line.trim().split_once(' '));
+    Some(lines.map(|(time, text)| (time.parse().unwrap(), text.to_owned())).collect())
+}
+
+#[test]
+fn short_sweep_injects_every_enabled_fault() {
+    let Some(verdict) =
+        sweep(&format!("{IDLE}faults = {{ clock_jumps = true, with = ['full disk'] }}"), 16)
+    else {
+        return;
+    };
+    let names = "crash,crash within a step,process crash,graceful stop,pause,partition,one-way partition,flapping partition,\
+                 slow node,storm,long tail,clogged link,stream reset,fragmentation,hot spot,slow disk,stalled fsync,\
+                 stalled thread,clock jump,full disk";
+    for name in names.split(',') {
+        assert!(verdict["faults"][name].is_u64(), "no {name} in {:#}", verdict["faults"]);
+    }
+    assert!(verdict["checks"]["runs with a final request served by: 3"].is_u64(), "{verdict:#}");
+}
+
+#[test]
+fn weights_and_the_limit_on_power_failures_steer_outages() {
+    let Some(verdict) =
+        sweep(&format!("{IDLE}faults = {{ weights.pause = 1000, power_failure_nodes = 0 }}"), 5)
+    else {
+        return;
+    };
+    let count = |name| verdict["faults"][name].as_u64().unwrap_or(0);
+    assert!(count("pause") > 5 && count("process crash") > 0, "{:#}", verdict["faults"]);
+    assert!(count("pause") > 5 * count("partition"), "{:#}", verdict["faults"]);
+    assert_eq!(["crash", "crash within a step"].map(count), [0; 2]);
+}
+
+#[test]
+fn explicit_duration_interval_and_length_are_kept() {
+    let faults = "faults = { interval = '2s', length = ['70ms', '70ms'], weights.pause = 1000 }";
+    let text =
+        IDLE.replace("requests = 2", "requests = 20, duration = '20s', warm_up = '0s'") + faults;
+
+    let Some(pauses) = events(&text, 0, "Pause") else { return };
+    assert!(pauses.len() > 8, "{pauses:?}");
+    for pair in pauses.chunks(2) {
+        assert_eq!([pair[0].0 % 2_000.0, pair[1].0 - pair[0].0], [500.0, 70.0], "{pauses:?}");
+    }
+
+    // The load is steady to its end.
+    let requests = events(&text, 0, "ping()").unwrap();
+    let starts_before = |ms| requests.iter().filter(|(at, _)| *at < ms).count();
+    assert_eq!(starts_before(20_000.0), 20);
+    assert!((8..=12).contains(&starts_before(10_000.0)), "{requests:?}");
+}
+
+#[test]
+fn mistake_in_the_steering_is_reported() {
+    for (keys, error) in [
+        ("weights.storm = 2", "the faults that take one are: crash"),
+        ("weights.pause = 0", "the weight of pause"),
+        ("length = ['2s', '1s']", "the longest length of a fault"),
+        ("interval = '1ms'", "the interval of faults"),
+    ] {
+        let Some(directory) = Directory::with_test(&format!("{IDLE}faults.{keys}")) else { return };
+        directory.run("run test.toml").assert_error(error);
+    }
+}
+
+#[test]
+fn keys_rotate_unless_the_file_forbids_it() {
+    let text = r#"role = [{ name = "node", reliable = true }]
+workload = { name = "key-value", requests = 10 }
+budget = { shrink_runs = 0, aimed_runs = 0 }
+client.tool.requests.get = ["sh", "-c", "! [ -e $0 ] || cat $0", "{key}"]
+client.tool.requests.put = ["sh", "-c", "case $0 in [abc]) echo $1 > $0 ;; esac", "{key}", "{value}"]"#;
+    let Some(directory) = Directory::with_test(text) else { return };
+    directory.assert_violates("linearizability", "Value(None)");
+    assert_eq!(
+        sweep(&text.replace("requests = 10", "requests = 10, rotating_keys = false"), 4).unwrap()["seeds"],
+        4
+    );
+}
+
+#[test]
+fn exits_are_told_apart_and_a_known_one_is_passed_over() {
+    let script = r#"mkdir started && sync && : > /tmp/up && exec sleep 999
+if [ -e /tmp/up ]; then echo "stale lock $$"; else echo "lost state $$"; fi; exit 1"#;
+    let text = "role = [{ name = 'node', command = ['./server'] }]\nassertions = true\nbudget.shrink_runs = 0\n";
+    let Some(directory) = Directory::with_test(text) else { return };
+    directory.write_script("server", script);
+
+    let failure =
+        directory.run("run test.toml --seeds 12 --keep-going --json").exits_with(1).json();
+    assert_eq!(failure["others"].as_array().unwrap().len(), 1, "{failure:#}");
+    assert_eq!(failure["swept_seeds"], 12);
+    assert!((2..12).contains(&failure["failed_seeds"].as_u64().unwrap()), "{failure:#}");
+
+    directory.write(
+        "test.toml",
+        format!("{text}known_failure = [{{ property = 'exit', text = 'stale lock' }}]"),
+    );
+    directory.assert_violates("exit", "lost state");
+    directory.edit("test.toml", "stale lock", "");
+    directory
+        .run("run test.toml --seeds 4")
+        .assert_passes_with(r#"known failure "exit": it ended"#);
+}
+
+/// Two threads increment a counter, and take its lock twice with no system call in between.
+const RACE: &str = r"#include <pthread.h>
+#include <unistd.h>
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static int counter;
+static void *work(void *unused) {
+    for (int round = 0; round < 100; round++) {
+        usleep(100);
+        pthread_mutex_lock(&lock);
+        int value = counter;
+        pthread_mutex_unlock(&lock);
+        pthread_mutex_lock(&lock);
+        counter = value + 1;
+        pthread_mutex_unlock(&lock);
+    }
+    return unused;
+}
+int main(void) {
+    pthread_t other;
+    pthread_create(&other, 0, work, 0);
+    work(0);
+    pthread_join(other, 0);
+    return counter != 200;
+}";
+
+#[test]
+fn stall_at_an_atomic_instruction_exposes_a_race_and_repeats() {
+    if !super::command::can_run(&["cc"]) {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write("race.c", RACE);
+    let mut compiler = std::process::Command::new("cc");
+    assert!(
+        compiler
+            .args(["-pthread", "race.c", "-o", "race"])
+            .current_dir(directory.path(""))
+            .status()
+            .unwrap()
+            .success()
+    );
+
+    // Only the odd seeds stall.
+    let race = programs::exec::Command::new(directory.path("race"));
+    assert_eq!(race.find_failure((0..20).step_by(2)).unwrap(), None);
+    let failure = race.find_failure((1..200).step_by(2)).unwrap().expect("a lost increment");
+    assert_eq!(race.run(failure.seed).unwrap(), failure);
+}
