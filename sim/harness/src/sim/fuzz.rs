@@ -64,7 +64,7 @@ impl Generator for Plans<'_> {
 
     fn action(&self, _: &Self::Action, edit: u32, random: &mut Random) -> Self::Action {
         let generate = &self.0.checks.spec().generate;
-        Call(generate(random, u64::from(self.0.settings.operations + edit)))
+        Call(generate(&[], random, u64::from(self.0.settings.operations + edit)))
     }
 
     fn is_within_budget(&self, plan: &Plan) -> bool {

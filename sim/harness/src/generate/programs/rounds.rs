@@ -130,7 +130,7 @@ impl Nemesis<'_> {
 
         let Some(fault) = self.draw_fault(&LASTING, nodes[0]) else { return Vec::new() };
         nodes.retain(|node| fault != FaultType::Crash || self.power_nodes.contains(node));
-        let for_us = self.draw_length(round.end - round.start - 1);
+        let for_us = self.draw_length(round.end - round.start);
         self.add_outage(fault, nodes.clone(), round.start, for_us);
         nodes
     }
