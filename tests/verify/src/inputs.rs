@@ -33,6 +33,7 @@ const READS: &[(&str, &[&str])] = &[
     ("tests/tests/corpora.rs", &["fuzz/corpus"]),
     ("tests/tests/operations", &["deploy"]),
     ("tests/tests/real_clients", &["tests/clients"]),
+    ("tests/tests/servers", &["docs/testing/applications.md"]),
     ("tests/tests/verification.rs", &["sim/regressions"]),
     ("tests/tests/walkthrough.rs", &["kv/examples", "sim/bugs/witnesses", "tests/verify/src"]),
     ("tests/verify/src", &["tests/src/cargo.rs"]),
