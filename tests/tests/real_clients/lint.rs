@@ -46,7 +46,7 @@ fn python_scripts_pass_ruff_and_mypy() {
         format!("--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}'");
     let check = format!(
         "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
-         && python/bin/mypy --strict '{TYPED}' '{benchmark}' \
+         && python/bin/mypy --strict '{TYPED}' && python/bin/mypy --strict '{benchmark}' \
          && for example in '{examples}'/*/; do python/bin/mypy {LENIENT} \"$example\" || exit; done"
     );
     lint("ruff", "requirements.txt", PIP_INSTALL, &check);
