@@ -1,6 +1,6 @@
 //! The actions, checks and test commands of a role.
 
-use std::{fmt, path::Path, sync::Arc, time::Duration};
+use std::{fmt, panic::RefUnwindSafe, path::Path, sync::Arc, time::Duration};
 
 use harness::{
     guest::{Task, TaskKind, TestStage},
@@ -34,11 +34,11 @@ const STAGES: [(&str, TestStage); 7] = [
     ("finally_", TestStage::Finally),
 ];
 
-/// The work of a task.
+/// The work of a task. A `Program` holds it, and is unwind safe.
 #[derive(Clone)]
 pub(crate) enum TaskBody {
     Command(CommandLine),
-    Request { port: u16, codec: Arc<dyn Codec<Requests<OwnOperations>>> },
+    Request { port: u16, codec: Arc<dyn Codec<Requests<OwnOperations>> + RefUnwindSafe> },
 }
 
 impl fmt::Debug for TaskBody {
@@ -159,7 +159,7 @@ impl Action {
     pub(crate) fn request(
         name: String,
         port: u16,
-        protocol: Result<impl Protocol<Workload = OwnOperations>, TemplateError>,
+        protocol: Result<impl Protocol<Workload = OwnOperations> + RefUnwindSafe, TemplateError>,
     ) -> Self {
         let body = protocol
             .map(|it| TaskBody::Request { port, codec: Arc::new(it) })
