@@ -5,7 +5,7 @@
 pub struct SegmentSummary {
     /// A hash that is equal for segments that probably carry the same kind of message.
     pub(crate) kind: u64,
-    /// A hash of the words at its start, which tells the messages of a text protocol apart.
+    /// A hash of the words at its start, which distinguishes the messages of a text protocol.
     pub(crate) wording: u64,
     /// A hash that is equal for a segment and its retransmissions.
     pub(crate) id: u64,

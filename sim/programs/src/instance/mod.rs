@@ -88,7 +88,7 @@ pub struct Instance<S: Spec> {
     tasks: RunningTasks,
     start_command: StartCommand,
     log: ProgramLog,
-    /// What it has been refused, which may explain an error.
+    /// Its refused calls, which may explain an error.
     refusals: Vec<String>,
 
     is_ready: bool,

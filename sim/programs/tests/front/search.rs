@@ -53,7 +53,8 @@ fn weights_and_the_limit_on_power_failures_steer_outages() {
         return;
     };
     let count = |name| verdict["faults"][name].as_u64().unwrap_or(0);
-    assert!(count("pause") > 5 && count("process crash") > 0, "{:#}", verdict["faults"]);
+    assert!(count("pause") > 5, "{:#}", verdict["faults"]);
+    assert!(count("process crash") > 0, "{:#}", verdict["faults"]);
     assert!(count("pause") > 5 * count("partition"), "{:#}", verdict["faults"]);
     assert_eq!(["crash", "crash within a step"].map(count), [0; 2]);
 }
