@@ -220,6 +220,7 @@ impl Recipe {
             host_paths: self.host_paths(executable),
             seed,
             scheduler_seed: seed,
+            min_sleep: Duration::ZERO,
             node: view.node,
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),

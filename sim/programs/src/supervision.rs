@@ -65,6 +65,7 @@ pub(crate) struct Launch {
     /// The seed of its random numbers, and that of the order of its threads.
     pub(crate) seed: u64,
     pub(crate) scheduler_seed: u64,
+    pub(crate) min_sleep: Duration,
     pub(crate) node: NodeId,
     pub(crate) hosts: Vec<String>,
     pub(crate) roles: Vec<(String, Range<NodeId>)>,

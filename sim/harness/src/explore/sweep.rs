@@ -109,7 +109,14 @@ pub fn sweep<S: HasProperties>(
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
 ) -> std::io::Result<SweepResult> {
-    abandonable_sweep(config, run, progress, &AtomicBool::new(false), None)
+    abandonable_sweep(config, run, progress, &AtomicBool::new(false), None, Reruns::BySweep)
+}
+
+/// The party that checks whether seeds repeat.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Reruns {
+    BySweep,
+    ByCaller,
 }
 
 /// Like [`sweep`]. Once the caller has reported a hung seed and set `is_abandoned`, no seed starts, and the process goes on.
@@ -120,6 +127,7 @@ pub(crate) fn abandonable_sweep<S: HasProperties>(
     progress: impl Fn(u64) + Sync,
     is_abandoned: &AtomicBool,
     time_limit: Option<Duration>,
+    reruns: Reruns,
 ) -> std::io::Result<SweepResult> {
     if let Some(dir) = &config.logs {
         std::fs::create_dir_all(dir)?;
@@ -150,8 +158,9 @@ pub(crate) fn abandonable_sweep<S: HasProperties>(
                     let seed = config.from.wrapping_add(offset);
                     // Use a fresh thread, so that a run cannot depend on the runs before it.
                     watchdog.begin(seed);
-                    let fresh =
-                        std::thread::scope(|s| s.spawn(|| run_seed(config, seed, &run)).join());
+                    let fresh = std::thread::scope(|s| {
+                        s.spawn(|| run_seed(config, seed, &run, reruns)).join()
+                    });
                     watchdog.end(seed);
 
                     let (summary, cpu) = match fresh {
@@ -263,7 +272,7 @@ impl RunSummary {
 
 /// A sweep reruns its first seeds, and then one in every interval, to check that they are deterministic.
 pub(crate) const FIRST_RERUNS: u64 = 3;
-const RERUN_INTERVAL: u64 = 100;
+pub(crate) const RERUN_INTERVAL: u64 = 100;
 
 /// Runs a seed, saves its log if the sweep keeps logs, and may check its determinism. Also returns the CPU time of the
 /// first run.
@@ -271,6 +280,7 @@ fn run_seed<S: HasProperties>(
     config: &Sweep,
     seed: u64,
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
+    reruns: Reruns,
 ) -> std::io::Result<(RunSummary, Duration)> {
     let before = thread_cpu();
     let mut verdict = caught(|| run(seed, config.logs.is_some()));
@@ -286,7 +296,7 @@ fn run_seed<S: HasProperties>(
 
     let offset = seed.wrapping_sub(config.from);
     let is_sampled = offset < FIRST_RERUNS || offset.is_multiple_of(RERUN_INTERVAL);
-    if summary.violation.is_some() || is_sampled {
+    if reruns == Reruns::BySweep && (summary.violation.is_some() || is_sampled) {
         let rerun = |keep_text| caught(|| run(seed, keep_text));
         summary.violation = recheck(summary.hash, summary.violation.take(), text, rerun);
     }

@@ -28,6 +28,9 @@ use crate::{
 /// records.
 pub(super) const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
 
+/// The tick of a kernel with 250 Hz. Some runtimes poll with far shorter sleeps, which can be a third of all their calls.
+const COARSE_SLEEP_US: u64 = 4_000;
+
 /// The settings from which each seed's scenario is generated.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
@@ -127,6 +130,7 @@ impl Settings {
         plan.operations.clear();
         plan.changes.clear();
         plan.cluster.is_rehearsal = true;
+        plan.cluster.min_sleep_us = self.coarse_sleep_us();
 
         // A start in several steps depends on the latencies, and the warm-up must suffice for every seed.
         if checks.has_start_up() {
@@ -141,7 +145,13 @@ impl Settings {
         let mut plan = Self { is_fault_free: true, ..self.clone() }.plan(0, 0, checks);
         plan.operations.clear();
         plan.cluster.is_probe = true;
+        plan.cluster.min_sleep_us = self.coarse_sleep_us();
         plan
+    }
+
+    /// Returns the least length of a sleep in a run with coarse timers. A late wake-up is a short pause.
+    pub(super) fn coarse_sleep_us(&self) -> u64 {
+        if self.is_fault_free || !self.allows(FaultType::Pause) { 0 } else { COARSE_SLEEP_US }
     }
 
     /// Adds the settings that all runs share.

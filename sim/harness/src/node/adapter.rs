@@ -306,6 +306,7 @@ impl System for Adapter {
         context.defers_effects = role.node_type.is_async;
         context.is_rehearsal = setup.is_rehearsal;
         context.thread_order = setup.thread_order;
+        context.min_sleep = Duration::from_micros(setup.min_sleep_us);
         context.host_reads = setup.host_reads.clone();
 
         let mut host = Host {

@@ -121,6 +121,7 @@ pub(crate) struct Context {
     pub(crate) is_rehearsal: bool,
     /// The settings of the scenario that only a program uses.
     pub(crate) thread_order: u64,
+    pub(crate) min_sleep: Duration,
     pub(crate) host_reads: Option<HostReads>,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
@@ -165,6 +166,7 @@ impl Context {
             defers_effects: false,
             is_rehearsal: false,
             thread_order: 0,
+            min_sleep: Duration::ZERO,
             host_reads: None,
             conditions: Conditions::default(),
             incarnation: 0,

@@ -130,6 +130,9 @@ pub(crate) struct Cluster {
     /// Whether the final reads go to every node, and cover every key that the operations name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) thorough_reads: bool,
+    /// The least length of a program's sleep, in microseconds, as on a kernel with coarse timers.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) min_sleep_us: u64,
     /// Whether the run has no plan of its own, and measures how long the cluster needs to recover.
     #[serde(skip)]
     pub(crate) is_probe: bool,
@@ -192,6 +195,7 @@ impl Cluster {
             ordered_disks: false,
             settled_disks: false,
             thorough_reads: false,
+            min_sleep_us: 0,
             is_probe: false,
             programs: checks.fingerprints(),
             thread_order: 0,
@@ -294,6 +298,7 @@ impl Setup for Cluster {
     fn check(&self, changes: usize) -> Validation {
         within("cluster.revision", self.revision, 0..=REVISION)?;
         within("cluster.warm_up_ms", self.warm_up_ms, 0..=MAX_MS)?;
+        within("cluster.min_sleep_us", self.min_sleep_us, 0..=1_000_000)?;
         self.check_roles()?;
         if self.roles.is_empty() {
             within("the number of changes", changes, 0..=0)?;

@@ -1,15 +1,16 @@
 //! Runs the plans of a node under the limits that stop a runaway.
 
 pub(crate) mod director;
+mod failed_runs;
 mod isolation;
 
 use std::{
     collections::BTreeMap,
     path::Path,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
-use self::{director::Director, isolation::run_isolated};
+use self::{director::Director, failed_runs::FailedRuns, isolation::run_isolated};
 use crate::{
     check::violation::Violation,
     events::{
@@ -60,8 +61,7 @@ pub(crate) struct Runner {
     skips_destructors: bool,
     /// What the run with hooks that precedes all others has not checked.
     warm_up: OnceLock<Vec<String>>,
-    /// The plans of programs that have failed, by their seeds. To find one again would take its seed's runs.
-    pub(crate) failed_plans: Mutex<BTreeMap<u64, Plan>>,
+    failed_runs: Mutex<FailedRuns>,
 }
 
 impl Runner {
@@ -80,7 +80,7 @@ impl Runner {
                     fatal_step: None,
                     skips_destructors,
                     warm_up: OnceLock::new(),
-                    failed_plans: Mutex::default(),
+                    failed_runs: Mutex::default(),
                 })
             })
         };
@@ -115,7 +115,7 @@ impl Runner {
                 fatal_step: Some(step),
                 skips_destructors: true,
                 warm_up: OnceLock::new(),
-                failed_plans: Mutex::default(),
+                failed_runs: Mutex::default(),
             };
             let plan = runner.pinned(&origin.plan);
             let path = output.save(&plan, &violation, &output.scratch())?;
@@ -205,13 +205,14 @@ impl Runner {
             verdict.tally.add_checks(known.counter(), 1);
             verdict.violation = None;
         }
-        if let Some(seed) = seed.filter(|_| verdict.violation.is_some() && checks.has_programs()) {
-            self.failed_plans
-                .lock()
-                .expect("lock is not poisoned")
-                .insert(seed, origin.plan.clone());
+        if verdict.violation.is_some() && checks.has_programs() {
+            self.failed_runs().add(&origin.plan, seed, verdict.hash);
         }
         verdict
+    }
+
+    pub(crate) fn failed_runs(&self) -> MutexGuard<'_, FailedRuns> {
+        self.failed_runs.lock().expect("lock is not poisoned")
     }
 
     /// Returns a plan that lists the faults that `plan` aims, and the fault points that fire in it.
@@ -236,6 +237,10 @@ impl Runner {
         }
 
         let verdict = self.run(plan.clone(), None, true);
+        if self.failed_runs().has_repeated(verdict.hash) {
+            return Ok(verdict);
+        }
+
         let first_text = verdict.text.as_ref().filter(|_| has_programs).cloned();
         let rerun = |keep_text| {
             quiet_this_thread();

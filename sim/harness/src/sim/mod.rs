@@ -14,6 +14,7 @@ mod regressions;
 mod rehearsal;
 pub(crate) mod role;
 mod search;
+mod seed_runs;
 mod shrinking;
 mod simulation;
 mod steering;

@@ -2,57 +2,35 @@
 
 use std::{env, path::Path};
 
-use super::{
-    regressions::Regressions,
-    simulation::Simulation,
-    summary::{AIMED_RUN, Summary},
-};
+use super::{regressions::Regressions, simulation::Simulation, summary::Summary};
 use crate::{
     check::violation::Violation,
     events::log::detail_this_thread,
     explore::{
         shrink::is_same_failure,
-        sweep::{FIRST_RERUNS, Failed, Sweep, SweepResult, abandonable_sweep, is_nondeterministic},
+        sweep::{
+            FIRST_RERUNS, Failed, Reruns, Sweep, SweepResult, abandonable_sweep,
+            is_nondeterministic,
+        },
     },
-    generate::{aimed_run, settings::Settings},
+    generate::settings::Settings,
     input::{
         fault_table::{ByDefault, FaultType, NodeKinds},
         scenario::validation::{Validation, within},
     },
     node::{
-        adapter::Adapter,
         checks::{CONFIGURATION, micros},
         role::{self, Purpose},
-        scenario::Plan,
     },
-    record::tally::{Tally, Topic},
-    run::Verdict,
     runner::{self, Runner},
     util::panics::{catch_quietly, quiet_this_thread},
-    verdict::{
-        auditor::{FILES, TIMERS},
-        escapes,
-        failure::{self, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
-        stats,
-    },
+    verdict::failure::{self, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
 };
 
 /// The environment variable that overrides the number of seeds.
 const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
-/// The default number of aimed runs for nodes that set timers or use files. These give faults more to hit.
-const MORE_AIMED_RUNS: u32 = 6;
-/// A run with a long outage may take this fraction of `max_steps`.
-const LONG_RUN_DIVISOR: u64 = 5;
 /// The maximum number of distinct failures that a sweep reports.
 const MAX_FAILURES: usize = 10;
-
-/// The result of the aimed runs of one seed.
-struct AimedRuns {
-    /// The plan of the last run, if there was any.
-    last_plan: Option<Plan>,
-    /// The verdict of the last run, with the counters of all.
-    verdict: Verdict<Adapter>,
-}
 
 impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
@@ -180,114 +158,6 @@ impl Simulation {
         Ok(())
     }
 
-    /// Runs the aimed runs of a seed until one fails. `first` has the counters of its first run, which programs need.
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn run_aimed(&self, runner: &Runner, seed: u64, first: &Tally, keep_text: bool) -> AimedRuns {
-        // The default number grows as soon as a run has shown timers or files.
-        let rounds = |tally: &Tally| {
-            let needs_more =
-                [TIMERS, FILES].iter().any(|event| tally.count(Topic::Event, event) > 0);
-            self.aimed_runs.unwrap_or(if needs_more { MORE_AIMED_RUNS } else { 1 })
-        };
-
-        let mut round = 0;
-        let mut last_plan = None;
-        let mut total = Verdict::<Adapter>::default();
-        while total.violation.is_none() && round < rounds(&total.tally) {
-            round += 1;
-
-            // A long outage comes last, because its length depends on the timers of the earlier runs.
-            let is_last = round == rounds(&total.tally);
-            let long_plan = (is_last && !self.checks.has_programs())
-                .then(|| self.long_plan(seed, round, &total))
-                .flatten();
-            let plan = long_plan.unwrap_or_else(|| {
-                if self.checks.has_programs() {
-                    return self.settings.program_plan(seed, round, first, &self.checks);
-                }
-
-                // The first run shows whether the nodes use files, unless that is known.
-                if self.settings.names_file_fault() || total.tally.count(Topic::Event, FILES) > 0 {
-                    self.settings.storage_plan(seed, round, &self.checks)
-                } else {
-                    self.settings.plan(seed, round, &self.checks)
-                }
-            });
-
-            let mut next = runner.run(plan.clone(), Some(seed), keep_text);
-            next.tally.add(Topic::Event, AIMED_RUN);
-            total = combine(total, next);
-            last_plan = Some(plan);
-        }
-        AimedRuns { last_plan, verdict: total }
-    }
-
-    /// For some seeds, returns a run in which an outage outlasts the timers of the seed's `earlier` runs.
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn long_plan(&self, seed: u64, round: u32, earlier: &Verdict<Adapter>) -> Option<Plan> {
-        if !self.settings.allows(FaultType::LongOutage) {
-            return None;
-        }
-
-        // A step has at least one event, so a run at the earlier rate stays below the limit on steps.
-        let events = self.checks.max_steps / LONG_RUN_DIVISOR;
-        let affordable_ms =
-            events.saturating_mul(earlier.simulated_us / 1_000).checked_div(earlier.events)?;
-        let outage_ms =
-            aimed_run::outage_ms(seed, stats::timers_ms(&earlier.tally), affordable_ms)?;
-        self.settings.long_plan(seed, round, outage_ms, &self.checks)
-    }
-
-    /// Returns the plan of a seed's first failing run, or else that of its first run.
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn plan_of(&self, runner: &Runner, seed: u64) -> Plan {
-        let find = || {
-            quiet_this_thread();
-            let known = runner.failed_plans.lock().expect("lock is not poisoned").remove(&seed);
-            if let Some(plan) = known {
-                return runner.pinned(&plan);
-            }
-
-            let first = self.settings.plan(seed, 0, &self.checks);
-            let Verdict { violation, tally, .. } = runner.run(first.clone(), Some(seed), false);
-            if violation.is_none()
-                && let AimedRuns { last_plan: Some(plan), verdict } =
-                    self.run_aimed(runner, seed, &tally, false)
-                && verdict.violation.is_some()
-            {
-                return runner.pinned(&plan);
-            }
-            runner.pinned(&first)
-        };
-
-        // A fresh thread, as in the sweep.
-        let found = std::thread::scope(|scope| scope.spawn(find).join());
-        found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    }
-
-    /// Returns the number of passes over the seeds. All seeds run without aiming first, because those failures are simpler. Where
-    /// time is short, each seed's aimed runs follow its first at once.
-    pub(super) fn passes(&self) -> u64 {
-        if self.checks.has_programs() || self.time_limit.is_some() { 1 } else { 2 }
-    }
-
-    /// Runs the first run of a seed, and its aimed runs if the sweep has one pass.
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn run_first(&self, runner: &Runner, seed: u64, keep_text: bool) -> Verdict<Adapter> {
-        let mut first =
-            runner.run(self.settings.plan(seed, 0, &self.checks), Some(seed), keep_text);
-        // The supervisor of a program reads and writes real files itself.
-        if !self.checks.has_programs() {
-            escapes::count_thread_io(&mut first.tally);
-        }
-
-        if self.passes() == 2 || first.violation.is_some() || self.aimed_runs == Some(0) {
-            return first;
-        }
-        let aimed = self.run_aimed(runner, seed, &first.tally, keep_text);
-        combine(first, aimed.verdict)
-    }
-
     /// Runs the seeds. `progress` counts up to their number times that of the [passes](Self::passes).
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn sweep(
@@ -301,15 +171,21 @@ impl Simulation {
                 quiet_this_thread();
                 // State that outlives a run may make only the very first runs differ, which no rerun would show again.
                 detail_this_thread();
-                if is_aimed {
-                    return self.run_aimed(runner, seed, &Tally::default(), keep_text).verdict;
+                let offset = seed.wrapping_sub(sweep.from);
+                if self.checks.has_programs() {
+                    self.run_program_seed(runner, seed, offset, keep_text)
+                } else if is_aimed {
+                    self.run_aimed(runner, seed, keep_text).verdict
+                } else {
+                    self.run_first(runner, seed, keep_text || offset < FIRST_RERUNS)
                 }
-                let is_among_first = seed.wrapping_sub(sweep.from) < FIRST_RERUNS;
-                self.run_first(runner, seed, keep_text || is_among_first)
             };
 
             let progress = |done| progress(done + sweep.seeds * u64::from(is_aimed));
-            abandonable_sweep(sweep, run, progress, &runner.watchdog.is_abandoned, self.time_limit)
+            let reruns =
+                if self.checks.has_programs() { Reruns::ByCaller } else { Reruns::BySweep };
+            let is_abandoned = &runner.watchdog.is_abandoned;
+            abandonable_sweep(sweep, run, progress, is_abandoned, self.time_limit, reruns)
                 .map_err(invalid)
         };
 
@@ -408,17 +284,6 @@ fn add_aimed_pass(swept: &mut SweepResult, aimed: SweepResult) {
     swept.simulated_us += aimed.simulated_us;
     swept.cpu += aimed.cpu;
     swept.wall += aimed.wall;
-}
-
-/// Returns the verdict of a run, with the counters and the log of the `earlier` runs of its seed added.
-fn combine(earlier: Verdict<Adapter>, mut next: Verdict<Adapter>) -> Verdict<Adapter> {
-    next.tally.merge(&earlier.tally);
-    next.hash ^= earlier.hash.rotate_left(1);
-    next.events += earlier.events;
-    next.simulated_us += earlier.simulated_us;
-    next.cpu_beside += earlier.cpu_beside;
-    next.text = next.text.map(|text| earlier.text.unwrap_or_default() + &text);
-    next
 }
 
 /// Reads a number from an environment variable. An empty variable counts as unset.

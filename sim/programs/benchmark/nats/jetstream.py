@@ -9,12 +9,12 @@ import time
 HOSTS = sys.argv[2].split(",")
 PORT = 4222
 TIMEOUT_SECONDS = 0.8
+PING_SECONDS = 0.1
 RETRY_SECONDS = 0.1
 READ_ATTEMPTS = 3
-MAX_ENTRIES = 1_000_000
 
 STREAM = "log"
-SUBJECT = "values"
+SUBJECTS = "values.*"
 NO_RESPONDERS = "NATS/1.0 503"
 STREAM_NOT_FOUND = 10059
 
@@ -38,7 +38,7 @@ class Link:
     """A connection with its own inbox. After an error it must be closed, since a late reply may follow."""
 
     def __init__(self, host: str) -> None:
-        self.socket = socket.create_connection((host, PORT), TIMEOUT_SECONDS)
+        self.socket = socket.create_connection((host, PORT), PING_SECONDS)
         self.input = self.socket.makefile("rb")
         self.inbox = f"inbox.{random.getrandbits(60)}"
 
@@ -48,6 +48,14 @@ class Link:
     def close(self) -> None:
         self.input.close()
         self.socket.close()
+
+    def ping(self) -> None:
+        self.socket.settimeout(PING_SECONDS)
+        self.socket.sendall(b"PING\r\n")
+        while (line := self.input.readline()) != b"PONG\r\n":
+            if not line:
+                raise OSError("the connection is closed")
+        self.socket.settimeout(TIMEOUT_SECONDS)
 
     def send(self, subject: str, body: object) -> None:
         text = json.dumps(body)
@@ -81,13 +89,13 @@ class Link:
 
 
 def create(link: Link) -> None:
-    config = {"name": STREAM, "subjects": [SUBJECT], "num_replicas": len(HOSTS), "allow_direct": True}
+    config = {"name": STREAM, "subjects": [SUBJECTS], "num_replicas": len(HOSTS), "allow_direct": True}
     link.call(f"$JS.API.STREAM.CREATE.{STREAM}", config)
 
 
 def append(link: Link, value: object) -> object:
     try:
-        return link.call(SUBJECT, value)["seq"]
+        return link.call(f"values.{random.getrandbits(40)}", value)["seq"]
     except NoResponders:
         # A stream that has vanished is created again, so that it shows as lost entries and not as an outage.
         try:
@@ -98,7 +106,8 @@ def append(link: Link, value: object) -> object:
 
 
 def read_replica(link: Link) -> list[tuple[int, object]]:
-    link.send(f"$JS.API.DIRECT.GET.{STREAM}", {"seq": 1, "batch": MAX_ENTRIES, "next_by_subj": SUBJECT})
+    # A plain `batch` can deadlock with a write (nats-server, pull request 7458). So each entry has its own subject.
+    link.send(f"$JS.API.DIRECT.GET.{STREAM}", {"multi_last": [SUBJECTS]})
 
     entries = []
     offset = 0
@@ -125,12 +134,25 @@ def read(link: Link) -> list[tuple[int, int]]:
     raise OSError("the replica is behind")
 
 
-def attempt(links: dict[str, Link], request: dict[str, object]) -> dict[str, object]:
-    host = random.choice(HOSTS)
-    try:
-        if host not in links:
-            links[host] = Link(host)
+def connect(links: dict[str, Link]) -> str | None:
+    """Returns a random host that answers. Each gets two tries, since the first may find an old connection."""
+    for host in random.sample(HOSTS, len(HOSTS)) * 2:
+        try:
+            if host not in links:
+                links[host] = Link(host)
+            links[host].ping()
+            return host
+        except OSError:
+            if host in links:
+                links.pop(host).close()
+    return None
 
+
+def attempt(links: dict[str, Link], request: dict[str, object]) -> dict[str, object]:
+    if (host := connect(links)) is None:
+        return {"failed": "no host answers"}
+
+    try:
         if request["op"] == "append":
             return {"ok": append(links[host], request["value"])}
         if request["op"] == "read":
@@ -138,8 +160,7 @@ def attempt(links: dict[str, Link], request: dict[str, object]) -> dict[str, obj
         create(links[host])
         return {"ok": None}
     except (OSError, ValueError) as error:
-        if host in links:
-            links.pop(host).close()
+        links.pop(host).close()
         return {"unknown": f"{host}: {error}"}
 
 

@@ -385,6 +385,7 @@ impl<S: Spec> Guest for Instance<S> {
             .launch(view, machine.process_seed(), machine.is_upgraded())
             .map_err(mistake)?;
         launch.scheduler_seed = machine.scheduler_seed();
+        launch.min_sleep = machine.min_sleep();
         launch.host_reads = machine.host_reads();
         if role.entrance.is_client() {
             launch.mode = Mode::Client;

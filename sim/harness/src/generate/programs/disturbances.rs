@@ -1,6 +1,6 @@
 //! The faults that take no node out of service. Consecutive seeds take turns among them, so that a short sweep has each.
 
-use super::{nemesis::Nemesis, shape::Theme};
+use super::{load::SLOW_CLIENT_US, nemesis::Nemesis, shape::Theme};
 use crate::{
     explore::swarm::pick,
     input::{fault::FaultKind, plan::PlannedKind},
@@ -17,6 +17,11 @@ impl Nemesis<'_> {
         if self.roles.is_empty() {
             return;
         }
+        if self.shape.theme == Theme::Overlap {
+            let slow = FaultKind::Slow(self.layout.clients()[0], SLOW_CLIENT_US);
+            return self.add(0, self.shape.load_us(), slow);
+        }
+
         let node = self.draw_server();
         let at_us = self.random.random_range(0..self.shape.load_us() - self.shape.round_us);
         let for_us = self.random.random_range(self.shape.round_us / 8..=self.shape.round_us);

@@ -4,6 +4,7 @@ use super::shape::{Shape, Theme};
 use crate::{
     explore::swarm::pick,
     generate::settings::Settings,
+    input::fault_table::FaultType,
     node::{
         role::RoleOptions,
         scenario::{Call, Plan},
@@ -14,6 +15,19 @@ use crate::{
 /// The numbers of requests after which keys rotate. With the lowest, most keys are written once.
 const KEY_PERIODS: [u32; 4] = [2, 4, 8, u32::MAX];
 
+/// The delay of each message of the slow client, in microseconds. An entire request of another fits between two of them.
+pub(super) const SLOW_CLIENT_US: u64 = 5_000;
+
+/// The generations between two groups of overlapping requests. Keys slide by one in each, so these groups share none.
+const FRESH_KEYS: u32 = 3;
+
+/// The place of a request in the load.
+struct Slot {
+    at_us: u64,
+    client: u32,
+    key_generation: u32,
+}
+
 impl Settings {
     /// Gives the operations their times, their clients and their keys.
     pub(super) fn pace_load(&self, plan: &mut Plan, shape: &Shape, random: &mut Random) {
@@ -22,27 +36,67 @@ impl Settings {
         let hosts = layout.entry_hosts();
         let has_client_hosts = layout.role_of(hosts.start).is_some_and(RoleOptions::is_client);
 
-        // In a burst, all clients send consecutive requests at once, and those mostly share a key.
+        let slots = if shape.theme == Theme::Overlap {
+            self.draw_overlaps(shape, random)
+        } else {
+            self.draw_bursts(shape, random)
+        };
+
+        plan.extension.paced = true;
+        for (operation, slot) in plan.operations.iter_mut().zip(slots) {
+            operation.after_us = slot.at_us;
+            operation.client = slot.client;
+            if has_client_hosts {
+                operation.node = hosts.start + slot.client % (hosts.end - hosts.start);
+            }
+            if slot.key_generation > 0 && !self.steering.has_fixed_keys {
+                let rotate = &cluster.checks.spec().rotate_keys;
+                operation.action = Call(rotate(&operation.action.0, slot.key_generation));
+            }
+        }
+    }
+
+    /// In a burst, all clients send consecutive requests at once, and those mostly share a key.
+    fn draw_bursts(&self, shape: &Shape, random: &mut Random) -> Vec<Slot> {
         let burst = match shape.theme {
             Theme::Contention => self.clients * pick(&[1, 2, 3], random),
             _ => pick(&[1, 1, self.clients], random),
         };
         let times = draw_times(shape, shape.requests.div_ceil(burst), random);
-        let period =
-            if self.steering.has_fixed_keys { u32::MAX } else { pick(&KEY_PERIODS, random) };
+        let period = pick(&KEY_PERIODS, random);
 
-        plan.extension.paced = true;
-        for (index, operation) in (0..).zip(&mut plan.operations) {
-            operation.after_us = times[(index / burst) as usize];
-            operation.client = index % self.clients;
-            if has_client_hosts {
-                operation.node = hosts.start + operation.client % (hosts.end - hosts.start);
-            }
-            if index >= period {
-                operation.action =
-                    Call((cluster.checks.spec().rotate_keys)(&operation.action.0, index / period));
+        let slot = |index| Slot {
+            at_us: times[(index / burst) as usize],
+            client: index % self.clients,
+            key_generation: index / period,
+        };
+        (0..shape.requests).map(slot).collect()
+    }
+
+    /// In each group, the slow client starts first, and the others follow during its next round trips.
+    fn draw_overlaps(&self, shape: &Shape, random: &mut Random) -> Vec<Slot> {
+        let size = pick(&[3, 4], random);
+        let groups = shape.requests.div_ceil(size);
+        let spacing_us = shape.load_us() / u64::from(groups + 1);
+        let delay_us = SLOW_CLIENT_US.min(spacing_us / 10);
+
+        let mut slots = Vec::new();
+        for group in 0..groups {
+            let start_us = u64::from(group) * spacing_us;
+            let key_generation = group * FRESH_KEYS;
+            slots.push(Slot { at_us: start_us, client: 0, key_generation });
+
+            let mut at_us = start_us + random.random_range(delay_us..=5 * delay_us);
+            for follower in 1..size {
+                slots.push(Slot {
+                    at_us,
+                    client: 1 + follower % (self.clients - 1),
+                    key_generation,
+                });
+                at_us += random.random_range(delay_us / 2..=3 * delay_us / 2);
             }
         }
+        slots
     }
 }
 
@@ -54,4 +108,31 @@ fn draw_times(shape: &Shape, count: u32, random: &mut Random) -> Vec<u64> {
     }
     times.sort_unstable();
     times
+}
+
+/// Moves most requests away from a node that is out, as a load balancer would. Those that stay with a paused or isolated node
+/// can show a stale answer.
+pub(super) fn avoid_outages(plan: &mut Plan, random: &mut Random) {
+    let hosts = plan.cluster.layout().entry_hosts();
+    if !plan.cluster.layout().role_of(hosts.start).is_some_and(RoleOptions::is_under_test) {
+        return;
+    }
+
+    for fault in &plan.extension.faults {
+        let share = match fault.kind.fault_type() {
+            FaultType::Crash | FaultType::ProcessCrash => 1.0,
+            FaultType::Pause | FaultType::Partition => 0.5,
+            _ => continue,
+        };
+        let out = fault.kind.nodes();
+        let others = Vec::from_iter(hosts.clone().filter(|host| !out.contains(host)));
+
+        for operation in &mut plan.scenario.operations {
+            let is_hit = out.contains(&operation.node)
+                && (fault.at_us..fault.at_us + fault.for_us).contains(&operation.after_us);
+            if is_hit && !others.is_empty() && random.random_bool(share) {
+                operation.node = pick(&others, random);
+            }
+        }
+    }
 }

@@ -37,6 +37,9 @@ const MAX_LOSS: u32 = 5;
 /// The share of the runs that start from settled disks. In the others, a power failure can undo the first start.
 const SETTLED_SHARE: f64 = 0.9;
 
+/// The share of the runs with coarse timers.
+const COARSE_SHARE: f64 = 0.85;
+
 impl Settings {
     /// Generates one run of a seed of programs. `earlier` has the counters of the seed's earlier runs.
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -63,6 +66,7 @@ impl Settings {
 
         let mut nemesis = Nemesis::new(self, &layout, &shape, Random::new(run_seed, "nemesis"));
         nemesis.add_rounds();
+        nemesis.expose_corruption(&plan.extension.faults);
         nemesis.add_lost_acks();
         nemesis.add_disturbances(seed, round);
         if is_aimed {
@@ -74,6 +78,7 @@ impl Settings {
         plan.extension.faults.extend(nemesis.faults);
         plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_type()));
         plan.extension.faults.sort_by_key(|fault| fault.at_us);
+        load::avoid_outages(&mut plan, random);
         self.with_platform(plan)
     }
 
@@ -81,6 +86,7 @@ impl Settings {
     fn calm_the_platform(&self, plan: &mut Plan, theme: Theme, random: &mut Random) {
         let is_lossy = random.random_bool(LOSSY_SHARE);
         let max_latency_us = match theme {
+            Theme::Overlap => 500,
             Theme::Contention | Theme::Backlog => pick(&[500, 2_000], random),
             Theme::Outages | Theme::LongOutage | Theme::Sites => {
                 pick(&[500, 500, 5_000, 20_000], random)
@@ -96,10 +102,17 @@ impl Settings {
         plan.faults.clear();
 
         // With the slower disks, a reply can overtake its fsync.
-        plan.cluster.sync_us =
-            if theme == Theme::Sites { SYNC_US[1] } else { pick(&SYNC_US[..2], random) };
+        plan.cluster.sync_us = match theme {
+            Theme::Sites => SYNC_US[1],
+            Theme::Overlap => SYNC_US[0],
+            _ => pick(&SYNC_US[..2], random),
+        };
         plan.cluster.settled_disks = random.random_bool(SETTLED_SHARE);
         plan.cluster.thorough_reads = true;
+
+        if Random::new(plan.seed, "timers").random_bool(COARSE_SHARE) {
+            plan.cluster.min_sleep_us = self.coarse_sleep_us();
+        }
     }
 
     /// Adds the faults and the final requests that programs share with other kinds of node.

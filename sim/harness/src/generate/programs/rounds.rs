@@ -10,7 +10,10 @@ use super::{
 };
 use crate::{
     explore::swarm::pick,
-    input::{fault_table::FaultType, plan::PlannedKind},
+    input::{
+        fault_table::FaultType,
+        plan::{PlannedFault, PlannedKind},
+    },
     platform::topology::NodeId,
 };
 
@@ -67,6 +70,7 @@ impl Nemesis<'_> {
                     _ = self.add_round(round, &[], restarts)
                 }
                 Theme::Sites | Theme::Contention => {}
+                Theme::Overlap => continue,
             }
             self.add_client_outage(round);
         }
@@ -75,6 +79,16 @@ impl Nemesis<'_> {
             self.restart(self.roles.concat(), restarts, shape.load_us() - 2_000);
         }
         self.add_upgrades();
+    }
+
+    /// Restarts a node after each bit that flips in its files, because a server reads most of them only when it starts. A
+    /// restart of all lets it become the leader.
+    pub(super) fn expose_corruption(&mut self, faults: &[PlannedFault]) {
+        for fault in faults {
+            let PlannedKind::Corruption(node) = fault.kind else { continue };
+            let nodes = pick(&[vec![node], self.roles.concat()], &mut self.random);
+            self.restart(nodes, &[FaultType::ProcessCrash], fault.at_us);
+        }
     }
 
     /// Adds the faults of a round, and returns the nodes that are out in it.

@@ -19,6 +19,10 @@ const LONG_ROUND_US: u64 = 70_000_000;
 /// The maximum number of rounds that a fixed duration is divided into.
 const MAX_ROUNDS: u64 = 100;
 
+/// The length of a round in which requests overlap, and their number in the run.
+const OVERLAP_ROUND_MS: u64 = 6_000;
+const OVERLAP_REQUESTS: u32 = 800;
+
 /// The emphasis of a run.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Theme {
@@ -26,6 +30,8 @@ pub(super) enum Theme {
     Outages,
     /// Many concurrent requests, and no outage.
     Contention,
+    /// Each request of one slow client spans several requests of the others.
+    Overlap,
     /// One node misses many requests, and must catch up.
     Backlog,
     LongOutage,
@@ -36,8 +42,8 @@ pub(super) enum Theme {
 /// The first runs of consecutive seeds, with their numbers of rounds. The cheap ones come first.
 const LADDER: [(Theme, u64); 16] = [
     (Theme::Outages, 2),
+    (Theme::Outages, 8),
     (Theme::Contention, 2),
-    (Theme::Outages, 4),
     (Theme::Outages, 8),
     (Theme::Outages, 8),
     (Theme::Contention, 2),
@@ -71,7 +77,7 @@ impl Shape {
         random: &mut Random,
     ) -> Self {
         let steering = &settings.steering;
-        let (theme, mut count) = if is_aimed {
+        let (mut theme, mut count) = if is_aimed {
             (Theme::Sites, 3)
         } else {
             LADDER[(seed % LADDER.len() as u64) as usize]
@@ -80,12 +86,18 @@ impl Shape {
         // Without replicas there are no elections to chain, and a restart costs more than the time between two.
         let is_replicated = layout.tested_roles().iter().any(|nodes| nodes.len() > 1);
         if !is_replicated {
+            // The longest runs go to client programs instead, whose requests can interleave in several round trips.
+            let is_spare = count > 8 || theme == Theme::Backlog;
+            if is_spare && layout.clients().len() > 1 && settings.clients > 1 {
+                theme = Theme::Overlap;
+            }
             count = count.min(4);
         }
 
         let drawn_ms = match theme {
             Theme::Contention if is_replicated => 2 * MIN_ROUND_MS,
             Theme::Contention => 8 * MIN_ROUND_MS,
+            Theme::Overlap => OVERLAP_ROUND_MS,
             _ => (steering.recovery_ms * pick(&[110, 125, 175], random) / 100).max(
                 MIN_ROUND_MS * pick(if is_replicated { &[1, 2, 4] } else { &[2, 4, 8] }, random),
             ),
@@ -116,6 +128,7 @@ impl Shape {
         });
 
         let drawn = match theme {
+            Theme::Overlap => OVERLAP_REQUESTS,
             Theme::Contention | Theme::Backlog => pick(&[200, 400], random),
             Theme::Outages | Theme::LongOutage | Theme::Sites => {
                 lengths.len() as u32 * pick(&[6, 6, 12], random)

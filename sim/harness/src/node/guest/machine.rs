@@ -67,6 +67,11 @@ impl Machine<'_> {
         }
     }
 
+    /// Returns the least length of a sleep.
+    pub fn min_sleep(&self) -> Duration {
+        self.context.min_sleep
+    }
+
     /// Returns where to record the files of the host that it reads, if this run needs them.
     pub fn host_reads(&self) -> Option<HostReads> {
         self.context.host_reads.clone()

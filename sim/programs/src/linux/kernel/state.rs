@@ -64,6 +64,8 @@ impl Remains {
 pub(crate) struct Kernel {
     pub(crate) tasks: Tasks,
     pub(crate) clock: Clock,
+    /// The least length of a relative sleep, in nanoseconds.
+    pub(crate) min_sleep: u64,
     pub(crate) namespace: Namespace,
     pub(crate) page_cache: PageCache,
     pub(crate) fifos: Fifos,
@@ -89,6 +91,7 @@ impl Kernel {
         let network = NetworkStack::new(launch, network, volume.kernel_memory());
         Self {
             clock: Clock::new(tasks.draw_start_delay(), monotonic + downtime),
+            min_sleep: launch.min_sleep.as_nanos() as u64,
             tasks,
             namespace: Namespace::new(volume, temporary, launch),
             page_cache: PageCache::new(launch.seed),

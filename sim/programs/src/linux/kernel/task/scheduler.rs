@@ -37,6 +37,8 @@ const IDLE_CALLS_PER_DOUBLING: u32 = 64;
 pub(crate) const QUANTUM_NS: u64 = 1_000_000;
 /// The longest time that a start takes before the program's first instruction.
 const MAX_START_DELAY_NS: u64 = 900_000;
+/// The number of calls after which a busy node gives each runnable thread a turn, as the end of a time slice does.
+const CALLS_PER_SLICE: u64 = 4_000;
 /// The maximum number of calls without a moment in which all threads wait.
 const MAX_BUSY_CALLS: u64 = 500_000;
 
@@ -170,12 +172,16 @@ impl Tasks {
         thread.cpu_time += duration;
         process.cpu_time += duration;
 
-        // A thread that polls must not starve the one for which it waits.
-        if thread.choices.draw_below(calls_per_priority) == 0 || doublings > 0 {
+        if thread.choices.draw_below(calls_per_priority) == 0 {
             thread.draw_priority();
         }
 
+        // A thread that polls must not starve the one for which it waits, even if that has yielded.
         self.busy_calls += 1;
+        if doublings > 0 || self.busy_calls.is_multiple_of(CALLS_PER_SLICE) {
+            self.yield_to_others();
+        }
+
         if self.busy_calls > MAX_BUSY_CALLS && !recorder.is_command() {
             recorder.fail(format!("spins: it has made {MAX_BUSY_CALLS} system calls without waiting once, or a thousand processes"));
         }

@@ -114,6 +114,9 @@ pub(crate) fn clock_nanosleep(
         duration = duration.saturating_sub(kernel.clock.read(clock));
     } else {
         kernel.progress().remaining = remaining;
+        if duration > 0 {
+            duration = duration.max(kernel.min_sleep);
+        }
     }
 
     kernel.wait(Wait::Sleep, Some(duration), OK)
