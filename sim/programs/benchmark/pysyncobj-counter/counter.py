@@ -40,7 +40,8 @@ class Counter(SyncObj):  # type: ignore
 
 def execute(counter: Counter, amount: int) -> str:
     try:
-        return f":{counter.add(amount, sync=True, timeout=TIMEOUT_SECONDS)}\r\n"
+        # A call succeeds with None if the library takes another entry for it. Only a number can be checked.
+        return f":{counter.add(amount, sync=True, timeout=TIMEOUT_SECONDS) or 0}\r\n"
     except SyncObjException as error:
         return f"-ERR {error.errorCode}\r\n"
 

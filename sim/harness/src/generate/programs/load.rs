@@ -121,7 +121,7 @@ pub(super) fn avoid_outages(plan: &mut Plan, random: &mut Random) {
     for fault in &plan.extension.faults {
         let share = match fault.kind.fault_type() {
             FaultType::Crash | FaultType::ProcessCrash => 1.0,
-            FaultType::Pause | FaultType::Partition => 0.5,
+            FaultType::Pause | FaultType::Partition => 0.6,
             _ => continue,
         };
         let out = fault.kind.nodes();

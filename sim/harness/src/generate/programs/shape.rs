@@ -98,7 +98,7 @@ impl Shape {
             Theme::Contention if is_replicated => 2 * MIN_ROUND_MS,
             Theme::Contention => 8 * MIN_ROUND_MS,
             Theme::Overlap => OVERLAP_ROUND_MS,
-            _ => (steering.recovery_ms * pick(&[110, 125, 175], random) / 100).max(
+            _ => (steering.recovery_ms * pick(&[125, 150, 175], random) / 100).max(
                 MIN_ROUND_MS * pick(if is_replicated { &[1, 2, 4] } else { &[2, 4, 8] }, random),
             ),
         };
