@@ -50,7 +50,7 @@ const SETTINGS: &[&str] = &[
     "WITHOUT_RUST_CLIENTS",
 ];
 /// The beginnings of the variables under which a test rewrites what it should check, or runs a program from elsewhere.
-const UNTRACKED_SETTINGS: [&str; 3] = ["RENEW_", "INSTA_", "ORRERY_BIN"];
+const UNTRACKED_SETTINGS: [&str; 4] = ["RENEW_", "INSTA_", "ORRERY_BIN", "ORRERY_SIM_BIN"];
 
 /// The files of the working tree, each with the time of its last change.
 type Listing = BTreeMap<OsString, SystemTime>;

@@ -247,7 +247,12 @@ impl Simulation {
     fn load(&self, runner: &Runner, source: &Source) -> Result<Plan, Box<Failure>> {
         match &source.scenario {
             Some(path) => failure::read(path, &self.checks),
-            None => Ok(self.plan_of(runner, source.seed.unwrap_or_default())),
+            None => {
+                // A known failure does not select the run, but its story must not claim a pass.
+                let mut plan = self.plan_of(runner, source.seed.unwrap_or_default());
+                plan.cluster.checks.known_failures.clear();
+                Ok(plan)
+            }
         }
     }
 

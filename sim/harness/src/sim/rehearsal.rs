@@ -91,6 +91,7 @@ impl Simulation {
         calm.aimed_runs = Some(0);
         calm.time_limit = None;
         calm.checks.keeps_samples = true;
+        calm.checks.known_failures.clear();
 
         let sweep = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
         let swept = calm.sweep(runner, &sweep, |_| {})?;

@@ -154,6 +154,13 @@ impl Simulation {
             return Err(Failure::new("vacuity", message));
         }
 
+        if outcomes::known_failures(tally)
+            >= swept.seeds.max(1) + tally.count(Topic::Event, AIMED_RUN)
+        {
+            return Err(invalid(
+                "there is no verdict, because a known failure has ended every run",
+            ));
+        }
         self.check_program_coverage(swept)?;
 
         let cases = stats::cases(tally);

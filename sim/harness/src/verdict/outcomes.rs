@@ -63,6 +63,11 @@ fn value(tally: &Tally, name: &str) -> u64 {
     tally.checks().find(|(other, _)| *other == name).map_or(0, |(_, count)| count)
 }
 
+/// Returns the number of runs that a known failure has ended.
+pub(crate) fn known_failures(tally: &Tally) -> u64 {
+    counters(tally, KNOWN_FAILURE.into()).map(|(_, runs)| runs).sum()
+}
+
 fn wording(text: &str) -> String {
     text.replace(|it: char| it.is_ascii_digit(), "")
 }

@@ -131,6 +131,17 @@ if [ -e /tmp/up ]; then echo "stale lock $$"; else echo "lost state $$"; fi; exi
         .assert_passes_with(r#"known failure "exit": it ended"#);
 }
 
+#[test]
+fn known_failure_never_reads_as_a_pass() {
+    let text = "role = [{ name = 'node', command = ['sleep', '0.9'], reliable = true }]\nassertions = true\n\
+ budget.shrink_runs = 0\nknown_failure = [{ property = 'exit' }]";
+    let Some(directory) = Directory::with_test(text) else { return };
+
+    directory.run("run test.toml --seeds 2").assert_error("a known failure has ended every run");
+    directory.run("replay test.toml --seed 0").exits_with(1);
+    directory.run("doctor test.toml").exits_with(1);
+}
+
 /// Two threads increment a counter, and take its lock twice with no system call in between.
 const RACE: &str = r"#include <pthread.h>
 #include <unistd.h>
@@ -156,26 +167,103 @@ int main(void) {
     return counter != 200;
 }";
 
-#[test]
-fn stall_at_an_atomic_instruction_exposes_a_race_and_repeats() {
+/// Returns a directory in which a C program is compiled as `program`.
+fn compiled(source: &str) -> Option<Directory> {
     if !super::command::can_run(&["cc"]) {
-        return;
+        return None;
     }
     let directory = Directory::new();
-    directory.write("race.c", RACE);
+    directory.write("program.c", source);
+
     let mut compiler = std::process::Command::new("cc");
-    assert!(
-        compiler
-            .args(["-pthread", "race.c", "-o", "race"])
-            .current_dir(directory.path(""))
-            .status()
-            .unwrap()
-            .success()
-    );
+    compiler.args(["-pthread", "program.c", "-o", "program"]).current_dir(directory.path(""));
+    assert!(compiler.status().unwrap().success());
+    Some(directory)
+}
+
+#[test]
+fn stall_at_an_atomic_instruction_exposes_a_race_and_repeats() {
+    let Some(directory) = compiled(RACE) else { return };
 
     // Only the odd seeds stall.
-    let race = programs::exec::Command::new(directory.path("race"));
+    let race = programs::exec::Command::new(directory.path("program"));
     assert_eq!(race.find_failure((0..20).step_by(2)).unwrap(), None);
     let failure = race.find_failure((1..200).step_by(2)).unwrap().expect("a lost increment");
     assert_eq!(race.run(failure.seed).unwrap(), failure);
+}
+
+/// One thread polls the clock, for at most two seconds, until another has returned from a yield.
+const POLL: &str = r"#include <pthread.h>
+#include <time.h>
+static volatile int is_done;
+static void *work(void *unused) {
+    sched_yield();
+    is_done = 1;
+    return unused;
+}
+int main(void) {
+    pthread_t other;
+    pthread_create(&other, 0, work, 0);
+    for (time_t end = time(0) + 2; !is_done && time(0) < end;);
+    return !is_done;
+}";
+
+#[test]
+fn thread_that_polls_does_not_starve_one_that_has_yielded() {
+    let Some(directory) = compiled(POLL) else { return };
+    let poll = programs::exec::Command::new(directory.path("program"));
+    assert_eq!(poll.find_failure(0..10).unwrap(), None);
+}
+
+#[test]
+fn node_restarts_after_each_flipped_bit() {
+    let text = format!("{IDLE}faults.with = ['disk corruption']");
+    let is_restart = |fault: &str| ["Kill", "Crash", "Stop"].iter().any(|it| fault.contains(it));
+    let mut flips = 0;
+    for seed in 0..4 {
+        let Some(faults) = events(&text, seed, "fault begins") else { return };
+        for (at, _) in faults.iter().filter(|(_, fault)| fault.contains("Corruption")) {
+            flips += 1;
+            assert!(
+                faults.iter().any(|(time, fault)| time == at && is_restart(fault)),
+                "{faults:?}"
+            );
+        }
+    }
+    assert!(flips > 0);
+}
+
+#[test]
+fn other_clients_start_during_the_round_trips_of_a_slow_one() {
+    let text = r#"role = [{ name = "node", command = ["sleep", "999"] }]
+workload = { operations.ping = {}, requests = 24 }
+client.program.command = ["sh", "-c", 'while read line; do echo "$0"; done', '{"ok": 1}']"#;
+    let Some(requests) = events(text, 6, "ping()") else { return };
+    assert_eq!(requests.len(), 24);
+
+    for group in requests.chunk_by(|_, (_, next)| !next.contains(" c0 ")) {
+        let delays = Vec::from_iter(group[1..].iter().map(|(at, _)| at - group[0].0));
+        assert!(delays.len() >= 2, "{group:?}");
+        assert!(delays.iter().all(|delay| (5.0..=40.0).contains(delay)), "{group:?}");
+    }
+}
+
+#[test]
+fn stored_scenario_has_its_action_its_coarse_sleep_and_its_fault_at_a_site() {
+    let text = r#"role = [{ name = "node", count = 2 }]
+workload.name = "set"
+action = [{ name = "nap", command = ["sh", "-c", "sleep 0.001; echo awake"] }]
+client.tool.requests.add = ["sh", "-c", "echo $0 >> set", "{value}"]
+client.tool.requests.read = ["echo", "[]"]"#;
+    let Some(directory) = Directory::with_test(text) else { return };
+    directory.write("rounds.ron", include_str!("regressions/rounds.ron"));
+    directory.run("replay test.toml rounds.ron --log log").exits_with(1);
+
+    let log = directory.read("log");
+    let time_of = |part: &str| -> f64 {
+        let line = log.lines().find(|line| line.contains(part)).expect(part);
+        line.split_whitespace().next().unwrap().parse().unwrap()
+    };
+    assert!((1_300.0..1_400.0).contains(&time_of("clock_nanosleep")));
+    assert!((2_000.0..2_100.0).contains(&time_of("Crash([1])")));
 }

@@ -40,6 +40,7 @@ where
 
     if plan.extension.paced {
         shrinker.cut_rounds();
+        shrinker.cut_fault_types();
     }
 
     // Cut with one seed for each candidate, and spend more only on what is left.

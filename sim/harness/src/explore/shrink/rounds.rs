@@ -87,6 +87,19 @@ where
         }
     }
 
+    /// Removes all faults of one type at once. Rounds interleave the types, so no cut of neighbors does that.
+    pub(super) fn cut_fault_types(&mut self) {
+        let name_of = |fault: &PlannedFault| fault.kind.fault_type().name();
+        let mut names = Vec::from_iter(self.best.scenario.planned_faults().iter().map(name_of));
+        names.sort_unstable();
+
+        for same in names.chunk_by(|one, other| one == other).filter(|same| same.len() > 1) {
+            let mut candidate = self.best.scenario.clone();
+            candidate.extension.faults.retain(|fault| name_of(fault) != same[0]);
+            self.try_candidates(vec![candidate]);
+        }
+    }
+
     /// Removes most of each long pause.
     pub(super) fn cut_idle_time(&mut self) {
         for pair in instants(&self.best.scenario).windows(2).rev() {

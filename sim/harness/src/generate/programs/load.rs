@@ -21,6 +21,9 @@ pub(super) const SLOW_CLIENT_US: u64 = 5_000;
 /// The generations between two groups of overlapping requests. Keys slide by one in each, so these groups share none.
 const FRESH_KEYS: u32 = 3;
 
+/// The longest time by which a request precedes the faults of a round that are meant to interrupt it, in microseconds.
+const MAX_LEAD_US: u64 = 40_000;
+
 /// The place of a request in the load.
 struct Slot {
     at_us: u64,
@@ -60,6 +63,7 @@ impl Settings {
     fn draw_bursts(&self, shape: &Shape, random: &mut Random) -> Vec<Slot> {
         let burst = match shape.theme {
             Theme::Contention => self.clients * pick(&[1, 2, 3], random),
+            Theme::BusyOutages => 1,
             _ => pick(&[1, 1, self.clients], random),
         };
         let times = draw_times(shape, shape.requests.div_ceil(burst), random);
@@ -103,8 +107,14 @@ impl Settings {
 /// Draws ascending times. Each round gets the same share, mostly in its later part, when the cluster has recovered.
 fn draw_times(shape: &Shape, count: u32, random: &mut Random) -> Vec<u64> {
     let mut times = Vec::new();
-    for round in shape.rounds.iter().cycle().take(count as usize) {
-        times.push(random.random_range(round.clone()).max(random.random_range(round.clone())));
+    for (index, round) in shape.rounds.iter().cycle().take(count as usize).enumerate() {
+        let is_at_edge = shape.theme == Theme::BusyOutages && index < shape.rounds.len();
+        times.push(if is_at_edge {
+            let lead_us = random.random_range(0..MAX_LEAD_US) >> random.random_range(0..4_u32);
+            round.end.saturating_sub(lead_us + 1)
+        } else {
+            random.random_range(round.clone()).max(random.random_range(round.clone()))
+        });
     }
     times.sort_unstable();
     times

@@ -87,6 +87,8 @@ impl Settings {
         let is_lossy = random.random_bool(LOSSY_SHARE);
         let max_latency_us = match theme {
             Theme::Overlap => 500,
+            // Slow links widen the window in which a node catches up.
+            Theme::BusyOutages => pick(&[2_000, 20_000], random),
             Theme::Contention | Theme::Backlog => pick(&[500, 2_000], random),
             Theme::Outages | Theme::LongOutage | Theme::Sites => {
                 pick(&[500, 500, 5_000, 20_000], random)

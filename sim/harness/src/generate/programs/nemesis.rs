@@ -74,8 +74,11 @@ impl<'a> Nemesis<'a> {
             let applies = match fault {
                 FaultType::Crash => self.power_nodes.contains(&node),
                 FaultType::CrashAll => {
+                    // For a lone server it is an ordinary crash.
+                    let is_distinct = self.power_nodes.len() > 1;
                     self.settings.steering.power_failure_nodes.is_none()
                         && self.layout.may_crash(node)
+                        && (is_distinct || self.settings.allows(FaultType::Crash))
                 }
                 FaultType::ProcessCrash | FaultType::GracefulStop => self.layout.may_crash(node),
                 FaultType::Partition => self.layout.topology.role_of(2).is_some(),

@@ -44,6 +44,9 @@ const CLIENT_SHARE: f64 = 0.2;
 /// The share of the runs whose final reads follow a restart of all nodes.
 const FINAL_RESTART_SHARE: f64 = 0.25;
 
+/// The maximum number of further bits that flip on a failing disk at a restart.
+const MAX_FURTHER_FLIPS: u32 = 3;
+
 impl Nemesis<'_> {
     pub(super) fn add_rounds(&mut self) {
         if self.roles.is_empty() {
@@ -62,7 +65,7 @@ impl Nemesis<'_> {
                 Theme::Backlog | Theme::LongOutage if index == 0 => {
                     out = self.add_lasting_outage(round, &[], true)
                 }
-                Theme::Outages | Theme::Backlog | Theme::LongOutage => {
+                Theme::Outages | Theme::BusyOutages | Theme::Backlog | Theme::LongOutage => {
                     out = self.add_round(round, &out, restarts)
                 }
                 // Some sites are passed only in a recovery.
@@ -81,13 +84,27 @@ impl Nemesis<'_> {
         self.add_upgrades();
     }
 
-    /// Restarts a node after each bit that flips in its files, because a server reads most of them only when it starts. A
-    /// restart of all lets it become the leader.
+    /// Pairs the flipped bits of a failing disk with restarts, because a server reads most of its files only when it starts.
     pub(super) fn expose_corruption(&mut self, faults: &[PlannedFault]) {
+        let mut failing = None;
         for fault in faults {
             let PlannedKind::Corruption(node) = fault.kind else { continue };
+            failing = Some(node);
+
+            // A restart of all lets the node become the leader.
             let nodes = pick(&[vec![node], self.roles.concat()], &mut self.random);
             self.restart(nodes, &[FaultType::ProcessCrash], fault.at_us);
+        }
+
+        // A restart is costly and a flip is not, so each gets some more.
+        let Some(node) = failing else { return };
+        for fault in self.faults.clone() {
+            if RESTARTS[3].contains(&fault.kind.fault_type()) && fault.kind.nodes().contains(&node)
+            {
+                for _ in 0..self.random.random_range(0..=MAX_FURTHER_FLIPS) {
+                    self.add(fault.at_us, 0, PlannedKind::Corruption(node));
+                }
+            }
         }
     }
 

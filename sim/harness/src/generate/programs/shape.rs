@@ -28,6 +28,8 @@ const OVERLAP_REQUESTS: u32 = 800;
 pub(super) enum Theme {
     /// A chain of outages under a thin load.
     Outages,
+    /// The same under a dense load, so that requests are in flight when a node fails and while it catches up.
+    BusyOutages,
     /// Many concurrent requests, and no outage.
     Contention,
     /// Each request of one slow client spans several requests of the others.
@@ -48,12 +50,12 @@ const LADDER: [(Theme, u64); 16] = [
     (Theme::Outages, 8),
     (Theme::Contention, 2),
     (Theme::Outages, 12),
-    (Theme::Outages, 8),
+    (Theme::BusyOutages, 6),
     (Theme::Backlog, 3),
-    (Theme::Outages, 8),
+    (Theme::BusyOutages, 8),
     (Theme::Contention, 4),
     (Theme::Outages, 12),
-    (Theme::Outages, 4),
+    (Theme::BusyOutages, 6),
     (Theme::LongOutage, 2),
     (Theme::Contention, 2),
     (Theme::Outages, 16),
@@ -129,6 +131,7 @@ impl Shape {
 
         let drawn = match theme {
             Theme::Overlap => OVERLAP_REQUESTS,
+            Theme::BusyOutages => lengths.len() as u32 * pick(&[20, 50], random),
             Theme::Contention | Theme::Backlog => pick(&[200, 400], random),
             Theme::Outages | Theme::LongOutage | Theme::Sites => {
                 lengths.len() as u32 * pick(&[6, 6, 12], random)
