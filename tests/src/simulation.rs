@@ -22,7 +22,9 @@ const CLUSTERS: &str = "tests/tests/servers/clusters";
 const APPLICATION_PACKAGES: &str = "antithesis==0.4.0 Flask==3.1.3 gunicorn==27.0.1 psycopg2-binary==2.9.13 redis==8.2.1 rq==3.1.0";
 
 /// The variable names another build, such as an optimized one, which about halves the time of the long tests.
-static SIMULATOR: LazyLock<PathBuf> = LazyLock::new(|| env::var_os("ORRERY_SIM_BIN").map_or_else(|| build("orrery-sim"), PathBuf::from));
+static SIMULATOR: LazyLock<PathBuf> = LazyLock::new(|| {
+    env::var_os("ORRERY_SIM_BIN").map_or_else(|| build("orrery-sim"), PathBuf::from)
+});
 
 /// Returns a program, which is installed if it is missing. If that fails, reports the test as skipped.
 fn installed(program: &str) -> Option<PathBuf> {

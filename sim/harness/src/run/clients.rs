@@ -15,16 +15,30 @@ use crate::{
 /// The reason for an unknown outcome when the client times out.
 const NO_ANSWER: &str = "no answer";
 
+/// The time for which a paced client waits after a request that fails at once, in microseconds.
+const BACKOFF_US: u64 = 200_000;
+
 impl<S: HasProperties> Run<'_, S> {
     /// Schedules a client's next operation, if it has one left.
     pub(super) fn schedule(&mut self, client: usize) {
         let next = self.clients.get(client).and_then(|remaining| remaining.front());
         if let Some(operation) = next.map(|index| &self.scenario.operations[*index]) {
             let now = self.world.at();
-            let at =
-                if self.is_paced { operation.after_us.max(now) } else { now + operation.after_us };
+            let at = if self.is_paced {
+                operation.after_us.max(now + self.backoff_us(client))
+            } else {
+                now + operation.after_us
+            };
             self.world.wake(at, Wake::Client(client));
         }
+    }
+
+    /// A paced client that is behind would otherwise spend all its overdue requests on a node that is down.
+    fn backoff_us(&self, client: usize) -> u64 {
+        let last = self.history.last().filter(|op| op.client as usize == client);
+        let is_refused = last
+            .is_some_and(|op| op.invoked_us == self.world.at() && op.outcome.answer().is_none());
+        if is_refused { BACKOFF_US } else { 0 }
     }
 
     /// Invokes a client's next operation. Operations that are not due before the faults heal never start.
