@@ -1,5 +1,6 @@
 """A PySyncObj counter behind RESP. Reads go through the log too. Usage: counter.py HOST HOST,..."""
 
+import os
 import socket
 import sys
 import threading
@@ -21,6 +22,14 @@ class DurableFile(journal.ResizableFile):  # type: ignore
     def write(self, offset: int, values: bytes) -> None:
         super().write(offset, values)
         self.flush()
+
+
+class DurableJournal(journal.FileJournal):  # type: ignore
+    """The fixed release saves the term, but does not fsync that either. The other never calls this."""
+
+    def setCurrentTerm(self, term: int, vote: str | None) -> None:
+        super().setCurrentTerm(term, vote)
+        os.sync()
 
 
 class Counter(SyncObj):  # type: ignore
@@ -65,6 +74,7 @@ def accept(counter: Counter) -> None:
 
 def main() -> None:
     journal.ResizableFile = DurableFile
+    journal.FileJournal = DurableJournal
     counter = Counter(sys.argv[1], sys.argv[2].split(","))
 
     threading.Thread(target=accept, args=(counter,), daemon=True).start()
