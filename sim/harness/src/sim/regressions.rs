@@ -74,8 +74,10 @@ impl Simulation {
         self.guard(move |sim, runner| {
             let verdict = runner.run_repeatably(&plan)?;
             sim.output.report(&plan, &verdict, &path)?;
-            if outcomes::known_failures(&verdict.tally) > 0 { return Ok(Some(format!("{}, which ends in a known failure", path.display()))); }
-if !drift::is_inconclusive(&plan, &verdict) {
+            if outcomes::known_failures(&verdict.tally) > 0 {
+                return Ok(Some(format!("{}, which ends in a known failure", path.display())));
+            }
+            if !drift::is_inconclusive(&plan, &verdict) {
                 return Ok(None);
             }
 
