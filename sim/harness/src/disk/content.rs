@@ -258,6 +258,15 @@ impl Content {
         }
     }
 
+    /// Makes an unsynced resize durable, with any bytes that have been appended.
+    pub(super) fn sync_resize(&mut self) {
+        match self.lengths.as_deref().filter(|lengths| lengths.has_unsynced_resize) {
+            Some(lengths) if lengths.has_appends() => drop(self.sync()),
+            Some(_) => self.settle_length(self.file_length()),
+            None => {}
+        }
+    }
+
     /// Returns the byte range of a sector, clamped to the file's length.
     fn range(&self, index: usize) -> Range<usize> {
         let from = index * self.sector_bytes;

@@ -26,12 +26,18 @@ pub(super) struct Lengths {
     /// The lengths since the last fsync. A write passes through every length, and `set_len` only through one.
     unsynced: Vec<RangeInclusive<usize>>,
     pub(super) truncation: Option<Truncation>,
+    pub(super) has_unsynced_resize: bool,
 }
 
 impl Lengths {
     pub(super) fn new(durable: usize, current: usize) -> Self {
-        let mut lengths =
-            Self { current: durable, durable, unsynced: Vec::new(), truncation: None };
+        let mut lengths = Self {
+            current: durable,
+            durable,
+            unsynced: Vec::new(),
+            truncation: None,
+            has_unsynced_resize: false,
+        };
         lengths.write_up_to(current);
         lengths
     }
@@ -75,6 +81,7 @@ impl Lengths {
 
         self.unsynced.retain(|lengths| *lengths.end() <= length);
         self.push(length..=length);
+        self.has_unsynced_resize = true;
     }
 
     fn push(&mut self, lengths: RangeInclusive<usize>) {

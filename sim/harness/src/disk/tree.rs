@@ -217,6 +217,7 @@ impl Tree {
     }
 
     fn insert(&mut self, path: &str, kind: InodeKind, now: i64) -> io::Result<FileId> {
+        self.commit_resize();
         let id = self.disk.create_at(path)?;
         let mode = if kind == InodeKind::File { 0o644 } else { 0o755 };
         let times = InodeTimes { accessed: now, modified: now, changed: now };
@@ -249,6 +250,7 @@ impl Tree {
             return Err(ErrorKind::PermissionDenied.into());
         }
         self.attributes(id).has_been_linked = true;
+        self.commit_resize();
         self.disk.names.link(link, id);
         Ok(())
     }
@@ -257,6 +259,7 @@ impl Tree {
         if self.is_directory(self.find(path)?) {
             return Err(ErrorKind::IsADirectory.into());
         }
+        self.commit_resize();
         self.disk.names.remove(path)
     }
 
@@ -267,6 +270,7 @@ impl Tree {
         if path.is_empty() {
             return Err(ErrorKind::ResourceBusy.into());
         }
+        self.commit_resize();
         self.disk.names.remove(path)
     }
 
@@ -298,6 +302,7 @@ impl Tree {
             }
         }
 
+        self.commit_resize();
         self.disk.names.move_entry(from, to);
         for (path, id) in self.disk.names.starting_with(to) {
             let has_moved = path == to || is_within(path, to);
@@ -328,9 +333,22 @@ impl Tree {
 
     pub(super) fn set_len(&mut self, id: FileId, length: u64) -> io::Result<()> {
         check_length(length)?;
+        if let Some(write_back) = &mut self.write_back
+            && self.disk.content(id).file_length() as u64 != length
+        {
+            write_back.begin_resize(&mut self.disk, id);
+        }
+
         self.mark_dirty(id);
         self.disk.set_len(id, length);
         Ok(())
+    }
+
+    /// Keeps the next directory operation from overtaking a resize.
+    fn commit_resize(&mut self) {
+        if let Some(write_back) = &mut self.write_back {
+            write_back.commit_resize(&mut self.disk);
+        }
     }
 
     fn mark_dirty(&mut self, id: FileId) {
@@ -360,4 +378,49 @@ fn check_length(length: u64) -> io::Result<()> {
         return Err(beyond_limit(ErrorKind::FileTooLarge, limit));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::util::random::Random;
+
+    /// Returns the lengths of a file of 100 bytes that power failures leave after some changes, and whether it is renamed.
+    fn outcomes(
+        is_ext4: bool,
+        change: impl Fn(&mut Tree, FileId) -> io::Result<()>,
+    ) -> BTreeSet<(usize, bool)> {
+        let outcome = |seed| {
+            let mut tree = Tree::new();
+            tree.write_back = is_ext4.then(WriteBack::default);
+            let id = tree.create("old", InodeKind::File, 0).unwrap();
+            tree.write(id, 0, &[1; 100]).unwrap();
+            tree.disk.sync(id).unwrap();
+            tree.disk.names.sync();
+
+            change(&mut tree, id).unwrap();
+            tree.disk.power_off(&mut Random::new(seed, "power"));
+            (tree.disk.content(id).file_length(), tree.find("new").is_ok())
+        };
+        (0..100).map(outcome).collect()
+    }
+
+    #[test]
+    fn journal_of_ext4_orders_resizes_and_renames() {
+        for length in [0, 4_096] {
+            let resize_first = |tree: &mut Tree, id| {
+                tree.set_len(id, length as u64).and(tree.rename("old", "new"))
+            };
+            assert_eq!(outcomes(true, resize_first), [(length, false), (length, true)].into());
+            assert!(outcomes(false, resize_first).contains(&(100, true)));
+
+            let rename_first = |tree: &mut Tree, id| {
+                tree.rename("old", "new").and(tree.set_len(id, length as u64))
+            };
+            assert_eq!(outcomes(true, rename_first), [(100, true), (length, true)].into());
+            assert!(outcomes(false, rename_first).contains(&(length, false)));
+        }
+    }
 }

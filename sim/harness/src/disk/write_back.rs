@@ -1,6 +1,8 @@
 //! The changes that ext4 makes durable without an fsync, with its default options.
 //!
 //! No timer drives this. It catches up before each change and each crash, which has the same result.
+//!
+//! The journal keeps resizes and directory operations in one order. It may commit at any time, so here it does between the two.
 
 use super::{names::FileId, state::State};
 
@@ -17,6 +19,8 @@ pub(super) struct WriteBack {
     names_since_us: u64,
     /// The files in the order in which they became dirty.
     files: Vec<(u64, FileId)>,
+    /// The file that has been resized since the last commit.
+    resized: Option<FileId>,
 }
 
 impl WriteBack {
@@ -28,10 +32,25 @@ impl WriteBack {
         }
     }
 
+    /// Commits all that must precede the resize of a file.
+    pub(super) fn begin_resize(&mut self, disk: &mut State, id: FileId) {
+        if self.resized != Some(id) {
+            disk.names.sync();
+            self.commit_resize(disk);
+            self.resized = Some(id);
+        }
+    }
+
+    pub(super) fn commit_resize(&mut self, disk: &mut State) {
+        if let Some(inode) = self.resized.take().and_then(|id| disk.files.get_mut(&id)) {
+            inode.content.sync_resize();
+        }
+    }
+
     /// Moves the clock, and makes all durable that is due, unless the disk is stalled.
     pub(super) fn catch_up(&mut self, disk: &mut State, now_us: u64, is_stalled: bool) {
         self.now_us = now_us;
-        if disk.names.unsynced() == 0 {
+        if disk.names.unsynced() == 0 && self.resized.is_none() {
             self.names_since_us = now_us;
         }
         if is_stalled {
@@ -43,6 +62,7 @@ impl WriteBack {
         if is_full || now_us >= self.names_since_us + COMMIT_INTERVAL_US {
             self.names_since_us = now_us;
             disk.names.sync();
+            self.commit_resize(disk);
         }
 
         let due = self.files.partition_point(|(since_us, _)| now_us >= since_us + MAX_DIRTY_US);
