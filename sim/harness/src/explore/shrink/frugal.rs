@@ -1,7 +1,10 @@
 //! Shrinking for runs that are slow. Its budget is a number of runs, and it tries the cuts that gain the most for one run first.
 
+use std::sync::Mutex;
+
 use super::{
     candidates::{Shrinkable, TunedPlan, independent_operations},
+    rounds::without_tail,
     shrinker::{Budget, ShrinkResult, Shrinker},
 };
 use crate::{
@@ -29,12 +32,18 @@ where
     let mut shrinker =
         Shrinker::<S, _, _, _>::new(plan, first.violation.clone()?, budget, &run, &progress);
     shrinker.max_runs = max_runs;
+    shrinker.passed = Some(Mutex::default());
     shrinker.max_seeds = 1;
 
     // An operation that starts at a fixed time stays where it is when others are removed.
     let mut independent = plan.clone();
     independent.operations = independent_operations::<S>(&first.history);
-    if shrinker.try_candidates(vec![independent]).is_some() {
+
+    // All that follows the violation goes at once. The rest of such a run is in the prefix cache.
+    let truncated =
+        plan.extension.paced.then(|| without_tail(&independent, evident_at_us(&first))).flatten();
+    let mut candidates = truncated.into_iter().chain([independent]);
+    if candidates.any(|candidate| shrinker.try_candidates(vec![candidate]).is_some()) {
         shrinker.keep_suspects();
     }
 
@@ -44,16 +53,28 @@ where
     }
 
     // Cut with one seed for each candidate, and spend more only on what is left.
-    for seeds in [1, LATE_SEEDS] {
-        shrinker.max_seeds = seeds;
-        shrinker.cut_until_stable();
+    shrinker.cut_until_stable();
+    if plan.extension.paced {
+        shrinker.cut_idle_time();
     }
+    shrinker.max_seeds = LATE_SEEDS;
+    shrinker.cut_until_stable();
     shrinker.best.is_done = !shrinker.is_exhausted();
 
     // The rest only makes the story easier to read, so the result is complete without it.
     shrinker.max_seeds = 1;
     shrinker.simplify_platform();
     Some(shrinker.best)
+}
+
+/// Returns the time by which the operations that show a run's violation have ended, or else the run has.
+fn evident_at_us<S: HasProperties>(verdict: &Verdict<S>) -> u64 {
+    let indices = verdict.violation.iter().flat_map(|violation| &violation.operations);
+    let operations = indices.filter_map(|index| verdict.history.get(*index));
+    operations
+        .map(|it| it.returned_us.unwrap_or(it.invoked_us))
+        .max()
+        .unwrap_or(verdict.simulated_us)
 }
 
 impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
@@ -80,7 +101,9 @@ where
             .operations
             .retain(|operation| violation.operations.contains(&(operation.client as usize)));
 
-        self.try_candidates(vec![marked, of_key]);
+        if self.try_candidates(vec![marked]).is_none() && of_key != self.best.scenario {
+            self.try_candidates(vec![of_key]);
+        }
     }
 
     /// Cuts faults and then operations, down to single items, until nothing changes.

@@ -64,6 +64,15 @@ fn without_period<C: Clone, A: Clone, W: Clone>(
     plan
 }
 
+/// Returns a plan that heals just after a time, if that is earlier.
+pub(super) fn without_tail<C: Clone, A: Clone, W: Clone>(
+    plan: &Plan<C, A, W>,
+    end_us: u64,
+) -> Option<Plan<C, A, W>> {
+    let tail = end_us + 1..plan.heal_at_ms * 1_000;
+    (!tail.is_empty()).then(|| without_period(plan, tail))
+}
+
 impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
 where
     TunedPlan<S, C>: Sync + Send,

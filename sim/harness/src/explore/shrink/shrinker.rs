@@ -1,8 +1,9 @@
 //! The state of shrinking. It runs a list of candidates, and keeps the first that shows the same failure.
 
 use std::{
+    collections::VecDeque,
     sync::{
-        Mutex,
+        Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -20,6 +21,9 @@ use crate::{
 
 /// The number of leading words that distinguish one invariant violation from another.
 const FIRST_WORDS: usize = 4;
+
+/// The number of the latest candidates without the failure that slow shrinking remembers.
+const MAX_PASSED: usize = 256;
 
 /// The resource limits for shrinking.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +77,8 @@ pub(super) struct Shrinker<'a, S: HasProperties, C, R, P> {
     /// The current limit on the number of seeds per candidate.
     pub(super) max_seeds: u64,
     pub(super) max_runs: usize,
+    /// The candidates that have not shown the failure, if runs are too slow to repeat them.
+    pub(super) passed: Option<Mutex<VecDeque<TunedPlan<S, C>>>>,
 }
 
 impl<'a, S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'a, S, C, R, P>
@@ -98,6 +104,7 @@ where
             jobs: budget.jobs.max(1),
             max_seeds: u64::MAX,
             max_runs: usize::MAX,
+            passed: None,
         }
     }
 
@@ -177,13 +184,26 @@ where
 
             let mut scenario = scenario.clone();
             scenario.seed = scenario.seed.wrapping_add(seed_offset);
+            if self.passed().is_some_and(|passed| passed.contains(&scenario)) {
+                return None;
+            }
             runs.fetch_add(1, Ordering::Relaxed);
 
             // Use a fresh thread, so that a run cannot depend on the runs before it.
             let run = || caught(|| (self.run)(&scenario, false)).violation;
-            let violation = std::thread::scope(|scope| scope.spawn(run).join()).ok().flatten()?;
-            is_same_failure(&self.best.violation, &violation).then_some((scenario, violation))
+            let violation = std::thread::scope(|scope| scope.spawn(run).join()).ok().flatten();
+            let violation = violation.filter(|it| is_same_failure(&self.best.violation, it));
+
+            if let Some(mut passed) = self.passed().filter(|_| violation.is_none()) {
+                passed.push_front(scenario.clone());
+                passed.truncate(MAX_PASSED);
+            }
+            Some((scenario, violation?))
         })
+    }
+
+    fn passed(&self) -> Option<MutexGuard<'_, VecDeque<TunedPlan<S, C>>>> {
+        Some(self.passed.as_ref()?.lock().expect("lock is not poisoned"))
     }
 }
 
