@@ -91,6 +91,13 @@ impl Executable {
     }
 }
 
+pub(crate) fn shim_advice(path: &str) -> String {
+    format!(
+        "{path} is a version manager's shim, which runs again at every start and can double the time. Give the path of the \
+         real program, or put its directory first in PATH"
+    )
+}
+
 fn env_interpreter(start: &[u8]) -> Option<String> {
     let line = start.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
     match Vec::from_iter(str::from_utf8(line).ok()?.split_whitespace())[..] {

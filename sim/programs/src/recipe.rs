@@ -159,6 +159,14 @@ impl Recipe {
         xxh3_64(format!("{executables:?} {arguments:?} {environment:?} {plain:?}{rest}").as_bytes())
     }
 
+    /// Iterates over the shims that its commands name. pyenv, rbenv, asdf and mise all keep theirs in a directory of that name.
+    pub(crate) fn shims(&self) -> impl Iterator<Item = &String> {
+        let of_commands =
+            self.commands.iter().flat_map(|it| it.program.iter().chain(&it.arguments));
+        let words = of_commands.chain(&self.executable).chain(&self.arguments);
+        words.filter(|path| path.rsplit('/').nth(1) == Some("shims"))
+    }
+
     /// Iterates over the paths of its code on the host.
     fn code(&self) -> impl Iterator<Item = &String> {
         self.files.values().filter_map(|contents| match contents {
@@ -225,6 +233,8 @@ impl Recipe {
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),
             host_reads: None,
+            prefix_cache: None,
+            cpu_account: None,
             lookups: None,
             read_only: self.code().cloned().collect(),
             accepts_assertions: self.accepts_assertions,

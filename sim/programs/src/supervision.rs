@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use harness::{NodeId, Violation, guest::HostReads};
+use harness::{
+    NodeId, Violation,
+    guest::{CpuAccount, HostReads, PrefixCache},
+};
 use serde::{Deserialize, Serialize};
 
 /// The name of the user who runs every program.
@@ -74,6 +77,8 @@ pub(crate) struct Launch {
     /// Where it records the files of the host that it reads, if anywhere.
     pub(crate) host_reads: Option<HostReads>,
     pub(crate) lookups: Option<Lookups>,
+    pub(crate) prefix_cache: Option<PrefixCache>,
+    pub(crate) cpu_account: Option<CpuAccount>,
     /// The paths of the host that it cannot change, even in a temporary directory.
     pub(crate) read_only: Vec<String>,
     pub(crate) accepts_assertions: bool,

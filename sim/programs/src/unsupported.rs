@@ -4,7 +4,7 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
-    guest::{CONFIGURATION, Network, Volume},
+    guest::{CONFIGURATION, Machine, Network, Volume},
 };
 
 use crate::supervision::{Capture, Launch, ProcessArguments, Step};
@@ -36,6 +36,8 @@ impl Supervisor {
     pub(crate) fn kill_command(&mut self, _: u32) {}
 
     pub(crate) fn stall_threads(&mut self, _: bool) {}
+
+    pub(crate) fn begin_phase(&mut self, _: &Machine<'_>) {}
 
     pub(crate) fn terminate(&mut self) {}
 

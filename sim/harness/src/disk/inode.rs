@@ -79,7 +79,7 @@ impl Volume {
         if operation.is_fsync()
             && state.faults.extract_if(.., |it| *it == VolumeFault::FailedFsync).next().is_some()
         {
-            state.tree(options).disk.next_sync = Some(state.draw_seed(options));
+            state.tree(options).disk.next_sync = Some(state.draw_seed());
         }
 
         let tree = state.tree(options);
@@ -184,8 +184,8 @@ impl Volume {
     /// Draws the time that an fsync takes. The caller waits for it, and until [`is_stalled`](Self::is_stalled) is false.
     pub fn fsync_latency(&self) -> Duration {
         let state = &mut *self.lock();
-        let (min_us, max_us) = self.0.options.sync_us;
-        let mut latency_us = min_us + state.draw_seed(&self.0.options) % (max_us - min_us + 1);
+        let (min_us, max_us) = state.sync_us;
+        let mut latency_us = min_us + state.draw_seed() % (max_us - min_us + 1);
         for fault in &state.faults {
             if let VolumeFault::Slow(by_us) = fault {
                 latency_us += by_us;
@@ -196,7 +196,7 @@ impl Volume {
 
     /// Draws whether an fsync takes effect at its start, and so misses the writes that are made while it waits.
     pub fn fsync_takes_effect_early(&self) -> bool {
-        let is_early = self.lock().draw_seed(&self.0.options).is_multiple_of(2);
+        let is_early = self.lock().draw_seed().is_multiple_of(2);
         is_early && !self.is_stalled()
     }
 

@@ -64,6 +64,9 @@ pub(super) struct VolumeState {
     pub(super) at_crash: Option<Box<Tree>>,
     /// The number of crashes, by which a handle knows that its process has exited.
     pub(super) generation: u64,
+    /// The source of its random choices, and the latencies of an fsync. They begin as in the options.
+    seed: u64,
+    pub(super) sync_us: (u64, u64),
     /// The number of random choices so far.
     pub(super) draws: u64,
     pub(super) crash_points: CrashPoints,
@@ -117,13 +120,13 @@ impl VolumeState {
         }
     }
 
-    pub(super) fn draw_seed(&mut self, options: &VolumeOptions) -> u64 {
+    pub(super) fn draw_seed(&mut self) -> u64 {
         self.draws += 1;
-        derive_seed([options.seed, self.generation, self.draws])
+        derive_seed([self.seed, self.generation, self.draws])
     }
 
-    fn random(&mut self, options: &VolumeOptions) -> Random {
-        Random::new(self.draw_seed(options), "volume")
+    fn random(&mut self) -> Random {
+        Random::new(self.draw_seed(), "volume")
     }
 }
 
@@ -134,6 +137,8 @@ impl Volume {
             tree: None,
             at_crash: None,
             generation: 0,
+            seed: options.seed,
+            sync_us: options.sync_us,
             draws: 0,
             crash_points: CrashPoints::default(),
             faults: Vec::new(),
@@ -155,7 +160,13 @@ impl Volume {
 
     /// Creates a volume that no fault reaches, for temporary files.
     pub fn scratch(&self) -> Self {
-        Self::new(VolumeOptions { keeps_text: false, has_write_back: false, ..self.0.options })
+        let sync_us = self.lock().sync_us;
+        Self::new(VolumeOptions {
+            keeps_text: false,
+            sync_us,
+            has_write_back: false,
+            ..self.0.options
+        })
     }
 
     /// Returns the node's one value of a type, which survives a kill and is lost in a power failure.
@@ -176,6 +187,13 @@ impl Volume {
 
     pub(crate) fn write_back(&self, at_us: u64) {
         self.lock().write_back(at_us);
+    }
+
+    /// Changes its further random choices. The order of its directories stays.
+    pub(crate) fn reseed(&self, seed: u64, sync_us: (u64, u64)) {
+        let state = &mut *self.lock();
+        state.seed = seed;
+        state.sync_us = sync_us;
     }
 
     pub(crate) fn set_time(&self, at_us: u64) {
@@ -238,7 +256,7 @@ impl Volume {
     /// Flips a bit of a durable file, if there is one, and describes that.
     pub(crate) fn corrupt(&self) -> Option<String> {
         let state = &mut *self.lock();
-        let mut random = state.random(&self.0.options);
+        let mut random = state.random();
         Some(state.tree.as_mut()?.disk.flip_bit(&mut random)?.to_string())
     }
 
@@ -263,7 +281,7 @@ impl Volume {
             return Vec::new();
         }
 
-        let mut random = state.random(&self.0.options);
+        let mut random = state.random();
         let restores_names = self.0.options.has_write_back || state.has_sites;
         let tree = state.tree(&self.0.options);
         tree.disk.invalidate_handles();

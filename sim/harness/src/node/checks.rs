@@ -6,6 +6,7 @@ use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
     boxed_spec::{BoxedState, SpecType},
     context::Context,
+    cpu_time::CpuLedger,
     known_failure::KnownFailure,
     role::{Purpose, RoleOptions},
     task::{Task, Vocabulary},
@@ -119,6 +120,8 @@ pub(crate) struct Checks {
     pub(crate) step_timeout: Duration,
     /// Each run replaces this with its own.
     pub(crate) progress: Arc<Progress>,
+    pub(crate) cpu_time: CpuLedger,
+    pub(crate) has_prefix_cache: bool,
     /// The smallest cluster that shrinking may try.
     pub(crate) min_nodes: u32,
     /// The flags that the nodes can read.
@@ -157,6 +160,8 @@ impl Checks {
             max_steps: MAX_STEPS,
             step_timeout: Duration::from_secs(5),
             progress: Arc::default(),
+            cpu_time: CpuLedger::default(),
+            has_prefix_cache: true,
             min_nodes: 3,
             flags: Vec::new(),
             has_hooks: false,

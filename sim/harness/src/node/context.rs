@@ -13,7 +13,10 @@ use std::{
 
 use rustc_hash::FxHashMap;
 
-use super::{boxed_spec::BoxedValue, host_reads::HostReads, watchdog::Progress};
+use super::{
+    boxed_spec::BoxedValue, cpu_time::CpuLedger, host_reads::HostReads, prefix_cache::CacheAccess,
+    watchdog::Progress,
+};
 use crate::{
     check::violation::Violation,
     disk::volume::Volume,
@@ -122,6 +125,10 @@ pub(crate) struct Context {
     /// The settings of the scenario that only a program uses.
     pub(crate) thread_order: u64,
     pub(crate) min_sleep: Duration,
+    pub(crate) prefix_cache: Option<CacheAccess>,
+    pub(crate) cpu_time: Option<CpuLedger>,
+    /// The seed that replaces `process_seed` after a shared boot.
+    pub(crate) seed_after_boot: Option<u64>,
     pub(crate) host_reads: Option<HostReads>,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
@@ -167,6 +174,9 @@ impl Context {
             is_rehearsal: false,
             thread_order: 0,
             min_sleep: Duration::ZERO,
+            prefix_cache: None,
+            cpu_time: None,
+            seed_after_boot: None,
             host_reads: None,
             conditions: Conditions::default(),
             incarnation: 0,

@@ -19,6 +19,7 @@ use super::{
     boxed_node::BoxedMessage,
     boxed_spec::{BoxedRequest, BoxedValue},
     context::RequestId,
+    cpu_time::Phase,
     fault_points::FaultPoints,
     task::{Instruction, TaskId},
     view::Nodes,
@@ -154,6 +155,7 @@ pub(crate) struct RunLink {
     pub(crate) errors: RefCell<BTreeMap<RequestId, String>>,
     /// Whether the run waits for its nodes to become ready.
     pub(crate) is_starting: Cell<bool>,
+    pub(crate) phase: Cell<Phase>,
 }
 
 /// An administrative step for the test's code.

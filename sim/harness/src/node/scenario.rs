@@ -11,6 +11,7 @@ use super::{
     host_reads::HostReads,
     layout::Layout,
     membership::AdminStep,
+    prefix_cache::CacheAccess,
     role::{MAX_HOSTS, Purpose},
 };
 use crate::{
@@ -130,9 +131,12 @@ pub(crate) struct Cluster {
     /// Whether the final reads go to every node, and cover every key that the operations name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) thorough_reads: bool,
-    /// The least length of a program's sleep, in microseconds, as on a kernel with coarse timers.
+    /// The least length of a program's sleep and the tick of its timeouts, in microseconds, as on a kernel with coarse timers.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) min_sleep_us: u64,
+    /// The seed of all that happens until the warm-up ends, if other runs share that. Links and disks are fast until then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) boot_seed: Option<u64>,
     /// Whether the run has no plan of its own, and measures how long the cluster needs to recover.
     #[serde(skip)]
     pub(crate) is_probe: bool,
@@ -146,6 +150,9 @@ pub(crate) struct Cluster {
     #[serde(skip)]
     #[derive_where(skip)]
     pub(crate) host_reads: Option<HostReads>,
+    #[serde(skip)]
+    #[derive_where(skip)]
+    pub(crate) prefix_cache: Option<CacheAccess>,
     /// Whether the run has no load, and heals once all nodes are ready.
     #[serde(skip)]
     pub(crate) is_rehearsal: bool,
@@ -196,10 +203,12 @@ impl Cluster {
             settled_disks: false,
             thorough_reads: false,
             min_sleep_us: 0,
+            boot_seed: None,
             is_probe: false,
             programs: checks.fingerprints(),
             thread_order: 0,
             host_reads: None,
+            prefix_cache: None,
             is_rehearsal: false,
             sync_us,
             client_timeout_us,

@@ -9,6 +9,7 @@ use std::{
 
 use super::{
     context::Context,
+    cpu_time::Phase,
     fault_points::FaultPoints,
     link::RunLink,
     membership::Membership,
@@ -107,6 +108,13 @@ impl Shared {
                 context.seed = hashed;
                 context.process_seed = hashed;
             }
+        }
+
+        if let Some(boot_seed) = setup.boot_seed
+            && self.link.phase.get() == Phase::Boot
+        {
+            context.seed_after_boot = Some(context.process_seed);
+            context.process_seed = derive_seed([boot_seed, context.id.into(), *starts]);
         }
     }
 }

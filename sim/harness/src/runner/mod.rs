@@ -1,5 +1,6 @@
 //! Runs the plans of a node under the limits that stop a runaway.
 
+mod caches;
 pub(crate) mod director;
 mod failed_runs;
 mod isolation;
@@ -10,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
-use self::{director::Director, failed_runs::FailedRuns, isolation::run_isolated};
+use self::{caches::Caches, director::Director, failed_runs::FailedRuns, isolation::run_isolated};
 use crate::{
     check::violation::Violation,
     events::{
@@ -19,7 +20,7 @@ use crate::{
     },
     explore::{
         determinism::{explain_for_programs, recheck},
-        sweep::{caught, is_nondeterministic},
+        sweep::{caught, is_nondeterministic, thread_cpu},
     },
     generate::role_plans::fit_to_roles,
     input::scenario::Setup as _,
@@ -28,6 +29,7 @@ use crate::{
         checks::{CONFIGURATION, Checks},
         context::RequestId,
         fault_points::firings,
+        prefix_cache::{CacheAccess, CacheScope},
         role::Purpose,
         role_site::RoleSite,
         scenario::Plan,
@@ -46,6 +48,9 @@ use crate::{
     workload::Dependency,
 };
 
+/// The environment variable with which every cached run is compared with its cold start.
+const CHECK_CACHE_VARIABLE: &str = "HARNESS_CHECK_CACHE";
+
 /// What is needed to repeat a run that hangs.
 pub(crate) struct Origin {
     plan: Plan,
@@ -62,6 +67,7 @@ pub(crate) struct Runner {
     /// What the run with hooks that precedes all others has not checked.
     warm_up: OnceLock<Vec<String>>,
     failed_runs: Mutex<FailedRuns>,
+    pub(crate) caches: Caches,
 }
 
 impl Runner {
@@ -81,6 +87,7 @@ impl Runner {
                     skips_destructors,
                     warm_up: OnceLock::new(),
                     failed_runs: Mutex::default(),
+                    caches: Caches::default(),
                 })
             })
         };
@@ -116,8 +123,11 @@ impl Runner {
                 skips_destructors: true,
                 warm_up: OnceLock::new(),
                 failed_runs: Mutex::default(),
+                caches: Caches::default(),
             };
-            let plan = runner.pinned(&origin.plan);
+            let mut plan = origin.plan.clone();
+            plan.cluster.prefix_cache = None;
+            let plan = runner.pinned(&plan);
             let path = output.save(&plan, &violation, &output.scratch())?;
             runner.replay(&plan, &path, &output)
         });
@@ -177,7 +187,11 @@ impl Runner {
 
         let origin = Arc::new(Origin { plan, seed });
         let _registration = self.watchdog.watch(progress.clone(), origin.clone());
+        let cpu_before = origin.plan.cluster.checks.has_programs().then(thread_cpu);
         let mut verdict = caught(|| run_limited(&origin.plan, keep_text));
+        if let Some(before) = cpu_before {
+            origin.plan.cluster.checks.cpu_time.add_run(thread_cpu() - before);
+        }
 
         if let Some(violation) = &mut verdict.violation
             && [RUNAWAY, STEP_LIMIT].contains(&violation.property)
@@ -206,9 +220,40 @@ impl Runner {
             verdict.violation = None;
         }
         if verdict.violation.is_some() && checks.has_programs() {
-            self.failed_runs().add(&origin.plan, seed, verdict.hash);
+            let is_cold = origin.plan.cluster.prefix_cache.is_none();
+            self.failed_runs().add(&origin.plan, seed.filter(|_| is_cold), verdict.hash);
         }
         verdict
+    }
+
+    /// Runs a plan of programs with the prefix cache, unless that is off or fails. The verdict may guide a search, but only a
+    /// cold start can confirm it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(crate) fn run_cached(
+        &self,
+        plan: &Plan,
+        seed: Option<u64>,
+        scope: CacheScope,
+    ) -> Option<Verdict<Adapter>> {
+        let checks = &plan.cluster.checks;
+        let has_shared_part = scope == CacheScope::EntireRun || plan.cluster.boot_seed.is_some();
+        if !checks.has_programs() || !checks.has_prefix_cache || !has_shared_part {
+            return None;
+        }
+
+        let cache = self.caches.of_family(plan.cluster.boot_seed)?;
+        let mut cached = plan.clone();
+        cached.cluster.prefix_cache = Some(CacheAccess { cache, scope });
+        let verdict = self.run(cached, seed, false);
+
+        // The supervisor reports its own troubles under this property.
+        let is_suspect = verdict.violation.as_ref().is_some_and(|it| it.property == CONFIGURATION);
+        let is_checked = is_suspect || std::env::var_os(CHECK_CACHE_VARIABLE).is_some();
+        if is_checked && self.run(plan.clone(), seed, false).hash != verdict.hash {
+            self.caches.turn_off();
+            return None;
+        }
+        Some(verdict)
     }
 
     pub(crate) fn failed_runs(&self) -> MutexGuard<'_, FailedRuns> {
@@ -334,7 +379,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let max_traffic = checks.scaled(node_traffic * nodes);
 
     let mut run = Run::of_plan(plan, keep_text);
-    run.world_mut().attach_volumes(plan.seed);
+    run.world_mut().attach_volumes(plan.cluster.boot_seed.unwrap_or(plan.seed));
     let mut director = Director::new(plan, &mut run);
     TRAFFIC.set(0);
     LARGEST_MESSAGE.set(0);

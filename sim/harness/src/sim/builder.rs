@@ -331,6 +331,13 @@ impl<N: Node> Sim<N> {
         self
     }
 
+    /// Sets whether runs of programs start from snapshots of earlier runs. Each failure is confirmed without them. The default is
+    /// `true`.
+    pub fn prefix_cache(mut self, enabled: bool) -> Self {
+        self.inner.checks.has_prefix_cache = enabled;
+        self
+    }
+
     /// Sets the directory for regression scenarios and reports. By default scenarios go to `tests/regressions/TEST/` in
     /// the package, and reports to `target/harness/TEST/`.
     pub fn directory(mut self, path: impl Into<PathBuf>) -> Self {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{
     arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
-    junit,
+    costs, junit,
     regressions::Regressions,
     rehearsal::diagnosis,
     simulation::Simulation,
@@ -24,7 +24,7 @@ use crate::{
         shard::{self, Identity},
         sweep::{Sweep, SweepResult},
     },
-    node::{adapter::Adapter, checks::CONFIGURATION, scenario::Plan},
+    node::{adapter::Adapter, checks::CONFIGURATION, prefix_cache::CacheScope, scenario::Plan},
     runner::Runner,
     story::{self, timeline},
     util::text,
@@ -109,15 +109,22 @@ impl Simulation {
                 let summary = self.examine(runner)?;
                 let mut json = report::json(&summary.swept, &[], "the cluster serves and repeats");
                 json["not_checked"] = json!(summary.not_checked);
+
+                let usage = self.checks.cpu_time.usage();
+                json["costs"] = costs::json(&usage);
                 return Ok(Printed {
-                    text: diagnosis(&summary, self.settings.steering.recovery_ms),
+                    text: diagnosis(&summary, self.settings.steering.recovery_ms, &usage),
                     json,
                     passed: true,
                 });
             }
             Command::Shrink(source) => {
                 let scenario = self.load(runner, source)?;
-                let violation = runner.run_repeatably(&scenario)?.violation;
+                // The first run fills the cache, so it is a cold start. The replay of the result checks that runs repeat.
+                let violation = match runner.run_cached(&scenario, None, CacheScope::EntireRun) {
+                    Some(verdict) => verdict.violation,
+                    None => runner.run_repeatably(&scenario)?.violation,
+                };
                 let violation = violation
                     .ok_or_else(|| invalid("the scenario passes, so there is nothing to shrink"))?;
                 return Err(self.minimize(runner, &scenario, &violation, &self.output.scratch()));

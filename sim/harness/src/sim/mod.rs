@@ -4,6 +4,7 @@ pub(crate) mod arguments;
 mod builder;
 mod cli;
 mod cluster;
+mod costs;
 mod coverage;
 #[cfg(feature = "fuzz")]
 mod fuzz;

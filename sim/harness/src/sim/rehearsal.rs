@@ -1,9 +1,14 @@
 //! The runs without faults: the rehearsal that precedes a sweep of programs, and the one of `doctor`.
 
-use super::{coverage::check_successes, simulation::Simulation, summary::Summary};
+use super::{costs, coverage::check_successes, simulation::Simulation, summary::Summary};
 use crate::{
     explore::sweep::Sweep,
-    node::{checks::CONFIGURATION, role::Purpose, role_site::RoleSite},
+    node::{
+        checks::CONFIGURATION,
+        cpu_time::{CpuLedger, CpuUsage},
+        role::Purpose,
+        role_site::RoleSite,
+    },
     record::tally::{Tally, Topic},
     runner::{
         Runner,
@@ -27,11 +32,12 @@ impl Simulation {
     /// test with the warm-up that they need, unless it sets one.
     pub(super) fn rehearsed(&self) -> Result<Self, Box<Failure>> {
         let mut rehearsed = self.clone();
+        rehearsed.checks.cpu_time = CpuLedger::default();
         if !self.checks.has_programs() || self.checks.has_role_for(Purpose::Script) {
             return Ok(rehearsed);
         }
 
-        let ready_ms = self.guard(Self::rehearse)?;
+        let ready_ms = rehearsed.guard(Self::rehearse)?;
         if !self.has_warm_up {
             // Other seeds take somewhat longer.
             rehearsed.settings.warm_up_ms =
@@ -93,6 +99,9 @@ impl Simulation {
         calm.checks.keeps_samples = true;
         calm.checks.known_failures.clear();
 
+        // The costs of a run leave out those of the rehearsal.
+        *self.checks.cpu_time.usage() = CpuUsage::default();
+
         let sweep = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
         let swept = calm.sweep(runner, &sweep, |_| {})?;
         calm.check_seeds(runner, &swept, &[], &self.output.scratch()).map_err(|mut failure| {
@@ -113,7 +122,7 @@ impl Simulation {
 }
 
 /// Describes the result of [`Simulation::examine`].
-pub(super) fn diagnosis(summary: &Summary, recovery_ms: u64) -> String {
+pub(super) fn diagnosis(summary: &Summary, recovery_ms: u64, usage: &CpuUsage) -> String {
     let tally = &summary.swept.tally;
     let succeeded = tally.count(Topic::Operation, "request ok");
     let mut text = match tally.total(Topic::Operation) {
@@ -136,6 +145,7 @@ pub(super) fn diagnosis(summary: &Summary, recovery_ms: u64) -> String {
     if recovery_ms > 0 {
         text += &format!("\nrecovers: within {} of a fault", length(recovery_ms * 1_000));
     }
+    text += &costs::text(usage);
     text += if summary.not_checked.is_empty() { "\nrefused: nothing" } else { "\nrefused:" };
     for gap in &summary.not_checked {
         text += &format!("\n  {gap}");

@@ -194,6 +194,9 @@ impl Simulation {
         if self.passes() == 2 && self.aimed_runs != Some(0) && goes_on {
             add_aimed_pass(&mut swept, pass(true)?);
         }
+        if self.checks.has_programs() {
+            swept.cpu = self.checks.cpu_time.usage().total();
+        }
         Ok(swept)
     }
 

@@ -2,17 +2,21 @@
 
 use super::{simulation::Simulation, summary::AIMED_RUN};
 use crate::{
-    explore::{determinism::recheck, sweep::RERUN_INTERVAL},
+    explore::{
+        determinism::{is_nondeterministic, recheck},
+        sweep::RERUN_INTERVAL,
+    },
     generate::aimed_run,
     input::fault_table::FaultType,
-    node::{adapter::Adapter, scenario::Plan},
+    node::{adapter::Adapter, prefix_cache::CacheScope, scenario::Plan},
     record::tally::{Tally, Topic},
     run::Verdict,
     runner::Runner,
     util::panics::quiet_this_thread,
     verdict::{
         auditor::{FILES, TIMERS},
-        escapes, stats,
+        escapes::{self, NOT_CHECKED},
+        stats,
     },
 };
 
@@ -149,18 +153,37 @@ impl Simulation {
         let is_sampled = PROGRAM_RERUNS.contains(&offset) || offset.is_multiple_of(RERUN_INTERVAL);
 
         self.run_program_plans(seed, |plan| {
-            let run = |keep_text| {
+            let run_cold = |keep_text| {
                 quiet_this_thread();
                 runner.run(plan.clone(), Some(seed), keep_text)
             };
 
             // The very first run may differ from all others, so its log must be comparable.
-            let mut verdict = run(keep_text || offset == 0);
+            let first_cold = (keep_text || offset == 0).then(|| run_cold(true));
+            let mut cached = runner.run_cached(&plan, Some(seed), CacheScope::Boot);
+            let is_compared = is_sampled || first_cold.is_some();
+            if let Some(passed) = cached.take_if(|it| it.violation.is_none() && !is_compared) {
+                return passed;
+            }
+
+            // A cold start decides. If it agrees with the cached run, the programs have also repeated.
+            let mut verdict = first_cold.unwrap_or_else(|| run_cold(false));
+            if cached.as_ref().map(outcome) == Some(outcome(&verdict)) {
+                return verdict;
+            }
 
             // A failure must repeat before it is shrunk. Without shrinking, the replay for its story shows that.
-            if is_sampled || verdict.violation.is_some() && self.shrink_runs != Some(0) {
+            let is_shrunk = verdict.violation.is_some() && self.shrink_runs != Some(0);
+            if cached.is_some() || is_sampled || is_shrunk {
                 verdict.violation =
-                    recheck(verdict.hash, verdict.violation.take(), verdict.text.clone(), run);
+                    recheck(verdict.hash, verdict.violation.take(), verdict.text.clone(), run_cold);
+            }
+
+            if let Some(cached) = cached
+                && !verdict.violation.as_ref().is_some_and(is_nondeterministic)
+            {
+                runner.caches.turn_off();
+                verdict.tally.add_checks(unconfirmed(seed, &cached), 1);
             }
             verdict
         })
@@ -191,6 +214,23 @@ impl Simulation {
             failed().unwrap_or_else(|| self.settings.plan(seed, 0, &self.checks))
         })
     }
+}
+
+/// Describes a cached run that differs from two cold starts, for the list of what is not checked.
+fn unconfirmed(seed: u64, cached: &Verdict<Adapter>) -> String {
+    let what = cached
+        .violation
+        .as_ref()
+        .map_or("another log".into(), |it| format!("a failure of {}", it.property));
+    format!(
+        "{NOT_CHECKED}seed {seed} has {what} only with the prefix cache; a snapshot is inexact or a program is nondeterministic, \
+         so try --no-prefix-cache"
+    )
+}
+
+/// Returns the hash of a run's log, and the property that it has violated.
+fn outcome(verdict: &Verdict<Adapter>) -> (u64, Option<&'static str>) {
+    (verdict.hash, verdict.violation.as_ref().map(|violation| violation.property))
 }
 
 /// Returns the verdict of a run, with the counters and the log of the `earlier` runs of its seed added.

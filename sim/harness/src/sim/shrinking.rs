@@ -8,11 +8,11 @@ use super::simulation::Simulation;
 use crate::{
     check::violation::Violation,
     explore::{
-        shrink::{Budget, ShrinkResult, frugal::shrink_frugally, shrink_plan},
+        shrink::{Budget, ShrinkResult, frugal::shrink_frugally, is_same_failure, shrink_plan},
         sweep::DETERMINISM,
     },
     generate::role_plans::fit_to_roles,
-    node::{host_reads::HostReads, scenario::Plan},
+    node::{host_reads::HostReads, prefix_cache::CacheScope, scenario::Plan},
     run::{RUNAWAY, STEP_LIMIT},
     runner::Runner,
     util::{panics::quiet_this_thread, text::count},
@@ -102,15 +102,36 @@ impl Simulation {
         self.output.report(&plan, &verdict, &path)
     }
 
+    /// Shrinks with the prefix cache, and again without it if a cold start does not confirm the result.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn shrink(&self, runner: &Runner, scenario: &Plan) -> Option<ShrinkResult<Plan>> {
+        let shrunk = self.shrink_once(runner, scenario);
+        if !self.checks.has_programs() || !self.checks.has_prefix_cache {
+            return shrunk;
+        }
+
+        let is_confirmed = shrunk.as_ref().is_some_and(|shrunk| {
+            let cold = runner.run(shrunk.scenario.clone(), None, false).violation;
+            cold.is_some_and(|it| is_same_failure(&shrunk.violation, &it))
+        });
+        if is_confirmed {
+            return shrunk;
+        }
+        runner.caches.turn_off();
+        self.shrink_once(runner, scenario)
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn shrink_once(&self, runner: &Runner, scenario: &Plan) -> Option<ShrinkResult<Plan>> {
         let budget = Budget { time: self.shrink_for, jobs: Self::cores() };
         let caller = std::thread::current().id();
-        let run = |scenario: &Plan, keep_text| {
+        let run = |scenario: &Plan, keep_text: bool| {
             if std::thread::current().id() != caller {
                 quiet_this_thread();
             }
-            runner.run(scenario.clone(), None, keep_text)
+            let cached =
+                (!keep_text).then(|| runner.run_cached(scenario, None, CacheScope::EntireRun));
+            cached.flatten().unwrap_or_else(|| runner.run(scenario.clone(), None, keep_text))
         };
 
         let Some(max_runs) = self.shrink_runs else {

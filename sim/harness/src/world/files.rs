@@ -39,6 +39,14 @@ impl<S: HasInvariants> World<S> {
         }
     }
 
+    pub(super) fn reseed_volumes(&self, seed: u64, sync_us: (u64, u64)) {
+        for node in self.hosts.nodes() {
+            if let Some(volume) = self.volume(node) {
+                volume.reseed(derive_seed([seed, node.into(), 0]), sync_us);
+            }
+        }
+    }
+
     /// Begins to aim crashes at the file operations of some nodes.
     pub(crate) fn aim_at_files(&self, aiming: &Aiming) {
         for volume in aiming.file_nodes.iter().filter_map(|node| self.volume(*node)) {

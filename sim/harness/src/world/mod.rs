@@ -27,6 +27,7 @@ mod power;
 mod queue;
 mod schedule;
 mod script;
+mod shared_boot;
 pub(crate) mod site_state;
 mod sites;
 mod stall;

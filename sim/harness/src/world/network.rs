@@ -87,6 +87,12 @@ impl SimNetwork {
         self
     }
 
+    /// Replaces the source of the fates, and the default link.
+    pub(super) fn reseed(&mut self, random: Random, link: Link) {
+        self.random = random;
+        self.default_link = Link { loss: if self.is_healed { 0 } else { link.loss }, ..link };
+    }
+
     /// Starts recording the fate of each message.
     pub(crate) fn record_fates(&mut self) {
         self.schedule.recorded = Some(Vec::new());

@@ -99,6 +99,9 @@ pub(super) struct Test {
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
+    /// Start every run afresh, without snapshots of earlier ones.
+    #[arg(long)]
+    pub(super) no_prefix_cache: bool,
     /// Also print every counter.
     #[arg(long, short)]
     pub(super) verbose: bool,

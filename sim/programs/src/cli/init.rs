@@ -9,6 +9,9 @@ use std::{
 use super::arguments::Example;
 use crate::text::{print, shell_word};
 
+/// The examples that need no package name this, because the `python3` of `PATH` is often a slow shim.
+const SYSTEM_PYTHON: &str = "/usr/bin/python3";
+
 /// The name and the text of each file of an example.
 macro_rules! files {
     ($directory:literal: $($name:literal),+) => {
@@ -36,7 +39,9 @@ pub(super) fn write(directory: &Path, example: Example) -> Result<(), String> {
         return Err(format!("{path} exists, so nothing was written; name another directory"));
     }
 
+    let python = if Path::new(SYSTEM_PYTHON).exists() { SYSTEM_PYTHON } else { "python3" };
     for (path, (_, text)) in paths.iter().zip(files(example)) {
+        let text = text.replace(SYSTEM_PYTHON, python);
         fs::create_dir_all(directory)
             .and_then(|()| File::create_new(path)?.write_all(text.as_bytes()))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))?;

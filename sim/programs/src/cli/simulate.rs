@@ -50,5 +50,5 @@ fn invoke(mut sim: Sim<Roles>, test: &Test, mut invocation: Invocation) -> ExitC
 
     invocation.json = test.json;
     invocation.verbose = test.verbose;
-    sim.invoke(invocation)
+    sim.prefix_cache(!test.no_prefix_cache).invoke(invocation)
 }

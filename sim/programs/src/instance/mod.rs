@@ -16,7 +16,7 @@ use std::{
 
 use harness::{
     RequestId, Spec, Violation,
-    guest::{CONFIGURATION, EXIT, Guest, Machine, own_property},
+    guest::{CONFIGURATION, EXIT, Guest, Machine, Phase, own_property},
     low_level::text::one_line,
 };
 
@@ -29,7 +29,7 @@ use self::{
 use crate::{
     assertions::Catalog,
     driver::{Answer, Answers, Codec, Driver, Route},
-    executable::CommandLine,
+    executable::{CommandLine, shim_advice},
     placeholders::View,
     program_log::ProgramLog,
     protocol::Decoded,
@@ -92,6 +92,8 @@ pub struct Instance<S: Spec> {
     refusals: Vec<String>,
 
     is_ready: bool,
+    /// The phase of the run at its latest step.
+    phase: Phase,
     /// The number of the node's graceful stops before this start. A further one is meant for this instance.
     stop_requests: u32,
     /// The uptime at which the node restarts, after a SIGTERM or an allowed exit.
@@ -387,6 +389,13 @@ impl<S: Spec> Guest for Instance<S> {
         launch.scheduler_seed = machine.scheduler_seed();
         launch.min_sleep = machine.min_sleep();
         launch.host_reads = machine.host_reads();
+        launch.prefix_cache = machine.prefix_cache();
+        launch.cpu_account = machine.cpu_account();
+        if let Some(account) = &launch.cpu_account {
+            for shim in role.recipe.shims() {
+                account.advise(shim_advice(shim));
+            }
+        }
         if role.entrance.is_client() {
             launch.mode = Mode::Client;
         }
@@ -410,6 +419,7 @@ impl<S: Spec> Guest for Instance<S> {
             log: ProgramLog::default(),
             refusals: Vec::new(),
             is_ready: false,
+            phase: machine.phase(),
             stop_requests: machine.stop_requests(),
             restart_at: None,
         })
@@ -428,6 +438,10 @@ impl<S: Spec> Guest for Instance<S> {
         let uptime = machine.uptime();
         let mut deadline = None;
         if let Some(supervisor) = &mut self.supervisor {
+            if std::mem::replace(&mut self.phase, machine.phase()) != self.phase {
+                supervisor.begin_phase(machine);
+            }
+
             // A graceful stop sends SIGTERM once. The restart kills a program that is still running by then.
             if machine.stop_requests() > self.stop_requests && self.restart_at.is_none() {
                 supervisor.terminate();

@@ -4,7 +4,7 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
-    guest::{CONFIGURATION, Network, Volume},
+    guest::{CONFIGURATION, Machine, Network, Phase, Volume},
 };
 use libc::{SI_USER, SIGKILL, SIGTERM};
 
@@ -25,6 +25,8 @@ use crate::supervision::{Capture, Launch, ProcessArguments, Step};
 pub(crate) struct Supervisor {
     kernel: Kernel,
     pipes: Option<ClientPipes>,
+    /// The seed that its random choices follow.
+    seed: u64,
     _binding: Option<Rc<Binding>>,
 }
 
@@ -43,13 +45,13 @@ impl Supervisor {
 
         let mut pipes = None;
         if let Some(program) = &launch.program {
-            kernel.tasks.add_first_process(Tracee::launch(&TABLE.filter())?);
+            kernel.tasks.add_first_process(Tracee::launch(&kernel.session, TABLE.filter())?);
             load_program(&mut kernel, program)
                 .map_err(|error| Violation::new(CONFIGURATION, error))?;
             pipes = open_standard_streams(&mut kernel, launch)
                 .expect("a new process has free descriptors");
         }
-        Ok(Self { kernel, pipes, _binding: binding })
+        Ok(Self { kernel, pipes, seed: launch.seed, _binding: binding })
     }
 
     /// Loads a command beside the program. It ends with its first process, and may leave others behind.
@@ -63,7 +65,8 @@ impl Supervisor {
             return Err("the node has too many processes or threads".into());
         }
 
-        let tracee = Tracee::launch(&TABLE.filter()).map_err(|violation| violation.what)?;
+        let tracee =
+            Tracee::launch(&kernel.session, TABLE.filter()).map_err(|violation| violation.what)?;
         let process = kernel.tasks.add_command(tracee);
         load_program(kernel, command)?;
 
@@ -119,6 +122,23 @@ impl Supervisor {
         };
 
         kernel.recorder.end_step(deadline.map(Duration::from_nanos))
+    }
+
+    /// Adopts the settings of a new phase of the run.
+    pub(crate) fn begin_phase(&mut self, machine: &Machine<'_>) {
+        let kernel = &mut self.kernel;
+        if machine.phase() == Phase::Load {
+            kernel.session.checkpoint();
+        }
+        if machine.prefix_cache().is_none() {
+            kernel.session.leave_cache();
+        }
+        kernel.session.set_cpu_account(machine.cpu_account());
+
+        if self.seed != machine.process_seed() {
+            self.seed = machine.process_seed();
+            kernel.reseed(self.seed, machine.scheduler_seed());
+        }
     }
 
     /// Sets whether single threads are delayed at times.

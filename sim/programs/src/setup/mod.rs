@@ -128,6 +128,7 @@ fn prepare(
 
     let lookups = Lookups::default();
     launch.lookups = Some(lookups.clone());
+    launch.cpu_account = node.cpu_account();
     launch.host_reads = Some(HostReads::default());
     let mut supervisor =
         Supervisor::start(&launch, volume.clone(), host.machine().network().clone())

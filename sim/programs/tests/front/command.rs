@@ -86,8 +86,8 @@ impl Directory {
         self.write(name, text.replace(from, to));
     }
 
-    /// Runs the program with arguments that are separated by spaces.
-    pub(crate) fn run(&self, arguments: &str) -> Output {
+    /// Prepares the program with arguments that are separated by spaces.
+    pub(crate) fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_orrery-sim"));
         command.args(arguments.split(' ')).current_dir(&self.0).env("COLUMNS", "160");
 
@@ -95,8 +95,11 @@ impl Directory {
         let path = env::var("PATH").unwrap_or_default();
         command.env("PATH", format!("{}:{path}", self.path("bin").display()));
         command.env("ORRERY_SIM_CACHE", self.path("cache"));
+        command
+    }
 
-        let output = command.output().unwrap();
+    pub(crate) fn run(&self, arguments: &str) -> Output {
+        let output = self.command(arguments).output().unwrap();
         Output {
             code: output.status.code().expect("an exit without a signal"),
             stdout: String::from_utf8(output.stdout).unwrap(),

@@ -40,6 +40,13 @@ const SETTLED_SHARE: f64 = 0.9;
 /// The share of the runs with coarse timers.
 const COARSE_SHARE: f64 = 0.85;
 
+/// The number of consecutive seeds whose runs share a boot.
+const FAMILY_SEEDS: u64 = 16;
+
+fn is_coarse(seed: u64) -> bool {
+    Random::new(seed, "timers").random_bool(COARSE_SHARE)
+}
+
 impl Settings {
     /// Generates one run of a seed of programs. `earlier` has the counters of the seed's earlier runs.
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -61,6 +68,7 @@ impl Settings {
             Self { load_ms: shape.load_us() / 1_000, operations: shape.requests, ..self.clone() };
         let mut plan = Plan::from(sized.scenario(run_seed, checks));
         self.calm_the_platform(&mut plan, shape.theme, random);
+        plan.cluster.boot_seed = self.shares_boot(&plan).then_some(seed - seed % FAMILY_SEEDS);
         self.pace_load(&mut plan, &shape, random);
         self.add_conditions(&mut plan, is_aimed, random);
 
@@ -80,6 +88,12 @@ impl Settings {
         plan.extension.faults.sort_by_key(|fault| fault.at_us);
         load::avoid_outages(&mut plan, random);
         self.with_platform(plan)
+    }
+
+    /// Returns whether a run boots as its family does. Those with fine timers test other boots, on their own links and disks.
+    fn shares_boot(&self, plan: &Plan) -> bool {
+        let has_only_programs = plan.cluster.checks.roles.iter().all(|role| role.program.is_some());
+        has_only_programs && !self.is_fault_free && is_coarse(plan.seed)
     }
 
     /// Gives the plan a fast network with at most a little loss, and fast disks.
@@ -112,7 +126,7 @@ impl Settings {
         plan.cluster.settled_disks = random.random_bool(SETTLED_SHARE);
         plan.cluster.thorough_reads = true;
 
-        if Random::new(plan.seed, "timers").random_bool(COARSE_SHARE) {
+        if is_coarse(plan.seed) {
             plan.cluster.min_sleep_us = self.coarse_sleep_us();
         }
     }

@@ -7,8 +7,10 @@ use crate::{
     disk::volume::Volume,
     node::{
         context::{Context, GuestEffects, RequestId},
+        cpu_time::{CpuAccount, Phase},
         host_reads::HostReads,
         link::{Command, ProcessLink},
+        prefix_cache::{CacheScope, PrefixCache},
         task::{Instruction, TaskId},
     },
     platform::topology::NodeId,
@@ -54,9 +56,20 @@ impl Machine<'_> {
         self.context.site.config()
     }
 
-    /// Returns a seed that differs for each process of a run.
+    /// Returns a seed that differs for each process of a run. It changes at the end of a boot that other runs share.
     pub fn process_seed(&self) -> u64 {
-        self.context.process_seed
+        let own = self.context.seed_after_boot.filter(|_| self.phase() != Phase::Boot);
+        own.unwrap_or(self.context.process_seed)
+    }
+
+    /// Returns the part of the run that this step is in.
+    pub fn phase(&self) -> Phase {
+        ProcessLink::current().map_or(Phase::Boot, |link| link.run.phase.get())
+    }
+
+    /// Returns where to report the CPU time that it uses in this phase, if anywhere.
+    pub fn cpu_account(&self) -> Option<CpuAccount> {
+        Some(self.context.cpu_time.as_ref()?.account(self.context.site.role_name(), self.phase()))
     }
 
     /// Returns the seed for the order of its threads. A replay can vary it, and keep all other random numbers.
@@ -65,6 +78,13 @@ impl Machine<'_> {
             0 => self.process_seed(),
             order => derive_seed([self.process_seed(), self.id().into(), order]),
         }
+    }
+
+    /// Returns the cache that it may use in this phase, if any.
+    pub fn prefix_cache(&self) -> Option<PrefixCache> {
+        let access = self.context.prefix_cache.as_ref()?;
+        (access.scope == CacheScope::EntireRun || self.phase() == Phase::Boot)
+            .then(|| access.cache.clone())
     }
 
     /// Returns the least length of a sleep.

@@ -16,7 +16,9 @@ pub use self::{
 };
 pub use super::{
     checks::own_property,
+    cpu_time::{CpuAccount, Phase},
     host_reads::HostReads,
+    prefix_cache::PrefixCache,
     role::ProgramTraits,
     task::{Duties, Instruction, Task, TaskId, TaskKind, TestStage, Vocabulary},
 };

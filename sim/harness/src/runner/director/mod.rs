@@ -22,6 +22,7 @@ use crate::{
         adapter::{Adapter, Timer, running_nodes},
         boxed_spec::{BoxedRequest, BoxedValue},
         checks::{Checks, run_check},
+        cpu_time::Phase,
         layout::Layout,
         link::{Command, Probe, Slot},
         membership::AdminStep,
@@ -114,6 +115,9 @@ impl<'a> Director<'a> {
         control.held_clients = checks.readiness.as_ref().map(|_| Vec::new());
 
         let world = run.world_mut();
+        if let Some(boot_seed) = plan.cluster.boot_seed {
+            world.begin_shared_boot(boot_seed, plan.network.usual);
+        }
         for spare in (0..layout.roles.len()).flat_map(|role| layout.topology.spares(role)) {
             world.hold_back(spare);
         }
@@ -158,10 +162,17 @@ impl<'a> Director<'a> {
         if is_warm && self.start_up.is_none() && !std::mem::replace(&mut self.is_warm, true) {
             self.end_warm_up(run);
         }
+        if self.is_warm {
+            let phase = if run.healed_at().is_none() { Phase::Load } else { Phase::Checks };
+            self.shared.link.phase.set(phase);
+        }
     }
 
     fn end_warm_up(&mut self, run: &mut NodeRun<'_>) {
         let world = run.world_mut();
+        if self.plan.cluster.boot_seed.is_some() {
+            world.end_shared_boot(self.plan.seed, self.plan.network.usual);
+        }
         if self.plan.cluster.settled_disks {
             for volume in world.hosts.nodes().filter_map(|node| world.volume(node)) {
                 volume.settle();

@@ -12,7 +12,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes};
 pub(crate) const ERROR_RESULTS: Range<i64> = -4_095..0;
 
 /// The system call at which a thread has stopped.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct Call {
     pub(crate) number: u64,
     pub(crate) arguments: [u64; 6],
@@ -82,7 +82,7 @@ impl From<Fd> for i64 {
 }
 
 /// The address of a value in the program's memory, or of the first of several.
-#[derive_where(Clone, Copy, Default)]
+#[derive_where(Clone, Copy, Default, PartialEq, Hash)]
 #[derive(FromBytes, IntoBytes, Immutable)]
 #[repr(transparent)]
 pub(crate) struct UserPtr<T: ?Sized = u8> {

@@ -25,7 +25,7 @@ pub(crate) use nix::{
 
 bitflags::bitflags! {
     /// The flags of `clone`. Those of `nix` omit the ones on thread ids.
-    #[derive(Clone, Copy)]
+    #[derive(Clone, Copy, Hash)]
     pub(crate) struct CloneFlags: c_int {
         /// The lowest byte is the signal that the parent gets when the child ends.
         const SIGNALS_PARENT = SIGCHLD;

@@ -23,7 +23,10 @@ use super::{
     task::table::Tasks,
 };
 use crate::{
-    linux::abi::{Id, SECOND_NS},
+    linux::{
+        abi::{Id, SECOND_NS},
+        platform::Session,
+    },
     supervision::Launch,
 };
 
@@ -63,8 +66,9 @@ impl Remains {
 
 pub(crate) struct Kernel {
     pub(crate) tasks: Tasks,
+    pub(crate) session: Session,
     pub(crate) clock: Clock,
-    /// The least length of a relative sleep, in nanoseconds.
+    /// The least length of a relative sleep, and the tick at which timeouts end, in nanoseconds.
     pub(crate) min_sleep: u64,
     pub(crate) namespace: Namespace,
     pub(crate) page_cache: PageCache,
@@ -79,6 +83,12 @@ pub(crate) struct Kernel {
 }
 
 impl Kernel {
+    /// Makes all further random bytes, and the order of threads, follow other seeds.
+    pub(crate) fn reseed(&mut self, seed: u64, scheduler_seed: u64) {
+        self.entropy = Entropy::new(seed);
+        self.tasks.reseed(scheduler_seed);
+    }
+
     /// Creates a kernel without a process.
     pub(crate) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
         let remains = volume.kernel_memory::<Mutex<Option<Remains>>>();
@@ -87,14 +97,20 @@ impl Kernel {
             earlier.unwrap_or_else(|| Remains::after_boot(launch.seed, &volume));
         let downtime = volume.elapsed().saturating_sub(stopped_at).as_nanos() as u64;
 
-        let mut tasks = Tasks::new(launch.scheduler_seed, first_id);
+        let session = Session::new(launch.prefix_cache.as_ref());
+        session.set_cpu_account(launch.cpu_account.clone());
+
+        let role = launch.roles.iter().find(|(_, nodes)| nodes.contains(&launch.node));
+        let replicas = role.map_or(1, |(_, nodes)| nodes.len() as u64);
+        let mut tasks = Tasks::new(launch.scheduler_seed, first_id, replicas);
         let network = NetworkStack::new(launch, network, volume.kernel_memory());
         Self {
             clock: Clock::new(tasks.draw_start_delay(), monotonic + downtime),
             min_sleep: launch.min_sleep.as_nanos() as u64,
             tasks,
             namespace: Namespace::new(volume, temporary, launch),
-            page_cache: PageCache::new(launch.seed),
+            page_cache: PageCache::new(launch.seed, session.clone()),
+            session,
             fifos: Fifos::default(),
             machine,
             locks: Locks::default(),

@@ -18,6 +18,7 @@ const LOCK: u8 = 0xf0;
 const MAX_REPETITIONS: u64 = 256;
 
 /// The end of a search.
+#[derive(Clone, PartialEq)]
 pub(crate) struct Search {
     pub(crate) steps: u32,
     pub(crate) is_at_atomic: bool,

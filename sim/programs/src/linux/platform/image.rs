@@ -18,7 +18,7 @@ use crate::linux::abi::{AuxiliaryEntry, USER_ID, UserPtr};
 const ARCH_SET_CPUID: u64 = 0x1012;
 
 /// A loaded program.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct Image {
     pub(crate) executable: String,
     pub(crate) initial_stack: u64,

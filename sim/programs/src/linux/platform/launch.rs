@@ -64,19 +64,22 @@ pub(super) fn attach_to_shell() -> Result<RealThread, Violation> {
     Ok(thread)
 }
 
+/// New threads and processes are traced from their start, and the kernel kills them all if the supervisor ends.
+pub(super) fn trace_options() -> Options {
+    let events = Options::PTRACE_O_TRACESECCOMP
+        | Options::PTRACE_O_TRACECLONE
+        | Options::PTRACE_O_TRACEFORK
+        | Options::PTRACE_O_TRACEEXEC;
+    events | Options::PTRACE_O_TRACESYSGOOD | Options::PTRACE_O_EXITKILL
+}
+
 /// Installs the filter, and removes all that the process has inherited.
 pub(super) fn confine(
     thread: RealThread,
     base: &Registers,
     filter: &Filter,
 ) -> Result<(), Violation> {
-    // New threads and processes are traced from their start, and the kernel kills them all if the supervisor ends.
-    let events = Options::PTRACE_O_TRACESECCOMP
-        | Options::PTRACE_O_TRACECLONE
-        | Options::PTRACE_O_TRACEFORK
-        | Options::PTRACE_O_TRACEEXEC;
-    let options = events | Options::PTRACE_O_TRACESYSGOOD | Options::PTRACE_O_EXITKILL;
-    ptrace::setoptions(thread.0, options).map_err(|error| forbidden("ptrace", error))?;
+    ptrace::setoptions(thread.0, trace_options()).map_err(|error| forbidden("ptrace", error))?;
 
     thread.map_region(base).map_err(|error| forbidden("access to the memory of a child", error))?;
     filter.install(thread, base).map_err(|error| forbidden("a seccomp filter", error))?;
@@ -84,9 +87,15 @@ pub(super) fn confine(
     let fixed_addresses = thread.call(base, Sysno::personality, &[ADDR_NO_RANDOMIZE as u64]);
     fixed_addresses.map_err(|error| forbidden("a process without address randomization", error))?;
 
-    reset_process(thread, base).map_err(|error| { let message = format!(
-"failed to set the limits of a simulated process ({error}); `ulimit -H` must allow {} MiB of stack \
-             and {} GiB of data", STACK_BYTES >> 20, MAX_DATA_BYTES >> 30); Violation::new(CONFIGURATION, message) })
+    reset_process(thread, base).map_err(|error| {
+        let message = format!(
+            "failed to set the limits of a simulated process ({error}); `ulimit -H` must allow {} MiB of stack \
+             and {} GiB of data",
+            STACK_BYTES >> 20,
+            MAX_DATA_BYTES >> 30
+        );
+        Violation::new(CONFIGURATION, message)
+    })
 }
 
 /// Gives the process the same limits, signals and descriptors on every host.

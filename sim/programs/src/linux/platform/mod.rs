@@ -1,16 +1,20 @@
 //! The only layer that touches a real process or a file of the host.
 //!
 //! [`Tracee`] is the interface to a real thread. Its requests and answers are plain values that are the same in every
-//! run of a seed: real ids, real signals and the ticks that find a spin stay beneath it. [`SharedMemory`] and
-//! [`HostFiles`] are the other real resources of a program.
+//! run of a seed: real ids, real signals and the ticks that find a spin stay beneath it. So the [`cache`] can answer
+//! them. [`FileMemory`], [`SharedMemory`] and [`HostFiles`] are the other real resources of a program.
 
 mod affinity;
 mod atomics;
+mod cache;
 mod cpuid;
+mod file_memory;
 mod host_files;
 mod image;
 mod instructions;
 mod launch;
+mod live_thread;
+mod processes;
 mod ptrace;
 mod seccomp;
 mod shared_memory;
@@ -22,12 +26,15 @@ mod vdso;
 pub(crate) use self::{
     affinity::Binding,
     atomics::Search,
+    cache::Session,
+    file_memory::FileMemory,
     host_files::{HostFiles, HostHandle, HostStatus},
     image::Image,
     launch::REAL_DESCRIPTOR,
+    live_thread::Trap,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
     spin::MAX_COMPUTING_SECONDS,
-    tracee::{MappingSource, Tracee, Trap},
+    tracee::{MappingSource, Tracee},
 };

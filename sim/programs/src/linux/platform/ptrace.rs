@@ -7,6 +7,7 @@
 use std::{
     io::{self, IoSlice, IoSliceMut},
     panic::resume_unwind,
+    time::Duration,
 };
 
 use harness::{Violation, guest::CONFIGURATION};
@@ -17,8 +18,9 @@ use nix::{
         ptrace::{self, AddressType, regset::NT_PRFPREG},
         signal::Signal,
         uio::{RemoteIoVec, process_vm_readv, process_vm_writev},
-        wait::{WaitStatus, waitpid},
+        wait::{Id, WaitStatus, waitid, waitpid},
     },
+    time::{clock_getcpuclockid, clock_gettime},
     unistd::Pid,
 };
 use syscalls::Sysno;
@@ -31,7 +33,7 @@ pub(super) type Registers = libc::user_regs_struct;
 /// The address of our region, which begins with the vDSO.
 pub(super) const REGION: u64 = 0x7000_0000;
 const REGION_BYTES: u64 = 3 * PAGE_BYTES;
-const STUB: u64 = REGION + PAGE_BYTES;
+pub(super) const STUB: u64 = REGION + PAGE_BYTES;
 /// The instruction pointer of the call that the filter lets pass.
 pub(super) const STUB_RETURN: u64 = STUB + SYSCALL.len() as u64;
 /// The last two instructions of the stub, which only stop the thread.
@@ -42,7 +44,8 @@ pub(super) const SCRATCH: u64 = STUB + 0x100;
 pub(super) const SYSCALL: [u8; 2] = [0x0f, 0x05];
 /// `syscall; mov rbx, rax; mov eax, SYS_getpid; syscall`. The second call only stops the thread, and `rbx` keeps the
 /// result of the first.
-const STUB_CODE: [u8; 12] = [0x0f, 0x05, 0x48, 0x89, 0xc3, 0xb8, 39, 0, 0, 0, 0x0f, 0x05];
+pub(super) const STUB_CODE: [u8; 12] =
+    [0x0f, 0x05, 0x48, 0x89, 0xc3, 0xb8, 39, 0, 0, 0, 0x0f, 0x05];
 /// The number of a call that the kernel skips.
 pub(super) const NO_CALL: u64 = u64::MAX;
 
@@ -61,7 +64,7 @@ pub(super) enum Stop {
 }
 
 /// A real thread, by the id that the host gives it.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RealThread(pub(super) Pid);
 
 /// Ends the run, because the real kernel has failed us.
@@ -166,6 +169,22 @@ impl RealThread {
     /// Waits until a thread that has been killed is gone.
     pub(super) fn reap(self) {
         while self.wait() != Stop::Gone {}
+    }
+
+    /// Like [`reap`](Self::reap), for the last thread of a process. Returns the CPU time of that, with its teardown.
+    pub(super) fn reap_process(self) -> Duration {
+        let _ = waitid(
+            Id::Pid(self.0),
+            WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::__WALL,
+        );
+        let time = self.process_cpu_time();
+        self.reap();
+        time
+    }
+
+    /// Returns the CPU time of the process that this thread leads.
+    pub(super) fn process_cpu_time(self) -> Duration {
+        clock_getcpuclockid(self.0).and_then(clock_gettime).map(Duration::from).unwrap_or_default()
     }
 
     pub(super) fn registers(self) -> Registers {

@@ -34,7 +34,7 @@ pub(crate) enum Exemption {
 }
 
 /// An instruction of classic BPF, which has one accumulator. A jump skips a number of instructions.
-#[derive(Clone, Copy, IntoBytes, Immutable)]
+#[derive(Clone, Copy, Hash, IntoBytes, Immutable)]
 #[repr(C)]
 struct Instruction {
     code: u16,
@@ -83,6 +83,7 @@ impl Exemption {
     }
 }
 
+#[derive(Hash)]
 pub(crate) struct Filter(Vec<Instruction>);
 
 impl Filter {

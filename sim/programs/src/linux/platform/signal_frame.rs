@@ -5,7 +5,10 @@
 //! frame. It builds one for a *carrier* signal, whose real handler is the stub's trap. The supervisor then makes that
 //! frame the one of the program's signal.
 
-use std::mem::offset_of;
+use std::{
+    hash::{Hash, Hasher},
+    mem::offset_of,
+};
 
 use libc::{REG_ERR, SA_NODEFER, SA_ONSTACK, SA_SIGINFO, c_int, sighandler_t};
 use nix::{errno::Errno, sys::signal::Signal};
@@ -22,6 +25,7 @@ const ALTERNATE_CARRIER: Signal = Signal::SIGUSR2;
 const SA_RESTORER: c_int = 0x0400_0000;
 
 /// A signal whose handler is to run.
+#[derive(Clone)]
 pub(crate) struct Delivery {
     pub(crate) info: SignalInfo,
     pub(crate) action: SignalAction,
@@ -29,8 +33,15 @@ pub(crate) struct Delivery {
     pub(crate) saved_mask: SignalSet,
 }
 
+impl Hash for Delivery {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self { info, action, saved_mask } = self;
+        [info.as_bytes(), action.as_bytes(), saved_mask.as_bytes()].hash(state);
+    }
+}
+
 /// The origin of a delivery.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Hash)]
 pub(crate) enum Cause {
     Sent,
     /// The thread has stopped at a fault, whose details only the real kernel has.

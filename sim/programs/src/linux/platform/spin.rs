@@ -4,7 +4,12 @@
 //! steps it. If its registers and its memory repeat, it would loop forever, so neither the moment nor the number of rounds has
 //! left a trace. Stepping on to the least state of the cycle makes the preemption deterministic.
 
-use std::{ops::Range, os::unix::fs::FileExt as _};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    os::unix::fs::FileExt as _,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 use nix::{errno::Errno, sys::signal::Signal};
 use syscalls::Sysno;
@@ -16,14 +21,17 @@ use crate::linux::abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval};
 
 /// The signal of the timer, which the program never sees, and its period in CPU time.
 pub(super) const TICK: Signal = Signal::SIGVTALRM;
-const TICK_NS: u64 = 20_000_000;
+const TICK_NS: u64 = 4_000_000;
 /// The CPU time without a call after which a thread is preempted, even if its state does not repeat.
 pub(crate) const MAX_COMPUTING_SECONDS: u64 = 2;
 pub(super) const MAX_TICKS: u32 = (MAX_COMPUTING_SECONDS * SECOND_NS / TICK_NS) as u32;
 /// The maximum number of instructions in a cycle. Stepping is slow, so only the search at one late tick finds long ones.
 const MAX_CYCLE: usize = 1_000;
 const MAX_LONG_CYCLE: usize = 20_000;
-const LONG_SEARCH_TICK: u32 = 64;
+const LONG_SEARCH_TICK: u32 = 256;
+/// The first tick of a turn at which unknown code is searched. The next searches come at the powers of two.
+const FIRST_SEARCH_TICK: u32 = 8;
+const MAX_KNOWN_INSTRUCTIONS: usize = 16_384;
 /// The number of pages that are hashed at once.
 const CHUNK_PAGES: u64 = 256;
 /// The trap and resume flags. A system call copies the flags to r11, where these would show that the thread was stepped.
@@ -125,6 +133,7 @@ fn digest_of(thread: RealThread) -> u64 {
     let pagemap = std::fs::File::open(format!("/proc/{}/pagemap", thread.0)).ok();
 
     let mut digest = xxh3_64_with_seed(&thread.vector_registers(), 0);
+    let mut buffer = vec![0; (CHUNK_PAGES * PAGE_BYTES) as usize];
     for range in writable_ranges(thread) {
         for start in range.clone().step_by((CHUNK_PAGES * PAGE_BYTES) as usize) {
             let pages = CHUNK_PAGES.min((range.end - start) / PAGE_BYTES) as usize;
@@ -134,9 +143,16 @@ fn digest_of(thread: RealThread) -> u64 {
             if let Some(pagemap) = &pagemap {
                 let _ = pagemap.read_exact_at(entries.as_mut_bytes(), 8 * (start / PAGE_BYTES));
             }
-            for page in (0..pages).filter(|page| entries[*page] & IN_USE != 0) {
-                let bytes = thread.read(start + page as u64 * PAGE_BYTES, PAGE_BYTES as usize);
-                digest = xxh3_64_with_seed(&bytes.unwrap_or_default(), digest);
+
+            let mut address = start;
+            for run in entries.chunk_by(|one, other| (one & IN_USE == 0) == (other & IN_USE == 0)) {
+                let bytes = &mut buffer[..run.len() * PAGE_BYTES as usize];
+                if run[0] & IN_USE != 0 {
+                    // A read that fails midway leaves the same earlier bytes in each digest.
+                    let _ = thread.read_into(address, bytes);
+                    digest = xxh3_64_with_seed(bytes, digest);
+                }
+                address += bytes.len() as u64;
             }
         }
     }
@@ -161,10 +177,30 @@ fn find_cycle(thread: RealThread, max_length: usize) -> Result<Option<Vec<[u64; 
     Ok(None)
 }
 
+/// Returns the lengths of the cycles that any thread has spun in, by the addresses of their instructions. They only make a search
+/// come sooner, which no run can observe.
+fn known_cycles() -> MutexGuard<'static, BTreeMap<u64, usize>> {
+    static LENGTHS: Mutex<BTreeMap<u64, usize>> = Mutex::new(BTreeMap::new());
+    LENGTHS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the number of steps that are worth a search at this tick of a turn, if any.
+fn search_length(thread: RealThread, tick: u32) -> Option<usize> {
+    match tick {
+        LONG_SEARCH_TICK => Some(MAX_LONG_CYCLE),
+        FIRST_SEARCH_TICK.. => tick.is_power_of_two().then_some(MAX_CYCLE),
+        _ => {
+            // Only a success restores the entry, so ordinary code at this address is stepped once.
+            let address = thread.registers().rip;
+            known_cycles().remove(&address).map(|length| length + 1)
+        }
+    }
+}
+
 /// Returns whether the thread's state repeats, and if so moves it to the least of its states. The error is a stop that
 /// has ended the search, such as a call.
 pub(super) fn settle_in_cycle(thread: RealThread, tick: u32) -> Result<bool, Stop> {
-    let max_length = if tick == LONG_SEARCH_TICK { MAX_LONG_CYCLE } else { MAX_CYCLE };
+    let Some(max_length) = search_length(thread, tick) else { return Ok(false) };
     let Some(states) = find_cycle(thread, max_length)? else { return Ok(false) };
 
     // An interpreter's loop repeats its registers too, and counts on the heap. One more round shows that.
@@ -174,6 +210,10 @@ pub(super) fn settle_in_cycle(thread: RealThread, tick: u32) -> Result<bool, Sto
     }
     if state_of(thread.registers()) != states[0] || digest_of(thread) != digest {
         return Ok(false);
+    }
+
+    if states.len() < MAX_CYCLE && known_cycles().len() < MAX_KNOWN_INSTRUCTIONS {
+        known_cycles().extend(states.iter().map(|[_, address, ..]| (*address, states.len())));
     }
 
     // The tick has found the thread anywhere in the cycle, but the least state is the same in every run.

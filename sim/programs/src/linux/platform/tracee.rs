@@ -1,378 +1,255 @@
-//! The interface to a real thread.
+//! The interface to a program's thread. Each method is a request of the node's [`Session`], and [`LiveThread`] describes it.
 
-use harness::Violation;
-use libc::{O_RDONLY, O_RDWR, c_int};
-use nix::{errno::Errno, sys::signal::Signal};
+use std::hash::Hash;
+
+use harness::{Violation, guest::CONFIGURATION};
+use libc::{O_RDONLY, O_RDWR};
+use nix::errno::Errno;
 use syscalls::Sysno;
-use zerocopy::IntoBytes as _;
 
 use super::{
-    atomics::{Search, find_atomic},
-    image::{Image, prepare_image},
-    instructions::{Emulated, emulate_instruction},
-    launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
-    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, lost_control},
+    atomics::Search,
+    cache::{Answer, Session},
+    file_memory::FileMemory,
+    image::Image,
+    live_thread::{LiveThread, Trap},
+    processes::Handle,
+    ptrace::{NO_CALL, SYSCALL},
     seccomp::Filter,
     shared_memory::SharedMemory,
-    signal_frame::{Cause, Delivery, push_frame},
-    spin::{MAX_TICKS, STEPPING_FLAGS, TICK, settle_in_cycle, start_ticks},
+    signal_frame::{Cause, Delivery},
     vdso,
 };
-use crate::linux::abi::{
-    Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string,
-};
-
-/// The signals that an instruction of the thread itself can cause.
-const FAULTS: [Signal; 5] =
-    [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
-
-/// Why a thread has stopped running its own code.
-pub(crate) enum Trap {
-    /// It is about to make a system call.
-    Call,
-    /// It has read the time-stamp counter.
-    Counter,
-    /// An instruction has faulted. The thread must enter a handler, or end.
-    Fault { signal: c_int, instruction: u64 },
-    /// It waits in a cycle, or else has computed for too long. Only the first stops at the same place in every run.
-    Spin { instruction: u64, is_computing: bool },
-}
+use crate::linux::abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr};
 
 /// The real file behind a mapping.
 pub(crate) enum MappingSource<'a> {
     Host(&'a str),
-    Memory { memory: &'a SharedMemory, is_writable: bool },
+    File { memory: &'a FileMemory, is_writable: bool },
+    Segment { memory: &'a SharedMemory, is_writable: bool },
 }
 
-/// A real thread. It is stopped, except within [`run`](Self::run).
+/// A thread. It is stopped, except within [`run`](Self::run).
 pub(crate) struct Tracee {
-    thread: RealThread,
-    /// The first thread of its process, which stays until the process ends.
-    leader: RealThread,
-    /// The registers at its call, or those with which it resumes. They are dirty if the real ones differ.
-    registers: Registers,
-    is_dirty: bool,
-    /// The number of ticks in its present turn.
-    ticks: u32,
+    session: Session,
+    handle: Handle,
+    call: Call,
+}
+
+/// Requests.
+impl Tracee {
+    fn ask<A: Hash + 'static, T: Answer>(
+        &self,
+        arguments: A,
+        operation: fn(&mut LiveThread, &A) -> T,
+    ) -> T {
+        self.session
+            .ask((self.handle, operation, arguments), |real, (handle, operation, arguments)| {
+                operation(real.thread(*handle), arguments)
+            })
+    }
+
+    /// Like [`ask`](Self::ask), for an operation that changes the registers.
+    fn advance<A: Hash + 'static, T: Answer>(
+        &mut self,
+        arguments: A,
+        operation: fn(&mut LiveThread, &A) -> T,
+    ) -> T {
+        let (answer, call) = self.session.ask(
+            (self.handle, operation, arguments),
+            |real, (handle, operation, arguments)| {
+                let thread = real.thread(*handle);
+                (operation(thread, arguments), thread.call())
+            },
+        );
+        self.call = call;
+        answer
+    }
+
+    fn post<A: Hash + 'static>(&self, arguments: A, operation: fn(&mut LiveThread, &A)) {
+        self.session
+            .post((self.handle, operation, arguments), |real, (handle, operation, arguments)| {
+                operation(real.thread(*handle), arguments)
+            });
+    }
 }
 
 /// Starting and ending.
 impl Tracee {
-    fn new(thread: RealThread, leader: RealThread, registers: Registers) -> Self {
-        Self { thread, leader, registers, is_dirty: true, ticks: 0 }
+    pub(crate) fn launch(session: &Session, filter: Filter) -> Result<Self, Violation> {
+        let handle = session.new_handle();
+        let launched = session.ask((handle, filter), |real, (handle, filter)| {
+            LiveThread::launch(filter)
+                .map(|thread| _ = real.threads.insert(*handle, thread))
+                .map_err(|violation| violation.what)
+        });
+
+        launched.map_err(|what| Violation::new(CONFIGURATION, what))?;
+        Ok(Self { session: session.clone(), handle, call: Call::default() })
     }
 
-    /// Starts a process under a filter. It must [`execute`](Self::execute) a program before it runs.
-    pub(crate) fn launch(filter: &Filter) -> Result<Self, Violation> {
-        let thread = attach_to_shell()?;
-        let tracee = Self::new(thread, thread, thread.registers());
-
-        if let Err(violation) = confine(thread, &tracee.registers, filter) {
-            Self::kill_process(&[tracee]);
-            return Err(violation);
-        }
-        Ok(tracee)
-    }
-
-    /// Executes a file of the host in its process, which must have no other thread.
     pub(crate) fn execute(
         &mut self,
         path: &str,
         arguments: UserPtr<PathPtr>,
         environment: UserPtr<PathPtr>,
     ) -> Result<Image, Errno> {
-        // The leader makes the call, so that no real id changes.
-        if self.thread != self.leader {
-            self.begin_real_call(Sysno::exit, &[0]);
-            self.thread = self.leader;
-        }
+        // A launched process has the registers of a shell, which differ between runs.
+        let (image, call) = self.session.ask(
+            (self.handle, path.to_owned(), arguments, environment),
+            |real, (handle, path, arguments, environment)| {
+                let image = real.thread(*handle).execute(path, *arguments, *environment)?;
+                real.borrowers.remove(&real.threads[handle].leader);
+                Ok::<_, Errno>((image, real.threads[handle].call()))
+            },
+        )?;
 
-        self.write(SCRATCH, &c_string(path))?;
-        let arguments = [SCRATCH, arguments.address(), environment.address()];
-        match self.begin_real_call(Sysno::execve, &arguments) {
-            Stop::Exec => {}
-            stop => return Err(self.error_at(stop)),
-        }
-
-        // The thread has stopped within `execve`, and must leave it before it can make a call for us.
-        self.thread.advance();
-        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
-        prepare_image(self.thread, &self.registers)
+        self.call = call;
+        Ok(image)
     }
 
-    /// Creates a thread or a process, which continues after this thread's call.
     pub(crate) fn spawn(
         &mut self,
-        mut flags: CloneFlags,
+        flags: CloneFlags,
         stack: UserPtr,
         storage: UserPtr,
     ) -> Result<Self, Errno> {
-        // Every real process is the supervisor's own child, so that none is left as another's zombie.
-        let is_thread = flags.contains(CloneFlags::THREAD);
-        if !is_thread {
-            flags |= CloneFlags::PARENT;
-        }
-
-        // The parent stops once for the new thread, and again at the end of the stub. The child begins stopped.
-        let arguments = [flags.bits() as u64, stack.address(), 0, 0, storage.address()];
-        let child = match self.begin_real_call(Sysno::clone, &arguments) {
-            Stop::Spawned(child) => child,
-            stop => return Err(self.error_at(stop)),
-        };
-        child.wait();
-        self.thread.stub_result(self.thread.resume_past_signals())?;
-
-        // The real child is in the stub. It must continue after the program's own call, on its new stack and storage.
-        let Registers { rsp, fs_base, .. } = child.registers();
-        let registers = Registers { rax: 0, orig_rax: NO_CALL, rsp, fs_base, ..self.registers };
-        if is_thread {
-            return Ok(Self::new(child, self.leader, registers));
-        }
-
-        // A new process does not inherit the timer that finds spins.
-        let process = Self::new(child, child, registers);
-        if let Err(error) = start_ticks(child, &registers) {
-            Self::kill_process(&[process]);
-            return Err(error);
-        }
-        Ok(process)
+        let handle = self.session.new_handle();
+        let call = self.session.ask(
+            (self.handle, handle, flags, stack, storage),
+            |real, &(parent, handle, flags, stack, storage)| {
+                let child = real.thread(parent).spawn(flags, stack, storage)?;
+                if flags.contains(CloneFlags::VM) && !flags.contains(CloneFlags::THREAD) {
+                    real.borrowers.insert(child.leader);
+                }
+                Ok::<_, Errno>(real.threads.entry(handle).or_insert(child).call())
+            },
+        )?;
+        Ok(Self { session: self.session.clone(), handle, call })
     }
 
-    /// Ends a thread that is not its process's last. A leader stays, stopped, until the process ends.
-    pub(crate) fn exit(mut self) {
-        if self.thread != self.leader {
-            self.begin_real_call(Sysno::exit, &[0]);
-        }
+    pub(crate) fn exit(self) {
+        self.session.post(self.handle, |real, handle| {
+            real.threads.remove(handle).expect("a thread ends once").exit()
+        });
     }
 
-    /// Ends a process, given all its threads, and waits until they are gone.
     pub(crate) fn kill_process(threads: &[Self]) {
-        let Some(&Self { leader, .. }) = threads.first() else { return };
-        let _ = nix::sys::signal::kill(leader.0, Signal::SIGKILL);
-
-        // The kernel reports the leader's end only after those of the others.
-        for tracee in threads.iter().filter(|tracee| tracee.thread != leader) {
-            tracee.thread.reap();
+        if let Some(first) = threads.first() {
+            first.session.post(first.handle, |real, handle| real.kill(real.threads[handle].leader));
         }
-        leader.reap();
     }
 }
 
 /// Running.
 impl Tracee {
-    /// Runs the thread up to its next trap, with this value in the time-stamp counter. If its present call has no
-    /// result, the real kernel makes it first.
     pub(crate) fn run(&mut self, counter: u64) -> Trap {
-        if std::mem::take(&mut self.is_dirty) {
-            self.thread.set_registers(self.registers);
-        }
+        let trap = self.advance(counter, |thread, counter| thread.run(*counter));
 
-        let trap = loop {
-            let stop = self.thread.resume(None);
-            if let Some(trap) = self.trap_at(stop, counter) {
-                break trap;
-            }
-        };
-
-        // A thread that faults without end must still be preempted.
-        if !matches!(trap, Trap::Fault { .. }) {
-            self.ticks = 0;
+        // No operation of several requests is in flight, and no thread has stopped for a signal.
+        if trap == Trap::Call {
+            self.session.allow_snapshot();
         }
         trap
     }
 
-    /// Steps the thread past some atomic instructions and up to the next, unless a trap or the limit comes first.
     pub(crate) fn step_to_atomic(&mut self, skipped: u64, limit: u32) -> Search {
-        if std::mem::take(&mut self.is_dirty) {
-            self.thread.set_registers(self.registers);
-        }
-        let search = find_atomic(self.thread, skipped, limit);
-        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
-        search
+        self.advance((skipped, limit), |thread, &(skipped, limit)| {
+            thread.step_to_atomic(skipped, limit)
+        })
     }
 
-    /// Handles a stop, and returns the trap that it is, if any.
-    fn trap_at(&mut self, stop: Stop, counter: u64) -> Option<Trap> {
-        match stop {
-            Stop::Call => {
-                // Whether the thread was being stepped depends on real time, so it must not find those flags in r11.
-                self.registers = self.thread.registers();
-                self.is_dirty = self.registers.r11 & STEPPING_FLAGS != 0;
-                self.registers.r11 &= !STEPPING_FLAGS;
-                Some(Trap::Call)
-            }
-            // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
-            Stop::Signal(TICK) => self.tick().unwrap_or_else(|other| self.trap_at(other, counter)),
-            Stop::Signal(signal) => self.trap_at_signal(signal, counter),
-            other => lost_control(format_args!("it has stopped with {other:?}")),
-        }
-    }
-
-    fn tick(&mut self) -> Result<Option<Trap>, Stop> {
-        self.ticks += 1;
-
-        // The search for a cycle is slow, so it runs only at the ticks 2, 4, 8 and so on.
-        let is_computing = self.ticks == MAX_TICKS;
-        let is_search_due = self.ticks > 1 && self.ticks.is_power_of_two();
-        let is_preempted =
-            is_computing || is_search_due && settle_in_cycle(self.thread, self.ticks)?;
-        if !is_preempted {
-            return Ok(None);
-        }
-
-        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
-        Ok(Some(Trap::Spin { instruction: self.registers.rip, is_computing }))
-    }
-
-    fn trap_at_signal(&mut self, signal: Signal, counter: u64) -> Option<Trap> {
-        // The kernel reports a trapped instruction as a segmentation fault.
-        let mut registers = self.thread.registers();
-        if signal == Signal::SIGSEGV
-            && let Some(emulated) = emulate_instruction(self.thread, &mut registers, counter)
-        {
-            self.thread.set_registers(registers);
-            self.registers = registers;
-            return matches!(emulated, Emulated::Counter).then_some(Trap::Counter);
-        }
-
-        // Only a fault of the thread's own instruction belongs to the run, and the kernel gives that a positive code.
-        // Any other real signal comes at a real time, and is discarded.
-        if !FAULTS.contains(&signal) || self.thread.signal_code() <= 0 {
-            return None;
-        }
-
-        self.registers = registers;
-        Some(Trap::Fault { signal: signal as c_int, instruction: registers.rip })
-    }
-}
-
-/// System calls.
-impl Tracee {
-    /// Returns the call at which the thread has stopped.
     pub(crate) fn call(&self) -> Call {
-        let Registers { orig_rax, rdi, rsi, rdx, r10, r8, r9, rip, rsp, .. } = self.registers;
-        Call {
-            number: orig_rax,
-            arguments: [rdi, rsi, rdx, r10, r8, r9],
-            instruction: rip,
-            stack: rsp,
-        }
+        self.call
     }
 
-    /// Gives its call a result, so that the real kernel skips it.
     pub(crate) fn set_result(&mut self, result: i64) {
-        self.registers.orig_rax = NO_CALL;
-        self.registers.rax = result as u64;
-        self.is_dirty = true;
+        self.call.number = NO_CALL;
+        self.post(result, |thread, result| thread.set_result(*result));
     }
 
-    /// Moves the thread back to its `syscall` instruction, so that it makes its call again.
     pub(crate) fn rewind_call(&mut self) {
-        self.registers.rip -= SYSCALL.len() as u64;
-        self.set_result(self.registers.orig_rax as i64);
+        self.call.number = NO_CALL;
+        self.call.instruction -= SYSCALL.len() as u64;
+        self.post((), |thread, ()| thread.rewind_call());
     }
 
-    /// Makes a call of the real kernel in the thread. It must not block.
     pub(crate) fn real_call(&mut self, call: Sysno, arguments: &[u64]) -> Result<i64, Errno> {
-        let stop = self.begin_real_call(call, arguments);
-        self.thread.stub_result(stop)
+        self.ask((call, arguments.to_vec()), |thread, (call, arguments)| {
+            thread.real_call(*call, arguments)
+        })
     }
 
-    /// Runs a real call up to its first stop. That overwrites the real registers, until the thread resumes.
-    fn begin_real_call(&mut self, call: Sysno, arguments: &[u64]) -> Stop {
-        self.is_dirty = true;
-        self.thread.prepare_call(&self.registers, call, arguments);
-        self.thread.resume_past_signals()
-    }
-
-    /// Returns the error of a real call that has not caused the expected stop.
-    fn error_at(&self, stop: Stop) -> Errno {
-        self.thread.stub_result(stop).err().unwrap_or(Errno::EINVAL)
-    }
-}
-
-/// Signals.
-impl Tracee {
-    /// Makes the thread run the handler of a signal next. Fails if its stack has no space for that.
     pub(crate) fn enter_handler(&mut self, delivery: &Delivery, cause: Cause) -> Result<(), Errno> {
-        self.is_dirty = true;
-        self.registers = push_frame(self.thread, &self.registers, delivery, cause)?;
-        Ok(())
+        self.advance((delivery.clone(), cause), |thread, (delivery, cause)| {
+            thread.enter_handler(delivery, *cause)
+        })
     }
 
-    /// Makes the thread's `rt_sigreturn`, and returns the mask that the frame has saved.
     pub(crate) fn leave_handler(&mut self) -> Result<SignalSet, Errno> {
-        // The real kernel must not block these signals.
-        let address = self.registers.rsp.wrapping_add(SAVED_MASK_OFFSET);
-        let mask = self.thread.read_value(address)?;
-        self.write(address, SignalSet::default().as_bytes())?;
-
-        self.thread.advance();
-        self.registers = self.thread.registers();
-        Ok(mask)
+        self.advance((), |thread, ()| thread.leave_handler().map(|mask| mask.0)).map(SignalSet)
     }
 }
 
 /// Memory.
 impl Tracee {
     pub(crate) fn read(&self, address: u64, bytes: &mut [u8]) -> Result<(), Errno> {
-        self.thread.read_into(address, bytes)
+        self.session.read((self.handle, address), bytes, |real, (handle, address), length| {
+            real.threads[handle].read(*address, length)
+        })
     }
 
     pub(crate) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Errno> {
-        self.thread.write(address, bytes)
+        self.ask((address, bytes.to_vec()), |thread, (address, bytes)| {
+            thread.write(*address, bytes)
+        })
     }
 
-    /// Sets the clocks that its process reads without a call, by their ids and in nanoseconds.
     pub(crate) fn publish_clocks(&self, clocks: [u64; vdso::CLOCKS]) {
-        // The count of reads begins at one, so that no read repeats the result of a system call.
-        if self.write(vdso::DATA, vdso::Data { reads: 1, clocks }.as_bytes()).is_err() {
-            lost_control("it has unmapped the vDSO");
-        }
+        self.post(clocks, |thread, clocks| thread.publish_clocks(*clocks));
     }
 
-    /// Makes a file the [`REAL_DESCRIPTOR`] of its process.
     pub(crate) fn open_for_mapping(&mut self, source: &MappingSource<'_>) -> Result<(), Errno> {
-        let (path, access) = match *source {
+        let access = |is_writable| if is_writable { O_RDWR } else { O_RDONLY };
+        let arguments = match *source {
             MappingSource::Host(path) => (path.to_owned(), O_RDONLY),
-            MappingSource::Memory { memory, is_writable } => {
-                (memory.path(), if is_writable { O_RDWR } else { O_RDONLY })
+            MappingSource::Segment { memory, is_writable } => {
+                // A segment outlives this start, so the program's stores must really happen.
+                self.session.leave_cache();
+                (memory.path(), access(is_writable))
+            }
+            MappingSource::File { memory, is_writable } => {
+                return self.session.ask(
+                    (self.handle, memory.handle, access(is_writable)),
+                    |real, (thread, memory, access)| {
+                        let path = real.memories[memory].path();
+                        real.thread(*thread).open_for_mapping(&path, *access)
+                    },
+                );
             }
         };
-
-        // After the close, the descriptor is the lowest that is free, and `open` returns it.
-        let _ = self.real_call(Sysno::close, &[REAL_DESCRIPTOR]);
-        self.write(SCRATCH, &c_string(&path))?;
-        self.real_call(Sysno::open, &[SCRATCH, access as u64]).map(drop)
+        self.ask(arguments, |thread, (path, access)| thread.open_for_mapping(path, *access))
     }
 
-    /// Returns the `cmdline` of its process in `/proc`.
     pub(crate) fn command_line(&self) -> Option<String> {
-        self.leader.proc_file("cmdline").ok()
+        self.proc_file(LiveThread::command_line)
     }
 
-    /// Returns the `environ` of its process in `/proc`.
     pub(crate) fn environment(&self) -> Option<String> {
-        self.leader.proc_file("environ").ok()
+        self.proc_file(LiveThread::environment)
     }
 
-    /// Returns the `maps` of its process in `/proc`, without the host's inode numbers and the real kernel's pages.
     pub(crate) fn mappings(&self) -> Option<String> {
-        let mut text = String::new();
-        for line in self.leader.proc_file("maps").ok()?.lines() {
-            let fields = Vec::from_iter(line.splitn(6, ' ').map(str::trim));
-            if let [addresses, access, offset, _device, _inode, name] = fields[..]
-                && !name.starts_with("[v")
-            {
-                text += &format!("{addresses} {access} {offset} 00:00 0 {name}\n");
-            }
-        }
+        self.proc_file(LiveThread::mappings)
+    }
+
+    fn proc_file(&self, read: fn(&LiveThread) -> Option<String>) -> Option<String> {
+        let text = self.ask(read, |thread, read| read(thread))?;
+        self.session.charge(text.len());
         Some(text)
     }
 
-    /// Limits the private, writable memory of its process.
     pub(crate) fn limit_data(&mut self, bytes: u64) -> Result<(), Errno> {
-        self.is_dirty = true;
-        limit_data(self.thread, &self.registers, bytes)
+        self.ask(bytes, |thread, bytes| thread.limit_data(*bytes))
     }
 }

@@ -135,11 +135,11 @@ impl Epoll {
         capacity: usize,
         choose_first: impl FnOnce(usize) -> usize,
     ) -> Vec<EpollEvent> {
-        // A member leaves the set when its last descriptor is closed.
-        self.interests.retain(|_, interest| interest.description.strong_count() > 0);
-
         let mut ready = Vec::new();
+        let mut has_closed_member = false;
         for interest in self.interests.values_mut() {
+            has_closed_member |= interest.description.strong_count() == 0;
+
             // An event that has ceased is an edge when it comes back.
             let readiness = interest.readiness(pending);
             interest.reported.events &= readiness.events;
@@ -158,6 +158,11 @@ impl Epoll {
             reported.push(EpollEvent { events: events.bits(), data: interest.data });
             interest.reported = readiness;
             interest.events.take_if(|wanted| wanted.contains(EpollFlags::EPOLLONESHOT));
+        }
+
+        // A member leaves the set when its last descriptor is closed.
+        if has_closed_member {
+            self.interests.retain(|_, interest| interest.description.strong_count() > 0);
         }
         reported
     }

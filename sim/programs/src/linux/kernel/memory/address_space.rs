@@ -6,12 +6,16 @@ use libc::{c_int, clockid_t};
 use nix::errno::Errno;
 
 use crate::linux::{
+    abi::PAGE_BYTES,
     kernel::{
         clock::{Clock, Reading},
         fs::namespace::FileKey,
     },
     platform::{Image, MappingSource, Tracee},
 };
+
+/// The place of the lists that the supervisor builds for `execve`.
+const LISTS: u64 = 0x7100_0000;
 
 /// The memory behind a shared mapping.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -60,6 +64,7 @@ pub(crate) struct AddressSpace {
     image: Image,
     shared: Vec<SharedRange>,
     shadow_bytes: u64,
+    list_bytes: u64,
     /// The file of the host that is open in the process for `mmap`.
     open_host_file: Option<String>,
     /// The time in its vDSO, or `None` if that must be written before it runs again.
@@ -85,6 +90,13 @@ impl AddressSpace {
 
     pub(crate) fn set_executable(&mut self, path: String) {
         self.image.executable = path;
+    }
+
+    /// Returns an address for a list. In the shell that launches a program, the real kernel would choose a random one.
+    pub(crate) fn place_list(&mut self, length: u64) -> u64 {
+        let address = LISTS + self.list_bytes;
+        self.list_bytes += length.next_multiple_of(PAGE_BYTES);
+        address
     }
 
     pub(crate) fn has_shadow_memory(&self) -> bool {
@@ -128,7 +140,7 @@ impl AddressSpace {
     ) -> Result<(), Errno> {
         let host_file = match *source {
             MappingSource::Host(path) => Some(path.to_owned()),
-            MappingSource::Memory { .. } => None,
+            MappingSource::File { .. } | MappingSource::Segment { .. } => None,
         };
 
         if self.open_host_file.take() != host_file || host_file.is_none() {

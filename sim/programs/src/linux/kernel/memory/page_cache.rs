@@ -16,7 +16,7 @@ use crate::linux::{
         fs::namespace::{FileKey, Mount, OwnFile},
         recorder::Recorder,
     },
-    platform::SharedMemory,
+    platform::{FileMemory, Session},
 };
 
 /// The maximum number of a node's files that are mapped.
@@ -27,16 +27,16 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// The real memory behind the mappings of a file. It holds the file's present contents.
 struct MappedFile {
-    memory: SharedMemory,
+    memory: FileMemory,
     inode: Inode,
     /// Whether a mapping may have changed the memory, so that the inode lags behind it.
     is_writable: bool,
 }
 
 impl MappedFile {
-    fn new(inode: &Inode) -> io::Result<Self> {
+    fn new(inode: &Inode, session: &Session) -> io::Result<Self> {
         let length = inode.length()?;
-        let memory = SharedMemory::new(length)?;
+        let memory = FileMemory::new(session, length)?;
 
         // Chunks of zeros stay holes, which take no real memory.
         let zeros = vec![0; CHUNK_BYTES];
@@ -77,14 +77,16 @@ impl MappedFile {
 
 pub(crate) struct PageCache {
     mapped: BTreeMap<FileKey, MappedFile>,
+    session: Session,
     random: Random,
     /// The uptime at which the changed pages next go to the disk model.
     write_back_at: Option<u64>,
 }
 
 impl PageCache {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64, session: Session) -> Self {
         Self {
+            session,
             mapped: BTreeMap::new(),
             random: Random::new(seed, "write-back"),
             write_back_at: None,
@@ -156,9 +158,9 @@ impl PageCache {
     }
 
     /// Returns a copy of a file in real memory.
-    pub(crate) fn copy(&self, file: &OwnFile) -> io::Result<SharedMemory> {
+    pub(crate) fn copy(&self, file: &OwnFile) -> io::Result<FileMemory> {
         self.flush(file.key);
-        Ok(MappedFile::new(&file.inode)?.memory)
+        Ok(MappedFile::new(&file.inode, &self.session)?.memory)
     }
 
     /// Passes the pages that the program has changed in a file to the disk model. A full disk loses them.
@@ -185,13 +187,14 @@ impl PageCache {
         writes: bool,
 
         recorder: &mut Recorder,
-    ) -> Result<&SharedMemory, Errno> {
+    ) -> Result<&FileMemory, Errno> {
         if !self.mapped.contains_key(&file.key) {
             if self.mapped.len() >= MAX_MAPPED_FILES {
                 return recorder
                     .exceed(format!("has mapped more than {MAX_MAPPED_FILES} of its files"));
             }
-            self.mapped.insert(file.key, MappedFile::new(&file.inode).map_err(errno_of)?);
+            self.mapped
+                .insert(file.key, MappedFile::new(&file.inode, &self.session).map_err(errno_of)?);
         }
 
         let mapped = self.mapped.get_mut(&file.key).expect("the file is mapped");

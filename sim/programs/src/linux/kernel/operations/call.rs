@@ -54,8 +54,12 @@ impl Kernel {
             return on_timeout;
         }
 
+        // With coarse timers, timeouts end together at a tick. That saves the wake-ups of a runtime that rounds them down.
+        let tick = if matches!(wait, Wait::Sleep | Wait::Disk) { 1 } else { self.min_sleep.max(1) };
+
         // Only the first attempt sets the deadline, so a wake-up that changes nothing does not extend the timeout.
         let deadline = timeout.map(|timeout| timeout.saturating_add(now + TIMER_SLACK_NS));
+        let deadline = deadline.map(|at| at.checked_next_multiple_of(tick).unwrap_or(at));
         progress.deadline = progress.deadline.or(deadline).map(|at| self.clock.wake_at(at));
         Ok(Reply::Park(wait))
     }

@@ -205,10 +205,11 @@ impl Kernel {
         let pointer_bytes = size_of::<PathPtr>() * (strings.len() + others.len() + 1);
         let length = pointer_bytes + strings.iter().map(|text| text.len() + 1).sum::<usize>();
 
+        let hint = self.tasks.process().memory.place_list(length as u64);
         let tracee = &mut self.tasks.thread().tracee;
         let access = PROT_READ | PROT_WRITE;
         let flags = MAP_PRIVATE | MAP_ANONYMOUS;
-        let mapping = [0, length as u64, access as u64, flags as u64, u64::MAX, 0];
+        let mapping = [hint, length as u64, access as u64, flags as u64, u64::MAX, 0];
         let start = tracee.real_call(Sysno::mmap, &mapping)?.cast_unsigned();
 
         // The pointers come first, and end with null.

@@ -43,10 +43,10 @@ pub(crate) struct Stalls {
 }
 
 impl Stalls {
-    pub(super) fn new(seed: u64) -> Self {
-        // Stepping is slow, so only some starts do it.
+    pub(super) fn new(seed: u64, replicas: u64) -> Self {
+        // Stepping is slow, so only some starts do it, and replicas take turns.
         let mut choices = Choices::new(!seed);
-        let steps_left = if choices.draw_below(2) == 0 { STEPS_PER_START } else { 0 };
+        let steps_left = if choices.draw_below(2 * replicas) == 0 { STEPS_PER_START } else { 0 };
         Self { is_on: false, choices, passes: BTreeMap::new(), steps_left }
     }
 

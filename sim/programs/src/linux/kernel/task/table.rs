@@ -27,14 +27,15 @@ pub(crate) struct Tasks {
     /// The number of calls since all threads last waited.
     pub(super) busy_calls: u64,
     pub(crate) stalls: Stalls,
+    /// The number of nodes that run this program.
+    replicas: u64,
 }
 
 impl Tasks {
     /// Creates a table whose first process will have this id.
-    pub(crate) fn new(seed: u64, first_id: Id) -> Self {
-        // Starts differ in how often their threads switch: from one call in 2 to one in 128.
+    pub(crate) fn new(seed: u64, first_id: Id, replicas: u64) -> Self {
         let mut choices = Choices::new(seed);
-        let calls_per_priority = 2 << choices.draw_below(7);
+        let calls_per_priority = draw_calls_per_priority(&mut choices);
 
         Self {
             threads: BTreeMap::new(),
@@ -45,7 +46,19 @@ impl Tasks {
             choices,
             calls_per_priority,
             busy_calls: 0,
-            stalls: Stalls::new(seed),
+            stalls: Stalls::new(seed, replicas),
+            replicas,
+        }
+    }
+
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.choices = Choices::new(seed);
+        self.calls_per_priority = draw_calls_per_priority(&mut self.choices);
+        self.stalls = Stalls::new(seed, self.replicas);
+
+        for (id, thread) in &mut self.threads {
+            thread.choices = self.choices.of_thread(id - self.first_id);
+            thread.draw_priority();
         }
     }
 
@@ -157,4 +170,9 @@ impl Drop for Tasks {
             self.kill_threads(process);
         }
     }
+}
+
+/// Starts differ in how often their threads switch: from one call in 2 to one in 128.
+fn draw_calls_per_priority(choices: &mut Choices) -> u64 {
+    2 << choices.draw_below(7)
 }

@@ -137,7 +137,7 @@ fn load(
     // The real kernel loads a copy, by a path that is the same in every run.
     let memory = kernel.page_cache.copy(&own.open()?).map_err(errno_of)?;
     let (thread, process) = kernel.tasks.thread_and_process();
-    let source = MappingSource::Memory { memory: &memory, is_writable: false };
+    let source = MappingSource::File { memory: &memory, is_writable: false };
     process.memory.open_for_mapping(&mut thread.tracee, &source)?;
     kernel.execute(&format!("/proc/self/fd/{REAL_DESCRIPTOR}"), arguments, environment)?;
 

@@ -56,7 +56,7 @@ pub(crate) fn shmat(kernel: &mut Kernel, id: c_int, address: UserPtr, flags: c_i
     let (thread, process) = kernel.tasks.thread_and_process();
     process
         .memory
-        .open_for_mapping(&mut thread.tracee, &MappingSource::Memory { memory, is_writable })?;
+        .open_for_mapping(&mut thread.tracee, &MappingSource::Segment { memory, is_writable })?;
 
     let mut access = ProtFlags::PROT_READ;
     access.set(ProtFlags::PROT_WRITE, is_writable);

@@ -154,7 +154,7 @@ fn open_for_mapping(
             page_cache.evict(&tasks.open_files(), &tasks.backings());
         }
         let memory = page_cache.map(&file, is_writable, recorder)?;
-        MappingSource::Memory { memory, is_writable }
+        MappingSource::File { memory, is_writable }
     };
 
     let (thread, process) = tasks.thread_and_process();

@@ -1,0 +1,363 @@
+//! The operations on a thread that has a real process.
+
+use std::time::Duration;
+
+use harness::Violation;
+use libc::c_int;
+use nix::{errno::Errno, sys::signal::Signal};
+use syscalls::Sysno;
+use zerocopy::IntoBytes as _;
+
+use super::{
+    atomics::{Search, find_atomic},
+    image::{Image, prepare_image},
+    instructions::{Emulated, emulate_instruction},
+    launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
+    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, lost_control},
+    seccomp::Filter,
+    signal_frame::{Cause, Delivery, push_frame},
+    spin::{MAX_TICKS, STEPPING_FLAGS, TICK, settle_in_cycle, start_ticks},
+    vdso,
+};
+use crate::linux::abi::{
+    Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string,
+};
+
+/// The signals that an instruction of the thread itself can cause.
+const FAULTS: [Signal; 5] =
+    [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
+
+/// Why a thread has stopped running its own code.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Trap {
+    /// It is about to make a system call.
+    Call,
+    /// It has read the time-stamp counter.
+    Counter,
+    /// An instruction has faulted. The thread must enter a handler, or end.
+    Fault { signal: c_int, instruction: u64 },
+    /// It waits in a cycle, or else has computed for too long. Only the first stops at the same place in every run.
+    Spin { instruction: u64, is_computing: bool },
+}
+
+/// A real thread. It is stopped, except within [`run`](Self::run).
+pub(super) struct LiveThread {
+    pub(super) thread: RealThread,
+    /// The first thread of its process, which stays until the process ends.
+    pub(super) leader: RealThread,
+    /// The registers at its call, or those with which it resumes. They are dirty if the real ones differ.
+    pub(super) registers: Registers,
+    is_dirty: bool,
+    /// The number of ticks in its present turn.
+    ticks: u32,
+}
+
+/// Starting and ending.
+impl LiveThread {
+    pub(super) fn new(thread: RealThread, leader: RealThread, registers: Registers) -> Self {
+        Self { thread, leader, registers, is_dirty: true, ticks: 0 }
+    }
+
+    /// Starts a process under a filter. It must [`execute`](Self::execute) a program before it runs.
+    pub(super) fn launch(filter: &Filter) -> Result<Self, Violation> {
+        let thread = attach_to_shell()?;
+        let tracee = Self::new(thread, thread, thread.registers());
+
+        if let Err(violation) = confine(thread, &tracee.registers, filter) {
+            Self::kill_process(&[tracee]);
+            return Err(violation);
+        }
+        Ok(tracee)
+    }
+
+    /// Executes a file of the host in its process, which must have no other thread.
+    pub(super) fn execute(
+        &mut self,
+        path: &str,
+        arguments: UserPtr<PathPtr>,
+        environment: UserPtr<PathPtr>,
+    ) -> Result<Image, Errno> {
+        // The leader makes the call, so that no real id changes.
+        if self.thread != self.leader {
+            self.begin_real_call(Sysno::exit, &[0]);
+            self.thread = self.leader;
+        }
+
+        self.write(SCRATCH, &c_string(path))?;
+        let arguments = [SCRATCH, arguments.address(), environment.address()];
+        match self.begin_real_call(Sysno::execve, &arguments) {
+            Stop::Exec => {}
+            stop => return Err(self.error_at(stop)),
+        }
+
+        // The thread has stopped within `execve`, and must leave it before it can make a call for us.
+        self.thread.advance();
+        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        prepare_image(self.thread, &self.registers)
+    }
+
+    /// Creates a thread or a process, which continues after this thread's call.
+    pub(super) fn spawn(
+        &mut self,
+        mut flags: CloneFlags,
+        stack: UserPtr,
+        storage: UserPtr,
+    ) -> Result<Self, Errno> {
+        // Every real process is the supervisor's own child, so that none is left as another's zombie.
+        let is_thread = flags.contains(CloneFlags::THREAD);
+        if !is_thread {
+            flags |= CloneFlags::PARENT;
+        }
+
+        // The parent stops once for the new thread, and again at the end of the stub. The child begins stopped.
+        let arguments = [flags.bits() as u64, stack.address(), 0, 0, storage.address()];
+        let child = match self.begin_real_call(Sysno::clone, &arguments) {
+            Stop::Spawned(child) => child,
+            stop => return Err(self.error_at(stop)),
+        };
+        child.wait();
+        self.thread.stub_result(self.thread.resume_past_signals())?;
+
+        // The real child is in the stub. It must continue after the program's own call, on its new stack and storage.
+        let Registers { rsp, fs_base, .. } = child.registers();
+        let registers = Registers { rax: 0, orig_rax: NO_CALL, rsp, fs_base, ..self.registers };
+        if is_thread {
+            return Ok(Self::new(child, self.leader, registers));
+        }
+
+        // A new process does not inherit the timer that finds spins.
+        let process = Self::new(child, child, registers);
+        if let Err(error) = start_ticks(child, &registers) {
+            Self::kill_process(&[process]);
+            return Err(error);
+        }
+        Ok(process)
+    }
+
+    /// Ends a thread that is not its process's last. A leader stays, stopped, until the process ends.
+    pub(super) fn exit(mut self) {
+        if self.thread != self.leader {
+            self.begin_real_call(Sysno::exit, &[0]);
+        }
+    }
+
+    /// Ends a process, given all its threads, and waits until they are gone. Returns the CPU time that it has used.
+    pub(super) fn kill_process(threads: &[Self]) -> Duration {
+        let Some(&Self { leader, .. }) = threads.first() else { return Duration::ZERO };
+        let _ = nix::sys::signal::kill(leader.0, Signal::SIGKILL);
+
+        // The kernel reports the leader's end only after those of the others.
+        for tracee in threads.iter().filter(|tracee| tracee.thread != leader) {
+            tracee.thread.reap();
+        }
+        leader.reap_process()
+    }
+}
+
+/// Running.
+impl LiveThread {
+    /// Runs the thread up to its next trap, with this value in the time-stamp counter. If its present call has no
+    /// result, the real kernel makes it first.
+    pub(super) fn run(&mut self, counter: u64) -> Trap {
+        if std::mem::take(&mut self.is_dirty) {
+            self.thread.set_registers(self.registers);
+        }
+
+        let trap = loop {
+            let stop = self.thread.resume(None);
+            if let Some(trap) = self.trap_at(stop, counter) {
+                break trap;
+            }
+        };
+
+        // A thread that faults without end must still be preempted.
+        if !matches!(trap, Trap::Fault { .. }) {
+            self.ticks = 0;
+        }
+        trap
+    }
+
+    /// Steps the thread past some atomic instructions and up to the next, unless a trap or the limit comes first.
+    pub(super) fn step_to_atomic(&mut self, skipped: u64, limit: u32) -> Search {
+        if std::mem::take(&mut self.is_dirty) {
+            self.thread.set_registers(self.registers);
+        }
+        let search = find_atomic(self.thread, skipped, limit);
+        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        search
+    }
+
+    /// Handles a stop, and returns the trap that it is, if any.
+    fn trap_at(&mut self, stop: Stop, counter: u64) -> Option<Trap> {
+        match stop {
+            Stop::Call => {
+                // Whether the thread was being stepped depends on real time, so it must not find those flags in r11.
+                self.registers = self.thread.registers();
+                self.is_dirty = self.registers.r11 & STEPPING_FLAGS != 0;
+                self.registers.r11 &= !STEPPING_FLAGS;
+                Some(Trap::Call)
+            }
+            // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
+            Stop::Signal(TICK) => self.tick().unwrap_or_else(|other| self.trap_at(other, counter)),
+            Stop::Signal(signal) => self.trap_at_signal(signal, counter),
+            other => lost_control(format_args!("it has stopped with {other:?}")),
+        }
+    }
+
+    fn tick(&mut self) -> Result<Option<Trap>, Stop> {
+        self.ticks += 1;
+
+        let is_computing = self.ticks == MAX_TICKS;
+        if !is_computing && !settle_in_cycle(self.thread, self.ticks)? {
+            return Ok(None);
+        }
+
+        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        Ok(Some(Trap::Spin { instruction: self.registers.rip, is_computing }))
+    }
+
+    fn trap_at_signal(&mut self, signal: Signal, counter: u64) -> Option<Trap> {
+        // The kernel reports a trapped instruction as a segmentation fault.
+        let mut registers = self.thread.registers();
+        if signal == Signal::SIGSEGV
+            && let Some(emulated) = emulate_instruction(self.thread, &mut registers, counter)
+        {
+            self.thread.set_registers(registers);
+            self.registers = registers;
+            return matches!(emulated, Emulated::Counter).then_some(Trap::Counter);
+        }
+
+        // Only a fault of the thread's own instruction belongs to the run, and the kernel gives that a positive code.
+        // Any other real signal comes at a real time, and is discarded.
+        if !FAULTS.contains(&signal) || self.thread.signal_code() <= 0 {
+            return None;
+        }
+
+        self.registers = registers;
+        Some(Trap::Fault { signal: signal as c_int, instruction: registers.rip })
+    }
+}
+
+/// System calls.
+impl LiveThread {
+    /// Returns the call at which the thread has stopped.
+    pub(super) fn call(&self) -> Call {
+        let Registers { orig_rax, rdi, rsi, rdx, r10, r8, r9, rip, rsp, .. } = self.registers;
+        Call {
+            number: orig_rax,
+            arguments: [rdi, rsi, rdx, r10, r8, r9],
+            instruction: rip,
+            stack: rsp,
+        }
+    }
+
+    /// Gives its call a result, so that the real kernel skips it.
+    pub(super) fn set_result(&mut self, result: i64) {
+        self.registers.orig_rax = NO_CALL;
+        self.registers.rax = result as u64;
+        self.is_dirty = true;
+    }
+
+    /// Moves the thread back to its `syscall` instruction, so that it makes its call again.
+    pub(super) fn rewind_call(&mut self) {
+        self.registers.rip -= SYSCALL.len() as u64;
+        self.set_result(self.registers.orig_rax as i64);
+    }
+
+    /// Makes a call of the real kernel in the thread. It must not block.
+    pub(super) fn real_call(&mut self, call: Sysno, arguments: &[u64]) -> Result<i64, Errno> {
+        let stop = self.begin_real_call(call, arguments);
+        self.thread.stub_result(stop)
+    }
+
+    /// Runs a real call up to its first stop. That overwrites the real registers, until the thread resumes.
+    fn begin_real_call(&mut self, call: Sysno, arguments: &[u64]) -> Stop {
+        self.is_dirty = true;
+        self.thread.prepare_call(&self.registers, call, arguments);
+        self.thread.resume_past_signals()
+    }
+
+    /// Returns the error of a real call that has not caused the expected stop.
+    fn error_at(&self, stop: Stop) -> Errno {
+        self.thread.stub_result(stop).err().unwrap_or(Errno::EINVAL)
+    }
+}
+
+/// Signals.
+impl LiveThread {
+    /// Makes the thread run the handler of a signal next. Fails if its stack has no space for that.
+    pub(super) fn enter_handler(&mut self, delivery: &Delivery, cause: Cause) -> Result<(), Errno> {
+        self.is_dirty = true;
+        self.registers = push_frame(self.thread, &self.registers, delivery, cause)?;
+        Ok(())
+    }
+
+    /// Makes the thread's `rt_sigreturn`, and returns the mask that the frame has saved.
+    pub(super) fn leave_handler(&mut self) -> Result<SignalSet, Errno> {
+        // The real kernel must not block these signals.
+        let address = self.registers.rsp.wrapping_add(SAVED_MASK_OFFSET);
+        let mask = self.thread.read_value(address)?;
+        self.write(address, SignalSet::default().as_bytes())?;
+
+        self.thread.advance();
+        self.registers = self.thread.registers();
+        Ok(mask)
+    }
+}
+
+/// Memory.
+impl LiveThread {
+    pub(super) fn read(&self, address: u64, length: usize) -> Result<Vec<u8>, Errno> {
+        self.thread.read(address, length)
+    }
+
+    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Errno> {
+        self.thread.write(address, bytes)
+    }
+
+    /// Sets the clocks that its process reads without a call, by their ids and in nanoseconds.
+    pub(super) fn publish_clocks(&self, clocks: [u64; vdso::CLOCKS]) {
+        // The count of reads begins at one, so that no read repeats the result of a system call.
+        if self.write(vdso::DATA, vdso::Data { reads: 1, clocks }.as_bytes()).is_err() {
+            lost_control("it has unmapped the vDSO");
+        }
+    }
+
+    /// Makes a file the [`REAL_DESCRIPTOR`] of its process.
+    pub(super) fn open_for_mapping(&mut self, path: &str, access: c_int) -> Result<(), Errno> {
+        // After the close, the descriptor is the lowest that is free, and `open` returns it.
+        let _ = self.real_call(Sysno::close, &[REAL_DESCRIPTOR]);
+        self.write(SCRATCH, &c_string(path))?;
+        self.real_call(Sysno::open, &[SCRATCH, access as u64]).map(drop)
+    }
+
+    /// Returns the `cmdline` of its process in `/proc`.
+    pub(super) fn command_line(&self) -> Option<String> {
+        self.leader.proc_file("cmdline").ok()
+    }
+
+    /// Returns the `environ` of its process in `/proc`.
+    pub(super) fn environment(&self) -> Option<String> {
+        self.leader.proc_file("environ").ok()
+    }
+
+    /// Returns the `maps` of its process in `/proc`, without the host's inode numbers and the real kernel's pages.
+    pub(super) fn mappings(&self) -> Option<String> {
+        let mut text = String::new();
+        for line in self.leader.proc_file("maps").ok()?.lines() {
+            let fields = Vec::from_iter(line.splitn(6, ' ').map(str::trim));
+            if let [addresses, access, offset, _device, _inode, name] = fields[..]
+                && !name.starts_with("[v")
+            {
+                text += &format!("{addresses} {access} {offset} 00:00 0 {name}\n");
+            }
+        }
+        Some(text)
+    }
+
+    /// Limits the private, writable memory of its process.
+    pub(super) fn limit_data(&mut self, bytes: u64) -> Result<(), Errno> {
+        self.is_dirty = true;
+        limit_data(self.thread, &self.registers, bytes)
+    }
+}

@@ -1,0 +1,55 @@
+//! The real resources of one start of a node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::{live_thread::LiveThread, ptrace::RealThread, shared_memory::SharedMemory};
+
+/// The number of a thread or a memory, in the order of their creation.
+pub(super) type Handle = u32;
+
+#[derive(Default)]
+pub(super) struct Processes {
+    pub(super) threads: BTreeMap<Handle, LiveThread>,
+    pub(super) memories: BTreeMap<Handle, SharedMemory>,
+    /// The leaders of the processes that use the address space of another, as after a vfork.
+    pub(super) borrowers: BTreeSet<RealThread>,
+    /// The CPU time of the processes that have ended.
+    past_cpu_time: Duration,
+}
+
+impl Processes {
+    pub(super) fn thread(&mut self, handle: Handle) -> &mut LiveThread {
+        self.threads.get_mut(&handle).expect("the thread has not ended")
+    }
+
+    pub(super) fn leaders(&self) -> BTreeSet<RealThread> {
+        self.threads.values().map(|thread| thread.leader).collect()
+    }
+
+    pub(super) fn kill(&mut self, leader: RealThread) {
+        self.borrowers.remove(&leader);
+        let threads = self.threads.extract_if(.., |_, thread| thread.leader == leader);
+        self.past_cpu_time +=
+            LiveThread::kill_process(&Vec::from_iter(threads.map(|(_, thread)| thread)));
+    }
+
+    pub(super) fn kill_all(&mut self) {
+        for leader in self.leaders() {
+            self.kill(leader);
+        }
+    }
+
+    pub(super) fn cpu_time(&self) -> Duration {
+        self.past_cpu_time
+            + self.leaders().into_iter().map(RealThread::process_cpu_time).sum::<Duration>()
+    }
+}
+
+impl Drop for Processes {
+    fn drop(&mut self) {
+        self.kill_all();
+    }
+}
