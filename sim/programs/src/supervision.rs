@@ -104,8 +104,21 @@ pub(crate) enum Event {
     Stderr(Vec<u8>),
     /// One occurrence of a gap.
     Gap(String),
-    /// The description of a system call or a signal.
-    Call(String),
+    Call(TraceLine),
+}
+
+/// The description of a system call, a signal or a stall.
+pub(crate) struct TraceLine {
+    pub(crate) text: String,
+    /// For a call, the end of the hash of the run so far.
+    pub(crate) hash: Option<u32>,
+}
+
+impl fmt::Display for TraceLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)?;
+        self.hash.map_or(Ok(()), |hash| write!(f, ", hash {hash:08x}"))
+    }
 }
 
 /// What a program has done in one step of the simulation.
@@ -119,6 +132,8 @@ pub(crate) struct Step {
     pub(crate) log: Vec<u8>,
     /// A command has these instead of `calls` and `log`, because their order matters.
     pub(crate) events: Vec<Event>,
+    /// If it is traced, its stalls, such as `thread 7 (worker) stalls for 2 ms after write(…)`.
+    pub(crate) stalls: Vec<String>,
     /// What it has been refused, or has done that the simulation does not control.
     pub(crate) gaps: Vec<String>,
     /// The lines that it has written to [`SDK_FILE`].

@@ -63,7 +63,7 @@ const LAYERS: [(&str, &str, &str); 11] = [
         "",
         "util < check input < disk record specs < interface workload < events < world < run < story < explore platform < node register < generate verdict < runner < model sim < low_level",
     ),
-    ("sim/programs/src", "linux", "abi < platform < kernel < boot syscalls < supervisor"),
+    ("sim/programs/src", "linux", "abi < platform trace < kernel < boot syscalls < supervisor"),
     (
         "sim/programs/src",
         "linux/kernel",

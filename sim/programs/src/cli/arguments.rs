@@ -142,10 +142,10 @@ pub(super) struct Exec {
     /// Stop the command after this much simulated time, such as 90s or 10m [default: 1h].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) timeout: Option<Duration>,
-    /// Print each system call to the standard error.
+    /// Print each system call to the standard error, as strace does.
     #[arg(long)]
     pub(super) calls: bool,
-    /// Also print what is not checked each time that it occurs, and the hash of each run.
+    /// Also print what is not checked each time that it occurs, and the hash of each run and printed call.
     #[arg(long, short)]
     pub(super) verbose: bool,
     /// The program and its arguments.

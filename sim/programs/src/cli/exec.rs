@@ -112,7 +112,8 @@ fn pass_on(event: Event, is_verbose: bool) -> Result<(), Ending> {
     let written = match event {
         Event::Stdout(bytes) => io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush()),
         Event::Stderr(bytes) => io::stderr().write_all(&bytes),
-        Event::Call(call) => line(call),
+        Event::Call(call) if is_verbose => line(call.to_string()),
+        Event::Call(call) => line(call.text),
         Event::Gap(gap) if is_verbose => line(format!("not checked here: {}", one_line(&gap))),
         Event::Gap(_) => Ok(()),
     };

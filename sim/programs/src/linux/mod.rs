@@ -13,6 +13,7 @@ mod kernel;
 mod platform;
 mod supervisor;
 mod syscalls;
+mod trace;
 
 pub(crate) use self::supervisor::Supervisor;
 

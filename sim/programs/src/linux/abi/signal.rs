@@ -17,6 +17,8 @@ use super::{
 /// The first real-time signal, as the kernel counts them, and the last.
 pub(crate) const FIRST_REALTIME_SIGNAL: c_int = 32;
 pub(crate) const MAX_SIGNAL: c_int = 64;
+/// The flag that `libc` hides, because only the C library sets it.
+pub(crate) const SA_RESTORER: c_int = 0x0400_0000;
 /// The offset of the mask in the context that a handler gets.
 pub(crate) const SAVED_MASK_OFFSET: u64 = offset_of!(libc::ucontext_t, uc_sigmask) as u64;
 

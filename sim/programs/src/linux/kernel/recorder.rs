@@ -16,8 +16,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zerocopy::IntoBytes as _;
 
 use crate::{
-    linux::abi::{Call, ERROR_RESULTS, Id, errno_of},
-    supervision::{Capture, Event, Exit, MAX_GAPS, Mode, Step},
+    linux::{
+        abi::{Call, Id, errno_of},
+        trace::signal_symbol,
+    },
+    supervision::{Capture, Event, Exit, MAX_GAPS, Mode, Step, TraceLine},
 };
 
 /// The maximum output of one start of a program.
@@ -30,9 +33,8 @@ pub(crate) struct Recorder {
     /// The hash of every call: its thread, place, arguments, data and result.
     digest: u64,
     digest_before_step: u64,
-    /// Whether calls are described, and the path of the current one.
+    /// Whether calls are described.
     traces: bool,
-    traced_path: Option<String>,
     is_command: bool,
     buffered_bytes: usize,
     log_bytes: usize,
@@ -73,14 +75,13 @@ impl Recorder {
         self.digest = xxh3_64_with_seed(bytes, self.digest);
     }
 
-    /// Sets the path that the trace shows with the current call.
-    pub(crate) fn trace_path(&mut self, path: Option<&str>) {
-        self.traced_path = path.filter(|_| self.traces).map(str::to_owned);
+    pub(crate) fn traces(&self) -> bool {
+        self.traces
     }
 
     pub(crate) fn trace_signal(&mut self, thread: Id, number: c_int) {
         if self.traces {
-            self.trace(format!("thread {thread}: takes {}", signal_name(number)));
+            self.trace(format!("thread {thread}: --- {} ---", signal_symbol(number)));
         }
     }
 
@@ -95,41 +96,35 @@ impl Recorder {
         }
     }
 
-    pub(crate) fn record_stall(&mut self, thread: Id, instruction: u64, length: u64) {
-        self.hash([instruction, length].as_bytes());
-        if self.traces {
-            self.trace(format!(
-                "thread {thread}: stalls for {} us at {instruction:#x}",
-                length / 1_000
-            ));
-        }
+    /// Adds a stall to the trace, and to those that a story may show.
+    pub(crate) fn trace_stall(&mut self, thread: Id, name: &str, what: &str, instruction: u64) {
+        self.trace(format!("thread {thread}: {what}, at {instruction:#x}"));
+        self.step.stalls.push(format!("thread {thread}{name} {what}"));
     }
 
-    /// Adds a call to the hash, and to the trace.
+    /// Adds a call to the hash.
     pub(crate) fn record_call(&mut self, thread: Id, now: u64, call: &Call, result: i64) {
         let context =
             [thread.into(), now, call.instruction, call.stack, call.number, result as u64];
         self.hash([context, call.arguments].as_bytes());
-        if !self.traces {
-            return;
-        }
-
-        let [first, second, third, ..] = call.arguments;
-        let call = format!("{}({first:#x}, {second:#x}, {third:#x})", call.name());
-        let path = self.traced_path.take().map(|path| format!(" on {path:?}")).unwrap_or_default();
-        let result = match result {
-            _ if ERROR_RESULTS.contains(&result) => {
-                format!("{:?}", Errno::from_raw(-result as i32))
-            }
-            0..0x10000 => result.to_string(),
-            _ => format!("{result:#x}"),
-        };
-        let hash = self.digest as u32;
-        self.trace(format!("thread {thread}: {call}{path} = {result}, hash {hash:08x}"));
     }
 
-    fn trace(&mut self, line: String) {
-        if self.is_command { self.emit(Event::Call(line)) } else { self.step.calls.push(line) }
+    /// Adds the call that has just joined the hash to the trace.
+    pub(crate) fn trace_call(&mut self, thread: Id, call: &str) {
+        let hash = self.digest as u32;
+        self.add_line(TraceLine { text: format!("thread {thread}: {call}"), hash: Some(hash) });
+    }
+
+    fn trace(&mut self, text: String) {
+        self.add_line(TraceLine { text, hash: None });
+    }
+
+    fn add_line(&mut self, line: TraceLine) {
+        if self.is_command {
+            self.emit(Event::Call(line));
+        } else {
+            self.step.calls.push(line.to_string());
+        }
     }
 
     pub(crate) fn emit(&mut self, event: Event) {

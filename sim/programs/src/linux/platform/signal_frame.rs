@@ -10,19 +10,19 @@ use std::{
     mem::offset_of,
 };
 
-use libc::{REG_ERR, SA_NODEFER, SA_ONSTACK, SA_SIGINFO, c_int, sighandler_t};
+use libc::{REG_ERR, SA_NODEFER, SA_ONSTACK, SA_SIGINFO, sighandler_t};
 use nix::{errno::Errno, sys::signal::Signal};
 use syscalls::Sysno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
 use super::ptrace::{RealThread, Registers, SCRATCH, STUB_TRAP, Stop};
-use crate::linux::abi::{SAVED_MASK_OFFSET, SaFlags, SignalAction, SignalInfo, SignalSet};
+use crate::linux::abi::{
+    SA_RESTORER, SAVED_MASK_OFFSET, SaFlags, SignalAction, SignalInfo, SignalSet,
+};
 
 /// The carriers for a handler on the thread's own stack, and on its alternate stack.
 const CARRIER: Signal = Signal::SIGUSR1;
 const ALTERNATE_CARRIER: Signal = Signal::SIGUSR2;
-/// The flag that `libc` hides, because only the C library sets it.
-const SA_RESTORER: c_int = 0x0400_0000;
 
 /// A signal whose handler is to run.
 #[derive(Clone)]

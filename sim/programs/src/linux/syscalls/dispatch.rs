@@ -8,6 +8,7 @@ use super::{row::Row, table::sections};
 use crate::linux::{
     kernel::{operations::call::Reply, state::Kernel},
     platform::Filter,
+    trace::Signature,
 };
 
 pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(Table::new);
@@ -41,6 +42,7 @@ impl Table {
             return;
         }
 
+        kernel.trace_attempt(row.map_or(&Signature::UNKNOWN, |row| &row.signature));
         kernel.namespace.set_time(&kernel.clock);
         let outcome = match row {
             Some(row) => row.handle(kernel, call.arguments),
@@ -64,7 +66,5 @@ impl Table {
             }
             Reply::Never => {}
         }
-
-        kernel.recorder.trace_path(None);
     }
 }

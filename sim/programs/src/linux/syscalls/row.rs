@@ -5,25 +5,29 @@ use nix::errno::Errno;
 use syscalls::Sysno;
 
 use crate::linux::{
-    abi::Argument,
     kernel::{
         operations::call::{OK, Outcome, Reply},
         state::Kernel,
     },
     platform::Exemption,
+    trace::{Parameter, Signature, format::Format},
 };
 
 /// A function of the kernel and of up to six typed arguments, which `Arguments` lists.
 pub(crate) trait Handler<Arguments>: Send + Sync + 'static {
+    const FORMATS: &'static [Format];
+
     fn call(&self, kernel: &mut Kernel, registers: [u64; 6]) -> Outcome;
 }
 
 macro_rules! handler {
     ($($register:ident: $argument:ident),*) => {
-        impl<H, $($argument: Argument),*> Handler<($($argument,)*)> for H
+        impl<H, $($argument: Parameter),*> Handler<($($argument,)*)> for H
         where
             H: Fn(&mut Kernel, $($argument),*) -> Outcome + Send + Sync + 'static,
         {
+            const FORMATS: &'static [Format] = &[$($argument::FORMAT),*];
+
             fn call(&self, kernel: &mut Kernel, [$($register,)* ..]: [u64; 6]) -> Outcome {
                 self(kernel, $($argument::from_register($register)),*)
             }
@@ -63,6 +67,7 @@ pub(crate) struct Row {
     pub(crate) note: &'static str,
     pub(crate) exemption: Option<Exemption>,
     pub(crate) is_restartable: bool,
+    pub(crate) signature: Signature,
     polls: Polls,
 }
 
@@ -71,13 +76,13 @@ fn boxed<A>(handler: impl Handler<A>) -> BoxedHandler {
 }
 
 /// A call that has its effect on the simulated machine.
-pub(crate) fn emulated<A>(call: Sysno, handler: impl Handler<A>) -> Row {
-    Row::new(call, Support::Emulated(boxed(handler)), "")
+pub(crate) fn emulated<A, H: Handler<A>>(call: Sysno, handler: H) -> Row {
+    Row::new(call, Support::Emulated(boxed(handler)), "").shows(0, H::FORMATS)
 }
 
 /// A call that is emulated, but differs from Linux as the note says.
-pub(crate) fn partial<A>(call: Sysno, handler: impl Handler<A>, note: &'static str) -> Row {
-    Row::new(call, Support::Partial(boxed(handler)), note)
+pub(crate) fn partial<A, H: Handler<A>>(call: Sysno, handler: H, note: &'static str) -> Row {
+    Row::new(call, Support::Partial(boxed(handler)), note).shows(0, H::FORMATS)
 }
 
 /// A call that succeeds and does nothing.
@@ -103,6 +108,7 @@ impl Row {
             note,
             exemption: None,
             is_restartable: true,
+            signature: Signature::EMPTY,
             polls: Polls::IfWouldBlock,
         }
     }
@@ -115,6 +121,18 @@ impl Row {
     /// Makes a signal's handler end it with `EINTR` even under `SA_RESTART`, as it does every call with a timeout.
     pub(crate) fn never_restarted(self) -> Self {
         Self { is_restartable: false, ..self }
+    }
+
+    /// Sets how the trace shows the arguments from the index `first` on, where no type of a handler's parameter says that.
+    pub(crate) fn shows(mut self, first: usize, formats: &[Format]) -> Self {
+        self.signature.arguments[first..][..formats.len()].copy_from_slice(formats);
+        self
+    }
+
+    /// Sets how the trace shows its result.
+    pub(crate) fn returns(mut self, format: Format) -> Self {
+        self.signature.result = format;
+        self
     }
 
     pub(crate) fn polls(self, polls: Polls) -> Self {

@@ -1,4 +1,4 @@
-//! The table of system calls. Dispatch, the seccomp filter and the reference page come from it.
+//! The table of system calls. Dispatch, the seccomp filter, the trace and the reference page come from it.
 //!
 //! A call without a row fails with `ENOSYS`, and is reported.
 
@@ -14,7 +14,15 @@ use super::{
     },
     row::{Polls, Row, emulated, ignored, partial, passed_through, refused},
 };
-use crate::linux::platform::Exemption;
+use crate::linux::{
+    platform::Exemption,
+    trace::format::{
+        ACCESS_FLAGS, ADDRESS, ADVICE, AT_FLAGS, CLOCK, EPOLL_OPERATION, FCNTL_COMMAND, FD,
+        FLOCK_OPERATION, FUTEX_OPERATION, HEX, INT, IOCTL_REQUEST, LONG, MASK_CHANGE, MODE, PATH,
+        POINTER, PRCTL_OPTION, RANDOM_FLAGS, REMAP_FLAGS, RESOURCE, SHUTDOWN, SIGNAL, SIZE,
+        SOCKET_FLAGS, SOCKET_KIND, SOCKET_OPTION, TIMER_FLAGS, WAIT_STATUS, WHENCE, open_flags,
+    },
+};
 
 const OLDER_CALL: &str = "Libraries fall back to an older call";
 
@@ -38,9 +46,9 @@ fn descriptor_calls() -> Vec<Row> {
     vec![
         emulated(Sysno::close, descriptors::close),
         emulated(Sysno::close_range, descriptors::close_range),
-        emulated(Sysno::dup, descriptors::dup),
-        emulated(Sysno::dup2, descriptors::dup2),
-        emulated(Sysno::dup3, descriptors::dup3),
+        emulated(Sysno::dup, descriptors::dup).returns(FD),
+        emulated(Sysno::dup2, descriptors::dup2).returns(FD),
+        emulated(Sysno::dup3, descriptors::dup3).returns(FD),
         emulated(Sysno::pipe, descriptors::pipe),
         emulated(Sysno::pipe2, descriptors::pipe2),
         emulated(Sysno::eventfd, descriptors::eventfd),
@@ -49,12 +57,14 @@ fn descriptor_calls() -> Vec<Row> {
             Sysno::fcntl,
             descriptors::fcntl,
             "Duplicates, flags, locks and the size of a pipe",
-        ),
+        )
+        .shows(1, &FCNTL_COMMAND),
         partial(
             Sysno::ioctl,
             descriptors::ioctl,
             "Flags, unread bytes and interfaces. No terminals",
-        ),
+        )
+        .shows(1, &IOCTL_REQUEST),
     ]
 }
 
@@ -69,14 +79,14 @@ fn transfer_calls() -> Vec<Row> {
         emulated(Sysno::writev, io::writev),
         emulated(Sysno::pwritev, io::pwritev),
         partial(Sysno::sendfile, io::sendfile, "Not to a file with O_SYNC"),
-        emulated(Sysno::lseek, io::lseek),
+        emulated(Sysno::lseek, io::lseek).shows(2, &[WHENCE]),
         partial(Sysno::preadv2, io::preadv2, "No RWF_NOWAIT on streams"),
         partial(Sysno::pwritev2, io::pwritev2, "No RWF_NOWAIT or RWF_APPEND"),
         partial(Sysno::copy_file_range, splice::copy_file_range, "Not to a file with O_SYNC"),
         partial(Sysno::splice, splice::splice, "Not to a file with O_SYNC"),
         emulated(Sysno::tee, splice::tee),
-        emulated(Sysno::fadvise64, durability::advise),
-        emulated(Sysno::readahead, durability::advise),
+        emulated(Sysno::fadvise64, durability::advise).shows(1, &[LONG, LONG, INT]),
+        emulated(Sysno::readahead, durability::advise).shows(1, &[LONG, SIZE]),
     ]
 }
 
@@ -87,17 +97,22 @@ fn event_calls() -> Vec<Row> {
         partial(Sysno::select, poll::select, "A signal leaves its timeout unchanged")
             .polls(Polls::IfZero)
             .never_restarted(),
-        emulated(Sysno::pselect6, poll::pselect6).polls(Polls::IfZero).never_restarted(),
+        emulated(Sysno::pselect6, poll::pselect6)
+            .polls(Polls::IfZero)
+            .never_restarted()
+            .shows(5, &[POINTER]),
         emulated(Sysno::epoll_wait, poll::epoll_wait).polls(Polls::IfZero).never_restarted(),
         emulated(Sysno::epoll_pwait, poll::epoll_pwait).polls(Polls::IfZero).never_restarted(),
-        refused(Sysno::epoll_pwait2, Errno::ENOSYS, OLDER_CALL),
+        refused(Sysno::epoll_pwait2, Errno::ENOSYS, OLDER_CALL)
+            .shows(0, &[FD, POINTER, INT, POINTER, POINTER, SIZE]),
         emulated(Sysno::epoll_create, poll::epoll_create),
         emulated(Sysno::epoll_create1, poll::epoll_create1),
-        emulated(Sysno::epoll_ctl, poll::epoll_ctl),
+        emulated(Sysno::epoll_ctl, poll::epoll_ctl).shows(1, &[EPOLL_OPERATION]),
         emulated(Sysno::inotify_init, poll::inotify_init),
         emulated(Sysno::inotify_init1, poll::inotify_init1),
-        partial(Sysno::inotify_add_watch, poll::inotify_add_watch, "A watch has no events"),
-        ignored(Sysno::inotify_rm_watch, "A watch has no events"),
+        partial(Sysno::inotify_add_watch, poll::inotify_add_watch, "A watch has no events")
+            .shows(2, &[HEX]),
+        ignored(Sysno::inotify_rm_watch, "A watch has no events").shows(0, &[FD, INT]),
     ]
 }
 
@@ -105,15 +120,15 @@ fn file_calls() -> Vec<Row> {
     const NO_TMPFILE: &str = "O_TMPFILE fails as on a file system without it";
 
     vec![
-        partial(Sysno::open, open::open, NO_TMPFILE),
-        partial(Sysno::openat, open::openat, NO_TMPFILE),
-        refused(Sysno::openat2, Errno::ENOSYS, OLDER_CALL),
-        emulated(Sysno::creat, open::creat),
+        partial(Sysno::open, open::open, NO_TMPFILE).shows(1, &open_flags::<1>()).returns(FD),
+        partial(Sysno::openat, open::openat, NO_TMPFILE).shows(2, &open_flags::<2>()).returns(FD),
+        refused(Sysno::openat2, Errno::ENOSYS, OLDER_CALL).shows(0, &[FD, PATH, POINTER, SIZE]),
+        emulated(Sysno::creat, open::creat).shows(1, &[MODE]).returns(FD),
         emulated(Sysno::memfd_create, open::memfd_create),
-        emulated(Sysno::mkdir, names::mkdir),
-        emulated(Sysno::mkdirat, names::mkdirat),
-        emulated(Sysno::mknod, names::mknod),
-        emulated(Sysno::mknodat, names::mknodat),
+        emulated(Sysno::mkdir, names::mkdir).shows(1, &[MODE]),
+        emulated(Sysno::mkdirat, names::mkdirat).shows(2, &[MODE]),
+        emulated(Sysno::mknod, names::mknod).shows(1, &[MODE]),
+        emulated(Sysno::mknodat, names::mknodat).shows(2, &[MODE]),
         emulated(Sysno::rmdir, names::rmdir),
         emulated(Sysno::unlink, names::unlink),
         emulated(Sysno::unlinkat, names::unlinkat),
@@ -138,8 +153,8 @@ fn file_calls() -> Vec<Row> {
         emulated(Sysno::fdatasync, durability::fsync),
         emulated(Sysno::sync, durability::sync),
         emulated(Sysno::syncfs, durability::syncfs),
-        emulated(Sysno::sync_file_range, durability::advise),
-        emulated(Sysno::flock, locks::flock),
+        emulated(Sysno::sync_file_range, durability::advise).shows(1, &[LONG, LONG, INT]),
+        emulated(Sysno::flock, locks::flock).shows(1, &[FLOCK_OPERATION]),
     ]
 }
 
@@ -153,17 +168,18 @@ fn status_calls() -> Vec<Row> {
         emulated(Sysno::newfstatat, status::newfstatat),
         emulated(Sysno::readlink, status::readlink),
         emulated(Sysno::readlinkat, status::readlinkat),
-        emulated(Sysno::getdents64, status::getdents64),
+        emulated(Sysno::getdents64, status::getdents64).shows(1, &[POINTER]),
         emulated(Sysno::statfs, status::statfs),
         emulated(Sysno::fstatfs, status::fstatfs),
         emulated(Sysno::access, status::access),
         emulated(Sysno::faccessat, status::faccessat),
-        emulated(Sysno::faccessat2, status::faccessat2),
-        refused(Sysno::statx, Errno::ENOSYS, OLDER_CALL),
-        refused(Sysno::fchmodat2, Errno::ENOSYS, OLDER_CALL),
-        emulated(Sysno::chmod, attributes::chmod),
-        emulated(Sysno::fchmod, attributes::fchmod),
-        emulated(Sysno::fchmodat, attributes::fchmodat),
+        emulated(Sysno::faccessat2, status::faccessat2).shows(3, &[ACCESS_FLAGS]),
+        refused(Sysno::statx, Errno::ENOSYS, OLDER_CALL)
+            .shows(0, &[FD, PATH, AT_FLAGS, HEX, POINTER]),
+        refused(Sysno::fchmodat2, Errno::ENOSYS, OLDER_CALL).shows(0, &[FD, PATH, MODE, AT_FLAGS]),
+        emulated(Sysno::chmod, attributes::chmod).shows(1, &[MODE]),
+        emulated(Sysno::fchmod, attributes::fchmod).shows(1, &[MODE]),
+        emulated(Sysno::fchmodat, attributes::fchmodat).shows(2, &[MODE]),
         emulated(Sysno::chown, attributes::chown),
         emulated(Sysno::fchown, attributes::fchown),
         emulated(Sysno::lchown, attributes::lchown),
@@ -171,12 +187,15 @@ fn status_calls() -> Vec<Row> {
         emulated(Sysno::utime, attributes::utime),
         emulated(Sysno::utimes, attributes::utimes),
         emulated(Sysno::utimensat, attributes::utimensat),
-        refused(Sysno::getxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
-        refused(Sysno::lgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
-        refused(Sysno::fgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
-        refused(Sysno::listxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
-        refused(Sysno::llistxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
-        refused(Sysno::flistxattr, Errno::ENOTSUP, NO_ATTRIBUTES),
+        refused(Sysno::getxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
+            .shows(0, &[PATH, PATH, POINTER, SIZE]),
+        refused(Sysno::lgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
+            .shows(0, &[PATH, PATH, POINTER, SIZE]),
+        refused(Sysno::fgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
+            .shows(0, &[FD, PATH, POINTER, SIZE]),
+        refused(Sysno::listxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
+        refused(Sysno::llistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
+        refused(Sysno::flistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, POINTER, SIZE]),
     ]
 }
 
@@ -184,27 +203,30 @@ fn socket_calls() -> Vec<Row> {
     const CONTROL: &str = "Control messages carry descriptors, credentials and fields of IP";
 
     vec![
-        partial(Sysno::socket, socket::socket, "TCP, UDP, Unix, and netlink's list of interfaces"),
+        partial(Sysno::socket, socket::socket, "TCP, UDP, Unix, and netlink's list of interfaces")
+            .shows(0, &SOCKET_KIND),
         partial(Sysno::bind, socket::bind, "A reset does not free a connection's port early"),
         emulated(Sysno::listen, socket::listen),
-        emulated(Sysno::socketpair, socket::socketpair),
+        emulated(Sysno::socketpair, socket::socketpair).shows(0, &SOCKET_KIND),
         emulated(Sysno::connect, socket::connect),
-        emulated(Sysno::accept, socket::accept),
-        emulated(Sysno::accept4, socket::accept4),
-        emulated(Sysno::shutdown, socket::shutdown),
-        emulated(Sysno::getsockname, socket::getsockname),
-        emulated(Sysno::getpeername, socket::getpeername),
+        emulated(Sysno::accept, socket::accept).shows(1, &[ADDRESS]),
+        emulated(Sysno::accept4, socket::accept4).shows(1, &[ADDRESS]).shows(3, &[SOCKET_FLAGS]),
+        emulated(Sysno::shutdown, socket::shutdown).shows(1, &[SHUTDOWN]),
+        emulated(Sysno::getsockname, socket::getsockname).shows(1, &[ADDRESS]),
+        emulated(Sysno::getpeername, socket::getpeername).shows(1, &[ADDRESS]),
         partial(
             Sysno::getsockopt,
             socket::getsockopt,
             "TCP_INFO has only the state. An unknown option is reported",
-        ),
+        )
+        .shows(1, &SOCKET_OPTION),
         partial(
             Sysno::setsockopt,
             socket::setsockopt,
             "An option without its effect is reported, unless it only tunes",
-        ),
-        emulated(Sysno::recvfrom, messages::recvfrom),
+        )
+        .shows(1, &SOCKET_OPTION),
+        emulated(Sysno::recvfrom, messages::recvfrom).shows(4, &[ADDRESS]),
         partial(Sysno::sendto, messages::sendto, "No urgent data, and no Fast Open"),
         partial(Sysno::recvmsg, messages::recvmsg, CONTROL),
         partial(Sysno::sendmsg, messages::sendmsg, CONTROL),
@@ -229,22 +251,27 @@ fn memory_calls() -> Vec<Row> {
             Sysno::mprotect,
             "It cannot make a read-only, shared mapping of a file writable",
         ),
-        emulated(Sysno::mmap, memory::mmap).exempt(new_private_memory),
-        emulated(Sysno::madvise, memory::madvise).exempt(all_but_free),
+        emulated(Sysno::mmap, memory::mmap)
+            .exempt(new_private_memory)
+            .shows(5, &[HEX])
+            .returns(POINTER),
+        emulated(Sysno::madvise, memory::madvise).exempt(all_but_free).shows(2, &[ADVICE]),
         emulated(Sysno::munmap, memory::munmap),
-        emulated(Sysno::mremap, memory::mremap),
+        emulated(Sysno::mremap, memory::mremap).shows(3, &REMAP_FLAGS).returns(POINTER),
         emulated(Sysno::msync, memory::msync),
         partial(Sysno::mincore, memory::mincore, "Every page is resident"),
-        ignored(Sysno::mlock, NO_SWAP),
-        ignored(Sysno::mlock2, NO_SWAP),
-        ignored(Sysno::munlock, NO_SWAP),
-        ignored(Sysno::mlockall, NO_SWAP),
+        ignored(Sysno::mlock, NO_SWAP).shows(0, &[POINTER, SIZE]),
+        ignored(Sysno::mlock2, NO_SWAP).shows(0, &[POINTER, SIZE, INT]),
+        ignored(Sysno::munlock, NO_SWAP).shows(0, &[POINTER, SIZE]),
+        ignored(Sysno::mlockall, NO_SWAP).shows(0, &[INT]),
         ignored(Sysno::munlockall, NO_SWAP),
-        ignored(Sysno::membarrier, "One thread runs at a time"),
-        refused(Sysno::get_mempolicy, Errno::ENOSYS, "The machine has no NUMA"),
-        refused(Sysno::pkey_alloc, Errno::ENOSYS, "The machine has no protection keys"),
+        ignored(Sysno::membarrier, "One thread runs at a time").shows(0, &[INT, INT]),
+        refused(Sysno::get_mempolicy, Errno::ENOSYS, "The machine has no NUMA")
+            .shows(0, &[POINTER, POINTER, SIZE, POINTER, HEX]),
+        refused(Sysno::pkey_alloc, Errno::ENOSYS, "The machine has no protection keys")
+            .shows(0, &[INT, INT]),
         emulated(Sysno::shmget, ipc::shmget),
-        emulated(Sysno::shmat, ipc::shmat),
+        emulated(Sysno::shmat, ipc::shmat).returns(POINTER),
         emulated(Sysno::shmdt, ipc::shmdt),
         emulated(Sysno::semget, ipc::semget),
         emulated(Sysno::semop, ipc::semop).never_restarted(),
@@ -259,21 +286,24 @@ fn process_calls() -> Vec<Row> {
 
     vec![
         partial(Sysno::clone, process::clone, "No namespaces, and no pidfd"),
-        refused(Sysno::clone3, Errno::ENOSYS, OLDER_CALL),
-        emulated(Sysno::execve, exec::execve),
-        emulated(Sysno::execveat, exec::execveat),
+        refused(Sysno::clone3, Errno::ENOSYS, OLDER_CALL).shows(0, &[POINTER, SIZE]),
+        emulated(Sysno::execve, exec::execve).shows(2, &[POINTER]),
+        emulated(Sysno::execveat, exec::execveat).shows(3, &[POINTER]),
         emulated(Sysno::fork, process::fork),
         emulated(Sysno::vfork, process::vfork),
         emulated(Sysno::exit, process::exit),
         emulated(Sysno::exit_group, process::exit_group),
-        emulated(Sysno::waitid, process::waitid),
+        emulated(Sysno::waitid, process::waitid).shows(4, &[POINTER]),
         emulated(Sysno::set_tid_address, process::set_tid_address),
-        emulated(Sysno::wait4, process::wait4).polls(Polls::IfZero),
-        partial(Sysno::prctl, process::prctl, "The thread's name, and the parent's death signal"),
-        partial(Sysno::futex, futex::futex, "No priority inheritance, and no FUTEX_WAKE_OP"),
+        emulated(Sysno::wait4, process::wait4).polls(Polls::IfZero).shows(1, &[WAIT_STATUS]),
+        partial(Sysno::prctl, process::prctl, "The thread's name, and the parent's death signal")
+            .shows(0, &PRCTL_OPTION),
+        partial(Sysno::futex, futex::futex, "No priority inheritance, and no FUTEX_WAKE_OP")
+            .shows(1, &FUTEX_OPERATION),
         emulated(Sysno::set_robust_list, futex::set_robust_list),
         passed_through(Sysno::arch_prctl, "It sets the thread's own storage"),
-        refused(Sysno::rseq, Errno::ENOSYS, "It would publish the number of the real core"),
+        refused(Sysno::rseq, Errno::ENOSYS, "It would publish the number of the real core")
+            .shows(0, &[POINTER, HEX, HEX, HEX]),
         emulated(Sysno::sched_yield, scheduling::sched_yield).polls(Polls::Always),
         emulated(Sysno::sched_getaffinity, scheduling::sched_getaffinity),
         emulated(Sysno::sched_getscheduler, scheduling::sched_getscheduler),
@@ -283,55 +313,62 @@ fn process_calls() -> Vec<Row> {
         emulated(Sysno::sched_get_priority_min, scheduling::sched_get_priority_min),
         emulated(Sysno::sched_rr_get_interval, scheduling::sched_rr_get_interval),
         emulated(Sysno::getpriority, scheduling::getpriority),
-        emulated(Sysno::getcpu, scheduling::getcpu),
+        emulated(Sysno::getcpu, scheduling::getcpu).shows(2, &[POINTER]),
         partial(Sysno::sched_setaffinity, scheduling::sched_setaffinity, SEEDED),
         partial(Sysno::sched_setscheduler, scheduling::sched_setscheduler, SEEDED),
         partial(Sysno::setpriority, scheduling::setpriority, SEEDED),
-        ignored(Sysno::ioprio_set, "The disk has no queue"),
+        ignored(Sysno::ioprio_set, "The disk has no queue").shows(0, &[INT, INT, INT]),
     ]
 }
 
 fn signal_calls() -> Vec<Row> {
     vec![
-        partial(Sysno::kill, signal::kill, "No signal stops a process"),
-        partial(Sysno::tkill, signal::tkill, "No signal stops a process"),
-        partial(Sysno::tgkill, signal::tgkill, "No signal stops a process"),
-        emulated(Sysno::rt_sigqueueinfo, signal::rt_sigqueueinfo),
-        emulated(Sysno::rt_tgsigqueueinfo, signal::rt_tgsigqueueinfo),
-        emulated(Sysno::rt_sigaction, signal::rt_sigaction),
-        emulated(Sysno::rt_sigprocmask, signal::rt_sigprocmask),
+        partial(Sysno::kill, signal::kill, "No signal stops a process").shows(1, &[SIGNAL]),
+        partial(Sysno::tkill, signal::tkill, "No signal stops a process").shows(1, &[SIGNAL]),
+        partial(Sysno::tgkill, signal::tgkill, "No signal stops a process").shows(2, &[SIGNAL]),
+        emulated(Sysno::rt_sigqueueinfo, signal::rt_sigqueueinfo).shows(1, &[SIGNAL]),
+        emulated(Sysno::rt_tgsigqueueinfo, signal::rt_tgsigqueueinfo).shows(2, &[SIGNAL]),
+        emulated(Sysno::rt_sigaction, signal::rt_sigaction).shows(0, &[SIGNAL]).shows(3, &[SIZE]),
+        emulated(Sysno::rt_sigprocmask, signal::rt_sigprocmask)
+            .shows(0, &[MASK_CHANGE])
+            .shows(3, &[SIZE]),
         emulated(Sysno::rt_sigreturn, signal::rt_sigreturn),
-        emulated(Sysno::rt_sigpending, signal::rt_sigpending),
+        emulated(Sysno::rt_sigpending, signal::rt_sigpending).shows(1, &[SIZE]),
         emulated(Sysno::signalfd, signal::signalfd),
         emulated(Sysno::signalfd4, signal::signalfd4),
         emulated(Sysno::pause, signal::pause).never_restarted(),
-        emulated(Sysno::rt_sigsuspend, signal::rt_sigsuspend).never_restarted(),
-        emulated(Sysno::rt_sigtimedwait, signal::rt_sigtimedwait).never_restarted(),
+        emulated(Sysno::rt_sigsuspend, signal::rt_sigsuspend).never_restarted().shows(1, &[SIZE]),
+        emulated(Sysno::rt_sigtimedwait, signal::rt_sigtimedwait)
+            .never_restarted()
+            .shows(3, &[SIZE]),
         passed_through(Sysno::sigaltstack, "The real kernel builds the frames of handlers"),
     ]
 }
 
 fn time_calls() -> Vec<Row> {
     vec![
-        emulated(Sysno::clock_gettime, time::clock_gettime).polls(Polls::Always),
+        emulated(Sysno::clock_gettime, time::clock_gettime).polls(Polls::Always).shows(0, &[CLOCK]),
         emulated(Sysno::gettimeofday, time::gettimeofday).polls(Polls::Always),
         emulated(Sysno::time, time::time).polls(Polls::Always),
         emulated(Sysno::times, time::times).polls(Polls::Always),
         partial(Sysno::getrusage, time::getrusage, "Only the CPU time").polls(Polls::Always),
-        emulated(Sysno::clock_getres, time::clock_getres),
+        emulated(Sysno::clock_getres, time::clock_getres).shows(0, &[CLOCK]),
         emulated(Sysno::nanosleep, time::nanosleep),
-        emulated(Sysno::clock_nanosleep, time::clock_nanosleep),
-        refused(Sysno::clock_settime, Errno::EPERM, "The user is not root"),
-        refused(Sysno::settimeofday, Errno::EPERM, "The user is not root"),
+        emulated(Sysno::clock_nanosleep, time::clock_nanosleep).shows(0, &[CLOCK, TIMER_FLAGS]),
+        refused(Sysno::clock_settime, Errno::EPERM, "The user is not root")
+            .shows(0, &[CLOCK, POINTER]),
+        refused(Sysno::settimeofday, Errno::EPERM, "The user is not root")
+            .shows(0, &[POINTER, POINTER]),
         partial(Sysno::setitimer, timers::setitimer, "No timers on CPU time"),
-        partial(Sysno::timer_create, timers::timer_create, "No timers on CPU time"),
+        partial(Sysno::timer_create, timers::timer_create, "No timers on CPU time")
+            .shows(0, &[CLOCK]),
         emulated(Sysno::getitimer, timers::getitimer),
         emulated(Sysno::alarm, timers::alarm),
         emulated(Sysno::timer_settime, timers::timer_settime),
         emulated(Sysno::timer_gettime, timers::timer_gettime),
         emulated(Sysno::timer_getoverrun, timers::timer_getoverrun),
         emulated(Sysno::timer_delete, timers::timer_delete),
-        emulated(Sysno::timerfd_create, timers::timerfd_create),
+        emulated(Sysno::timerfd_create, timers::timerfd_create).shows(0, &[CLOCK]),
         emulated(Sysno::timerfd_settime, timers::timerfd_settime),
         emulated(Sysno::timerfd_gettime, timers::timerfd_gettime),
     ]
@@ -349,7 +386,7 @@ fn system_calls() -> Vec<Row> {
         emulated(Sysno::setpgid, identity::setpgid),
         emulated(Sysno::getsid, identity::getsid),
         emulated(Sysno::setsid, identity::setsid),
-        emulated(Sysno::umask, identity::umask),
+        emulated(Sysno::umask, identity::umask).shows(0, &[MODE]).returns(MODE),
         emulated(Sysno::getuid, identity::getuid),
         emulated(Sysno::geteuid, identity::getuid),
         emulated(Sysno::getgid, identity::getuid),
@@ -363,14 +400,15 @@ fn system_calls() -> Vec<Row> {
         emulated(Sysno::setresuid, identity::setresuid),
         emulated(Sysno::setresgid, identity::setresuid),
         emulated(Sysno::capget, identity::capget),
-        ignored(Sysno::getgroups, "The user has no further groups"),
-        refused(Sysno::setgroups, Errno::EPERM, "The user is not root"),
-        refused(Sysno::sethostname, Errno::EPERM, "The user is not root"),
-        emulated(Sysno::getrandom, system::getrandom),
+        ignored(Sysno::getgroups, "The user has no further groups").shows(0, &[INT, POINTER]),
+        refused(Sysno::setgroups, Errno::EPERM, "The user is not root").shows(0, &[INT, POINTER]),
+        refused(Sysno::sethostname, Errno::EPERM, "The user is not root")
+            .shows(0, &[POINTER, SIZE]),
+        emulated(Sysno::getrandom, system::getrandom).shows(2, &[RANDOM_FLAGS]),
         emulated(Sysno::sysinfo, system::sysinfo),
         emulated(Sysno::uname, system::uname),
-        emulated(Sysno::getrlimit, system::getrlimit),
-        partial(Sysno::prlimit64, system::prlimit64, LIMITS),
-        partial(Sysno::setrlimit, system::setrlimit, LIMITS),
+        emulated(Sysno::getrlimit, system::getrlimit).shows(0, &[RESOURCE]),
+        partial(Sysno::prlimit64, system::prlimit64, LIMITS).shows(1, &[RESOURCE]),
+        partial(Sysno::setrlimit, system::setrlimit, LIMITS).shows(0, &[RESOURCE]),
     ]
 }

@@ -105,12 +105,14 @@ impl Kernel {
     pub(crate) fn record_call(&mut self) {
         let call = self.tasks.thread().tracee.call();
         self.recorder.record_call(self.tasks.thread_id(), self.clock.now(), &call, 0);
+        self.trace_result(self.tasks.thread_id(), None);
     }
 
     /// Ends a thread's call, unless that has ended the thread. `is_poll` is whether it has only polled.
     pub(crate) fn end_call(&mut self, id: Id, result: i64, is_poll: bool) {
         if let Some(thread) = self.tasks.find_thread(id) {
             self.recorder.record_call(id, self.clock.now(), &thread.tracee.call(), result);
+            self.trace_result(id, Some(result));
             self.tasks.end_call(id, result, is_poll);
         }
     }

@@ -39,15 +39,16 @@ impl Kernel {
 
         match self.tasks.draw_stall() {
             None => self.run_own_code(),
-            Some(Stall::AfterCall) => self.stall(),
+            Some(Stall::AfterCall) => self.stall(Stall::AfterCall),
             Some(Stall::AtAtomic { skipped }) => self.stall_at_atomic(skipped),
         }
     }
 
-    fn stall(&mut self) {
+    fn stall(&mut self, stall: Stall) {
         let length = self.tasks.stalls.draw_length();
         let instruction = self.tasks.thread().tracee.call().instruction;
-        self.recorder.record_stall(self.tasks.thread_id(), instruction, length);
+        self.recorder.hash([instruction, length].as_bytes());
+        self.trace_stall(stall, length);
         self.tasks.delay(&mut self.clock, length);
     }
 
@@ -55,16 +56,18 @@ impl Kernel {
         let limit = self.tasks.stalls.step_limit();
         let (thread, process) = self.tasks.thread_and_process();
         process.memory.publish_time(&thread.tracee, &self.clock);
+        thread.traced_call = None;
 
         let Search { steps, is_at_atomic } = thread.tracee.step_to_atomic(skipped, limit);
         self.tasks.stalls.spend_steps(steps);
-        if is_at_atomic { self.stall() } else { self.run_own_code() }
+        if is_at_atomic { self.stall(Stall::AtAtomic { skipped }) } else { self.run_own_code() }
     }
 
     /// Lets the real thread run until its turn ends: at a call, a read of the counter, a preemption or a fatal fault.
     pub(crate) fn run_own_code(&mut self) {
         let (thread, process) = self.tasks.thread_and_process();
         process.memory.publish_time(&thread.tracee, &self.clock);
+        thread.traced_call = None;
         self.page_cache.schedule_write_back(&mut self.clock);
 
         loop {
@@ -79,6 +82,7 @@ impl Kernel {
                 }
                 Trap::Fault { signal, instruction } => {
                     self.recorder.hash([signal as u64, instruction].as_bytes());
+                    self.recorder.trace_signal(self.tasks.thread_id(), signal);
                     let delivery = self.tasks.accept_fault(signal);
                     self.deliver(&delivery, Cause::Fault);
                     if self.tasks.has_current_ended() {

@@ -9,4 +9,5 @@ pub(crate) mod paths;
 mod process_files;
 mod robust_mutexes;
 pub(crate) mod system_files;
+mod tracing;
 pub(crate) mod user_memory;

@@ -9,6 +9,7 @@ use super::call::{OK, Outcome};
 use crate::linux::{
     abi::{Address, Buffer, PAGE_BYTES, PathPtr, Time, UserPtr, c_string},
     kernel::state::Kernel,
+    platform::Tracee,
 };
 
 /// The maximum number of bytes that one call moves. A longer read or write is short.
@@ -31,19 +32,47 @@ fn after(buffers: &[Buffer], mut skipped: usize) -> impl Iterator<Item = Buffer>
     })
 }
 
+/// Reads a string without its zero byte, and leaves the hash as it is.
+pub(super) fn read_c_string(tracee: &Tracee, from: PathPtr) -> Result<Vec<u8>, Errno> {
+    let mut text = Vec::new();
+    let mut chunk = [0; PATH_CHUNK_BYTES];
+    while text.len() < PATH_MAX as usize {
+        // The next page may be unmapped.
+        let next = from.address().wrapping_add(text.len() as u64);
+        let chunk = &mut chunk[..PATH_CHUNK_BYTES.min((PAGE_BYTES - next % PAGE_BYTES) as usize)];
+        tracee.read(next, chunk)?;
+
+        text.extend(chunk.iter().take_while(|byte| **byte != 0));
+        if chunk.contains(&0) {
+            return Ok(text);
+        }
+    }
+    Err(Errno::ENAMETOOLONG)
+}
+
 impl Kernel {
     fn copy_in(&mut self, from: UserPtr, bytes: &mut [u8]) -> Result<(), Errno> {
-        self.tasks.thread().tracee.read(from.address(), bytes)?;
+        let thread = self.tasks.thread();
+        thread.tracee.read(from.address(), bytes)?;
+        if let Some(call) = &mut thread.traced_call {
+            call.transfers.loaded.add(from.address(), bytes);
+        }
+
         self.recorder.hash(bytes);
         Ok(())
     }
 
     fn copy_out(&mut self, to: UserPtr, bytes: &[u8]) -> Result<(), Errno> {
-        if bytes.is_empty() {
-            return Ok(());
+        let thread = self.tasks.thread();
+        if !bytes.is_empty() {
+            self.recorder.hash(bytes);
+            thread.tracee.write(to.address(), bytes)?;
         }
-        self.recorder.hash(bytes);
-        self.tasks.thread().tracee.write(to.address(), bytes)
+
+        if let Some(call) = &mut thread.traced_call {
+            call.transfers.stored.add(to.address(), bytes);
+        }
+        Ok(())
     }
 
     pub(crate) fn load<T: FromBytes + IntoBytes>(&mut self, from: UserPtr<T>) -> Result<T, Errno> {
@@ -76,31 +105,14 @@ impl Kernel {
 
     pub(crate) fn load_path(&mut self, from: PathPtr) -> Result<String, Errno> {
         let bytes = self.load_c_string(from)?;
-        let Ok(path) = String::from_utf8(bytes) else {
-            return self.recorder.refuse("a path that is not UTF-8", Errno::EILSEQ);
-        };
-
-        self.recorder.trace_path(Some(&path));
-        Ok(path)
+        String::from_utf8(bytes)
+            .or_else(|_| self.recorder.refuse("a path that is not UTF-8", Errno::EILSEQ))
     }
 
     pub(crate) fn load_c_string(&mut self, from: PathPtr) -> Result<Vec<u8>, Errno> {
-        let mut text = Vec::new();
-        let mut chunk = [0; PATH_CHUNK_BYTES];
-        while text.len() < PATH_MAX as usize {
-            // The next page may be unmapped.
-            let next = from.address().wrapping_add(text.len() as u64);
-            let chunk =
-                &mut chunk[..PATH_CHUNK_BYTES.min((PAGE_BYTES - next % PAGE_BYTES) as usize)];
-            self.tasks.thread().tracee.read(next, chunk)?;
-
-            text.extend(chunk.iter().take_while(|byte| **byte != 0));
-            if chunk.contains(&0) {
-                self.recorder.hash(&text);
-                return Ok(text);
-            }
-        }
-        Err(Errno::ENAMETOOLONG)
+        let text = read_c_string(&self.tasks.thread().tracee, from)?;
+        self.recorder.hash(&text);
+        Ok(text)
     }
 
     /// Reads a time in nanoseconds, unless its address is null.

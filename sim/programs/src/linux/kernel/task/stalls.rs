@@ -26,6 +26,7 @@ const STEPS_PER_SEARCH: u32 = 10_000;
 const MAX_SITES: usize = 4_096;
 
 /// The place at which a thread stalls.
+#[derive(Clone, Copy)]
 pub(crate) enum Stall {
     AfterCall,
     /// Before an atomic instruction, if there is one soon.

@@ -11,6 +11,7 @@ use crate::linux::{
         file::description::Description, memory::address_space::SharedAddress, pending::SignalQueue,
     },
     platform::Tracee,
+    trace::TracedCall,
 };
 
 pub(crate) const MAX_NAME_BYTES: usize = 15;
@@ -76,6 +77,8 @@ pub(crate) struct Progress {
 pub(crate) struct ThreadAttributes {
     pub(crate) has_no_new_privileges: bool,
     pub(crate) name: String,
+    /// Whether the program has set the name.
+    is_name_chosen: bool,
     pub(crate) blocked: SignalSet,
     pub(crate) niceness: c_int,
     pub(crate) policy: c_int,
@@ -87,6 +90,7 @@ impl Default for ThreadAttributes {
         Self {
             has_no_new_privileges: false,
             name: String::new(),
+            is_name_chosen: false,
             blocked: SignalSet::default(),
             niceness: 0,
             policy: SCHED_OTHER,
@@ -99,10 +103,16 @@ impl ThreadAttributes {
     /// Takes the name of an executed file.
     pub(crate) fn name_after(&mut self, path: &str) {
         self.set_name(path.rsplit('/').next().unwrap_or(path));
+        self.is_name_chosen = false;
     }
 
     pub(crate) fn set_name(&mut self, name: &str) {
         self.name = name[..name.floor_char_boundary(MAX_NAME_BYTES)].into();
+        self.is_name_chosen = true;
+    }
+
+    pub(crate) fn chosen_name(&self) -> Option<&str> {
+        self.is_name_chosen.then_some(&self.name)
     }
 }
 
@@ -110,6 +120,8 @@ pub(crate) struct Thread {
     pub(crate) tracee: Tracee,
     pub(crate) attributes: ThreadAttributes,
     pub(crate) progress: Progress,
+    /// In a traced run, its latest call, until its own code runs again.
+    pub(crate) traced_call: Option<Box<TracedCall>>,
     /// The description on which its call waits. Closing the descriptor does not end that wait.
     pub(crate) held: Option<(Fd, Rc<Description>)>,
     /// The futex that is cleared when it ends.
@@ -143,6 +155,7 @@ impl Thread {
             tracee,
             attributes,
             progress: Progress::default(),
+            traced_call: None,
             held: None,
             exit_futex: UserPtr::NULL,
             robust_list: UserPtr::NULL,
