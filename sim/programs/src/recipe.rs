@@ -235,6 +235,7 @@ impl Recipe {
             host_reads: None,
             prefix_cache: None,
             cpu_account: None,
+            core_prefix: None,
             lookups: None,
             read_only: self.code().cloned().collect(),
             accepts_assertions: self.accepts_assertions,

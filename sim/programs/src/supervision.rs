@@ -1,8 +1,8 @@
 //! What a node and the supervisor of its processes exchange.
 
 use std::{
-    cell::RefCell, collections::BTreeSet, fmt, io::Read, net::Ipv4Addr, ops::Range, rc::Rc,
-    time::Duration,
+    cell::RefCell, collections::BTreeSet, fmt, io::Read, net::Ipv4Addr, ops::Range, path::PathBuf,
+    rc::Rc, time::Duration,
 };
 
 use harness::{
@@ -10,6 +10,8 @@ use harness::{
     guest::{CpuAccount, HostReads, PrefixCache},
 };
 use serde::{Deserialize, Serialize};
+
+use crate::text::shell_word;
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
@@ -79,6 +81,8 @@ pub(crate) struct Launch {
     pub(crate) lookups: Option<Lookups>,
     pub(crate) prefix_cache: Option<PrefixCache>,
     pub(crate) cpu_account: Option<CpuAccount>,
+    /// With this, a signal that dumps core writes `PREFIX.PID.core`, and the prefix cache is not used.
+    pub(crate) core_prefix: Option<PathBuf>,
     /// The paths of the host that it cannot change, even in a temporary directory.
     pub(crate) read_only: Vec<String>,
     pub(crate) accepts_assertions: bool,
@@ -105,6 +109,7 @@ pub(crate) enum Event {
     /// One occurrence of a gap.
     Gap(String),
     Call(TraceLine),
+    Core(Result<CoreFile, String>),
 }
 
 /// The description of a system call, a signal or a stall.
@@ -118,6 +123,24 @@ impl fmt::Display for TraceLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)?;
         self.hash.map_or(Ok(()), |hash| write!(f, ", hash {hash:08x}"))
+    }
+}
+
+/// The core file of a process. It displays as the command that opens it.
+#[derive(Clone, Debug)]
+pub(crate) struct CoreFile {
+    pub(crate) path: PathBuf,
+    /// The path of its executable on the host.
+    pub(crate) executable: String,
+}
+
+impl fmt::Display for CoreFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // gdb takes a core whose path begins with a digit for the id of a process to attach to.
+        let is_ambiguous =
+            self.path.to_string_lossy().starts_with(|first: char| first.is_ascii_digit());
+        let path = PathBuf::from(if is_ambiguous { "." } else { "" }).join(&self.path);
+        write!(f, "gdb {} {}", shell_word(self.executable.as_ref()), shell_word(&path))
     }
 }
 
@@ -138,6 +161,8 @@ pub(crate) struct Step {
     pub(crate) gaps: Vec<String>,
     /// The lines that it has written to [`SDK_FILE`].
     pub(crate) sdk_lines: Vec<Vec<u8>>,
+    /// The cores of the processes that signals have ended, or why one was not written.
+    pub(crate) cores: Vec<Result<CoreFile, String>>,
     /// The limit that it has exceeded.
     pub(crate) failure: Option<Violation>,
     pub(crate) exit: Option<Exit>,

@@ -1,13 +1,13 @@
 //! The stand-in for the supervisor on a platform that has none.
 
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use std::{cell::RefCell, path::Path, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
     guest::{CONFIGURATION, Machine, Network, Volume},
 };
 
-use crate::supervision::{Capture, Launch, ProcessArguments, Step};
+use crate::supervision::{Capture, CoreFile, Launch, ProcessArguments, Step};
 
 const REASON: &str = "programs run only in a test that is built for x86_64-unknown-linux-gnu, because the supervisor uses its ptrace and seccomp";
 
@@ -42,6 +42,10 @@ impl Supervisor {
     pub(crate) fn terminate(&mut self) {}
 
     pub(crate) fn flush_mappings(&mut self) {}
+
+    pub(crate) fn write_cores(&mut self, _: &Path) -> Vec<Result<CoreFile, String>> {
+        match *self {}
+    }
 
     pub(crate) fn listening_ports(&self) -> Vec<u16> {
         match *self {}

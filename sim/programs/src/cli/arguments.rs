@@ -145,6 +145,10 @@ pub(super) struct Exec {
     /// Print each system call to the standard error, as strace does.
     #[arg(long)]
     pub(super) calls: bool,
+    /// Write core files for gdb here: at a fatal signal, and if the command waits forever or exceeds a limit. Later runs
+    /// see a new directory below the current one, unless it is hidden, such as `.cores`.
+    #[arg(long, value_name = "DIR")]
+    pub(super) cores: Option<PathBuf>,
     /// Also print what is not checked each time that it occurs, and the hash of each run and printed call.
     #[arg(long, short)]
     pub(super) verbose: bool,

@@ -3,8 +3,9 @@
 use std::{
     cell::RefCell,
     collections::BTreeSet,
-    env,
+    env, fs,
     io::{self, Cursor, ErrorKind, Read, Write},
+    path::Path,
     process::ExitCode,
     rc::Rc,
 };
@@ -51,6 +52,11 @@ impl Read for RecordedInput {
 pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     let mut job = command_of(arguments)?.prepare()?;
     job.traces = arguments.calls;
+    if let Some(directory) = &arguments.cores {
+        create_core_directory(directory)
+            .map_err(|error| format!("--cores: cannot create {directory:?}: {error}"))?;
+        job.core_directory = Some(directory.clone());
+    }
 
     let recorded = Rc::new(RefCell::new(RecordedInput::default()));
     let seeds = arguments.seeds.unwrap_or(1);
@@ -84,6 +90,16 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Creates it if it is missing, with the tag that keeps later runs from copying it. Cores would exceed the limit of that copy.
+fn create_core_directory(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+
+    fs::create_dir_all(directory)?;
+    fs::write(directory.join("CACHEDIR.TAG"), "Signature: 8a477f597d28d172789f06886806bc55\n")
+}
+
 fn command_of(arguments: &Exec) -> Result<Command, String> {
     let (program, words) = arguments.command.split_first().expect("the command is required");
     let mut command = Command::new(program).args(words).directory(".");
@@ -114,6 +130,8 @@ fn pass_on(event: Event, is_verbose: bool) -> Result<(), Ending> {
         Event::Stderr(bytes) => io::stderr().write_all(&bytes),
         Event::Call(call) if is_verbose => line(call.to_string()),
         Event::Call(call) => line(call.text),
+        Event::Core(Ok(core)) => line(format!("open the core with: {core}")),
+        Event::Core(Err(error)) => line(error),
         Event::Gap(gap) if is_verbose => line(format!("not checked here: {}", one_line(&gap))),
         Event::Gap(_) => Ok(()),
     };
@@ -135,8 +153,17 @@ fn report_failure(arguments: &Exec, seed: u64, ending: &Ending) {
 
 fn repeating_command(arguments: &Exec, seed: u64) -> String {
     // Every field is named, so that a new flag cannot be dropped.
-    let Exec { seed: _, seeds: _, env, read_only, timeout, calls: _, verbose: _, command } =
-        arguments;
+    let Exec {
+        seed: _,
+        seeds: _,
+        env,
+        read_only,
+        timeout,
+        calls: _,
+        cores: _,
+        verbose: _,
+        command,
+    } = arguments;
 
     let mut words = vec![format!("orrery-sim exec --seed {seed}")];
     words.extend(env.iter().map(|variable| format!("--env {}", shell_word(variable.as_ref()))));

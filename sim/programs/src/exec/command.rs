@@ -128,7 +128,7 @@ impl Command {
             match event {
                 Event::Stdout(bytes) => stdout.extend(bytes),
                 Event::Stderr(bytes) => stderr.extend(bytes),
-                Event::Gap(_) | Event::Call(_) => {}
+                Event::Gap(_) | Event::Call(_) | Event::Core(_) => {}
             }
             if stdout.len() + stderr.len() > MAX_OUTPUT_MEBIBYTES << 20 {
                 let what = format!("has written more than {MAX_OUTPUT_MEBIBYTES} MiB of output");
@@ -164,7 +164,7 @@ impl Command {
             None if self.read_only.is_empty() => Snapshot::default(),
             None => return Err("`read_only` needs a `directory`".into()),
         };
-        Ok(Job { recipe, snapshot, timeout: self.timeout, traces: false })
+        Ok(Job { recipe, snapshot, timeout: self.timeout, traces: false, core_directory: None })
     }
 
     /// Returns the recipe with its executable.

@@ -2,6 +2,7 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    path::PathBuf,
     time::Duration,
 };
 
@@ -30,6 +31,8 @@ pub(crate) struct Job {
     pub(super) timeout: Duration,
     /// Whether its system calls are among its events.
     pub(crate) traces: bool,
+    /// Where its core files go, if it writes any.
+    pub(crate) core_directory: Option<PathBuf>,
 }
 
 impl Job {
@@ -43,12 +46,17 @@ impl Job {
         })
     }
 
-    fn start(&self, machine: &Machine<'_>, input: Input) -> Result<Supervisor, String> {
+    fn core_prefix(&self, seed: u64) -> Option<PathBuf> {
+        Some(self.core_directory.as_ref()?.join(format!("seed-{seed}")))
+    }
+
+    fn start(&self, machine: &Machine<'_>, seed: u64, input: Input) -> Result<Supervisor, String> {
         self.snapshot.image.install(machine.volume(), "")?;
 
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;
         launch.mode = Mode::Command(input);
+        launch.core_prefix = self.core_prefix(seed);
         launch.host_paths.extend(self.snapshot.shown.iter().filter_map(|it| temporary_entry(it)));
 
         Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
@@ -57,7 +65,7 @@ impl Job {
 
     fn run_to_end(&self, seed: u64, input: Input, sink: Sink<'_>) -> Result<Output, String> {
         let mut host = LoneMachine::new(HOST_NAME, seed);
-        let mut supervisor = self.start(&host.machine(), input)?;
+        let mut supervisor = self.start(&host.machine(), seed, input)?;
 
         // Half of the seeds stall threads. The default one keeps the timing of an idle machine.
         supervisor.stall_threads(!seed.is_multiple_of(2));
@@ -70,7 +78,8 @@ impl Job {
             hash = step.digest.unwrap_or(hash);
             not_checked.extend(step.gaps);
 
-            if let Err(ending) = step.events.into_iter().try_for_each(&mut *sink) {
+            let cores = step.cores.into_iter().map(Event::Core);
+            if let Err(ending) = step.events.into_iter().chain(cores).try_for_each(&mut *sink) {
                 break ending;
             }
             if let Some(failure) = step.failure {
@@ -89,6 +98,14 @@ impl Job {
                 Err(limit) => break Ending::Exceeded(format!("exceeds a limit: {}", limit.what)),
             }
         };
+
+        let is_stopped = !matches!(ending, Ending::Exited(_) | Ending::Signaled(_));
+        if is_stopped && let Some(prefix) = self.core_prefix(seed) {
+            for core in supervisor.write_cores(&prefix) {
+                // The command already has its ending.
+                let _ = sink(Event::Core(core));
+            }
+        }
 
         for path in &self.snapshot.omitted {
             not_checked

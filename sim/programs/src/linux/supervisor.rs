@@ -1,6 +1,6 @@
 //! The run loop of a node's program.
 
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use std::{cell::RefCell, path::Path, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
@@ -19,7 +19,7 @@ use super::{
     platform::{Binding, Tracee},
     syscalls::dispatch::TABLE,
 };
-use crate::supervision::{Capture, Launch, ProcessArguments, Step};
+use crate::supervision::{Capture, CoreFile, Launch, ProcessArguments, Step};
 
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
 pub(crate) struct Supervisor {
@@ -41,6 +41,7 @@ impl Supervisor {
         let mut kernel = Kernel::new(launch, volume, network);
         kernel.recorder.set_mode(&launch.mode);
         kernel.recorder.accepts_assertions = launch.accepts_assertions;
+        kernel.recorder.core_prefix.clone_from(&launch.core_prefix);
         kernel.namespace.host().record_in(launch.host_reads.clone(), launch.lookups.clone());
 
         let mut pipes = None;
@@ -162,6 +163,11 @@ impl Supervisor {
             self.kernel.abandon_shared_mutexes(process);
         }
         self.kernel.page_cache.flush_all();
+    }
+
+    /// Writes `PREFIX.PID.core` for each running process, in a directory that must exist. The run can go on unchanged.
+    pub(crate) fn write_cores(&mut self, prefix: &Path) -> Vec<Result<CoreFile, String>> {
+        self.kernel.write_cores(prefix)
     }
 
     /// Returns the TCP ports on which the program listens.

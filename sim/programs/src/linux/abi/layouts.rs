@@ -3,6 +3,7 @@
 use std::mem::offset_of;
 
 use super::{
+    core_file::{ElfHeader, SegmentHeader},
     file::{Buffer, DirentHeader, EpollEvent, Flock, PollFd, Stat, Statfs},
     ipc::{SegmentStatus, SemaphoreOperation, SemaphoreStatus},
     netlink::{InterfaceList, InterfaceValue, NetlinkAddress, NetlinkHeader},
@@ -64,3 +65,6 @@ same_layout!(NetlinkAddress, libc::sockaddr_nl, process = nl_pid);
 same_layout!(NetlinkHeader, libc::nlmsghdr, sequence = nlmsg_seq);
 same_layout!(InterfaceValue, libc::ifreq, value = ifr_ifru);
 same_layout!(InterfaceList, libc::ifconf, entries = ifc_ifcu);
+
+same_layout!(ElfHeader, libc::Elf64_Ehdr, segments_offset = e_phoff, segment_count = e_phnum);
+same_layout!(SegmentHeader, libc::Elf64_Phdr, address = p_vaddr, file_bytes = p_filesz);

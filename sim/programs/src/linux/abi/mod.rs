@@ -5,6 +5,7 @@
 
 mod argument;
 mod control;
+mod core_file;
 mod error;
 mod file;
 mod flags;
@@ -18,6 +19,6 @@ mod socket;
 mod time;
 
 pub(crate) use self::{
-    argument::*, control::*, error::*, file::*, flags::*, ipc::*, machine::*, netlink::*,
-    process::*, signal::*, socket::*, time::*,
+    argument::*, control::*, core_file::*, error::*, file::*, flags::*, ipc::*, machine::*,
+    netlink::*, process::*, signal::*, socket::*, time::*,
 };

@@ -5,6 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Display,
     io::{self, ErrorKind},
+    path::{Path, PathBuf},
     rc::Rc,
     time::Duration,
 };
@@ -20,13 +21,15 @@ use crate::{
         abi::{Call, Id, errno_of},
         trace::signal_symbol,
     },
-    supervision::{Capture, Event, Exit, MAX_GAPS, Mode, Step, TraceLine},
+    supervision::{Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, Step, TraceLine},
 };
 
 /// The maximum output of one start of a program.
 const MAX_LOG_BYTES: usize = 16 << 20;
 /// The output after which a command's step ends, so that it is passed on.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
+/// The maximum number of cores that fatal signals cause in one start. A server may replace crashed workers without end.
+const MAX_CORES: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Recorder {
@@ -43,6 +46,8 @@ pub(crate) struct Recorder {
     /// The commands that run beside the program, by their first processes.
     commands: BTreeMap<Id, Rc<RefCell<Capture>>>,
     pub(crate) accepts_assertions: bool,
+    pub(crate) core_prefix: Option<PathBuf>,
+    core_count: usize,
 }
 
 impl Recorder {
@@ -141,6 +146,16 @@ impl Recorder {
     /// Notes that the program has ended with a wait status.
     pub(crate) fn record_exit(&mut self, status: c_int) {
         self.step.exit = Some(exit_of(status));
+    }
+
+    /// Returns where the core of a fatal signal goes, if a further one is wanted.
+    pub(crate) fn next_core_prefix(&self) -> Option<&Path> {
+        self.core_prefix.as_deref().filter(|_| self.core_count < MAX_CORES)
+    }
+
+    pub(crate) fn record_core(&mut self, core: Result<CoreFile, String>) {
+        self.core_count += 1;
+        self.step.cores.push(core);
     }
 
     pub(crate) fn watch_command(&mut self, process: Id, capture: Rc<RefCell<Capture>>) {

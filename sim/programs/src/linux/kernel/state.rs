@@ -97,7 +97,9 @@ impl Kernel {
             earlier.unwrap_or_else(|| Remains::after_boot(launch.seed, &volume));
         let downtime = volume.elapsed().saturating_sub(stopped_at).as_nanos() as u64;
 
-        let session = Session::new(launch.prefix_cache.as_ref());
+        // A core needs real processes.
+        let cache = launch.prefix_cache.as_ref().filter(|_| launch.core_prefix.is_none());
+        let session = Session::new(cache);
         session.set_cpu_account(launch.cpu_account.clone());
 
         let role = launch.roles.iter().find(|(_, nodes)| nodes.contains(&launch.node));

@@ -7,6 +7,7 @@
 mod affinity;
 mod atomics;
 mod cache;
+mod core_file;
 mod cpuid;
 mod file_memory;
 mod host_files;
@@ -27,6 +28,7 @@ pub(crate) use self::{
     affinity::Binding,
     atomics::Search,
     cache::Session,
+    core_file::{CoreProcess, CoreThread, FatalSignal},
     file_memory::FileMemory,
     host_files::{HostFiles, HostHandle, HostStatus},
     image::Image,

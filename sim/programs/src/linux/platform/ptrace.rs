@@ -40,6 +40,7 @@ pub(super) const STUB_RETURN: u64 = STUB + SYSCALL.len() as u64;
 pub(super) const STUB_TRAP: u64 = STUB + 5;
 /// Space for the arguments of a real call. A path of any length fits.
 pub(super) const SCRATCH: u64 = STUB + 0x100;
+pub(super) const SCRATCH_END: u64 = REGION + REGION_BYTES;
 
 pub(super) const SYSCALL: [u8; 2] = [0x0f, 0x05];
 /// `syscall; mov rbx, rax; mov eax, SYS_getpid; syscall`. The second call only stops the thread, and `rbx` keeps the
@@ -196,6 +197,22 @@ impl RealThread {
         let state = required(ptrace::getregset::<NT_PRFPREG>(self.0), "PTRACE_GETREGSET");
         let parts = state.st_space.iter().chain(&state.xmm_space);
         parts.flat_map(|part| part.to_le_bytes()).collect()
+    }
+
+    /// Returns those registers with their status, as FXSAVE stores them.
+    pub(super) fn float_state(self) -> Vec<u8> {
+        let state = required(ptrace::getregset::<NT_PRFPREG>(self.0), "PTRACE_GETREGSET");
+        let mut bytes = [
+            [state.cwd, state.swd, state.ftw, state.fop].as_bytes(),
+            [state.rip, state.rdp].as_bytes(),
+            [state.mxcsr, state.mxcr_mask].as_bytes(),
+            state.st_space.as_bytes(),
+            state.xmm_space.as_bytes(),
+        ]
+        .concat();
+
+        bytes.resize(size_of_val(&state), 0);
+        bytes
     }
 
     pub(super) fn set_registers(self, registers: Registers) {

@@ -15,7 +15,7 @@ use nix::{errno::Errno, sys::signal::Signal};
 use syscalls::Sysno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::ptrace::{RealThread, Registers, SCRATCH, STUB_TRAP, Stop};
+use super::ptrace::{RealThread, Registers, SCRATCH, SCRATCH_END, STUB_TRAP, Stop};
 use crate::linux::abi::{
     SA_RESTORER, SAVED_MASK_OFFSET, SaFlags, SignalAction, SignalInfo, SignalSet,
 };
@@ -111,4 +111,18 @@ pub(super) fn push_frame(
         eflags,
         ..*interrupted
     })
+}
+
+/// Returns the details of the fault at which a thread has stopped. The thread cannot go on afterwards.
+///
+/// Only unsafe code could read the address from ptrace's answer, so the kernel writes a frame to our scratch space.
+pub(super) fn take_fault(
+    thread: RealThread,
+    base: &Registers,
+    info: SignalInfo,
+) -> Result<SignalInfo, Errno> {
+    let delivery =
+        Delivery { info, action: SignalAction::new_zeroed(), saved_mask: SignalSet::default() };
+    let on_scratch = Registers { rsp: SCRATCH_END, ..*base };
+    thread.read_value(push_frame(thread, &on_scratch, &delivery, Cause::Fault)?.rsi)
 }

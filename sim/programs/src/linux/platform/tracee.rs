@@ -1,6 +1,6 @@
 //! The interface to a program's thread. Each method is a request of the node's [`Session`], and [`LiveThread`] describes it.
 
-use std::hash::Hash;
+use std::{hash::Hash, path::Path};
 
 use harness::{Violation, guest::CONFIGURATION};
 use libc::{O_RDONLY, O_RDWR};
@@ -10,6 +10,7 @@ use syscalls::Sysno;
 use super::{
     atomics::Search,
     cache::{Answer, Session},
+    core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
     image::Image,
     live_thread::{LiveThread, Trap},
@@ -20,7 +21,10 @@ use super::{
     signal_frame::{Cause, Delivery},
     vdso,
 };
-use crate::linux::abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr};
+use crate::{
+    linux::abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr},
+    supervision::CoreFile,
+};
 
 /// The real file behind a mapping.
 pub(crate) enum MappingSource<'a> {
@@ -247,6 +251,22 @@ impl Tracee {
         let text = self.ask(read, |thread, read| read(thread))?;
         self.session.charge(text.len());
         Some(text)
+    }
+
+    /// Writes the core file of a process, given all its threads.
+    pub(crate) fn write_core(
+        prefix: &Path,
+        process: &CoreProcess<'_>,
+        threads: &[CoreThread<'_, Self>],
+    ) -> Result<CoreFile, String> {
+        threads[0].real.session.inspect(|processes| {
+            let live = threads.iter().map(|&CoreThread { id, blocked, real }| CoreThread {
+                id,
+                blocked,
+                real: &processes.threads[&real.handle],
+            });
+            write_core(prefix, process, &Vec::from_iter(live))
+        })
     }
 
     pub(crate) fn limit_data(&mut self, bytes: u64) -> Result<(), Errno> {

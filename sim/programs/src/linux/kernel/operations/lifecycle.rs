@@ -1,12 +1,12 @@
 //! The loading of programs, and the exits and signals that end processes.
 
-use libc::{SIGKILL, SIGSEGV, c_int};
+use libc::{SI_KERNEL, SIGKILL, SIGSEGV, c_int};
 use nix::errno::Errno;
 
 use crate::linux::{
     abi::{Id, MAX_DATA_BYTES, PathPtr, SignalInfo, UserPtr},
     kernel::{state::Kernel, task::process::Process},
-    platform::{Cause, Delivery},
+    platform::{Cause, Delivery, FatalSignal},
 };
 
 impl Kernel {
@@ -96,9 +96,20 @@ impl Kernel {
     /// Makes the current thread run the handler of a signal next. Without one, the signal ends the process.
     pub(super) fn deliver(&mut self, delivery: &Delivery, cause: Cause) {
         if !delivery.action.has_handler() {
-            self.end_process(self.tasks.process_id(), delivery.info.number);
+            self.end_by_signal(FatalSignal { info: delivery.info, cause });
         } else if self.tasks.thread().tracee.enter_handler(delivery, cause).is_err() {
-            self.end_process(self.tasks.process_id(), SIGSEGV);
+            self.end_by_bad_frame();
         }
+    }
+
+    /// Ends the current process, because the frame of a signal's handler cannot be written or read.
+    pub(crate) fn end_by_bad_frame(&mut self) {
+        let info = SignalInfo::new(SIGSEGV, SI_KERNEL, 0);
+        self.end_by_signal(FatalSignal { info, cause: Cause::Sent });
+    }
+
+    fn end_by_signal(&mut self, signal: FatalSignal) {
+        self.dump_core(signal);
+        self.end_process(self.tasks.process_id(), signal.info.number);
     }
 }

@@ -1,6 +1,7 @@
 //! The operations that involve several subsystems. They hold no state, and act for the current thread.
 
 pub(crate) mod call;
+mod cores;
 mod descriptors;
 mod execution;
 pub(crate) mod inodes;

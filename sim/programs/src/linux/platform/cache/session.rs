@@ -324,6 +324,15 @@ impl Session {
         self.allow_snapshot();
     }
 
+    /// Leaves the cache, and lends the real processes to an operation that is not part of the run.
+    pub(in crate::linux::platform) fn inspect<T>(
+        &self,
+        operation: impl FnOnce(&Processes) -> T,
+    ) -> T {
+        self.leave_cache();
+        operation(&self.0.borrow().real)
+    }
+
     /// Goes on with real processes, and records nothing more.
     pub(crate) fn leave_cache(&self) {
         let State { real, head, .. } = &mut *self.0.borrow_mut();

@@ -1,8 +1,6 @@
 //! The calls on signals.
 
-use libc::{
-    SI_TKILL, SI_USER, SIG_BLOCK, SIG_SETMASK, SIG_UNBLOCK, SIGKILL, SIGSEGV, SIGSTOP, c_int,
-};
+use libc::{SI_TKILL, SI_USER, SIG_BLOCK, SIG_SETMASK, SIG_UNBLOCK, SIGKILL, SIGSTOP, c_int};
 use nix::errno::Errno;
 
 use crate::linux::{
@@ -61,7 +59,7 @@ pub(crate) fn rt_sigreturn(kernel: &mut Kernel) -> Outcome {
 
     match thread.tracee.leave_handler() {
         Ok(mask) => kernel.tasks.set_blocked(mask),
-        Err(_) => kernel.end_process(kernel.tasks.process_id(), SIGSEGV),
+        Err(_) => kernel.end_by_bad_frame(),
     }
     Ok(Reply::Never)
 }

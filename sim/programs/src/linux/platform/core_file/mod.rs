@@ -1,0 +1,11 @@
+//! Core files of stopped processes, in the format of Linux.
+//!
+//! The real kernel writes one only as a process ends, where the host's settings say, and with the host's ids.
+
+mod elf;
+mod mappings;
+mod notes;
+mod writer;
+
+pub(crate) use self::notes::{CoreProcess, CoreThread, FatalSignal};
+pub(super) use self::writer::write_core;
