@@ -10,6 +10,7 @@ pub(crate) mod command;
 mod config;
 mod costs;
 mod cpython;
+mod debugging;
 mod examples;
 mod exec;
 mod history;
