@@ -62,6 +62,7 @@ mod instance;
 mod linux;
 mod node_command;
 pub mod operations;
+mod pcap;
 mod placeholders;
 mod program;
 mod program_log;

@@ -42,8 +42,9 @@ impl NodeCommand {
     }
 
     /// Returns the lines that it has written to either output since the last call.
-    pub(crate) fn take_lines(&mut self) -> Vec<String> {
+    pub(crate) fn take_lines(&mut self, machine: &Machine<'_>) -> Vec<String> {
         let bytes = std::mem::take(&mut self.capture.borrow_mut().log);
+        machine.export_log(&bytes);
         self.log.extend(&bytes, self.exit().is_some())
     }
 
@@ -51,9 +52,9 @@ impl NodeCommand {
         without_announcements(&self.capture.borrow().stdout)
     }
 
-    pub(crate) fn kill(&mut self, supervisor: &mut Supervisor) {
+    pub(crate) fn kill(&mut self, supervisor: &mut Supervisor, machine: &Machine<'_>) {
         let process = self.capture.borrow().process;
         supervisor.kill_command(process);
-        self.take_lines();
+        self.take_lines(machine);
     }
 }

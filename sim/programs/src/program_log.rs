@@ -15,10 +15,25 @@ pub(crate) const OVERLAP_BYTES: usize = 200;
 /// The number of lines that an error shows.
 const LAST_LINES: usize = 12;
 
+/// The words, in lower case, with which the runtimes of common languages report a fatal error. Its stack follows.
+const FATAL_WORDS: [&str; 9] = [
+    "panic: ",
+    "panicked at",
+    "fatal error",
+    "fatal: ",
+    "\"fatal\"",
+    "exception in thread",
+    "caused by: ",
+    "assertion",
+    "error: ",
+];
+
 #[derive(Default)]
 pub(crate) struct ProgramLog {
     unfinished: Vec<u8>,
     last: VecDeque<String>,
+    /// The latest report of a fatal error. One that ends in a colon continues in the next line.
+    last_error: Vec<String>,
 }
 
 impl ProgramLog {
@@ -30,8 +45,7 @@ impl ProgramLog {
                 self.unfinished.push(*byte);
             }
             if *byte == b'\n' || self.unfinished.len() == MAX_LINE_BYTES {
-                let line =
-                    String::from_utf8_lossy(self.unfinished.trim_ascii_end()).replace('\t', " ");
+                let line = plain(&self.unfinished).trim_ascii_end().replace('\t', " ");
                 let is_shown = !line.is_empty() && !is_announcement(line.as_bytes());
                 lines.extend(is_shown.then(|| one_line(&line).to_string()));
                 let kept = if *byte == b'\n' { 0 } else { OVERLAP_BYTES };
@@ -39,6 +53,9 @@ impl ProgramLog {
             }
         }
 
+        for line in &lines {
+            self.watch_for_error(line);
+        }
         self.last.extend(lines.iter().rev().take(LAST_LINES).rev().cloned());
         self.last.drain(..self.last.len().saturating_sub(LAST_LINES));
         while self.last.iter().skip(1).map(String::len).sum::<usize>() > 2 * MAX_LINE_BYTES {
@@ -47,9 +64,20 @@ impl ProgramLog {
         lines
     }
 
+    fn watch_for_error(&mut self, line: &str) {
+        let lower_case = line.to_ascii_lowercase();
+        if matches!(&self.last_error[..], [first] if first.ends_with(':')) {
+            self.last_error.push(line.into());
+        } else if !line.starts_with(' ')
+            && FATAL_WORDS.iter().any(|words| lower_case.contains(words))
+        {
+            self.last_error = vec![line.into()];
+        }
+    }
+
     /// Returns the line that has no line break yet.
     pub(crate) fn unfinished(&self) -> String {
-        one_line(&String::from_utf8_lossy(&self.unfinished))
+        one_line(&plain(&self.unfinished))
     }
 
     pub(crate) fn last_line(&self) -> Option<&str> {
@@ -66,8 +94,23 @@ impl ProgramLog {
         if self.last.is_empty() {
             return "It has logged nothing".into();
         }
-        format!("Its log ends with:\n  {}", self.tail())
+
+        // A story keeps only a few of the last lines.
+        let is_at_end = |line: &String| self.last.iter().rev().take(3).any(|other| other == line);
+        if self.last_error.iter().all(is_at_end) {
+            return format!("Its log ends with:\n  {}", self.tail());
+        }
+        format!(
+            "Its last error:\n  {}\nIts log ends with:\n  {}",
+            self.last_error.join(" "),
+            self.tail()
+        )
     }
+}
+
+/// Returns a line without its color codes.
+fn plain(line: &[u8]) -> String {
+    console::strip_ansi_codes(&String::from_utf8_lossy(line)).into_owned()
 }
 
 /// Returns a hash of a line without the words that have digits, so that the lines of one statement have the same.
@@ -91,6 +134,19 @@ mod tests {
 
         log.extend(&b"short\n".repeat(100), false);
         assert_eq!(log.ending().lines().count(), 1 + LAST_LINES);
+    }
+
+    #[test]
+    fn ending_has_the_message_of_a_panic_before_its_stack() {
+        for message in ["panic: bad index", "thread 'main' panicked at a.rs:1:2:\nbad index"] {
+            let mut log = ProgramLog::default();
+            log.extend(
+                format!("\x1b[31m{message}\x1b[0m\n{}", "main.run()\n\tpanic.go:1\n".repeat(30))
+                    .as_bytes(),
+                true,
+            );
+            assert_eq!(log.ending().lines().nth(1).unwrap().trim(), message.replace('\n', " "));
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The requests and responses of a workload as users see them: in a summary, and in the history that a check reads.
+//! The requests and responses of a workload as users see them: in a story, in a summary, and in the history that a check reads.
 
 use std::any::Any;
 
@@ -10,13 +10,47 @@ use harness::{
     },
     workload::Workload,
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::{operations::Call, text::excerpt};
 
 pub(crate) struct JsonVocabulary<W: Workload> {
     pub(crate) call: fn(&W::Request) -> Call,
     pub(crate) result: fn(&W::Request, &W::Response) -> Value,
+}
+
+/// Describes a call, such as `put b 33` or `transfer source=1 target=2`.
+pub(crate) fn describe_call(call: &Call) -> String {
+    one_line(&words(&call.op, &call.arguments))
+}
+
+fn words(operation: &str, arguments: &Map<String, Value>) -> String {
+    let mut words = vec![operation.to_owned()];
+    words.extend(arguments.get("key").map(argument));
+
+    let others = Vec::from_iter(
+        arguments.iter().filter(|(name, _)| !["op", "key"].contains(&name.as_str())),
+    );
+    match others[..] {
+        [(_, only)] => words.push(argument(only)),
+        _ => words.extend(others.iter().map(|(name, value)| format!("{name}={}", argument(value)))),
+    }
+    words.join(" ")
+}
+
+fn argument(value: &Value) -> String {
+    match (value, value["op"].as_str()) {
+        (Value::Object(step), Some(operation)) => words(operation, step),
+        (Value::Array(items), _) => {
+            format!("[{}]", Vec::from_iter(items.iter().map(argument)).join(", "))
+        }
+        (Value::String(text), _)
+            if text.starts_with(char::is_alphabetic) && text.chars().all(char::is_alphanumeric) =>
+        {
+            text.clone()
+        }
+        _ => value.to_string(),
+    }
 }
 
 fn unbox<T: Any>(value: &dyn Any) -> &T {
@@ -26,6 +60,15 @@ fn unbox<T: Any>(value: &dyn Any) -> &T {
 impl<W: Workload> Vocabulary for JsonVocabulary<W> {
     fn operation(&self, request: &dyn Any) -> String {
         (self.call)(unbox(request)).op
+    }
+
+    fn request(&self, request: &dyn Any) -> String {
+        describe_call(&(self.call)(unbox(request)))
+    }
+
+    fn result(&self, request: &dyn Any, response: &dyn Any) -> Option<String> {
+        let result = (self.result)(unbox(request), unbox(response));
+        (!result.is_null()).then(|| one_line(&result.to_string()))
     }
 
     fn sample(&self, request: &dyn Any, response: &dyn Any) -> String {

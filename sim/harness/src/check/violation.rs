@@ -46,14 +46,15 @@ impl Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.property, self.what)?;
-        if let Some(key) = &self.key {
+        let key = self.key.as_ref().filter(|key| !key.is_empty());
+        if let Some(key) = key {
             write!(f, " (key {key:?})")?;
         }
         if self.also.is_empty() {
             return Ok(());
         }
 
-        let is_sentence = self.key.is_none() && self.what.ends_with('.');
+        let is_sentence = key.is_none() && self.what.ends_with('.');
         let also = if is_sentence { " Also" } else { "; also" };
         write!(f, "{also} violated: {}", self.also.join(", "))
     }

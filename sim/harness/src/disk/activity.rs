@@ -26,6 +26,8 @@ pub(crate) struct Activity {
     pub(crate) story: Vec<String>,
     /// The crash point that the step has reached, if any.
     pub(crate) strike: Option<Strike>,
+    /// The operation that the crash precedes, if the run keeps its text.
+    pub(crate) prevented: Option<String>,
     /// The sites of the operations, if the node runs a program.
     pub(crate) sites: Vec<CodeSite>,
     pub(crate) has_fsync: bool,

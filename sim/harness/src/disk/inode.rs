@@ -70,9 +70,7 @@ impl Volume {
             // The copy lacks the latest writes to mappings, which only a power failure may lose.
             strike.point.is_kill &= !state.has_mappings;
             state.activity.strike = Some(strike);
-            if options.keeps_text {
-                state.activity.story.push(format!("crashes before it {operation}"));
-            }
+            state.activity.prevented = options.keeps_text.then(|| operation.to_string());
             self.0.has_struck.store(true, Relaxed);
         }
 

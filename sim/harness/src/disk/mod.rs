@@ -90,7 +90,7 @@ pub(crate) mod inode;
 mod lengths;
 mod names;
 mod operation;
-mod power_report;
+pub(crate) mod power_report;
 mod sector;
 mod state;
 #[cfg(test)]

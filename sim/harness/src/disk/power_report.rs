@@ -6,6 +6,9 @@ use crate::util::random::Random;
 /// The maximum number of ranges or directory operations that one line lists.
 const MAX_ITEMS: usize = 4;
 
+/// The verb of the lines on changes that survive.
+const KEEPS: &str = "keeps";
+
 /// A file with unsynced changes, before the failure.
 struct UnsyncedFile {
     id: FileId,
@@ -29,7 +32,7 @@ pub(super) fn power_off(tree: &mut Tree, random: &mut Random) -> Vec<String> {
 
     let mut lines = Vec::new();
     let (kept, lost) = operations.split_at(operations.len() - loss.names);
-    for (fate, operations) in [("keeps", kept), ("loses", lost)] {
+    for (fate, operations) in [(KEEPS, kept), ("loses", lost)] {
         if !operations.is_empty() {
             lines.push(format!("{fate} {}", listed(operations)));
         }
@@ -55,12 +58,18 @@ pub(super) fn power_off(tree: &mut Tree, random: &mut Random) -> Vec<String> {
         }
 
         lines.push(if fates.is_empty() {
-            format!("keeps the unsynced writes to {name}")
+            format!("{KEEPS} the unsynced writes to {name}")
         } else {
             format!("{} in {name}", fates.join(", and "))
         });
     }
     lines
+}
+
+/// Joins the lines of a power failure, with the losses first.
+pub(crate) fn summary(mut lines: Vec<String>) -> String {
+    lines.sort_by_key(|line| line.starts_with(KEEPS));
+    if lines.is_empty() { "has no unsynced writes".into() } else { lines.join("; ") }
 }
 
 fn listed(items: &[String]) -> String {

@@ -196,6 +196,11 @@ impl Volume {
         state.sync_us = sync_us;
     }
 
+    /// Returns the time of the current step, in microseconds since the run began.
+    pub(crate) fn time(&self) -> u64 {
+        self.0.now_us.load(Relaxed)
+    }
+
     pub(crate) fn set_time(&self, at_us: u64) {
         self.0.now_us.store(at_us, Relaxed);
     }

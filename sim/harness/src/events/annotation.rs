@@ -86,6 +86,36 @@ pub enum Annotation {
         /// The short name of the reason.
         kind: String,
     },
+    /// A line that a program has written to its outputs.
+    Log {
+        /// The node.
+        node: u32,
+        /// The line.
+        text: String,
+    },
+    /// The delay of one thread of a program.
+    Stall {
+        /// The node.
+        node: u32,
+        /// The thread, the length and the place.
+        text: String,
+    },
+    /// The crash of a program between two file operations.
+    CrashPoint {
+        /// The node.
+        node: u32,
+        /// Whether only the process dies.
+        is_kill: bool,
+        /// The operation that it does not reach.
+        operation: String,
+    },
+    /// A program's own words for an operation that has not succeeded.
+    OperationError {
+        /// The history index of the operation.
+        operation: usize,
+        /// The error.
+        text: String,
+    },
 }
 
 impl Annotation {

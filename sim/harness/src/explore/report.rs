@@ -104,7 +104,8 @@ fn counters(tally: &Tally, topic: Topic, text_width: usize) -> String {
     if each.is_empty() {
         EMPTY_ROW.into()
     } else {
-        format!("{}\n{}", tally.total(topic), text::listed(&each, text_width))
+        let total = if topic == Topic::Fault { tally.faults() } else { tally.total(topic) };
+        format!("{total}\n{}", text::listed(&each, text_width))
     }
 }
 

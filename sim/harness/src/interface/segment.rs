@@ -11,4 +11,7 @@ pub struct SegmentSummary {
     pub(crate) id: u64,
     /// Whether it is an acknowledgement or a probe, which no service sees.
     pub(crate) is_control: bool,
+    pub(crate) has_data: bool,
+    /// Whether it goes to the end that has opened the stream.
+    pub(crate) is_from_server: bool,
 }

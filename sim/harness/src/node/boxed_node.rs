@@ -19,7 +19,7 @@ use super::{
 use crate::{
     check::violation::Violation,
     interface::segment::SegmentSummary,
-    platform::{site::Site, topology::NodeId},
+    platform::{site::Site, tcp::packet::Portable, topology::NodeId},
     util::text::abridged,
 };
 
@@ -142,6 +142,11 @@ impl BoxedMessage {
     /// Returns the message in a form that an async service of any type takes, if it has one.
     pub(super) fn export(&self) -> Option<Box<dyn Any>> {
         (self.of_type.export)(&*self.content.0)
+    }
+
+    /// Returns the message as a packet, if it is one.
+    pub(crate) fn packet(&self) -> Option<Portable> {
+        Some(*self.export()?.downcast().ok()?)
     }
 
     /// Summarizes the message, if it is a segment of a stream.

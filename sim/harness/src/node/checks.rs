@@ -1,15 +1,16 @@
 //! The checks that both engines apply to a node: the user's invariants, and linearizability.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
     boxed_spec::{BoxedState, SpecType},
     context::Context,
     cpu_time::CpuLedger,
+    exports::Exports,
     known_failure::KnownFailure,
     role::{Purpose, RoleOptions},
-    task::{Task, Vocabulary},
+    task::{RequestWording, Task, Vocabulary},
     watchdog::{Progress, run_callback},
 };
 use crate::{
@@ -18,20 +19,14 @@ use crate::{
         violation::Violation,
     },
     explore::sweep::DETERMINISM,
-    input::{
-        fault_table::{FaultType, NodeKinds},
-        scenario::validation::within,
-    },
+    input::fault_table::{FaultType, NodeKinds},
     platform::{
         limits::{MAX_EFFECTS, MAX_STEPS},
         site::{Config, ConfigValue, Site},
         topology::{DEFAULT_ROLE, NodeId},
     },
     run::{LIVENESS, RUNAWAY, STEP_LIMIT},
-    util::{
-        ambient,
-        text::{count, intern, one_line},
-    },
+    util::text::{intern, one_line},
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
 };
@@ -47,9 +42,6 @@ pub(crate) const STABLE_PERIOD: Duration = Duration::from_secs(3);
 const DEFAULT_LIVENESS_LIMIT: Duration = Duration::from_secs(30);
 /// The default time limit for a script.
 const DEFAULT_SCRIPT_LIMIT: Duration = Duration::from_secs(60);
-
-const NO_HOOKS: &str = "the hooks have no effect in this program. They need Linux on x86-64 with the GNU C library, and a test \
-    program that does not also link madsim under `--cfg madsim`, whose own hooks take their place";
 
 /// The number of bytes of a user's text that the name of a property keeps. It is a part of file names.
 const MAX_PROPERTY_BYTES: usize = 160;
@@ -129,8 +121,12 @@ pub(crate) struct Checks {
     /// Whether std's clocks and randomness follow the seed, and whether a node may then use the real machine.
     pub(crate) has_hooks: bool,
     pub(crate) allows_real_io: bool,
-    /// The directory to which a run copies the nodes' files when it ends, if any.
-    pub(crate) files_to: Option<PathBuf>,
+    /// The files that a replay leaves for the user's own tools, if any.
+    pub(crate) exports: Option<Arc<Exports>>,
+    /// Whether a file describes the test, so that advice must name its keys.
+    pub(crate) is_from_file: bool,
+    /// Whether a story of programs has all their events.
+    pub(crate) has_full_story: bool,
 }
 
 impl Checks {
@@ -166,7 +162,9 @@ impl Checks {
             flags: Vec::new(),
             has_hooks: false,
             allows_real_io: false,
-            files_to: None,
+            exports: None,
+            is_from_file: false,
+            has_full_story: false,
         }
     }
 
@@ -225,6 +223,17 @@ impl Checks {
     /// Returns the names of the requests, if a program takes them.
     pub(crate) fn vocabulary(&self) -> Option<&dyn Vocabulary> {
         self.roles[self.entry_role()?].duties.vocabulary.as_deref()
+    }
+
+    pub(crate) fn wording(&self) -> RequestWording {
+        RequestWording(
+            self.entry_role().and_then(|role| self.roles[role].duties.vocabulary.clone()),
+        )
+    }
+
+    /// Returns the name by which the test's author knows an option, where Rust and the file differ.
+    pub(crate) fn option(&self, in_rust: &'static str, in_file: &'static str) -> &'static str {
+        if self.is_from_file { in_file } else { in_rust }
     }
 
     pub(crate) fn has_role_for(&self, purpose: Purpose) -> bool {
@@ -301,82 +310,6 @@ impl Checks {
     /// Returns whether the healed cluster gets final requests.
     pub(crate) fn is_audited(&self) -> bool {
         self.has_clients() && self.liveness_limit.is_some()
-    }
-
-    /// Checks the options, for a cluster of `nodes` nodes whose network may or may not partition.
-    pub(crate) fn validate(&self, nodes: u32, has_partitions: bool) -> Result<(), String> {
-        for (name, duration) in [
-            ("liveness, in ms,", self.liveness_limit),
-            ("goes_quiet, in ms,", self.quiet_period),
-            ("converges_within, in ms,", self.final_reads_limit),
-        ] {
-            within(name, duration.map_or(0, micros) / 1_000, 0..=3_600_000)
-                .map_err(|error| error.to_string())?;
-        }
-
-        for role in self.roles.iter() {
-            (role.node_type.check_build)()?;
-        }
-        self.validate_workload()?;
-        if self.has_hooks && !ambient::hooks_work() {
-            return Err(NO_HOOKS.into());
-        }
-
-        if self.quiet_period == Some(Duration::ZERO) {
-            return Err("goes_quiet needs a period above zero".into());
-        }
-        if self.keeps_writes.is_some() && self.goals.is_empty() {
-            return Err(
-                "keeps_writes needs `converges` or `eventually`, which decide when it is checked"
-                    .into(),
-            );
-        }
-        self.validate_tolerance(nodes, has_partitions)
-    }
-
-    /// Checks that the nodes that remain under `tolerates` can make progress, and that something requires it.
-    fn validate_tolerance(&self, nodes: u32, has_partitions: bool) -> Result<(), String> {
-        let cluster = count(nodes, "node");
-        let tolerated = self.tolerated;
-        if tolerated >= nodes && self.is_plain() {
-            return Err(format!("tolerates({tolerated}) leaves no node in a cluster of {cluster}"));
-        }
-
-        // Under partitions, a linearizable system can serve on only one side, so the rest must be a majority.
-        let needs_majority =
-            has_partitions && self.is_audited() && self.checks_linearizability() && self.is_plain();
-        if needs_majority && 2 * tolerated >= nodes {
-            return Err(format!(
-                "tolerates({tolerated}) leaves no majority in a cluster of {cluster}; a linearizable system needs {}",
-                2 * tolerated + 1
-            ));
-        }
-
-        if tolerated > 0 && !self.is_audited() && self.goals.is_empty() {
-            return Err(
-                "tolerates has nothing to check; it needs clients and `liveness`, or `eventually` or `converges`".into(),
-            );
-        }
-        Ok(())
-    }
-
-    fn validate_workload(&self) -> Result<(), String> {
-        let SpecType { name, types, initial_state, check_history, .. } = &self.spec;
-        if initial_state.is_none() && check_history.is_none() {
-            return Err(format!(
-                "`{name}` has no behavior; pass the workload to `Sim::workload`, since `Model` has none"
-            ));
-        }
-
-        let serves = |role: &RoleOptions| {
-            role.purpose == Purpose::Client || (role.node_type.spec)().types == *types
-        };
-        if self.has_clients() && !self.roles.iter().any(serves) {
-            return Err(format!(
-                "no role serves the requests of `{name}`; set a node's `Spec` to `Requests<{name}>`, or use `own_clients`"
-            ));
-        }
-        Ok(())
     }
 
     /// Describes the properties that are off, each with its option.
@@ -469,7 +402,7 @@ impl Checks {
             return Ok(());
         };
 
-        match linearizability::check_from(&initial_state(), history, budget) {
+        match linearizability::check_from(&initial_state(), history, budget, &self.wording()) {
             Verdict::Linearizable => Ok(()),
             Verdict::Violation { key, window, explanation } => {
                 let operations: Vec<usize> = window.iter().map(|index| numbers[*index]).collect();

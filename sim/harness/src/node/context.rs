@@ -14,12 +14,13 @@ use std::{
 use rustc_hash::FxHashMap;
 
 use super::{
-    boxed_spec::BoxedValue, cpu_time::CpuLedger, host_reads::HostReads, prefix_cache::CacheAccess,
-    watchdog::Progress,
+    boxed_spec::BoxedValue, cpu_time::CpuLedger, exports::Exports, host_reads::HostReads,
+    prefix_cache::CacheAccess, watchdog::Progress,
 };
 use crate::{
     check::violation::Violation,
     disk::volume::Volume,
+    events::annotation::Annotation,
     input::plan::Conditions,
     platform::{
         kernel::Platform,
@@ -73,6 +74,8 @@ pub(crate) struct GuestEffects {
     /// The hash of its system calls, and their descriptions.
     pub(crate) digest: Option<u64>,
     pub(crate) lines: Vec<String>,
+    /// Its log and its stalls, for the story.
+    pub(crate) annotations: Vec<Annotation>,
     /// The features of the step, for aimed faults.
     pub(crate) marks: Vec<u64>,
     /// What it was refused, or has done beyond the simulation's control.
@@ -130,6 +133,7 @@ pub(crate) struct Context {
     /// The seed that replaces `process_seed` after a shared boot.
     pub(crate) seed_after_boot: Option<u64>,
     pub(crate) host_reads: Option<HostReads>,
+    pub(crate) exports: Option<Arc<Exports>>,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
     /// The number of restarts in the run, up to and including the start of this process.
@@ -178,6 +182,7 @@ impl Context {
             cpu_time: None,
             seed_after_boot: None,
             host_reads: None,
+            exports: None,
             conditions: Conditions::default(),
             incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),

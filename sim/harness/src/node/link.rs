@@ -153,6 +153,8 @@ pub(crate) struct RunLink {
     pub(crate) commands: RefCell<Vec<(NodeId, Command)>>,
     /// The nodes' own texts for the requests that have not succeeded.
     pub(crate) errors: RefCell<BTreeMap<RequestId, String>>,
+    /// The last words of the programs that exit whenever they restart.
+    pub(crate) failed_restarts: RefCell<BTreeMap<NodeId, String>>,
     /// Whether the run waits for its nodes to become ready.
     pub(crate) is_starting: Cell<bool>,
     pub(crate) phase: Cell<Phase>,

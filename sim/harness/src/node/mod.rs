@@ -28,6 +28,7 @@ pub(crate) mod boxed_spec;
 pub(crate) mod checks;
 pub(crate) mod context;
 pub(crate) mod cpu_time;
+pub(crate) mod exports;
 pub(crate) mod fault_points;
 pub(crate) mod guest;
 pub(crate) mod host_reads;
@@ -46,6 +47,7 @@ pub mod service;
 pub(crate) mod shared;
 pub(crate) mod task;
 pub(crate) mod timers;
+mod validation;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 

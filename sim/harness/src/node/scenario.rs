@@ -6,13 +6,8 @@ use derive_where::derive_where;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
-    boxed_spec::BoxedRequest,
-    checks::Checks,
-    host_reads::HostReads,
-    layout::Layout,
-    membership::AdminStep,
-    prefix_cache::CacheAccess,
-    role::{MAX_HOSTS, Purpose},
+    boxed_spec::BoxedRequest, checks::Checks, host_reads::HostReads, layout::Layout,
+    membership::AdminStep, prefix_cache::CacheAccess, role::MAX_HOSTS,
 };
 use crate::{
     input::{
@@ -292,7 +287,13 @@ impl Setup for Cluster {
     }
 
     fn client_hosts(&self) -> Range<u32> {
-        self.layout().hosts_for(Purpose::Client)
+        let layout = self.layout();
+        let is_client = layout.entry_role.is_some_and(|role| layout.roles[role].is_client());
+        if is_client { layout.entry_hosts() } else { 0..0 }
+    }
+
+    fn has_full_story(&self) -> bool {
+        self.checks.has_full_story
     }
 
     fn words(&self) -> String {

@@ -4,7 +4,8 @@
 
 use std::{any::Any, sync::Arc, time::Duration};
 
-use crate::record::history::RecordedOperation;
+use super::boxed_spec::{BoxedRequest, BoxedState, BoxedValue};
+use crate::{check::linearizability::Wording, record::history::RecordedOperation};
 
 /// The number of one execution of a task, which is unique within a run.
 pub type TaskId = u64;
@@ -113,6 +114,12 @@ pub trait Vocabulary: Send + Sync {
     /// Returns the name of a request's operation.
     fn operation(&self, request: &dyn Any) -> String;
 
+    /// Describes a request for a story, such as `put b 33`.
+    fn request(&self, request: &dyn Any) -> String;
+
+    /// Describes the result of a request for a story, unless that is null.
+    fn result(&self, request: &dyn Any, response: &dyn Any) -> Option<String>;
+
     /// Describes a request and its response, in one line.
     fn sample(&self, request: &dyn Any, response: &dyn Any) -> String;
 
@@ -122,6 +129,23 @@ pub trait Vocabulary: Send + Sync {
         operation: &RecordedOperation<&dyn Any, &dyn Any>,
         error: Option<&str>,
     ) -> String;
+}
+
+/// The words for a test's requests and responses: those of its vocabulary, or else their `Debug` output.
+#[derive(Clone, Default)]
+pub(crate) struct RequestWording(pub(super) Option<Arc<dyn Vocabulary>>);
+
+impl Wording<BoxedState> for RequestWording {
+    fn request(&self, request: &BoxedRequest) -> String {
+        let Some(vocabulary) = &self.0 else { return format!("{request:?}") };
+        vocabulary.request(request.as_any())
+    }
+
+    fn response(&self, request: &BoxedRequest, response: &BoxedValue) -> String {
+        let Some(vocabulary) = &self.0 else { return format!("{response:?}") };
+        let absent = if request.is_read_only() { "null" } else { "ok" };
+        vocabulary.result(request.as_any(), response.as_any()).unwrap_or_else(|| absent.into())
+    }
 }
 
 /// The part that a role of programs has in a run, apart from its main program.

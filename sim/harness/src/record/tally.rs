@@ -8,7 +8,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::input::{fault::FaultName, network::MessageCounter};
+use crate::input::{fault::FaultName, fault_table::FaultType, network::MessageCounter};
 
 /// The prefix of the checks that count the faults at each site of a program. A report shows only their totals.
 pub(crate) const SITE: &str = "site: ";
@@ -127,6 +127,11 @@ impl Tally {
         if count > 0 {
             *self.0.entry((topic, name.into())).or_default() += count;
         }
+    }
+
+    /// Returns the number of faults. A hot spot only directs requests, so it does not count.
+    pub(crate) fn faults(&self) -> u64 {
+        self.total(Topic::Fault) - self.count(Topic::Fault, FaultType::HotSpot.name())
     }
 
     /// Adds all counters of `other` to this tally.

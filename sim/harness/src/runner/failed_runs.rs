@@ -18,6 +18,10 @@ impl FailedRuns {
         *self.counts.entry(hash).or_default() += 1;
     }
 
+    pub(crate) fn plan(&self, seed: u64) -> Option<&Plan> {
+        self.plans.get(&seed)
+    }
+
     pub(crate) fn take_plan(&mut self, seed: u64) -> Option<Plan> {
         self.plans.remove(&seed)
     }

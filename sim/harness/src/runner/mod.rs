@@ -6,7 +6,6 @@ mod failed_runs;
 mod isolation;
 
 use std::{
-    collections::BTreeMap,
     path::Path,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
@@ -27,7 +26,6 @@ use crate::{
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, Checks},
-        context::RequestId,
         fault_points::firings,
         prefix_cache::{CacheAccess, CacheScope},
         role::Purpose,
@@ -36,11 +34,11 @@ use crate::{
         watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
     },
     platform::limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_PROGRAM_TRAFFIC, MAX_TRAFFIC, TRAFFIC},
-    record::history::Outcome,
-    run::{LIVENESS, RUNAWAY, Run, STEP_LIMIT, Verdict, clients::AUDITOR, pinned},
+    run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
     util::{names::with_node_names, panics::quiet_this_thread},
     verdict::{
         escapes::NOT_CHECKED,
+        explanations,
         failure::{Failure, Output},
         outcomes,
         properties::check_workload,
@@ -68,9 +66,23 @@ pub(crate) struct Runner {
     warm_up: OnceLock<Vec<String>>,
     failed_runs: Mutex<FailedRuns>,
     pub(crate) caches: Caches,
+    /// The report of a sweep's first run, for its page.
+    pub(crate) sample_report: OnceLock<String>,
 }
 
 impl Runner {
+    fn new(watchdog: &Arc<Watchdog<Origin>>, skips_destructors: bool) -> Self {
+        Self {
+            watchdog: watchdog.clone(),
+            fatal_step: None,
+            skips_destructors,
+            warm_up: OnceLock::new(),
+            failed_runs: Mutex::default(),
+            caches: Caches::default(),
+            sample_report: OnceLock::new(),
+        }
+    }
+
     /// Runs `job`. If one of its steps does not return, returns that failure instead.
     pub(crate) fn guard<R: Send + 'static>(
         checks: &Checks,
@@ -81,14 +93,7 @@ impl Runner {
         let attempt = |skips_destructors| {
             let job = job.clone();
             Watchdog::guard(checks.step_timeout, move |watchdog| {
-                job(&Self {
-                    watchdog: watchdog.clone(),
-                    fatal_step: None,
-                    skips_destructors,
-                    warm_up: OnceLock::new(),
-                    failed_runs: Mutex::default(),
-                    caches: Caches::default(),
-                })
+                job(&Self::new(watchdog, skips_destructors))
             })
         };
 
@@ -117,14 +122,7 @@ impl Runner {
         let output = output.clone();
         let rerun = Watchdog::guard(checks.step_timeout, move |watchdog| {
             let violation = step.violation();
-            let runner = Self {
-                watchdog: watchdog.clone(),
-                fatal_step: Some(step),
-                skips_destructors: true,
-                warm_up: OnceLock::new(),
-                failed_runs: Mutex::default(),
-                caches: Caches::default(),
-            };
+            let runner = Self { fatal_step: Some(step), ..Self::new(watchdog, true) };
             let mut plan = origin.plan.clone();
             plan.cluster.prefix_cache = None;
             let plan = runner.pinned(&plan);
@@ -150,7 +148,7 @@ impl Runner {
             let verdict = run_isolated(0, &|| {
                 quiet_this_thread();
                 let mut plan = plan.clone();
-                plan.cluster.checks.files_to = None;
+                plan.cluster.checks.exports = None;
                 plan.cluster.checks.allows_real_io = true;
                 self.run_here(plan, seed, false)
             });
@@ -323,27 +321,6 @@ pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String,
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
 }
 
-/// Adds the node's own error to a failure of liveness, or else advice if the last final request was always rejected.
-#[cfg_attr(feature = "lazy-engine", inline)]
-fn explain_rejection(verdict: &mut Verdict<Adapter>, errors: &BTreeMap<RequestId, String>) {
-    let Some(violation) = &mut verdict.violation else { return };
-    let Some(last) = verdict.history.last() else { return };
-    if violation.property != LIVENESS || last.client != AUDITOR {
-        return;
-    }
-
-    if let Some(error) = errors.get(&(verdict.history.len() as u64 - 1)) {
-        violation.what += &format!(". Its last error: {error}");
-        return;
-    }
-
-    let mut attempts =
-        verdict.history.iter().filter(|op| op.client == AUDITOR && op.action == last.action);
-    if attempts.all(|op| matches!(op.outcome, Outcome::Failed(_))) {
-        violation.what += ". If the rejection is intended, see `expects_rejection`";
-    }
-}
-
 /// Adds the cycle of dependencies to the story of a run, if its workload has found one.
 #[cfg_attr(feature = "lazy-engine", inline)]
 fn annotate_cycle(plan: &Plan, verdict: &mut Verdict<Adapter>) {
@@ -390,6 +367,10 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
 
     let mut second = 0;
     while let Some(at) = run.next_at() {
+        if checks.exports.as_ref().is_some_and(|exports| exports.stops_before(at)) {
+            break;
+        }
+
         // The limit on traffic applies to each simulated second.
         if at / 1_000_000 != second {
             second = at / 1_000_000;
@@ -412,10 +393,14 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
         } else {
             continue;
         };
-        // The file of a test of programs has no `max_steps`.
-        let remedy = if checks.has_programs() { "use less data" } else { "raise `max_steps`" };
-        run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or {remedy}")));
+        let option = checks.option("max_steps", "budget.steps");
+        run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or raise `{option}`")));
     }
+    if let Some(exports) = &checks.exports {
+        exports.end_run();
+    }
+
+    let failed_restarts = run.operator_mut().shared.link.failed_restarts.take();
     let errors = run.operator_mut().shared.link.errors.take();
     let sites = std::mem::take(&mut run.world_mut().sites.passed);
     let mut verdict = run.close();
@@ -423,6 +408,11 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
         RoleSite::of(pass, &plan.cluster.layout()).count(faults, &mut verdict.tally);
     }
     outcomes::count_operations(plan, &verdict.history, &errors, &mut verdict.tally);
-    explain_rejection(&mut verdict, &errors);
+
+    explanations::explain_liveness(&mut verdict, &errors, checks);
+    explanations::explain_failed_restart(&mut verdict, &failed_restarts);
+    if keep_text {
+        explanations::annotate_errors(&mut verdict, errors);
+    }
     verdict
 }

@@ -4,7 +4,10 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
 
-use crate::{explore::shard::Shard, util::duration::parse_seconds_or_duration};
+use crate::{
+    explore::shard::Shard,
+    util::duration::{parse_duration, parse_seconds_or_duration},
+};
 
 /// Simulates the system under faults, and checks it. Without a command, runs a sweep.
 ///
@@ -22,7 +25,7 @@ struct Cli {
     /// Go on after a failure, and list each distinct failure once.
     #[arg(long, global = true)]
     keep_going: bool,
-    /// Also print every counter.
+    /// Also print every counter, and every event in a story of programs.
     #[arg(long, short, global = true)]
     verbose: bool,
 }
@@ -49,6 +52,7 @@ pub enum Command {
 
 /// The arguments of a replay.
 #[derive(Args)]
+#[command(group(ArgGroup::new("export").multiple(true).args(["files", "logs", "pcap", "cores"])))]
 pub struct ReplayArgs {
     #[command(flatten)]
     pub(super) source: Source,
@@ -64,6 +68,24 @@ pub struct ReplayArgs {
     /// Print the system calls of this node's program before the story.
     #[arg(long, value_name = "NODE")]
     pub(super) calls: Option<String>,
+    /// Write the output of each node's programs into this new directory.
+    #[arg(long, value_name = "DIR")]
+    pub(super) logs: Option<PathBuf>,
+    /// Write the packets of the programs to this file, for Wireshark.
+    #[arg(long, value_name = "FILE")]
+    pub(super) pcap: Option<PathBuf>,
+    /// Write core files for gdb into this new directory: at a fatal signal, and otherwise when the run stops or ends.
+    #[arg(long, value_name = "DIR")]
+    pub(super) cores: Option<PathBuf>,
+    /// Write the core files of only this node or role.
+    #[arg(long, value_name = "NODE", requires = "cores")]
+    pub(super) node: Option<String>,
+    /// Take the cores, files, logs and packets just before this time of the story, such as 4532.113 or 4s.
+    #[arg(long, value_name = "MS", requires = "export", value_parser = story_time)]
+    pub(super) stop_at: Option<Duration>,
+    /// Take them just before the fault that has this number in the story.
+    #[arg(long, value_name = "N", requires = "export", conflicts_with = "stop_at")]
+    pub(super) stop_before_fault: Option<usize>,
 }
 
 /// The arguments of a sweep.
@@ -90,6 +112,9 @@ pub struct SweepArgs {
     /// Also write the verdict to this file, as JUnit XML.
     #[arg(long, value_name = "FILE")]
     pub(super) junit: Option<PathBuf>,
+    /// Write the page of the sweep to this file [default for programs: sweep.html, beside the saved failures].
+    #[arg(long, value_name = "FILE", conflicts_with = "shard")]
+    pub(super) html: Option<PathBuf>,
 }
 
 /// The run to replay or shrink.
@@ -142,10 +167,15 @@ impl Invocation {
         }
     }
 
-    /// Returns whether the command prints the system calls of a program.
-    pub(super) fn shows_calls(&self) -> bool {
-        matches!(self.command, Command::Replay(ReplayArgs { calls: Some(_), .. }))
+    /// Returns the arguments of the replay, if the command is one.
+    pub(super) fn replay(&self) -> Option<&ReplayArgs> {
+        if let Command::Replay(args) = &self.command { Some(args) } else { None }
     }
+}
+
+fn story_time(text: &str) -> Result<Duration, &'static str> {
+    let time = parse_duration(text).or_else(|| parse_duration(&format!("{text}ms")));
+    time.ok_or("expected milliseconds as in the story, such as 4532.113, or a time such as 4s")
 }
 
 fn time_limit(text: &str) -> Result<Duration, &'static str> {

@@ -1,20 +1,16 @@
 //! The command line of a simulation: `sweep`, `replay`, `shrink`, `merge` and `doctor`.
 
-use std::{
-    ops::RangeInclusive,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Instant,
-};
+use std::{path::PathBuf, process::ExitCode, time::Instant};
 
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
 use super::{
-    arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
+    arguments::{Command, Invocation, Source, SweepArgs},
     costs, junit,
+    progress::Progress,
     regressions::Regressions,
     rehearsal::diagnosis,
+    replay::Printed,
     simulation::Simulation,
     summary::Summary,
 };
@@ -24,28 +20,19 @@ use crate::{
         shard::{self, Identity},
         sweep::{Sweep, SweepResult},
     },
-    node::{adapter::Adapter, checks::CONFIGURATION, prefix_cache::CacheScope, scenario::Plan},
+    node::{checks::CONFIGURATION, prefix_cache::CacheScope, scenario::Plan},
     runner::Runner,
-    story::{self, timeline},
     util::text,
-    verdict::{
-        drift,
-        failure::{self, Failure, invalid},
-    },
+    verdict::failure::{self, Failure, invalid},
 };
-
-/// What a command prints: text for people, and JSON for programs.
-struct Printed {
-    text: String,
-    json: Value,
-    passed: bool,
-}
 
 impl Simulation {
     /// Runs a command, and prints its result.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn main(mut self, invocation: Invocation) -> ExitCode {
         self.output.is_command_line = true;
+        self.output.prints_progress = !invocation.json;
+        self.checks.has_full_story = invocation.verbose && invocation.replay().is_some();
         self.keeps_going |= invocation.keep_going;
         if let Some(SweepArgs { time, shard, .. }) = invocation.sweep() {
             self.time_limit = time.or(self.time_limit).filter(|_| shard.is_none());
@@ -58,7 +45,8 @@ impl Simulation {
         let is_json = invocation.json;
         let junit = invocation.sweep().and_then(|args| args.junit.clone());
         let began = Instant::now();
-        let mut result = self.prepare_and_execute(invocation);
+        let mut result =
+            self.prepare_page(&invocation).and_then(|()| self.prepare_and_execute(invocation));
 
         if let Some(path) = junit {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
@@ -68,7 +56,7 @@ impl Simulation {
                 failure::write(&path, &junit::report(&name, verdict, began.elapsed())).and(result);
         }
 
-        let printed = match result {
+        let mut printed = match result {
             Ok(printed) => printed,
             Err(failure) if failure.violation.property == CONFIGURATION => {
                 text::print_stderr(&format!("error: {}", failure.violation.what));
@@ -78,6 +66,13 @@ impl Simulation {
                 Printed { text: failure.to_string(), json: failure_json(&failure), passed: false }
             }
         };
+
+        if let Some(page) = self.sweep_page.as_ref().filter(|page| page.exists()) {
+            // The command that replays a failure stays the last line.
+            let end = printed.text.rfind("\nreplay    ").unwrap_or(printed.text.len());
+            printed.text.insert_str(end, &format!("\nsweep     {}", page.display()));
+            printed.json["sweep_report"] = json!(page.to_string_lossy());
+        }
 
         let output = if is_json { format!("{:#}", printed.json) } else { printed.text };
         match text::print(&output) {
@@ -89,12 +84,17 @@ impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn prepare_and_execute(&self, invocation: Invocation) -> Result<Printed, Box<Failure>> {
         self.validate()?;
+        invocation.replay().map_or(Ok(()), |args| self.validate_replay(args))?;
 
         let rehearsed =
             if invocation.reads_scenario() { Ok(self.clone()) } else { self.rehearsed() };
         let prepared = match rehearsed {
-            // The calls of a program that does not start show why.
-            Err(_) if invocation.shows_calls() => self.clone(),
+            // The calls, the log or the core of a program that does not start show why.
+            Err(_)
+                if invocation.replay().is_some_and(|it| it.calls.is_some() || it.has_exports()) =>
+            {
+                self.clone()
+            }
             rehearsed => rehearsed?,
         };
         prepared.guard(move |sim, runner| sim.execute(runner, &invocation))
@@ -104,7 +104,9 @@ impl Simulation {
     fn execute(&self, runner: &Runner, invocation: &Invocation) -> Result<Printed, Box<Failure>> {
         let summary = match &invocation.command {
             Command::Sweep(args) => self.sweep_command(runner, args, invocation.json)?,
-            Command::Replay(args) => return self.replay_command(runner, args),
+            Command::Replay(args) => {
+                return self.replay_command(runner, &self.load(runner, &args.source)?, args);
+            }
             Command::Doctor => {
                 let summary = self.examine(runner)?;
                 let mut json = report::json(&summary.swept, &[], "the cluster serves and repeats");
@@ -162,7 +164,7 @@ impl Simulation {
             )));
         }
 
-        self.conclude(runner, merged.swept, &self.replay_regressions()?)
+        self.conclude(runner, merged.swept, &self.regressions_with_page(runner)?)
     }
 
     /// Returns what the shards of a sweep must have in common.
@@ -209,12 +211,20 @@ impl Simulation {
         if let Some(out) = &args.out {
             shard::prepare(out).map_err(invalid)?;
         }
-        let regressions =
-            if args.shard.is_none() { self.replay_regressions()? } else { Regressions::default() };
+        let regressions = if args.shard.is_none() {
+            self.regressions_with_page(runner)?
+        } else {
+            Regressions::default()
+        };
 
-        let bar = if is_quiet { ProgressBar::hidden() } else { self.progress_bar(&sweep) };
-        let swept = self.sweep(runner, &sweep, |done| bar.set_position(done))?;
-        bar.finish_and_clear();
+        let steps = self.time_limit.is_none().then(|| self.passes() * sweep.seeds);
+        let progress = if is_quiet {
+            Progress::hidden()
+        } else {
+            Progress::new(steps, self.describe_progress(&sweep, 0, false), true)
+        };
+        let swept = self.sweep(runner, &sweep, &progress)?;
+        drop(progress);
 
         if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {
             shard::write(out, shard, &all, &self.identity(), &swept).map_err(invalid)?;
@@ -237,17 +247,25 @@ impl Simulation {
         swept: SweepResult,
         regressions: &Regressions,
     ) -> Result<Summary, Box<Failure>> {
-        self.check_seeds(runner, &swept, &regressions.failures, &self.output.scratch())?;
-        self.check_coverage(&swept)?;
-        Ok(self.summary(regressions, swept))
+        let checked = self
+            .check_seeds(runner, &swept, &regressions.failures, &self.output.scratch())
+            .and_then(|()| self.check_coverage(&swept));
+        let summary = self.summary(regressions, swept);
+        self.write_page(runner, &summary, checked.as_ref().err().map(AsRef::as_ref));
+        checked.map(|()| summary)
     }
 
-    fn progress_bar(&self, sweep: &Sweep) -> ProgressBar {
-        let bar = ProgressBar::new(self.passes() * sweep.seeds);
-        let Some(limit) = self.time_limit else { return bar };
-
-        let template = format!("{{pos}} seeds in {{elapsed}}, of at most {} s", limit.as_secs());
-        bar.with_style(ProgressStyle::with_template(&template).expect("the template is valid"))
+    /// Replays the regressions. If one fails, the page of the sweep has only that.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn regressions_with_page(&self, runner: &Runner) -> Result<Regressions, Box<Failure>> {
+        self.replay_regressions().inspect_err(|failure| {
+            let not_checked = vec!["any seed, because a saved failure comes first".into()];
+            self.write_page(
+                runner,
+                &Summary { regressions: 1, swept: SweepResult::default(), not_checked },
+                Some(failure),
+            );
+        })
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -262,79 +280,6 @@ impl Simulation {
             }
         }
     }
-
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn replay_command(
-        &self,
-        runner: &Runner,
-        ReplayArgs { source, html, log, files, calls }: &ReplayArgs,
-    ) -> Result<Printed, Box<Failure>> {
-        let resolve =
-            |path: &PathBuf| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
-        let paths: Vec<PathBuf> =
-            [&source.scenario, html, log].into_iter().flatten().filter_map(resolve).collect();
-        if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
-            return Err(invalid("the scenario, --html and --log each need their own file"));
-        }
-
-        let scenario = self.load(runner, source)?;
-        let topology = scenario.cluster.layout().topology;
-        let traced =
-            calls.as_ref().map(|name| topology.resolve(name)).transpose().map_err(invalid)?;
-        if let Some(directory) = files {
-            export_files(runner, scenario.clone(), directory)?;
-        }
-
-        let verdict = runner.run_repeatably(&scenario)?;
-        let mut text = traced.map_or_else(String::new, |nodes| {
-            calls_of(&nodes, verdict.text.as_deref().unwrap_or_default())
-        });
-        if let Some(violation) =
-            verdict.violation.as_ref().filter(|it| it.property == CONFIGURATION)
-        {
-            if !text.is_empty() {
-                text::print(text.trim_end()).map_err(invalid)?;
-            }
-            return Err(invalid(&violation.what));
-        }
-        text += failure::story_of(&scenario, &verdict, source.scenario.as_deref()).trim_end();
-
-        if let Some(path) = html {
-            failure::write(path, &timeline::html::<Adapter>(&scenario, &verdict))?;
-        }
-        if let Some(path) = log {
-            failure::write(path, verdict.text.as_deref().unwrap_or_default())?;
-        }
-
-        let mut json = story::json::<Adapter>(&scenario, &verdict);
-        if self.checks.has_programs() && source.scenario.is_some() {
-            let mut differences = drift::differences(&scenario, &verdict);
-            differences.extend(drift::changed_programs(&scenario));
-            json["differences"] = json!(differences);
-        }
-        Ok(Printed { text, json, passed: verdict.violation.is_none() })
-    }
-}
-
-#[cfg_attr(feature = "lazy-engine", inline)]
-fn export_files(runner: &Runner, mut plan: Plan, directory: &Path) -> Result<(), Box<Failure>> {
-    std::fs::create_dir(directory).map_err(|error| {
-        invalid(format!("--files needs a new directory: {}: {error}", directory.display()))
-    })?;
-
-    plan.cluster.checks.files_to = Some(directory.into());
-    runner.run(plan, None, false);
-    Ok(())
-}
-
-/// Returns the lines of an event log that are system calls of these nodes.
-fn calls_of(nodes: &RangeInclusive<u32>, log: &str) -> String {
-    let is_call = |line: &&str| {
-        let mut words = line.split_whitespace().skip(1);
-        let node = words.next().and_then(|name| name.strip_prefix('n')?.parse().ok());
-        node.is_some_and(|node| nodes.contains(&node)) && words.next() == Some("thread")
-    };
-    log.split_inclusive('\n').filter(is_call).collect()
 }
 
 fn failure_json(failure: &Failure) -> Value {

@@ -2,25 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{node::checks::CONFIGURATION, verdict::failure::Failure};
-
-/// Escapes text for an attribute or an element. XML has no way to write most control characters.
-fn escaped(text: &str) -> String {
-    let mut escaped = String::new();
-    for letter in text.chars() {
-        match letter {
-            '&' => escaped += "&amp;",
-            '<' => escaped += "&lt;",
-            '>' => escaped += "&gt;",
-            '"' => escaped += "&quot;",
-            '\n' => escaped.push(letter),
-            '\u{fffe}' | '\u{ffff}' => escaped.extend(letter.escape_default()),
-            _ if letter.is_control() => escaped.extend(letter.escape_default()),
-            _ => escaped.push(letter),
-        }
-    }
-    escaped
-}
+use crate::{node::checks::CONFIGURATION, util::markup::escaped, verdict::failure::Failure};
 
 /// Formats a suite of one test, with the text of its pass or its failure.
 pub(super) fn report(name: &str, result: Result<&str, &Failure>, duration: Duration) -> String {

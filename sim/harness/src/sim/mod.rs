@@ -11,8 +11,10 @@ mod fuzz;
 #[cfg(feature = "async")]
 mod hosts;
 mod junit;
+mod progress;
 mod regressions;
 mod rehearsal;
+mod replay;
 pub(crate) mod role;
 mod search;
 mod seed_runs;
@@ -20,6 +22,7 @@ mod shrinking;
 mod simulation;
 mod steering;
 pub(crate) mod summary;
+mod sweep_page;
 
 use std::{ffi::OsString, marker::PhantomData, path::Path, process::ExitCode};
 
@@ -165,6 +168,20 @@ impl<N: Node> Sim<N> {
         arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> ExitCode {
         self.invoke(Invocation::parse(arguments.into_iter().map(Into::into).collect()))
+    }
+
+    /// Makes advice name the keys of the file of `orrery-sim`. It may change in any release.
+    #[doc(hidden)]
+    pub fn described_by_file(mut self) -> Self {
+        self.inner.checks.is_from_file = true;
+        self
+    }
+
+    /// Sets the encoder of `replay --pcap`. It may change in any release.
+    #[doc(hidden)]
+    pub fn capture_format(mut self, format: crate::platform::tcp::capture::CaptureFormat) -> Self {
+        self.inner.capture_format = Some(format);
+        self
     }
 
     /// Runs a command that `orrery-sim` has parsed. It may change in any release.

@@ -1,6 +1,8 @@
 //! The runs without faults: the rehearsal that precedes a sweep of programs, and the one of `doctor`.
 
-use super::{costs, coverage::check_successes, simulation::Simulation, summary::Summary};
+use super::{
+    costs, coverage::check_successes, progress::Progress, simulation::Simulation, summary::Summary,
+};
 use crate::{
     explore::sweep::Sweep,
     node::{
@@ -103,7 +105,7 @@ impl Simulation {
         *self.checks.cpu_time.usage() = CpuUsage::default();
 
         let sweep = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
-        let swept = calm.sweep(runner, &sweep, |_| {})?;
+        let swept = calm.sweep(runner, &sweep, &Progress::hidden())?;
         calm.check_seeds(runner, &swept, &[], &self.output.scratch()).map_err(|mut failure| {
             // The seed has other runs in a sweep.
             failure.seed = None;

@@ -1,8 +1,10 @@
 //! The search of a simulation: its regressions, its seeds, and the shrinking of a failure.
 
-use std::{env, path::Path};
+use std::{env, path::Path, sync::Mutex};
 
-use super::{regressions::Regressions, simulation::Simulation, summary::Summary};
+use super::{
+    progress::Progress, regressions::Regressions, simulation::Simulation, summary::Summary,
+};
 use crate::{
     check::violation::Violation,
     events::log::detail_this_thread,
@@ -23,7 +25,10 @@ use crate::{
         role::{self, Purpose},
     },
     runner::{self, Runner},
-    util::panics::{catch_quietly, quiet_this_thread},
+    util::{
+        panics::{catch_quietly, quiet_this_thread},
+        text::count,
+    },
     verdict::failure::{self, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
 };
 
@@ -62,7 +67,7 @@ impl Simulation {
         };
 
         self.rehearsed()?.guard(move |sim, runner| {
-            let swept = sim.sweep(runner, &sweep, |_| {})?;
+            let swept = sim.sweep(runner, &sweep, &Progress::hidden())?;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
                 sim.check_coverage(&swept)?;
@@ -152,7 +157,8 @@ impl Simulation {
         if let Some(name) = self.settings.enabled_faults.iter().find(|name| !is_optional(name)) {
             let optional = Vec::from_iter(FaultType::optional().map(FaultType::name)).join(", ");
             return Err(invalid(format!(
-                "with_fault names {name:?}, but the faults that are off by default are: {optional}"
+                "{} names {name:?}, but the faults that are off by default are: {optional}",
+                self.checks.option("with_fault", "`faults.with`")
             )));
         }
         Ok(())
@@ -164,8 +170,9 @@ impl Simulation {
         &self,
         runner: &Runner,
         sweep: &Sweep,
-        progress: impl Fn(u64) + Sync,
+        progress: &Progress,
     ) -> Result<SweepResult, Box<Failure>> {
+        let announced = Mutex::new(Vec::new());
         let pass = |is_aimed: bool| {
             let run = |seed: u64, keep_text: bool| {
                 quiet_this_thread();
@@ -173,7 +180,16 @@ impl Simulation {
                 detail_this_thread();
                 let offset = seed.wrapping_sub(sweep.from);
                 if self.checks.has_programs() {
-                    self.run_program_seed(runner, seed, offset, keep_text)
+                    let verdict = self.run_program_seed(runner, seed, offset, keep_text);
+                    if let Some(violation) = &verdict.violation
+                        && self.is_new_failure(
+                            &mut announced.lock().expect("lock is not poisoned"),
+                            violation,
+                        )
+                    {
+                        progress.announce(&self.save_unshrunk(runner, seed, violation));
+                    }
+                    verdict
                 } else if is_aimed {
                     self.run_aimed(runner, seed, keep_text).verdict
                 } else {
@@ -181,7 +197,12 @@ impl Simulation {
                 }
             };
 
-            let progress = |done| progress(done + sweep.seeds * u64::from(is_aimed));
+            let progress = |done| {
+                progress.update(
+                    done + sweep.seeds * u64::from(is_aimed),
+                    self.describe_progress(sweep, done, is_aimed),
+                )
+            };
             let reruns =
                 if self.checks.has_programs() { Reruns::ByCaller } else { Reruns::BySweep };
             let is_abandoned = &runner.watchdog.is_abandoned;
@@ -198,6 +219,47 @@ impl Simulation {
             swept.cpu = self.checks.cpu_time.usage().total();
         }
         Ok(swept)
+    }
+
+    pub(super) fn describe_progress(&self, sweep: &Sweep, done: u64, is_aimed: bool) -> String {
+        match self.time_limit {
+            Some(limit) => {
+                format!("{} done; the last starts by {} s", count(done, "seed"), limit.as_secs())
+            }
+            None if is_aimed => {
+                format!("the aimed runs of {done} of {} done", count(sweep.seeds, "seed"))
+            }
+            None => format!("{done} of {} done", count(sweep.seeds, "seed")),
+        }
+    }
+
+    /// Adds a failure to those that a sweep reports, unless they have its like or are complete. Shrinking is costly.
+    fn is_new_failure(&self, seen: &mut Vec<Violation>, violation: &Violation) -> bool {
+        let limit = if self.keeps_going { MAX_FAILURES } else { 1 };
+        let is_new = seen.len() < limit && !seen.iter().any(|it| is_same_failure(it, violation));
+        seen.extend(is_new.then(|| violation.clone()));
+        is_new
+    }
+
+    /// Saves the failure of a seed, so that an interruption cannot lose it. Returns the line that announces it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn save_unshrunk(&self, runner: &Runner, seed: u64, violation: &Violation) -> String {
+        let line = format!("seed {seed} fails: {}", violation.property);
+        let path = self.output.checkpoint(Some(seed));
+        let is_wanted = self.output.is_command_line && violation.property != CONFIGURATION;
+
+        match runner
+            .failed_runs()
+            .plan(seed)
+            .filter(|_| is_wanted)
+            .map(|plan| failure::write(&path, &plan.text()))
+        {
+            Some(Ok(())) => {
+                format!("{line}; until it is shrunk, its scenario is {}", path.display())
+            }
+            Some(Err(error)) => format!("{line}; {}", error.violation.what),
+            None => line,
+        }
     }
 
     /// Fails if a regression or a seed has failed. It shrinks the first seed, or that of each distinct failure if the sweep
@@ -217,20 +279,19 @@ impl Simulation {
             ));
         }
 
-        // Shrinking is costly, so only the first instance of each distinct failure is reported.
-        let limit = if self.keeps_going { MAX_FAILURES } else { 1 };
-        let mut seen: Vec<&Violation> = Vec::new();
-        let mut is_new = |violation| {
-            let is_new =
-                seen.len() < limit && !seen.iter().any(|it| is_same_failure(it, violation));
-            seen.extend(is_new.then_some(violation));
-            is_new
-        };
+        let mut seen = Vec::new();
+        let mut is_new = |violation| self.is_new_failure(&mut seen, violation);
 
         let mut failures: Vec<Failure> =
             regressions.iter().filter(|it| is_new(&it.violation)).cloned().collect();
         for failed in swept.failed.iter().filter(|it| is_new(&it.violation)) {
             failures.push(*self.report_seed(runner, failed, directory));
+        }
+
+        if failures.iter().all(|failure| failure.scenario.is_some()) {
+            for failed in &swept.failed {
+                self.output.remove_checkpoint(Some(failed.seed));
+            }
         }
 
         for failure in failures.iter_mut().filter(|_| self.keeps_going) {

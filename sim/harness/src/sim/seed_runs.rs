@@ -12,6 +12,7 @@ use crate::{
     record::tally::{Tally, Topic},
     run::Verdict,
     runner::Runner,
+    story::timeline,
     util::panics::quiet_this_thread,
     verdict::{
         auditor::{FILES, TIMERS},
@@ -160,6 +161,9 @@ impl Simulation {
 
             // The very first run may differ from all others, so its log must be comparable.
             let first_cold = (keep_text || offset == 0).then(|| run_cold(true));
+            if let Some(verdict) = first_cold.as_ref().filter(|_| self.sweep_page.is_some()) {
+                runner.sample_report.get_or_init(|| timeline::html::<Adapter>(&plan, verdict));
+            }
             let mut cached = runner.run_cached(&plan, Some(seed), CacheScope::Boot);
             let is_compared = is_sampled || first_cold.is_some();
             if let Some(passed) = cached.take_if(|it| it.violation.is_none() && !is_compared) {

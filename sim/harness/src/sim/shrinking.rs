@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use indicatif::ProgressBar;
-
-use super::simulation::Simulation;
+use super::{progress::Progress, simulation::Simulation};
 use crate::{
     check::violation::Violation,
     explore::{
@@ -21,9 +19,6 @@ use crate::{
         failure::{self, Failure},
     },
 };
-
-/// The file in which slow shrinking keeps its best scenario so far.
-const CHECKPOINT: &str = "shrinking.ron";
 
 impl Simulation {
     /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
@@ -138,30 +133,21 @@ impl Simulation {
             return shrink_plan(scenario, budget, run, |_| {});
         };
 
-        let checkpoint = self.output.scratch().join("progress").join(CHECKPOINT);
-        let bar = ProgressBar::new(max_runs as u64).with_style(
-            indicatif::ProgressStyle::with_template(
-                "shrinking: run {pos} of at most {len}; {wide_msg}",
-            )
-            .expect("the template is valid"),
-        );
-
-        let counted_run = |scenario: &Plan, keep_text| {
-            bar.inc(1);
-            run(scenario, keep_text)
-        };
+        let checkpoint = self.output.checkpoint(None);
+        let progress = Progress::new(None, "shrinking".into(), self.output.prints_progress);
         let save = |ShrinkResult { scenario: plan, .. }: &ShrinkResult<Plan>| {
             let operations = count(plan.operations.len(), "operation");
             let faults = count(plan.faults.len() + plan.planned_faults().len(), "fault");
-            bar.set_message(format!("{operations} and {faults} in {}", checkpoint.display()));
+            progress.update(
+                0,
+                format!("shrinking: {operations} and {faults} in {}", checkpoint.display()),
+            );
             // The result is saved elsewhere, and reports its own error.
             let _ = failure::write(&checkpoint, &plan.text());
         };
 
-        let shrunk = shrink_frugally(scenario, budget, max_runs, counted_run, save);
-        bar.finish_and_clear();
-        let _ = std::fs::remove_file(&checkpoint);
-        let _ = checkpoint.parent().map(std::fs::remove_dir);
+        let shrunk = shrink_frugally(scenario, budget, max_runs, run, save);
+        self.output.remove_checkpoint(None);
         shrunk
     }
 }

@@ -1,6 +1,6 @@
 //! The options of a simulation, apart from the type of its nodes. The other modules here run it.
 
-use std::{any::TypeId, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{any::TypeId, ops::RangeInclusive, path::PathBuf, sync::Arc, time::Duration};
 
 use super::role::BoxedRole;
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
         context::NoMessage,
         role::{Purpose, RoleOptions},
     },
+    platform::tcp::capture::CaptureFormat,
     verdict::failure::Output,
 };
 
@@ -21,6 +22,9 @@ pub(super) struct Simulation {
     pub(super) settings: Settings,
     pub(super) checks: Checks,
     pub(super) output: Output,
+    /// The file for the page of a sweep, if it gets one.
+    pub(super) sweep_page: Option<PathBuf>,
+    pub(super) capture_format: Option<CaptureFormat>,
     pub(super) seeds: u64,
     pub(super) aimed_runs: Option<u32>,
     /// The names of the `sometimes` assertions that must be evaluated.
@@ -48,6 +52,8 @@ impl Simulation {
             settings: Settings::default(),
             checks: Checks::new(node_type),
             output: Output::of_current_test(),
+            sweep_page: None,
+            capture_format: None,
             seeds: 200,
             aimed_runs: None,
             reached: Vec::new(),

@@ -86,7 +86,7 @@ impl fmt::Display for Summary {
         let requests = tally.total(Topic::Operation);
         let answered = tally.count(Topic::Operation, "request ok");
         let seconds = simulated_us / 1_000_000;
-        let faults = tally.total(Topic::Fault);
+        let faults = tally.faults();
         write!(
             f,
             "\n{seconds} s simulated, {faults} faults, {requests} requests, of which {answered} succeeded"
@@ -106,11 +106,7 @@ impl fmt::Display for Summary {
                 )?;
             } else if name.starts_with(ADMIN_STEP) {
                 write!(f, "\n  {name}: {checks} times")?;
-            } else if !name.starts_with(FLAG)
-                && !stats::is_statistic(name)
-                && !escapes::is_counter(name)
-                && !outcomes::is_counter(name)
-            {
+            } else if is_property(name) {
                 write!(f, "\n  {name}: {checks} checks")?;
             }
         }
@@ -127,6 +123,14 @@ impl fmt::Display for Summary {
         }
         Ok(())
     }
+}
+
+/// Returns whether a check of a tally counts the evaluations of a property.
+pub(super) fn is_property(name: &str) -> bool {
+    ![SOMETIMES, FAULT_POINT, ADMIN_STEP, FLAG].iter().any(|prefix| name.starts_with(prefix))
+        && !stats::is_statistic(name)
+        && !escapes::is_counter(name)
+        && !outcomes::is_counter(name)
 }
 
 /// Returns what the nodes were refused, or have done beyond the simulation's control.
@@ -298,8 +302,11 @@ impl Simulation {
                 .map(FaultType::name)
                 .collect();
             if !off.is_empty() {
-                let in_file = if self.checks.has_programs() { ", or `with` in a file" } else { "" };
-                gaps.push(format!("{} (`with_fault`{in_file})", off.join(", ")));
+                gaps.push(format!(
+                    "{} (`{}`)",
+                    off.join(", "),
+                    self.checks.option("with_fault", "faults.with")
+                ));
             }
             if tally.count(Topic::Fault, FaultType::FileCrashPoint.name()) == 0 {
                 let is_on = self.settings.allows(FaultType::FileCrashPoint);
@@ -340,11 +347,7 @@ impl Simulation {
         };
 
         add_gap("crashes", "reliable", |role| role.is_reliable);
-        let size_option = if self.checks.has_programs() {
-            "Role::new`, or a range in `count"
-        } else {
-            "Role::new"
-        };
+        let size_option = self.checks.option("Role::new", "count");
         add_gap("a second size", size_option, |role| {
             !role.is_reliable && role.sizes.start() == role.sizes.end()
         });

@@ -14,6 +14,9 @@ pub const NOTE: &str = "note";
 pub const STATUS: &str = "status";
 pub const PHASE: &str = "phase";
 pub const FAULT: &str = "fault";
+/// The labels of the start of a task, and of its end.
+pub const COMMAND: &str = "command";
+pub const COMMAND_RESULT: &str = "result";
 const REPEAT: &str = "repeat";
 /// The labels of the lines that report what the test itself did to the cluster. Abridging keeps them.
 pub const DIRECTIVES: [&str; 2] = ["admin", "script"];

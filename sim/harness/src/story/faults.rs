@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{
     input::{
         fault::{Fault, FaultKind, FaultName},
-        plan::{PlannedFault, PlannedKind},
+        plan::PlannedFault,
         scenario::validation::MAX_US,
     },
     util::{names::with_node_names, text::length},
@@ -43,14 +43,9 @@ impl<'a> Faults<'a> {
     }
 
     /// Describes the start of a planned fault. For a basic kind, the call of [`Self::begin`] that follows does so.
-    /// A fault at a site is shown by its effect.
     pub(super) fn begin_planned(&mut self, fault: &PlannedFault) -> Option<String> {
         if fault.kind.basic().is_some() {
             self.planned_us = Some(fault.for_us);
-            return None;
-        }
-
-        if matches!(fault.kind, PlannedKind::AtSite(_)) {
             return None;
         }
 

@@ -35,8 +35,6 @@ const MAX_NECESSARY: usize = 200;
 const MAX_NOTES: usize = 16;
 /// The maximum number of appends, fsyncs and compactions, and that of file operations.
 const MAX_JOURNAL_LINES: usize = 24;
-/// The maximum number of messages, and that of file operations, in a story of programs.
-const MAX_PROGRAM_LINES: usize = 6;
 
 /// A message that was sent.
 struct SentMessage<'a, M> {
@@ -134,9 +132,7 @@ pub fn lines<S: HasNarrator>(
         line.label == NECESSARY || line.is_directive || cutoff_us.is_none_or(|us| line.at_us <= us)
     });
 
-    let has_programs = scenario.cluster.has_programs();
     let mut omitted_lines = keep_latest(&mut lines, |label| match label {
-        "" | FILE if has_programs => Some(MAX_PROGRAM_LINES),
         "" => Some(MAX_MESSAGES),
         NECESSARY => Some(MAX_NECESSARY),
         NOTE | STATUS => Some(MAX_NOTES),
@@ -321,6 +317,11 @@ impl<'a, S: HasNarrator> LineBuilder<'a, S> {
             Annotation::Necessary { .. }
             | Annotation::FinalState { .. }
             | Annotation::Dependency { .. } => return,
+            // Programs have a story of their own.
+            Annotation::Log { .. }
+            | Annotation::Stall { .. }
+            | Annotation::CrashPoint { .. }
+            | Annotation::OperationError { .. } => return,
         };
 
         if let Some(text) = text {

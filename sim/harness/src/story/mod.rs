@@ -1,5 +1,7 @@
 //! Stories: readable failure traces. A story lists client operations, faults, administrative changes, and the relevant
 //! messages and journal activity in time order, followed by each node's final state and the violation.
+//!
+//! Programs do far more than fits a screen, so their story is a selection from the items of their [`timeline`].
 
 mod abridge;
 mod faults;
@@ -13,6 +15,7 @@ use std::{fmt::Write as _, path::Path};
 
 use serde_json::{Value, json};
 
+pub(crate) use self::abridge::{COMMAND, COMMAND_RESULT};
 use self::{
     abridge::{Lines, NECESSARY},
     lines::{is_about_progress, lines},
@@ -20,7 +23,7 @@ use self::{
 };
 use crate::{
     events::annotation::Annotation,
-    input::{plan::PlannedKind, scenario::Setup as _},
+    input::scenario::Setup as _,
     interface::system::ScenarioOf,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
@@ -67,12 +70,18 @@ fn format_story<S: HasNarrator>(
     verdict: &Verdict<S>,
     width: usize,
 ) -> String {
+    if scenario.cluster.has_programs() {
+        return timeline::program_story(origin, scenario, verdict, width);
+    }
+
     let mut narrator = S::Narrator::new(verdict);
     let mut lines = lines(scenario, verdict, &mut narrator);
     let names = scenario.cluster.node_names();
     let states = final_states(verdict);
+    let faults = scenario.faults.len() + verdict.planned_faults().count();
     // The origin may be a path, in which a word such as n1 is not a node.
-    let header = format!("{origin}: {}", with_node_names(&summary(scenario, verdict), &names));
+    let header =
+        format!("{origin}: {}", with_node_names(&summary(scenario, verdict, faults), &names));
 
     // Directives are never omitted, so they must not displace the other events.
     let directives = lines.lines.iter().filter(|line| line.is_directive).count();
@@ -199,7 +208,11 @@ fn remarks(lines: &Lines) -> Vec<String> {
 }
 
 /// Describes the scenario and the run, for the header.
-fn summary<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
+fn summary<S: HasNarrator>(
+    scenario: &ScenarioOf<S>,
+    verdict: &Verdict<S>,
+    faults: usize,
+) -> String {
     let count = |count: usize, what: &str| match count {
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
@@ -213,11 +226,8 @@ fn summary<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> St
         let _ = write!(text, " ({invoked} started before healing)");
     }
 
-    // A fault at a site counts by its effect.
-    let began =
-        verdict.planned_faults().filter(|fault| !matches!(fault.kind, PlannedKind::AtSite(_)));
     for (number, what) in [
-        (scenario.faults.len() + began.count(), "fault"),
+        (faults, "fault"),
         (scenario.changes.len(), S::CHANGE),
         (scenario.script.len(), "scripted step"),
     ] {
@@ -248,7 +258,8 @@ pub(crate) fn last_notes<S: HasNarrator>(verdict: &Verdict<S>, cluster: &S::Setu
 
     let mut notes = Vec::new();
     for (_, event) in verdict.told.iter().rev() {
-        if let Some(Annotation::Note { node, text }) = Annotation::of(event)
+        if let Some(Annotation::Note { node, text } | Annotation::Log { node, text }) =
+            Annotation::of(event)
             && notes.len() < MAX_NOTES
         {
             let name = with_node_names(&format!("n{node}"), &names);

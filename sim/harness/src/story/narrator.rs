@@ -55,6 +55,18 @@ pub trait Narrator<S: HasProperties>: Sized {
     /// Creates the formatter for one run.
     fn new(verdict: &Verdict<S>) -> Self;
 
+    /// Like [`Narrator::new`], for a formatter that depends on the cluster.
+    #[doc(hidden)]
+    fn for_cluster(_: &S::Setup, verdict: &Verdict<S>) -> Self {
+        Self::new(verdict)
+    }
+
+    /// Returns the system's own words for an operation that has not succeeded.
+    #[doc(hidden)]
+    fn error_of(&self, _: &RecordedOperationOf<S>) -> Option<&str> {
+        None
+    }
+
     /// Returns the legend of a story about `key`.
     fn legend(&self, key: &str) -> Option<String> {
         Some(format!("The key is {key:?}; > marks the operations that show the violation."))

@@ -53,7 +53,7 @@ pub(super) fn response<S: HasNarrator>(
 ) -> String {
     match &op.outcome {
         Outcome::Ok(answer) => narrator.answer(op, answer),
-        Outcome::Failed(reason) => format!("failed: {reason}"),
-        Outcome::Unknown(reason) => format!("unknown: {reason}"),
+        Outcome::Failed(reason) => format!("failed: {}", narrator.error_of(op).unwrap_or(reason)),
+        Outcome::Unknown(reason) => format!("unknown: {}", narrator.error_of(op).unwrap_or(reason)),
     }
 }

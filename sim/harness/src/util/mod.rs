@@ -3,9 +3,11 @@
 mod abort;
 pub mod ambient;
 pub(crate) mod duration;
+pub(crate) mod markup;
 pub(crate) mod names;
 pub mod panics;
 pub mod random;
+pub(crate) mod readable;
 pub mod text;
 pub(crate) mod thread_io;
 pub(crate) mod variants;

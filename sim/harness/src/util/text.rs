@@ -15,9 +15,14 @@ const MAX_WIDTH: usize = 160;
 
 /// Returns the output width in characters, from `COLUMNS` or else from the terminal.
 pub fn width() -> usize {
+    width_or(DEFAULT_WIDTH)
+}
+
+/// Like [`width`], with the width to assume when there is no terminal.
+pub(crate) fn width_or(default: usize) -> usize {
     let from_env = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
     let from_terminal = || comfy_table::Table::new().width().map(usize::from);
-    from_env.or_else(from_terminal).unwrap_or(DEFAULT_WIDTH).clamp(MIN_WIDTH, MAX_WIDTH)
+    from_env.or_else(from_terminal).unwrap_or(default).clamp(MIN_WIDTH, MAX_WIDTH)
 }
 
 /// Prints a line to stdout. Ignores a broken pipe, and returns any other write error.
@@ -158,8 +163,12 @@ pub fn one_line(text: &str) -> String {
 const MAX_CHARS: usize = 160;
 
 /// Cuts a long text to [`MAX_CHARS`] characters and an ellipsis.
-pub(crate) fn truncated(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(MAX_CHARS) {
+pub(crate) fn truncated(text: String) -> String {
+    truncated_to(text, MAX_CHARS)
+}
+
+pub(crate) fn truncated_to(mut text: String, max_chars: usize) -> String {
+    if let Some((end, _)) = text.char_indices().nth(max_chars) {
         text.truncate(end);
         text.push('…');
     }

@@ -369,7 +369,7 @@ impl Operator<Adapter> for Auditor {
             world.tally.sometimes(FILES);
         }
 
-        if let Some(directory) = &checks.files_to {
+        if let Some(directory) = checks.exports.as_ref().and_then(|it| it.files.as_ref()) {
             export_files(world, &self.cluster, directory);
         }
 

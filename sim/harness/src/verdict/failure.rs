@@ -183,6 +183,8 @@ pub(crate) struct Output {
     pub(crate) directory: Option<PathBuf>,
     /// Whether the failure is replayed by the `replay` subcommand of this program.
     pub(crate) is_command_line: bool,
+    /// Whether long work reports its progress in lines, when there is no terminal.
+    pub(crate) prints_progress: bool,
     /// Whether a fuzzer finds the failure, which a test of unknown name then replays.
     pub(crate) is_fuzzer: bool,
     /// The words before the arguments of `replay`, if they are not this program and that subcommand.
@@ -197,6 +199,7 @@ impl Output {
             test,
             directory: None,
             is_command_line: false,
+            prints_progress: false,
             is_fuzzer: false,
             replay_command: None,
         }
@@ -220,6 +223,19 @@ impl Output {
         let target = program.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
         let default = || target.unwrap_or(Path::new("target")).join("harness").join(self.name());
         self.directory.clone().unwrap_or_else(default)
+    }
+
+    /// Returns the file that keeps the failure of a seed, or else the best scenario so far, until shrinking ends.
+    pub(crate) fn checkpoint(&self, seed: Option<u64>) -> PathBuf {
+        let name = seed.map_or_else(|| "shrinking.ron".into(), |seed| format!("seed-{seed}.ron"));
+        self.scratch().join("progress").join(name)
+    }
+
+    pub(crate) fn remove_checkpoint(&self, seed: Option<u64>) {
+        // The directory stays if it has other files.
+        let path = self.checkpoint(seed);
+        let _ = fs::remove_file(&path);
+        let _ = path.parent().map(fs::remove_dir);
     }
 
     /// Returns the command that runs one seed.
@@ -313,14 +329,20 @@ impl Output {
 /// Formats the story of a run, whose scenario may come from a file.
 #[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option<&Path>) -> String {
+    // The lines of programs are long, and a file or a pipe has no edge.
+    let width = if scenario.cluster.checks.has_programs() {
+        text::width_or(timeline::STORY_WIDTH)
+    } else {
+        text::width()
+    };
     let mut story = match file {
-        Some(file) => story_of_file(file, scenario, verdict, text::width()),
-        None => story(scenario, verdict, text::width()),
+        Some(file) => story_of_file(file, scenario, verdict, width),
+        None => story(scenario, verdict, width),
     };
 
     let differences = file.map(|_| drift::differences(scenario, verdict)).unwrap_or_default();
     for remark in differences.into_iter().chain(drift::changed_programs(scenario)) {
-        story += &text::wrapped(&remark, text::width(), 2);
+        story += &text::wrapped(&remark, width, 2);
     }
     story
 }
@@ -335,7 +357,7 @@ fn quoted(word: &str) -> String {
 }
 
 /// Writes a file, creating its directory.
-pub(crate) fn write(path: &Path, text: &str) -> Result<(), Box<Failure>> {
+pub(crate) fn write(path: &Path, text: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Box<Failure>> {
     let written =
         path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
     written.map_err(|error| {

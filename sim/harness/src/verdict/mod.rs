@@ -5,8 +5,10 @@
 pub(crate) mod auditor;
 pub(crate) mod drift;
 pub(crate) mod escapes;
+pub(crate) mod explanations;
 pub(crate) mod failure;
 mod file_export;
+mod narrator;
 pub(crate) mod observer;
 pub(crate) mod outcomes;
 pub(crate) mod properties;

@@ -103,6 +103,9 @@ impl Invariant<Adapter> for Observer {
             if let Some(digest) = guest.digest {
                 step.log.record_digest(step.at_us, node, digest, &guest.lines);
             }
+            for annotation in guest.annotations {
+                step.log.annotate(step.at_us, || annotation);
+            }
             for (assertion, is_reached) in guest.assertions {
                 outcomes::count_assertion(&assertion, is_reached, step.tally);
             }
@@ -132,8 +135,9 @@ impl Invariant<Adapter> for Observer {
         self.steps += 1;
         if self.steps > checks.max_steps && !is_within_rate_of_programs(self.steps, step) {
             let message = format!(
-                "the run exceeded {} steps; look for a storm of messages or timers, or raise `max_steps`",
-                checks.max_steps
+                "the run exceeded {} steps; look for a storm of messages or timers, or raise `{}`",
+                checks.max_steps,
+                checks.option("max_steps", "budget.steps")
             );
             return Err(Violation::new(STEP_LIMIT, message));
         }

@@ -1,6 +1,6 @@
-//! The checks of a finished run of a node, and the wording of its story.
+//! The checks of a finished run of a node.
 
-use std::{collections::BTreeSet, panic::resume_unwind, time::Duration};
+use std::{panic::resume_unwind, time::Duration};
 
 use strum::VariantArray;
 
@@ -10,25 +10,23 @@ use crate::{
         linearizability::{Operation, StateMachine as _},
         violation::Violation,
     },
-    input::scenario::Setup as _,
-    interface::system::{RecordedOperationOf, ScenarioOf, System as _},
+    interface::system::{RecordedOperationOf, ScenarioOf},
     node::{
         adapter::{Adapter, process_at},
-        boxed_node::BoxedMessage,
         boxed_spec::SpecType,
+        role::Purpose,
         scenario::Cluster,
         watchdog::run_callback,
     },
-    platform::{kernel::Usage, limits::Hashed},
+    platform::kernel::Usage,
     record::{
         history::{AUDITOR, Outcome, RecordedOperation},
         tally::{Tally, Topic},
     },
     run::{
-        LIVENESS, LOST_WRITE, Verdict,
+        LIVENESS, LOST_WRITE,
         property::{HasProperties, Property},
     },
-    story::narrator::{self, HasNarrator, Narrator},
     workload::{Anomaly, LINEARIZABILITY, UNDECIDED},
     world::{INVARIANT, MISUSE, World},
 };
@@ -38,8 +36,6 @@ pub(crate) const SCRIPT: &str = "script";
 
 /// An aimed run gets a fraction of the checker's budget, so that a few hard histories do not dominate a sweep.
 const AIMED_BUDGET_DIVISOR: u64 = 20;
-/// The maximum number of a script's own lines in a story. A script may loop.
-const MAX_SCRIPT_LINES: usize = 24;
 
 /// Returns the violation of a request that a fault-free cluster leaves unanswered.
 pub(crate) fn deadlock(number: usize, node: u32, request: &dyn std::fmt::Debug) -> Violation {
@@ -94,7 +90,7 @@ pub(crate) fn check_workload(
     history: &[RecordedOperationOf<Adapter>],
 ) -> Option<Result<(), Anomaly>> {
     let check = cluster.checks.spec().check_history.as_ref()?;
-    let clients = cluster.client_hosts();
+    let clients = cluster.layout().hosts_for(Purpose::Client);
 
     let mut operations = Vec::with_capacity(history.len());
     for op in history {
@@ -303,69 +299,5 @@ impl Property<Evidence> for HistoryProperty {
         stats::count_usage(*usage, tally);
 
         check_history(cluster, history, tally)
-    }
-}
-
-/// A segment of a stream that a story has shown.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ShownSegment {
-    from: u32,
-    to: u32,
-    id: u64,
-    /// Whether that copy of it arrived.
-    arrives: bool,
-}
-
-/// The narrator, which describes messages in the node's own words.
-#[derive(Default)]
-pub(crate) struct NodeNarrator {
-    segments: BTreeSet<ShownSegment>,
-}
-
-impl NodeNarrator {
-    /// Returns whether a segment repeats one that the reader has seen arrive, or be lost in the same way.
-    fn is_retransmission(&mut self, message: &narrator::Message<'_, Hashed<BoxedMessage>>) -> bool {
-        let Some(segment) = message.message.0.summarize() else { return false };
-        let key =
-            |arrives| ShownSegment { from: message.from, to: message.to, id: segment.id, arrives };
-        self.segments.contains(&key(true)) || !self.segments.insert(key(message.arrives))
-    }
-}
-
-impl HasNarrator for Adapter {
-    type Narrator = NodeNarrator;
-}
-
-impl Narrator<Adapter> for NodeNarrator {
-    fn new(_: &Verdict<Adapter>) -> Self {
-        Self::default()
-    }
-
-    fn legend(&self, key: &str) -> Option<String> {
-        let key = if key.is_empty() { String::new() } else { format!("The key is {key:?}. ") };
-        Some(format!("{key}> marks the operations that show the violation."))
-    }
-
-    fn max_lines(&self, label: &str) -> Option<usize> {
-        (label == SCRIPT).then_some(MAX_SCRIPT_LINES)
-    }
-
-    fn message(
-        &mut self,
-        _: &Verdict<Adapter>,
-        message: &narrator::Message<'_, Hashed<BoxedMessage>>,
-    ) -> Option<String> {
-        if self.is_retransmission(message) { None } else { message.message.0.describe() }
-    }
-
-    fn necessary_message(
-        &self,
-        _: &Verdict<Adapter>,
-        message: &narrator::Message<'_, Hashed<BoxedMessage>>,
-    ) -> String {
-        match message.message.0.summarize() {
-            Some(segment) if segment.is_control => "a stream's acknowledgement".into(),
-            _ => Adapter::show_message(message.message),
-        }
     }
 }

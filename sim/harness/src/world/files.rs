@@ -3,6 +3,7 @@
 use crate::{
     disk::{
         crash_points::{FileCrashPoint, Strike},
+        power_report,
         volume::{Volume, VolumeFault, VolumeOptions},
     },
     events::{annotation::Annotation, log::StoryEvent},
@@ -18,7 +19,7 @@ use crate::{
 
 /// The labels of a story's lines on file operations, and on what a crash or corruption does to files.
 pub(crate) const FILE: &str = "file";
-const DISK: &str = "disk";
+pub(crate) const DISK: &str = "disk";
 /// The time for which a plan arms a crash point that was aimed, in microseconds. Shrinking can then move it.
 const ARMED_US: u64 = 500_000;
 
@@ -98,16 +99,31 @@ impl<S: HasInvariants> World<S> {
             self.add_story_line(FILE, || format!("n{node} {line}"));
         }
 
-        if let Some(Strike { point, .. }) = activity.strike {
-            self.exit(node, if point.is_kill { CrashKind::Process } else { CrashKind::Power });
+        let Some(Strike { point: FileCrashPoint { is_kill, .. }, .. }) = activity.strike else {
+            return;
+        };
+        let operation = one_line(&activity.prevented.unwrap_or_default());
+        if self.setup.has_programs() {
+            self.log.annotate(self.at, || Annotation::CrashPoint { node, is_kill, operation });
+        } else {
+            self.add_story_line(FILE, || format!("n{node} crashes before it {operation}"));
         }
+        self.exit(node, if is_kill { CrashKind::Process } else { CrashKind::Power });
     }
 
     /// Applies a crash to a node's files, before any destructor of its process can reach them.
     pub(super) fn crash_volume(&mut self, node: u32, is_kill: bool) {
         let Some(volume) = self.volume(node) else { return };
         volume.write_back(self.at);
-        for line in volume.crash(is_kill) {
+        let lines = volume.crash(is_kill);
+        if self.setup.has_programs() {
+            if !is_kill && (self.hosts.node(node).is_some() || !lines.is_empty()) {
+                self.add_story_line(DISK, || format!("n{node} {}", power_report::summary(lines)));
+            }
+            return;
+        }
+
+        for line in lines {
             self.add_story_line(DISK, || format!("n{node}'s power failure {line}"));
         }
         if is_kill && volume.is_used() && self.hosts.node(node).is_some() {

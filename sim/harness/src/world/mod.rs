@@ -37,5 +37,8 @@ pub use self::{
     cluster::{INVARIANT, MISUSE, Turn, World},
     queue::Wake,
 };
-pub(crate) use self::{files::FILE, own_disk::CrashKind};
+pub(crate) use self::{
+    files::{DISK, FILE},
+    own_disk::CrashKind,
+};
 pub use crate::{input::clock, interface::ideal_journal as disk};

@@ -102,7 +102,7 @@ pub(super) struct Test {
     /// Start every run afresh, without snapshots of earlier ones.
     #[arg(long)]
     pub(super) no_prefix_cache: bool,
-    /// Also print every counter.
+    /// Also print every counter, or in a replay every event.
     #[arg(long, short)]
     pub(super) verbose: bool,
 }

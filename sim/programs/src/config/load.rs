@@ -49,7 +49,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, String> {
 }
 
 fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {
-    let sim = crate::program::cluster();
+    let sim = crate::program::cluster().described_by_file();
     let Some(table) = &file.workload else { return add_cluster_without_workload(sim, file, base) };
     let keys = table.get_ref();
     let Some(choice) = choice(keys).map_err(|message| Mistake::at(table, message))? else {

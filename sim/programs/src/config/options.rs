@@ -13,6 +13,7 @@ type Cluster = Sim<Roles>;
 const DEFAULT_COMMANDS: u32 = 20;
 
 const TOOL_TIMEOUT: Duration = Duration::from_secs(10);
+const MIN_STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
     if file.client().is_none_or(|client| client.tool.is_some()) {
@@ -27,6 +28,15 @@ pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
         sim = set(sim, workload.warm_up, |sim, time| sim.warm_up(time.0));
         sim = set(sim, workload.liveness, |sim, time| sim.liveness(Some(time.0)));
         sim = set(sim, workload.converges_within, |sim, time| sim.converges_within(time.0));
+
+        for name in &workload.expects_rejection {
+            // The harness knows a built-in operation by the variant of its request.
+            let mut kind = name.clone();
+            if let Some(initial) = kind.get_mut(..1).filter(|_| workload.name.is_some()) {
+                initial.make_ascii_uppercase();
+            }
+            sim = sim.expects_rejection(kind.leak());
+        }
     }
     if let Some(client) = file.client() {
         sim = set(sim, client.count, Cluster::clients);
@@ -67,6 +77,11 @@ fn apply_faults(mut sim: Cluster, faults: &Faults) -> Cluster {
 
 fn apply_budget(mut sim: Cluster, budget: &Budget) -> Cluster {
     sim = set(sim, budget.aimed_runs, Cluster::aimed_runs);
+    sim = set(sim, budget.steps, |sim, steps| sim.max_steps(steps.get().into()));
+    sim = set(sim, budget.step_timeout, |sim, time| sim.step_timeout(time.0.max(MIN_STEP_TIMEOUT)));
+    sim = set(sim, budget.linearizability_budget, |sim, steps| {
+        sim.linearizability_budget(Some(steps.get().into()))
+    });
     sim = set(sim, budget.shrink_runs, Cluster::shrink_runs);
     set(sim, budget.shrink_time, |sim, time| sim.shrink_for(time.0))
 }

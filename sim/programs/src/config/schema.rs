@@ -103,6 +103,8 @@ pub(super) struct Workload {
     pub(super) duration: Option<Duration>,
     pub(super) warm_up: Option<Duration>,
     pub(super) liveness: Option<Duration>,
+    #[serde(default)]
+    pub(super) expects_rejection: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -242,6 +244,9 @@ pub(super) struct Budget {
     pub(super) aimed_runs: Option<u32>,
     pub(super) shrink_runs: Option<usize>,
     pub(super) shrink_time: Option<Duration>,
+    pub(super) steps: Option<NonZeroU32>,
+    pub(super) step_timeout: Option<Duration>,
+    pub(super) linearizability_budget: Option<NonZeroU32>,
 }
 
 /// A duration with its unit, such as `"500ms"`.

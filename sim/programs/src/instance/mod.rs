@@ -1,5 +1,6 @@
 //! One start of a program on a node.
 
+mod exit;
 mod shell;
 mod start_command;
 mod tasks;
@@ -7,16 +8,14 @@ mod tool_driver;
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
+    path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
 use harness::{
     RequestId, Spec, Violation,
-    guest::{CONFIGURATION, EXIT, Guest, Machine, Phase, own_property},
+    guest::{CONFIGURATION, Exports, Guest, Machine, Phase, own_property},
     low_level::text::one_line,
 };
 
@@ -44,14 +43,6 @@ use crate::{
 const MAX_REFUSALS: usize = 4;
 /// The time between SIGTERM and a kill.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
-/// The time after an allowed exit before the program restarts, as a service manager's.
-const RESTART_DELAY: Duration = Duration::from_millis(250);
-
-/// The number of allowed exits before its readiness after which a rehearsal takes a program for broken.
-const MAX_FAILED_STARTS: u32 = 10;
-
-#[derive(Default)]
-struct FailedStarts(AtomicU32);
 
 /// The way in which the workload's requests reach a role.
 pub(crate) enum Entrance<S: Spec> {
@@ -91,7 +82,12 @@ pub struct Instance<S: Spec> {
     /// Its refused calls, which may explain an error.
     refusals: Vec<String>,
 
+    /// The exports of a replay, and the start of the paths of its core files, if it writes any.
+    cores: Option<(Arc<Exports>, PathBuf)>,
+
     is_ready: bool,
+    /// Whether it has restarted on an existing disk, and has yet to run for a while.
+    is_recovering: bool,
     /// The phase of the run at its latest step.
     phase: Phase,
     /// The number of the node's graceful stops before this start. A further one is meant for this instance.
@@ -140,6 +136,10 @@ impl<S: Spec> Instance<S> {
             }
         }
 
+        for stall in &step.stalls {
+            machine.note_stall(stall);
+        }
+        self.report_cores(std::mem::take(&mut step.cores));
         self.read_output(&step, machine)?;
 
         // Nothing that follows a crash point has happened.
@@ -152,52 +152,25 @@ impl<S: Spec> Instance<S> {
         }
         if let Some(exit) = step.exit {
             self.handle_exit(exit, machine)?;
+        } else {
+            self.confirm_recovery(machine);
         }
         Ok(step.deadline)
-    }
-
-    /// Fails the run for an exit that is neither requested nor allowed, or else schedules the restart.
-    fn handle_exit(&mut self, exit: Exit, machine: &mut Machine<'_>) -> Result<(), Violation> {
-        let is_requested = self.restart_at.is_some()
-            && matches!(exit, Exit::Code(_) | Exit::Signal { name: "SIGTERM", .. });
-        let may_retry = || {
-            let failed_starts = machine.volume().kernel_memory::<FailedStarts>();
-            self.role.recipe.allows_exit
-                && failed_starts.0.fetch_add(1, Ordering::Relaxed) < MAX_FAILED_STARTS
-        };
-        let is_unable_to_start = machine.is_rehearsal() && !self.is_ready && !may_retry();
-        if self.is_client() || is_unable_to_start {
-            return Err(self.violation(
-                CONFIGURATION,
-                format_args!("{exit}, but must run until the test ends"),
-            ));
-        }
-        if !is_requested && !self.role.recipe.allows_exit {
-            return Err(
-                self.violation(EXIT, format_args!("{exit}, which `allows_exit` would allow"))
-            );
-        }
-
-        if !is_requested && exit == Exit::Code(0) {
-            machine.not_checked("ends with code 0 by itself, and runs again; `restart = \"never\"` makes a job that runs once");
-        }
-        machine.note(exit);
-        self.kill();
-        self.supervisor = None;
-        let delay = if is_requested { Duration::ZERO } else { RESTART_DELAY };
-        self.restart_at = Some(machine.uptime() + delay);
-        Ok(())
     }
 
     /// Reads the assertions and the log of a step. A step ends at a crash point, so they all precede one.
     fn read_output(&mut self, step: &Step, machine: &mut Machine<'_>) -> Result<(), Violation> {
         let recipe = &self.role.recipe;
         let has_ended = step.exit.is_some() || step.failure.is_some();
+        machine.export_log(&step.log);
         for line in self.log.extend(&step.log, has_ended) {
             self.is_ready |=
                 matches!(&recipe.readiness, Some(Readiness::Logged(text)) if line.contains(text));
-            if !machine.volume().has_struck() {
-                record_line(&line, machine);
+            // A site could trigger a second fault.
+            if machine.volume().has_struck() {
+                machine.log(&line)
+            } else {
+                record_line(&line, machine)
             }
             check_line(&line, recipe, &self.name)?;
         }
@@ -278,8 +251,7 @@ impl<S: Spec> Instance<S> {
             return Ok(());
         }
 
-        let remedy =
-            "correct its command, or give it longer with `ready.within` (`ready_within` in Rust)";
+        let remedy = "correct its command, or give it longer with `ready.within`";
         let what = format!("{awaited} after {start_limit:?} of simulated time; {remedy}");
         let ending = self.start_command.ending(shell);
         if is_job {
@@ -342,12 +314,10 @@ impl<S: Spec> Instance<S> {
                 self.replies.push_back((id, None));
             }
             Answer::Reply(Decoded::Failed(reason)) => {
-                machine.note(format_args!("refuses a request: {reason}"));
                 machine.record_error(id, &reason);
                 self.replies.push_back((id, None));
             }
             Answer::Reply(Decoded::Unknown(reason)) => {
-                machine.note(format_args!("leaves a request undecided: {reason}"));
                 machine.record_error(id, &reason);
                 machine.abandon(id);
             }
@@ -377,7 +347,8 @@ impl<S: Spec> Guest for Instance<S> {
         let mistake =
             |error| Violation::new(CONFIGURATION, format!("the program of {name}: {error}"));
 
-        if machine.volume().is_new() {
+        let is_recovering = !machine.volume().is_new();
+        if !is_recovering {
             for line in role.disks.install(&role.recipe, view, machine).map_err(mistake)? {
                 role.assertions.read(line.as_bytes(), &name, machine)?;
             }
@@ -390,6 +361,7 @@ impl<S: Spec> Guest for Instance<S> {
         launch.min_sleep = machine.min_sleep();
         launch.host_reads = machine.host_reads();
         launch.prefix_cache = machine.prefix_cache();
+        launch.core_prefix = machine.exports().and_then(|it| it.core_prefix(machine.id(), &name));
         launch.cpu_account = machine.cpu_account();
         if let Some(account) = &launch.cpu_account {
             for shim in role.recipe.shims() {
@@ -418,7 +390,9 @@ impl<S: Spec> Guest for Instance<S> {
             name,
             log: ProgramLog::default(),
             refusals: Vec::new(),
+            cores: machine.exports().zip(launch.core_prefix),
             is_ready: false,
+            is_recovering,
             phase: machine.phase(),
             stop_requests: machine.stop_requests(),
             restart_at: None,

@@ -51,7 +51,7 @@ impl Shell<'_, '_> {
 
     /// Adds a command's new lines to the story, and returns its exit if it has ended.
     pub(super) fn poll(&mut self, command: &mut NodeCommand) -> Result<Option<Exit>, Violation> {
-        for line in command.take_lines() {
+        for line in command.take_lines(self.machine) {
             record_line(&line, self.machine);
             check_line(&line, self.recipe, self.node)?;
         }
@@ -59,7 +59,7 @@ impl Shell<'_, '_> {
     }
 
     pub(super) fn kill(&mut self, command: &mut NodeCommand) {
-        command.kill(self.supervisor);
+        command.kill(self.supervisor, self.machine);
         self.wake_now();
     }
 }
@@ -67,7 +67,7 @@ impl Shell<'_, '_> {
 /// Adds a line to the story. Its shape becomes part of the step's kind, so that faults can be aimed at a rare message.
 pub(super) fn record_line(line: &str, machine: &mut Machine<'_>) {
     machine.mark(shape_of(line));
-    machine.note(format_args!("| {line}"));
+    machine.log(line);
 }
 
 pub(super) fn check_line(line: &str, recipe: &Recipe, node: &str) -> Result<(), Violation> {

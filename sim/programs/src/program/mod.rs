@@ -33,6 +33,7 @@ pub type ProgramNode<S = ()> = Hosted<Instance<S>>;
 /// that behave as ext4 does, and 300 runs in at most 150 seconds for shrinking.
 pub fn cluster() -> Sim<Roles> {
     Sim::cluster()
+        .capture_format(crate::pcap::encode)
         .seeds(20)
         .aimed_runs(1)
         .clients(3)

@@ -142,7 +142,7 @@ fn prepare(
                 .map_err(|error| format!("{subject} cannot start: {error}"))?;
 
         if let Err(what) = run_to_end(&mut command, &mut host, &mut supervisor, &mut reports) {
-            command.kill(&mut supervisor);
+            command.kill(&mut supervisor, &host.machine());
             return Err(format!("{subject} {what}. {}", command.log.ending()));
         }
     }
@@ -167,7 +167,7 @@ fn run_to_end(
         let mut machine = host.machine();
         let step = supervisor.run(machine.uptime(), machine.now(), false);
         reports.gaps.extend(step.gaps);
-        command.take_lines();
+        command.take_lines(&machine);
         for line in step.sdk_lines {
             catalog
                 .read(&line, "its node", &mut machine)

@@ -1,4 +1,4 @@
-//! The reports of a program's failure and of a history's violation, as a browser shows them.
+//! The reports of a program's failure and of a history's violation, and the page of a sweep, as a browser shows them.
 
 use std::{
     env,
@@ -37,7 +37,10 @@ fn rendered(page: &Path) -> Option<String> {
     let output = command.arg(page).output().unwrap();
 
     let document = String::from_utf8(output.stdout).unwrap();
-    let (elements, _) = document.split_once("<script").expect("the page loads");
+    let (elements, _) = document
+        .split_once("<iframe")
+        .or_else(|| document.split_once("<script"))
+        .expect("the page loads");
     Some(elements.replace(r#" class="""#, ""))
 }
 
@@ -67,10 +70,68 @@ fn chromium_shows_a_programs_failure_with_its_log_as_text() {
     let Some(page) = rendered(&directory.path(report.trim())) else { return };
     let (_, rows) = page.split_once(r#"<div id="rows""#).unwrap();
     assert_shows(&page, &["<title>FAILED linearizability</title>", "<b>client</b>", "<b>idle</b>"]);
-    assert_shows(
-        rows,
-        &["row marked operation", "<span>client: | &lt;/script&gt;&lt;img src=x&gt;"],
+    assert_shows(rows, &["row marked operation", "<span>client: &lt;/script&gt;&lt;img src=x&gt;"]);
+
+    // The client has one lane, and the counter no key.
+    for text in ["<b>c0</b>", "<b>auditor</b>", "(key", "<img"] {
+        assert!(!page.contains(text), "the page has {text:?}:\n{page}");
+    }
+}
+
+#[test]
+#[cfg(unix)]
+#[ignore = "needs a browser; run by `cargo verify --all`"]
+fn chromium_shows_messages_once_and_each_nodes_log() {
+    use super::stories::{REPLAY, store};
+
+    let Some(directory) = store(&[]) else { return };
+    directory.run(&format!("{REPLAY} --html run.html")).exits_with(1);
+
+    let Some(page) = rendered(&directory.path("run.html")) else { return };
+    let (diagram, logs) = page.split_once(r#"<section id="logs""#).unwrap();
+    assert_eq!(
+        diagram.matches(r#"<span>web → db  "PUT /b/33 HTTP/1.1 &lt;img src=y&gt;""#).count(),
+        1,
+        "{diagram}"
     );
+    assert!(!diagram.contains("DUPLICATE"), "{diagram}");
+    assert_shows(logs, &[">db</button>", ">web</button>", "saving n1 &lt;img src=x&gt;"]);
+    assert_eq!(logs.matches("loading module").count(), 100);
+}
+
+#[test]
+#[ignore = "needs a browser; run by `cargo verify --all`"]
+fn chromium_shows_a_sweep_that_passes_and_one_that_fails() {
+    let text = r#"role = [{ name = "node" }]
+workload = { operations.ping = {}, requests = 4 }
+budget.shrink_runs = 0
+client.tool.requests.ping = ["sh", "-c", "echo '\"><img src=x>' >&2"]
+check = [{ name = "<img src=y> holds", command = ["sh", "-c", "! grep -q pong || ! echo '<img src=z>'"], within = "0s" }]"#;
+    let Some(directory) = Directory::with_test(text) else { return };
+
+    let verdict = directory.run("run test.toml --seeds 2 --json").exits_with(0).json();
+    let path = verdict["sweep_report"].as_str().unwrap();
+    let Some(page) = rendered(&directory.path(path)) else { return };
+    assert_shows(
+        &page,
+        &[
+            "2 seeds passed",
+            "<td>&lt;img src=y&gt; holds</td><td>4</td><td>0</td>",
+            "operation \"ping\"",
+            "node: log lines",
+            "`faults.with`",
+        ],
+    );
+    assert!(!directory.read(path).contains("<img"));
+
+    directory.edit("test.toml", "pong", "ping");
+    directory.run("run test.toml --seeds 2 --keep-going").exits_with(1);
+    let page = rendered(&directory.path(path)).unwrap();
+    assert_shows(
+        &page,
+        &["FAILED in 2 of 2 seeds", "on node: &lt;img src=z&gt; (2 seeds)", "Open its report"],
+    );
+    assert!(!directory.read(path).contains("<img"));
 }
 
 #[test]

@@ -101,7 +101,7 @@ int main(void) {
 }"#;
 
 /// Creates a directory with `program`, unless a tool is missing.
-fn compile(source: &str, tools: &[&str]) -> Option<Directory> {
+pub(super) fn compile(source: &str, tools: &[&str]) -> Option<Directory> {
     let directory = can_run(&[&["gcc", "sh"], tools].concat()).then(Directory::new)?;
     directory.write("program.c", [HEADERS, source].concat());
     shell(&directory, "gcc -g -pthread -fPIE -pie program.c -o program");
@@ -109,7 +109,7 @@ fn compile(source: &str, tools: &[&str]) -> Option<Directory> {
 }
 
 /// Runs a script on the host, and returns both its outputs.
-fn shell(directory: &Directory, script: &str) -> String {
+pub(super) fn shell(directory: &Directory, script: &str) -> String {
     let mut command = Command::new("sh");
     command.args(["-c", script]).current_dir(directory.path("")).env_remove("DEBUGINFOD_URLS");
     let output = command.output().unwrap();
@@ -133,7 +133,7 @@ fn debug(directory: &Directory, run: &Output, requests: &[&str]) -> String {
 }
 
 #[track_caller]
-fn assert_contains(text: &str, parts: &[&str]) {
+pub(super) fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "expected {part:?} in: {text}");
     }

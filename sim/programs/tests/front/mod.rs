@@ -1,5 +1,6 @@
 //! The front end: protocols, the TOML file, recorded histories and the program `orrery-sim`.
 
+mod advice;
 mod anomalies;
 mod applications;
 mod assertions;
@@ -13,6 +14,7 @@ mod cpython;
 mod debugging;
 mod examples;
 mod exec;
+mod exports;
 mod history;
 mod own_operations;
 mod prefix_cache;
@@ -20,3 +22,4 @@ mod protocols;
 mod regressions;
 mod search;
 mod start_up;
+mod stories;

@@ -99,7 +99,7 @@ budget = { shrink_runs = 0, aimed_runs = 0 }
 client.tool.requests.get = ["sh", "-c", "! [ -e $0 ] || cat $0", "{key}"]
 client.tool.requests.put = ["sh", "-c", "case $0 in [abc]) echo $1 > $0 ;; esac", "{key}", "{value}"]"#;
     let Some(directory) = Directory::with_test(text) else { return };
-    directory.assert_violates("linearizability", "Value(None)");
+    directory.assert_violates("linearizability", "returned null, but");
     assert_eq!(
         sweep(&text.replace("requests = 10", "requests = 10, rotating_keys = false"), 4).unwrap()["seeds"],
         4

@@ -78,3 +78,18 @@ impl<S: StateMachine> Operation<'_, S> {
         self.completion.map_or(u64::MAX, |(time, _)| time.max(self.invoked))
     }
 }
+
+/// The words for requests and responses in the explanation of a violation.
+pub(crate) trait Wording<S: StateMachine> {
+    fn request(&self, request: &S::Request) -> String {
+        format!("{request:?}")
+    }
+
+    fn response(&self, _: &S::Request, response: &S::Response) -> String {
+        format!("{response:?}")
+    }
+}
+
+pub(super) struct DebugWording;
+
+impl<S: StateMachine> Wording<S> for DebugWording {}

@@ -35,7 +35,7 @@ mod window;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::entry::Entry;
-pub(crate) use self::entry::{Operation, StateMachine};
+pub(crate) use self::entry::{Operation, StateMachine, Wording};
 use self::search::{Outcome, Search};
 use crate::check::spec::Spec;
 
@@ -83,7 +83,7 @@ pub fn check<S: Spec>(history: &[Entry<'_, S>], budget: u64) -> Verdict {
         .iter()
         .map(|&Entry { request, invoked, completion }| Operation { request, invoked, completion })
         .collect();
-    check_from(&S::default(), &operations, budget)
+    check_from(&S::default(), &operations, budget, &entry::DebugWording)
 }
 
 /// Like [`check`], for a history that begins in the `initial` state.
@@ -91,6 +91,7 @@ pub(crate) fn check_from<S: StateMachine>(
     initial: &S,
     history: &[Operation<'_, S>],
     budget: u64,
+    wording: &dyn Wording<S>,
 ) -> Verdict {
     let partitions = partition(history);
     let mut queue: VecDeque<_> = partitions
@@ -122,7 +123,7 @@ pub(crate) fn check_from<S: StateMachine>(
                 let steps = search.steps;
                 drop(search);
                 drop(queue);
-                return partition.violation(initial, stuck, steps, budget);
+                return partition.violation(initial, stuck, steps, budget, wording);
             }
         }
     }
@@ -157,8 +158,16 @@ fn partition<'a, S: StateMachine>(history: &[Operation<'a, S>]) -> Vec<Partition
 
 impl<S: StateMachine> Partition<'_, S> {
     /// Explains a search that ended at `stuck` after this many `steps`.
-    fn violation(&self, initial: &S, stuck: usize, steps: u64, budget: u64) -> Verdict {
-        let (window, explanation) = window::explain(initial, &self.entries, stuck, steps, budget);
+    fn violation(
+        &self,
+        initial: &S,
+        stuck: usize,
+        steps: u64,
+        budget: u64,
+        wording: &dyn Wording<S>,
+    ) -> Verdict {
+        let (window, explanation) =
+            window::explain(initial, &self.entries, stuck, steps, budget, wording);
 
         let mut window: Vec<usize> =
             window.into_iter().map(|position| self.indices[position]).collect();

@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, ops::Range};
 use rustc_hash::FxHashSet;
 
 use super::{
-    entry::{Operation, StateMachine},
+    entry::{Operation, StateMachine, Wording},
     search::{Outcome, Search},
 };
 
@@ -38,13 +38,14 @@ pub(super) fn explain<S: StateMachine>(
     stuck: usize,
     steps: u64,
     budget: u64,
+    wording: &dyn Wording<S>,
 ) -> (Vec<usize>, String) {
     // Find the culprit: the first response that contradicts those that completed before it. The search has placed all
     // operations before `stuck`, so it is none of those. If the budget runs out, the window is the entire history.
     let mut trials = Trials { initial, entries, budget, max_steps: budget };
     let completed = entries.partition_point(|entry| entry.completion.is_some());
     let Some((culprit, candidates)) = trials.first_illegal_response(stuck..completed) else {
-        return ((0..entries.len()).collect(), sentence(&entries[stuck], &[], false));
+        return ((0..entries.len()).collect(), sentence(&entries[stuck], &[], false, wording));
     };
 
     // Find what the culprit could have returned instead.
@@ -64,7 +65,7 @@ pub(super) fn explain<S: StateMachine>(
     trials.max_steps = budget;
     trials.budget = remainder;
     window.extend(trials.causes(&window, culprit));
-    (window, sentence(&entries[culprit], &allowed, complete))
+    (window, sentence(&entries[culprit], &allowed, complete, wording))
 }
 
 impl<'a, S: StateMachine> Trials<'a, S> {
@@ -200,10 +201,11 @@ fn sentence<S: StateMachine>(
     culprit: &Operation<'_, S>,
     allowed: &[&S::Response],
     complete: bool,
+    wording: &dyn Wording<S>,
 ) -> String {
-    let response =
-        culprit.completion.map(|(_, response)| format!("{response:?}")).unwrap_or_default();
-    let mut allowed: Vec<String> = allowed.iter().map(|response| format!("{response:?}")).collect();
+    let describe = |response| wording.response(culprit.request, response);
+    let response = culprit.completion.map(|(_, response)| describe(response)).unwrap_or_default();
+    let mut allowed: Vec<String> = allowed.iter().copied().map(describe).collect();
     allowed.sort_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
 
     let reason = match (allowed.join(" or "), complete) {
@@ -216,5 +218,5 @@ fn sentence<S: StateMachine>(
         }
     };
 
-    format!("{:?} returned {response}, but {reason}.", culprit.request)
+    format!("{} returned {response}, but {reason}.", wording.request(culprit.request))
 }

@@ -152,6 +152,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         0..0
     }
 
+    /// Returns whether a story of programs has all their events, and not only the causes of a failure.
+    #[doc(hidden)]
+    fn has_full_story(&self) -> bool {
+        false
+    }
+
     /// Returns a short description of the cluster, for the first line of a story.
     fn words(&self) -> String {
         match self.nodes() {

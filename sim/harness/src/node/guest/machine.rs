@@ -5,9 +5,11 @@ use std::{any::Any, fmt::Display, ops::Range, sync::Arc, time::Duration};
 use super::network::Network;
 use crate::{
     disk::volume::Volume,
+    events::annotation::Annotation,
     node::{
         context::{Context, GuestEffects, RequestId},
         cpu_time::{CpuAccount, Phase},
+        exports::Exports,
         host_reads::HostReads,
         link::{Command, ProcessLink},
         prefix_cache::{CacheScope, PrefixCache},
@@ -19,7 +21,7 @@ use crate::{
 };
 
 /// The maximum number of lines that one step adds to a story.
-const MAX_NOTES: usize = 2_000;
+const MAX_LINES: usize = 20_000;
 
 /// A guest's access to its machine during a step.
 pub struct Machine<'a> {
@@ -144,14 +146,54 @@ impl Machine<'_> {
 
     /// Adds a line to the story.
     pub fn note(&mut self, text: impl Display) {
-        // A guest's output has a limit of its own, so a flood only loses its earlier lines.
-        if self.context.keeps_notes {
-            let notes = &mut self.context.effects.notes;
-            if notes.len() == MAX_NOTES {
-                notes.drain(..MAX_NOTES / 2);
-            }
-            notes.push(text.to_string());
+        self.annotate(|node| Annotation::Note { node, text: text.to_string() });
+    }
+
+    /// Adds a line of its log to the story.
+    pub fn log(&mut self, line: &str) {
+        self.annotate(|node| Annotation::Log { node, text: line.into() });
+    }
+
+    /// Adds the stall of a thread to the story.
+    pub fn note_stall(&mut self, text: &str) {
+        self.annotate(|node| Annotation::Stall { node, text: one_line(text) });
+    }
+
+    fn annotate(&mut self, annotation: impl FnOnce(NodeId) -> Annotation) {
+        if !self.context.keeps_notes {
+            return;
         }
+
+        // A guest's output has a limit of its own, so a flood only loses its earlier lines.
+        let node = self.id();
+        let annotations = &mut self.effects().annotations;
+        if annotations.len() == MAX_LINES {
+            let text = "[earlier lines of this instant are omitted; replay --logs has all]".into();
+            annotations.splice(..MAX_LINES / 2, [Annotation::Log { node, text }]);
+        }
+        annotations.push(annotation(node));
+    }
+
+    /// Returns the exports of this run, if it has any.
+    pub fn exports(&self) -> Option<Arc<Exports>> {
+        self.context.exports.clone()
+    }
+
+    /// Adds output to the node's exported log, if the run has one.
+    pub fn export_log(&self, bytes: &[u8]) {
+        if let Some(exports) = &self.context.exports {
+            exports.collected().logs.entry(self.id()).or_default().extend(bytes);
+        }
+    }
+
+    /// Records why its program cannot restart, or with `None` that it has.
+    pub fn set_failed_restart(&mut self, cause: Option<String>) {
+        let Some(link) = ProcessLink::current() else { return };
+        let mut failed = link.run.failed_restarts.borrow_mut();
+        match cause {
+            Some(cause) => failed.insert(self.id(), cause),
+            None => failed.remove(&self.id()),
+        };
     }
 
     /// Adds the guest's own actions to the determinism check, by their hash. `lines` describe them in the event log.

@@ -17,6 +17,7 @@ pub use self::{
 pub use super::{
     checks::own_property,
     cpu_time::{CpuAccount, Phase},
+    exports::Exports,
     host_reads::HostReads,
     prefix_cache::PrefixCache,
     role::ProgramTraits,
@@ -31,6 +32,7 @@ pub use crate::{
     platform::{
         fs::path::ROOT,
         tcp::{
+            capture::{CaptureFormat, CapturedPacket, Endpoint, PacketKind},
             header::IpHeader,
             options::{Keepalive, StreamOptions},
         },

@@ -14,6 +14,7 @@ use crate::{
     platform::{
         kernel::{Signal, Usage},
         tcp::{
+            capture::SentPacket,
             loopback::Loopback,
             packet::{self, Packet, Payload, Portable},
             sockets::Sockets,
@@ -137,6 +138,17 @@ impl Stack {
         }
         let due = table.transmit(&mut |to, segment| {
             if to == context.id {
+                if let Some((exports, volume)) =
+                    context.exports.as_ref().zip(context.volume.as_ref())
+                {
+                    let packet = Portable::Segment(segment.clone());
+                    exports.collected().loopback.push(SentPacket {
+                        at_us: volume.time(),
+                        from: to,
+                        to,
+                        packet,
+                    });
+                }
                 self.loopback.send(now, segment);
             } else {
                 packets.push((to, Packet(Payload::Segment(segment))));

@@ -5,6 +5,7 @@
     allow(dead_code, reason = "only the tasks of a service wait, and make calls")
 )]
 
+pub(crate) mod capture;
 pub(crate) mod connection;
 pub(crate) mod datagrams;
 pub(crate) mod header;

@@ -6,7 +6,10 @@ use rustc_hash::FxBuildHasher;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::header::OptionalHeader;
-use crate::{interface::segment::SegmentSummary, util::text::count};
+use crate::{
+    interface::segment::SegmentSummary,
+    util::{readable, text::count},
+};
 
 /// The number of bytes of a segment that a story shows.
 const SHOWN_BYTES: usize = 72;
@@ -60,6 +63,31 @@ pub(crate) enum Portable {
     Answer(Id, Box<dyn Any + Send>),
     Segment(Segment),
     Udp(Udp),
+}
+
+impl Portable {
+    /// Describes a program's packet by its readable text.
+    pub(crate) fn readable(&self) -> Option<String> {
+        let Segment { port, body, .. } = match self {
+            Self::Answer(..) => return None,
+            Self::Udp(Udp { bytes, .. }) => {
+                return Some(format!("UDP {}", readable::payload(&bytes.0)));
+            }
+            Self::Segment(segment) => segment,
+        };
+
+        Some(match body {
+            Body::Connect => format!("connects to port {port}"),
+            Body::Accept => "accepts".into(),
+            Body::Data(_, _, Bytes(bytes)) if bytes.is_empty() => "closes the connection".into(),
+            Body::Data(_, _, Bytes(bytes)) => readable::payload(bytes),
+            Body::Reset(ResetCause::Refused) => "refuses the connection".into(),
+            Body::Reset(ResetCause::Restarted | ResetCause::Closed) => {
+                "resets the connection".into()
+            }
+            Body::Ack(_) | Body::Probe(_) => return None,
+        })
+    }
 }
 
 impl<Call, Answer: Any + Clone + Send> Packet<Call, Answer> {
@@ -175,6 +203,8 @@ impl Segment {
             wording: wording(bytes),
             id: FxBuildHasher.hash_one((variant, self.stream, self.to, offset)),
             is_control: matches!(self.body, Body::Ack(_) | Body::Probe(_)),
+            has_data: !bytes.is_empty(),
+            is_from_server: self.to == Side::Client,
         }
     }
 

@@ -13,6 +13,7 @@ use crate::{
         task::{Instruction, Task, TaskId, TaskKind},
     },
     platform::topology::NodeId,
+    story::{COMMAND, COMMAND_RESULT},
     verdict::{escapes::NOT_CHECKED, outcomes},
 };
 
@@ -21,9 +22,6 @@ pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The maximum number of tasks that run on a node at once.
 const MAX_RUNNING: usize = 8;
-
-/// The label of a story's lines on tasks.
-const LABEL: &str = "command";
 
 /// A task, with the node on which it runs.
 #[derive(Clone, Copy)]
@@ -129,7 +127,7 @@ impl<'a> Director<'a> {
             Execution { assignment, starts: machine.starts, deadline, is_canceled: false },
         );
         if !matches!(task.kind, TaskKind::Check { .. }) {
-            log_line(run, LABEL, format!("n{node} starts the {}", task.label()));
+            log_line(run, COMMAND, format!("n{node} starts the {}", task.label()));
         }
         wake(run, node);
         true
@@ -236,7 +234,7 @@ impl<'a> Director<'a> {
         // A check counts once, when it holds.
         if result.is_ok() || task.kind.is_planned() {
             let verb = if result.is_ok() { "succeeds" } else { "fails" };
-            log_line(run, LABEL, format!("the {} {verb} on n{node}", task.label()));
+            log_line(run, COMMAND_RESULT, format!("the {} {verb} on n{node}", task.label()));
 
             let error = result.as_ref().err().map(String::as_str);
             outcomes::count(&task.label(), error, &mut run.world_mut().tally);

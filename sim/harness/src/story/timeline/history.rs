@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{
     cycle::{Cycle, Edge, MAX_EDGES, Vertex},
-    item::{self, Item, Kind, Point, Relevance, State, clipped},
+    item::{self, Item, Kind, Point, Relevance, Source, State, clipped},
 };
 use crate::{
     record::history::{AUDITOR, Outcome, RecordedOperation},
@@ -110,6 +110,7 @@ fn operation((index, op): (usize, &Operation)) -> Item {
         relevance: Relevance::Normal,
         key: op.action.key.as_deref().map(clipped),
         detail: clipped(&result),
+        source: Source::Other,
         is_directive: false,
     }
 }
@@ -130,6 +131,7 @@ fn violation(anomaly: &Anomaly, items: &[Item]) -> Item {
         relevance: Relevance::Marked,
         key: None,
         detail: String::new(),
+        source: Source::Other,
         is_directive: false,
     }
 }

@@ -57,6 +57,32 @@ pub(super) enum Relevance {
     Unrelated,
 }
 
+/// What an item of a run of programs stands for, beyond its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    Other,
+    Operation {
+        index: usize,
+        is_final: bool,
+    },
+    /// A message with data. Its class is equal for those of a similar size to the same port.
+    Data {
+        class: u64,
+        is_reply: bool,
+    },
+    Log,
+    File,
+    /// The effect of a power failure or of corruption on files.
+    Disk,
+    Stall,
+    Command,
+    CommandResult,
+    /// A fault within a step, and not between two.
+    CrashPoint,
+    /// The phase of the final requests and checks.
+    Audit,
+}
+
 /// The start or the end of an item.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Point {
@@ -90,15 +116,31 @@ pub(super) struct Item {
     /// Whether the item reports an administrative step, or a step of the test's script.
     #[serde(skip)]
     pub is_directive: bool,
+    #[serde(skip)]
+    pub source: Source,
 }
 
 impl Item {
+    /// Returns the lane on which it acts: the node of an operation, or the sender of a message.
+    pub(super) fn actor(&self) -> Option<&str> {
+        let lane =
+            if self.kind == Kind::Operation { self.lanes.last() } else { self.lanes.first() };
+        lane.map(String::as_str)
+    }
+
     /// Replaces n1, n2, … in the item's texts by the nodes' names.
     pub(super) fn name_nodes(&mut self, names: &[String]) {
+        // A program's own words stay as they are.
+        let is_quotation = matches!(self.source, Source::Log | Source::Data { .. });
+        let quotation = if is_quotation { self.label.clone() } else { String::new() };
+
         let end = self.end.as_mut().map(|end| &mut end.text);
         let texts = [&mut self.label, &mut self.start.text, &mut self.detail];
         for text in texts.into_iter().chain(end) {
-            *text = with_node_names(text, names);
+            *text = match text.strip_suffix(&quotation) {
+                Some(start) => with_node_names(start, names) + &quotation,
+                None => with_node_names(text, names),
+            };
         }
     }
 }

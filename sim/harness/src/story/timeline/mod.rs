@@ -4,15 +4,23 @@
 //! a canvas. The system's text reaches the page only through that JSON, so it is never parsed as markup.
 
 mod builder;
+mod causes;
 mod cycle;
+mod entries;
 pub(crate) mod history;
 mod item;
+mod logs;
+mod program_story;
 
 use serde_json::{Value, json};
 
+use self::{
+    item::{Item, Kind, Relevance, Source},
+    program_story::Layout,
+};
 use super::{
     narrator::{HasNarrator, Narrator as _},
-    story,
+    story, summary,
 };
 use crate::{
     input::scenario::Setup as _, interface::system::ScenarioOf, run::Verdict,
@@ -24,7 +32,7 @@ use crate::{
 pub const MAX_ITEMS: usize = 20_000;
 
 /// The width of the text story, in characters.
-const STORY_WIDTH: usize = 140;
+pub(crate) const STORY_WIDTH: usize = 140;
 
 /// The page's scripts, in dependency order. Each is an ES module, so that it can be checked alone.
 const SCRIPTS: [&str; 5] = [
@@ -38,10 +46,14 @@ const SCRIPTS: [&str; 5] = [
 /// Formats a run as an HTML page that loads nothing else. The verdict must come from a run with `keep_text`; otherwise
 /// the diagram is empty, and the page says so.
 pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> String {
-    let mut narrator = S::Narrator::new(verdict);
+    let mut narrator = S::Narrator::for_cluster(&scenario.cluster, verdict);
     let names = scenario.cluster.node_names();
 
-    let mut items = builder::items(verdict, &mut narrator, scenario.cluster.client_hosts());
+    let mut items = if scenario.cluster.has_programs() {
+        dimmed(program_items(scenario, verdict))
+    } else {
+        builder::items(verdict, &mut narrator, &scenario.cluster)
+    };
     let omitted = item::truncate(&mut items, MAX_ITEMS);
     for item in &mut items {
         item.name_nodes(&names);
@@ -59,7 +71,61 @@ pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> S
     if !names.is_empty() {
         run["names"] = json!(names);
     }
+    if scenario.cluster.has_programs() {
+        run["logs"] = logs::logs(&verdict.told);
+    }
     page(&run)
+}
+
+/// Returns the items of a run of programs, in the order of their starts.
+fn program_items<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Vec<Item> {
+    let mut narrator = S::Narrator::for_cluster(&scenario.cluster, verdict);
+    let mut items = builder::items(verdict, &mut narrator, &scenario.cluster);
+    items.sort_by_key(|item| item.start.order);
+    items
+}
+
+/// Marks the messages and notes that are not likely causes.
+fn dimmed(mut items: Vec<Item>) -> Vec<Item> {
+    for (weight, item) in causes::weigh(&items).into_iter().zip(&mut items) {
+        // A note without a label gives its node a lane.
+        if weight == 0 && matches!(item.kind, Kind::Message | Kind::Note) && !item.label.is_empty()
+        {
+            item.relevance = Relevance::Unrelated;
+        }
+    }
+    items
+}
+
+/// Formats the story of a run of programs.
+pub(super) fn program_story<S: HasNarrator>(
+    origin: &str,
+    scenario: &ScenarioOf<S>,
+    verdict: &Verdict<S>,
+    width: usize,
+) -> String {
+    let names = scenario.cluster.node_names();
+    let mut items = program_items(scenario, verdict);
+    let weights = causes::weigh(&items);
+    for item in &mut items {
+        item.name_nodes(&names);
+    }
+
+    let faults = items.iter().filter(|item| item.kind == Kind::Fault).count();
+    let header =
+        format!("{origin}: {}", with_node_names(&summary(scenario, verdict, faults), &names));
+    let layout = Layout { width, is_full: scenario.cluster.has_full_story() };
+    layout.story(&header, &items, &weights, verdict.violation.as_ref())
+}
+
+/// For each fault of a story of programs, returns the time at which a run must stop to precede it, in microseconds.
+pub(crate) fn times_before_faults<S: HasNarrator>(
+    scenario: &ScenarioOf<S>,
+    verdict: &Verdict<S>,
+) -> Vec<u64> {
+    let faults =
+        program_items(scenario, verdict).into_iter().filter(|item| item.kind == Kind::Fault);
+    faults.map(|fault| fault.start.at + u64::from(fault.source == Source::CrashPoint)).collect()
 }
 
 /// Returns the page that draws `run`.
@@ -101,5 +167,14 @@ fn script() -> String {
 
 /// Serializes a value for a `<script>` element. Without `<`, no text can close the element or open a comment.
 fn embedded(value: &Value) -> String {
-    value.to_string().replace('<', "\\u003c")
+    let mut text = String::new();
+    for letter in value.to_string().chars() {
+        // The page of a sweep holds this one in an attribute, which takes no control characters.
+        if letter.is_control() || matches!(letter, '<' | '\u{fffe}' | '\u{ffff}') {
+            text += &format!("\\u{:04x}", u32::from(letter));
+        } else {
+            text.push(letter);
+        }
+    }
+    text
 }

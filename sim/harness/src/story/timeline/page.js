@@ -9,6 +9,7 @@ import { arrange, bottomOf, duration, legibleRows, passes, placeLanes, toneOf } 
  * @typedef {import("./layout.js").Item} PageItem
  * @typedef {{property: string, what: string, key: string|null, legend: string|null, also: string[], held: string[]}} Violation
  * @typedef {import("./cycle.js").Cycle} PageCycle
+ * @typedef {{lane: string, text: string, omitted: number}} NodeLog
  */
 
 /** The smallest row height at which every row has its text, and the usual one, in pixels. */
@@ -22,11 +23,13 @@ const FEW_UNRELATED = 30;
 /** The maximum number of lines under one heading of the summary. */
 const MAX_SUMMARY_LINES = 4;
 
+const TABS = ["diagram", "story", "logs"];
+
 const byId = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const input = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byId(id));
 const ms = (/** @type {number} */ us) => (us / 1000).toFixed(3);
 
-/** @type {{violation: Violation|null, story: string, items: PageItem[], omitted: number, names?: string[], cycle?: PageCycle}} */
+/** @type {{violation: Violation|null, story: string, items: PageItem[], omitted: number, names?: string[], cycle?: PageCycle, logs?: NodeLog[]}} */
 const run = JSON.parse(byId("run").textContent ?? "");
 const keys = [...new Set(run.items.flatMap((item) => item.key ?? []))].sort();
 const marked = run.items.filter((item) => item.relevance === "marked");
@@ -210,7 +213,7 @@ function select(/** @type {PageItem|null} */ item) {
 
 /** Scrolls to an item and selects it, clearing the filters if they hide it. */
 function reveal(/** @type {PageItem} */ item) {
-  showTab(true);
+  showTab("diagram");
   if (!layout.items.includes(item)) {
     input("nodes").value = input("text").value = "";
     input("show").value = "all";
@@ -273,9 +276,9 @@ function renderSummary() {
   Object.assign(byId("notice"), { textContent: notice, hidden: !notice });
   if (!violation) return;
   byId("summary").className = "failed";
-  const withKey = `${violation.what} (key ${JSON.stringify(violation.key)})`;
-  if (run.cycle) explainCycle(run.cycle, violation.key ? withKey : violation.what);
-  else byId("what").textContent = violation.key === null ? violation.what : withKey;
+  const what = violation.key ? `${violation.what} (key ${JSON.stringify(violation.key)})` : violation.what;
+  if (run.cycle) explainCycle(run.cycle, what);
+  else byId("what").textContent = what;
 
   const inCycle = new Set(run.cycle?.edges.map((edge) => edge.from.order));
   summarize("Shown by", marked.filter((item) => item.kind === "operation" && !inCycle.has(item.start.order)));
@@ -288,16 +291,30 @@ function renderSummary() {
   }
 }
 
-function showTab(/** @type {boolean} */ isDiagram) {
-  byId("diagram").hidden = !isDiagram;
-  byId("story").hidden = isDiagram;
-  byId("show-diagram").setAttribute("aria-pressed", String(isDiagram));
-  byId("show-story").setAttribute("aria-pressed", String(!isDiagram));
+function showTab(/** @type {string} */ chosen) {
+  for (const tab of TABS) {
+    byId(tab).hidden = tab !== chosen;
+    byId(`show-${tab}`).setAttribute("aria-pressed", String(tab === chosen));
+  }
+}
+
+/** Offers the log of each program, and opens the first. */
+function renderLogs(/** @type {NodeLog[]} */ logs) {
+  for (const symbol of document.querySelectorAll("[data-without-programs]")) symbol.remove();
+  byId("show-logs").hidden = logs.length === 0;
+
+  const buttons = logs.map((log) => add(byId("log-nodes"), "button", nameOf(log.lane)));
+  logs.forEach(({ text, omitted }, index) => {
+    buttons[index].onclick = () => {
+      for (const button of buttons) button.setAttribute("aria-pressed", String(button === buttons[index]));
+      byId("log").textContent = omitted ? `${omitted} earlier lines are omitted; replay --logs has all.\n${text}` : text;
+    };
+  });
+  buttons[0]?.click();
 }
 
 function listen() {
-  byId("show-diagram").onclick = () => showTab(true);
-  byId("show-story").onclick = () => showTab(false);
+  for (const tab of TABS) byId(`show-${tab}`).onclick = () => showTab(tab);
   byId("zoom-in").onclick = () => zoom(1.5);
   byId("zoom-out").onclick = () => zoom(1 / 1.5);
   byId("focus").onclick = showViolation;
@@ -333,13 +350,14 @@ function listen() {
 }
 
 renderSummary();
+if (run.logs) renderLogs(run.logs);
 if (run.names) input("nodes").placeholder = run.names.slice(0, 2).join(" ");
 for (const key of keys) add(keyMenu, "option", key.slice(0, 80));
 const markedKeys = new Set(marked.flatMap((item) => item.key ?? []));
 if (markedKeys.size <= 1) keyMenu.selectedIndex = keys.findIndex((key) => key === run.violation?.key) + 1;
 const unrelated = run.items.filter((item) => item.relevance === "unrelated").length;
 const hasRelated = run.items.some((item) => item.kind === "message" && item.relevance !== "unrelated");
-if (unrelated <= FEW_UNRELATED || (!hasRelated && !run.violation?.key)) input("show").value = "all";
+if (unrelated <= FEW_UNRELATED || (!hasRelated && !run.violation?.key && !run.logs)) input("show").value = "all";
 byId("focus").hidden = !failure;
 refilter();
 showViolation();

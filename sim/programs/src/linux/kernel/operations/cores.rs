@@ -1,4 +1,4 @@
-//! The core files of processes. The program cannot tell that one is written.
+//! The core files of processes. The program cannot detect that one is written.
 
 use std::path::Path;
 

@@ -87,7 +87,10 @@ fn write_files(
 
 /// Creates a file that only its owner can read, and gives it its name once it is complete.
 fn create(path: &Path, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
-    let file = NamedTempFile::new_in(path.parent().expect("the path ends with a name"))?;
+    let directory = path.parent().expect("the path ends with a name");
+    fs::create_dir_all(directory)?;
+
+    let file = NamedTempFile::new_in(directory)?;
     fill(file.as_file())?;
     file.persist_noclobber(path)?;
     Ok(())

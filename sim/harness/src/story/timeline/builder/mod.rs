@@ -1,19 +1,21 @@
 //! Conversion of a run's events into items: each event starts an item, ends one, or both.
 
+mod programs;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
 };
 
-use super::item::{Item, Kind, Point, Relevance, State, clipped};
+use super::item::{Item, Kind, Point, Relevance, Source, State, clipped};
 use crate::{
     events::{annotation::Annotation, log::StoryEvent},
     input::{
         network::Fate,
         plan::PlannedKind,
-        scenario::{Action as _, script::ScriptStep},
+        scenario::{Action as _, Setup as _, script::ScriptStep},
     },
-    record::history::Outcome,
+    record::history::{AUDITOR, Outcome},
     run::Verdict,
     story::{
         abridge::DIRECTIVES,
@@ -75,13 +77,17 @@ struct Builder<'a, S: HasNarrator> {
     changes: BTreeSet<String>,
     is_scripted: bool,
     has_converged: bool,
+    /// The nodes whose crashes are kills, once for each fault that says so.
+    killable: Vec<u32>,
+    /// The index of the latest event that has reset a node's streams to a peer.
+    resets: BTreeMap<(u32, u32), usize>,
 }
 
 /// Builds the items of a run.
 pub(super) fn items<S: HasNarrator>(
     verdict: &Verdict<S>,
     narrator: &mut S::Narrator,
-    client_hosts: Range<u32>,
+    cluster: &S::Setup,
 ) -> Vec<Item> {
     let necessary = verdict.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
         Annotation::Necessary { message } => Some(message),
@@ -91,7 +97,7 @@ pub(super) fn items<S: HasNarrator>(
     let mut builder = Builder {
         verdict,
         narrator,
-        client_hosts,
+        client_hosts: cluster.client_hosts(),
         items: Vec::new(),
         now: EventPosition { order: 0, at: 0 },
         flights: BTreeMap::new(),
@@ -105,15 +111,23 @@ pub(super) fn items<S: HasNarrator>(
         changes: BTreeSet::new(),
         is_scripted: false,
         has_converged: false,
+        killable: Vec::new(),
+        resets: BTreeMap::new(),
     };
 
     for (order, (at, event)) in verdict.told.iter().enumerate() {
         builder.now = EventPosition { order, at: *at };
-        builder.add_event(event);
+        if cluster.has_programs() {
+            builder.add_program_event(event)
+        } else {
+            builder.add_event(event)
+        }
     }
 
     // Adding the violation makes it the current event, which the dimming relies on.
-    builder.add_undelivered();
+    if !cluster.has_programs() {
+        builder.add_undelivered();
+    }
     builder.add_violation();
     builder.dim_surplus_lines();
     builder.items
@@ -137,6 +151,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             key: None,
             detail: String::new(),
             is_directive: false,
+            source: Source::Other,
         });
         self.items.len() - 1
     }
@@ -251,6 +266,10 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             Annotation::Necessary { .. }
             | Annotation::Dependency { .. }
             | Annotation::FaultBegan(_)
+            | Annotation::Log { .. }
+            | Annotation::Stall { .. }
+            | Annotation::CrashPoint { .. }
+            | Annotation::OperationError { .. }
             | Annotation::FinalState { .. } => {}
         }
     }
@@ -347,6 +366,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
         let item = &mut self.items[item];
         item.lanes = caller.lanes();
         item.key = Some(clipped(key));
+        item.source = Source::Operation { index, is_final: op.client == AUDITOR };
         item.state = State::Unknown;
         if violation.is_some_and(|violation| violation.operations.contains(&index)) {
             item.relevance = Relevance::Marked;

@@ -1,0 +1,70 @@
+//! The progress of long work: a bar on a terminal, and otherwise a line now and then.
+
+use std::{
+    io::IsTerminal as _,
+    sync::mpsc::{self, RecvTimeoutError, Sender},
+    time::Duration,
+};
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::util::text::print_stderr;
+
+/// The time before the first line. Each further pause is twice as long, up to the maximum.
+const FIRST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+pub(super) struct Progress {
+    bar: ProgressBar,
+    /// Dropping it ends the thread that prints the lines.
+    printer: Option<Sender<()>>,
+}
+
+impl Progress {
+    pub(super) fn hidden() -> Self {
+        Self { bar: ProgressBar::hidden(), printer: None }
+    }
+
+    /// Starts a display. It has a bar if the work has a known number of steps.
+    pub(super) fn new(steps: Option<u64>, message: String, prints_lines: bool) -> Self {
+        let template = if steps.is_some() {
+            "{elapsed:>3} {bar:20} {wide_msg}"
+        } else {
+            "{elapsed:>3} {wide_msg}"
+        };
+        let style = ProgressStyle::with_template(template).expect("the template is valid");
+        let bar = ProgressBar::new(steps.unwrap_or(0)).with_style(style).with_message(message);
+
+        let printer =
+            (prints_lines && !std::io::stderr().is_terminal()).then(|| print_lines(bar.clone()));
+        Self { bar, printer }
+    }
+
+    pub(super) fn update(&self, steps: u64, message: String) {
+        self.bar.set_position(steps);
+        self.bar.set_message(message);
+    }
+
+    /// Prints a line that stays.
+    pub(super) fn announce(&self, line: &str) {
+        if self.printer.is_some() { print_stderr(line) } else { self.bar.println(line) }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.bar.finish_and_clear();
+    }
+}
+
+fn print_lines(bar: ProgressBar) -> Sender<()> {
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || {
+        let mut pause = FIRST_PAUSE;
+        while receiver.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+            print_stderr(&format!("{} s: {}", bar.elapsed().as_secs(), bar.message()));
+            pause = MAX_PAUSE.min(2 * pause);
+        }
+    });
+    sender
+}

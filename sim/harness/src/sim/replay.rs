@@ -1,0 +1,233 @@
+//! The command `replay`: the story of one run, and its files for the user's own tools.
+
+use std::{
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use serde_json::{Value, json};
+
+use super::{arguments::ReplayArgs, simulation::Simulation};
+use crate::{
+    events::log::StoryEvent,
+    node::{
+        adapter::Adapter,
+        checks::{CONFIGURATION, micros},
+        exports::{Collected, Exports},
+        scenario::Plan,
+    },
+    platform::tcp::capture::{SentPacket, capture},
+    run::Verdict,
+    runner::Runner,
+    story::{self, timeline},
+    util::text::{self, count, ms},
+    verdict::{
+        drift,
+        failure::{self, Failure, invalid},
+    },
+};
+
+/// The output of a command: text for people, and JSON for programs.
+pub(super) struct Printed {
+    pub(super) text: String,
+    pub(super) json: Value,
+    pub(super) passed: bool,
+}
+
+impl Simulation {
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn replay_command(
+        &self,
+        runner: &Runner,
+        plan: &Plan,
+        args: &ReplayArgs,
+    ) -> Result<Printed, Box<Failure>> {
+        let topology = plan.cluster.layout().topology;
+        let resolve = |name: &Option<String>| {
+            name.as_ref().map(|name| topology.resolve(name)).transpose().map_err(invalid)
+        };
+        let traced = resolve(&args.calls)?;
+        let core_nodes = resolve(&args.node)?;
+
+        let verdict = runner.run_repeatably(plan)?;
+        let log = verdict.text.as_deref().unwrap_or_default();
+        let file = args.source.scenario.as_deref();
+        let mut text =
+            traced.map_or_else(String::new, |nodes| calls_of(&nodes, &topology.names(), log));
+        let mut json = story::json::<Adapter>(plan, &verdict);
+
+        // The comparison with the saved run precedes the exports, which change the host's directories.
+        let mistake = verdict.violation.as_ref().filter(|it| it.property == CONFIGURATION);
+        if mistake.is_none() {
+            text += &failure::story_of(plan, &verdict, file);
+        }
+        if self.checks.has_programs() && file.is_some() {
+            let mut differences = drift::differences(plan, &verdict);
+            differences.extend(drift::changed_programs(plan));
+            json["differences"] = json!(differences);
+        }
+
+        if args.has_exports() {
+            let stop_us = stop_time(args, plan, &verdict)?;
+            let exports = Exports {
+                files: args.files.clone(),
+                cores: args.cores.clone(),
+                core_nodes,
+                stop_us,
+                ..Exports::default()
+            };
+            let cores = self.export(runner, plan, args, exports)?;
+
+            text.extend(stop_us.map(|at| format!("stopped   before {} ms\n", ms(at))));
+            text.extend(cores.iter().map(|command| format!("core      {command}\n")));
+            json["cores"] = json!(cores);
+        }
+
+        if let Some(mistake) = mistake {
+            if !text.is_empty() {
+                text::print(text.trim_end()).map_err(invalid)?;
+            }
+            return Err(invalid(&mistake.what));
+        }
+        if let Some(path) = &args.html {
+            failure::write(path, &timeline::html::<Adapter>(plan, &verdict))?;
+        }
+        if let Some(path) = &args.log {
+            failure::write(path, log)?;
+        }
+        Ok(Printed { text: text.trim_end().into(), json, passed: verdict.violation.is_none() })
+    }
+
+    /// Checks the flags of a replay, before any run.
+    pub(super) fn validate_replay(&self, args: &ReplayArgs) -> Result<(), Box<Failure>> {
+        let ReplayArgs { source, html, log, files, logs, pcap, cores, .. } = args;
+
+        let resolve =
+            |path: &PathBuf| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+        let paths = Vec::from_iter(
+            [&source.scenario, pcap, html, log].into_iter().flatten().filter_map(resolve),
+        );
+        if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
+            return Err(invalid("the scenario, --pcap, --html and --log each need their own file"));
+        }
+
+        for (flag, directory) in [("--files", files), ("--logs", logs), ("--cores", cores)] {
+            if let Some(directory) = directory.as_ref().filter(|it| it.symlink_metadata().is_ok()) {
+                return Err(invalid(format!(
+                    "{flag} needs a new directory, but {} exists",
+                    directory.display()
+                )));
+            }
+        }
+
+        if !self.checks.has_programs()
+            && (logs.is_some() || cores.is_some() || args.stop_before_fault.is_some())
+        {
+            return Err(invalid(
+                "--logs, --cores and --stop-before-fault need a cluster of programs",
+            ));
+        }
+        if pcap.is_some() && (self.capture_format.is_none() || self.checks.has_hooks) {
+            return Err(invalid("--pcap needs a cluster of programs, without hooks"));
+        }
+        Ok(())
+    }
+
+    /// Runs a plan again for its exports, and returns the commands that open its core files.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn export(
+        &self,
+        runner: &Runner,
+        plan: &Plan,
+        args: &ReplayArgs,
+        exports: Exports,
+    ) -> Result<Vec<String>, Box<Failure>> {
+        let exports = Arc::new(exports);
+        let mut exporting = plan.clone();
+        exporting.cluster.checks.exports = Some(exports.clone());
+        let verdict = runner.run(exporting, None, args.pcap.is_some());
+        let Collected { logs, loopback, cores, .. } = std::mem::take(&mut *exports.collected());
+
+        if let Some(directory) = &args.files {
+            create_directory(directory)?;
+        }
+        if let Some(directory) = &args.logs {
+            for (node, name) in (1..).zip(plan.cluster.layout().topology.names()) {
+                failure::write(
+                    &directory.join(format!("{name}.log")),
+                    logs.get(&node).map_or(&[][..], Vec::as_slice),
+                )?;
+            }
+        }
+        if let Some((path, format)) = args.pcap.as_ref().zip(self.capture_format) {
+            let packets = loopback.into_iter().chain(sent_packets(&verdict));
+            failure::write(path, &format(&capture(packets.collect())))?;
+        }
+
+        if args.cores.is_some() && cores.is_empty() {
+            return Err(invalid(
+                "there is no core file, because no such process is running when the run stops; choose another time or node",
+            ));
+        }
+        cores.into_iter().map(|core| core.map_err(invalid)).collect()
+    }
+}
+
+impl ReplayArgs {
+    pub(super) fn has_exports(&self) -> bool {
+        [&self.files, &self.logs, &self.pcap, &self.cores].into_iter().any(Option::is_some)
+    }
+}
+
+pub(super) fn create_directory(path: &Path) -> Result<(), Box<Failure>> {
+    std::fs::create_dir_all(path)
+        .map_err(|error| invalid(format!("failed to create {}: {error}", path.display())))
+}
+
+/// Returns the time before which the exports are taken, unless that is the end of the run.
+#[cfg_attr(feature = "lazy-engine", inline)]
+fn stop_time(
+    args: &ReplayArgs,
+    plan: &Plan,
+    verdict: &Verdict<Adapter>,
+) -> Result<Option<u64>, Box<Failure>> {
+    if let Some(number) = args.stop_before_fault {
+        let times = timeline::times_before_faults::<Adapter>(plan, verdict);
+        let time = number.checked_sub(1).and_then(|index| times.get(index));
+        let missing = || {
+            invalid(format!(
+                "there is no fault {number}; the story has {}, from 1",
+                count(times.len(), "fault")
+            ))
+        };
+        return time.copied().map(Some).ok_or_else(missing);
+    }
+
+    match args.stop_at.map(micros) {
+        Some(at) if at > verdict.simulated_us => Err(invalid(format!(
+            "--stop-at is too late: the run ends at {} ms",
+            ms(verdict.simulated_us)
+        ))),
+        at => Ok(at),
+    }
+}
+
+fn sent_packets(verdict: &Verdict<Adapter>) -> impl Iterator<Item = SentPacket> {
+    verdict.told.iter().filter_map(|(at_us, event)| {
+        let StoryEvent::Sent(_, from, to, message, _) = event else { return None };
+        Some(SentPacket { at_us: *at_us, from: *from, to: *to, packet: message.0.packet()? })
+    })
+}
+
+/// Returns the lines of an event log that are system calls of these nodes, with their names and without their hashes.
+fn calls_of(nodes: &RangeInclusive<u32>, names: &[String], log: &str) -> String {
+    let describe = |line: &str| {
+        let (time, rest) = line.split_once(" n")?;
+        let (node, call) = rest.split_once(" thread ")?;
+        let node = node.parse().ok().filter(|node| nodes.contains(node))?;
+        let call = call.rsplit_once(", hash ").map_or(call, |(call, _)| call);
+        Some(format!("{time} {} thread {call}\n", names[node as usize - 1]))
+    };
+    log.lines().filter_map(describe).collect()
+}

@@ -1,0 +1,141 @@
+//! The page of a sweep: its verdict, all that it has checked and reached, and one of its runs.
+//!
+//! It has no script of its own. All text passes through [`element`], which escapes it.
+
+mod tables;
+
+use std::{fs, path::Path};
+
+use super::{
+    arguments::{Command, Invocation},
+    replay::create_directory,
+    simulation::Simulation,
+    summary::Summary,
+};
+use crate::{
+    node::{adapter::Adapter, checks::CONFIGURATION},
+    record::tally::Topic,
+    runner::Runner,
+    story::timeline,
+    util::{
+        markup::{element, escaped},
+        text::{count, print_stderr},
+    },
+    verdict::failure::{self, Failure, invalid},
+};
+
+const DEFAULT_NAME: &str = "sweep.html";
+
+impl Simulation {
+    /// Chooses the file of the page, and removes that of an earlier sweep, which an interrupted one would leave standing.
+    pub(super) fn prepare_page(&mut self, invocation: &Invocation) -> Result<(), Box<Failure>> {
+        let chosen = match &invocation.command {
+            Command::Sweep(args) if args.shard.is_none() => args.html.clone(),
+            Command::Merge { .. } => None,
+            _ => return Ok(()),
+        };
+        if let Some(path) = &chosen {
+            if !path
+                .extension()
+                .is_some_and(|it| it.eq_ignore_ascii_case("html") || it.eq_ignore_ascii_case("htm"))
+            {
+                return Err(invalid(format!(
+                    "--html needs a name that ends in .html, but has {}",
+                    path.display()
+                )));
+            }
+            failure::write(path, "")?;
+        }
+
+        // A program may list the parent of this directory, which therefore must not change between its runs.
+        let has_directory =
+            self.checks.has_programs() && create_directory(&self.output.scratch()).is_ok();
+        self.sweep_page =
+            chosen.or_else(|| has_directory.then(|| self.output.scratch().join(DEFAULT_NAME)));
+        let _ = self.sweep_page.as_ref().map(fs::remove_file);
+        Ok(())
+    }
+
+    /// Writes the page, if the sweep gets one. The verdict stands even if that fails.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn write_page(&self, runner: &Runner, summary: &Summary, failure: Option<&Failure>) {
+        let Some(path) = &self.sweep_page else { return };
+        let failures =
+            Vec::from_iter(failure.into_iter().chain(failure.iter().flat_map(|it| &it.others)));
+
+        let mut body = header(summary, &failures);
+        body.extend(failures.iter().map(|failure| describe_failure(failure, path)));
+        body += &format!("<main>{}</main>", tables::all(summary, &failures, &self.checks));
+
+        body += &element("h2", "Not checked");
+        body += &format!(
+            "<ul>{}</ul>",
+            String::from_iter(summary.not_checked.iter().map(|gap| element("li", gap)))
+        );
+
+        if summary.swept.seeds > 0 {
+            let sample = runner.sample_report.get_or_init(|| {
+                let plan = self.settings.plan(0, 0, &self.checks);
+                timeline::html::<Adapter>(&plan, &runner.run(plan.clone(), Some(0), true))
+            });
+            body += &element("h2", "A sample run");
+            body += &format!(
+                "<iframe title=\"A sample run\" sandbox=\"allow-scripts\" srcdoc=\"{}\"></iframe>",
+                escaped(sample)
+            );
+        }
+
+        let page = include_str!("page.html").replacen("<!-- body -->", &body, 1);
+        if let Err(error) = failure::write(path, &page) {
+            print_stderr(&format!("warning: {}", error.violation.what));
+        }
+    }
+}
+
+fn header(Summary { regressions, swept, .. }: &Summary, failures: &[&Failure]) -> String {
+    let verdict = match failures {
+        [] => format!("{} passed", count(swept.seeds, "seed")),
+        [first, ..] if first.violation.property == CONFIGURATION => "No verdict".into(),
+        _ if swept.failed.is_empty() => "FAILED".into(),
+        _ => format!("FAILED in {} of {}", swept.failed.len(), count(swept.seeds, "seed")),
+    };
+    let totals = format!(
+        "{} s simulated in {:.1} s, {}, {}, {} replayed",
+        swept.simulated_us / 1_000_000,
+        swept.wall.as_secs_f64(),
+        count(swept.tally.faults(), "fault"),
+        count(swept.tally.total(Topic::Operation), "request"),
+        count(*regressions, "saved failure"),
+    );
+
+    let class = if failures.is_empty() { "passed" } else { "failed" };
+    format!(
+        "<header class=\"{class}\">{}{}</header>",
+        element("h1", &verdict),
+        element("p", &totals)
+    )
+}
+
+fn describe_failure(failure: &Failure, page: &Path) -> String {
+    let mut title = format!(
+        "{}: {}",
+        failure.violation.property,
+        failure.violation.what.lines().next().unwrap_or_default()
+    );
+    if failure.failed_seeds > 0 {
+        title += &format!(" ({})", count(failure.failed_seeds, "seed"));
+    }
+    let alone = Failure { others: Vec::new(), ..failure.clone() };
+
+    // A relative link survives when the directory is kept as an artifact.
+    let beside = failure.report.as_ref().filter(|report| report.parent() == page.parent());
+    let link = beside.and_then(|report| report.file_name()).map(|name| {
+        format!("<a href=\"./{}\">Open its report</a>", escaped(&name.to_string_lossy()))
+    });
+    format!(
+        "<details>{}{}</details>{}",
+        element("summary", &title),
+        element("pre", &alone.to_string()),
+        link.unwrap_or_default()
+    )
+}

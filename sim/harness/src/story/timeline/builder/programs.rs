@@ -1,0 +1,171 @@
+//! The items that differ in a run of programs. A fault is shown by its effect, and a stream as its program sees it.
+
+use super::Builder;
+use crate::{
+    events::{annotation::Annotation, log::StoryEvent},
+    input::{fault::FaultKind, network::Fate, plan::PlannedKind},
+    story::{
+        abridge::{COMMAND, COMMAND_RESULT},
+        narrator::HasNarrator,
+        timeline::item::{Kind, Relevance, Source, State},
+    },
+    util::{readable, text::nodes},
+    world::{DISK, FILE},
+};
+
+impl<'a, S: HasNarrator> Builder<'a, S> {
+    pub(super) fn add_program_event(&mut self, event: &'a StoryEvent<S>) {
+        if let Some(annotation) = Annotation::of(event) {
+            return self.annotate_program(annotation);
+        }
+
+        let index = self.items.len();
+        match event {
+            StoryEvent::FaultBegan(kind) => self.program_fault_begins(kind.clone().into()),
+            // TCP sends the segment again.
+            StoryEvent::Sent(_, _, _, message, Fate::Lost)
+                if S::summarize_segment(message).is_some() => {}
+            StoryEvent::Arrived(id) if self.is_overtaken_by_reset(*id) => {
+                self.deliver(*id, State::Lost, "DROPPED (connection reset)");
+            }
+            _ => self.add_event(event),
+        }
+
+        let Some(item) = self.items.get_mut(index) else { return };
+        match event {
+            StoryEvent::Sent(id, ..) | StoryEvent::Arrived(id) | StoryEvent::ArrivedNowhere(id) => {
+                self.classify_message(*id)
+            }
+            StoryEvent::Invoked(_) => item.key = item.key.take().filter(|key| !key.is_empty()),
+            StoryEvent::Phase(name) if name.starts_with("serve") => item.source = Source::Audit,
+            StoryEvent::Said(label, text) => {
+                item.start.text.clone_from(text);
+                item.source = match *label {
+                    FILE => Source::File,
+                    DISK => Source::Disk,
+                    COMMAND => Source::Command,
+                    COMMAND_RESULT => Source::CommandResult,
+                    _ => Source::Other,
+                };
+            }
+            _ => {}
+        }
+    }
+
+    fn annotate_program(&mut self, annotation: Annotation) {
+        match annotation {
+            Annotation::Log { node, text } => {
+                let text = readable::log_line(&text);
+                let item = self.begin(Kind::Note, &[node], &text, &format!("n{node}: {text}"));
+                self.items[item].source = Source::Log;
+            }
+            Annotation::Stall { node, text } => {
+                let item = self.begin(Kind::Note, &[node], &text, &format!("n{node}: {text}"));
+                self.items[item].source = Source::Stall;
+            }
+            Annotation::CrashPoint { node, is_kill, operation } => {
+                let name = crash_name(is_kill);
+                let text = format!("{name} of n{node} before it {operation}");
+                let item = self.begin(Kind::Fault, &[node], name, &text);
+                self.items[item].source = Source::CrashPoint;
+                self.end(item, State::Ok, "");
+            }
+            Annotation::FaultBegan(fault) if fault.kind.basic().is_none() => {
+                self.program_fault_begins(fault.kind)
+            }
+            Annotation::FaultEnded(PlannedKind::ProcessCrash(node)) => {
+                self.killable.extract_if(.., |other| *other == node).next();
+            }
+            other => self.annotate(other),
+        }
+    }
+
+    fn program_fault_begins(&mut self, kind: PlannedKind) {
+        match kind {
+            PlannedKind::AtSite(_)
+            | PlannedKind::FileCrashPoint { .. }
+            | PlannedKind::HotSpot(_) => {}
+            PlannedKind::ProcessCrash(node) => self.killable.push(node),
+            PlannedKind::Kill(_)
+            | PlannedKind::Basic(FaultKind::Crash(_) | FaultKind::CrashAll) => {
+                self.crash_begins(kind)
+            }
+            PlannedKind::StreamReset(node, peer) => {
+                self.resets.insert((node, peer), self.now.order);
+
+                // The resets of the two ends are one fault to a reader.
+                let reverse = PlannedKind::StreamReset(peer, node).beginning();
+                let mut simultaneous =
+                    self.items.iter().rev().take_while(|item| item.start.at == self.now.at);
+                if !simultaneous.any(|item| item.start.text == reverse) {
+                    self.fault_begins(kind);
+                }
+            }
+            _ => self.fault_begins(kind),
+        }
+    }
+
+    fn crash_begins(&mut self, kind: PlannedKind) {
+        let crashed = kind.nodes();
+
+        // A fault at the site of a file operation has struck an instant ago, and now only keeps its node down.
+        let last_fault = self.items.iter().rposition(|item| item.kind == Kind::Fault);
+        if let Some(index) = last_fault
+            && let item = &self.items[index]
+            && item.source == Source::CrashPoint
+            && item.start.at + 1 == self.now.at
+            && item.lanes == [nodes(&crashed)]
+        {
+            return self.faults.push((kind, index));
+        }
+
+        let is_killed =
+            |node: &u32| matches!(kind, PlannedKind::Kill(_)) || self.killable.contains(node);
+        let (killed, unpowered): (Vec<u32>, Vec<u32>) =
+            crashed.iter().copied().partition(is_killed);
+        let text = match (&killed[..], &unpowered[..]) {
+            ([], []) => "power failure of all nodes".into(),
+            ([], _) => format!("power failure of {}", nodes(&unpowered)),
+            (_, []) => format!("kill of {}", nodes(&killed)),
+            _ => format!("kill of {}; power failure of {}", nodes(&killed), nodes(&unpowered)),
+        };
+
+        let item = self.begin(Kind::Fault, &crashed, crash_name(!killed.is_empty()), &text);
+        self.faults.push((kind, item));
+    }
+
+    /// Returns whether the receiver of a segment has reset its stream while that was in flight.
+    fn is_overtaken_by_reset(&self, id: u64) -> bool {
+        self.flights.get(&id).is_some_and(|flight| {
+            let has_data = S::summarize_segment(flight.message).is_some_and(|it| it.has_data);
+            has_data
+                && self
+                    .resets
+                    .get(&(flight.to, flight.from))
+                    .is_some_and(|reset| *reset > flight.sent.order)
+        })
+    }
+
+    /// Completes the item of a message that has just been added, or removes it if TCP hides it.
+    fn classify_message(&mut self, id: u64) {
+        let Some((flight, item)) = self.flights.get_mut(&id).zip(self.items.last_mut()) else {
+            return;
+        };
+        let Some(segment) = S::summarize_segment(flight.message) else {
+            item.source = Source::Data { class: 0, is_reply: false };
+            return;
+        };
+
+        // The narrator has omitted a retransmission.
+        if flight.copies.len() > 1 || item.relevance == Relevance::Unrelated {
+            flight.copies.pop();
+            self.items.pop();
+        } else if segment.has_data {
+            item.source = Source::Data { class: segment.kind, is_reply: segment.is_from_server };
+        }
+    }
+}
+
+fn crash_name(is_kill: bool) -> &'static str {
+    if is_kill { "kill" } else { "power failure" }
+}

@@ -1,0 +1,182 @@
+//! The entries from which the story of a run of programs is chosen. Each is shown entirely, or not at all.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use super::{
+    causes::{ESSENTIAL, shape},
+    item::{Item, Kind, Point, Relevance, Source},
+};
+use crate::util::text::{TIED, length, ms};
+
+/// The pause that ends a series of file operations, and that after which a repeated one begins the next, in microseconds.
+const SERIES_GAP_US: u64 = 100_000;
+const REPEAT_GAP_US: u64 = 2_000;
+/// The time in flight from which a message's line mentions it, in microseconds.
+const SLOW_US: u64 = 100_000;
+/// The length of a file's name in a story, in characters.
+const MAX_NAME_CHARS: usize = 36;
+
+/// The weight that an entry loses for each heavier one of its shape, and for each of its node and label since the last fault.
+const REPETITION_COST: i32 = 8;
+const CROWDING_COST: i32 = 3;
+
+pub(super) struct Entry<'a> {
+    pub(super) item: &'a Item,
+    pub(super) label: String,
+    pub(super) text: String,
+    pub(super) weight: i32,
+    /// The number of faults before it.
+    epoch: usize,
+}
+
+impl Entry<'_> {
+    pub(super) fn is_marked(&self) -> bool {
+        self.item.kind == Kind::Operation && self.item.relevance == Relevance::Marked
+    }
+
+    /// Returns the end of an operation, which has a line of its own if other lines precede it.
+    pub(super) fn completion(&self) -> Option<&Point> {
+        self.item.end.as_ref().filter(|_| self.item.kind == Kind::Operation)
+    }
+}
+
+/// The file operations of one node that share an entry. A write without its fsync would mislead.
+struct Series<'a> {
+    entry: usize,
+    last: &'a Item,
+}
+
+/// Returns the entries of a run, the heaviest first.
+pub(super) fn entries<'a>(items: &'a [Item], weights: &[i32], joins_files: bool) -> Vec<Entry<'a>> {
+    let mut entries = Vec::<Entry<'a>>::new();
+    let mut series = BTreeMap::<_, Series<'a>>::new();
+    let mut faults = 0;
+
+    // The order of a reply and an fsync matters, so a series spans no reply.
+    let mut replies = Vec::from_iter(
+        items
+            .iter()
+            .filter(|it| it.kind == Kind::Operation)
+            .filter_map(|it| Some(it.end.as_ref()?.order)),
+    );
+    replies.sort_unstable();
+    let replies_before = |item: &Item| replies.partition_point(|order| *order < item.start.order);
+
+    for (item, &weight) in items.iter().zip(weights) {
+        if item.kind == Kind::Fault {
+            faults += 1;
+            series.clear();
+        }
+
+        if item.source == Source::File && joins_files {
+            if let Some(open) = series.get_mut(&item.actor())
+                && replies_before(open.last) == replies_before(item)
+                && open.extend(&mut entries[open.entry], item, weight)
+            {
+                continue;
+            }
+            series.insert(item.actor(), Series { entry: entries.len(), last: item });
+        }
+
+        if let Some((label, text)) = describe(item, faults).filter(|(_, text)| !text.is_empty()) {
+            entries.push(Entry { item, label, text, weight, epoch: faults });
+        }
+    }
+
+    diversify(&mut entries);
+    entries
+}
+
+impl<'a> Series<'a> {
+    /// Adds an operation to its entry, unless that begins another series.
+    fn extend(&mut self, entry: &mut Entry<'a>, item: &'a Item, weight: i32) -> bool {
+        let gap_us = item.start.at - self.last.start.at;
+        if gap_us > SERIES_GAP_US || gap_us > REPEAT_GAP_US && shape(entry.item) == shape(item) {
+            return false;
+        }
+
+        let (action, file) = item.label.rsplit_once(' ').unwrap_or_default();
+        let is_same_file = self.last.label.split(' ').any(|word| word == file)
+            && self.last.label.ends_with(file)
+            && file.contains(['.', '/']);
+        entry.text += &format!(
+            ", {}",
+            if is_same_file { format!("{action} it") } else { short_names(&item.label) }
+        );
+        entry.weight = entry.weight.max(weight);
+        self.last = item;
+        true
+    }
+}
+
+/// Returns the label and the text of an item. `faults` counts those up to it.
+fn describe(item: &Item, faults: usize) -> Option<(String, String)> {
+    let text = item.start.text.clone();
+    let plain = |label: &str| (label.to_owned(), text.clone());
+
+    Some(match (item.kind, item.source) {
+        (Kind::Violation, _) => return None,
+        (Kind::Operation, _) => text.split_once("  ").map(|(label, text)| {
+            (label.into(), text.replacen(" → ", " to ", item.lanes.len() - 1))
+        })?,
+        (Kind::Fault, _) => {
+            let end = item.end.as_ref().filter(|end| end.at > item.start.at);
+            let until = end.map(|end| format!(", until{TIED}{}", ms(end.at)));
+            (format!("fault {faults}"), text + &until.unwrap_or_default())
+        }
+        (Kind::Message, _) => {
+            let end = item.end.as_ref()?;
+            let took_us = end.at - item.start.at;
+            let delay = (took_us >= SLOW_US).then(|| format!(" (takes {})", length(took_us)));
+            (
+                "message".into(),
+                end.text.replacen(" → ", " to ", 1).replacen(
+                    "  ",
+                    &format!("{}: ", delay.unwrap_or_default()),
+                    1,
+                ),
+            )
+        }
+        (_, Source::File) => ("file".into(), short_names(&text)),
+        (_, Source::Disk) => ("disk".into(), short_names(&text)),
+        (_, Source::Log) => plain("log"),
+        (_, Source::Stall) => plain("stall"),
+        (_, Source::Command | Source::CommandResult) => plain("command"),
+        (Kind::Phase, _) => plain("phase"),
+        _ => plain("note"),
+    })
+}
+
+fn short_names(text: &str) -> String {
+    Vec::from_iter(text.split(' ').map(|word| without_middle(word, MAX_NAME_CHARS))).join(" ")
+}
+
+/// Cuts a text to `max_chars` characters, and keeps both of its ends.
+pub(super) fn without_middle(text: &str, max_chars: usize) -> String {
+    let length = text.chars().count();
+    if length <= max_chars {
+        return text.into();
+    }
+
+    let kept = (max_chars - 1) / 2;
+    text.chars().take(kept).chain(['…']).chain(text.chars().skip(length - kept)).collect()
+}
+
+/// Lowers the weights of the entries that resemble heavier ones, and sorts all by weight. Of equals, the latest comes first.
+fn diversify(entries: &mut [Entry<'_>]) {
+    entries.sort_by_key(|entry| Reverse((entry.weight, entry.item.start.order)));
+
+    let mut repetitions = BTreeMap::new();
+    let mut crowds = BTreeMap::new();
+    for entry in entries.iter_mut().filter(|entry| entry.weight < ESSENTIAL) {
+        let repeated = repetitions.entry(shape(entry.item)).or_insert(0);
+        let crowd =
+            crowds.entry((entry.epoch, entry.item.actor(), entry.label.clone())).or_insert(0);
+        entry.weight -= *repeated * REPETITION_COST + *crowd * CROWDING_COST;
+
+        *crowd += i32::from(*repeated == 0);
+        *repeated += 1;
+    }
+
+    entries.sort_by_key(|entry| Reverse(entry.weight));
+}

@@ -1,0 +1,160 @@
+//! The story of a run of programs: the heaviest entries that fit one screen, in time order.
+
+use super::{
+    causes::NOTABLE,
+    entries::{Entry, entries, without_middle},
+    item::{Item, Kind, Point, Source},
+};
+use crate::{
+    check::violation::Violation,
+    util::{
+        readable,
+        text::{TIED, count, ms, truncated_to, wrapped},
+    },
+};
+
+/// The length of a story, in lines. A failure prints up to six more.
+const MAX_LINES: usize = 34;
+/// The number of entries that are tried.
+const MAX_CANDIDATES: usize = 100;
+/// The number of lines that a story keeps of a violation, from its start and from its end.
+const FIRST_VERDICT_LINES: usize = 4;
+const LAST_VERDICT_LINES: usize = 5;
+/// The column at which the text of a line starts.
+const INDENT: usize = 23;
+/// The number of characters that a line may always have. On a narrow screen it wraps.
+const MIN_TEXT_CHARS: usize = 96;
+
+/// The settings of a story.
+pub(super) struct Layout {
+    pub(super) width: usize,
+    /// Whether it has all entries, uncut.
+    pub(super) is_full: bool,
+}
+
+impl Layout {
+    pub(super) fn story(
+        &self,
+        header: &str,
+        items: &[Item],
+        weights: &[i32],
+        violation: Option<&Violation>,
+    ) -> String {
+        let mut entries = entries(items, weights, !self.is_full);
+        let header = wrapped(header, self.width, 2);
+        let verdict =
+            violation.map_or_else(|| "all properties held\n".into(), |it| self.verdict(it));
+
+        let total = entries.len();
+        let faults = entries.iter().filter(|entry| entry.item.kind == Kind::Fault).count();
+        let format = |chosen: &[Entry<'_>]| {
+            let legend = wrapped(&legend(chosen, total, faults), self.width, 14);
+            [&*header, &legend, &self.rows(chosen), &verdict].concat().replace(TIED, " ")
+        };
+        if self.is_full {
+            return format(&entries);
+        }
+
+        // The verdict may quote a log itself.
+        entries.retain(|entry| {
+            entry.weight >= NOTABLE
+                && !(entry.item.source == Source::Log
+                    && verdict.contains(&format!(" {}\n", entry.item.label)))
+        });
+
+        // Only the layout shows how many lines an entry adds.
+        let mut chosen = Vec::new();
+        for entry in entries.into_iter().take(MAX_CANDIDATES) {
+            chosen.push(entry);
+            if format(&chosen).lines().count() > MAX_LINES {
+                chosen.pop();
+            }
+        }
+        format(&chosen)
+    }
+
+    fn rows(&self, entries: &[Entry<'_>]) -> String {
+        let mut points: Vec<(&Point, &Entry<'_>)> = Vec::new();
+        for entry in entries {
+            points.push((&entry.item.start, entry));
+            points.extend(entry.completion().map(|end| (end, entry)));
+        }
+        points.sort_by_key(|(point, _)| point.order);
+
+        let mut text = String::new();
+        for points in points.chunk_by(|(_, one), (_, next)| std::ptr::eq(*one, *next)) {
+            let (point, entry) = points[0];
+            let result = &entry.item.detail;
+            let line = match points.len() {
+                2 => format!("{} → {result}", entry.text),
+                _ if point.order == entry.item.start.order => entry.text.clone(),
+                _ => format!("→ {result}"),
+            };
+
+            let mark = if entry.is_marked() { ">" } else { " " };
+            let line = format!(
+                "{mark}{:>11}  {:<8} {}",
+                ms(point.at),
+                entry.label,
+                self.cut(line, entry.item)
+            );
+            text += &wrapped(&line, self.width, INDENT);
+        }
+        text
+    }
+
+    fn cut(&self, text: String, item: &Item) -> String {
+        let line = self.width.saturating_sub(INDENT + 1).max(MIN_TEXT_CHARS);
+        match (item.kind, item.source) {
+            _ if self.is_full => text,
+            (Kind::Operation | Kind::Fault, _) | (_, Source::File | Source::Disk) => {
+                without_middle(&text, 2 * line - 24)
+            }
+            _ => truncated_to(text, line),
+        }
+    }
+
+    fn verdict(&self, violation: &Violation) -> String {
+        let what = format!("FAILED {}: {}", violation.property, violation.what);
+        let mut lines = Vec::from_iter(what.lines().map(String::from));
+
+        if !self.is_full {
+            if lines.len() > FIRST_VERDICT_LINES + LAST_VERDICT_LINES + 1 {
+                lines.splice(FIRST_VERDICT_LINES..lines.len() - LAST_VERDICT_LINES, ["  …".into()]);
+            }
+
+            // The indented lines are those of a log.
+            for line in &mut lines {
+                *line = match line.strip_prefix("  ") {
+                    Some(logged) => format!(
+                        "  {}",
+                        truncated_to(readable::log_line(logged), 2 * MIN_TEXT_CHARS)
+                    ),
+                    None => without_middle(line, 5 * MIN_TEXT_CHARS),
+                };
+            }
+        }
+
+        lines.extend(
+            (!violation.also.is_empty())
+                .then(|| format!("also failed: {}", violation.also.join(", "))),
+        );
+        lines.iter().map(|line| wrapped(line, self.width, 2)).collect()
+    }
+}
+
+/// Returns the head of the columns, which explains the marks and what is left out of `total` entries.
+fn legend(chosen: &[Entry<'_>], total: usize, faults: usize) -> String {
+    let mut text = format!("{:>12} ", "ms");
+    if chosen.iter().any(Entry::is_marked) {
+        text += " > shows the violation.";
+    }
+
+    if chosen.len() < total {
+        text += &format!(" replay --verbose has {}", count(total - chosen.len(), "more line"));
+        let omitted = faults - chosen.iter().filter(|entry| entry.item.kind == Kind::Fault).count();
+        text.extend((omitted > 0).then(|| format!(", with {}", count(omitted, "fault"))));
+        text.push('.');
+    }
+    text
+}

@@ -1,0 +1,63 @@
+//! The nodes' own words, which a finished run adds to its violation and its story.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    check::linearizability::Wording as _,
+    events::annotation::Annotation,
+    node::{adapter::Adapter, checks::Checks, context::RequestId},
+    platform::topology::NodeId,
+    record::history::{AUDITOR, Outcome},
+    run::{EXIT, LIVENESS, Verdict},
+};
+
+/// Adds the errors of operations to the story.
+pub(crate) fn annotate_errors(verdict: &mut Verdict<Adapter>, errors: BTreeMap<RequestId, String>) {
+    for (request, text) in errors {
+        let error = Annotation::OperationError { operation: request as usize, text };
+        verdict.told.push((verdict.simulated_us, error.into_event()));
+    }
+}
+
+/// Adds the node's own error to a failure of liveness, or else advice if the last final request was always rejected.
+#[cfg_attr(feature = "lazy-engine", inline)]
+pub(crate) fn explain_liveness(
+    verdict: &mut Verdict<Adapter>,
+    errors: &BTreeMap<RequestId, String>,
+    checks: &Checks,
+) {
+    let Some(violation) = &mut verdict.violation else { return };
+    let Some(last) = verdict.history.last() else { return };
+    if violation.property != LIVENESS || last.client != AUDITOR {
+        return;
+    }
+
+    let request = checks.wording().request(&last.action.0);
+    violation.what = violation.what.replacen(&format!("{:?}", last.action), &request, 1);
+
+    // The last attempt may have timed out without a word.
+    let attempts = || {
+        (0..)
+            .zip(&verdict.history)
+            .filter(|(_, op)| op.client == AUDITOR && op.action == last.action)
+    };
+    if let Some(error) = attempts().filter_map(|(id, _)| errors.get(&id)).last() {
+        violation.what += &format!(". Its last error: {error}");
+    } else if attempts().all(|(_, op)| matches!(op.outcome, Outcome::Failed(_))) {
+        violation.what += ". If the rejection is intended, see `expects_rejection`";
+    }
+}
+
+/// Names a node that cannot restart, unless the violation has evidence of its own.
+pub(crate) fn explain_failed_restart(
+    verdict: &mut Verdict<Adapter>,
+    causes: &BTreeMap<NodeId, String>,
+) {
+    if let Some(violation) = &mut verdict.violation
+        && let Some(cause) = causes.values().next()
+        && violation.operations.is_empty()
+        && violation.property != EXIT
+    {
+        violation.what += &format!("\nAlso, {cause}");
+    }
+}
