@@ -148,10 +148,13 @@ pub mod guest {
     pub use crate::node::guest::*;
 }
 
-/// The report of a recorded history, for the crate `programs`. It may change in any release.
+/// The check and the report of a recorded history, for the crate `programs`. It may change in any release.
 #[doc(hidden)]
 pub mod recorded {
-    pub use crate::story::timeline::history::{Described, html};
+    pub use crate::{
+        check::linearizability::{entry::Words, search::Limits},
+        story::timeline::history::{Described, Excerpt, html},
+    };
 }
 
 /// The parts of a watchdog, for the crates `sim` and `model`. They may change in any release.

@@ -55,6 +55,8 @@ mod config;
 mod driver;
 pub mod exec;
 mod executable;
+#[doc(hidden)]
+pub mod fuzz;
 mod history;
 mod image;
 mod instance;

@@ -1,5 +1,7 @@
 //! Text for messages that quote a user's or a program's input.
 
+use harness::low_level::text::one_line;
+
 /// The number of characters of an input that a message quotes.
 const MAX_EXCERPT: usize = 200;
 
@@ -14,19 +16,16 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
 fn abridged(text: &str) -> String {
     let mut characters = text.chars();
 
-    let mut excerpt = String::new();
-    for character in characters.by_ref().take(MAX_EXCERPT) {
-        if character.is_control() {
-            excerpt.extend(character.escape_default());
-        } else {
-            excerpt.push(character);
-        }
-    }
-
+    let mut excerpt = one_line(&String::from_iter(characters.by_ref().take(MAX_EXCERPT)));
     if characters.next().is_some() {
         excerpt.push_str("...");
     }
     excerpt
+}
+
+/// Returns a path without the characters that would control a terminal.
+pub(crate) fn file_name(path: &std::path::Path) -> String {
+    one_line(&path.to_string_lossy())
 }
 
 /// Returns the message for a `name` that is none of `known`. It suggests the nearest one, or else lists them.

@@ -101,6 +101,7 @@ fn cargo_fuzz(root: &Path, subcommand: &str, target: &str) -> Command {
         // The values that a simulation compares are not in its input, so tracing them only costs time.
         command.env("RUSTFLAGS", "--cfg madsim").arg("--no-trace-compares");
     }
+    command.args((target == "readers").then_some("--features=programs"));
     command.args(["--target-dir=target/fuzz", target]);
     command
 }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     check::{
-        linearizability::{self, DEFAULT_BUDGET, Operation, Verdict},
+        linearizability::{self, DEFAULT_BUDGET, Operation, Verdict, search::Limits},
         violation::Violation,
     },
     explore::sweep::DETERMINISM,
@@ -402,7 +402,12 @@ impl Checks {
             return Ok(());
         };
 
-        match linearizability::check_from(&initial_state(), history, budget, &self.wording()) {
+        match linearizability::check_from(
+            &initial_state(),
+            history,
+            Limits::of_steps(budget),
+            &self.wording(),
+        ) {
             Verdict::Linearizable => Ok(()),
             Verdict::Violation { key, window, explanation } => {
                 let operations: Vec<usize> = window.iter().map(|index| numbers[*index]).collect();

@@ -148,7 +148,7 @@ pub(crate) fn intern(name: String) -> &'static str {
 /// Escapes control characters, so that a node's text can neither forge a line nor control the terminal.
 #[doc(hidden)]
 pub fn one_line(text: &str) -> String {
-    let changes_direction = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let changes_direction = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let escaped = |c: char| {
         if c.is_control() || changes_direction(c) {
             c.escape_default().to_string()

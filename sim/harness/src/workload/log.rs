@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -134,7 +135,7 @@ struct Evidence<'a> {
     /// The operation that appends each value.
     appends: BTreeMap<u64, usize>,
     reads: Vec<Read<'a>>,
-    /// Every sighting, the earliest first.
+    /// The acknowledgements, and the first read of each entry. The earliest comes first.
     sightings: Vec<Sighting>,
 }
 
@@ -163,9 +164,13 @@ impl<'a> Evidence<'a> {
                 }
                 (LogRequest::Read, LogResponse::Entries(entries)) => {
                     let is_final = operation.client == AUDITOR;
-                    let read = Read { op, invoked: operation.invoked, returned, is_final, entries };
-                    sightings.extend(read.sightings());
-                    reads.push(read);
+                    reads.push(Read {
+                        op,
+                        invoked: operation.invoked,
+                        returned,
+                        is_final,
+                        entries,
+                    });
                 }
                 (request, _) => {
                     let cause =
@@ -175,7 +180,18 @@ impl<'a> Evidence<'a> {
             }
         }
 
-        sightings.sort_by_key(|sighting| sighting.time);
+        // Reads repeat most entries, and a later sighting proves nothing new.
+        let mut by_completion = Vec::from_iter(&reads);
+        by_completion.sort_by_key(|read| read.returned);
+        let mut seen = FxHashSet::default();
+        sightings.extend(
+            by_completion
+                .into_iter()
+                .flat_map(Read::sightings)
+                .filter(|it| seen.insert((it.offset, it.value))),
+        );
+
+        sightings.sort_by_key(|sighting| (sighting.time, sighting.op));
         Ok(Self { history, appends, reads, sightings })
     }
 

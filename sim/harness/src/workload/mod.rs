@@ -35,17 +35,24 @@
 //! ```
 
 mod anomaly;
+mod bank;
 mod interface;
 mod log;
 mod set;
 mod transactions;
+mod unique_ids;
 mod validation;
 
 pub(crate) use self::interface::{LINEARIZABILITY, UNDECIDED};
 pub use self::{
     anomaly::{Anomaly, Dependency},
+    bank::{Bank, BankRequest, BankResponse},
     interface::{OperationOf, Requests, SpecVisitor, Workload},
     log::{Log, LogRequest, LogResponse},
     set::{Set, SetRequest, SetResponse},
-    transactions::{Access, Isolation, Transaction, Transactions},
+    transactions::{
+        Access, Isolation, RegisterAccess, RegisterTransaction, RegisterTransactions, Transaction,
+        Transactions,
+    },
+    unique_ids::{GenerateId, UniqueIds},
 };

@@ -1,9 +1,12 @@
 //! Tests of the workloads' checkers: handwritten histories, and generated ones whose oracle is a brute-force search.
 
+mod bank;
 mod log;
+mod registers;
 mod set;
 mod transactions;
 mod transactions_oracle;
+mod unique_ids;
 
 use std::{collections::BTreeMap, fmt::Debug};
 

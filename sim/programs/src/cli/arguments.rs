@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use harness::arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration};
 
-use crate::operations::choice::Choice;
+use crate::history::Options;
 
 /// Tests a cluster of unmodified programs under simulated faults, deterministically.
 ///
@@ -62,7 +62,7 @@ pub(super) enum Command {
     /// Passes on its input, its outputs and its exit code. Exits with 124 if it waits forever or exceeds a limit, and with 2 if
     /// it cannot start.
     Exec(Exec),
-    /// Check a recorded history: our JSON lines, or Jepsen's EDN or JSON.
+    /// Check a recorded history: our JSON lines, or Jepsen's EDN, JSON, history.txt or log.
     Check(Check),
     /// Print the completion script for a shell.
     Completions {
@@ -163,10 +163,10 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
 
 #[derive(Args)]
 pub(super) struct Check {
-    /// The file of the history. Its content determines its format.
+    /// The file of the history, or - for the standard input. Its content determines its format.
     pub(super) history: PathBuf,
     #[command(flatten)]
-    pub(super) choice: Choice,
+    pub(super) options: Options,
     /// Draw a violation in this file [default: the history's path, and `.html`].
     #[arg(long, value_name = "FILE")]
     pub(super) html: Option<PathBuf>,

@@ -5,7 +5,7 @@ use std::path::Path;
 use toml::Spanned;
 
 use crate::{
-    text::{excerpt, unknown},
+    text::{excerpt, file_name, unknown},
     text_file::line_at,
 };
 
@@ -28,11 +28,11 @@ impl Mistake {
     /// Formats the mistake with its line of `text`, which is the content of `path`.
     pub(super) fn describe(&self, path: &Path, text: &str) -> String {
         let Self { offset, message } = self;
-        let Some(offset) = offset else { return format!("{}: {message}", path.display()) };
+        let Some(offset) = offset else { return format!("{}: {message}", file_name(path)) };
 
         let number = line_at(text, *offset);
         let line = excerpt(text.lines().nth(number - 1).unwrap_or_default().as_bytes());
-        format!("{}:{number}: {message}\n    {line}", path.display())
+        format!("{}:{number}: {message}\n    {line}", file_name(path))
     }
 }
 

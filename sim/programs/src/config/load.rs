@@ -14,13 +14,16 @@ use super::{
 };
 use crate::{
     operations::{
-        ConditionalKeyValue, Counter, GrowOnlySet, KeyValue, Lock, Register,
+        Bank, ConditionalKeyValue, Counter, GrowOnlySet, KeyValue, Lock, Register,
+        RegisterTransactions, Transactions, UniqueIds,
         choice::{Choice, WorkloadName},
     },
     text_file,
 };
 
 const MAX_MEBIBYTES: u64 = 1;
+/// The maximum number of keys or accounts. One final read has them all.
+const MAX_KEYS: u32 = 1_000_000;
 
 /// The simulation that a file describes, and the limits of its sweep, which the command line may override.
 pub(crate) struct Loaded {
@@ -31,12 +34,16 @@ pub(crate) struct Loaded {
 
 /// Loads a file. An error names the line of the mistake.
 pub(crate) fn load(path: &Path) -> Result<Loaded, String> {
-    let text = text_file::read(path, MAX_MEBIBYTES)?;
+    parse(path, &text_file::read(path, MAX_MEBIBYTES)?)
+}
+
+/// Loads the text of the file `path`.
+pub(crate) fn parse(path: &Path, text: &str) -> Result<Loaded, String> {
     let absolute = std::path::absolute(path).map_err(|error| error.to_string())?;
     let base = Base(absolute.parent().unwrap_or(&absolute).to_owned());
-    let describe = |mistake: Mistake| mistake.describe(path, &text);
+    let describe = |mistake: Mistake| mistake.describe(path, text);
 
-    let file: File = toml::from_str(&text).map_err(Mistake::from).map_err(describe)?;
+    let file: File = toml::from_str(text).map_err(Mistake::from).map_err(describe)?;
     let sim = options::apply(cluster(&file, &base).map_err(describe)?, &file);
 
     // The path stays relative, because the commands that a failure prints contain it.
@@ -63,6 +70,7 @@ fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {
         keys.conditional_writes.unwrap_or(has_request(file, "cas") || has_request(file, "create"));
     let has_removes = keys.removes.unwrap_or(has_request(file, "remove"));
 
+    let key_count = keys.keys.iter().map(|count| count.get());
     match choice.name {
         WorkloadName::Register => add_cluster(sim, file, base, Register::default()),
         WorkloadName::KeyValue if is_conditional => {
@@ -74,21 +82,42 @@ fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {
         WorkloadName::Set if has_removes => add_cluster(sim, file, base, choice.set()),
         WorkloadName::Set => add_cluster(sim, file, base, GrowOnlySet::from(choice.set())),
         WorkloadName::Log => add_cluster(sim, file, base, choice.log()),
-        WorkloadName::Transactions => {
-            let mut workload = choice.transactions();
-            if let Some(count) = keys.keys {
-                workload = workload.keys(count.get());
-            }
-            add_cluster(sim, file, base, workload)
-        }
+        WorkloadName::Transactions => add_cluster(
+            sim,
+            file,
+            base,
+            key_count.fold(Transactions::new(choice.isolation()), Transactions::keys),
+        ),
+        WorkloadName::RegisterTransactions => add_cluster(
+            sim,
+            file,
+            base,
+            key_count
+                .fold(RegisterTransactions::new(choice.isolation()), RegisterTransactions::keys),
+        ),
+        WorkloadName::Bank => add_cluster(
+            sim,
+            file,
+            base,
+            keys.accounts.into_iter().fold(choice.bank(), Bank::accounts),
+        ),
+        WorkloadName::UniqueIds => add_cluster(sim, file, base, UniqueIds::default()),
     }
 }
 
 /// Checks the keys of the workload, and returns the built-in one that they name, if any.
 fn choice(keys: &Workload) -> Result<Option<Choice>, &'static str> {
-    let Workload { name, isolation, stale_reads, duplicates, .. } = *keys;
-    if keys.keys.is_some() && name != Some(WorkloadName::Transactions) {
-        return Err("only the workload `transactions` has a number of keys");
+    let Workload { name, isolation, stale_reads, duplicates, total, negative_balances, .. } = *keys;
+    if keys.keys.is_some() && !name.is_some_and(WorkloadName::has_transactions) {
+        return Err("only the workloads of transactions have a number of keys");
+    }
+    if keys.keys.is_some_and(|count| count.get() > MAX_KEYS) {
+        return Err("there are at most 1,000,000 `keys`");
+    }
+    if keys.accounts.is_some_and(|count| {
+        name != Some(WorkloadName::Bank) || !(2..=MAX_KEYS.into()).contains(&count)
+    }) {
+        return Err("only the workload `bank` has `accounts`, from 2 to 1,000,000");
     }
     if keys.conditional_writes.is_some() && name != Some(WorkloadName::KeyValue) {
         return Err("only the workload `key-value` has conditional writes");
@@ -103,7 +132,8 @@ fn choice(keys: &Workload) -> Result<Option<Choice>, &'static str> {
 
     let Some(name) = name else {
         if isolation.is_some()
-            || stale_reads.or(duplicates).is_some()
+            || total.is_some()
+            || stale_reads.or(duplicates).or(negative_balances).is_some()
             || keys.converges_within.is_some()
         {
             return Err(
@@ -116,7 +146,7 @@ fn choice(keys: &Workload) -> Result<Option<Choice>, &'static str> {
         return Err("a workload has either a `name` or its own `operations`");
     }
 
-    let choice = Choice { name, isolation, stale_reads, duplicates };
+    let choice = Choice { name, isolation, stale_reads, duplicates, total, negative_balances };
     choice.validate().map(|()| Some(choice))
 }
 

@@ -10,4 +10,4 @@ mod protocols;
 mod schema;
 mod tasks;
 
-pub(crate) use self::load::{Loaded, load};
+pub(crate) use self::load::{Loaded, load, parse};

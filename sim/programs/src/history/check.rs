@@ -1,122 +1,236 @@
 //! Reads a history in any format, and runs the checker of its workload.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
 use harness::{
-    RecordedOperation, low_level::history::AUDITOR, recorded::Described, workload::OperationOf,
+    Outcome, RecordedOperation,
+    low_level::history::AUDITOR,
+    recorded::{Described, Excerpt},
+    workload::Anomaly,
 };
-use serde_json::Value;
 
 use super::{
     jepsen,
-    jepsen_models::{Adder, Mutex},
+    models::{Context, Counter, Model, Mutex, NO_VERDICT, Recorded, Register},
     native,
-    operation::{LineError, Operation, converted},
+    operation::{Operation, line_of},
+    options::Options,
     report::Report,
-    syntax::Records,
+    symbols::{Format, NIL, Symbols},
+    syntax::{Datum, HistoryError, Records},
 };
-use crate::{
-    operations::{
-        ConditionalKeyValue, Counter, Lock, NamedWorkload, Register,
-        choice::{Choice, WorkloadName},
-    },
-    text_file,
+use crate::operations::{
+    Lock, RegisterTransactions, Transactions, UniqueIds, choice::WorkloadName,
 };
 
-const MAX_MEBIBYTES: u64 = 64;
+/// The maximum number of operations, and that of the accesses of all transactions.
+const MAX_OPERATIONS: usize = 1_200_000;
+const MAX_ACCESSES: usize = 2_000_000;
+/// The number of an anomaly's operations that a report has, and that of the others around its last.
+const MAX_SHOWN: usize = 1_000;
+/// The length of a request or a result in a report, before its symbols are replaced.
+const MAX_TEXT_BYTES: usize = 2_000;
 
-/// The anomalies that are not verdicts on the system.
-const INCONCLUSIVE: [&str; 2] = ["malformed history", "linearizability undecided"];
+/// Checks a history. An error means that there is no verdict.
+pub(crate) fn check(text: String, options: &Options) -> Result<Report, HistoryError> {
+    let records = Records::new(&text);
+    let first = records.clone().next().transpose()?.map(|record| record.fields).unwrap_or_default();
+    let is_jepsen = first.field("type").is_some() && first.field("invoked").is_none();
+    drop(first);
+    let mut symbols = Symbols::new(if is_jepsen { Format::Jepsen } else { Format::Native });
 
-/// Checks the history in a file. An error means that there is no verdict.
-pub(crate) fn check_file(path: &Path, choice: &Choice) -> Result<Report, String> {
-    choice.validate()?;
-    let text = text_file::read(path, MAX_MEBIBYTES)?;
-    let report = check_text(&text, choice)
-        .map_err(|LineError { line, message }| format!("{}:{line}: {message}", path.display()))?;
+    let invalid_flag = |cause| HistoryError::in_file(format!("--initial: {cause}"));
+    let initial = options
+        .initial
+        .as_ref()
+        .map(|text| records.syntax.value(text))
+        .transpose()
+        .map_err(invalid_flag)?;
 
-    if !report.history.iter().any(|operation| operation.outcome.answer().is_some()) {
-        let path = path.display();
-        return Err(format!("{path}: no operation has succeeded, so there is nothing to check"));
+    let choice = &options.choice;
+    match choice.name {
+        WorkloadName::Register | WorkloadName::KeyValue => {
+            let has_keys = choice.name == WorkloadName::KeyValue;
+            let absent = if is_jepsen || has_keys { NIL } else { 0 };
+            let value =
+                initial.map_or(Ok(absent), |value| symbols.of(&value)).map_err(invalid_flag)?;
+            check_with(&Register { value, has_keys }, text, symbols, options)
+        }
+        WorkloadName::Counter => {
+            let value: i64 = initial
+                .map_or(Ok(0), |value| symbols.integer(&value, "an integer"))
+                .map_err(invalid_flag)?;
+            check_with(&Counter(value.into()), text, symbols, options)
+        }
+        WorkloadName::Lock if is_jepsen => check_with(&Mutex::default(), text, symbols, options),
+        WorkloadName::Lock => check_with(&Lock::default(), text, symbols, options),
+        WorkloadName::Set => check_with(&choice.set(), text, symbols, options),
+        WorkloadName::Log => check_with(&choice.log(), text, symbols, options),
+        WorkloadName::Transactions if !writes_registers(records) => {
+            check_with(&Transactions::new(choice.isolation()), text, symbols, options)
+        }
+        WorkloadName::Transactions | WorkloadName::RegisterTransactions => {
+            check_with(&RegisterTransactions::new(choice.isolation()), text, symbols, options)
+        }
+        WorkloadName::Bank => check_with(&choice.bank(), text, symbols, options),
+        WorkloadName::UniqueIds => check_with(&UniqueIds::default(), text, symbols, options),
     }
-    if let Some(anomaly) = &report.anomaly
-        && INCONCLUSIVE.contains(&anomaly.name)
-    {
-        let line = anomaly.operations.last().map(|&index| format!(":{}", report.lines[index]));
-        return Err(format!("{}{}: {anomaly}", path.display(), line.unwrap_or_default()));
-    }
-    Ok(report)
 }
 
-fn check_text(text: &str, choice: &Choice) -> Result<Report, LineError> {
-    // Only Jepsen's records have a `type`.
-    let first = Records::new(text).next().transpose()?;
-    let is_jepsen = first.is_some_and(|record| record.fields.contains_key("type"));
-
-    let records = Records::new(text);
-    let operations = if is_jepsen {
-        jepsen::operations(records, choice.name)
-    } else {
-        native::operations(records)
-    }?;
-
-    let mut report = match choice.name {
-        // Jepsen's register is initially absent, and has compare-and-set.
-        WorkloadName::Register if is_jepsen => check(&ConditionalKeyValue::default(), &operations),
-        WorkloadName::Counter if is_jepsen => check(&Adder::default(), &operations),
-        WorkloadName::Lock if is_jepsen => check(&Mutex::default(), &operations),
-        WorkloadName::Register => check(&Register::default(), &operations),
-        WorkloadName::KeyValue => check(&ConditionalKeyValue::default(), &operations),
-        WorkloadName::Counter => check(&Counter::default(), &operations),
-        WorkloadName::Lock => check(&Lock::default(), &operations),
-        WorkloadName::Set => check(&choice.set(), &operations),
-        WorkloadName::Log => check(&choice.log(), &operations),
-        WorkloadName::Transactions => check(&choice.transactions(), &operations),
-    }?;
-
-    let is_final_read = |op: &Operation| op.client == AUDITOR && op.outcome.answer().is_some();
-    if matches!(choice.name, WorkloadName::Set | WorkloadName::Log)
-        && !operations.iter().any(is_final_read)
-    {
-        report.not_checked.push("lost writes, because no successful read is marked as final");
-    }
-    Ok(report)
+/// Returns whether the first change that any transaction makes is a write, and not an append.
+fn writes_registers(records: Records<'_>) -> bool {
+    let is_write = |access: &Datum<'_>| {
+        let name = access.field("op").or(access.items().ok().and_then(<[_]>::first))?;
+        ["append", "w", "write"]
+            .into_iter()
+            .find(|known| name.is_named(known))
+            .map(|known| known != "append")
+    };
+    let first = records.map_while(Result::ok).find_map(|record| {
+        record
+            .fields
+            .field("accesses")
+            .unwrap_or(record.fields.get("value"))
+            .items()
+            .ok()?
+            .iter()
+            .find_map(is_write)
+    });
+    first == Some(true)
 }
 
-fn check<W: NamedWorkload>(workload: &W, operations: &[Operation]) -> Result<Report, LineError> {
-    let start = operations.iter().map(|operation| operation.invoked_us).min().unwrap_or(0);
-
+fn check_with<M: Model>(
+    model: &M,
+    text: String,
+    mut symbols: Symbols,
+    options: &Options,
+) -> Result<Report, HistoryError> {
+    let format = symbols.format;
+    let mut clients = Symbols::new(format);
     let mut history = Vec::new();
-    let mut descriptions = Vec::new();
-    for operation in operations {
-        let error = LineError::at(operation.action.line);
-        let request = W::request(&operation.action.call).map_err(&error)?;
-        let typed = converted(operation, request, W::response)
-            .map_err(|cause| error(format!("the operation's result: {cause}")))?;
+    let mut accesses = 0;
+    let sink = &mut |operation: Operation<'_>| {
+        let error = HistoryError::at(operation.line);
+        accesses += operation.invocation.arguments.get("accesses").items().map_or(0, <[_]>::len);
+        if history.len() == MAX_OPERATIONS || accesses > MAX_ACCESSES {
+            return Err(error(format!(
+                "a history has at most {MAX_OPERATIONS} operations and {MAX_ACCESSES} accesses"
+            )));
+        }
+        history.push(typed(model, &operation, &mut symbols).map_err(error)?);
+        Ok(())
+    };
+    let mut remarks = match format {
+        Format::Jepsen => {
+            jepsen::read(Records::new(&text), options.choice.name, &mut clients, sink)
+        }
+        Format::Native => native::read(Records::new(&text), &mut clients, sink),
+    }?;
 
-        descriptions.push(describe::<W>(&typed, start).map_err(&error)?);
-        history.push(typed);
+    // The checker needs the memory.
+    drop(text);
+    history.shrink_to_fit();
+
+    if remarks.lacks_invocations {
+        remarks.not_checked.push(
+            "the order of different processes in real time, because the history has no invocations"
+                .into(),
+        );
+    } else {
+        history.sort_unstable_by_key(|op| (op.invoked, line_of(op)));
+    }
+    let succeeded = history.iter().filter(|op| op.outcome.answer().is_some()).count();
+    if succeeded == 0 {
+        return Err(HistoryError::in_file(
+            "no operation has succeeded, so there is nothing to check",
+        ));
     }
 
+    let mut context = Context { options, symbols, remarks };
+    let mut anomaly = model.check(&mut history, &mut context).err();
+    let mut lines = Vec::new();
+    if let Some(anomaly) = &mut anomaly {
+        anomaly.explanation = context.symbols.restore(&anomaly.explanation);
+        lines.extend(anomaly.operations.iter().map(|index| line_of(&history[*index])));
+        if NO_VERDICT.contains(&anomaly.name) {
+            return Err(HistoryError { line: lines.last().copied(), message: anomaly.to_string() });
+        }
+    }
+
+    let excerpt = anomaly
+        .as_ref()
+        .map(|it| excerpt::<M>(&history, it, &context.symbols, &clients))
+        .unwrap_or_default();
     Ok(Report {
-        anomaly: workload.check_history(&history).err(),
-        history: descriptions,
-        lines: operations.iter().map(|operation| operation.action.line).collect(),
-        not_checked: Vec::new(),
+        operations: history.len(),
+        succeeded,
+        anomaly,
+        lines,
+        excerpt,
+        remarks: context.remarks,
     })
 }
 
-/// Returns an operation in the words of the checker's explanations, with times from `start`.
-fn describe<W: NamedWorkload>(
-    operation: &OperationOf<W>,
-    start: u64,
-) -> Result<RecordedOperation<Described, String>, String> {
-    let call = W::call(&operation.action);
-    let key = call.arguments.get("key").and_then(Value::as_str).map(str::to_owned);
-    let request = Described::new(format!("{:?}", operation.action), key);
+fn typed<M: Model>(
+    model: &M,
+    operation: &Operation<'_>,
+    symbols: &mut Symbols,
+) -> Result<Recorded<M>, String> {
+    let request = model.request(&operation.invocation, symbols)?;
+    let outcome = match operation.outcome {
+        Outcome::Ok(result) => Outcome::Ok(
+            M::response(&request, result, symbols)
+                .map_err(|cause| format!("the operation's result: {cause}"))?,
+        ),
+        Outcome::Failed(reason) => Outcome::Failed(reason),
+        Outcome::Unknown(reason) => Outcome::Unknown(reason),
+    };
+    Ok(operation.recorded(request, outcome))
+}
 
-    let mut described = converted(operation, request, |_, response| Ok(format!("{response:?}")))?;
-    described.invoked_us -= start;
-    described.returned_us = described.returned_us.map(|time| time.saturating_sub(start));
-    Ok(described)
+/// Describes the operations of an anomaly and their surroundings, with times from the start of the history.
+fn excerpt<M: Model>(
+    history: &[Recorded<M>],
+    anomaly: &Anomaly,
+    symbols: &Symbols,
+    clients: &Symbols,
+) -> Excerpt {
+    let start_us = history.iter().map(|op| op.invoked_us).min().unwrap_or(0);
+    let restore = |text: String| match text.get(..MAX_TEXT_BYTES) {
+        Some(start) => {
+            symbols.restore(start.trim_end_matches(|it: char| it.is_ascii_digit())) + "..."
+        }
+        None => symbols.restore(&text),
+    };
+
+    let describe = |op: &Recorded<M>| {
+        let client = match clients.restore(&op.client.to_string()) {
+            _ if op.client == AUDITOR => "final".into(),
+            name if name.starts_with(|it: char| it.is_ascii_digit()) => format!("c{name}"),
+            name => name,
+        };
+        let key = M::key(&op.action).map(|key| restore(key.to_string()).replace('"', ""));
+
+        RecordedOperation {
+            client: op.client,
+            node: op.node,
+            action: Described::new(restore(M::describe_request(&op.action)), key, client),
+            invoked: op.invoked,
+            invoked_us: op.invoked_us - start_us,
+            returned: op.returned,
+            returned_us: op.returned_us.map(|time| time.saturating_sub(start_us)),
+            outcome: match &op.outcome {
+                Outcome::Ok(response) => {
+                    Outcome::Ok(restore(M::describe_response(&op.action, response)))
+                }
+                Outcome::Failed(reason) => Outcome::Failed(reason),
+                Outcome::Unknown(reason) => Outcome::Unknown(reason),
+            },
+        }
+    };
+
+    let end = history.len().min(anomaly.operations.last().unwrap_or(&0) + MAX_SHOWN / 10);
+    let mut shown = BTreeSet::from_iter(end.saturating_sub(MAX_SHOWN)..end);
+    shown.extend(anomaly.operations.iter().rev().take(MAX_SHOWN));
+    shown.into_iter().map(|index| (index, describe(&history[index]))).collect()
 }

@@ -1,27 +1,27 @@
 //! The verdict on a history, as text, JSON and a page.
 
 use harness::{
-    Outcome, RecordedOperation,
-    low_level::{
-        history::AUDITOR,
-        text::{count, ms},
-    },
-    recorded::{self, Described},
+    Outcome,
+    low_level::text::{count, ms},
+    recorded::{self, Excerpt},
     workload::Anomaly,
 };
 use serde_json::{Value, json};
 
+use super::operation::{Remarks, line_of};
 use crate::text::excerpt;
 
 /// The number of operations that the text lists. It keeps the last ones.
 const MAX_LISTED: usize = 20;
 
 pub(crate) struct Report {
-    pub(super) history: Vec<RecordedOperation<Described, String>>,
-    /// The line of each operation's invocation.
-    pub(super) lines: Vec<usize>,
+    pub(super) operations: usize,
+    pub(super) succeeded: usize,
     pub(super) anomaly: Option<Anomaly>,
-    pub(super) not_checked: Vec<&'static str>,
+    /// The line of the invocation of each of the anomaly's operations.
+    pub(super) lines: Vec<usize>,
+    pub(super) excerpt: Excerpt,
+    pub(super) remarks: Remarks,
 }
 
 impl Report {
@@ -31,9 +31,10 @@ impl Report {
 
     /// Returns the verdict for a terminal. `name` is that of the history's file.
     pub(crate) fn text(&self, name: &str) -> String {
-        let succeeded = self.history.iter().filter(|op| op.outcome.answer().is_some()).count();
-        let operations = count(self.history.len(), "operation");
-        let mut lines = vec![format!("{name}: {operations}, of which {succeeded} succeeded")];
+        let operations = count(self.operations, "operation");
+        let mut lines =
+            vec![format!("{name}: {operations}, of which {} succeeded", self.succeeded)];
+        lines.extend(self.skipped());
 
         if let Some(anomaly) = &self.anomaly {
             let omitted = anomaly.operations.len().saturating_sub(MAX_LISTED);
@@ -45,22 +46,38 @@ impl Report {
             lines.push(format!("FAILED {anomaly}"));
         } else {
             lines.push("passed: the checker found no anomaly".to_owned());
-            lines.extend(self.not_checked.iter().map(|what| format!("not checked: {what}")));
+            lines
+                .extend(self.remarks.not_checked.iter().map(|what| format!("not checked: {what}")));
         }
         lines.join("\n")
     }
 
+    fn skipped(&self) -> Option<String> {
+        let Remarks { nemesis_records, other_lines, ignored_fields, .. } = &self.remarks;
+        let mut parts = Vec::new();
+        parts.extend(
+            (*nemesis_records > 0)
+                .then(|| format!("{} of the nemesis", count(*nemesis_records, "record"))),
+        );
+        parts.extend(
+            (*other_lines > 0)
+                .then(|| format!("{} without an operation", count(*other_lines, "line"))),
+        );
+        parts.extend(ignored_fields.iter().map(|name| format!("the field `{name}`")));
+        (!parts.is_empty()).then(|| format!("skipped: {}", parts.join(", ")))
+    }
+
     fn row(&self, index: usize) -> String {
-        let op = &self.history[index];
-        let client = if op.client == AUDITOR { "final".into() } else { format!("c{}", op.client) };
+        let op = &self.excerpt[&index];
+        let client = &op.action.client;
         let request = excerpt(op.action.text.as_bytes());
         let result = match &op.outcome {
-            Outcome::Ok(result) => format!("returned {}", excerpt(result.as_bytes())),
+            Outcome::Ok(result) => format!("→ {}", excerpt(result.as_bytes())),
             Outcome::Failed(_) => "failed".to_owned(),
             Outcome::Unknown(_) => "has an unknown outcome".to_owned(),
         };
 
-        let line = self.lines[index];
+        let line = line_of(op);
         let from = ms(op.invoked_us);
         let to = op.returned_us.map(ms).unwrap_or_default();
         format!("{line:>8}{from:>13}{to:>13}  op {index}  {client}: {request} {result}")
@@ -68,25 +85,34 @@ impl Report {
 
     /// Returns the page that draws the anomaly, if there is one.
     pub(crate) fn html(&self, name: &str) -> Option<String> {
-        Some(recorded::html(&self.history, self.anomaly.as_ref()?, &self.text(name)))
+        Some(recorded::html(
+            &self.excerpt,
+            self.operations,
+            self.anomaly.as_ref()?,
+            &self.text(name),
+        ))
     }
 
     pub(crate) fn json(&self) -> Value {
         let violation = self.anomaly.as_ref().map(|anomaly| {
-            let lines = Vec::from_iter(anomaly.operations.iter().map(|&index| self.lines[index]));
             json!({
                 "property": anomaly.name,
                 "what": anomaly.explanation,
                 "operations": anomaly.operations,
-                "lines": lines,
+                "lines": self.lines,
             })
         });
 
         json!({
             "verdict": if self.has_passed() { "all properties held" } else { "failed" },
-            "operations": self.history.len(),
+            "operations": self.operations,
             "violation": violation,
-            "not_checked": self.not_checked,
+            "not_checked": self.remarks.not_checked,
+            "skipped": {
+                "nemesis_records": self.remarks.nemesis_records,
+                "lines": self.remarks.other_lines,
+                "fields": self.remarks.ignored_fields,
+            },
         })
     }
 }

@@ -1,19 +1,34 @@
 //! The choice of a workload by its name, in a file or on the command line.
 
 use clap::{Args, ValueEnum};
-use harness::workload::{Isolation, Log, Set, Transactions};
+use harness::workload::{Bank, Isolation, Log, Set};
 use serde::Deserialize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum WorkloadName {
+    #[value(alias = "cas-register")]
     Register,
+    #[value(alias = "lin-kv")]
     KeyValue,
     Counter,
+    #[value(alias = "mutex")]
     Lock,
+    #[value(aliases = ["broadcast", "g-set"])]
     Set,
     Log,
+    #[value(aliases = ["list-append", "txn-list-append"])]
     Transactions,
+    #[value(aliases = ["rw-register", "txn-rw-register"])]
+    RegisterTransactions,
+    Bank,
+    UniqueIds,
+}
+
+impl WorkloadName {
+    pub(crate) fn has_transactions(self) -> bool {
+        matches!(self, Self::Transactions | Self::RegisterTransactions)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, ValueEnum)]
@@ -34,19 +49,30 @@ pub(crate) struct Choice {
     /// The level that transactions promise [default: strict-serializable].
     #[arg(long, value_name = "LEVEL")]
     pub(crate) isolation: Option<IsolationName>,
-    /// Whether reads of a set before the final ones may be stale [default: true].
+    /// Whether reads before the final ones may be stale [default: true for a set, false for a counter].
     #[arg(long, value_name = "BOOL")]
     pub(crate) stale_reads: Option<bool>,
     /// Whether a log may have a value twice [default: false].
     #[arg(long, value_name = "BOOL")]
     pub(crate) duplicates: Option<bool>,
+    /// The sum of a bank's balances [default: that of its first read].
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    pub(crate) total: Option<i64>,
+    /// Whether a bank's balances may be negative [default: false].
+    #[arg(long, value_name = "BOOL")]
+    pub(crate) negative_balances: Option<bool>,
 }
 
 impl Choice {
     /// Checks that each option belongs to the workload, so that none is silently ignored.
     pub(crate) fn validate(&self) -> Result<(), &'static str> {
-        if self.isolation.is_some() && self.name != WorkloadName::Transactions {
-            return Err("only the workload `transactions` has an isolation level");
+        if self.isolation.is_some() && !self.name.has_transactions() {
+            return Err("only the workloads of transactions have an isolation level");
+        }
+        if (self.total.is_some() || self.negative_balances.is_some())
+            && self.name != WorkloadName::Bank
+        {
+            return Err("only the workload `bank` has a total and balances");
         }
         if self.stale_reads.is_some() && self.name != WorkloadName::Set {
             return Err("only the workload `set` has an option for stale reads");
@@ -65,12 +91,17 @@ impl Choice {
         Log::default().duplicates(self.duplicates.unwrap_or(false))
     }
 
-    pub(crate) fn transactions(&self) -> Transactions {
-        Transactions::new(match self.isolation {
+    pub(crate) fn bank(&self) -> Bank {
+        let bank = Bank::default().negative_balances(self.negative_balances.unwrap_or(false));
+        self.total.into_iter().fold(bank, Bank::total)
+    }
+
+    pub(crate) fn isolation(&self) -> Isolation {
+        match self.isolation {
             Some(IsolationName::ReadCommitted) => Isolation::ReadCommitted,
             Some(IsolationName::SnapshotIsolation) => Isolation::SnapshotIsolation,
             Some(IsolationName::Serializable) => Isolation::Serializable,
             Some(IsolationName::StrictSerializable) | None => Isolation::StrictSerializable,
-        })
+        }
     }
 }

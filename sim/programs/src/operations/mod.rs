@@ -2,6 +2,7 @@
 //!
 //! Templates, client programs and recorded histories share this one vocabulary, which `docs/reference/orrery-sim.md` lists.
 
+mod bank;
 pub(crate) mod choice;
 mod interface;
 mod key_value;
@@ -10,13 +11,15 @@ mod log;
 mod numbers;
 mod own;
 mod own_request;
+mod register_transactions;
 mod set;
 mod transactions;
+mod unique_ids;
 pub(crate) mod values;
 
 pub use harness::{
     specs::{Counter, Register},
-    workload::{Isolation, Log, Set, Transactions},
+    workload::{Bank, Isolation, Log, RegisterTransactions, Set, Transactions, UniqueIds},
 };
 
 pub use self::{

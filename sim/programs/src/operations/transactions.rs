@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{
     interface::{Call, NamedWorkload, Signature},
-    values::{list, mismatch, number, numbers},
+    values::{access_results, list, mismatch, number, numbers},
 };
 
 impl NamedWorkload for Transactions {
@@ -36,13 +36,7 @@ impl NamedWorkload for Transactions {
 
     /// The result has an item for each access. That of an append is ignored.
     fn response(request: &Transaction, result: &Value) -> Result<Vec<Vec<u64>>, String> {
-        let results = list(result)?;
-        if results.len() != request.0.len() {
-            let expected = format!("a list with one item for each of {} accesses", request.0.len());
-            return Err(mismatch(&expected, result));
-        }
-
-        let reads = request.0.iter().zip(results);
+        let reads = request.0.iter().zip(access_results(result, request.0.len())?);
         let reads = reads.filter(|(access, _)| matches!(access, Access::Read(_)));
         reads.map(|(_, elements)| numbers(elements)).collect()
     }

@@ -24,7 +24,7 @@ pub(crate) fn optional_number(value: &Value) -> Result<Option<u64>, String> {
 }
 
 /// Reads whether a conditional operation has taken effect. An empty string is the body of a plain HTTP success.
-pub(super) fn boolean(value: &Value) -> Result<bool, String> {
+pub(crate) fn boolean(value: &Value) -> Result<bool, String> {
     match value {
         Value::Null => Ok(false),
         Value::Bool(boolean) => Ok(*boolean),
@@ -57,4 +57,12 @@ pub(super) fn key(value: &Value) -> Result<String, String> {
         Value::Number(number) => Ok(number.to_string()),
         _ => Err(mismatch("a string or a number", value)),
     }
+}
+
+/// Reads the result of a transaction with this many accesses.
+pub(super) fn access_results(result: &Value, accesses: usize) -> Result<&[Value], String> {
+    let results = Some(list(result)?).filter(|results| results.len() == accesses);
+    results.ok_or_else(|| {
+        mismatch(&format!("a list with one item for each of {accesses} accesses"), result)
+    })
 }

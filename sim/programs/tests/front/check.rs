@@ -23,7 +23,7 @@ const JEPSEN_SET: &str = r#"; A set that loses 2.
 {:time 7000, :type :ok, :process 0, :f :read, :value #{1 3}}
 "#;
 
-fn check(workload: &str, content: impl AsRef<[u8]>) -> Output {
+pub(super) fn check(workload: &str, content: impl AsRef<[u8]>) -> Output {
     let directory = Directory::new();
     directory.write("history", content);
     directory.run(&format!("check history --workload {workload}"))
@@ -35,7 +35,7 @@ fn manual_shows_the_output_of_a_violation_which_also_writes_a_page() {
     directory.write("history.jsonl", STALE_READ);
 
     let output = directory.run("check history.jsonl --workload key-value").exits_with(1);
-    let documented = documents::read("docs/reference/orrery-sim.md");
+    let documented = documents::read("docs/reference/histories.md");
     assert!(documented.contains(STALE_READ));
     assert!(documented.contains(&output.stdout), "{}", output.stdout);
     assert!(directory.read("history.jsonl.html").contains(r#""relevance":"marked""#));
@@ -78,12 +78,7 @@ fn windows_files_read_like_clean_ones() {
 #[test]
 fn flawed_record_is_reported_with_its_line() {
     for (from, to, error) in [
-        (r#""ok": 1"#, r#""okk": 1"#, "history:3: unknown field `okk`; did you mean `ok`?"),
-        (
-            r#""ok": 1"#,
-            r#""ok": "one""#,
-            "history:3: the operation's result: expected a non-negative",
-        ),
+        (r#""ok": 1"#, r#""okk": 1"#, "in `ok`, `failed` or `unknown`, not `okk`"),
         (r#""ok": 1}"#, r#""ok": 1"#, "history:3: invalid JSON"),
         (r#""get""#, r#""gett""#, "history:3: unknown operation `gett`; did you mean `get`?"),
         (r#""value": 2, "#, "", "history:2: `put` needs `value`"),
@@ -116,7 +111,7 @@ fn history_without_a_success_has_no_verdict() {
 fn limits_of_size_and_nesting_are_errors() {
     let nested = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     check("set", format!("{{:value {nested}}}")).assert_error("more than 127 nested levels");
-    check("set", format!(r#"{{"value": {nested}}}"#)).assert_error("recursion limit");
+    check("set", format!(r#"{{"value": {nested}}}"#)).assert_error("more than 127 nested levels");
 
     let directory = Directory::new();
     File::create(directory.path("history")).unwrap().set_len((64 << 20) + 1).unwrap();

@@ -229,7 +229,7 @@ fn lints(graph: &Graph) -> Vec<Step> {
     vec![
         Step::clippy("clippy", Lints, "--workspace --all-targets", graph.all_code()),
         Step::new("doc", Lints, doc, graph.all_code()).env("RUSTDOCFLAGS", "-D warnings"),
-        fuzz("fuzz", Lints, "--target-dir target"),
+        fuzz("fuzz", Lints, "--target-dir target --all-features"),
         Step::clippy(
             "clippy-sim",
             SimulationLints,

@@ -81,15 +81,24 @@ impl<S: StateMachine> Operation<'_, S> {
 
 /// The words for requests and responses in the explanation of a violation.
 pub(crate) trait Wording<S: StateMachine> {
-    fn request(&self, request: &S::Request) -> String {
-        format!("{request:?}")
-    }
-
-    fn response(&self, _: &S::Request, response: &S::Response) -> String {
-        format!("{response:?}")
-    }
+    fn request(&self, request: &S::Request) -> String;
+    fn response(&self, request: &S::Request, response: &S::Response) -> String;
 }
 
-pub(super) struct DebugWording;
+/// The functions that describe the operations of a specification.
+pub struct Words<S: Spec> {
+    /// Describes a request.
+    pub request: fn(&S::Request) -> String,
+    /// Describes the response to a request.
+    pub response: fn(&S::Request, &S::Response) -> String,
+}
 
-impl<S: StateMachine> Wording<S> for DebugWording {}
+impl<S: Spec> Wording<S> for Words<S> {
+    fn request(&self, request: &<S as Spec>::Request) -> String {
+        (self.request)(request)
+    }
+
+    fn response(&self, request: &<S as Spec>::Request, response: &<S as Spec>::Response) -> String {
+        (self.response)(request, response)
+    }
+}

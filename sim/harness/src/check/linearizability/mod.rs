@@ -28,15 +28,15 @@
 //!    could come next gets its recorded response, and it never explores the same situation twice.
 //! 3. If a key has no legal order, further searches reduce its operations to a few that contradict each other.
 
-mod entry;
-mod search;
+pub(crate) mod entry;
+pub(crate) mod search;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::entry::Entry;
 pub(crate) use self::entry::{Operation, StateMachine, Wording};
-use self::search::{Outcome, Search};
+use self::search::{Limits, Outcome, Search};
 use crate::check::spec::Spec;
 
 /// The default budget of [`check`], in search steps for each key.
@@ -79,24 +79,40 @@ pub enum Verdict {
 /// most one state, so the budget bounds both time and memory, and the verdict is the same on every machine. Explaining
 /// a violation takes at most three more budgets.
 pub fn check<S: Spec>(history: &[Entry<'_, S>], budget: u64) -> Verdict {
+    let words = entry::Words {
+        request: |request| format!("{request:?}"),
+        response: |_, response| format!("{response:?}"),
+    };
+    check_within(&S::default(), history, Limits::of_steps(budget), &words)
+}
+
+/// Like [`check`], with the options that a recorded history needs. It may change in any release.
+#[doc(hidden)]
+pub fn check_within<S: Spec>(
+    initial: &S,
+    history: &[Entry<'_, S>],
+    limits: Limits,
+    words: &entry::Words<S>,
+) -> Verdict {
     let operations: Vec<_> = history
         .iter()
         .map(|&Entry { request, invoked, completion }| Operation { request, invoked, completion })
         .collect();
-    check_from(&S::default(), &operations, budget, &entry::DebugWording)
+    check_from(initial, &operations, limits, words)
 }
 
 /// Like [`check`], for a history that begins in the `initial` state.
 pub(crate) fn check_from<S: StateMachine>(
     initial: &S,
     history: &[Operation<'_, S>],
-    budget: u64,
+    limits: Limits,
     wording: &dyn Wording<S>,
 ) -> Verdict {
+    let budget = limits.steps;
     let partitions = partition(history);
     let mut queue: VecDeque<_> = partitions
         .iter()
-        .map(|partition| (partition, Search::new(&partition.entries, budget)))
+        .map(|partition| (partition, Search::new(&partition.entries, limits)))
         .collect();
 
     // One violation settles the verdict, and it is often cheap to find on one key and costly on another. So keys take turns.
@@ -123,7 +139,7 @@ pub(crate) fn check_from<S: StateMachine>(
                 let steps = search.steps;
                 drop(search);
                 drop(queue);
-                return partition.violation(initial, stuck, steps, budget, wording);
+                return partition.violation(initial, stuck, steps, limits, wording);
             }
         }
     }
@@ -163,11 +179,11 @@ impl<S: StateMachine> Partition<'_, S> {
         initial: &S,
         stuck: usize,
         steps: u64,
-        budget: u64,
+        limits: Limits,
         wording: &dyn Wording<S>,
     ) -> Verdict {
         let (window, explanation) =
-            window::explain(initial, &self.entries, stuck, steps, budget, wording);
+            window::explain(initial, &self.entries, stuck, steps, limits, wording);
 
         let mut window: Vec<usize> =
             window.into_iter().map(|position| self.indices[position]).collect();

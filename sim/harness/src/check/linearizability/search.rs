@@ -16,6 +16,9 @@
 //! - Equal requests with unknown outcomes are interchangeable, so they are placed in the order of their invocation.
 //! - An unknown operation need never be placed, so a configuration is dropped if another differs from it only in having
 //!   used a subset of its unknown operations.
+//!
+//! A search that reaches its limit on memory forgets the configurations that it has left far behind. It can then still find
+//! a legal order, but not prove that there is none.
 
 use std::{cmp::Reverse, collections::BinaryHeap, rc::Rc};
 
@@ -28,6 +31,27 @@ const MAX_STALLED_STEPS: u64 = 64;
 
 /// The steps spent on completed operations for each step spent on unknown ones, while both kinds remain.
 const COMPLETED_SHARE: u64 = 16;
+
+/// The memory of a configuration with its entries in the tables, apart from its lists, in bytes.
+const CONFIGURATION_BYTES: usize = 400;
+
+/// The number of operations before the furthest one whose configurations are never forgotten.
+const RETAINED_OPERATIONS: usize = 1_000;
+
+/// The limits of the search of one key.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    /// The number of its steps.
+    pub steps: u64,
+    /// Its memory, if a state is small.
+    pub bytes: usize,
+}
+
+impl Limits {
+    pub(crate) fn of_steps(steps: u64) -> Self {
+        Self { steps, bytes: usize::MAX }
+    }
+}
 
 /// The result of a search. Operations are named by their index in the searched entries.
 pub(super) enum Outcome {
@@ -121,6 +145,10 @@ pub(super) struct Search<'a, S: StateMachine> {
     /// The step at which unknown operations get their next turn.
     next_unknown: u64,
     budget: u64,
+    /// The estimated size of the configurations, and its limit.
+    bytes: usize,
+    max_bytes: usize,
+    has_forgotten: bool,
     /// The steps taken so far.
     pub(super) steps: u64,
     /// An operation whose rejected responses are collected.
@@ -131,7 +159,7 @@ pub(super) struct Search<'a, S: StateMachine> {
 
 impl<'a, S: StateMachine> Search<'a, S> {
     /// Prepares a search. The completed operations among `entries` must be in the order of their completion.
-    pub(super) fn new(entries: &'a [Operation<'a, S>], budget: u64) -> Self {
+    pub(super) fn new(entries: &'a [Operation<'a, S>], limits: Limits) -> Self {
         let mut invocations: Vec<usize> = (0..entries.len()).collect();
         invocations.sort_by_key(|&entry| entries[entry].invoked);
 
@@ -159,7 +187,10 @@ impl<'a, S: StateMachine> Search<'a, S> {
             deferred: BinaryHeap::new(),
             stuck: 0,
             next_unknown: MAX_STALLED_STEPS,
-            budget,
+            budget: limits.steps,
+            bytes: 0,
+            max_bytes: limits.bytes,
+            has_forgotten: false,
             steps: 0,
             probe: None,
             rejected: Vec::new(),
@@ -184,6 +215,10 @@ impl<'a, S: StateMachine> Search<'a, S> {
                 return None;
             }
 
+            if self.bytes > self.max_bytes && !self.forget_old_configurations() {
+                break;
+            }
+
             // Try unknown operations when the completed ones lead nowhere, or when their turn has come. The next turn
             // waits in proportion to the cost of this one.
             if (self.stack.is_empty() || self.steps >= self.next_unknown)
@@ -197,7 +232,11 @@ impl<'a, S: StateMachine> Search<'a, S> {
 
             // An empty stack means that nothing is deferred either, so every order has been tried.
             let Some(id) = self.stack.pop() else {
-                return Some(Outcome::Illegal { stuck: self.stuck });
+                return Some(if self.has_forgotten {
+                    Outcome::Exhausted
+                } else {
+                    Outcome::Illegal { stuck: self.stuck }
+                });
             };
             let Some(&first) = self.configurations[id].frontier.open.first() else {
                 return Some(Outcome::Legal(self.order(id)));
@@ -213,6 +252,31 @@ impl<'a, S: StateMachine> Search<'a, S> {
         }
 
         Some(Outcome::Exhausted)
+    }
+
+    /// Keeps only the recent configurations, and schedules them again. Returns false if that would not halve their number.
+    fn forget_old_configurations(&mut self) -> bool {
+        let horizon = self.stuck.saturating_sub(RETAINED_OPERATIONS);
+        let is_recent =
+            |it: &Configuration<S>| it.frontier.open.first().is_none_or(|first| *first >= horizon);
+        if 2 * self.configurations.iter().filter(|it| is_recent(it)).count()
+            > self.configurations.len()
+        {
+            return false;
+        }
+
+        let recent = Vec::from_iter(self.configurations.drain(..).filter(is_recent));
+        self.visited.clear();
+        self.states.clear();
+        self.stack.clear();
+        self.deferred.clear();
+        self.bytes = 0;
+        self.has_forgotten = true;
+
+        for Configuration { frontier, state, used, .. } in recent {
+            self.visit(frontier, S::clone(&state), used, None);
+        }
+        true
     }
 
     /// Opens every operation that no unplaced operation precedes.
@@ -231,6 +295,14 @@ impl<'a, S: StateMachine> Search<'a, S> {
     /// Returns the earliest completion among the open operations. No operation invoked after it can come next.
     fn deadline(&self, frontier: &Frontier) -> u64 {
         frontier.open.first().map_or(u64::MAX, |&entry| self.entries[entry].deadline())
+    }
+
+    /// Returns whether the budget is spent. One extension that far exceeds the memory spends it too.
+    fn must_stop(&mut self) -> bool {
+        if self.bytes.saturating_sub(self.max_bytes) > self.max_bytes / 4 {
+            self.budget = 0;
+        }
+        self.steps > self.budget
     }
 
     /// Extends a configuration with each open operation whose response fits.
@@ -277,7 +349,7 @@ impl<'a, S: StateMachine> Search<'a, S> {
         // else the one that completed first.
         fitting.sort_by_key(|(_, after)| *after != *state);
         for (entry, after) in fitting.into_iter().rev() {
-            if self.steps > self.budget {
+            if self.must_stop() {
                 return;
             }
 
@@ -299,7 +371,7 @@ impl<'a, S: StateMachine> Search<'a, S> {
         for index in 0..self.unknown.len() {
             let Unknown { entry, twin } = self.unknown[index];
             // An operation that was invoked after an open one completed cannot come next, nor can any later one.
-            if self.entries[entry].invoked > deadline || self.steps > self.budget {
+            if self.entries[entry].invoked > deadline || self.must_stop() {
                 return;
             }
             // Of equal requests, only the earliest unused one is tried: it can go wherever a later one can.
@@ -341,6 +413,8 @@ impl<'a, S: StateMachine> Search<'a, S> {
 
         rivals.push(self.configurations.len());
         self.stack.push(self.configurations.len());
+        self.bytes +=
+            CONFIGURATION_BYTES + size_of::<u64>() * (frontier.open.capacity() + used.0.capacity());
         self.configurations.push(Configuration { frontier, state, used, origin });
     }
 

@@ -12,7 +12,7 @@ use rustc_hash::FxHashSet;
 
 use super::{
     entry::{Operation, StateMachine, Wording},
-    search::{Outcome, Search},
+    search::{Limits, Outcome, Search},
 };
 
 /// The most allowed responses that an explanation lists.
@@ -28,6 +28,7 @@ struct Trials<'a, S: StateMachine> {
     budget: u64,
     /// The most steps that one search may take.
     max_steps: u64,
+    max_bytes: usize,
 }
 
 /// Returns the window and the explanation of an illegal history, whose completed operations come first and in the order
@@ -37,12 +38,12 @@ pub(super) fn explain<S: StateMachine>(
     entries: &[Operation<'_, S>],
     stuck: usize,
     steps: u64,
-    budget: u64,
+    Limits { steps: budget, bytes: max_bytes }: Limits,
     wording: &dyn Wording<S>,
 ) -> (Vec<usize>, String) {
     // Find the culprit: the first response that contradicts those that completed before it. The search has placed all
     // operations before `stuck`, so it is none of those. If the budget runs out, the window is the entire history.
-    let mut trials = Trials { initial, entries, budget, max_steps: budget };
+    let mut trials = Trials { initial, entries, budget, max_steps: budget, max_bytes };
     let completed = entries.partition_point(|entry| entry.completion.is_some());
     let Some((culprit, candidates)) = trials.first_illegal_response(stuck..completed) else {
         return ((0..entries.len()).collect(), sentence(&entries[stuck], &[], false, wording));
@@ -85,7 +86,10 @@ impl<'a, S: StateMachine> Trials<'a, S> {
         variant: &[Operation<'_, S>],
         probe: Option<usize>,
     ) -> (Outcome, Vec<S::Response>) {
-        let mut search = Search::new(variant, self.budget.min(self.max_steps));
+        let mut search = Search::new(
+            variant,
+            Limits { steps: self.budget.min(self.max_steps), bytes: self.max_bytes },
+        );
         search.probe = probe;
         let outcome = search.run(self.initial);
 

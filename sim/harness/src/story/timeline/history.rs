@@ -1,5 +1,7 @@
 //! The timeline of a history that was recorded elsewhere. It has operations, but no nodes, messages or faults.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 
 use super::{
@@ -7,7 +9,7 @@ use super::{
     item::{self, Item, Kind, Point, Relevance, Source, State, clipped},
 };
 use crate::{
-    record::history::{AUDITOR, Outcome, RecordedOperation},
+    record::history::{Outcome, RecordedOperation},
     util::text::length,
     workload::Anomaly,
 };
@@ -20,33 +22,40 @@ pub struct Described {
     pub text: String,
     /// Its key, by which the page can filter.
     pub key: Option<String>,
+    /// The name of its client.
+    pub client: String,
 }
 
 impl Described {
     /// Describes a request.
-    pub fn new(text: String, key: Option<String>) -> Self {
-        Self { text, key }
+    pub fn new(text: String, key: Option<String>, client: String) -> Self {
+        Self { text, key, client }
     }
 }
 
 type Operation = RecordedOperation<Described, String>;
 
-/// Formats an anomaly that a check has found in `history` as an HTML page. The first line of `story` describes the
-/// history.
-pub fn html(history: &[Operation], anomaly: &Anomaly, story: &str) -> String {
+/// Some operations of a history, by their indices.
+pub type Excerpt = BTreeMap<usize, Operation>;
+
+/// Formats an anomaly as an HTML page, with an excerpt of a history of `length` operations. The first line of `story` describes
+/// the history.
+pub fn html(history: &Excerpt, length: usize, anomaly: &Anomaly, story: &str) -> String {
     let mut items = operations(history);
     for &index in &anomaly.operations {
-        items[index].relevance = Relevance::Marked;
+        items.entry(index).and_modify(|item| item.relevance = Relevance::Marked);
     }
 
     // The page has a key only if all operations of the anomaly share it.
-    let mut keys = anomaly.operations.iter().map(|&index| &history[index].action.key);
+    let mut keys =
+        anomaly.operations.iter().filter_map(|index| Some(&history.get(index)?.action.key));
     let key = keys.next().filter(|&first| keys.all(|key| key == first));
     let cycle = cycle(history, anomaly, &items);
 
+    let mut items = Vec::from_iter(items.into_values());
     items.push(violation(anomaly, &items));
     items.sort_by_key(|item| item.start.order);
-    let omitted = item::truncate(&mut items, super::MAX_ITEMS);
+    let omitted = length - history.len() + item::truncate(&mut items, super::MAX_ITEMS);
 
     super::page(&json!({
         "violation": {
@@ -64,19 +73,20 @@ pub fn html(history: &[Operation], anomaly: &Anomaly, story: &str) -> String {
     }))
 }
 
-/// Returns an item for each operation, in the order of the history.
-fn operations(history: &[Operation]) -> Vec<Item> {
+/// Returns an item for each operation, by its index.
+fn operations(history: &Excerpt) -> BTreeMap<usize, Item> {
     // Equal times are concurrent, so invocations come before completions.
     let mut events = Vec::new();
-    for (index, op) in history.iter().enumerate() {
+    for (&index, op) in history {
         events.push((op.invoked, false, index));
         events.extend(op.returned.map(|returned| (returned, true, index)));
     }
     events.sort_unstable();
 
-    let mut items: Vec<_> = history.iter().enumerate().map(operation).collect();
+    let mut items =
+        BTreeMap::from_iter(history.iter().map(|(&index, op)| (index, operation(index, op))));
     for (order, (_, is_completion, index)) in events.into_iter().enumerate() {
-        let item = &mut items[index];
+        let item = items.get_mut(&index).expect("each operation has an item");
         match &mut item.end {
             Some(end) if is_completion => end.order = order,
             _ => item.start.order = order,
@@ -85,8 +95,8 @@ fn operations(history: &[Operation]) -> Vec<Item> {
     items
 }
 
-fn operation((index, op): (usize, &Operation)) -> Item {
-    let lane = if op.client == AUDITOR { "auditor".to_owned() } else { format!("c{}", op.client) };
+fn operation(index: usize, op: &Operation) -> Item {
+    let lane = op.action.client.clone();
     let request = &op.action.text;
     let (state, result) = match &op.outcome {
         Outcome::Ok(result) => (State::Ok, result.clone()),
@@ -136,12 +146,12 @@ fn violation(anomaly: &Anomaly, items: &[Item]) -> Item {
     }
 }
 
-fn cycle(history: &[Operation], anomaly: &Anomaly, items: &[Item]) -> Option<Cycle> {
+fn cycle(history: &Excerpt, anomaly: &Anomaly, items: &BTreeMap<usize, Item>) -> Option<Cycle> {
     let vertex = |index: usize| Vertex {
         index,
-        order: Some(items[index].start.order),
-        request: clipped(&history[index].action.text),
-        response: items[index].detail.clone(),
+        order: items.get(&index).map(|item| item.start.order),
+        request: history.get(&index).map(|op| clipped(&op.action.text)).unwrap_or_default(),
+        response: items.get(&index).map(|item| item.detail.clone()).unwrap_or_default(),
     };
 
     let edges = anomaly.cycle.iter().take(MAX_EDGES).map(|dependency| Edge {

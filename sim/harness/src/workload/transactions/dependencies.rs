@@ -9,12 +9,14 @@ use super::{
     versions::{Element, Version, Versions},
 };
 use crate::{
-    record::history::AUDITOR,
+    record::history::{AUDITOR, RecordedOperation},
     workload::{
         anomaly::{Anomaly, Dependency},
         validation::{acknowledged, has_failed},
     },
 };
+
+pub(super) const CYCLE_HEADLINE: &str = "each of these transactions must precede the next:";
 
 /// Adds the dependencies that the lists show directly, and that therefore hold even if updates were lost.
 pub(super) fn add_observed(versions: &Versions<'_>, graph: &mut Graph) {
@@ -121,7 +123,7 @@ fn add_tails(versions: &Versions<'_>, graph: &mut Graph) -> BTreeMap<u32, Tail> 
 }
 
 /// Orders each transaction before those that began after its acknowledgement, through a chain of junctions.
-pub(super) fn add_real_time(history: &[Operation], graph: &mut Graph) {
+pub(super) fn add_real_time<A, R>(history: &[RecordedOperation<A, R>], graph: &mut Graph) {
     // An edge for each pair would be quadratic. Instead each time of an acknowledgement is a junction, which leads to
     // the next one.
     let mut times: Vec<u64> = history.iter().filter_map(acknowledged).collect();
@@ -153,8 +155,8 @@ pub(super) fn explain(versions: &Versions<'_>, mut cycle: Vec<Edge>) -> Anomaly 
     let first = (0..cycle.len()).min_by_key(|&position| cycle[position].from).unwrap_or(0);
     cycle.rotate_left(first);
 
-    let mut name = classify(&cycle);
-    let mut lines = vec!["each of these transactions must precede the next:".to_owned()];
+    let mut name = classify(&cycle, count(&cycle, Kind::RealTime) > 0);
+    let mut lines = vec![CYCLE_HEADLINE.to_owned()];
     lines.extend(cycle.iter().map(|edge| describe(versions, edge)));
     if let Some(Element { key, value, writer, .. }) = overwritten(versions, &cycle) {
         name = LOST_UPDATE;
@@ -163,6 +165,10 @@ pub(super) fn explain(versions: &Versions<'_>, mut cycle: Vec<Edge>) -> Anomaly 
         );
     }
 
+    anomaly_of_cycle(name, &lines, &cycle)
+}
+
+pub(super) fn anomaly_of_cycle(name: &'static str, lines: &[String], cycle: &[Edge]) -> Anomaly {
     let mut anomaly =
         Anomaly::new(name, lines.join("\n")).with_operations(cycle.iter().map(|edge| edge.from));
     anomaly.cycle = cycle
@@ -181,14 +187,14 @@ fn has_adjacent_anti_dependencies(cycle: &[Edge]) -> bool {
     pairs.any(|(edge, next)| edge.kind == Kind::Anti && next.kind == Kind::Anti)
 }
 
-/// Names a cycle by the numbers of its real-time edges, anti-dependencies and read dependencies.
-fn classify(cycle: &[Edge]) -> &'static str {
-    match (count(cycle, Kind::RealTime), count(cycle, Kind::Anti), count(cycle, Kind::Read)) {
-        (0, 0, 0) => "G0",
-        (0, 0, _) => "G1c",
-        (0, 1, _) => "G-single",
-        (0, _, _) if has_adjacent_anti_dependencies(cycle) => "G2-item",
-        (0, _, _) => "G-nonadjacent",
+/// Names a cycle by the numbers of its anti-dependencies and read dependencies.
+pub(super) fn classify(cycle: &[Edge], needs_real_time: bool) -> &'static str {
+    match (needs_real_time, count(cycle, Kind::Anti), count(cycle, Kind::Read)) {
+        (false, 0, 0) => "G0",
+        (false, 0, _) => "G1c",
+        (false, 1, _) => "G-single",
+        (false, _, _) if has_adjacent_anti_dependencies(cycle) => "G2-item",
+        (false, _, _) => "G-nonadjacent",
         (_, 0, 0) => "G0-realtime",
         (_, 0, _) => "G1c-realtime",
         (_, 1, _) => "G-single-realtime",

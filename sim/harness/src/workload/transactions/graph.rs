@@ -79,6 +79,17 @@ impl Graph {
         view.shortest(&view.components(), Anti::Anywhere)
     }
 
+    /// Returns a cycle of the most basic class, in a graph that has none without real time.
+    pub(super) fn real_time_cycle(&self) -> Option<Vec<Edge>> {
+        let all = [Kind::Write, Kind::Read, Kind::Anti, Kind::RealTime];
+        let any = self.cycle(&all)?;
+
+        self.cycle(&[Kind::Write, Kind::RealTime])
+            .or_else(|| self.cycle(&[Kind::Write, Kind::Read, Kind::RealTime]))
+            .or_else(|| self.nonadjacent_cycle(&all))
+            .or(Some(any))
+    }
+
     /// Returns a short cycle without two anti-dependencies in a row, if there is any. It prefers a single one.
     pub(super) fn nonadjacent_cycle(&self, kinds: &[Kind]) -> Option<Vec<Edge>> {
         let view = View { graph: self, kinds, separates_anti: true };

@@ -10,14 +10,20 @@
 
 mod dependencies;
 mod graph;
+mod isolation;
 mod reads;
+mod registers;
 mod request;
 mod versions;
 
-pub use self::request::{Access, Transaction};
 use self::{
     graph::{Graph, Kind},
     versions::Versions,
+};
+pub use self::{
+    isolation::Isolation,
+    registers::RegisterTransactions,
+    request::{Access, RegisterAccess, RegisterTransaction, Transaction},
 };
 use super::{
     anomaly::Anomaly,
@@ -28,21 +34,6 @@ use crate::util::random::Random;
 
 const DEFAULT_KEYS: u32 = 3;
 const MAX_ACCESSES: u64 = 4;
-
-/// An isolation level. Each forbids all that the earlier ones forbid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
-pub enum Isolation {
-    /// Forbids `"G0"`, `"G1a"`, `"G1b"` and `"G1c"`, and lists that no store could hold: `"unknown element"`,
-    /// `"duplicate element"`, `"internal"` and `"incompatible order"`.
-    ReadCommitted,
-    /// Also forbids `"lost update"`, `"G-single"` and `"G-nonadjacent"`.
-    SnapshotIsolation,
-    /// Also forbids `"G2-item"`, such as write skew.
-    Serializable,
-    /// Also forbids `"G0-realtime"`, `"G1c-realtime"`, `"G-single-realtime"` and `"G2-item-realtime"`.
-    StrictSerializable,
-}
 
 /// A workload of transactions that append to and read lists.
 ///
@@ -164,12 +155,6 @@ fn check_snapshot_isolation(versions: &Versions<'_>, graph: &mut Graph) -> Resul
 
 /// Checks that some serial order also agrees with real time.
 fn check_real_time(versions: &Versions<'_>, graph: &mut Graph) -> Result<(), Anomaly> {
-    let all = [Kind::Write, Kind::Read, Kind::Anti, Kind::RealTime];
     dependencies::add_real_time(versions.history, graph);
-    let Some(any) = graph.cycle(&all) else { return Ok(()) };
-
-    // The graph had no cycle before, so this one needs real time. Look for one of a more basic class to report.
-    forbid(versions, graph.cycle(&[Kind::Write, Kind::RealTime]))?;
-    forbid(versions, graph.cycle(&[Kind::Write, Kind::Read, Kind::RealTime]))?;
-    forbid(versions, graph.nonadjacent_cycle(&all).or(Some(any)))
+    forbid(versions, graph.real_time_cycle())
 }

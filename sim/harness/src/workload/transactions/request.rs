@@ -19,3 +19,26 @@ pub struct Transaction(pub Vec<Access>);
 
 /// A transaction in a history, with the lists that it has read.
 pub(super) type Operation = RecordedOperation<Transaction, Vec<Vec<u64>>>;
+
+/// A step of a [`RegisterTransaction`]. The enum is exhaustive, because a node must serve every variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RegisterAccess {
+    /// `Write(key, value)` writes a value that nothing else writes to this key.
+    Write(u32, u64),
+    /// `Read(key)` reads the value, which is initially absent.
+    Read(u32),
+}
+
+/// A request of [`RegisterTransactions`](super::RegisterTransactions). Its response has the value of each read, in order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RegisterTransaction {
+    /// Its steps.
+    pub accesses: Vec<RegisterAccess>,
+}
+
+impl From<Vec<RegisterAccess>> for RegisterTransaction {
+    fn from(accesses: Vec<RegisterAccess>) -> Self {
+        Self { accesses }
+    }
+}

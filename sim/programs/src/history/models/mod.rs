@@ -1,0 +1,19 @@
+//! The workloads as recorded histories have them: with values of any type, and with less than a simulated client reports.
+
+mod bank;
+mod collections;
+mod counter;
+mod interface;
+mod lock;
+mod register;
+mod search;
+#[cfg(test)]
+mod tests;
+mod transactions;
+
+pub(super) use self::{
+    counter::Counter,
+    interface::{Context, Model, NO_VERDICT, Recorded},
+    lock::Mutex,
+    register::Register,
+};
