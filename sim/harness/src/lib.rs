@@ -153,7 +153,7 @@ pub mod guest {
 pub mod recorded {
     pub use crate::{
         check::linearizability::{entry::Words, search::Limits},
-        story::timeline::history::{Described, Excerpt, html},
+        story::timeline::history::{Described, Excerpt, excerpt_html, html},
     };
 }
 

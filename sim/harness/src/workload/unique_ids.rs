@@ -1,7 +1,6 @@
 //! A generator of ids, none of which may be issued twice.
 
-use std::collections::BTreeMap;
-
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -33,7 +32,7 @@ impl Workload for UniqueIds {
     }
 
     fn check_history(&self, history: &[OperationOf<Self>]) -> Result<(), Anomaly> {
-        let mut receivers = BTreeMap::new();
+        let mut receivers = FxHashMap::default();
         for (op, operation) in history.iter().enumerate() {
             if let Some(id) = operation.outcome.answer()
                 && let Some(first) = receivers.insert(id, op)

@@ -99,6 +99,14 @@ fn writes_registers(records: Records<'_>) -> bool {
     first == Some(true)
 }
 
+/// Returns whether the first record has a field `key`, and another has a different one.
+fn has_several_keys(text: &str) -> bool {
+    let mut keys = Records::new(text)
+        .map_while(Result::ok)
+        .map(|record| record.fields.field("key").map(Datum::to_string));
+    keys.next().flatten().is_some_and(|first| keys.flatten().any(|key| key != first))
+}
+
 fn check_with<M: Model>(
     model: &M,
     text: String,
@@ -127,15 +135,18 @@ fn check_with<M: Model>(
         Format::Native => native::read(Records::new(&text), &mut clients, sink),
     }?;
 
+    if options.choice.name != WorkloadName::KeyValue && has_several_keys(&text) {
+        remarks.ignored_fields.push("key".into());
+    }
+
     // The checker needs the memory.
     drop(text);
     history.shrink_to_fit();
 
     if remarks.lacks_invocations {
-        remarks.not_checked.push(
-            "the order of different processes in real time, because the history has no invocations"
-                .into(),
-        );
+        remarks
+            .not_checked
+            .push("when each operation starts, because the history has no invocations".into());
     } else {
         history.sort_unstable_by_key(|op| (op.invoked, line_of(op)));
     }
@@ -214,7 +225,8 @@ fn excerpt<M: Model>(
         RecordedOperation {
             client: op.client,
             node: op.node,
-            action: Described::new(restore(M::describe_request(&op.action)), key, client),
+            action: Described::new(restore(M::describe_request(&op.action)), key)
+                .with_client(client),
             invoked: op.invoked,
             invoked_us: op.invoked_us - start_us,
             returned: op.returned,

@@ -85,7 +85,7 @@ impl Report {
 
     /// Returns the page that draws the anomaly, if there is one.
     pub(crate) fn html(&self, name: &str) -> Option<String> {
-        Some(recorded::html(
+        Some(recorded::excerpt_html(
             &self.excerpt,
             self.operations,
             self.anomaly.as_ref()?,

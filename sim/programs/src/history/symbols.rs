@@ -41,9 +41,11 @@ impl Symbols {
         datum: &Datum<'_>,
         expected: &str,
     ) -> Result<T, String> {
-        self.number(datum)
-            .and_then(|number| number.try_into().ok())
-            .ok_or_else(|| datum.mismatch(expected))
+        let number = match datum {
+            Datum::Text(text) if self.format == Format::Native => text.trim().parse().ok(),
+            _ => self.number(datum),
+        };
+        number.and_then(|number| number.try_into().ok()).ok_or_else(|| datum.mismatch(expected))
     }
 
     fn number(&self, datum: &Datum<'_>) -> Option<i128> {

@@ -35,7 +35,7 @@ fn mistake_is_reported_with_its_line() {
         ("\n\n[workload]", "\ncount = [3, 1]\n[workload]", ":4: expected a positive number"),
         ("\n\n[workload]", "\nfiles = [\"gone\"]\n[workload]", ":4: cannot read gone"),
         ("\n\n[client", "\nduration = 4\n[client", ":7: expected a duration with its unit"),
-        ("\n\n[client", "\nkeys = 4\n[client", ":5: only the workload `transactions`"),
+        ("\n\n[client", "\nkeys = 4\n[client", ":5: only the workloads of transactions"),
         ("{value}", "{valeu}", ":11: the request of `put`: unknown placeholder `valeu`; did you"),
         ("requests.put", "requests.putt", ":11: unknown operation `putt`; did you mean `put`?"),
         ("requests.put", "# ", ":8: the workload needs a request for the operation `put`"),

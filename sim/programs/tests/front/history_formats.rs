@@ -101,7 +101,7 @@ fn any_value_is_data() {
 fn completions_need_no_invocations() {
     assert_verdicts("
         transactions --isolation read-committed | 0 fail txn [[:append 8 41]]; 1 ok txn [[:append 9 42] [:r 8 [41]]] | 1 | G1a
-        register | 0 ok write 1; 1 ok read nil | 0 | not checked: the order
+        register | 0 ok write 1; 1 ok read nil | 0 | not checked: when each operation starts
         register | 0 ok write 1; 0 ok read nil | 1 | left 1
         set | 0 ok add 1; 1 ok read [] | 1 | lost element");
 }
@@ -256,4 +256,26 @@ fn name_of_a_file_stays_text() {
             assert!(!text.contains(['\u{1b}', '\u{202e}']), "{text}");
         }
     }
+}
+
+#[test]
+fn habits_of_clients_are_understood_or_named() {
+    assert_verdicts(
+        "
+        register | 0 invoke write 1; 0 ok write :ok; 0 invoke cas [1 2]; 0 ok cas true; 0 do read 2 | 0 | 3 operations
+        register | 0 do write 1 :key 1; 0 do read 1 :key 2 | 0 | skipped: the field `key`
+        set | 0 do add [0 1]; 0 invoke read [0 nil]; 0 ok read [0 #{1}] | 2 | one of several keys
+        broadcast | 0 do broadcast 1; 0 do read []; 1 do read [1] | 0 | whether all nodes converge
+        lock | 0 do acquire nil; 1 invoke acquire nil; 1 ok acquire false | 0 | 2 operations
+        ",
+    );
+    assert_verdict("counter", &native(&[r#""op": "increment", "ok": " 1\n""#]), 0, "1 operation");
+    assert_verdict("register", "{:process 0, :type :ok}", 2, "needs its function in `f`");
+}
+
+#[test]
+fn string_without_quotes_fills_its_column() {
+    let history = "0\t:ok\t:write\thello world\n0\t:ok\t:read\thello there\n";
+    assert_verdict("register", history, 1, "hello there");
+    assert_verdict("register", &history.replace("there", "world"), 0, "2 operations");
 }

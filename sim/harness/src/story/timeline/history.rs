@@ -9,7 +9,7 @@ use super::{
     item::{self, Item, Kind, Point, Relevance, Source, State, clipped},
 };
 use crate::{
-    record::history::{Outcome, RecordedOperation},
+    record::history::{AUDITOR, Outcome, RecordedOperation},
     util::text::length,
     workload::Anomaly,
 };
@@ -22,14 +22,19 @@ pub struct Described {
     pub text: String,
     /// Its key, by which the page can filter.
     pub key: Option<String>,
-    /// The name of its client.
-    pub client: String,
+    client: Option<String>,
 }
 
 impl Described {
     /// Describes a request.
-    pub fn new(text: String, key: Option<String>, client: String) -> Self {
-        Self { text, key, client }
+    pub fn new(text: String, key: Option<String>) -> Self {
+        Self { text, key, client: None }
+    }
+
+    /// Names its client, which otherwise goes by its number.
+    #[must_use]
+    pub fn with_client(self, name: String) -> Self {
+        Self { client: Some(name), ..self }
     }
 }
 
@@ -38,9 +43,14 @@ type Operation = RecordedOperation<Described, String>;
 /// Some operations of a history, by their indices.
 pub type Excerpt = BTreeMap<usize, Operation>;
 
-/// Formats an anomaly as an HTML page, with an excerpt of a history of `length` operations. The first line of `story` describes
-/// the history.
-pub fn html(history: &Excerpt, length: usize, anomaly: &Anomaly, story: &str) -> String {
+/// Formats an anomaly that a check has found in `history` as an HTML page. The first line of `story` describes the
+/// history.
+pub fn html(history: &[Operation], anomaly: &Anomaly, story: &str) -> String {
+    excerpt_html(&history.iter().cloned().enumerate().collect(), history.len(), anomaly, story)
+}
+
+/// Formats the same page from an excerpt of a history of `length` operations.
+pub fn excerpt_html(history: &Excerpt, length: usize, anomaly: &Anomaly, story: &str) -> String {
     let mut items = operations(history);
     for &index in &anomaly.operations {
         items.entry(index).and_modify(|item| item.relevance = Relevance::Marked);
@@ -96,7 +106,11 @@ fn operations(history: &Excerpt) -> BTreeMap<usize, Item> {
 }
 
 fn operation(index: usize, op: &Operation) -> Item {
-    let lane = op.action.client.clone();
+    let lane = match &op.action.client {
+        Some(name) => name.clone(),
+        None if op.client == AUDITOR => "auditor".to_owned(),
+        None => format!("c{}", op.client),
+    };
     let request = &op.action.text;
     let (state, result) = match &op.outcome {
         Outcome::Ok(result) => (State::Ok, result.clone()),

@@ -20,8 +20,21 @@ impl<'a> Call<'a> {
         record: &'a Datum<'a>,
         is_success: bool,
     ) -> Result<Self, String> {
-        let function = record.get("f").name().unwrap_or_default().to_ascii_lowercase();
+        let function = record
+            .get("f")
+            .name()
+            .ok_or("the record needs its function in `f`")?
+            .to_ascii_lowercase();
         let value = record.get("value");
+
+        let is_keyed_read = function == "read"
+            && record.get("type").is_named("invoke")
+            && matches!(value.items(), Ok([_, Datum::Nil]));
+        if is_keyed_read && workload != WorkloadName::KeyValue {
+            return Err(
+                "this reads one of several keys, which only the workload `key-value` has".into()
+            );
+        }
 
         let mut call = match (workload, function.as_str()) {
             (WorkloadName::Register, _) => Self::of_register(&function, &Datum::Nil, value)?,
@@ -35,6 +48,9 @@ impl<'a> Call<'a> {
             }
             (_, "read" | "final-read" | "strong-read") => Self::new("read", []).returning(value),
             (WorkloadName::UniqueIds, _) => Self::new(&function, []).returning(value),
+            (WorkloadName::Lock, _) if *value == Datum::Bool(false) => {
+                Self::new(&function, []).returning(value)
+            }
             (WorkloadName::Lock, _) => Self::new(&function, []),
             (WorkloadName::Bank, _) => Self::new(
                 &function,

@@ -196,8 +196,16 @@ impl Pairing<'_> {
             ));
         }
 
-        // Some clients replace the value of an operation that has not succeeded by its error.
+        // Some clients replace the value of a write by a mere acknowledgement.
         let value = end.fields.get("value");
+        if matches!(value, Datum::Keyword("ok") | Datum::Bool(true))
+            && matches!(&*call.op, "put" | "cas" | "add")
+            && matches!(call.arguments.get("value"), Datum::Integer(_))
+        {
+            return Ok(());
+        }
+
+        // Others replace that of an operation that has not succeeded by its error.
         let is_error = end.kind != Type::Ok && value.name().is_some();
         let completed = match Call::of(self.workload, end.fields, end.kind == Type::Ok) {
             Ok(completed) if !is_error => completed,

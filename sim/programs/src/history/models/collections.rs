@@ -54,6 +54,11 @@ impl Model for Set {
         // Unless the history marks its own, the last successful read is final, as in Jepsen's checker. So are the failed ones after it.
         if context.symbols.format == Format::Jepsen && history.iter().all(|op| op.client != AUDITOR)
         {
+            let last_reads = history.iter().rev().take_while(|op| op.action == SetRequest::Read);
+            if last_reads.filter(|op| op.outcome.answer().is_some()).count() > 1 {
+                context.remarks.not_checked.push("whether all nodes converge: no read is marked as final, so only the last counts as such".into());
+            }
+
             for read in history.iter_mut().rev().filter(|op| op.action == SetRequest::Read) {
                 read.client = AUDITOR;
                 if read.outcome.answer().is_some() {

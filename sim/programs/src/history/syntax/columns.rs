@@ -34,6 +34,16 @@ pub(super) fn parse(line: &str) -> Result<Datum<'_>, String> {
     let (function, rest) = read(rest, false)?;
 
     // The nemesis prints anything.
-    let value = if process.is_named("nemesis") { Datum::Nil } else { read(rest, false)?.0 };
+    let value = if process.is_named("nemesis") { Datum::Nil } else { value(rest)? };
     Ok(Datum::record([("process", process), ("type", kind), ("f", function), ("value", value)]))
+}
+
+/// Reads the value that follows a function. A string may lack its quotes, and then only a tab ends it.
+fn value(rest: &str) -> Result<Datum<'_>, String> {
+    let columns = rest.trim_start_matches(' ').strip_prefix('\t').unwrap_or_default();
+    let column = columns.split('\t').next().unwrap_or_default().trim();
+    if column.starts_with(char::is_alphanumeric) && column.contains([' ', ',']) {
+        return Ok(Datum::Text(column.into()));
+    }
+    Ok(read(rest, false)?.0)
 }
