@@ -68,7 +68,7 @@ impl<W: Workload> Vocabulary for JsonVocabulary<W> {
 
     fn result(&self, request: &dyn Any, response: &dyn Any) -> Option<String> {
         let result = (self.result)(unbox(request), unbox(response));
-        (!result.is_null()).then(|| one_line(&result.to_string()))
+        (!result.is_null() && result != "").then(|| one_line(&result.to_string()))
     }
 
     fn sample(&self, request: &dyn Any, response: &dyn Any) -> String {

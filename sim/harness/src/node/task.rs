@@ -117,7 +117,7 @@ pub trait Vocabulary: Send + Sync {
     /// Describes a request for a story, such as `put b 33`.
     fn request(&self, request: &dyn Any) -> String;
 
-    /// Describes the result of a request for a story, unless that is null.
+    /// Describes the result of a request for a story, unless that is null or empty.
     fn result(&self, request: &dyn Any, response: &dyn Any) -> Option<String>;
 
     /// Describes a request and its response, in one line.

@@ -81,6 +81,9 @@ impl Simulation {
 
             text.extend(stop_us.map(|at| format!("stopped   before {} ms\n", ms(at))));
             text.extend(cores.iter().map(|command| format!("core      {command}\n")));
+            if args.cores.is_some() && cores.is_empty() {
+                text += "core      none: no such process is running at the end; try --stop-at\n";
+            }
             json["cores"] = json!(cores);
         }
 
@@ -110,6 +113,16 @@ impl Simulation {
         );
         if (1..paths.len()).any(|index| paths[..index].contains(&paths[index])) {
             return Err(invalid("the scenario, --pcap, --html and --log each need their own file"));
+        }
+
+        if let Some(path) = pcap
+            && path.is_file()
+            && path.extension().is_none_or(|it| it != "pcap")
+        {
+            return Err(invalid(format!(
+                "{} exists, and --pcap only replaces a file that ends in .pcap",
+                path.display()
+            )));
         }
 
         for (flag, directory) in [("--files", files), ("--logs", logs), ("--cores", cores)] {
@@ -165,7 +178,7 @@ impl Simulation {
             failure::write(path, &format(&capture(packets.collect())))?;
         }
 
-        if args.cores.is_some() && cores.is_empty() {
+        if args.cores.is_some() && cores.is_empty() && exports.stop_us.is_some() {
             return Err(invalid(
                 "there is no core file, because no such process is running when the run stops; choose another time or node",
             ));

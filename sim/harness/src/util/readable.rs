@@ -8,6 +8,8 @@ use super::text::{count, one_line};
 const MAX_BYTES: usize = 1_500;
 /// The least length of a text within binary data, unless its length precedes it.
 const MIN_TEXT_BYTES: usize = 5;
+/// The same within data that looks compressed.
+const MIN_DENSE_TEXT_BYTES: usize = 16;
 /// The number of leading words of a log line that may belong to its timestamp.
 const MAX_PREFIX_WORDS: usize = 6;
 
@@ -47,6 +49,9 @@ fn without_framing(text: &str) -> String {
 /// Returns the strings within binary data.
 fn embedded_texts(bytes: &[u8]) -> Vec<&str> {
     let is_printable = |byte: &u8| matches!(byte, b' '..=b'~');
+    let is_dense = 4 * bytes.iter().filter(|byte| !byte.is_ascii()).count() > bytes.len();
+    let min_bytes = if is_dense { MIN_DENSE_TEXT_BYTES } else { MIN_TEXT_BYTES };
+
     let mut texts = Vec::new();
     let mut previous = 0;
 
@@ -65,8 +70,10 @@ fn embedded_texts(bytes: &[u8]) -> Vec<&str> {
         let has_word = run.windows(3).any(|it| {
             it.iter().all(u8::is_ascii_lowercase) || it.iter().all(u8::is_ascii_uppercase)
         });
-        let is_announced = announced == run.len() && run.iter().any(u8::is_ascii_alphanumeric);
-        if is_announced || run.len() >= MIN_TEXT_BYTES && has_word {
+        let is_announced = announced == run.len()
+            && run.iter().filter(|byte| byte.is_ascii_alphanumeric()).count()
+                > usize::from(is_dense);
+        if is_announced || run.len() >= min_bytes && has_word {
             texts.extend(str::from_utf8(run));
         }
     }

@@ -11,6 +11,8 @@ use crate::{
     run::{EXIT, LIVENESS, Verdict},
 };
 
+const REJECTION_ADVICE: &str = ". If the rejection is intended, see `expects_rejection`";
+
 /// Adds the errors of operations to the story.
 pub(crate) fn annotate_errors(verdict: &mut Verdict<Adapter>, errors: BTreeMap<RequestId, String>) {
     for (request, text) in errors {
@@ -44,7 +46,7 @@ pub(crate) fn explain_liveness(
     if let Some(error) = attempts().filter_map(|(id, _)| errors.get(&id)).last() {
         violation.what += &format!(". Its last error: {error}");
     } else if attempts().all(|(_, op)| matches!(op.outcome, Outcome::Failed(_))) {
-        violation.what += ". If the rejection is intended, see `expects_rejection`";
+        violation.what += REJECTION_ADVICE;
     }
 }
 
@@ -58,6 +60,7 @@ pub(crate) fn explain_failed_restart(
         && violation.operations.is_empty()
         && violation.property != EXIT
     {
-        violation.what += &format!("\nAlso, {cause}");
+        violation.what =
+            format!("{}\nAlso, {cause}", violation.what.trim_end_matches(REJECTION_ADVICE));
     }
 }

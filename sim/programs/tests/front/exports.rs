@@ -84,6 +84,7 @@ fn mistake_in_a_flag_is_reported() {
     let Some(directory) = store(&[]) else { return };
     for (flags, error) in [
         ("--pcap scenario.ron", "each need their own file"),
+        ("--pcap test.toml", "only replaces a file that ends in .pcap"),
         ("--logs .", "--logs needs a new directory"),
         ("--cores new --node dc", "the hosts are db, web"),
         ("--cores new --node db --stop-at 1105", "there is no core file"),

@@ -40,7 +40,7 @@ fn prepared(text: &str) -> Option<Directory> {
 #[test]
 fn roles_start_in_order_and_a_job_runs_once() {
     let Some(directory) = prepared(&format!("{TEST}[faults]\ncrashes = false")) else { return };
-    let story = directory.run("replay test.toml --seed 1").exits_with(0).stdout;
+    let story = directory.run("replay test.toml --seed 1 --verbose").exits_with(0).stdout;
     let places = ["db is up", "migrated", "web is up"].map(|line| story.find(line).expect(&story));
     assert!(places.is_sorted(), "{story}");
 

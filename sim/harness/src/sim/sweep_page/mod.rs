@@ -79,10 +79,8 @@ impl Simulation {
                 timeline::html::<Adapter>(&plan, &runner.run(plan.clone(), Some(0), true))
             });
             body += &element("h2", "A sample run");
-            body += &format!(
-                "<iframe title=\"A sample run\" sandbox=\"allow-scripts\" srcdoc=\"{}\"></iframe>",
-                escaped(sample)
-            );
+            body +=
+                &format!("<iframe title=\"A sample run\" srcdoc=\"{}\"></iframe>", escaped(sample));
         }
 
         let page = include_str!("page.html").replacen("<!-- body -->", &body, 1);

@@ -34,6 +34,11 @@ const PRELUDE_US: u64 = 500_000;
 /// The time after a message's arrival in which a file operation is taken for its effect, in microseconds.
 const REACTION_US: u64 = 2_000;
 
+/// The time after a restart in which a program logs its start, in microseconds.
+const STARTUP_US: u64 = 100_000;
+/// The number of log lines after the cluster's start up to which each is worth reading.
+const FEW_LOG_LINES: usize = 16;
+
 /// The parts of words by which programs mark their trouble.
 const ALARMS: [&str; 7] = ["error", "fatal", "panic", "corrupt", "exception", "[err]", "fail"];
 
@@ -51,6 +56,11 @@ struct Analysis<'a> {
     items: &'a [Item],
     is_novel: Vec<bool>,
     is_routine: Vec<bool>,
+    /// The index of the first item after the cluster's start.
+    load: usize,
+    /// The node and the time of each restart.
+    restarts: BTreeSet<(Option<&'a str>, u64)>,
+    is_quiet: bool,
     /// The index of the first item of the final audit.
     audit: usize,
     weights: Vec<i32>,
@@ -94,8 +104,9 @@ impl<'a> Analysis<'a> {
         let ends_start = |item: &Item| {
             matches!(item.kind, Kind::Operation | Kind::Fault) || item.source == Source::Command
         };
-        let familiar =
-            BTreeSet::from_iter(&shapes[..items.iter().position(ends_start).unwrap_or(0)]);
+        let load = items.iter().position(ends_start).unwrap_or(0);
+        let familiar = BTreeSet::from_iter(&shapes[..load]);
+        let downtimes = items.iter().filter(|item| item.kind == Kind::Down);
 
         let mut idle_counts = BTreeMap::<u64, usize>::new();
         let mut busy_until_us = 0;
@@ -110,6 +121,12 @@ impl<'a> Analysis<'a> {
 
         Self {
             items,
+            load,
+            restarts: downtimes
+                .filter_map(|item| Some((item.actor(), item.end.as_ref()?.at)))
+                .collect(),
+            is_quiet: items[load..].iter().filter(|item| item.source == Source::Log).count()
+                <= FEW_LOG_LINES,
             is_novel: shapes.iter().map(|shape| !familiar.contains(shape)).collect(),
             is_routine: shapes
                 .iter()
@@ -136,11 +153,36 @@ impl<'a> Analysis<'a> {
             .collect()
     }
 
+    fn log_weight(&self, index: usize) -> i32 {
+        let line = &self.items[index];
+        let since = (line.actor(), line.start.at.saturating_sub(STARTUP_US));
+        let is_starting =
+            self.restarts.range(since..=(line.actor(), line.start.at)).next().is_some();
+        let text = line.label.to_lowercase();
+
+        // A familiar line is news if no start explains it, as that of a further election is.
+        match (self.is_novel[index], is_starting) {
+            (false, true) if !self.is_quiet => 0,
+            _ if is_stack_frame(line) => 20,
+            (_, false) if self.is_quiet => 62,
+            (true, _) if ALARMS.iter().any(|alarm| text.contains(alarm)) => 56,
+            (true, false) => 48,
+            (_, true) | (false, false) => 38,
+        }
+    }
+
+    fn is_at_fault(&self, index: usize) -> bool {
+        let mut simultaneous = self.items[..index]
+            .iter()
+            .rev()
+            .take_while(|it| it.start.at == self.items[index].start.at);
+        simultaneous.any(|it| it.kind == Kind::Fault)
+    }
+
     /// Returns the weight that an item has regardless of operations and faults.
     fn own_weight(&self, index: usize) -> i32 {
         let item = &self.items[index];
         let is_news = self.is_novel[index] && !self.is_routine[index] && index < self.audit;
-        let is_alarming = || ALARMS.iter().any(|alarm| item.label.to_lowercase().contains(alarm));
 
         match (item.kind, item.source) {
             _ if item.relevance == Relevance::Marked => {
@@ -153,16 +195,12 @@ impl<'a> Analysis<'a> {
             _ if item.is_directive => 90,
             (_, Source::Disk | Source::Command) => 79,
             (_, Source::CommandResult) if index < self.audit => 45,
-            (_, Source::Log) if self.is_novel[index] => {
-                if is_alarming() {
-                    56
-                } else {
-                    42
-                }
-            }
-            (_, Source::File) if is_news => 36,
+            (_, Source::Log) if index >= self.load => self.log_weight(index),
+            (_, Source::File) if is_news => 28,
             (_, Source::Data { .. }) if is_news && is_readable(item) => 38,
             (_, Source::Stall) => 20,
+            // A node's remark at the instant of a fault only restates it.
+            (Kind::Note, Source::Other) if self.is_at_fault(index) => 10,
             (Kind::Note, Source::Other) if self.is_novel[index] && !item.label.is_empty() => 60,
             (Kind::Fault | Kind::Status, _) => 40,
             (Kind::Operation | Kind::Down | Kind::Phase, _) => 10,
@@ -239,7 +277,9 @@ impl<'a> Analysis<'a> {
                         self.raise(message, message_weight(&items[message]) + 24);
                     }
                 }
-                Source::Log => self.raise(index, if self.is_novel[index] { 58 } else { NOTABLE }),
+                Source::Log if !is_stack_frame(item) => {
+                    self.raise(index, if self.is_novel[index] { 58 } else { NOTABLE })
+                }
                 Source::Stall => self.raise(index, 66),
                 _ if item.kind == Kind::Message && item.state == State::Lost => {
                     self.raise(index, 40)
@@ -266,7 +306,8 @@ impl<'a> Analysis<'a> {
             let is_immediate = item.start.at + AFTERMATH_US >= at_us;
             let weight = match item.source {
                 Source::Stall => Some(60),
-                _ if !is_immediate && !self.is_novel[index] => None,
+                // Before a fault that ends the cluster's start, nothing can be novel.
+                _ if !is_immediate && !self.is_novel[index] && end != self.load => None,
                 Source::Log => log_weights.next(),
                 Source::File => file_weights.next(),
                 Source::Data { .. } if !self.is_routine[index] && is_readable(item) => {
@@ -277,6 +318,10 @@ impl<'a> Analysis<'a> {
             self.raise(index, weight.unwrap_or(0));
         }
     }
+}
+
+fn is_stack_frame(line: &Item) -> bool {
+    line.label.starts_with(' ')
 }
 
 fn is_readable(message: &Item) -> bool {

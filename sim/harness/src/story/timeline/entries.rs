@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::{
-    causes::{ESSENTIAL, shape},
+    causes::{ESSENTIAL, NOTABLE, shape},
     item::{Item, Kind, Point, Relevance, Source},
 };
 use crate::util::text::{TIED, length, ms};
@@ -44,6 +44,8 @@ impl Entry<'_> {
 struct Series<'a> {
     entry: usize,
     last: &'a Item,
+    /// Whether a message has come between, so that an operation on another file may be its effect.
+    is_interrupted: bool,
 }
 
 /// Returns the entries of a run, the heaviest first.
@@ -68,6 +70,16 @@ pub(super) fn entries<'a>(items: &'a [Item], weights: &[i32], joins_files: bool)
             series.clear();
         }
 
+        // Nor does it span anything else that its node says.
+        if (item.kind == Kind::Message || item.source == Source::Log) && weight >= NOTABLE {
+            series.remove(&item.actor());
+        }
+        if item.kind == Kind::Message && weight >= NOTABLE {
+            series
+                .entry(item.lanes.last().map(String::as_str))
+                .and_modify(|open| open.is_interrupted = true);
+        }
+
         if item.source == Source::File && joins_files {
             if let Some(open) = series.get_mut(&item.actor())
                 && replies_before(open.last) == replies_before(item)
@@ -75,7 +87,10 @@ pub(super) fn entries<'a>(items: &'a [Item], weights: &[i32], joins_files: bool)
             {
                 continue;
             }
-            series.insert(item.actor(), Series { entry: entries.len(), last: item });
+            series.insert(
+                item.actor(),
+                Series { entry: entries.len(), last: item, is_interrupted: false },
+            );
         }
 
         if let Some((label, text)) = describe(item, faults).filter(|(_, text)| !text.is_empty()) {
@@ -96,9 +111,12 @@ impl<'a> Series<'a> {
         }
 
         let (action, file) = item.label.rsplit_once(' ').unwrap_or_default();
-        let is_same_file = self.last.label.split(' ').any(|word| word == file)
-            && self.last.label.ends_with(file)
-            && file.contains(['.', '/']);
+        let is_same_file = self.last.label.rsplit(' ').next() == Some(file)
+            && !file.chars().all(|it| it.is_ascii_digit());
+        if self.is_interrupted && !is_same_file {
+            return false;
+        }
+
         entry.text += &format!(
             ", {}",
             if is_same_file { format!("{action} it") } else { short_names(&item.label) }

@@ -57,7 +57,7 @@ pub(super) enum Relevance {
     Unrelated,
 }
 
-/// What an item of a run of programs stands for, beyond its kind.
+/// The origin of an item in a run of programs, which refines its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
     Other,

@@ -24,6 +24,8 @@ const LAST_VERDICT_LINES: usize = 5;
 const INDENT: usize = 23;
 /// The number of characters that a line may always have. On a narrow screen it wraps.
 const MIN_TEXT_CHARS: usize = 96;
+/// The space that a line break between two words may waste.
+const WRAP_MARGIN: usize = 24;
 
 /// The settings of a story.
 pub(super) struct Layout {
@@ -59,6 +61,7 @@ impl Layout {
         entries.retain(|entry| {
             entry.weight >= NOTABLE
                 && !(entry.item.source == Source::Log
+                    && violation.is_some_and(|it| it.operations.is_empty())
                     && verdict.contains(&format!(" {}\n", entry.item.label)))
         });
 
@@ -107,10 +110,12 @@ impl Layout {
         let line = self.width.saturating_sub(INDENT + 1).max(MIN_TEXT_CHARS);
         match (item.kind, item.source) {
             _ if self.is_full => text,
-            (Kind::Operation | Kind::Fault, _) | (_, Source::File | Source::Disk) => {
-                without_middle(&text, 2 * line - 24)
+            (_, Source::Disk) => truncated_to(text, 2 * line - WRAP_MARGIN),
+            (Kind::Operation | Kind::Fault, _) | (_, Source::File) => {
+                without_middle(&text, 2 * line - WRAP_MARGIN)
             }
-            _ => truncated_to(text, line),
+            (Kind::Message, _) => without_middle(&short_ids(&text), line),
+            _ => truncated_to(short_ids(&text), line),
         }
     }
 
@@ -141,6 +146,19 @@ impl Layout {
         );
         lines.iter().map(|line| wrapped(line, self.width, 2)).collect()
     }
+}
+
+/// Cuts hashes and other long ids to their starts.
+fn short_ids(text: &str) -> String {
+    const MIN_ID_CHARS: usize = 32;
+    const SHOWN_CHARS: usize = 8;
+
+    let is_separator = |it: char| !it.is_ascii_hexdigit() && it != '-';
+    let shorten = |part: &str| match part.trim_end_matches(is_separator).len() {
+        length @ MIN_ID_CHARS.. => format!("{}…{}", &part[..SHOWN_CHARS], &part[length..]),
+        _ => part.into(),
+    };
+    text.split_inclusive(is_separator).map(shorten).collect()
 }
 
 /// Returns the head of the columns, which explains the marks and what is left out of `total` entries.

@@ -148,9 +148,9 @@ impl Recorder {
         self.step.exit = Some(exit_of(status));
     }
 
-    /// Returns where the core of a fatal signal goes, if a further one is wanted.
-    pub(crate) fn next_core_prefix(&self) -> Option<&Path> {
-        self.core_prefix.as_deref().filter(|_| self.core_count < MAX_CORES)
+    /// Returns where the core of a fatal signal goes, if a further one is wanted. That of the main process always is.
+    pub(crate) fn next_core_prefix(&self, is_main: bool) -> Option<&Path> {
+        self.core_prefix.as_deref().filter(|_| is_main || self.core_count < MAX_CORES)
     }
 
     pub(crate) fn record_core(&mut self, core: Result<CoreFile, String>) {

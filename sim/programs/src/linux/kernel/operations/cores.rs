@@ -30,7 +30,8 @@ impl Kernel {
     /// Writes the core of the current process, which must end next, if the run and the signal call for that.
     pub(super) fn dump_core(&mut self, signal: FatalSignal) {
         if DUMPING_SIGNALS.contains(&signal.info.number)
-            && let Some(prefix) = self.recorder.next_core_prefix()
+            && let Some(prefix) =
+                self.recorder.next_core_prefix(self.tasks.process_id() == self.tasks.first_id())
         {
             let core = self.write_core(prefix, self.tasks.process_id(), Some(signal));
             self.recorder.record_core(core);
