@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use harness::{
     Outcome, RecordedOperation,
-    low_level::history::AUDITOR,
     recorded::{Described, Excerpt},
     workload::Anomaly,
 };
@@ -15,7 +14,7 @@ use super::{
     native,
     operation::{Operation, line_of},
     options::Options,
-    report::Report,
+    report::{Report, client_name},
     symbols::{Format, NIL, Symbols},
     syntax::{Datum, HistoryError, Records},
 };
@@ -177,6 +176,7 @@ fn check_with<M: Model>(
         succeeded,
         anomaly,
         lines,
+        clients,
         excerpt,
         remarks: context.remarks,
     })
@@ -215,18 +215,13 @@ fn excerpt<M: Model>(
     };
 
     let describe = |op: &Recorded<M>| {
-        let client = match clients.restore(&op.client.to_string()) {
-            _ if op.client == AUDITOR => "final".into(),
-            name if name.starts_with(|it: char| it.is_ascii_digit()) => format!("c{name}"),
-            name => name,
-        };
         let key = M::key(&op.action).map(|key| restore(key.to_string()).replace('"', ""));
 
         RecordedOperation {
             client: op.client,
             node: op.node,
             action: Described::new(restore(M::describe_request(&op.action)), key)
-                .with_client(client),
+                .with_client(client_name(op.client, clients)),
             invoked: op.invoked,
             invoked_us: op.invoked_us - start_us,
             returned: op.returned,

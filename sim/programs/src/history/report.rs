@@ -2,13 +2,19 @@
 
 use harness::{
     Outcome,
-    low_level::text::{count, ms},
+    low_level::{
+        history::AUDITOR,
+        text::{count, ms},
+    },
     recorded::{self, Excerpt},
     workload::Anomaly,
 };
 use serde_json::{Value, json};
 
-use super::operation::{Remarks, line_of};
+use super::{
+    operation::{Remarks, line_of},
+    symbols::Symbols,
+};
 use crate::text::excerpt;
 
 /// The number of operations that the text lists. It keeps the last ones.
@@ -20,6 +26,7 @@ pub(crate) struct Report {
     pub(super) anomaly: Option<Anomaly>,
     /// The line of the invocation of each of the anomaly's operations.
     pub(super) lines: Vec<usize>,
+    pub(super) clients: Symbols,
     pub(super) excerpt: Excerpt,
     pub(super) remarks: Remarks,
 }
@@ -69,7 +76,7 @@ impl Report {
 
     fn row(&self, index: usize) -> String {
         let op = &self.excerpt[&index];
-        let client = &op.action.client;
+        let client = client_name(op.client, &self.clients);
         let request = excerpt(op.action.text.as_bytes());
         let result = match &op.outcome {
             Outcome::Ok(result) => format!("→ {}", excerpt(result.as_bytes())),
@@ -114,5 +121,13 @@ impl Report {
                 "fields": self.remarks.ignored_fields,
             },
         })
+    }
+}
+
+pub(super) fn client_name(client: u32, clients: &Symbols) -> String {
+    match clients.restore(&client.to_string()) {
+        _ if client == AUDITOR => "final".into(),
+        name if name.starts_with(|it: char| it.is_ascii_digit()) => format!("c{name}"),
+        name => name,
     }
 }
