@@ -23,7 +23,7 @@ fn generate<S: Sequential>(random: &mut Random) -> Vec<Recorded<S>> {
 
     let mut history = Vec::from_iter((0..random.random_range(2..=8_u64)).map(|position| {
         let action = S::generate(random, position);
-        let response = if random.random_bool(0.2) {
+        let response = if random.random_bool(0.3) {
             state.clone().apply(&action)
         } else {
             state.apply(&action)
