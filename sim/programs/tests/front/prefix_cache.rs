@@ -68,7 +68,11 @@ fn each_run_of_shrinking_equals_its_cold_start() {
         .output()
         .unwrap();
 
-    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let is_progress =
+        |line: &str| line.contains("regressions/test/progress/") || line.contains(" s: ");
+    assert!(errors.lines().all(is_progress), "{errors}");
+
     let story = String::from_utf8_lossy(&output.stdout);
     assert!(story.contains("1 operation, 1 fault"), "{story}");
 }
@@ -193,5 +197,5 @@ fn failure_that_cached_shrinking_misses_is_shrunk_cold() {
 
     assert_eq!(failure.violation.property, "flaw");
     assert!(failure.violation.also.is_empty(), "{failure}");
-    assert_eq!(failure.to_string().matches("node stops").count(), 1, "{failure}");
+    assert_eq!(failure.to_string().matches("power failure of node").count(), 1, "{failure}");
 }

@@ -41,9 +41,9 @@ fn program_that_never_becomes_ready() {
 #[test]
 fn program_that_exits_at_once() {
     require_support!();
-    let program = Program::new("sh").args(["-c", "printf 'bad \\033[2Joption' >&2; exit 2"]);
+    let program = Program::new("sh").args(["-c", "printf 'bad \\033[2J\\007option' >&2; exit 2"]);
     assert_fails(program.clone(), "has exited with code 2");
-    assert_fails(program.allows_exit(), "bad \\u{1b}[2Joption");
+    assert_fails(program.allows_exit(), "bad \\u{7}option");
     assert_fails(probe("segfault"), "was ended by SIGSEGV");
     assert_fails(
         Program::new("sh").args(["-c", "exec 2> /dev/null; : > /usr/file"]),

@@ -68,7 +68,7 @@ fn nodes_that_start_at_one_instant_read_different_clocks() {
     });
     let what = test.failure().violation.what;
 
-    let lines = what.lines().filter_map(|line| line.split_once("| 17"));
+    let lines = what.lines().filter_map(|line| line.split_once(": 17"));
     let clocks: BTreeSet<_> = lines.map(|(_, clock)| clock).collect();
     assert_eq!(clocks.len(), 2, "{what}");
 }
