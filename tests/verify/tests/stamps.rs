@@ -109,7 +109,12 @@ fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
             &*format!("{harness} test-programs async"),
         ),
         ("sim/harness/src", &harness_users, STORE_STEPS),
-        ("sim/programs/src", programs, &format!("{store} {harness} test-disks")),
+        // The crate of the fuzz targets depends on it.
+        (
+            "sim/programs/src",
+            &format!("{programs} fuzz fuzz-sim"),
+            &format!("{} {harness} test-disks", store.replace("fuzz-sim", "")),
+        ),
         ("sim/hooks/src", "test-hooks async api", &store),
         ("sim/raft-example/src", "test-examples", &store),
         ("sim/async-example/src", "async clippy-async format-async", &store),
