@@ -1,10 +1,13 @@
 //! Tests of tombstone GC, and of operations after a purge.
 
 use super::*;
-use crate::core::shard::{
-    replica::tombstone_gc::{ABANDON_AFTER_TICKS, BACKLOG_DELAY},
-    state::bounds::{MAX_EFFORT, MAX_ROUND_BYTES},
-    state::requests::{ReadResponse, newest},
+use crate::core::{
+    message::PulledPage,
+    shard::{
+        replica::tombstone_gc::{ABANDON_AFTER_TICKS, BACKLOG_DELAY},
+        state::bounds::{MAX_EFFORT, MAX_ROUND_BYTES},
+        state::requests::{ReadResponse, newest},
+    },
 };
 
 /// A duration longer than the GC grace period.
@@ -629,6 +632,52 @@ fn pull_drops_leftovers_deleted_since() {
     assert_eq!((world.shards[&NodeId(4)].pending_transfers().0, world.held(4)), (0, None));
     assert!(world.effects.notes.contains(&Counter::LeftoversForgotten));
     assert!(world.shards[&NodeId(4)].version("{k}other").is_some());
+}
+
+/// A conditional delete has the timestamp of the value that it deletes, so the horizon may equal a leftover's.
+#[test]
+fn pull_drops_leftover_at_exactly_the_horizon() {
+    let leftover = record_at(1, Some("v"));
+    let mut world = joining_with_leftovers(std::slice::from_ref(&leftover));
+    assert_eq!(world.shards[&NodeId(1)].gc.horizon(slot()), leftover.version.timestamp);
+
+    world.pull();
+    assert_eq!(world.held(4), None);
+}
+
+/// n1 has sent all its records when n2's horizon makes n4 clear them. n2 lacks one, so it cannot complete the pull alone.
+#[test]
+fn pull_does_not_count_replica_whose_records_were_cleared() {
+    let mut world = joining_with_leftovers(&[]);
+    let live = Key::trusted("{k}live");
+    let record = record_at(0, Some("old, and on a majority"));
+    for node in [1, 3] {
+        world.shards.get_mut(&NodeId(node)).unwrap().restore(&live, &record);
+    }
+
+    // The slot is queued behind others.
+    while world.shards[&NodeId(4)].pulls.slots.iter().all(|(pulled, _)| *pulled != slot()) {
+        assert_ne!(world.shards[&NodeId(4)].pending_transfers().0, 0);
+        world.step(4, Input::Timer(ShardTimer::Pull));
+        world.deliver_all();
+    }
+
+    let horizon = world.shards[&NodeId(2)].gc.horizon(slot());
+    let joiner = world.shards.get_mut(&NodeId(4)).unwrap();
+    let mut receive_last_page = |from, records, horizon| {
+        let (_, pull) = joiner.pulls.slots.iter().find(|(pulled, _)| *pulled == slot()).unwrap();
+        let begun = joiner.pull_attempt_id(pull);
+        let page = PulledPage { slot: slot(), after: None, records, is_last: true, horizon, begun };
+        joiner.on_pull_response(NodeId(from), (0, 1), vec![page], &mut world.effects);
+    };
+
+    // n1 responds as before its own purge. n2's first response restarts the pull, and its second belongs to the new attempt.
+    receive_last_page(1, vec![(live.clone(), record.clone())], Timestamp::default());
+    receive_last_page(2, Vec::new(), horizon);
+    receive_last_page(2, Vec::new(), horizon);
+
+    world.pull();
+    assert_eq!(world.shards[&NodeId(4)].record(live.as_bytes()), Some(record));
 }
 
 /// An old replica reports twice that its digest equals the new replica's. The first response makes the new replica
