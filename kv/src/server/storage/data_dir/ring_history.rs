@@ -1,4 +1,4 @@
-//! The rings in a journal, which show whether a former member left or was evicted.
+//! The rings in a journal, which show a member's last address, and whether it left or was evicted.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,7 @@ pub(super) struct RingHistory {
 struct LastSeen {
     epoch: Epoch,
     state: MemberState,
+    address: String,
 }
 
 impl RingHistory {
@@ -29,17 +30,25 @@ impl RingHistory {
         self.latest_epoch = self.latest_epoch.max(Some(epoch));
 
         for (id, member) in ring.members() {
-            let last = self.members.entry(*id).or_insert(LastSeen { epoch, state: member.state });
             // Compaction appends old rings again, so they may come out of order.
-            if last.epoch > epoch {
+            let last = self.members.get(id);
+            if last.is_some_and(|last| last.epoch > epoch) {
                 continue;
             }
 
             // A leaving node still exits, even if the others evicted it instead of waiting.
-            let leaves = last.state == MemberState::Leaving && member.state == MemberState::Evicted;
-            let state = if leaves { MemberState::Leaving } else { member.state };
-            *last = LastSeen { epoch, state };
+            let was_leaving = last.is_some_and(|last| last.state == MemberState::Leaving);
+            let state = match member.state {
+                MemberState::Evicted if was_leaving => MemberState::Leaving,
+                state => state,
+            };
+            self.members.insert(*id, LastSeen { epoch, state, address: member.address.clone() });
         }
+    }
+
+    /// Returns a member's peer address in the newest ring that contains it.
+    pub(super) fn address(&self, member: NodeId) -> Option<String> {
+        self.members.get(&member).map(|last| last.address.clone())
     }
 
     /// Returns whether a member was removed without requesting to leave. A member that was down may have missed the ring that
