@@ -22,6 +22,18 @@ fn fill(connection: &mut Connection, tag: &str) -> usize {
     (0..10 * LIMIT / VALUE).find(is_rejected).expect("no write was rejected")
 }
 
+/// Fills the node with keys of the tag `a`, and then unlinks absent keys until that is rejected too.
+fn fill_with_tombstones(connection: &mut Connection) {
+    fill(connection, "a");
+    let is_rejected = |round: &usize| {
+        let keys: Vec<String> = (0..100).map(|key| format!("absent {round} {key}")).collect();
+        let words: Vec<&str> =
+            ["UNLINK"].into_iter().chain(keys.iter().map(String::as_str)).collect();
+        reply(connection, &words).starts_with("OOM")
+    };
+    (0..1_000).find(is_rejected).expect("no delete was rejected");
+}
+
 fn dataset(connection: &mut Connection) -> usize {
     field(connection, &["INFO"], "used_memory_dataset").parse().unwrap()
 }
@@ -86,18 +98,29 @@ fn full_node_rejects_only_conditional_commands_that_can_grow_a_value() {
 fn unlinks_of_absent_keys_stop_an_eighth_above_the_limit() {
     let cluster = Cluster::start(1, &LIMITED);
     let mut connection = cluster.connect(0);
-    fill(&mut connection, "a");
-    let is_rejected = |round: &usize| {
-        let keys: Vec<String> = (0..100).map(|key| format!("absent {round} {key}")).collect();
-        let words: Vec<&str> =
-            ["UNLINK"].into_iter().chain(keys.iter().map(String::as_str)).collect();
-        reply(&mut connection, &words).starts_with("OOM")
-    };
-    (0..1_000).find(is_rejected).expect("no delete was rejected");
+    fill_with_tombstones(&mut connection);
     assert!((LIMIT + LIMIT / 8..LIMIT + LIMIT / 4).contains(&dataset(&mut connection)));
     assert_eq!(reply(&mut connection, &["UNLINK", "{a}0", "absent"]), "1");
     // DEL writes nothing for an absent key, so it needs no room.
     assert_eq!(reply(&mut connection, &["DEL", "{a}1", "missing"]), "1");
+}
+
+#[test]
+fn each_pipelined_delete_has_its_own_memory_check() {
+    let cluster = Cluster::start(1, &LIMITED);
+    let mut connection = cluster.connect(0);
+    fill_with_tombstones(&mut connection);
+
+    // Only UNLINK writes a tombstone for an absent key. At ALL, DEL has a second phase too.
+    let mut session = cluster.session(0);
+    session.expect(&[("CONSISTENCY WRITE all", "OK")]);
+    let replies = session.pipeline("UNLINK a\nDEL b");
+    assert!(replies[0].contains("OOM "), "{replies:?}");
+    assert_eq!(replies[1], "0");
+
+    let replies = session.pipeline("DEL c\nUNLINK d");
+    assert_eq!(replies[0], "0");
+    assert!(replies[1].contains("OOM "), "{replies:?}");
 }
 
 #[test]

@@ -134,6 +134,12 @@ impl Parser {
         Args::new(if self.is_inline { &self.line } else { buffer }, &self.args)
     }
 
+    /// Returns whether the last parsed command is a line of text.
+    #[cfg(feature = "server")]
+    pub(crate) fn is_inline(&self) -> bool {
+        self.is_inline
+    }
+
     /// Frees the memory of a large command, unless one is partly parsed.
     pub fn shrink(&mut self) {
         if self.state == State::Start {
@@ -336,12 +342,21 @@ impl Parser {
     }
 }
 
+/// Returns the words of a truncated inline command. If it ends within quotes, they are split at every space instead.
+fn truncated_inline_words(line: &[u8]) -> Vec<Vec<u8>> {
+    let mut text = Vec::new();
+    let mut ranges = Vec::new();
+    if inline::split(line.trim_ascii_end(), &mut text, &mut ranges).is_ok() {
+        return ranges.into_iter().map(|range| text[range].to_vec()).collect();
+    }
+
+    let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    words.map(<[u8]>::to_vec).collect()
+}
+
 /// Parses the arguments of a truncated command. The missing part is described as in Redis's slow log.
 pub fn parse_truncated(bytes: &[u8]) -> Vec<Vec<u8>> {
-    let Some(b'*') = bytes.first() else {
-        let words = bytes.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-        return words.map(<[u8]>::to_vec).collect();
-    };
+    let Some(b'*') = bytes.first() else { return truncated_inline_words(bytes) };
     let Ok(Some((count, mut at))) = length(bytes, 1, "multibulk", MAX_DECLARED_ARGS) else {
         return Vec::new();
     };
@@ -494,6 +509,8 @@ mod tests {
             assert_eq!(parse_truncated(&complete[..length]), expected, "{length}");
         }
         assert_eq!(parse_truncated(b"get  a\r\n"), words("get|a"));
+        assert_eq!(parse_truncated(b"\"set\" a 'b c'\r\n"), words("set|a|b c"));
+        assert_eq!(parse_truncated(b"set a 'b c"), words("set|a|'b|c"));
     }
 
     #[test]

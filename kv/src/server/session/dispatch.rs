@@ -9,7 +9,6 @@ use super::{
     Session,
     guarantees::SessionVersions,
     pipeline::{Access, ReplyKind, results::bulk_or_null},
-    write_guard,
 };
 use crate::{
     core::{
@@ -176,7 +175,7 @@ impl Session {
                 self.write(key, value.until(deadline));
             }
             Command::Mset(pairs) => self.write_all(pairs),
-            Command::Del(keys) => self.delete_within_limit(keys),
+            Command::Del(keys) => self.delete(keys),
             Command::Ping(text) => self.ping(text),
             Command::Echo(text) => self.reply_with(|out, _| reply::bulk(out, text)),
             Command::Hello(version, name) => self.hello(version, name),
@@ -252,15 +251,6 @@ impl Session {
         }
         self.reply_mode = ReplyMode::On;
         self.reply_with(|out, _| reply::simple(out, "RESET"));
-    }
-
-    /// Deletes are allowed above the memory limit, but those of absent keys must not grow the dataset without bound.
-    fn delete_within_limit(&mut self, keys: Vec<Key>) {
-        let full =
-            self.server().and_then(|server| write_guard::check_tombstones(&server, &keys).err());
-        // The pipeline replies with this error only if none of the keys turns out to have a value.
-        self.pipeline.idle_delete_error = full.map(|full| full.to_string().into());
-        self.delete(keys);
     }
 
     /// Runs PING. Probes take PONG to mean healthy, so a node that cannot serve this connection replies with the reason

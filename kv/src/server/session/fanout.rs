@@ -13,6 +13,7 @@ use super::{
         parked::Parked,
         unsent::{MAX_IN_FLIGHT, PageRequest, Requests, UnsentRequests},
     },
+    write_guard,
 };
 use crate::{
     core::{
@@ -108,6 +109,14 @@ impl Session {
         keys.dedup();
         let reads_and_writes = 2 * keys.len();
         let first = self.pipeline.begin(ReplyKind::Del(keys.clone()), reads_and_writes);
+
+        // Deletes are allowed above the memory limit, but those of absent keys must not grow the dataset without bound.
+        if let Some(handle) = &self.handle
+            && let Err(full) = write_guard::check_tombstones(&handle.server, &keys)
+        {
+            self.pipeline.reject_if_absent(full.to_string());
+        }
+
         self.send_requests(keys.len(), first, Requests::Reads(keys.into_iter()));
     }
 
@@ -283,10 +292,11 @@ impl Session {
     pub(super) fn track(&mut self, sequence: u32, key: &Key, access: Access) {
         self.pipeline.sent(sequence, key, access);
         match access {
-            Access::Read => {}
+            // Of the exclusive requests, only some scripts write, and `eval` records those.
+            Access::Read | Access::Exclusive => {}
             Access::Write => self.note_write(self.write_level),
             // For WAIT, every conditional write counts as QUORUM, even a DEL at ALL.
-            Access::Update | Access::Exclusive => self.note_write(Level::Quorum),
+            Access::Update => self.note_write(Level::Quorum),
         }
 
         let handle = self.handle.as_mut().expect("admission requires a serving node");

@@ -40,6 +40,8 @@ const LOCAL_WEIGHT: usize = 4;
 enum Step {
     /// One or more commands started, the last at this position.
     Started(CommandPosition),
+    /// An inline command started, and is recorded as the last command.
+    StartedInline,
     /// The next piece of input was empty or invalid.
     Skipped,
     /// No command can start now.
@@ -202,6 +204,7 @@ impl Session {
             }
             match self.start_next(&mut parser, &input, progress) {
                 Step::Started(position) => last_command = Some(position),
+                Step::StartedInline => last_command = None,
                 Step::Skipped => {}
                 Step::Stopped(stop) => break stop,
             }
@@ -273,7 +276,20 @@ impl Session {
             None => parser.parse(unparsed),
         };
         match parsed {
-            Ok(Parsed::Command(size)) => self.start_parsed(parser.args(unparsed), size, progress),
+            Ok(Parsed::Command(size)) => {
+                let args = parser.args(unparsed);
+                match self.start_parsed(args, size, progress) {
+                    // Its unquoted words are not in the input, and the parser keeps them only until the next line.
+                    Step::Started(_) if parser.is_inline() => {
+                        self.record_last_command(
+                            args.get(0),
+                            args.from(1).next().unwrap_or_default(),
+                        );
+                        Step::StartedInline
+                    }
+                    step => step,
+                }
+            }
             Ok(Parsed::Skipped(size, error)) => {
                 self.refuse_skipped(&error);
                 progress.offset += size;
@@ -377,8 +393,11 @@ impl Session {
     /// Records the last command for CLIENT LIST. `second` is empty if the command has no arguments.
     fn record_last_command(&self, name: &[u8], second: &[u8]) {
         let second = if second.is_empty() { None } else { Some(second) };
-        if let Search::Found(entry) = CommandDef::search(name, second.into_iter()) {
-            self.connection.record_command(entry.name);
-        }
+        let command = match CommandDef::search(name, second.into_iter()) {
+            Search::Found(entry) => entry.name,
+            // Redis lists an unknown command like this too.
+            _ => "NULL",
+        };
+        self.connection.record_command(command);
     }
 }

@@ -156,7 +156,7 @@ enum Execution {
     InFlight,
 }
 
-/// What a turn has done so far.
+/// The progress of a turn.
 #[derive(Default)]
 struct TurnProgress {
     /// The offset in the input of the next command to start.

@@ -524,6 +524,36 @@ fn wait_reports_weakest_write_level() {
     }
 }
 
+#[tokio::test]
+async fn wait_counts_only_commands_that_may_write() {
+    let (server, _) = first_of(3, 3);
+    for (command, replicas) in [("WATCH a", 2), ("EVAL_RO return 1 a", 2), ("EVAL return 1 a", 1)] {
+        // No peer responds, so the command ends by its deadline.
+        let sent =
+            format!("CONSISTENCY WRITE all\r\nCLIENT DEADLINE 1\r\n{command}\r\nWAIT 0 0\r\n");
+        let (output, _) = turns(&mut session_at(&server), &sent);
+        assert!(output.contains("-TIMEOUT "), "{command}: {output}");
+        assert!(output.ends_with(&format!(":{replicas}\r\n")), "{command}: {output}");
+    }
+}
+
+#[test]
+fn client_list_names_the_last_inline_command() {
+    let (server, _) = first_of(1, 1);
+    let mut listed = session_at(&server);
+    for (sent, name) in [
+        ("CLIENT ID\r\n", " cmd=client|id "),
+        ("  \"echo\" a\r\n", " cmd=echo "),
+        ("*1\r\n$4\r\nPING\r\n  TIME\r\n\r\n", " cmd=time "),
+        ("TIME\r\n*1\r\n$4\r\nPING\r\n", " cmd=ping "),
+        ("UNKNOWN\r\n", " cmd=NULL "),
+    ] {
+        replies(&mut listed, sent);
+        let list = replies(&mut session_at(&server), "CLIENT LIST ID 1\r\n");
+        assert!(list.contains(name), "{sent:?}: {list}");
+    }
+}
+
 /// The error messages and the key's slot are those of redis-server 7.0.15.
 #[test]
 fn cluster_key_commands_match_redis() {

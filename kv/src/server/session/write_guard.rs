@@ -29,7 +29,10 @@ use crate::{
             memory_limit::{hard_limit, reclaim_and_count},
             status::Pressure,
         },
-        state::{Server, write_budget_bytes},
+        state::{
+            Server,
+            write_budget::{stalled_write_budget_bytes, write_budget_bytes},
+        },
     },
 };
 
@@ -190,6 +193,12 @@ fn throttled_bytes(bytes: usize) -> usize {
     if is_throttled(bytes) { bytes } else { 0 }
 }
 
+/// Returns whether seven eighths of the write budget would still be free after `share` is taken.
+fn is_budget_plentiful(server: &Server, share: usize) -> bool {
+    let reserve = write_budget_bytes() / 8 * 7;
+    server.write_budget.available_permits() >= share + reserve
+}
+
 /// Parses the offset of SETRANGE. The command itself reports an invalid one.
 fn offset(argument: &[u8]) -> usize {
     let offset = integer(argument).ok().and_then(|offset| usize::try_from(offset).ok());
@@ -244,17 +253,14 @@ impl Session {
         let timeout = server.settings.node.request_timeout.duration() * THROTTLE_TIMEOUTS;
         let timeout = self.pipeline.deadline.map_or(timeout, |deadline| deadline.min(timeout));
 
-        // A write that lacks replicas holds its share until it times out, so it draws on a separate, smaller budget. That
-        // check is skipped while the main budget would stay almost unused.
-        let share = total.min(write_budget_bytes() / 2);
-        let almost_all = write_budget_bytes() / 8 * 7;
-        let is_contended = server.write_budget.available_permits() < share + almost_all;
-        let (budget, share) = if is_contended && self.lacks_replicas(server, spec, args) {
-            let stalled_budget_bytes = write_budget_bytes() / 4;
-            (&server.stalled_write_budget, share.min(stalled_budget_bytes))
-        } else {
-            (&server.write_budget, share)
-        };
+        // A write that lacks replicas holds its share until it times out, so it draws on a separate, smaller budget. Finding
+        // that out visits each key's shard, which is needless while the main budget is plentiful.
+        let mut budget = &server.write_budget;
+        let mut share = total.min(write_budget_bytes() / 2);
+        if !is_budget_plentiful(server, share) && self.lacks_replicas(server, spec, args) {
+            budget = &server.stalled_write_budget;
+            share = share.min(stalled_write_budget_bytes());
+        }
 
         let permission = self.throttle.request(budget, share as u32, timeout);
         if permission == Permission::TimedOut {

@@ -6,6 +6,7 @@ mod placement;
 pub(super) mod scripts;
 pub(super) mod security;
 pub(super) mod slot_map;
+pub(super) mod write_budget;
 
 use std::{
     net::SocketAddr,
@@ -17,7 +18,13 @@ use std::{
 use anyhow::Result;
 use tokio::sync::Semaphore;
 
-use self::{largest_value::LargestValue, scripts::Scripts, security::Security, slot_map::SlotMap};
+use self::{
+    largest_value::LargestValue,
+    scripts::Scripts,
+    security::Security,
+    slot_map::SlotMap,
+    write_budget::{stalled_write_budget_bytes, write_budget_bytes},
+};
 use super::{
     config::{
         identity::{Identity, random},
@@ -224,15 +231,6 @@ impl ProcessState {
     }
 }
 
-/// Limit on the bytes of large writes that all connections together have in flight. The replicas must be able to receive and
-/// store this much within a request timeout.
-const WRITE_BUDGET_BYTES: usize = 4 * 1024 * 1024;
-
-/// Returns the limit on the bytes of large writes in flight.
-pub(super) fn write_budget_bytes() -> usize {
-    knob!(WRITE_BUDGET_BYTES)
-}
-
 /// The state of one membership of the process.
 pub struct Server {
     pub(super) node: Arc<ServerNode>,
@@ -337,7 +335,7 @@ impl Server {
             scripts: Scripts::new(),
             largest_value: LargestValue::default(),
             write_budget: Arc::new(Semaphore::new(write_budget_bytes())),
-            stalled_write_budget: Arc::new(Semaphore::new(write_budget_bytes() / 4)),
+            stalled_write_budget: Arc::new(Semaphore::new(stalled_write_budget_bytes())),
             directory,
             slot_map: OrderedMutex::default(),
             started: Instant::now(),

@@ -188,9 +188,6 @@ impl Session {
         keys.sort_unstable();
         keys.dedup();
 
-        // An earlier plain DEL may have left its out-of-memory error, which must not apply to this one.
-        self.pipeline.idle_delete_error = None;
-
         let first_sequence = match self.write_level {
             // Two requests for each key: the delete, then the repair of all replicas.
             Level::All => {

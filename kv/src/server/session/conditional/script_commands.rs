@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Instant};
 
 use super::{NotStarted, Started, script_runner, wait_if};
 use crate::{
-    core::{conditional::NO_VERSION, types::Key},
+    core::{conditional::NO_VERSION, quorum::Level, types::Key},
     node::io::delivery::SessionRequest,
     resp::{
         codec::{
@@ -129,6 +129,11 @@ impl Session {
         let user = self.auth.shared_user().expect("only a user may run a script");
         let dialect = self.dialect;
         let is_read_only = matches!(verb, EvalRo | EvalShaRo);
+
+        // WAIT assumes that every script that may write does so.
+        if key.is_some() && !is_read_only {
+            self.note_write(Level::Quorum);
+        }
 
         server.clone().spawn(async move {
             let source = match cached {

@@ -49,7 +49,7 @@ pub struct Watch {
     pub(super) key: Key,
     /// The sequence number of the read, while it is in flight.
     pub(super) read: Option<u32>,
-    /// What the read found. Without it, EXEC fails.
+    /// The result of the read. Without it, EXEC fails.
     pub(super) seen: Option<Seen>,
 }
 

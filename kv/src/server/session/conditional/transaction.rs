@@ -261,10 +261,10 @@ impl Session {
     }
 }
 
-/// What a block does to one key.
+/// A block's operations on one key.
 struct KeyPlan {
     operations: Vec<Operation>,
-    /// What the node reports: the key's presence, its value, or whether its guard held.
+    /// The kind of result that the node reports: the key's presence, its value, or whether its guard held.
     mode: Mode,
 }
 

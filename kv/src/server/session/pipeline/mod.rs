@@ -4,6 +4,7 @@
 //! A command has a *number*. Its requests to the node have consecutive *sequence numbers*, from its `first`.
 
 pub(crate) mod block;
+mod deadlines;
 mod entry;
 pub(crate) mod parked;
 mod parking;
@@ -28,7 +29,7 @@ use self::{
 };
 use crate::{
     core::{
-        env::{Failure, Reply},
+        env::Reply,
         types::{Key, Limits, Value},
     },
     resp::codec::reply::Dialect,
@@ -76,12 +77,10 @@ pub struct Pipeline {
     parked: Vec<(u64, Parked)>,
     /// The time limit for each command (CLIENT DEADLINE). With `None`, only the node's own timeout applies.
     pub(crate) deadline: Option<Duration>,
-    /// The first sequence number and the deadline of each command that has a deadline.
+    /// The first sequence number and the deadline of each command that has one, earliest deadline first.
     due: VecDeque<(u32, Instant)>,
     /// The keys of each DEL that has yet to write its tombstones, under the command's first sequence number.
     deletes: Vec<Tracked>,
-    /// The error for a DEL that finds no value, while a replica has no memory for tombstones that free nothing.
-    pub(crate) idle_delete_error: Option<Box<str>>,
     /// The highest limits under which the commands that have their replies may have run.
     pub(crate) newest_limits: Limits,
     /// The number of in-flight commands that list keys.
@@ -111,7 +110,6 @@ impl Pipeline {
             deadline: None,
             due: VecDeque::new(),
             deletes: Vec::new(),
-            idle_delete_error: None,
             newest_limits: Limits::default(),
             lists: 0,
             errors: Vec::new(),
@@ -258,7 +256,7 @@ impl Pipeline {
         if count > 0
             && let Some(deadline) = self.deadline
         {
-            self.due.push_back((first, Instant::now() + deadline));
+            self.add_deadline(first, deadline);
         }
 
         self.next = self.next.wrapping_add(count);
@@ -272,6 +270,12 @@ impl Pipeline {
         let first = self.begin(kind, count);
         self.entries.back_mut().expect("the entry was just added").results.is_conditional = true;
         first
+    }
+
+    /// Makes the DEL that was just added fail with `error`, if none of its keys turns out to have a value.
+    pub(crate) fn reject_if_absent(&mut self, error: String) {
+        let entry = self.entries.back_mut().expect("the entry was just added");
+        entry.results.bulk().error_if_absent = Some(error);
     }
 
     /// Returns whether a request in flight is a conditional command, or an exclusive one.
@@ -288,50 +292,6 @@ impl Pipeline {
     /// Skips one sequence number.
     pub fn skip_sequence(&mut self) {
         self.next = self.next.wrapping_add(1);
-    }
-
-    /// Returns the earliest command deadline.
-    pub fn due(&self) -> Option<Instant> {
-        self.due.front().map(|(_, due)| *due)
-    }
-
-    /// Fails incomplete commands whose deadline has passed. Returns their requests as `(first sequence number, count)`
-    /// ranges.
-    pub fn expire_overdue(&mut self) -> Vec<(u32, u32)> {
-        let mut ranges: Vec<(u32, u32)> = Vec::new();
-        while let Some((first, _)) = self.due.pop_front_if(|(_, due)| *due <= Instant::now()) {
-            let Some(index) = self.index_of(first) else { continue };
-            let entry = &mut self.entries[index];
-            // Skip a command that is gone or complete.
-            if entry.first != first || entry.pending == 0 {
-                continue;
-            }
-
-            let count = entry.count;
-            entry.pending = 0;
-            entry.results.record_failure(Failure::Timeout);
-            self.abandon(first, count);
-
-            match ranges.last_mut() {
-                // Merge adjacent ranges, as those of consecutive commands usually are.
-                Some((start, length)) if start.wrapping_add(*length) == first => *length += count,
-                _ => ranges.push((first, count)),
-            }
-        }
-        ranges
-    }
-
-    /// Stops tracking a command's requests, so that later commands on the same keys need not wait for the node's replies.
-    fn abandon(&mut self, first: u32, count: u32) {
-        self.deletes.retain(|delete| delete.sequence != first);
-
-        for requests in [&mut self.reads, &mut self.writes, &mut self.updates, &mut self.exclusive]
-        {
-            let before = requests.len();
-            let belongs_to_command = |sequence: u32| sequence.wrapping_sub(first) < count;
-            requests.retain(|request| !belongs_to_command(request.sequence));
-            self.abandoned += before - requests.len();
-        }
     }
 
     /// Records that a request was sent to the node.
@@ -394,10 +354,10 @@ impl Pipeline {
 
         // A DEL has read all its keys. Its tombstones follow, unless they would only use up scarce memory.
         self.deletes.retain(|delete| delete.sequence != entry.first);
-        if let Some(error) = &self.idle_delete_error
-            && entry.results.found == 0
+        if entry.results.found == 0
+            && let Some(error) = entry.results.take_error_if_absent()
         {
-            self.held_bytes += entry.reject(error);
+            self.held_bytes += entry.reject(&error);
         }
         entry.tombstones()
     }
@@ -462,11 +422,9 @@ impl Pipeline {
                 self.lists -= 1;
             }
 
-            // Drop the command's deadline. It is the first in the queue, unless the command was parked.
-            if entry.count > 0
-                && let Some(at) = self.due.iter().position(|(first, _)| *first == entry.first)
-            {
-                self.due.remove(at);
+            // A command without requests has no deadline, and shares its sequence number with the next.
+            if entry.count > 0 {
+                self.remove_deadline(entry.first);
             }
 
             let held_bytes = entry.held_bytes();
@@ -681,6 +639,27 @@ mod tests {
         pipeline.on_reply(late, written());
         assert!(drained(&mut pipeline).starts_with("+OK\r\n-TIMEOUT "));
         assert_eq!(pipeline.in_flight(), 0);
+    }
+
+    #[test]
+    fn shorter_deadline_expires_before_that_of_an_earlier_command() {
+        for is_parked in [false, true] {
+            let mut pipeline = Pipeline::new(MAX_BYTES);
+            pipeline.deadline = Some(Duration::from_secs(3_600));
+            begin(&mut pipeline, ReplyKind::Get, &["a"], Access::Read);
+            pipeline.deadline = Some(Duration::ZERO);
+            let sequence = pipeline.begin(ReplyKind::Get, 1);
+
+            if is_parked {
+                let key = Key::trusted("b");
+                pipeline.park(Parked { sequence, key, value: None, deadline: None });
+                assert_eq!(pipeline.expire_overdue(), [], "the deadline runs only once it is sent");
+
+                let request = pipeline.take_parked().next().unwrap();
+                pipeline.start_deadline(&request);
+            }
+            assert_eq!(pipeline.expire_overdue(), [(sequence, 1)], "parked: {is_parked}");
+        }
     }
 
     /// Without a quorum, KEYS would otherwise wait for each wave to time out, which takes a minute.

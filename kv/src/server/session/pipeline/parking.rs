@@ -1,14 +1,12 @@
 //! Parking: the pipeline's queue of [`Parked`] requests.
 
-use std::time::Instant;
-
 use super::{Pipeline, hash, parked::Parked};
 
 impl Pipeline {
     /// Parks a request behind all that are parked already, and stops the clock of its deadline.
     pub fn park(&mut self, mut request: Parked) {
-        let running_deadline = self.due.pop_back_if(|(first, _)| *first == request.sequence);
-        if running_deadline.is_some() {
+        // A request that is parked again keeps the limit under which its command arrived.
+        if request.deadline.is_none() && self.remove_deadline(request.sequence) {
             request.deadline = self.deadline;
         }
         self.held_bytes += request.bytes();
@@ -30,7 +28,7 @@ impl Pipeline {
     #[inline]
     pub fn start_deadline(&mut self, request: &Parked) {
         if let Some(deadline) = request.deadline {
-            self.due.push_back((request.sequence, Instant::now() + deadline));
+            self.add_deadline(request.sequence, deadline);
         }
     }
 

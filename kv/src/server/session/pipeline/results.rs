@@ -24,7 +24,7 @@ pub struct CommandResults {
     pub found: u32,
     /// The value, for a command that reads one.
     pub value: Option<Value>,
-    /// Results of MGET, SCAN, KEYS and FLUSHALL. Boxed, because most commands have none.
+    /// Results of MGET, SCAN, KEYS, FLUSHALL and some DELs. Boxed, because most commands have none.
     pub bulk: Option<Box<BulkResults>>,
     /// The failure to report.
     pub failure: Option<Failure>,
@@ -45,7 +45,7 @@ pub struct ReplyRemainder {
     pub held_bytes: usize,
 }
 
-/// Results of a command that returns or lists many items.
+/// Results of a command on many keys.
 #[derive(Debug, Default)]
 pub struct BulkResults {
     /// The values of MGET, in request order.
@@ -54,6 +54,8 @@ pub struct BulkResults {
     pub slots: Vec<SlotPage>,
     /// For KEYS and FLUSHALL: the matching keys of all slots.
     pub keys: Vec<Key>,
+    /// For DEL, while a replica has no memory for tombstones that free nothing: the reply if no key has a value.
+    pub error_if_absent: Option<String>,
     /// The total size of these results, in bytes.
     pub bytes: usize,
 }
@@ -70,6 +72,11 @@ impl CommandResults {
     /// Returns the bulk results, allocating them on first use.
     pub fn bulk(&mut self) -> &mut BulkResults {
         self.bulk.get_or_insert_default()
+    }
+
+    /// Takes [`BulkResults::error_if_absent`], without allocating the bulk results.
+    pub fn take_error_if_absent(&mut self) -> Option<String> {
+        self.bulk.as_mut()?.error_if_absent.take()
     }
 
     /// Returns the size of the bulk results, in bytes.
