@@ -13,7 +13,7 @@ pub mod dense;
 mod draft;
 pub(crate) mod edge_cases;
 pub mod explore;
-mod fault_budget;
+pub(crate) mod fault_budget;
 mod fault_mix;
 pub mod focus;
 pub mod from_bytes;
@@ -48,8 +48,6 @@ use kv::{
 };
 
 pub(crate) use self::fault_budget::fits_conditional_command;
-#[cfg(madsim)]
-pub(crate) use self::fault_budget::min_timeout_us;
 pub use self::fault_budget::{is_fair, unfair};
 use self::fault_budget::{is_permanent_failure, max_deaths, tolerates_corruption};
 use crate::{

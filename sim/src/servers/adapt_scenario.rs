@@ -13,7 +13,7 @@ use kv::core::{ring::RING_SIZE, shard::Bounds, time::Micros, types::Limits};
 use super::{eligibility, faults::draw::add_server_faults};
 use crate::{
     adapter::journal::JournalSpec,
-    generate::{self, tuning},
+    generate::{fault_budget::min_timeout_us, tuning},
     scenario::{Action, ChangeName, Storage, TunedScenario, World},
 };
 
@@ -64,7 +64,7 @@ fn adapt(scenario: TunedScenario, draws_settings: bool) -> TunedScenario {
     if is_new && draws_settings {
         // A server's write can need two fsyncs in a row, and each may wait for one in progress. That is one fsync more
         // than the timeout of a node scenario allows for.
-        let node_timeout_us = generate::min_timeout_us(&cluster, &scenario.network);
+        let node_timeout_us = min_timeout_us(&cluster, &scenario.network);
         let (_, max_fsync_us) = cluster.sync_us;
         let needed = Micros(node_timeout_us + max_fsync_us);
         cluster.config.request_timeout = cluster.config.request_timeout.max(needed);

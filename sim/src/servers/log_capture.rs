@@ -64,7 +64,7 @@ impl Visit for Message {
 /// The fields of a journal event.
 #[derive(Default)]
 struct JournalFields {
-    /// What the journal did: `append`, `write`, `commit` or `fsync`.
+    /// The journal's operation: `append`, `write`, `commit` or `fsync`.
     step: String,
     /// This field and the next three describe an appended record. A tombstone has no value.
     key: String,

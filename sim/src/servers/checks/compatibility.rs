@@ -59,7 +59,7 @@ pub struct Compatibility {
     state: Mutex<State>,
 }
 
-/// What the monitor has seen so far. Journals are identified by their directory ids.
+/// The monitor's observations. Journals are identified by their directory ids.
 #[derive(Default)]
 struct State {
     stage: Stage,

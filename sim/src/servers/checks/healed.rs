@@ -3,7 +3,7 @@
 //! Most checks return a *complaint*: a description of what is still wrong, or `None` if they pass. The run polls them
 //! until they pass. A *scratch* recorder keeps their commands out of the history.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use harness::Outcome;
 use kv::core::quorum::Level;
@@ -14,7 +14,7 @@ use crate::{
     servers::{
         FINAL_WRITE_KEY, Run,
         client::{Connection, behavior::Behavior},
-        recorder::{ANSWERED, Recorder, Recording},
+        recorder::ANSWERED,
     },
     system::Done,
 };
@@ -26,15 +26,6 @@ const READS_PER_BATCH: usize = 8;
 const SUCCEEDED: crate::system::Outcome = Outcome::Unknown(ANSWERED);
 
 impl Run<'_> {
-    /// Takes the data of a recorder for commands outside the history. Its violation, if any, becomes the run's.
-    pub(super) fn take_scratch(&self, scratch: &Recorder) -> Recording {
-        let mut data = scratch.take();
-        if let Some(violation) = data.violation.take() {
-            self.recorder.violated(violation);
-        }
-        data
-    }
-
     /// Reads keys at a node, outside the history. Returns each key's value, if it has one, or `None` if any read fails.
     pub(in crate::servers) async fn get(
         &self,
@@ -42,12 +33,12 @@ impl Run<'_> {
         keys: &[String],
         level: Level,
     ) -> Option<Vec<Option<String>>> {
-        let scratch = Arc::new(Recorder::scratch());
+        let scratch = self.recorder.scratch();
         let server = self.cluster.server(node)?;
         let mut connection = Connection::open(server, &scratch, self.read_timeout(keys)).await?;
         let is_complete = self.read(&mut connection, keys, level).await;
 
-        let data = self.take_scratch(&scratch);
+        let data = scratch.take();
         let has_succeeded = |op: &Done| op.outcome == SUCCEEDED;
         if is_complete && data.history.iter().all(has_succeeded) { Some(data.values) } else { None }
     }
@@ -118,7 +109,7 @@ impl Run<'_> {
         let level = if cut_off.is_empty() { Level::All } else { Level::Quorum };
 
         for node in self.cluster.nodes().into_iter().filter(|node| !cut_off.contains(node)) {
-            let scratch = Arc::new(Recorder::scratch());
+            let scratch = self.recorder.scratch();
             if let Some(server) = self.cluster.server(node)
                 && let Some(mut connection) = Connection::open(server, &scratch, self.timeout).await
             {
@@ -126,7 +117,7 @@ impl Run<'_> {
                 connection.flush().await;
             }
 
-            let data = self.take_scratch(&scratch);
+            let data = scratch.take();
             let outcome = data.history.first().map(|op| op.outcome.clone());
             if outcome != Some(SUCCEEDED) {
                 return Some(format!("a write at n{node} failed: {outcome:?}"));
@@ -142,14 +133,13 @@ impl Run<'_> {
         // A half-closed client's reply often wins the race against the end of the stream, so one success proves little.
         let repeats = [Behavior::HalfClosed; 10];
         for behavior in Behavior::VARIANTS.iter().chain(&repeats) {
-            let scratch = Arc::new(Recorder::scratch());
+            let scratch = self.recorder.scratch();
             let mut is_answered = false;
             if let Some(mut open) = Connection::open(server.clone(), &scratch, self.timeout).await {
                 open.add(&Action::Get(FINAL_WRITE_KEY.into(), Level::Quorum));
                 is_answered = open.flush_with(*behavior).await;
             }
 
-            self.take_scratch(&scratch);
             if !is_answered {
                 return Some(format!("n{} does not reply to a {behavior:?} client", server.member));
             }

@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    sync::Arc,
 };
 
 use harness::Violation;
@@ -26,7 +25,6 @@ use crate::{
         client::{Connection, reply_parser::Reply},
         coverage::Sometimes,
         oracle,
-        recorder::Recorder,
     },
 };
 
@@ -169,14 +167,12 @@ impl Run<'_> {
 
     /// Sends a node a SCAN that starts at a slot, and returns the reply if one arrives.
     async fn scan(&self, node: u32, slot: Slot) -> Option<Reply> {
-        let scratch = Arc::new(Recorder::scratch());
+        let scratch = self.recorder.scratch();
         let mut connection =
             Connection::open(self.cluster.server(node)?, &scratch, self.timeout).await?;
 
         let cursor = Cursor { slot, from: 0 }.number().to_string();
-        let reply = connection.request(&["SCAN", &cursor, "COUNT", "1"]).await;
-        self.take_scratch(&scratch);
-        reply
+        connection.request(&["SCAN", &cursor, "COUNT", "1"]).await
     }
 }
 

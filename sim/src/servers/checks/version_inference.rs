@@ -1,7 +1,7 @@
 //! Version inference. RESP replies carry no versions, but journal records do, and each write of a run has a unique
 //! value.
 //!
-//! The input is two parallel slices. `history` has the operations, among which [`has_succeeded`] tells the successful
+//! The input is two parallel slices. `history` has the operations, among which [`has_succeeded`] identifies the successful
 //! ones. At the same index, `values` has what such an operation read or wrote: the value of a get or a put, or the
 //! key that a scan found. It has `None` for a delete, and if nothing was found.
 //!

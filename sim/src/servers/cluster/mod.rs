@@ -56,7 +56,7 @@ pub struct Cluster {
     processes: Processes,
     /// The active faults, by node.
     outages: Mutex<BTreeMap<u32, Outages>>,
-    /// What each journal has made durable.
+    /// The durable entries of each journal.
     ledger: Mutex<Ledger>,
     hosts: Mutex<Hosts>,
     pub compatibility: Arc<Compatibility>,

@@ -195,9 +195,14 @@ impl Cluster {
             process.settings.data.clone()
         });
 
-        self.outages(node, |outages| outages.is_corrupted = true);
         let data = data.ok_or(NO_SHUTDOWN)?;
         let is_damaged = corrupt(&data).expect("the files of a node can be read and written");
-        if is_damaged { Ok(()) } else { Err("it has no synced batch of records only") }
+        if !is_damaged {
+            return Err("it has no synced batch of records only");
+        }
+
+        // Only a journal that is really damaged is exempt from the audits.
+        self.outages(node, |outages| outages.is_corrupted = true);
+        Ok(())
     }
 }

@@ -79,7 +79,10 @@ impl Ballast {
             // `expect` retries while the closure returns a complaint. The first reply is that to CONSISTENCY.
             let is_full = Cell::new(false);
             expect(async || {
-                let replies = run.connect(via, run.timeout).await?.pipeline(&commands).await;
+                let Some(mut connection) = run.connect(via, run.timeout).await else {
+                    return Some(format!("n{via} does not accept connections"));
+                };
+                let replies = connection.pipeline(&commands).await;
                 match replies.as_deref() {
                     Some([_, Reply::Simple(_)]) => None,
                     Some([_, Reply::Error(error)]) if error.starts_with("OOM ") => {
@@ -104,7 +107,8 @@ impl Ballast {
         held.count() as u64 * BALLAST_RECORD_BYTES
     }
 
-    /// Checks through the node `via` that no key is lost. A batch whose read fails is skipped.
+    /// Checks through the node `via` that no key is lost. The node must reply, but an error passes, because the replicas
+    /// of a batch may be down.
     pub(in crate::servers) async fn read_back(
         &self,
         run: &Run<'_>,
@@ -115,9 +119,8 @@ impl Ballast {
             exists.extend(batch.iter().map(|key| key.name.as_str()));
             let commands = [vec!["CONSISTENCY", "READ", "QUORUM"], exists];
 
-            let Some(mut connection) = run.connect(via, run.timeout).await else { continue };
-            let replies = connection.pipeline(&commands).await;
-            if let Some([_, Reply::Integer(found)]) = replies.as_deref()
+            let replies = run.await_replies(via, &commands).await?;
+            if let [_, Reply::Integer(found)] = &replies[..]
                 && *found as usize != batch.len()
             {
                 let message = format!("lost keys: n{via} finds {found} of {}", batch.len());

@@ -3,7 +3,7 @@
 //! Invariant: it admits exactly that many, an operator can still diagnose it, an oversized command is rejected, and a
 //! client that never reads is disconnected. Each closed connection makes room for another.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use harness::Violation;
 use kv::{resp::error::MAX_CLIENTS_REACHED, server::Options};
@@ -19,7 +19,6 @@ use crate::servers::{
         reply_parser::{Reply, command},
     },
     cluster::{Server, client_address},
-    recorder::Recorder,
 };
 
 const MAX_CLIENTS: usize = 3;
@@ -69,7 +68,7 @@ impl Run<'_> {
 
     /// Fills the node's connections, and describes the first wrong reply.
     async fn limit_violation(&self, node: u32) -> Option<String> {
-        let scratch = Arc::new(Recorder::scratch());
+        let scratch = self.recorder.scratch();
         let mut open = Vec::new();
         let oversized = ".".repeat(CLIENT_MEMORY / 4);
 

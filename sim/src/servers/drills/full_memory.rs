@@ -101,8 +101,8 @@ impl Run<'_> {
         let mut words = vec!["MSET"];
         words.extend(keys.iter().flat_map(|key| [key.as_str(), value]));
 
-        match self.command(via, &words).await {
-            Some(Reply::Simple(_)) => Err(violated(format!(
+        match self.await_replies(via, &[words]).await?[..] {
+            [Reply::Simple(_)] => Err(violated(format!(
                 "memory limit not enforced: n{via} accepted an MSET of {MAX_WRITES} keys"
             ))),
             _ => Ok(()),

@@ -19,7 +19,7 @@ pub(super) mod process;
 mod readiness;
 mod restore;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use harness::{
     Violation,
@@ -32,7 +32,6 @@ use super::{
     client::{Connection, reply_parser::Reply},
     cluster::Server,
     eligibility::{durability_delay, is_possible},
-    recorder::Recorder,
 };
 use crate::scenario::Drill;
 
@@ -100,9 +99,30 @@ impl Run<'_> {
         self.connect(node, self.timeout).await?.request(words).await
     }
 
+    /// Repeats a pipeline on new connections until the node replies to all of it. The replies may be errors.
+    async fn await_replies(
+        &self,
+        node: u32,
+        commands: &[Vec<&str>],
+    ) -> Result<Vec<Reply>, Violation> {
+        let deadline = Instant::now() + REACTION_TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(mut connection) =
+                self.connect(node, self.timeout.max(REACTION_TIMEOUT)).await
+                && let Some(replies) = connection.pipeline(commands).await
+            {
+                return Ok(replies);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+
+        let names: Vec<&str> = commands.iter().map(|words| words[0]).collect();
+        Err(violated(format!("n{node} does not reply to {names:?}")))
+    }
+
     /// Opens a connection whose commands are not part of the history.
     pub(super) async fn connect(&self, node: u32, timeout: Duration) -> Option<Connection> {
-        let scratch = Arc::new(Recorder::scratch());
+        let scratch = self.recorder.scratch();
         Connection::open(Server::on(node), &scratch, timeout).await
     }
 

@@ -21,7 +21,7 @@ const SYNC_INTERVAL: Micros = Micros::from_millis(2_000);
 /// How long records may still arrive after the member has reported that it is ready.
 const OBSERVATION: Duration = Duration::from_secs(5);
 
-/// What a node's INFO reports.
+/// A node's state, as its INFO reports it.
 struct Readiness {
     is_ready: bool,
     keys: u64,

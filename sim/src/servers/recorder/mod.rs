@@ -13,7 +13,7 @@ use std::{
     fmt::Write as _,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::{
-        Mutex,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::SystemTime,
@@ -80,6 +80,8 @@ pub struct Recorder {
     /// Set when clients must stop starting operations.
     pub is_load_over: AtomicBool,
     inner: Mutex<Recording>,
+    /// The run's recorder, if this is a scratch one.
+    parent: Option<Arc<Recorder>>,
 }
 
 /// The recorded data of a run.
@@ -146,12 +148,13 @@ impl Recorder {
             has_load_begun: AtomicBool::new(false),
             is_load_over: AtomicBool::new(false),
             inner: Mutex::new(inner),
+            parent: None,
         }
     }
 
-    /// Creates a recorder for commands outside the run's history. It retains no log.
-    pub fn scratch() -> Self {
-        Self::new(false)
+    /// Creates a recorder for commands outside the run's history. It retains no log, and its violations are the run's.
+    pub fn scratch(self: &Arc<Self>) -> Arc<Self> {
+        Arc::new(Self { parent: Some(self.clone()), ..Self::new(false) })
     }
 
     /// Runs a function on the recorded data, under its lock.
@@ -297,6 +300,10 @@ impl Recorder {
 
     /// Records a violation. Only the first is reported.
     pub fn violated(&self, violation: Violation) {
+        if let Some(parent) = &self.parent {
+            return parent.violated(violation);
+        }
+
         self.log(violation.to_string());
         self.with(|inner| {
             inner.violation.get_or_insert(violation);
@@ -396,5 +403,21 @@ impl Recorder {
             inner.tally.add(Topic::Operation, name);
         });
         self.record(Happened::Ended(index));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn violation_outside_the_history_fails_the_run() {
+        madsim::runtime::Runtime::new().block_on(async {
+            let recorder = Arc::new(Recorder::new(false));
+            let violation = Violation::new("P15", "malformed reply");
+
+            recorder.scratch().violated(violation.clone());
+            assert_eq!(recorder.take().violation, Some(violation));
+        });
     }
 }

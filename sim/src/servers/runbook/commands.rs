@@ -163,7 +163,8 @@ impl Session<'_, '_> {
 
         // INFO before and after the command shows the ring at which the node has answered it.
         let commands = ["INFO node", &request.text(), "INFO node"];
-        let replies = pipeline(via, &commands, REPORT_TIMEOUT).await.unwrap_or_default();
+        let replies =
+            pipeline(&self.run.recorder, via, &commands, REPORT_TIMEOUT).await.unwrap_or_default();
         let info_before = text_at(&replies, 0);
         let reply = text_at(&replies, 1);
         let info_after = text_at(&replies, 2);

@@ -23,6 +23,7 @@ const MAX_KEYS: usize = 100;
 
 /// Sends commands on a new connection. Spaces separate their words, and `~` stands for a space within one.
 pub(super) async fn pipeline(
+    recorder: &Arc<Recorder>,
     node: u32,
     commands: &[impl AsRef<str>],
     timeout: Duration,
@@ -31,7 +32,7 @@ pub(super) async fn pipeline(
     let borrowed: Vec<Vec<&str>> =
         split.iter().map(|words| words.iter().map(String::as_str).collect()).collect();
 
-    let scratch = Arc::new(Recorder::scratch());
+    let scratch = recorder.scratch();
     let mut connection = Connection::open(Server::on(node), &scratch, timeout).await?;
     connection.pipeline(&borrowed).await
 }
@@ -55,7 +56,7 @@ pub(super) fn text_at(replies: &[Reply], index: usize) -> String {
     replies.get(index).map(text).unwrap_or_default()
 }
 
-/// What the client has written so far.
+/// The client's writes so far.
 #[derive(Clone, Default)]
 pub(super) struct Writes {
     /// The key of each acknowledged SET, with repetitions.
@@ -92,7 +93,7 @@ impl Load {
     }
 
     /// Writes through the nodes in turn, for as long as there are any.
-    pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>) {
+    pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>, recorder: Arc<Recorder>) {
         for turn in 0.. {
             sleep(INTERVAL).await;
             let nodes = cluster.nodes();
@@ -108,7 +109,7 @@ impl Load {
                 format!("INCR {COUNTER}"),
             ];
             self.writes().increments += 1;
-            let replies = pipeline(node, &commands, TIMEOUT).await.unwrap_or_default();
+            let replies = pipeline(&recorder, node, &commands, TIMEOUT).await.unwrap_or_default();
 
             // The SET counts only if both it and the change of level have replied OK.
             if let [Reply::Simple(_), Reply::Simple(_), _] = replies[..] {

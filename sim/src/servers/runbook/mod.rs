@@ -68,7 +68,7 @@ impl Run<'_> {
         session.check_nearest_quorum().await?;
 
         self.phase("runbook");
-        let load = spawn(session.load.clone().run(self.cluster.clone()));
+        let load = spawn(session.load.clone().run(self.cluster.clone(), self.recorder.clone()));
         for step in runbook.steps.iter().chain([&Step::Heal]) {
             session.apply(step).await?;
         }

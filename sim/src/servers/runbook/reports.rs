@@ -117,7 +117,7 @@ fn ring_facts(layout: &Layout, me: NodeId) -> Value {
         }
     }
 
-    // What the loss of each zone would cost.
+    // The cost of losing each zone.
     let losses = Vec::from_iter(zones.iter().map(|(name, members)| {
         json!({
             "name": name,
@@ -190,7 +190,8 @@ impl Session<'_, '_> {
         }
 
         let commands = ["RING", "CLUSTER INFO", "CLUSTER NODES", "PING"];
-        let replies = pipeline(node, &commands, REPORT_TIMEOUT).await.unwrap_or_default();
+        let replies =
+            pipeline(&self.run.recorder, node, &commands, REPORT_TIMEOUT).await.unwrap_or_default();
         let [ring, cluster_info, cluster_nodes, ping] =
             [0, 1, 2, 3].map(|index| text_at(&replies, index));
         let listed = listed_peers(layout, me, &cluster_nodes);
@@ -211,8 +212,9 @@ impl Session<'_, '_> {
 
     /// Checks a member's reports on a ring that may soon be replaced.
     pub(super) async fn check_ring_report(&mut self, node: u32) -> Result<(), Violation> {
-        let replies =
-            pipeline(node, &["RING", "INFO node"], REPORT_TIMEOUT).await.unwrap_or_default();
+        let replies = pipeline(&self.run.recorder, node, &["RING", "INFO node"], REPORT_TIMEOUT)
+            .await
+            .unwrap_or_default();
         let ring: Value = serde_json::from_str(&text_at(&replies, 0)).unwrap_or_default();
         let info = text_at(&replies, 1);
         let mut found = json!({ "RING": ring, "INFO": parse_fields(info.lines(), ':') });

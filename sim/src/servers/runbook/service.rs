@@ -5,7 +5,7 @@
 //! nothing has happened since it was found healthy. The ballast is the data that fills its memory, and the load is the
 //! client that writes throughout.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use harness::Violation;
 use kv::core::{time::Timestamp, types::NodeId};
@@ -21,7 +21,12 @@ use super::{
 use crate::{
     properties::catalog::Guarantee,
     scenario::runbook::RunbookEvent,
-    servers::{POLL_INTERVAL, client::reply_parser::Reply, drills::expect, recorder::wall_us},
+    servers::{
+        POLL_INTERVAL,
+        client::reply_parser::Reply,
+        drills::expect,
+        recorder::{Recorder, wall_us},
+    },
 };
 
 /// Commands on the key `$`, each with the start of its reply.
@@ -83,6 +88,7 @@ fn first_wrong_reply(script: &[(String, &str)], replies: &[Reply]) -> Option<usi
 
 /// Repeats commands until all of them get their replies in one attempt.
 async fn serve(
+    recorder: Arc<Recorder>,
     node: u32,
     script: Vec<(String, &str)>,
     timeout: Duration,
@@ -93,7 +99,7 @@ async fn serve(
     let mut backoff = POLL_INTERVAL;
 
     loop {
-        let replies = pipeline(node, &commands, RECOVERY_TIME).await.unwrap_or_default();
+        let replies = pipeline(&recorder, node, &commands, RECOVERY_TIME).await.unwrap_or_default();
         let Some(wrong) = first_wrong_reply(&script, &replies) else { return Ok(()) };
 
         let reply = replies.get(wrong).map(text);
@@ -152,7 +158,13 @@ impl Session<'_, '_> {
                 }
 
                 Guarantee::Availability.count_checks(script.len());
-                let client = serve(node, script, self.run.timeout, self.may_be_full());
+                let client = serve(
+                    self.run.recorder.clone(),
+                    node,
+                    script,
+                    self.run.timeout,
+                    self.may_be_full(),
+                );
                 clients.push(spawn(client));
             }
         }
@@ -176,12 +188,19 @@ impl Session<'_, '_> {
         let now_us = wall_us().saturating_add_signed(1_000 * self.hosts[&node].clock_offset_ms);
         let version = Timestamp::from_micros(now_us - self.load.write_lifetime.as_micros() as u64);
         let restore = format!("RECORDS RESTORE busy{} {} {LATE_STEP} 0", self.rounds, version.0);
-        pipeline(node, &[restore], self.run.timeout).await;
+        pipeline(&self.run.recorder, node, &[restore], self.run.timeout).await;
 
         if self.rounds > 1 {
             for _ in 0..BUSY_INCREMENTS {
                 let script = vec![(format!("INCR busy{}", self.rounds - 1), "")];
-                serve(node, script, self.run.timeout, self.may_be_full()).await?;
+                serve(
+                    self.run.recorder.clone(),
+                    node,
+                    script,
+                    self.run.timeout,
+                    self.may_be_full(),
+                )
+                .await?;
             }
         }
         Ok(())
@@ -218,8 +237,9 @@ impl Session<'_, '_> {
         Guarantee::Availability.count_checks(commands.len());
 
         let timeout = self.run.timeout;
+        let recorder = self.run.recorder.clone();
         let requests = spawn(async move {
-            let replies = pipeline(via, &commands, timeout)
+            let replies = pipeline(&recorder, via, &commands, timeout)
                 .await
                 .unwrap_or(vec![Reply::Error("nothing".into())]);
             for (command, reply) in commands.iter().zip(replies) {
@@ -267,8 +287,13 @@ impl Session<'_, '_> {
             let limit = quorum_round_trip + allowance;
 
             let started = Instant::now();
-            pipeline(node, &["CONSISTENCY READ QUORUM", &format!("GET {key}")], self.run.timeout)
-                .await;
+            pipeline(
+                &self.run.recorder,
+                node,
+                &["CONSISTENCY READ QUORUM", &format!("GET {key}")],
+                self.run.timeout,
+            )
+            .await;
 
             Guarantee::Availability.count_checks(1);
             if started.elapsed() > limit {
@@ -311,7 +336,8 @@ impl Session<'_, '_> {
         ];
         // The reads are repeated until there is no complaint, or time runs out.
         expect(async || {
-            let replies = pipeline(via, &commands, self.run.timeout).await.unwrap_or_default();
+            let replies = pipeline(&self.run.recorder, via, &commands, self.run.timeout).await;
+            let replies = replies.unwrap_or_default();
             let found = text_at(&replies, 1).parse::<i64>().ok();
             let count = text_at(&replies, 2).parse::<i64>().ok();
 

@@ -28,7 +28,7 @@ pub(super) enum Outage {
     Isolated,
 }
 
-/// What the simulation knows about one node.
+/// The simulation's view of one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Host {
     pub outage: Option<Outage>,

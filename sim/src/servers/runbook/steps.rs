@@ -165,8 +165,13 @@ impl Session<'_, '_> {
                 (0..).map(|number| format!("s{number}")).find(is_own).expect("a member has slots");
 
             self.run.network.change_disk(machine(node), |disk| disk.sync_time = STALL);
-            pipeline(node, &["CONSISTENCY WRITE QUORUM", &format!("SET {key} 1")], POLL_INTERVAL)
-                .await;
+            pipeline(
+                &self.run.recorder,
+                node,
+                &["CONSISTENCY WRITE QUORUM", &format!("SET {key} 1")],
+                POLL_INTERVAL,
+            )
+            .await;
         }
         self.inspect_until(end).await?;
 

@@ -34,7 +34,7 @@ enum Change {
 pub struct Guard {
     /// Whether the key had a value then.
     was_live: bool,
-    /// What has happened to the key since.
+    /// The changes to the key since then.
     change: Change,
 }
 
