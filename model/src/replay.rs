@@ -187,7 +187,7 @@ impl InFlight {
         let at = self.sent.iter().position(|other| other == envelope);
         let at = at.expect("a path delivers only messages that were sent");
 
-        // A script tells messages of the same name apart by the number of older ones in flight.
+        // A script distinguishes messages of the same name by the number of older ones in flight.
         let wire = named(envelope);
         let after = self.sent[..at].iter().filter(|other| named(other) == wire).count();
         self.sent.remove(at);

@@ -101,7 +101,7 @@ impl SchedulerTimer {
         [Self::RunBatch, Self::EndPreemption].into_iter().find(|timer| timer.alarm() == alarm)
     }
 
-    /// Encodes the timer. The shard timers only tell the two apart, and lose their own meaning.
+    /// Encodes the timer. The shard timers only distinguish the two, and lose their own meaning.
     pub(crate) fn alarm(self) -> Alarm {
         match self {
             Self::RunBatch => Alarm::Shard(NO_SHARD, ShardTimer::Hedge),

@@ -19,7 +19,7 @@ pub struct Started {
     pub outcome: Outcome,
 }
 
-/// What a client knows about its operation.
+/// The outcome of an operation, as its client knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     InFlight,

@@ -55,7 +55,7 @@ pub(super) struct Since {
     pub(super) begun: usize,
 }
 
-/// What a client has requested: a read or write of a key, or a page of a scan.
+/// A client's request: a read or write of a key, or a page of a scan.
 enum ClientRequest {
     Key(Request),
     Scan(Slot),
@@ -67,7 +67,7 @@ struct Pending {
     since: Since,
 }
 
-/// What a successful reply reports.
+/// The contents of a successful reply.
 #[derive(Clone, Copy, Default)]
 struct Reported {
     written: Option<Version>,

@@ -80,7 +80,7 @@ pub type SimPorts = ports::SimPorts<Store>;
 /// The tuning of a run's nodes. A run may also be tuned with a [`Scheduling`] alone.
 pub(crate) struct NodeTuning {
     pub(crate) scheduling: Scheduling,
-    /// Whether each process gets a random nonce, which tells its replies from those of a copy with the same journal.
+    /// Whether each process gets a random nonce, which distinguishes its replies from those of a copy with the same journal.
     pub(crate) nonces: bool,
     pub(crate) filter: Rc<MessageFilter>,
 }

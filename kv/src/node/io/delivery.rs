@@ -244,7 +244,7 @@ impl Delivery {
             match peers.get(&to) {
                 Some(peer) => peer.queue.push_all(for_peer),
                 // A non-member that has not contacted this node. The protocols tolerate message loss.
-                None => for_peer.for_each(drop),
+                None => for _lost in for_peer {},
             }
         }
     }
@@ -363,7 +363,7 @@ impl Sessions {
             match queue {
                 Some(queue) => queue.push_all(for_session),
                 // Consume the replies, so that the next group starts at its own.
-                None => for_session.for_each(drop),
+                None => for _unwanted in for_session {},
             }
         }
     }

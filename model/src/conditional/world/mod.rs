@@ -257,7 +257,7 @@ impl ConditionalModel {
         let initial = self.initial_write();
         let check_with = |last| Check { initial, history: world.history.clone(), last }.violation();
 
-        // What a plain read finds near the expiry time depends on its own clock, so no read is added.
+        // The result of a plain read near the expiry time depends on its own clock, so no read is added.
         if matches!(initial, Some(Op::SetExpiring(_))) {
             return check_with(None);
         }

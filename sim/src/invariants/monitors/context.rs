@@ -20,7 +20,7 @@ use crate::invariants::{ring_history::Rings, rounds::Rounds};
 pub(in crate::invariants) struct BrokenRule {
     /// The rule's name in `docs/verification/monitors.md`.
     pub rule: &'static str,
-    /// What the node did.
+    /// A description of the node's offending action.
     pub detail: String,
 }
 

@@ -163,7 +163,7 @@ pub(crate) fn check_files(settings: &Settings, options: &Options) -> Result<()> 
     Security::load(options, settings).map(drop)
 }
 
-/// Returns this process's identity in the new cluster that the flags describe, or `None` if they tell it to join one.
+/// Returns this process's identity in the new cluster that the flags describe, or `None` if they make it join one.
 ///
 /// The outer error stops the start. The inner one is deferred until the identity is needed, because a former member
 /// normally takes its identity from its journal instead.
@@ -183,10 +183,12 @@ async fn first_ring(settings: &Settings, options: &Options) -> Result<Option<Res
 }
 
 /// Runs memberships until one ends with an exit of the process.
+///
+/// Each round becomes a member, serves until that membership ends, and then updates `plan` for the next round.
 async fn run_memberships(
     process: &Arc<ProcessState>,
     dir: Option<DataDir>,
-    StartupPlan { mut known_peers, mut next_identity, mut open_journal, mut salvaged }: StartupPlan,
+    mut plan: StartupPlan,
     peer_listener: Arc<TcpListener>,
     stop: impl Future<Output = ()>,
     ready: &mut impl FnMut(SocketAddr, NodeId),
@@ -196,39 +198,40 @@ async fn run_memberships(
     let mut stop = std::pin::pin!(stop_or_loss(stop, dir));
 
     // Salvaged records bind the process to their cluster. Without any, it may join any cluster.
-    let mut cluster = if salvaged.count() > 0 { salvaged.cluster } else { None };
+    let mut cluster = if plan.salvaged.count() > 0 { plan.salvaged.cluster } else { None };
 
     // A process with an identity but no journal is about to bootstrap a cluster.
-    if let Some(identity) = &next_identity
-        && open_journal.is_none()
+    if let Some(identity) = &plan.next_identity
+        && plan.open_journal.is_none()
     {
         let tls = process.security.tls();
         tokio::select! {
             biased;
-            checked = bootstrap::check(&tls, identity, &salvaged.records) => checked?,
+            checked = bootstrap::check(&tls, identity, &plan.salvaged.records) => checked?,
             () = &mut stop => return Ok(Ended::Drained),
         }
     }
 
     let mut placement = Placement::default();
     loop {
-        let is_restart = open_journal.is_some();
-        let records = std::mem::take(&mut salvaged);
+        let is_restart = plan.open_journal.is_some();
+        let records = std::mem::take(&mut plan.salvaged);
 
-        let (identity, journal) = match next_identity.take() {
-            // Already in a ring. Unless this is a restart, the membership still needs a journal.
+        let (identity, journal) = match plan.next_identity.take() {
+            // A restarted member continues its journal.
+            Some(identity) if is_restart => (identity, plan.open_journal.take()),
+            // A new member that is already in a ring needs only a journal.
             Some(identity) => {
-                if !is_restart && let Some(dir) = dir {
-                    open_journal = Some(create_journal(dir, identity.clone(), records).await?);
-                }
-                (identity, open_journal.take())
+                let journal = create_journal(dir, &identity, records).await?;
+                (identity, journal)
             }
+            // Any other process has to join first.
             None => {
                 let candidate = Candidate::new(process, cluster, &placement);
                 let joining = join_as_new_member(
                     process,
                     &candidate,
-                    &known_peers,
+                    &plan.known_peers,
                     dir,
                     records,
                     &peer_listener,
@@ -239,9 +242,11 @@ async fn run_memberships(
             }
         };
 
+        // If the process has to rejoin, it must be to this cluster.
+        cluster = Some(identity.ring.cluster());
+
         let me = identity.me;
         let process = process.clone();
-        cluster = Some(identity.ring.cluster());
         let (server, timers, events) = blocking(|| Server::new(process, identity, journal)).await?;
 
         spawn_tasks(&server, timers, peer_listener.clone());
@@ -254,11 +259,11 @@ async fn run_memberships(
         }
 
         // A rejoin starts from the peers and the placement that this membership last knew.
-        known_peers = join_addresses(&server, known_peers);
+        plan.known_peers = join_addresses(&server, plan.known_peers);
         placement = server.node.ports().membership().borrow().placement.clone();
 
         // Without an identity, the next round joins as a new member.
-        next_identity = match exit? {
+        plan.next_identity = match exit? {
             MemberExit::Ended(ended) => return Ok(ended),
             MemberExit::Refused => {
                 // Records that are only in memory are lost in any case.
@@ -271,7 +276,7 @@ async fn run_memberships(
                 // Drop the node before the reload, or its records would be in memory twice.
                 drop(server);
                 if brings_records && let Some(dir) = dir {
-                    salvaged = reload_records(dir, settings).await?;
+                    plan.salvaged = reload_records(dir, settings).await?;
                 }
                 None
             }
@@ -290,17 +295,20 @@ async fn stop_or_loss(stop: impl Future<Output = ()>, dir: Option<&DataDir>) {
     }
 }
 
-/// Creates the journal of a process that is already in a ring.
+/// Creates the journal of a process that is already in a ring, unless it runs in memory.
 async fn create_journal(
-    dir: &DataDir,
-    identity: Identity,
+    dir: Option<&DataDir>,
+    identity: &Identity,
     records: SalvagedRecords,
-) -> Result<OpenJournal> {
+) -> Result<Option<OpenJournal>> {
+    let Some(dir) = dir else { return Ok(None) };
+
+    let identity = identity.clone();
     let create = move |dir: &DataDir| {
         let staged = dir.stage(identity.instance, records.for_bootstrap(&identity.ring))?;
         dir.commit(staged, &identity)
     };
-    dir.blocking(create).await
+    dir.blocking(create).await.map(Some)
 }
 
 /// Reads back the records of the membership that has just ended.

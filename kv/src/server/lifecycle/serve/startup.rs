@@ -113,7 +113,7 @@ impl RecordOrigin {
 
 /// Determines the initial state of a process from its settings and its data directory.
 ///
-/// `formed` is its identity in the new cluster that the flags describe, or `None` if they tell it to join one. An error
+/// `formed` is its identity in the new cluster that the flags describe, or `None` if they make it join one. An error
 /// in it counts only if that identity is needed.
 pub fn plan_startup(
     ProcessState { settings, profile, .. }: &ProcessState,

@@ -51,7 +51,7 @@ impl Registers {
         self.proposers.count_votes(cx)
     }
 
-    /// Records what a register message tells its receiver.
+    /// Records what the receiver of a register message learns.
     pub(super) fn received(&mut self, cx: Context<'_>, from: NodeId, message: &Message) -> Checked {
         match RegisterBody::of(message) {
             Some(RegisterBody::Promise { slot, ballot, accepted }) => {

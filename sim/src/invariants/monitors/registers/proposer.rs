@@ -27,7 +27,7 @@ use crate::invariants::{
     rounds::Since,
 };
 
-/// What identifies a batch in the whole cluster.
+/// The cluster-wide identity of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BatchId {
     pub slot: Slot,
@@ -154,23 +154,31 @@ impl Proposers {
 
     /// Marks this node's rounds that have a quorum as chosen.
     pub(super) fn count_votes(&mut self, cx: Context<'_>) -> Checked {
-        let own_slots = (cx.me, Slot(0))..=(cx.me, Slot(u16::MAX));
-        let chosen = self.open.extract_if(own_slots, |(_, slot), open| open.is_chosen(cx, *slot));
+        // Open rounds are ordered by proposer and then by slot, so this range holds all of this node's.
+        let own_rounds = (cx.me, Slot(0))..=(cx.me, Slot(u16::MAX));
+        let chosen: Vec<_> =
+            self.open.extract_if(own_rounds, |(_, slot), open| open.is_chosen(cx, *slot)).collect();
 
-        for ((_, slot), OpenRound { round, .. }) in chosen {
-            self.chosen.insert((slot, round));
+        for ((_proposer, slot), open) in chosen {
+            self.chosen.insert((slot, open.round));
+            self.check_results(slot, open.round)?;
+        }
+        Ok(())
+    }
 
-            // Its results are now decided, and must agree with those of every other chosen round.
-            let Some(contents) = self.proposals.get(&(slot, round)) else { continue };
-            for (key, record) in &contents.pending {
-                let other =
-                    self.results.observe((key.clone(), record.version), record.clone()).err();
-                require!(
-                    other.is_none(),
-                    "two successors",
-                    "had {key:?} = {record} chosen, but another round has chosen {other:?}"
-                );
-            }
+    /// Records the results of a chosen round. No other chosen round may have given a key's version a different record.
+    fn check_results(&mut self, slot: Slot, round: Round) -> Checked {
+        let Some(contents) = self.proposals.get(&(slot, round)) else { return Ok(()) };
+
+        for (key, record) in &contents.pending {
+            // `observe` fails with the earlier record of this version, if that differs.
+            let key_version = (key.clone(), record.version);
+            let conflicting = self.results.observe(key_version, record.clone()).err();
+            require!(
+                conflicting.is_none(),
+                "two successors",
+                "had {key:?} = {record} chosen, but another round has chosen {conflicting:?}"
+            );
         }
         Ok(())
     }
