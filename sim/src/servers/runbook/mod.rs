@@ -9,6 +9,7 @@
 //! | `commands`, `reports` | P27 truthful-reports: refusals, `RING`, INFO and CLUSTER |
 //! | `inspection` | Liveness: a change completes, unless a failure blocks it |
 
+mod balance;
 mod commands;
 mod inspection;
 mod layout;

@@ -3,8 +3,7 @@
 //!
 //! A layout is a ring with facts about its slots; `before` and `next` are two consecutive ones. A ring is joint during
 //! a change, and extended once it has had zones, weights, a rebalance or raised limits. An order is an operator's
-//! command that a node may have accepted. A placement is a member's zone and weight, and its entitlement is its fair
-//! number of slots.
+//! command that a node may have accepted. A placement is a member's zone and weight.
 
 use std::sync::Arc;
 
@@ -18,6 +17,7 @@ use kv::core::{
 };
 
 use super::{
+    balance::imbalance,
     layout::{Layout, Members},
     reports::false_report,
     session::{Order, Session},
@@ -30,9 +30,6 @@ use crate::{
 
 /// A leave or an eviction may wait for one other ring.
 const MAX_EPOCHS_PENDING: u64 = 2;
-/// A balanced share is within this fraction of its entitlement, plus a few slots.
-const SHARE_TOLERANCE: f64 = 0.1;
-const SLOT_TOLERANCE: f64 = 50.0;
 
 /// Fails with a violation of P26, which states what the ring `next` does.
 fn unjustified(next: &Layout, change: String) -> Result<(), Violation> {
@@ -57,7 +54,9 @@ impl Session<'_, '_> {
                 self.check_capacity(&before, &next, id)?;
             }
             self.check_reconfiguration(&before, &next)?;
-            check_balance(&before, &next)?;
+            if let Some(share) = imbalance(&before, &next) {
+                return unjustified(&next, share);
+            }
 
             for order in &mut self.orders {
                 if is_fulfilled(order, &before, &next) {
@@ -344,27 +343,4 @@ fn follows_plan(layout: &Layout, Order { plan, .. }: &Order) -> bool {
     // A slot counts once for each replica that it gains.
     let moved: usize = layout.ranges.iter().map(|it| it.slots * (&it.new - &it.old).len()).sum();
     plan["slots_moved"] == moved
-}
-
-/// Checks that a rebalance evens out the shares, and that a join among equal members keeps them even.
-fn check_balance(before: &Layout, next: &Layout) -> Result<(), Violation> {
-    let is_plain_join = !next.ring.is_extended()
-        && next.staying() == next.members()
-        && uneven_share(before).is_none();
-    let must_be_even = !before.ring.is_joint() && (next.is_rebalancing() || is_plain_join);
-    match uneven_share(next) {
-        Some(share) if must_be_even => unjustified(next, share),
-        _ => Ok(()),
-    }
-}
-
-/// Describes a member whose share is too far from its entitlement, if any.
-fn uneven_share(layout: &Layout) -> Option<String> {
-    for (id, due) in layout.ring.entitlements() {
-        let slots = layout.count_slots(|range| range.new.contains(&id));
-        if (slots as f64 - due).abs() > SHARE_TOLERANCE * due + SLOT_TOLERANCE {
-            return Some(format!("gives {id} {slots} slots, but it is entitled to {due:.0}"));
-        }
-    }
-    None
 }
