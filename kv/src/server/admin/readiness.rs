@@ -1,6 +1,6 @@
 //! Readiness: whether a node serves, and has caught up enough for the next node to be restarted.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use super::health;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     server::{
         cluster::zones,
         shared::status::Condition,
-        state::{ProcessState, RECONNECT_WINDOW},
+        state::{ProcessState, RECONNECT_WINDOW, Server},
     },
 };
 
@@ -77,7 +77,7 @@ pub fn check(process: &ProcessState) -> Result<(), NotReady> {
         return Err(NotReady::ApplyingZones);
     }
 
-    let down = health::unreachable(&server, &node.ring());
+    let down = ignored_peers(&server);
     let peers: Vec<NodeId> = node.lag().peers_to_compare.difference(&down).copied().collect();
     if !peers.is_empty() {
         return Err(NotReady::CatchingUp(peers));
@@ -85,4 +85,18 @@ pub fn check(process: &ProcessState) -> Result<(), NotReady> {
 
     server.has_caught_up.store(true, Ordering::Relaxed);
     Ok(())
+}
+
+/// Returns the peers with which the node need not catch up, because they are down.
+fn ignored_peers(server: &Server) -> BTreeSet<NodeId> {
+    let ring = server.node.ring();
+    let mut down = health::unreachable(server, &ring);
+
+    // Without a majority, this node may be the one that is cut off. Its failure detector then has healthy peers as down,
+    // even for a moment after the partition heals.
+    let reachable = ring.members().keys().copied().filter(|id| !down.contains(id)).collect();
+    if !ring.is_majority(&reachable) {
+        down.retain(|peer| !server.links.is_up(*peer));
+    }
+    down
 }

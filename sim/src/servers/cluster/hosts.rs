@@ -58,7 +58,7 @@ impl Cluster {
         !self.hosts().options.is_empty()
     }
 
-    /// Returns the error with which a node's process has exited, if it lacked the memory to join.
+    /// Returns the error with which a node's process has exited, if a member refused its join.
     pub fn refusal(&self, node: u32) -> Option<String> {
         self.with(|processes| processes.get(&node)?.refusal.clone())
     }

@@ -51,6 +51,8 @@ impl Session<'_, '_> {
             self.orders.clear();
             for host in self.hosts.values_mut().filter(|host| host.outage.is_none()) {
                 host.failed_at = None;
+                host.peers_at_failure.clear();
+                host.was_refused = false;
             }
         }
         Ok(())
@@ -61,6 +63,7 @@ impl Session<'_, '_> {
     async fn deviation(&mut self) -> Result<Option<Violation>, Violation> {
         self.check_new_rings()?;
         self.restart_joiners()?;
+        self.restart_stranded();
         let layout = self.newest();
         let down = self.down(&layout);
 
@@ -95,6 +98,7 @@ impl Session<'_, '_> {
         for node in self.healthy_nodes() {
             if let Some(refusal) = cluster.refusal(node) {
                 self.check_refused_join(node, &refusal)?;
+                self.host(node).was_refused = true;
                 cluster.change_options(node, |options| {
                     if let Some(limit) = advised_limit(&refusal) {
                         options.max_memory = Some(limit);
@@ -109,6 +113,25 @@ impl Session<'_, '_> {
         cluster.restart_exited();
         cluster.restart_joiners();
         Ok(())
+    }
+
+    /// Restarts each former member whose peers have all left since it failed. It cannot find the cluster, so it gets an
+    /// empty directory and current seeds, as `docs/operating/recovery.md` advises.
+    fn restart_stranded(&mut self) {
+        let cluster = &self.run.cluster;
+        let nodes = cluster.nodes();
+
+        for node in self.healthy_nodes() {
+            let peers = &self.hosts[&node].peers_at_failure;
+            let have_peers_left =
+                !peers.is_empty() && peers.iter().all(|peer| !nodes.contains(peer));
+            if have_peers_left && self.newest().member_on(node).is_none() {
+                self.host(node).peers_at_failure.clear();
+                self.note_start(node);
+                cluster.crash(node);
+                cluster.replace_disk(node, &nodes);
+            }
+        }
     }
 
     /// Describes a change that the cluster must make without a further command.

@@ -368,7 +368,11 @@ impl Session<'_, '_> {
         facts["PING"] = json!(is_ok);
         facts["INFO"]["health"] = json!(health);
         facts["INFO"]["coordinates"] = json!(1);
-        if !layout.ring.is_joint() {
+
+        // Without a majority, a member that has never been ready waits for the silent peers whose links are still up.
+        let may_wait =
+            is_ok && !layout.has_majority(down) && self.may_be_starting(layout.node_of(me));
+        if !layout.ring.is_joint() && !may_wait {
             facts["INFO"]["ready"] = json!(u8::from(is_ok));
         }
         facts["CLUSTER INFO"] = json!({

@@ -34,6 +34,10 @@ pub(super) struct Host {
     pub outage: Option<Outage>,
     /// The start of its first failure since all members last saw each other alive.
     pub failed_at: Option<Instant>,
+    /// The other nodes that were members at that time.
+    pub peers_at_failure: Vec<u32>,
+    /// Whether a member has refused its join since all members last saw each other alive.
+    pub was_refused: bool,
     /// Whether every healthy member has reported that it is down.
     pub is_known_down: bool,
     pub clock_offset_ms: i64,
@@ -93,6 +97,21 @@ impl Session<'_, '_> {
 
     pub fn host(&mut self, node: u32) -> &mut Host {
         self.hosts.entry(node).or_default()
+    }
+
+    /// Records that a node's process starts, so that its readiness is checked.
+    pub fn note_start(&mut self, node: u32) {
+        self.is_quiet = false;
+        self.host(node).is_starting = true;
+        self.host(node).must_catch_up = self.ballast.is_some();
+    }
+
+    /// Returns whether a node may not have been ready yet. One that a command or a failure has evicted rejoins by itself.
+    pub fn may_be_starting(&self, node: u32) -> bool {
+        let host = &self.hosts[&node];
+        let is_eviction =
+            |order: &Order| matches!(order.command, Command::Evict(_) | Command::ForceEvict(_));
+        host.is_starting || host.failed_at.is_some() || self.orders.iter().any(is_eviction)
     }
 
     /// Returns the nodes that have neither failed nor left.

@@ -186,13 +186,15 @@ impl Session<'_, '_> {
 
     fn note_failure(&mut self, node: u32) {
         self.is_quiet = false;
-        self.host(node).failed_at.get_or_insert(Instant::now());
-    }
+        if self.host(node).failed_at.is_some() {
+            return;
+        }
 
-    fn note_start(&mut self, node: u32) {
-        self.is_quiet = false;
-        self.host(node).is_starting = true;
-        self.host(node).must_catch_up = self.ballast.is_some();
+        let layout = self.newest();
+        let members = layout.members().into_iter().map(|id| layout.node_of(id));
+        let host = self.host(node);
+        host.failed_at = Some(Instant::now());
+        host.peers_at_failure = members.filter(|member| *member != node).collect();
     }
 
     /// Ends a node's outage, if it has one.

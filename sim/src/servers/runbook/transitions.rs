@@ -112,6 +112,7 @@ impl Session<'_, '_> {
             (Some(Joining), None) => {
                 is_eviction_ordered
                     || self.recent_failures() > 0
+                    || self.has_exited_on_refusal(before.node_of(id))
                     || self.orders.iter().any(|it| it.command == Command::Cancel)
             }
             // A departure is reversed by a cancellation, or to stand in for a member that has dropped out of the change.
@@ -131,6 +132,12 @@ impl Session<'_, '_> {
         let change =
             format!("takes {id} from {old:?} to {new:?}, which no command or failure explains");
         unjustified(next, change)
+    }
+
+    /// Returns whether a joiner has exited because a member refused it. Another member may have proposed its join already,
+    /// on an earlier ring.
+    fn has_exited_on_refusal(&self, node: u32) -> bool {
+        self.hosts[&node].was_refused || self.run.cluster.refusal(node).is_some()
     }
 
     /// Returns whether the conditions of an automatic eviction hold.
