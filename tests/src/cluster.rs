@@ -2,16 +2,16 @@
 
 use std::{
     io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     ops::Range,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
 
 use redis::Connection;
 use tempfile::TempDir;
 
+pub use crate::ports::consecutive_ports;
 use crate::{
     process::{Process, TEST_TIMEOUT, binary, eventually},
     relay::Relay,
@@ -23,23 +23,6 @@ pub const PATIENT: [&str; 4] = ["--request-timeout", "10s", "--max-clock-drift",
 
 /// Number of attempts to start a cluster. Another program may take a free port before a node binds it.
 const ATTEMPTS: usize = 5;
-
-/// Returns the first of `count` consecutive free ports. The ports 10,000 above them are free too. All are below the
-/// ephemeral range, so dialing a node that is not listening yet cannot cause a TCP self-connect.
-pub fn consecutive_ports(count: u16) -> u16 {
-    const FIRST: u32 = 10_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // The stored samples of the releases have these peer ports in their rings.
-    let is_reserved = |port| (28_101..=28_104).contains(&port);
-    let free = |port: u16| !is_reserved(port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
-    eventually("free ports", || {
-        // Concurrent test binaries start at different offsets.
-        let offset = NEXT.fetch_add(u32::from(count), Ordering::Relaxed)
-            + std::process::id().wrapping_mul(131) % 10_000;
-        let first = u16::try_from(FIRST + offset % (FIRST - u32::from(count))).expect("a port");
-        (first..first + count).all(|port| free(port) && free(port + 10_000)).then_some(first)
-    })
-}
 
 /// A cluster of processes. Nodes n1, n2, … have consecutive client ports; each peer port is 10,000 higher.
 pub struct Cluster {

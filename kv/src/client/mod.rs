@@ -26,8 +26,9 @@
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let peer = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
 //! // The node keeps its data in memory, unless `Settings::data` names a directory.
-//! let mut node = EmbeddedServer::start(Settings::new("127.0.0.1:0", "127.0.0.1:17901"));
+//! let mut node = EmbeddedServer::start(Settings::new("127.0.0.1:0", peer.to_string()));
 //! let address = node.ready().await?;
 //!
 //! let client = Client::connect(&[address], ClientConfig::default()).await?;

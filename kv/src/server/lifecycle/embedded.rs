@@ -138,6 +138,7 @@ mod tests {
     use tokio::runtime::Runtime;
 
     use super::*;
+    use crate::server::lifecycle::test_ports::reserved_address;
 
     /// Counts the journal writer threads of this process.
     #[cfg(target_os = "linux")]
@@ -151,7 +152,7 @@ mod tests {
     async fn startup_failure_is_returned_by_every_call() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = taken.local_addr().unwrap().to_string();
-        let mut node = EmbeddedServer::start(Settings::new(&client, "127.0.0.1:17988"));
+        let mut node = EmbeddedServer::start(Settings::new(&client, reserved_address()));
         assert!(node.ready().await.is_err());
         assert!(node.ready().await.is_err());
         assert!(node.stop().await.is_err());
@@ -160,7 +161,7 @@ mod tests {
     /// `stop` must not return before the ports are free.
     #[tokio::test]
     async fn server_restarts_immediately_on_the_same_ports() {
-        let settings = Settings::new("127.0.0.1:0", "127.0.0.1:17987");
+        let settings = Settings::new(reserved_address(), reserved_address());
         for _ in 0..3 {
             let mut node = EmbeddedServer::start(settings.clone());
             node.ready().await.unwrap();
@@ -173,7 +174,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let settings = Settings {
             data: Some(dir.path().into()),
-            ..Settings::new("127.0.0.1:0", "127.0.0.1:17989")
+            ..Settings::new("127.0.0.1:0", reserved_address())
         };
 
         for round in 1..=3 {

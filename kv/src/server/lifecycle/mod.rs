@@ -6,4 +6,6 @@ pub(super) mod member;
 mod open_files;
 pub(super) mod serve;
 pub(super) mod socketless;
+#[cfg(test)]
+mod test_ports;
 pub(super) mod watchdog;

@@ -463,13 +463,13 @@ mod tests {
     use rustix::fs::{CWD, Mode, mkfifoat};
 
     use super::*;
-    use crate::server::EmbeddedServer;
+    use crate::server::{EmbeddedServer, lifecycle::test_ports::reserved_address};
 
     /// The test's runtime has one thread, so a reply proves that opening the journal does not occupy it.
     #[tokio::test]
     async fn runtime_answers_clients_while_opening_the_journal_blocks() {
-        let free = [(); 2].map(|()| net::TcpListener::bind("127.0.0.1:0").unwrap());
-        let [client, peer] = free.map(|listener| listener.local_addr().unwrap().to_string());
+        let client = reserved_address();
+        let peer = reserved_address();
         let data = tempfile::tempdir().unwrap();
         let settings = Settings { data: Some(data.path().into()), ..Settings::new(&client, peer) };
         let mut node = EmbeddedServer::start(settings.clone());
