@@ -1,6 +1,9 @@
 //! The definition of the command line, from which the help, the man pages and the completions are generated.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use harness::arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration};
@@ -10,7 +13,7 @@ use crate::history::Options;
 /// Tests a cluster of unmodified programs under simulated faults, deterministically.
 ///
 /// Exits with 0 if the checks pass, 1 if one fails, and 2 if there is no verdict: after invalid usage, a mistake in the file,
-/// or a program that cannot run. Start with `orrery-sim init`.
+/// or a program that cannot run. Start with `orrery-sim demo` or `orrery-sim init`.
 #[derive(Parser)]
 #[command(name = "orrery-sim", version)]
 pub(super) struct Cli {
@@ -20,6 +23,23 @@ pub(super) struct Cli {
 
 #[derive(Subcommand)]
 pub(super) enum Command {
+    /// Run a built-in example to its shrunk failure.
+    ///
+    /// Keeps the example's files if they exist, so that you can fix the bug and run it again. A failure is expected, so it exits
+    /// with 0 after either verdict.
+    Demo {
+        /// The directory in which each example gets a subdirectory.
+        #[arg(
+            long,
+            value_name = "DIR",
+            default_value = "orrery-demo",
+            overrides_with = "directory"
+        )]
+        directory: PathBuf,
+        /// The example to run.
+        #[arg(long, value_name = "NAME", default_value = "shell")]
+        example: Example,
+    },
     /// Write a commented test, and the small Python program that it runs.
     Init {
         /// The directory, which is created if it is missing.
@@ -89,6 +109,8 @@ pub(super) enum Example {
     Tool,
     /// Unmodified Redis, which loses a write in a power failure.
     Redis,
+    /// A shell script that replaces a file. It needs nothing installed.
+    Shell,
 }
 
 #[derive(Args)]
@@ -114,7 +136,7 @@ const TIME_HELP: &str = "Start no seed after this much real time, such as 90s or
 const SEEDS_HELP: &str =
     "Run this many seeds [default: as the file sets it, or as many as fit in the time]";
 
-#[derive(Args)]
+#[derive(Parser)]
 #[command(mut_arg("time", |time| time.help(TIME_HELP)))]
 #[command(mut_arg("seeds", |seeds| seeds.help(SEEDS_HELP)))]
 pub(super) struct Run {
@@ -125,6 +147,13 @@ pub(super) struct Run {
     /// Go on after a failure, and list each distinct failure once.
     #[arg(long)]
     pub(super) keep_going: bool,
+}
+
+impl Run {
+    /// Returns the arguments of `run FILE`.
+    pub(super) fn with_defaults(file: &Path) -> Self {
+        Self::parse_from(["run".as_ref(), "--".as_ref(), file.as_os_str()])
+    }
 }
 
 #[derive(Args)]

@@ -7,16 +7,17 @@ use harness::arguments::Command as SimCommand;
 
 use super::{
     arguments::{Cli, Command},
-    check, exec, init, manual, simulate,
+    check, demo, exec, init, manual, simulate,
 };
 
 /// Runs `orrery-sim` with the arguments of the process.
 pub fn main() -> ExitCode {
     let succeeded = |()| ExitCode::SUCCESS;
     let outcome = match Cli::parse().command {
-        Command::Init { directory, example } => init::write(&directory, example).map(succeeded),
+        Command::Demo { directory, example } => demo::run(&directory, example),
+        Command::Init { directory, example } => init::run(&directory, example).map(succeeded),
         Command::Doctor(test) => simulate::command(&test, SimCommand::Doctor),
-        Command::Run(run) => simulate::run(run),
+        Command::Run(run) => simulate::run(run, simulate::PROGRAM),
         Command::Replay { test, replay } => simulate::command(&test, SimCommand::Replay(replay)),
         Command::Shrink { test, source } => simulate::command(&test, SimCommand::Shrink(source)),
         Command::Merge { test, shards } => {

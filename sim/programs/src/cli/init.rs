@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::Write as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use super::arguments::Example;
@@ -29,12 +29,24 @@ fn files(example: Example) -> &'static [(&'static str, &'static str)] {
         }
         Example::Tool => files!("tool/": "tool.toml", "todo.py", "audit.py"),
         Example::Redis => files!("": "redis-everysec.toml"),
+        Example::Shell => files!("shell/": "shell.toml", "save.sh", "audit.sh"),
     }
 }
 
-pub(super) fn write(directory: &Path, example: Example) -> Result<(), String> {
+/// Returns the paths of an example's files in a directory, with its test first.
+pub(super) fn paths(directory: &Path, example: Example) -> Vec<PathBuf> {
     let relative = directory.strip_prefix(".").unwrap_or(directory);
-    let paths = Vec::from_iter(files(example).iter().map(|(name, _)| relative.join(name)));
+    files(example).iter().map(|(name, _)| relative.join(name)).collect()
+}
+
+pub(super) fn run(directory: &Path, example: Example) -> Result<(), String> {
+    write(directory, example)?;
+    print(&format!("next: orrery-sim run {}", shell_word(&paths(directory, example)[0])))
+}
+
+/// Writes the files of an example, unless one exists, and prints their names.
+pub(super) fn write(directory: &Path, example: Example) -> Result<(), String> {
+    let paths = paths(directory, example);
     if let Some(path) = paths.iter().find(|path| path.symlink_metadata().is_ok()) {
         let path = path.display();
         return Err(format!("{path} exists, so nothing was written; name another directory"));
@@ -52,10 +64,10 @@ pub(super) fn write(directory: &Path, example: Example) -> Result<(), String> {
     let rest = Vec::from_iter(paths[1..].iter().map(|path| shell_word(path))).join(", ");
     let written = match example {
         Example::Counter => format!("{test} and {rest}, a server with one bug"),
-        Example::Bank | Example::Outbox | Example::Tool => {
+        Example::Bank | Example::Outbox | Example::Tool | Example::Shell => {
             format!("{test} and {rest}, an application with one bug")
         }
         Example::Redis => format!("{test}, which needs redis-server on the PATH"),
     };
-    print(&format!("wrote {written}\nnext: orrery-sim run {test}"))
+    print(&format!("wrote {written}"))
 }

@@ -13,6 +13,9 @@ use crate::{
     text::shell_word,
 };
 
+/// The name of the installed program.
+pub(super) const PROGRAM: &str = "orrery-sim";
+
 /// The real time of a sweep that has no other limit.
 const DEFAULT_TIME: Duration = Duration::from_secs(120);
 
@@ -21,10 +24,11 @@ const MAX_SEEDS: u64 = 1_000_000;
 
 /// Runs a command that needs nothing from the file's budget.
 pub(super) fn command(test: &Test, command: Command) -> Result<ExitCode, String> {
-    Ok(invoke(load(&test.file)?.sim, test, Invocation::new(command)))
+    Ok(invoke(load(&test.file)?.sim, test, Invocation::new(command), PROGRAM))
 }
 
-pub(super) fn run(Run { test, sweep, keep_going }: Run) -> Result<ExitCode, String> {
+/// Runs a sweep. The command that replays its failure starts with `program`.
+pub(super) fn run(Run { test, sweep, keep_going }: Run, program: &str) -> Result<ExitCode, String> {
     let Loaded { mut sim, time, seeds } = load(&test.file)?;
     let seeds = sweep.seeds.or(seeds);
     if seeds.is_none() && sweep.shard.is_some() {
@@ -39,11 +43,11 @@ pub(super) fn run(Run { test, sweep, keep_going }: Run) -> Result<ExitCode, Stri
 
     let mut invocation = Invocation::new(Command::Sweep(sweep));
     invocation.keep_going = keep_going;
-    Ok(invoke(sim, &test, invocation))
+    Ok(invoke(sim, &test, invocation, program))
 }
 
-fn invoke(mut sim: Sim<Roles>, test: &Test, mut invocation: Invocation) -> ExitCode {
-    sim = sim.replay_command(format!("orrery-sim replay {}", shell_word(&test.file)));
+fn invoke(mut sim: Sim<Roles>, test: &Test, mut invocation: Invocation, program: &str) -> ExitCode {
+    sim = sim.replay_command(format!("{program} replay {}", shell_word(&test.file)));
     if let Some(directory) = &test.directory {
         sim = sim.directory(directory);
     }
