@@ -2,6 +2,7 @@
 
 mod args;
 mod mix;
+mod page;
 mod replay;
 mod report;
 mod sweep;
@@ -73,6 +74,7 @@ enum Command {
         json: bool,
     },
     /// Plant known bugs one at a time, and measure how soon each is found.
+    #[cfg(feature = "bugs")]
     Bugs(planted::Options),
     /// Measure the traffic of an idle cluster, by cluster size.
     Cost {
@@ -112,6 +114,7 @@ fn main() -> ExitCode {
             let jobs = jobs_or_cores(jobs);
             hunt::command(Hunt { seed, runs, jobs }, Budget { time: SHRINK_TIMEOUT, jobs }, json)
         }
+        #[cfg(feature = "bugs")]
         Some(Command::Bugs(options)) => options.run(),
         Some(Command::Cost { json }) => traffic::command(json),
         #[cfg(madsim)]

@@ -19,24 +19,24 @@ use strum::{VariantArray as _, VariantNames as _};
 
 use crate::args::Settings;
 
-/// The flags and the number of seeds of each part. Together they take about two minutes on two cores.
-const PARTS: [(&str, u64); 16] = [
-    ("", 240),
-    ("--dense", 200),
-    ("--focused", 1_000),
-    ("--dense --edge-cases", 150),
-    ("--focused --edge-cases", 700),
-    ("--aimed", 40),
-    ("--dense --aimed", 100),
-    ("--focused --aimed", 500),
-    ("--zones", 40),
-    ("--focused --zones", 200),
-    ("--world full --focused --zones", 16),
-    ("--world full --focused", 30),
-    ("--world full --focused --edge-cases", 52),
-    ("--world full", 8),
-    ("--runbook", 70),
-    ("--nodes 40 --replication 9", 3),
+/// The flags of each part, its number of seeds, and that number in a quick run.
+const PARTS: [(&str, u64, u64); 16] = [
+    ("", 240, 1),
+    ("--dense", 200, 1),
+    ("--focused", 1_000, 24),
+    ("--dense --edge-cases", 150, 0),
+    ("--focused --edge-cases", 700, 14),
+    ("--aimed", 40, 0),
+    ("--dense --aimed", 100, 0),
+    ("--focused --aimed", 500, 14),
+    ("--zones", 40, 0),
+    ("--focused --zones", 200, 4),
+    ("--world full --focused --zones", 16, 0),
+    ("--world full --focused", 30, 2),
+    ("--world full --focused --edge-cases", 52, 0),
+    ("--world full", 8, 0),
+    ("--runbook", 70, 0),
+    ("--nodes 40 --replication 9", 3, 0),
 ];
 
 /// The maximum number of rounds of further seeds, while a coverage assertion is unmet.
@@ -48,6 +48,8 @@ const SAMPLE_DIVISOR: u64 = 10;
 /// How much of the mix runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Size {
+    /// The first seeds of the cheap parts, which take seconds even without optimization.
+    Quick,
     /// The first seeds of each part, which are too few for the coverage assertions.
     Sample,
     /// This many times the seeds of each part.
@@ -55,9 +57,10 @@ pub enum Size {
 }
 
 impl Size {
-    /// Returns the number of seeds of a part that normally has `seeds`.
-    fn scale(self, seeds: u64) -> u64 {
+    /// Returns the number of seeds of a part that normally has `seeds`, and `quick_seeds` in a quick run.
+    fn scale(self, seeds: u64, quick_seeds: u64) -> u64 {
         match self {
+            Self::Quick => quick_seeds,
             Self::Sample => seeds.div_ceil(SAMPLE_DIVISOR),
             Self::Times(factor) => seeds * factor,
         }
@@ -97,10 +100,10 @@ pub fn run(
     run_seeds: impl Fn(&Settings, &Sweep) -> Result<SweepResult>,
 ) -> Result<Vec<Part>> {
     let mut parts = Vec::new();
-    for (flags, seeds) in PARTS {
+    for (flags, seeds, quick_seeds) in PARTS {
         let settings =
             Settings::try_parse_from(["sim"].into_iter().chain(flags.split_whitespace()))?;
-        let sweep = Sweep { seeds: size.scale(seeds), ..base.clone() };
+        let sweep = Sweep { seeds: size.scale(seeds, quick_seeds), ..base.clone() };
         let swept = run_seeds(&settings, &sweep)?;
 
         let must_stop = base.stop_at_first && !swept.failed.is_empty();
@@ -111,7 +114,7 @@ pub fn run(
     }
 
     // Neither a sample nor a search for the first failure is judged on coverage.
-    if size != Size::Sample && !base.stop_at_first {
+    if matches!(size, Size::Times(_)) && !base.stop_at_first {
         complete_coverage(&mut parts, run_seeds)?;
     }
     Ok(parts)
@@ -126,7 +129,7 @@ fn complete_coverage(
     run_seeds: impl Fn(&Settings, &Sweep) -> Result<SweepResult>,
 ) -> Result<()> {
     for _ in 0..MAX_EXTRA_ROUNDS {
-        for (index, (_, seeds)) in PARTS.into_iter().enumerate() {
+        for (index, (_, seeds, _)) in PARTS.into_iter().enumerate() {
             if parts.iter().any(|part| !part.swept.failed.is_empty()) {
                 return Ok(());
             }
@@ -160,7 +163,7 @@ fn extra_seeds(seeds: u64) -> u64 {
 pub fn max_seeds(size: Size) -> u64 {
     PARTS
         .iter()
-        .map(|(_, seeds)| size.scale(*seeds) + MAX_EXTRA_ROUNDS * extra_seeds(*seeds))
+        .map(|&(_, seeds, quick)| size.scale(seeds, quick) + MAX_EXTRA_ROUNDS * extra_seeds(seeds))
         .max()
         .unwrap_or(0)
 }

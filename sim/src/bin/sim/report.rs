@@ -27,6 +27,7 @@ use strum::VariantArray as _;
 use crate::{
     args::SHRINK_TIMEOUT,
     mix::{self, Coverage, Part},
+    page,
 };
 
 /// The smallest sweep that must meet every coverage assertion.
@@ -51,6 +52,8 @@ pub enum Scope {
     Whole,
     /// A sample of the mix. It leaves coverage to the entire mix.
     Sample,
+    /// A smaller sample, for a first run. It ends with a page to open.
+    Quick,
     /// One shard. It leaves coverage and shrinking to the merge.
     Shard(Shard),
 }
@@ -87,7 +90,19 @@ impl Report<'_> {
         text::print(&summary(swept, &checks, missing.len(), required))?;
         self.print_failures()?;
         text::print(&format!("verdict: {}", verdict.text))?;
+        if self.scope == Scope::Quick {
+            self.print_next_steps()?;
+        }
         Ok(verdict.passed)
+    }
+
+    /// Prints the page of a run, and the command for the entire mix. A failure has printed its own page instead.
+    fn print_next_steps(&self) -> Result<()> {
+        if self.failures().next().is_none() {
+            let page = page::write(self.parts)?;
+            text::print(&format!("to see one run and its faults, open {}", page.display()))?;
+        }
+        Ok(text::print("to run the entire mix: cargo sim")?)
     }
 
     /// Returns the harness's JSON report, with the exemptions from coverage, the checks of each guarantee,
@@ -131,7 +146,7 @@ impl Report<'_> {
         }
 
         match self.scope {
-            Scope::Sample => {
+            Scope::Sample | Scope::Quick => {
                 pass("no seed of the sample failed; only the entire mix checks coverage".into())
             }
             Scope::Shard(shard) => pass(format!(

@@ -69,6 +69,9 @@ pub struct SweepArgs {
     /// Run a tenth of the mix, without its coverage assertions. Combines with --from and --fresh.
     #[arg(long, conflicts_with_all = SINGLE_KIND_OPTIONS, conflicts_with_all = ["mix", "dense"])]
     sample: bool,
+    /// Run a few seeds of the mix, and draw one run on a page. `cargo sim-quick` does so with a shorter build.
+    #[arg(long, conflicts_with_all = SINGLE_KIND_OPTIONS, conflicts_with_all = ["mix", "sample", "dense"])]
+    quick: bool,
     /// The first seed [default: 0].
     #[arg(long)]
     from: Option<u64>,
@@ -99,6 +102,9 @@ pub struct SweepArgs {
 impl SweepArgs {
     /// Returns the size of the mix, unless an option selects a single kind of scenario.
     fn mix_size(&self) -> Option<Size> {
+        if self.quick {
+            return Some(Size::Quick);
+        }
         if self.sample {
             return Some(Size::Sample);
         }
@@ -166,7 +172,11 @@ pub fn run(args: &SweepArgs) -> Result<bool> {
 
     if let Some(size) = args.mix_size() {
         let parts = mix::run(&whole, size, |settings, sweep| run_seeds(args, settings, sweep))?;
-        let scope = if size == Size::Sample { Scope::Sample } else { Scope::Whole };
+        let scope = match size {
+            Size::Quick => Scope::Quick,
+            Size::Sample => Scope::Sample,
+            Size::Times(_) => Scope::Whole,
+        };
         return Report { parts: &parts, scope }.print(&args.format);
     }
 
@@ -210,7 +220,7 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
     #[cfg(not(madsim))]
     ensure!(settings.world() == sim::runner::World::Node, sim::servers::NEEDS_MADSIM);
 
-    // A shard is empty if there are more shards than seeds.
+    // A shard is empty if there are more shards than seeds, and a quick run leaves out some parts.
     if config.seeds == 0 {
         return Ok(SweepResult::default());
     }
