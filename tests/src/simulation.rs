@@ -17,7 +17,12 @@ use crate::{
 };
 
 const EXAMPLES: &str = "sim/programs/examples";
+const RELEASES: &str = "sim/programs/examples/releases";
+const BENCHMARK: &str = "sim/programs/benchmark";
 const CLUSTERS: &str = "tests/tests/servers/clusters";
+
+/// The exit code of the benchmark's `install.py` for a package that this machine cannot install.
+const EXIT_UNAVAILABLE: i32 = 3;
 
 const APPLICATION_PACKAGES: &str = "antithesis==0.4.0 Flask==3.1.3 gunicorn==27.0.1 psycopg2-binary==2.9.13 redis==8.2.1 rq==3.1.0";
 
@@ -41,6 +46,42 @@ fn installed(program: &str) -> Option<PathBuf> {
     find_or_install(program, &install)
 }
 
+/// Returns whether programs can be simulated here. If not, reports the test as skipped.
+fn is_supported() -> bool {
+    let is_supported = cfg!(all(target_os = "linux", target_arch = "x86_64"));
+    if !is_supported {
+        crate::skip("unmodified programs run only on Linux for x86-64");
+    }
+    is_supported
+}
+
+fn benchmark_script(name: &str) -> Command {
+    let mut command = Command::new("python3");
+    command.arg(root().join(BENCHMARK).join(name));
+    command
+}
+
+/// Searches a case of the benchmark until a seed fails, and returns the runner's record of that search. Returns `None`
+/// if the case cannot be installed or run here.
+pub fn search_benchmark(case: &str, max_seeds: u32) -> Option<Value> {
+    if !is_supported() {
+        return None;
+    }
+
+    let mut command = benchmark_script("run.py");
+    command.args([case, "--json", "--no-story", "--seeds", &max_seeds.to_string()]);
+    let output = command.arg("--simulator").arg(&*SIMULATOR).output().expect("python3 runs");
+    let Ok([result]) = serde_json::from_slice::<[Value; 1]>(&output.stdout) else {
+        panic!("the benchmark has no result: {}", String::from_utf8_lossy(&output.stderr));
+    };
+
+    if let Some(cause) = result["skipped"].as_str() {
+        crate::skip(&format!("cannot install {case}: {cause}"));
+        return None;
+    }
+    Some(result["starts"][0].clone())
+}
+
 /// A copy of the file of a cluster, and the directories of its programs.
 pub struct Simulation {
     directory: TempDir,
@@ -50,26 +91,50 @@ pub struct Simulation {
 impl Simulation {
     /// Copies an example or one of this test's clusters. Returns `None` if a program is missing or cannot run here.
     pub fn new(name: &str, programs: &[&str]) -> Option<Self> {
-        if !cfg!(all(target_os = "linux", target_arch = "x86_64")) {
-            crate::skip("unmodified programs run only on Linux for x86-64");
+        if !is_supported() {
             return None;
         }
         let programs =
             programs.iter().map(|program| installed(program)).collect::<Option<Vec<_>>>()?;
-        let mut path = Vec::from_iter(
+        let path = Vec::from_iter(
             programs.iter().filter_map(|program| Some(program.parent()?.to_owned())),
         );
-        // A version manager's `python3` is a script that would run in each start of a node.
-        path.push("/usr/bin".into());
-        path.extend(env::split_paths(&env::var_os("PATH")?));
 
-        let directory = TempDir::new().unwrap();
         let own = root().join(EXAMPLES).join(name);
         let sources = if own.is_dir() {
             vec![own]
         } else {
             vec![root().join(EXAMPLES), root().join(CLUSTERS)]
         };
+        Some(Self::copy(name, &sources, path))
+    }
+
+    /// Copies the test of a published release, and installs these packages of the benchmark's `cases.toml`. Returns
+    /// `None` if they cannot be installed or run here.
+    pub fn release(name: &str, packages: &[&str]) -> Option<Self> {
+        if !is_supported() {
+            return None;
+        }
+
+        let output = benchmark_script("install.py").args(packages).output().expect("python3 runs");
+        let log = String::from_utf8_lossy(&output.stderr);
+        if output.status.code() == Some(EXIT_UNAVAILABLE) {
+            crate::skip(&format!("cannot install {}: {}", packages.join(" and "), log.trim()));
+            return None;
+        }
+        assert!(output.status.success(), "{log}");
+
+        let path = env::split_paths(String::from_utf8_lossy(&output.stdout).trim_end()).collect();
+        Some(Self::copy(name, &[root().join(RELEASES)], path))
+    }
+
+    /// Copies the files of some directories, among which `NAME.toml` is the test.
+    fn copy(name: &str, sources: &[PathBuf], mut path: Vec<PathBuf>) -> Self {
+        // A version manager's `python3` is a script that would run in each start of a node.
+        path.push("/usr/bin".into());
+        path.extend(env::split_paths(&env::var_os("PATH").unwrap()));
+
+        let directory = TempDir::new().unwrap();
         for file in sources.iter().flat_map(|source| fs::read_dir(source).unwrap().flatten()) {
             if file.path().is_file() {
                 fs::copy(file.path(), directory.path().join(file.file_name())).unwrap();
@@ -80,7 +145,7 @@ impl Simulation {
             directory.path().join("test.toml"),
         )
         .unwrap();
-        Some(Self { directory, path })
+        Self { directory, path }
     }
 
     /// Returns the example of our own binary, with four workers.
@@ -94,9 +159,15 @@ impl Simulation {
 
     /// Replaces a text of the file.
     pub fn with(self, old: &str, new: &str) -> Self {
-        let text = fs::read_to_string(self.file()).unwrap();
+        self.with_edit("test.toml", old, new)
+    }
+
+    /// Replaces a text of any file that was copied.
+    pub fn with_edit(self, name: &str, old: &str, new: &str) -> Self {
+        let file = self.directory.path().join(name);
+        let text = fs::read_to_string(&file).unwrap();
         assert!(text.contains(old), "{old} is not in {text}");
-        fs::write(self.file(), text.replace(old, new)).unwrap();
+        fs::write(file, text.replace(old, new)).unwrap();
         self
     }
 
@@ -138,6 +209,12 @@ impl Simulation {
     /// Returns the story of a scenario that fails.
     pub fn replay(&self, scenario: &str) -> String {
         self.output("replay", &[scenario], 1)
+    }
+
+    /// Replays a scenario that was copied with the test, asserts its exit code, and returns its verdict.
+    pub fn replay_stored(&self, name: &str, code: i32) -> Value {
+        let scenario = self.directory.path().join(name).display().to_string();
+        serde_json::from_str(&self.output("replay", &[&scenario, "--json"], code)).unwrap()
     }
 
     /// Asserts that some seeds pass, and that at least half of their requests succeed.

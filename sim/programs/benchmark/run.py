@@ -13,6 +13,7 @@ To run a prepared case by hand:
 import argparse
 import dataclasses
 import json
+import math
 import os
 import signal
 import sys
@@ -21,7 +22,7 @@ from pathlib import Path
 
 from runner import measure
 from runner.install import InstallError
-from runner.manifest import REPOSITORY, Case, load_cases
+from runner.manifest import DEFAULT_DIRECTORY, Case, load_cases
 from runner.prepare import prepare
 from runner.progress import log
 from runner.results import CaseResult
@@ -40,8 +41,10 @@ class Options(argparse.Namespace):
     first_seed: int
     starts: int
     cpu_seconds: int | None
+    seeds: int | None
     controls: bool
     no_shrink: bool
+    no_story: bool
     prepare: bool
     json: bool
 
@@ -54,19 +57,20 @@ def positive(text: str) -> int:
 
 def parse_options() -> Options:
     names = list(load_cases(controls=False))
-    default_directory = REPOSITORY / "target/known-bugs"
     default_budget = f"{SEARCH_CPU_SECONDS}, or {CONTROL_CPU_SECONDS} for a control"
 
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("cases", nargs="*", default=names, metavar="CASE", help=f"default: all of {', '.join(names)}")
     add("--simulator", type=Path, metavar="PATH", help="the orrery-sim to measure (default: a release build)")
-    add("--directory", type=Path, default=default_directory, metavar="DIR", help="default: target/known-bugs")
+    add("--directory", type=Path, default=DEFAULT_DIRECTORY, metavar="DIR", help="default: target/known-bugs")
     add("--from", dest="first_seed", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
     add("--starts", type=positive, default=1, metavar="N", help=f"search N times, {SEEDS_BETWEEN_STARTS:,} seeds apart")
     add("--cpu-seconds", type=positive, metavar="N", help=f"the budget of each start (default: {default_budget})")
+    add("--seeds", type=positive, metavar="N", help="bound each search by N seeds, and not by CPU time")
     add("--controls", action="store_true", help="run the controls, in which half of the requests must succeed")
     add("--no-shrink", action="store_true", help="keep failures as they were found")
+    add("--no-story", action="store_true", help="neither shrink a failure nor replay it for its story")
     add("--prepare", action="store_true", help="only install the cases")
     add("--json", action="store_true", help="print the results as JSON")
     options = parser.parse_args(namespace=Options())
@@ -75,6 +79,8 @@ def parse_options() -> Options:
         parser.error(f"there is no case {unknown[0]}; choose from {', '.join(names)}")
     if options.first_seed < 0:
         parser.error("--from must not be negative")
+    if options.seeds and (options.cpu_seconds or options.controls):
+        parser.error("--seeds cannot be combined with --cpu-seconds or --controls")
     if options.simulator and not (options.simulator.is_file() and os.access(options.simulator, os.X_OK)):
         parser.error(f"{options.simulator} is not an executable")
 
@@ -102,11 +108,14 @@ def run_case(case: Case, executable: Path | None, output: Path, options: Options
 
         if options.controls:
             start = measure.check_control(simulator, first_seed, options.cpu_seconds or CONTROL_CPU_SECONDS)
+        elif options.seeds:
+            start = measure.search(simulator, first_seed, math.inf, options.seeds)
         else:
             start = measure.search(simulator, first_seed, options.cpu_seconds or SEARCH_CPU_SECONDS)
         log(f"{case.name}: {start}")
 
-        measure.keep_evidence(simulator, start, shrinks=not options.no_shrink)
+        if not options.no_story:
+            measure.keep_evidence(simulator, start, shrinks=not options.no_shrink)
         result.starts.append(start)
     return result
 

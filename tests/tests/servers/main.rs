@@ -1,9 +1,11 @@
 //! Unmodified servers under the harness, through `orrery-sim`: our own binary, and third-party ones.
 //!
-//! `cargo verify --all` runs the tests whose names begin with `unmodified_`, and `--long` those with `long_`.
+//! `cargo verify --all` runs all but the tests whose names begin with `long_`, which `--long` adds.
 
 mod applications;
 mod failures;
+mod found_bugs;
+mod headline;
 mod readme;
 mod released;
 mod repetition;

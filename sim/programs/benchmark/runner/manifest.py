@@ -7,6 +7,8 @@ from pathlib import Path
 
 BENCHMARK = Path(__file__).resolve().parents[1]
 REPOSITORY = BENCHMARK.parents[2]
+MANIFEST = BENCHMARK / "cases.toml"
+DEFAULT_DIRECTORY = REPOSITORY / "target/known-bugs"
 
 
 class Source(Enum):
@@ -22,6 +24,10 @@ class Package:
     pins: list[str]
     bin: str
     """A pattern for the directory of its executables, relative to its prefix."""
+    release: str | None
+    """The release of Debian that supplies the package and its libraries, in place of the host."""
+    executables: list[str]
+    """With a release: the programs that are bound to its libraries, and put into `bin`."""
 
 
 @dataclass(frozen=True)
@@ -34,13 +40,24 @@ class Case:
     finds: list[str]
 
 
+def load_packages() -> dict[str, Package]:
+    return {
+        name: Package(
+            name=name,
+            source=Source(table["source"]),
+            pins=table["pins"],
+            bin=table.get("bin", "bin"),
+            release=table.get("release"),
+            executables=table.get("executables", []),
+        )
+        for name, table in tomllib.loads(MANIFEST.read_text())["packages"].items()
+    }
+
+
 def load_cases(*, controls: bool) -> dict[str, Case]:
     """Returns each case, or its control, by the name of the case."""
-    manifest = tomllib.loads((BENCHMARK / "cases.toml").read_text())
-    packages = {
-        name: Package(name, Source(table["source"]), table["pins"], table.get("bin", "bin"))
-        for name, table in manifest["packages"].items()
-    }
+    manifest = tomllib.loads(MANIFEST.read_text())
+    packages = load_packages()
 
     cases = {}
     for name, table in manifest["cases"].items():

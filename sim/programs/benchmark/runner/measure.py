@@ -22,9 +22,9 @@ MIN_SUCCESS_SHARE = 0.5
 STORY_SIZE = re.compile(r";\s+(\d+)\s+operations?(?:\s+\([^)]*\))?(?:,\s+(\d+)\s+faults?)?")
 
 
-def search(simulator: Simulator, first_seed: int, budget: float) -> Start:
-    """Runs one sweep, until it fails or has spent `budget` CPU seconds."""
-    sweep = simulator.sweep(first_seed, SEARCH_WALL_SECONDS, budget)
+def search(simulator: Simulator, first_seed: int, budget: float, seeds: int | None = None) -> Start:
+    """Runs one sweep, until it fails, has spent `budget` CPU seconds or has run `seeds` seeds."""
+    sweep = simulator.sweep(first_seed, SEARCH_WALL_SECONDS, budget, seeds)
 
     start = Start(first_seed, Outcome.MISSED, sweep.cpu_seconds)
     if sweep.code not in (None, EXIT_PASSED):

@@ -1,13 +1,12 @@
 """The directory of a case, in which orrery-sim runs."""
 
-import fcntl
 import os
 import shlex
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
-from .install import SYSTEM_PATH, InstallError, execute, install
+from .install import SYSTEM_PATH, InstallError, execute, install, locked
 from .manifest import Case
 
 TEST_FILE = "test.toml"
@@ -30,9 +29,7 @@ def prepare(case: Case, root: Path) -> PreparedCase:
     directory.mkdir(parents=True, exist_ok=True)
     test = read_test(case)
 
-    # Several benchmarks may run at once.
-    with (root / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with locked(root):
         executables = [install(package, root / "packages") for package in case.packages]
         write_launcher(directory / LAUNCHER, executables, cache=root / "cache")
 

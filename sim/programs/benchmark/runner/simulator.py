@@ -39,8 +39,10 @@ class Simulator:
         command = [str(directory / LAUNCHER), str(self.executable), *arguments, f"--directory={self.output}"]
         return process.run(command, directory, budget)
 
-    def sweep(self, first_seed: int, wall_seconds: float, budget: float) -> Completion:
+    def sweep(self, first_seed: int, wall_seconds: float, budget: float, seeds: int | None = None) -> Completion:
         limits = [f"--from={first_seed}", f"--time={math.ceil(wall_seconds)}s"]
+        if seeds is not None:
+            limits.append(f"--seeds={seeds}")
         return self.run("run", SEARCH_FILE, "--json", "--jobs=1", *limits, budget=budget)
 
     def cache_setup(self) -> None:

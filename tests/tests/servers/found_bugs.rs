@@ -1,0 +1,157 @@
+//! Each stored scenario of a bug in a published program fails as the manual says, and passes with its control.
+
+use std::{collections::BTreeSet, convert::identity, fs};
+
+use tests::{
+    documents::{read, root},
+    simulation::Simulation,
+};
+
+struct Bug {
+    /// The name of its TOML file.
+    test: &'static str,
+    scenario: &'static str,
+    /// Names from the benchmark's `cases.toml`.
+    packages: &'static [&'static str],
+    /// Changes the settings to those under which the scenario fails.
+    trigger: fn(Simulation) -> Simulation,
+    property: &'static str,
+    /// A part of the violation's message, which distinguishes this bug from other failures of the property.
+    message: &'static str,
+    /// Makes one further change, with which the scenario passes.
+    control: fn(Simulation) -> Simulation,
+}
+
+fn assert_bug_and_control(bug: &Bug) {
+    let Some(simulation) = Simulation::release(bug.test, bug.packages) else { return };
+
+    let simulation = (bug.trigger)(simulation);
+    let violation = &simulation.replay_stored(bug.scenario, 1)["violation"];
+    assert_eq!(violation["property"], bug.property, "{violation:#}");
+    assert!(violation["what"].as_str().unwrap().contains(bug.message), "{violation:#}");
+
+    // A control in which every request fails would pass most properties.
+    let control = (bug.control)(simulation).replay_stored(bug.scenario, 0);
+    let history = control["history"].as_array().unwrap();
+    let has_success = history.iter().any(|request| request["outcome"].get("ok").is_some());
+    assert!(history.is_empty() || has_success, "{control:#}");
+}
+
+/// Defines a test for each bug, and `REPLAYED`, which therefore cannot list a bug that has no test.
+macro_rules! replays {
+    ($($name:ident: $bug:expr,)*) => {
+        const REPLAYED: &[Bug] = &[$($bug),*];
+
+        $(
+            #[test]
+            #[ignore = "installs the release that has the bug; run by `cargo verify --long`"]
+            fn $name() {
+                assert_bug_and_control(&$bug);
+            }
+        )*
+    };
+}
+
+replays! {
+    long_git_reftable_loses_its_footer: GIT_FOOTER,
+    long_git_commit_leaves_its_branch: GIT_LOST_COMMIT,
+    long_duckdb_checkpoint_overwrites_live_metadata: DUCKDB_CHECKPOINT,
+    long_mariadb_recovery_skips_a_rename: MARIADB_RENAME,
+    long_mariadb_10_checkpoint_passes_unsynced_writes: MARIADB_10_CHECKPOINT,
+    long_mariadb_11_checkpoint_passes_unsynced_writes: MARIADB_11_CHECKPOINT,
+    long_pysyncobj_loses_committed_entries: PYSYNCOBJ_JOURNAL,
+}
+
+const GIT_FOOTER: Bug = Bug {
+    test: "git",
+    scenario: "git.ron",
+    packages: &["git-2.56.0"],
+    trigger: identity,
+    property: "the repository is intact",
+    message: "No default references",
+    control: |git| git.with("reftable", "files"),
+};
+
+const GIT_LOST_COMMIT: Bug = Bug {
+    test: "git",
+    scenario: "git-lost-commit.ron",
+    packages: &["git-2.56.0"],
+    trigger: |git| {
+        git.with("reftable", "files")
+            .with(r#"FSYNC_DIRECTORIES = "1""#, r#"FSYNC_DIRECTORIES = """#)
+    },
+    property: "every commit is on the branch",
+    message: "commit 1 has succeeded, but the branch has ['0']",
+    control: |git| git.with(r#"FSYNC_DIRECTORIES = """#, r#"FSYNC_DIRECTORIES = "1""#),
+};
+
+const DUCKDB_CHECKPOINT: Bug = Bug {
+    test: "duckdb",
+    scenario: "duckdb.ron",
+    packages: &["duckdb-2.0.1"],
+    trigger: identity,
+    property: "exit",
+    message: "Corrupt database file: computed checksum",
+    control: |duckdb| duckdb.with_edit("duckdb.ron", "PowerFailure", "Kill"),
+};
+
+const MARIADB_RENAME: Bug = Bug {
+    test: "mariadb",
+    scenario: "mariadb.ron",
+    packages: &["mariadb-11.8.9", "pymysql"],
+    trigger: identity,
+    property: "liveness",
+    message: "Table `app`.`lists` is corrupted",
+    // The client recognizes its command `system` only at the start of a line.
+    control: |mariadb| {
+        mariadb.with("optimize table app.lists", r"optimize table app.lists;\nsystem sync db/app")
+    },
+};
+
+const MARIADB_10_CHECKPOINT: Bug = Bug {
+    test: "mariadb-first-start",
+    scenario: "mariadb-first-start.ron",
+    packages: &["mariadb-10.11.19"],
+    trigger: identity,
+    property: "exit",
+    message: "Page read from tablespace is corrupted",
+    control: |mariadb| mariadb.with("flush-method=fsync", "flush-method=O_DSYNC"),
+};
+
+const MARIADB_11_CHECKPOINT: Bug = Bug {
+    packages: &["mariadb-11.8.9"],
+    message: "Unable to apply log to corrupted page",
+    ..MARIADB_10_CHECKPOINT
+};
+
+const PYSYNCOBJ_JOURNAL: Bug = Bug {
+    test: "pysyncobj-power",
+    scenario: "pysyncobj-lost-increment.ron",
+    packages: &["pysyncobj-0.3.17"],
+    trigger: identity,
+    property: "linearizability",
+    message: "read returned 0, but the specification allows only 1",
+    control: |counter| counter.with(r#"FSYNC = """#, r#"FSYNC = "journal""#),
+};
+
+#[test]
+fn manual_names_exactly_the_replayed_scenarios() {
+    let replayed: BTreeSet<_> = REPLAYED.iter().map(|bug| bug.scenario.to_owned()).collect();
+
+    // The scenarios before this section belong to crates, and run in the step `async-libs`.
+    let page = read("docs/testing/found-bugs.md");
+    let (_, section) = page.split_once("\n## Programs\n").unwrap();
+    let named: BTreeSet<_> = section
+        .split(|letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter))
+        .map(|word| word.trim_end_matches('.').to_owned())
+        .filter(|word| word.ends_with(".ron"))
+        .collect();
+    assert_eq!(named, replayed, "the page and `replays!` must name the same scenarios");
+
+    let stored: BTreeSet<_> = fs::read_dir(root().join("sim/programs/examples/releases"))
+        .unwrap()
+        .map(|file| file.unwrap().file_name().into_string().unwrap())
+        .filter(|name| name.ends_with(".ron"))
+        .collect();
+    assert_eq!(stored, replayed, "each stored scenario needs an entry in `replays!`");
+}
