@@ -14,3 +14,5 @@ mod program_7922b694;
 mod program_97f7b88;
 #[path = "c9aa626/program.rs"]
 mod program_c9aa626;
+#[path = "e91573da/program.rs"]
+mod program_e91573da;

@@ -5,3 +5,5 @@
 mod common;
 #[path = "7922b694/linux.rs"]
 mod linux_7922b694;
+#[path = "e91573da/linux.rs"]
+mod linux_e91573da;

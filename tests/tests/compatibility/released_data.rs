@@ -27,7 +27,7 @@ use tests::{
 use crate::{
     golden::unhex,
     journal::entries,
-    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1},
     upgrade::{assert_disabled, assert_enabled, journal_format, upgrade},
 };
 
@@ -53,9 +53,10 @@ const CONDITIONAL: Sample = Sample {
     max_value: "1048576",
     clock_ms: Some(1_798_405_200_000),
 };
-const ZONED: [Sample; 2] = [
+const ZONED: [Sample; 3] = [
     Sample { release: V0_1_2, clock_ms: Some(1_798_571_400_000), ..CONDITIONAL },
     Sample { release: V0_2_0, clock_ms: Some(1_798_743_600_000), ..CONDITIONAL },
+    Sample { release: V0_2_1, clock_ms: Some(1_798_895_400_000), ..CONDITIONAL },
 ];
 
 /// The value and the PEXPIRETIME of each key.
@@ -71,7 +72,7 @@ pub fn unpack(sample: &str) -> TempDir {
     copy
 }
 
-/// Locks the ports of a sample. They are fixed, so concurrent test runs on one machine take turns.
+/// Locks the ports of a sample. Its ring fixes them, so concurrent test runs on one machine take turns.
 pub fn lock_ports(first: u16) -> File {
     let lock = std::env::temp_dir().join(format!("orrery-test-port-{first}.lock"));
     let lock = File::open(&lock).or_else(|_| File::create(&lock)).unwrap();

@@ -7,8 +7,18 @@ use tests::{documents::root, simulation::Simulation};
 #[test]
 #[ignore = "installs Redis; run by `cargo verify --all`"]
 fn unmodified_redis_loses_the_write_that_7922b694_saved() {
+    assert_loses_the_saved_write("7922b694");
+}
+
+#[test]
+#[ignore = "installs Redis; run by `cargo verify --all`"]
+fn unmodified_redis_loses_the_write_that_e91573da_saved() {
+    assert_loses_the_saved_write("e91573da");
+}
+
+fn assert_loses_the_saved_write(release: &str) {
     let Some(simulation) = Simulation::new("redis-everysec", &["redis-server"]) else { return };
-    let stored = root().join("sim/programs/tests/released/7922b694");
+    let stored = root().join("sim/programs/tests/released").join(release);
 
     // The release's file replaces the current example.
     let [current, released] = [&root().join("sim/programs/examples"), &stored]

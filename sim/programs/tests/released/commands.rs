@@ -1,10 +1,13 @@
 //! The keys, commands, flags, exit codes and JSON fields of release 7922b694.
 
-use std::{fs, mem::discriminant, path::Path};
+use std::{mem::discriminant, path::Path};
 
 use serde_json::{Value, json};
 
+use super::sample;
 use crate::front::command::{Directory, can_run};
+
+const RELEASE: &str = "7922b694";
 
 /// The objects whose keys are the names of whatever has happened in a sweep.
 const COUNTERS: [&str; 6] = ["branches", "checks", "events", "faults", "messages", "operations"];
@@ -16,16 +19,6 @@ const LOST_ELEMENT: &str = r#"
 {"client": 2, "op": "add", "value": 3, "invoked": 0, "unknown": "timeout"}
 {"client": 0, "op": "read", "invoked": 2, "completed": 3, "ok": [3], "final": true}
 "#;
-
-/// Returns a private copy of the release's files.
-fn sample() -> Directory {
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/7922b694");
-    let directory = Directory::new();
-    for file in fs::read_dir(stored).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), directory.path(file.file_name())).unwrap();
-    }
-    directory
-}
 
 fn read_json(directory: &Directory, name: &str) -> Value {
     serde_json::from_str(&directory.read(name)).unwrap()
@@ -52,7 +45,7 @@ fn files_of_servers_are_accepted() {
     if !can_run(&["sh"]) {
         return;
     }
-    let directory = sample();
+    let directory = sample(RELEASE);
 
     // A shell stands in for the server. It starts only if the file is valid, and the error for its exit has its log.
     for file in ["redis-always.toml", "redis-everysec.toml", "resp.toml", "http.toml"] {
@@ -66,7 +59,7 @@ fn shards_are_read_and_rejected_as_those_of_another_test() {
     if !can_run(&["sh", "sleep"]) {
         return;
     }
-    let merge = sample().run("merge program.toml shard1.json shard2.json");
+    let merge = sample(RELEASE).run("merge program.toml shard1.json shard2.json");
     merge.assert_error("shard1.json and this program differ");
 }
 
@@ -75,7 +68,7 @@ fn pass_keeps_its_commands_flags_and_fields() {
     if !can_run(&["sh", "sleep"]) {
         return;
     }
-    let directory = sample();
+    let directory = sample(RELEASE);
     let mut released = read_json(&directory, "pass.json");
     for name in COUNTERS {
         released[name] = json!({});
@@ -109,7 +102,7 @@ fn failure_keeps_its_commands_flags_and_fields() {
     if !can_run(&["sh", "sleep"]) {
         return;
     }
-    let directory = sample();
+    let directory = sample(RELEASE);
     directory.edit("program.toml", r#"STEP = "1""#, r#"STEP = "2""#);
 
     let failure = directory.run("run program.toml --json").exits_with(1).json();

@@ -94,7 +94,7 @@ fn lines(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-#[ignore = "documents the released crates; run by `cargo verify --all`"]
+#[ignore = "documents the released crates; run by `cargo verify --long`"]
 fn public_api_matches_its_listing() {
     let mut stale = Vec::new();
     for Crate { name, .. } in CRATES {
