@@ -44,22 +44,44 @@ pub fn raise_file_limit() {
     setrlimit(Resource::Nofile, limit).expect("the soft limit may be raised");
 }
 
-/// Returns the path of the `orrery` binary: ORRERY_BIN if set, or else one that cargo builds on first use.
+/// The argument with which cargo optimizes the store and the harness.
+const OPTIMIZED: &str = "--config=.cargo/optimized.toml";
+
+static BINARY: OnceLock<PathBuf> = OnceLock::new();
+
+/// Returns the path of the `orrery` binary: ORRERY_BIN if set, or else an optimized one that cargo builds on first use.
 pub fn binary() -> &'static Path {
-    static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| match std::env::var_os("ORRERY_BIN") {
-        Some(path) => path.into(),
-        None => build("orrery"),
-    })
+    binary_or(|| build("orrery"))
 }
 
-/// Builds a program of the workspace, and returns its path.
+/// Makes [`binary`] reuse the build of plain `cargo test`. Every test of a program must call it first.
+pub fn use_unoptimized_binary() {
+    binary_or(|| build_target(&["--bin"], "orrery"));
+}
+
+fn binary_or(build: impl FnOnce() -> PathBuf) -> &'static Path {
+    BINARY.get_or_init(|| std::env::var_os("ORRERY_BIN").map_or_else(build, PathBuf::from))
+}
+
+/// Builds an optimized program of the workspace, and returns its path.
 pub fn build(name: &str) -> PathBuf {
+    build_target(&[OPTIMIZED, "--bin"], name)
+}
+
+/// Like [`build`], for an example.
+pub fn build_example(name: &str) -> PathBuf {
+    build_target(&[OPTIMIZED, "--example"], name)
+}
+
+/// Builds the target whose name follows these arguments.
+fn build_target(args: &[&str], name: &str) -> PathBuf {
     let output = cargo()
-        // Select the entire workspace and a small example too. Otherwise cargo would rebuild the binary's dependencies
+        // Select the default members and a small example too. Otherwise cargo would rebuild the binary's dependencies
         // with fewer features than the tests enable.
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
-        .args(["build", "--bin", name, "--example", "client"])
+        .args(["build", "--example", "client"])
+        .args(args)
+        .arg(name)
         .arg("--message-format=json")
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

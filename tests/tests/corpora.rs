@@ -47,16 +47,19 @@ fn run_random_inputs(target: fn(&[u8]), runs: u32) {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn corrupt_journals_are_recovered_or_rejected() {
     run_random_inputs(tests::fuzz::journal, 600);
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn random_changes_yield_valid_ring_transitions() {
     run_random_inputs(tests::fuzz::ring, 200);
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn mutated_acl_files_are_rejected_or_list_as_themselves() {
     let valid = include_bytes!("../../fuzz/corpus/acl/every-rule");
     let mut random = ChaCha8Rng::seed_from_u64(14);
@@ -72,6 +75,7 @@ fn mutated_acl_files_are_rejected_or_list_as_themselves() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn pipeline_replies_match_sequential_execution() {
     run_random_inputs(tests::fuzz::session, 400);
 }
@@ -237,6 +241,7 @@ fn wire_seed_corpus_matches_the_current_protocol() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn wire_decoder_survives_any_truncation_or_bit_flip() {
     check_wire_mutations(&[0, 1, 2, 4, 8, 16, 32, 64, 128, u8::MAX]);
 }

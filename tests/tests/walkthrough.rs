@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeSet,
     net::TcpListener,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
     thread,
     time::{Duration, Instant},
@@ -19,7 +19,9 @@ use tests::process::cargo;
 use tests::{
     cluster::{consecutive_ports, local},
     documents::commands,
-    process::{Process, TEST_TIMEOUT, assert_no_panic, binary, default_to_several_workers},
+    process::{
+        Process, TEST_TIMEOUT, assert_no_panic, binary, build_example, default_to_several_workers,
+    },
 };
 
 /// A documented command, and the commands that run in its place. Braces mark placeholders for addresses, ports and
@@ -382,12 +384,7 @@ const STANDALONE: &[Entry] = &[
         Expect::Prints("Ctrl-C stops the cluster"),
         "one node, on another port",
     ),
-    entry(
-        "cargo verify --list",
-        &["program verify --list"],
-        Expect::Exits(0),
-        "reuses the test build",
-    ),
+    entry("cargo verify --list", &["cargo verify --list"], Expect::Exits(0), ""),
     entry(
         "orrery ring plan --nodes 1..100 --replication 3 --svg plan.svg",
         &["orrery ring plan --nodes 1..20 --replication 3 --svg {dir}/plan.svg"],
@@ -782,8 +779,15 @@ const NOT_RUN: &[&str] = &[
     "orrery man ~/.local/share/man/man1",
     // The tests of zones run it, on a cluster that can spare a zone.
     "orrery leave --zone c",
-    // `cargo verify` runs them, or is run by them.
+    // `.ci/run` or `cargo verify` runs them.
     "cargo async",
+    "cargo demo",
+    "cargo demo --example redis",
+    "cargo sim-quick",
+    "cargo test --config .cargo/optimized.toml --test programs",
+    "cargo test --doc",
+    "cargo test --test cluster",
+    "cargo verify --all --except quick --deny-skips",
     "cargo doc -p harness",
     "cargo loom client_memory",
     "cargo nextest run",
@@ -1134,27 +1138,6 @@ fn redis_cli_has_tls() -> bool {
     })
 }
 
-/// Builds a target with `--example` or `--bin`, and returns its path. `cargo run -p` would rebuild the dependencies,
-/// because a single package enables fewer features.
-fn built(kind: &str, name: &str) -> PathBuf {
-    let output = cargo()
-        // In the package's directory, cargo would build only that package.
-        .current_dir(tests::documents::root())
-        // Naming an example gives the dependencies their test features.
-        .args(["build", kind, name, "--example", "client", "--message-format=json"])
-        .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
-        .output()
-        .unwrap();
-    let messages = String::from_utf8_lossy(&output.stdout);
-    let executable = messages.lines().find_map(|line| {
-        let message: serde_json::Value = serde_json::from_str(line).ok()?;
-        let path = PathBuf::from(message["executable"].as_str()?);
-        (message["target"]["name"] == name).then_some(path)
-    });
-    executable.unwrap_or_else(|| panic!("cargo built no executable named {name}"))
-}
-
 /// Builds a command that runs in the workspace root.
 fn command(words: &[String]) -> Command {
     let (mut command, rest) = match words[0].as_str() {
@@ -1162,8 +1145,7 @@ fn command(words: &[String]) -> Command {
         "kills" => (Command::new(env!("CARGO_BIN_EXE_kills")), 1),
         "rolling" => (Command::new(env!("CARGO_BIN_EXE_rolling")), 1),
         "clocks" => (Command::new(env!("CARGO_BIN_EXE_clocks")), 1),
-        "example" => (Command::new(built("--example", &words[1])), 2),
-        "program" => (Command::new(built("--bin", &words[1])), 2),
+        "example" => (Command::new(build_example(&words[1])), 2),
         "cargo" => (cargo(), 1),
         other => (Command::new(other), 1),
     };
@@ -1174,6 +1156,9 @@ fn command(words: &[String]) -> Command {
     }
     // A benchmark alias runs cargo. Selecting the entire workspace makes cargo reuse the test build.
     command.env("ORRERY_BENCH_MANIFEST", tests::documents::root().join("Cargo.toml"));
+    if words[0] == "example" {
+        command.env("CARGO_BUILD_BUILD_DIR", tests::documents::root().join("target"));
+    }
     default_to_several_workers(&mut command);
     command.env("ORRERY_BIN", binary()).stdin(Stdio::null());
     command

@@ -156,11 +156,13 @@ fn agrees_with_stateright<S: Spec>() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn register_verdicts_agree_with_stateright() {
     agrees_with_stateright::<Register>();
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn kv_verdicts_agree_with_stateright() {
     agrees_with_stateright::<Kv>();
 }
@@ -171,6 +173,7 @@ fn counter_verdicts_agree_with_stateright() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn lock_verdicts_agree_with_stateright() {
     agrees_with_stateright::<Lock>();
 }
@@ -196,6 +199,7 @@ fn decides_long_histories<S: Spec>() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn hundred_operations_with_many_unknown_outcomes_are_decided() {
     decides_long_histories::<Register>();
     decides_long_histories::<Kv>();

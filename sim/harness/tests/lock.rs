@@ -27,6 +27,7 @@ fn lock_bug_is_found_reported_and_fixed_by_a_journal() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn journaled_lock_passes_many_seeds() {
     for seed in 0..1_000 {
         assert_eq!(run::<Lock<true>>(&scenario(seed, 3), false).violation, None, "seed {seed}");

@@ -113,6 +113,7 @@ fn example_has_fewer_than_130_lines_of_code() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn sim_finds_shrinks_and_saves_the_register_bug() {
     let dir = tempdir().unwrap();
     let failure = sim::<Abd>(&dir).seeds(5_000).run().unwrap_err();
@@ -144,6 +145,7 @@ fn sim_finds_shrinks_and_saves_the_register_bug() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn model_finds_the_register_bug_and_sim_replays_it() {
     let dir = tempdir().unwrap();
     let model = Model::<Abd>::new().directory(dir.path());
@@ -175,6 +177,7 @@ fn model_passes_only_after_a_complete_exploration() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn both_engines_find_a_reply_before_the_fsync() {
     let dir = tempdir().unwrap();
     let model = Model::<Single>::new().flag(REPLIES_BEFORE_SYNC).directory(dir.path()).crashes(1);
@@ -211,6 +214,7 @@ fn nondeterminism_is_reported_with_the_first_differing_event() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn misuse_gets_a_message_that_names_the_cause() {
     assert_fails(
         &failure::<Single>(|sim| sim.flag(UNKNOWN_REQUEST)),
@@ -233,6 +237,7 @@ fn misuse_gets_a_message_that_names_the_cause() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn invariants_and_sometimes_assertions_can_fail() {
     let is_initial = |nodes: &[&Single]| nodes.iter().all(|node| node.0 == Register::default());
     assert_fails(&failure(|sim| sim.always("never written", is_initial)), "never written", "n1");
@@ -257,11 +262,13 @@ fn liveness_limit_also_applies_to_a_late_success() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn misspelled_flag_fails_the_sweep() {
     assert_fails(&failure::<Single>(|sim| sim.flag("slient")), "configuration", "\"slient\"");
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn command_line_exit_codes_follow_the_verdict() {
     let dir = tempdir().unwrap();
     let file = |name: &str| dir.path().join(name).to_str().unwrap().to_string();

@@ -105,6 +105,7 @@ fn assert_fails<N: Node>(sim: Sim<N>, property: &str, cause: &str) {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn reliable_role_never_crashes() {
     let summary = run(proxied(store().reliable())).unwrap().to_string();
     assert!(summary.contains("crashes of store (`reliable`)"), "{summary}");
@@ -116,6 +117,7 @@ fn reliable_role_never_crashes() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn fault_points_shrink_to_those_that_the_failure_needs() {
     let (failure, scenario) = run(proxied(store().reliable()).flag("forgetful")).unwrap_err();
     assert!(failure.story.unwrap().contains("the fault point \"evicted key\" fires"));
@@ -124,6 +126,7 @@ fn fault_points_shrink_to_those_that_the_failure_needs() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn pass_lists_the_fault_points_that_never_fired() {
     let sim = proxied(store().reliable()).fault_point("evicted key").fault_point("dropped request");
     let summary = run(sim).unwrap();
@@ -135,6 +138,7 @@ fn pass_lists_the_fault_points_that_never_fired() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn checks_apply_to_one_role() {
     let proxies = || Role::<Proxy>::new("edge", 2..=2);
     let with = |role| proxied(store().reliable()).role(role);
@@ -153,6 +157,7 @@ fn checks_apply_to_one_role() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn tolerates_keeps_nodes_of_its_role_cut_off() {
     let stores = Role::<Store>::new("store", 2..=2).reliable().tolerates(1);
     assert_fails(proxied(stores), "liveness", "after healing all but store1");
@@ -338,6 +343,7 @@ fn spares_start_later_and_the_steps_shrink() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn disks_are_wiped_only_within_a_budget() {
     let sim = |options| members(options).flag("needs its disk").without_crashes();
     run(sim(|role| role)).unwrap();
@@ -345,6 +351,7 @@ fn disks_are_wiped_only_within_a_budget() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn nodes_fail_for_good_only_within_a_budget() {
     run(members(|role| role.permanent_failures(1).eventually("two", |nodes| nodes.len() >= 2)))
         .unwrap();
@@ -354,6 +361,7 @@ fn nodes_fail_for_good_only_within_a_budget() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn load_waits_until_the_cluster_is_ready() {
     let slow = |seconds: u64| {
         let draw = move |random: &mut Random| {

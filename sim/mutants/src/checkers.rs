@@ -157,11 +157,13 @@ fn tests_and_models(tree: &Path) -> Result<[Recipe; 6]> {
     let words = |args: &[&str]| args.iter().map(ToString::to_string).collect::<Vec<_>>();
     let explore = words(&["--threads", "1", "--stop-at-first", "--json"]);
     let tests = words(&["--test-threads=1", "--exact"]);
-    let of_unit = listed(&unit, "")?;
+    let with_slow_tests = [tests.clone(), words(&["--include-ignored"])].concat();
+    let mut of_unit = listed(&unit, "")?;
+    of_unit.retain(|name| !name.contains("campaign"));
     let of_trace = listed(&trace, "each_step")?;
     let of_costs = listed(&costs, "")?;
     Ok([
-        ("unit", false, "", unit, tests.clone(), of_unit),
+        ("unit", false, "", unit, with_slow_tests, of_unit),
         ("model", false, "", models.clone(), explore.clone(), words(&MODELS)),
         ("trace", false, "", trace, tests.clone(), of_trace),
         ("costs", true, "", costs, tests, of_costs),

@@ -11,6 +11,10 @@ pub fn run(mut program: Command, names: &[&str], timeout: Duration) -> Result<Op
     // With these options each name is printed before its test runs, which also identifies a test that aborts the
     // process.
     program.args(["--test-threads=1", "--format=pretty", "--nocapture"]).args(names);
+    if !names.is_empty() {
+        // Plain `cargo test` ignores the slow tests.
+        program.arg("--include-ignored");
+    }
     // The check of loom's reach would count the code of the bugs that are switched off.
     program.arg("--skip=loom_tests_reach_every_lock_site");
     let output = process::run(&mut program, timeout)?;

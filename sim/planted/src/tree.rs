@@ -170,7 +170,7 @@ impl Build {
     };
     /// As for `cargo test`. A few tests do not repay any optimization.
     pub(crate) const UNIT: Self =
-        Self { args: &["--config=profile.dev.package.kv.opt-level=0"], dir: "target" };
+        Self { args: &["--config=profile.dev.incremental=true"], dir: "target" };
 
     /// Returns a cargo command for a tree. It reuses the dependencies that the developer's command has built, and
     /// replaces none of that command's artifacts.

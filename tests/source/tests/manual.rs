@@ -82,8 +82,8 @@ fn readme_and_architecture_stay_within_their_size_limits() {
     assert!(readme.len() <= 6_000, "README.md has {} bytes", readme.len());
     assert!(architecture.len() <= 10_000, "ARCHITECTURE.md has {} bytes", architecture.len());
 
-    let first_screen = readme.lines().take(35).collect::<Vec<_>>().join("\n");
-    for text in ["pip install", "orrery-sim run", "FAILED", "cargo sim", "cargo verify"] {
+    let first_screen = readme.lines().take(25).collect::<Vec<_>>().join("\n");
+    for text in ["cargo sim-quick", "cargo test", "cargo demo", "FAILED"] {
         assert!(first_screen.contains(text), "the first screen lacks {text}");
     }
 }

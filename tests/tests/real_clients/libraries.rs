@@ -303,7 +303,7 @@ fn check_despite_overload(
 }
 
 #[test]
-#[ignore = "installs libraries; run by `cargo verify --all`"]
+#[ignore = "installs libraries; run by `cargo verify --long`"]
 fn libraries_work_through_three_nodes_except_for_listed_gaps() {
     let directory = installed::directory().join("libraries");
     installed::copy_files("tests/real_clients/libraries", &directory);

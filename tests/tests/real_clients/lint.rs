@@ -47,7 +47,8 @@ fn python_scripts_pass_ruff_and_mypy() {
     let check = format!(
         "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
          && python/bin/mypy --strict '{TYPED}' && python/bin/mypy --strict '{benchmark}' \
-         && for example in '{examples}'/*/; do python/bin/mypy {LENIENT} \"$example\" || exit; done"
+         && for example in '{examples}'/*/; do \
+         [ \"$(basename \"$example\")\" = shell ] || python/bin/mypy {LENIENT} \"$example\" || exit; done"
     );
     lint("ruff", "requirements.txt", PIP_INSTALL, &check);
 }

@@ -102,7 +102,7 @@ fn write_through_changes(kind: &str, size: u16) -> Vec<(Writer, String)> {
 }
 
 #[test]
-#[ignore = "installs clients; run by `cargo verify --all`"]
+#[ignore = "installs clients; run by `cargo verify --long`"]
 fn clients_lose_no_write_across_node_replacement_and_failure() {
     // The results by client and version: in standalone mode, and in cluster mode.
     let mut table: BTreeMap<(&str, &str, String), [Vec<String>; 2]> = BTreeMap::new();

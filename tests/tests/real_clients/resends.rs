@@ -91,7 +91,7 @@ fn describe_sends(mut running: Running, proxy: &Proxy) -> String {
 }
 
 #[test]
-#[ignore = "installs clients; run by `cargo verify --all`"]
+#[ignore = "installs clients; run by `cargo verify --long`"]
 fn resend_table_matches_observed_behavior() {
     let cluster = Cluster::start(1, &[]);
     let mut clients: Vec<Client> = INSTALLED.clients().collect();

@@ -254,7 +254,7 @@ fn standalone_clients_work_with_tls_and_a_limited_user() {
 }
 
 #[test]
-#[ignore = "installs clients; run by `cargo verify --all`"]
+#[ignore = "installs clients; run by `cargo verify --long`"]
 fn cluster_clients_work_with_tls_and_a_limited_user() {
     check_clients(true);
 }

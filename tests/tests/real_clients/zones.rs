@@ -20,7 +20,7 @@ fn gets(cluster: &Cluster, node: u16) -> usize {
 }
 
 #[test]
-#[ignore = "installs clients; run by `cargo verify --all`"]
+#[ignore = "installs clients; run by `cargo verify --long`"]
 fn glide_reads_in_its_own_zone_and_still_sees_every_key() {
     if !INSTALLED.runtimes().contains(&"python") {
         return;

@@ -195,7 +195,8 @@ fn dev_restarts_the_cluster_in_its_data_directory() {
     assert_eq!(client().get::<_, String>("a").unwrap(), "b");
     dev.logs("--replication 1 is ignored");
     stop(dev);
-    let (code, _, message) = orrery(&["dev", "--port", "30001", "--data", &data]);
+    let other_port = consecutive_ports(1).to_string();
+    let (code, _, message) = orrery(&["dev", "--port", &other_port, "--data", &data]);
     assert_eq!(code, Some(1));
     assert!(message.contains("start the cluster with its original --port"), "{message}");
 }

@@ -1,4 +1,4 @@
-//! The README's first example runs as written.
+//! The README's example of Redis prints its story.
 
 use std::process::Command;
 
@@ -18,22 +18,15 @@ fn readme_commands_print_its_story() {
     let readme = read("README.md");
     let directory = tempfile::tempdir().unwrap();
 
-    let run = |line: &str| {
-        let mut command = Command::new(build("orrery-sim"));
-        command.args(line.split_whitespace().take_while(|word| *word != "#"));
-        command
-            .current_dir(&directory)
-            .env("PATH", path_with(redis.parent().unwrap()))
-            .output()
-            .unwrap()
-    };
-    let outputs =
-        Vec::from_iter(readme.lines().filter_map(|line| line.strip_prefix("orrery-sim ")).map(run));
-    let codes = Vec::from_iter(outputs.iter().map(|output| output.status.code()));
-    assert_eq!(codes, [Some(0), Some(1)], "{outputs:?}");
+    let arguments = "demo --example redis";
+    assert!(readme.contains(&format!("`cargo {arguments}`")), "the README lacks the command");
+    let mut command = Command::new(build("orrery-sim"));
+    command.args(arguments.split(' ')).current_dir(&directory);
+    let output = command.env("PATH", path_with(redis.parent().unwrap())).output().unwrap();
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
 
     // Times, keys and sizes depend on the build of Redis.
-    let story = String::from_utf8_lossy(&outputs[1].stdout);
+    let story = String::from_utf8_lossy(&output.stdout);
     for text in ["to redis: put", "→ ok", "power failure of redis", "FAILED linearizability: get"]
     {
         assert!(readme.contains(text), "the README lacks {text}");

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{
     cargo::cargo,
     output::{log, print},
+    steps::WORKSPACE,
     workspace::OVERRIDES,
 };
 
@@ -34,8 +35,11 @@ pub fn of_all(root: &Path) -> Result<()> {
     let tool = Tool::prepare(root)?;
     succeed(&mut tool.command("run --no-report --bin orrery -- --version", ""))?;
 
-    let mut tests = tool.command("--no-report --no-fail-fast -- --skip engine_", "");
-    measure(tests.env("ORRERY_BIN", tool.root.join(TARGET).join("debug/orrery")))?;
+    for selection in ["--lib -- --include-ignored --skip campaign", "--test * -- --skip engine_"] {
+        let args = format!("--no-report --no-fail-fast {WORKSPACE} {selection}");
+        let mut tests = tool.command(&args, "");
+        measure(tests.env("ORRERY_BIN", tool.root.join(TARGET).join("debug/orrery")))?;
+    }
     for args in ["--seeds 1000", "replay --seed 1", "--world full --seeds 400"] {
         measure(&mut tool.simulation("dev", args))?;
     }

@@ -37,7 +37,10 @@ const READS: &[(&str, &[&str])] = &[
         &["deploy", "docs/testing/containers.md", "pyproject.toml", "sim/programs/examples"],
     ),
     ("tests/tests/real_clients", &["tests/clients"]),
-    ("tests/tests/servers", &["README.md", "docs/testing/applications.md"]),
+    (
+        "tests/tests/servers",
+        &["README.md", "docs/testing/applications.md", "sim/programs/benchmark"],
+    ),
     ("tests/tests/verification.rs", &["sim/regressions"]),
     ("tests/tests/walkthrough.rs", &["kv/examples", "sim/bugs/witnesses", "tests/verify/src"]),
     ("tests/verify/src", &["tests/src/cargo.rs"]),

@@ -8,6 +8,7 @@ mod inputs;
 mod output;
 mod packages;
 mod run;
+mod skips;
 mod stamps;
 mod step;
 mod steps;
@@ -21,7 +22,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Parser;
 
 use self::{
@@ -35,19 +36,20 @@ use self::{
 
 /// Runs the project's checks, and prints how to rerun those that fail.
 ///
-/// The default tier has the checks of the source, the unit and doc tests, the tests of orrery-sim, the fuzz corpora, a few real
-/// nodes, and samples of the simulation, the models and loom. A step that has passed runs again only if its inputs change.
+/// The default tier has the checks of the source, and what plain `cargo test` runs: unit tests, the tests of the harness, a few
+/// real nodes, and samples of the simulation, the models, loom and the fuzz corpora. A step that has passed runs again only if its
+/// inputs change.
 #[derive(Parser)]
 #[command(name = "cargo verify", version)]
 #[command(
     override_usage = "cargo verify [--all | --long | --only <STEP> | --fuzz <TARGET>] [OPTIONS]"
 )]
 struct Cli {
-    /// Run what CI runs: also the lints, every test program, the entire mix, the small models and loom, third-party clients
-    /// and tools, async services, the public API and the documented commands.
+    /// Run what CI runs: also the lints, every test program, the entire mix, the small models and loom, third-party
+    /// servers and tools, and the documented commands.
     #[arg(long)]
     all: bool,
-    /// Run --all, and also the large searches, planted bugs, benchmarks, Rust clients, openraft and tonic, the Debian
+    /// Run --all, and also the large searches, planted bugs, benchmarks, client libraries, async services, the Debian
     /// package, the Kubernetes manifests, and compatibility with the releases. The first run builds the releases from the git
     /// history and installs tools, all under target/.
     #[arg(long)]
@@ -55,6 +57,12 @@ struct Cli {
     /// Run only this step, of any tier, or this group of steps.
     #[arg(long, value_name = "STEP")]
     only: Option<String>,
+    /// Leave out this step, or this group of steps. The group `quick` is what plain `cargo test` runs.
+    #[arg(long, value_name = "STEP", conflicts_with_all = ["coverage", "fuzz"])]
+    except: Option<String>,
+    /// Fail a step that skips a test, unless no installation could supply what the test needs.
+    #[arg(long, conflicts_with_all = ["coverage", "fuzz"])]
+    deny_skips: bool,
     /// Also run the steps that have passed with the same inputs. The variable CI has the same effect.
     #[arg(long, conflicts_with_all = ["coverage", "fuzz"])]
     force: bool,
@@ -122,10 +130,15 @@ fn verify(cli: &Cli) -> Result<bool> {
 
     let graph = Graph { packages: packages::read()? };
     let all = steps::all(&graph);
-    let selected = match &cli.only {
+    let mut selected = match &cli.only {
         Some(name) => named(&all, name)?,
-        None => of_tier(&all, cli.tier()),
+        None => all.iter().filter(|step| step.tier <= cli.tier()).collect(),
     };
+    if let Some(name) = &cli.except {
+        let excepted = named(&all, name)?;
+        selected.retain(|step| excepted.iter().all(|other| other.name != step.name));
+        ensure!(!selected.is_empty(), "--except {name} leaves no step to run");
+    }
     if cli.list {
         for step in selected {
             print(&format!("{:<NAME_WIDTH$} {}", step.name, step.script()));
@@ -137,7 +150,7 @@ fn verify(cli: &Cli) -> Result<bool> {
     let stamps = stamps.inspect_err(|reason| log(&format!("no step is cached: {reason:#}"))).ok();
     let trusted = stamps.as_ref().filter(|_| !cli.ignores_stamps());
     let (cached, stale): (Vec<&Step>, Vec<&Step>) =
-        selected.iter().partition(|step| trusted.is_some_and(|it| is_cached(step, &all, it)));
+        selected.iter().partition(|step| trusted.is_some_and(|stamps| stamps.has_passed(step)));
     Ok(run_and_report(cli, &cached, &stale, stamps.as_ref()))
 }
 
@@ -153,22 +166,6 @@ fn named<'a>(all: &'a [Step], name: &str) -> Result<Vec<&'a Step>> {
         bail!("unknown step {name:?}; choose from {}", names.join(", "));
     }
     Ok(steps)
-}
-
-/// Returns the steps of a tier, without the samples of its other steps.
-fn of_tier(all: &[Step], tier: Tier) -> Vec<&Step> {
-    let is_in_tier = |step: &Step| step.tier <= tier;
-    all.iter().filter(|step| is_in_tier(step) && !is_covered(step, all, is_in_tier)).collect()
-}
-
-fn is_cached(step: &Step, all: &[Step], stamps: &Stamps) -> bool {
-    stamps.has_passed(step) || is_covered(step, all, |other| stamps.has_passed(other))
-}
-
-/// Returns whether a step is a sample of others, all of which meet a condition.
-fn is_covered(step: &Step, all: &[Step], condition: impl Fn(&Step) -> bool) -> bool {
-    let is_met = |name: &&str| all.iter().any(|other| other.name == *name && condition(other));
-    !step.sample_of.is_empty() && step.sample_of.iter().all(is_met)
 }
 
 /// Runs the stale steps, prints the summary, and returns whether all passed.
@@ -192,7 +189,8 @@ fn run_and_report(cli: &Cli, cached: &[&Step], stale: &[&Step], stamps: Option<&
 
     let started = Instant::now();
     STATUS.enable_steady_tick(Duration::from_millis(200));
-    let outcomes = run::all(&stale, stamps, cli.verbose);
+    let options = run::Options { verbose: cli.verbose, deny_skips: cli.deny_skips };
+    let outcomes = run::all(&stale, stamps, options);
     STATUS.finish_and_clear();
 
     let summary = Summary { cached, stale: &stale, outcomes, elapsed: started.elapsed() };

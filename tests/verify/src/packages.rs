@@ -16,13 +16,21 @@ const OTHER_WORKSPACES: [&str; 2] = ["sim/async-example/Cargo.toml", "fuzz/Cargo
 pub struct Package {
     pub name: String,
     pub directory: PathBuf,
-    /// Whether a plain `cargo test` in the root selects it.
-    pub is_default_member: bool,
+    pub membership: Membership,
     /// The packages of this repository that its library needs.
     pub dependencies: Vec<String>,
     /// Those that only its tests and examples need.
     pub dev_dependencies: Vec<String>,
     pub targets: Vec<Target>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Membership {
+    /// Plain `cargo test` in the root selects it.
+    Default,
+    /// `--workspace` in the root selects it.
+    Workspace,
+    OtherWorkspace,
 }
 
 pub struct Target {
@@ -50,9 +58,14 @@ pub fn read() -> Result<Vec<Package>> {
         let metadata = metadata(manifest)?;
         let default_members = list(&metadata["workspace_default_members"]);
         for description in list(&metadata["packages"]) {
-            let is_default =
-                manifest == MAIN_WORKSPACE && default_members.contains(&description["id"]);
-            packages.push(package(description, is_default));
+            let membership = if manifest != MAIN_WORKSPACE {
+                Membership::OtherWorkspace
+            } else if default_members.contains(&description["id"]) {
+                Membership::Default
+            } else {
+                Membership::Workspace
+            };
+            packages.push(package(description, membership));
         }
     }
     Ok(packages)
@@ -68,7 +81,7 @@ fn metadata(manifest: &str) -> Result<Value> {
     serde_json::from_slice(&output.stdout).context("cannot read the output of cargo metadata")
 }
 
-fn package(description: &Value, is_default_member: bool) -> Package {
+fn package(description: &Value, membership: Membership) -> Package {
     let dependencies = |is_dev| {
         let local = list(&description["dependencies"]).iter().filter(|it| it["path"].is_string());
         local.filter(|it| (it["kind"] == "dev") == is_dev).map(name).collect()
@@ -79,7 +92,7 @@ fn package(description: &Value, is_default_member: bool) -> Package {
     Package {
         name: name(description),
         directory,
-        is_default_member,
+        membership,
         dependencies: dependencies(false),
         dev_dependencies: dependencies(true),
         targets: list(&description["targets"]).iter().map(target).collect(),

@@ -18,23 +18,33 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use crate::{
     cargo::cargo,
     output::{NAME_WIDTH, log, update_status},
+    skips,
     stamps::{self, Stamps},
     step::{Lane, Step, Tier},
     workspace::{OVERRIDES, ROOT},
 };
 
-/// The marker that a test prints when it is skipped.
-const SKIPPED: &str = "SKIPPED";
+/// The directory with the output of the latest failure of each step.
+const FAILURES: &str = "target/verify/failures";
 /// The niceness of the lanes that yield to the tests that have timeouts. The simulation yields to the others too: it can keep
 /// every core busy, so it should be the one that is left at the end.
 const BACKGROUND_LANES: [(Lane, i32); 4] =
     [(Lane::SimulationLints, 15), (Lane::Loom, 15), (Lane::Async, 15), (Lane::Simulation, 17)];
+
+/// The flags that apply to each step.
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub verbose: bool,
+    pub deny_skips: bool,
+}
 
 /// The result of a step.
 #[derive(Default)]
 pub struct Outcome {
     /// The commands that failed, for a shell.
     pub failed: Vec<String>,
+    /// The file with their output.
+    pub output: Option<String>,
     /// The checks that the step reported as skipped on this machine.
     pub skipped: Vec<String>,
     pub elapsed: Duration,
@@ -57,8 +67,12 @@ impl Outcome {
 }
 
 /// Runs steps, and returns their outcomes by name. A step has none if a failure kept it from running.
-pub fn all(steps: &[&Step], stamps: Option<&Stamps>, verbose: bool) -> BTreeMap<String, Outcome> {
-    let run = Run { steps, stamps, verbose, outcomes: Mutex::default() };
+pub fn all(
+    steps: &[&Step],
+    stamps: Option<&Stamps>,
+    options: Options,
+) -> BTreeMap<String, Outcome> {
+    let run = Run { steps, stamps, options, outcomes: Mutex::default() };
     if run.lane(Lane::Source) && run.parallel_lanes() {
         run.lane(Lane::Last);
     }
@@ -68,7 +82,7 @@ pub fn all(steps: &[&Step], stamps: Option<&Stamps>, verbose: bool) -> BTreeMap<
 struct Run<'a> {
     steps: &'a [&'a Step],
     stamps: Option<&'a Stamps>,
-    verbose: bool,
+    options: Options,
     outcomes: Mutex<BTreeMap<String, Outcome>>,
 }
 
@@ -124,11 +138,11 @@ impl Run<'_> {
     }
 
     fn step(&self, step: &Step) {
-        if self.verbose {
+        if self.options.verbose {
             log(&format!("starting {:<NAME_WIDTH$} {}", step.name, step.script()));
         }
         update_status(|running| running.push(step.name.clone()));
-        let outcome = run_commands(step);
+        let outcome = run_commands(step, self.options);
         update_status(|running| running.retain(|name| *name != step.name));
 
         if !outcome.passed() || !outcome.skipped.is_empty() {
@@ -144,26 +158,54 @@ impl Run<'_> {
     }
 }
 
-/// Runs the commands of a step, and shows the output of those that fail.
-fn run_commands(step: &Step) -> Outcome {
+/// Runs the commands of a step. Shows and saves the output of those that fail.
+fn run_commands(step: &Step, options: Options) -> Outcome {
     let started = Instant::now();
     let mut outcome = Outcome::default();
+    let mut failures = String::new();
     for args in &step.commands {
         let (succeeded, text, cpu) = run_cargo(step, args).unwrap_or_else(|error| {
             (false, format!("failed to run cargo: {error}"), Duration::ZERO)
         });
-        outcome.skipped.extend(skips(&text));
+        outcome.skipped.extend(skips::in_output(&text).map(String::from));
         outcome.cpu += cpu;
 
-        if !succeeded {
-            log(&text);
-            outcome.failed.push(step.shell(args));
-        } else if let Some(missing) = step.evidence.missing_from(&text) {
-            log(&format!("{text}\n{missing}"));
+        if let Err(reason) = check(step, options, succeeded, &text) {
+            failures += &format!("{text}\n{reason}\n");
             outcome.failed.push(step.shell(args));
         }
     }
+
+    if !outcome.passed() {
+        log(&failures);
+        match save_failure(step, &failures) {
+            Ok(path) => outcome.output = Some(path),
+            Err(error) => log(&format!("cannot save the output in {FAILURES}: {error}")),
+        }
+    }
     Outcome { elapsed: started.elapsed(), ..outcome }
+}
+
+/// Checks the result of one command.
+fn check(step: &Step, options: Options, succeeded: bool, output: &str) -> Result<(), String> {
+    if !succeeded {
+        return Err("the command failed".into());
+    }
+    if let Some(missing) = step.evidence.missing_from(output) {
+        return Err(missing);
+    }
+    if options.deny_skips {
+        skips::check(output)?;
+    }
+    Ok(())
+}
+
+/// Writes the output to a file, and returns its path. A later pass keeps the file, so that a flaky test leaves a trace.
+fn save_failure(step: &Step, output: &str) -> io::Result<String> {
+    let path = format!("{FAILURES}/{}.log", step.name);
+    fs::create_dir_all(ROOT.join(FAILURES))?;
+    fs::write(ROOT.join(&path), output)?;
+    Ok(path)
 }
 
 /// Returns whether cargo succeeded, its output and its CPU time.
@@ -173,7 +215,7 @@ fn run_cargo(step: &Step, args: &str) -> io::Result<(bool, String, Duration)> {
     let share = |file: &File| file.try_clone().map(Stdio::from);
     let mut command = cargo();
     // The target directories in the arguments are relative to the workspace.
-    command.args(args.split(' ')).current_dir(&*ROOT);
+    command.args(args.split_whitespace()).current_dir(&*ROOT);
     command.stdin(Stdio::null()).stdout(share(&output)?).stderr(share(&output)?);
     for name in OVERRIDES {
         command.env_remove(name);
@@ -196,10 +238,4 @@ fn cpu_at_exit(child: &Child) -> Option<Duration> {
     let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
     let ticks: u64 = fields.map(|field| field.parse::<u64>().ok()).sum::<Option<_>>()?;
     Some(Duration::from_millis(10 * ticks))
-}
-
-/// Returns the lines that report a skipped check. The test runner's marks may precede them.
-fn skips(text: &str) -> Vec<String> {
-    let lines = text.lines().filter(|line| line.contains(SKIPPED));
-    lines.map(|line| line.trim_start_matches(['.', 'i']).trim().to_string()).collect()
 }

@@ -126,12 +126,9 @@ fn is_common_input(path: &Path, known: &Inputs) -> bool {
     !known.contains(path) || MANIFESTS.iter().any(|name| path.ends_with(name))
 }
 
-/// Removes the stamps that would vouch for a step.
+/// Removes the stamp of a step, if it has one.
 pub fn revoke(step: &Step) {
-    for name in step.sample_of.iter().copied().chain([step.name.as_str()]) {
-        // There may be none.
-        let _ = fs::remove_file(path(name));
-    }
+    let _ = fs::remove_file(path(&step.name));
 }
 
 fn path(step: &str) -> PathBuf {

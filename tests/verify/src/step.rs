@@ -1,13 +1,17 @@
 //! A step: the commands of one check, and when and where they run.
 
-use std::{collections::BTreeSet, process::Command, sync::LazyLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::Command,
+    sync::LazyLock,
+};
 
 use crate::inputs::Inputs;
 
 /// A set of steps. Each tier covers those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
-    /// For a newcomer: some of every engine.
+    /// Plain `cargo test`, and the checks of the source.
     Default,
     /// Before a submission, and in CI.
     All,
@@ -45,14 +49,14 @@ pub struct Step {
     pub name: String,
     /// The other names with which `--only` selects the step.
     pub part_of: &'static [&'static str],
-    /// The steps that together repeat this one, and so replace it in their tier.
-    pub sample_of: &'static [&'static str],
     pub tier: Tier,
     pub lane: Lane,
     /// An environment variable for the commands.
     pub env: Option<(&'static str, &'static str)>,
     /// The arguments of cargo, separated by spaces.
     pub commands: Vec<String>,
+    /// The arguments of cargo that select the build of its targets. Plain `cargo test` has none.
+    pub build: &'static str,
     /// The targets that it needs from [`Lane::Build`], as arguments of cargo.
     pub targets: Vec<String>,
     pub evidence: Evidence,
@@ -98,11 +102,11 @@ impl Step {
         Self {
             name: name.into(),
             part_of: &[],
-            sample_of: &[],
             tier: Tier::Default,
             lane,
             env: None,
             commands: vec![command.into()],
+            build: "",
             targets: Vec::new(),
             evidence: Evidence::None,
             inputs,
@@ -116,7 +120,7 @@ impl Step {
     }
 
     pub fn clippy(name: &str, lane: Lane, args: &str, inputs: Inputs) -> Self {
-        Self::new(name, lane, &format!("clippy --quiet {args} -- {}", *LINTS), inputs)
+        Self::new(name, lane, &clippy(args), inputs)
     }
 
     /// Returns the step that builds the test programs of several others at once, on all cores and before any test's
@@ -128,9 +132,17 @@ impl Step {
             return None;
         }
 
-        let targets = BTreeSet::from_iter(users.iter().flat_map(|step| step.targets.clone()));
-        let command = format!("test --quiet --no-run {}", Vec::from_iter(targets).join(" "));
-        Some(Self::new("build", Lane::Build, &command, Inputs::default()).never_cached())
+        let mut builds = BTreeMap::<_, BTreeSet<_>>::new();
+        for step in users {
+            builds.entry(step.build).or_default().extend(step.targets.iter().map(String::as_str));
+        }
+
+        let commands = builds.into_iter().map(|(build, targets)| {
+            let targets: Vec<_> = targets.into_iter().collect();
+            format!("test --quiet --no-run {build} {}", targets.join(" "))
+        });
+        let step = Self::new("build", Lane::Build, "", Inputs::default()).never_cached();
+        Some(Self { commands: commands.collect(), ..step })
     }
 
     pub fn then(mut self, command: &str) -> Self {
@@ -140,10 +152,6 @@ impl Step {
 
     pub fn part_of(self, part_of: &'static [&'static str]) -> Self {
         Self { part_of, ..self }
-    }
-
-    pub fn sample_of(self, sample_of: &'static [&'static str]) -> Self {
-        Self { sample_of, ..self }
     }
 
     pub fn env(self, name: &'static str, value: &'static str) -> Self {
@@ -169,13 +177,21 @@ impl Step {
         let quote = |arg: &str| {
             if arg.contains(['\'', '[', '*']) { format!("\"{arg}\"") } else { arg.to_string() }
         };
-        format!("{env}cargo {}", command.split(' ').map(quote).collect::<Vec<_>>().join(" "))
+        format!(
+            "{env}cargo {}",
+            command.split_whitespace().map(quote).collect::<Vec<_>>().join(" ")
+        )
     }
 
     /// Formats all commands for a shell.
     pub fn script(&self) -> String {
         self.commands.iter().map(|command| self.shell(command)).collect::<Vec<_>>().join(" && ")
     }
+}
+
+/// Returns the command that lints what these arguments select.
+pub fn clippy(args: &str) -> String {
+    format!("clippy --quiet {args} -- {}", *LINTS)
 }
 
 /// Clippy's lints fail the check, unless clippy is newer than the version in Cargo.toml: then they are only shown,

@@ -70,6 +70,9 @@ impl Summary<'_> {
             for command in &outcome.failed {
                 print(&format!("{} failed; to rerun it: {command}", step.name));
             }
+            if let Some(path) = &outcome.output {
+                print(&format!("its output is in {path}"));
+            }
         }
         if let count @ 1.. = self.not_run().len() {
             print(&format!("stopped after that failure; steps not run: {count}"));
@@ -112,6 +115,7 @@ fn step_json(step: &Step, outcome: &Outcome, is_cached: bool) -> Value {
     json!({
         "step": step.name,
         "passed": outcome.passed(),
+        "output": outcome.output,
         "cached": is_cached,
         "skipped": outcome.skipped,
         "seconds": outcome.elapsed.as_secs_f64(),

@@ -101,7 +101,7 @@ fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
     let harness_users = format!("{harness} {programs} {SIMULATION_STEPS} test-disks async");
 
     let checkout = Checkout::new();
-    let all = checkout.run_all();
+    let all = checkout.run("true", &["--long"], &[]);
     for (directory, dependents, others) in [
         (
             "kv/src",
@@ -133,7 +133,8 @@ fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
         ("tests/verify/src", "unit-verify test-verify", "unit-kv mix"),
         ("fuzz/corpus", "test-corpora simulation", "unit-kv mix"),
     ] {
-        let ran = checkout.run_all_after_editing(&format!("{directory}/module.rs"));
+        checkout.append(&format!("{directory}/module.rs"), "\n");
+        let ran = checkout.run("true", &["--long"], &[]);
 
         let dependents = set(&format!("format source clippy {dependents}"));
         assert_eq!(&dependents - &ran, set(""), "cached after an edit to {directory}");
@@ -169,14 +170,22 @@ fn unknown_path_manifest_or_toolchain_reruns_every_step() {
 #[test]
 fn pass_of_the_ci_tier_stands_for_the_default_tier_until_a_sample_fails() {
     let checkout = Checkout::new();
-    checkout.run("true", &[], &[]);
-    assert!(checkout.run_all().contains("mix"), "a sample does not stand for its step");
-
-    checkout.run_all_after_editing("kv/src/lib.rs");
+    checkout.run_all();
     assert_eq!(checkout.run("true", &[], &[]), set(""));
 
     checkout.run("false", &["--only", "mix-sample", "--force"], &[]);
     assert_eq!(checkout.run("true", &[], &[]), set("mix-sample"));
+}
+
+#[test]
+fn output_of_a_failure_outlasts_a_later_pass() {
+    let checkout = Checkout::new();
+    checkout.runs_mix("echo 'seed 7 failed'; false", &[]);
+    assert!(checkout.runs_mix("true", &[]));
+
+    let path = checkout.0.path().join("target/verify/failures/mix.log");
+    let output = fs::read_to_string(path).unwrap();
+    assert!(output.contains("seed 7 failed"), "{output}");
 }
 
 #[test]

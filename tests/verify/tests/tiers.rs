@@ -35,13 +35,14 @@ fn steps() -> usize {
 #[test]
 fn failed_step_is_reported_and_later_steps_still_run() {
     let all = steps();
-    let script = r#"case "$*" in *--doc*) printf 'why \377\n' >&2; exit 101;; esac"#;
+    let script = r#"case "$*" in *"fast --test demo"*) printf 'why \377\n' >&2; exit 101;; esac"#;
     let (code, out, stderr) = verify(script, &[], &[]);
     assert_eq!(code, Some(1));
     assert_eq!(counts(&out), format!("{} passed, 1 failed", all - 1));
     assert!(stderr.contains("why \u{fffd}"), "the step's output is shown: {stderr}");
-    let rerun_hint = "doctest failed; to rerun it: cargo test --quiet --no-fail-fast --doc";
-    assert!(out.lines().any(|line| line == rerun_hint), "{out}");
+    let rerun_hint = "test-demo failed; to rerun it: cargo test --quiet --no-fail-fast --test demo";
+    assert!(out.lines().any(|line| line.starts_with(rerun_hint)), "{out}");
+    assert!(out.contains("its output is in target/verify/failures/test-demo.log"), "{out}");
 }
 
 #[test]
@@ -85,12 +86,13 @@ fn json_flag_prints_the_result_as_json() {
 
 #[test]
 fn skipped_checks_are_reported_and_do_not_fail() {
-    let script = r#"case "$*" in *"fast --test corpora -- "*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
+    let script =
+        r#"case "$*" in *"fast --test hooks -- "*) printf '..SKIPPED: no network\n.\n' >&2;; esac"#;
     let (code, out, _) = verify(script, &[], &[]);
     assert_eq!(code, Some(0));
     assert_eq!(counts(&out), format!("{} passed, 0 failed, 1 skipped", steps()));
-    assert!(out.lines().any(|line| line == "test-corpora: SKIPPED: no network"), "{out}");
-    let (code, out, stderr) = verify(script, &["--only", "test-corpora", "--json"], &[]);
+    assert!(out.lines().any(|line| line == "test-hooks: SKIPPED: no network"), "{out}");
+    let (code, out, stderr) = verify(script, &["--only", "test-hooks", "--json"], &[]);
     assert_eq!((code, last_line(&stderr)), (Some(0), "1 passed, 0 failed, 1 skipped"));
     let result: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!(result["skipped"], 1);
@@ -107,7 +109,8 @@ fn released_step_names_still_select_steps() {
     let released = "format clippy unit doctest processes mix simulation model loom clients tools unmodified \
         clippy-core doc fuzz api commands sweep-tests clippy-sim doc-sim fuzz-sim patches clippy-loom format-async async \
         clippy-async sweep-levels model-large sweep hunt servers bugs loom-deep clients-rust campaigns benchmarks \
-        bug-commands standalone package deb manifests upgrade third-party cpython semver async-libs tokio-newest async-flag";
+        bug-commands standalone package deb manifests upgrade third-party cpython semver async-libs tokio-newest async-flag \
+        real-nodes mix-sample model-sample loom-sample regressions engines test-programs test-harness unit-planted";
     let (_, _, error) = verify("true", &["--only", "nothing"], &[]);
     let (_, choices) = error.trim().split_once("choose from ").unwrap();
     for name in released.split_whitespace() {
@@ -119,16 +122,33 @@ fn released_step_names_still_select_steps() {
 }
 
 #[test]
-fn ci_tier_replaces_the_samples_and_keeps_the_other_steps() {
+fn each_tier_includes_the_one_before() {
     let all = names(&["--all"]);
+    assert!(all.starts_with(&names(&[])));
     assert!(names(&["--long"]).starts_with(&all));
+}
 
-    let mut replaced = names(&[]);
-    replaced.retain(|name| !all.contains(name));
-    assert_eq!(
-        replaced,
-        ["real-nodes", "mix-sample", "model-sample", "loom-sample", "regressions"]
-    );
+#[test]
+fn default_tier_except_the_quick_group_is_the_checks_of_the_source() {
+    assert_eq!(names(&["--except", "quick"]), ["format", "source", "format-async"]);
+
+    for (name, error) in [("quik", "unknown step"), ("format", "leaves no step")] {
+        let (code, _, stderr) = verify("true", &["--only", "format", "--except", name], &[]);
+        assert_eq!(code, Some(2));
+        assert!(stderr.contains(error), "{stderr}");
+    }
+}
+
+#[test]
+fn denied_skip_fails_its_step_unless_it_is_listed() {
+    let args = ["--only", "doctest", "--deny-skips"];
+    let listed = "echo 'SKIPPED: this machine has no IPv6 loopback address'";
+    let (code, out, _) = verify(listed, &args, &[]);
+    assert_eq!((code, counts(&out)), (Some(0), "1 passed, 0 failed, 1 skipped"));
+
+    let (code, out, stderr) = verify(&format!("{listed}; echo 'SKIPPED: no Redis'"), &args, &[]);
+    assert_eq!((code, counts(&out)), (Some(1), "0 passed, 1 failed, 2 skipped"));
+    assert!(stderr.contains("--deny-skips rejects \"SKIPPED: no Redis\""), "{stderr}");
 }
 
 #[test]
@@ -170,9 +190,9 @@ fn failed_build_is_reported_once() {
 
 #[test]
 fn step_fails_if_a_test_that_it_names_is_gone() {
-    let (code, _, stderr) = verify("true", &["--only", "real-nodes"], &[("TESTS", "7")]);
+    let (code, _, stderr) = verify("true", &["--only", "headline"], &[("TESTS", "3")]);
     assert_eq!(code, Some(1));
-    assert!(stderr.contains("names 8 tests, but ran only 7"), "{stderr}");
+    assert!(stderr.contains("names 4 tests, but ran only 3"), "{stderr}");
 }
 
 #[test]
@@ -187,7 +207,7 @@ fn unknown_tier_lists_the_valid_ones() {
 #[test]
 fn queue_runs_every_test_program_and_names_each_that_fails() {
     let script =
-        r#"case "$*" in *"fast --test corpora -- "* | *"fast --test storage -- "*) exit 1;; esac"#;
+        r#"case "$*" in *"fast --test corpora -- "* | *"model --test storage -- "*) exit 1;; esac"#;
     let (code, out, _) = verify(script, &["--all"], &[]);
     assert_eq!(code, Some(1));
     for step in ["test-corpora", "test-storage"] {
@@ -198,7 +218,7 @@ fn queue_runs_every_test_program_and_names_each_that_fails() {
 #[test]
 fn filtered_step_fails_if_no_test_ran() {
     for step in
-        ["model-large", "reports", "api", "benchmarks", "deb", "manifests", "upgrade", "semver"]
+        ["model-large", "reports", "api", "benchmarks", "deb", "manifests", "upgrade", "found-bugs"]
     {
         let (code, out, _) = verify("true", &["--only", step], &[]);
         assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));

@@ -691,6 +691,7 @@ fn zoned_clusters() -> impl Iterator<Item = Cluster> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn zone_outage_reports_no_member_gone_in_any_probe_order() {
     let mut late_probes = 0;
     for mut cluster in zoned_clusters() {
@@ -706,6 +707,7 @@ fn zone_outage_reports_no_member_gone_in_any_probe_order() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn dead_member_of_a_live_zone_is_reported_gone() {
     for mut cluster in zoned_clusters() {
         cluster.advance(Micros(25_000), &[1, 2, 3, 4, 5]);

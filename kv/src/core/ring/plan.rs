@@ -213,6 +213,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn joins_keep_balance_and_move_about_a_fair_share() {
         check_joins(3, 1, 100);
         for replication in [1, 3, 5] {
@@ -257,6 +258,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn every_member_owns_every_slot_up_to_r_members() {
         let all = usize::from(RING_SIZE);
         for (replication, from, to) in [(1, 1, 1), (2, 1, 2), (100, 1, 12), (100, 99, 100)] {
@@ -341,6 +343,7 @@ mod tests {
         }
 
         #[test]
+        #[ignore = "slow without optimization; run by `cargo verify --all`"]
         fn concurrent_joins_are_balanced(
             replication in prop::sample::select(vec![1usize, 3, 5]), joining in 2usize..20,
         ) {
@@ -352,6 +355,7 @@ mod tests {
         }
 
         #[test]
+        #[ignore = "slow without optimization; run by `cargo verify --all`"]
         fn joins_restore_balance_after_leaves(
             first_members in 6usize..40,
             replication in prop::sample::select(vec![1usize, 2, 3, 5]),

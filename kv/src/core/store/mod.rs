@@ -664,6 +664,7 @@ mod tests {
 
         /// Compares the store with a `BTreeMap`, for small and large slots that are dropped in batches.
         #[test]
+        #[ignore = "slow without optimization; run by `cargo verify --all`"]
         fn slot_of_any_size_pages_and_drops_in_batches(
             keys in 0u32..1_500,
             step in prop::sample::select(vec![1u32, 7, 389, 1_499]),
@@ -720,6 +721,7 @@ mod tests {
 
         /// Compares the store with a `BTreeMap`, for slots of one leaf and of many, removing from any position.
         #[test]
+        #[ignore = "slow without optimization; run by `cargo verify --all`"]
         fn remove_works_at_any_position_in_a_slot(
             keys in prop::sample::select(vec![1u32, 2, 40, 700, 1_500]),
             step in prop::sample::select(vec![1u32, 7, 389, 1_499]),

@@ -113,6 +113,7 @@ fn compaction_waits_for_idle_unless_journal_is_large() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn metadata_in_multi_segment_write_survives_compaction() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path()).unwrap();

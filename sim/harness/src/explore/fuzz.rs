@@ -273,6 +273,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn edits_generate_every_kind_of_fault_that_suits_any_system() {
         let mut random = Random::new(0, "inputs");
         let mut names = BTreeSet::new();

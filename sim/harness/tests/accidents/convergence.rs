@@ -59,6 +59,7 @@ impl Node for Lww {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn crdt_converges_only_if_it_gossips_and_its_merge_commutes() {
     let seeds = |sim: Sim<Lww>| sim.linearizability_budget(None).converges(|node| node.0).seeds(30);
     let states = |model: Model<Lww>| {
@@ -79,6 +80,7 @@ fn crdt_converges_only_if_it_gossips_and_its_merge_commutes() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn replicas_must_not_converge_on_a_loss() {
     let durable = |sim: Sim<Lww>| {
         let sim = sim.linearizability_budget(None).converges(|node| node.0).requests(4).seeds(50);
@@ -138,6 +140,7 @@ impl Node for Discovery {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn system_without_clients_reaches_its_goal_and_goes_quiet() {
     let knows_all = |nodes: &[&Discovery]| nodes.iter().all(|node| node.0.len() == nodes.len());
     let seeds = |sim: Sim<_>| sim.eventually("all known", knows_all).goes_quiet(5 * INTERVAL);

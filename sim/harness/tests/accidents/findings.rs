@@ -123,6 +123,7 @@ fn panic_in_an_invariant_has_a_story() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn blocking_callback_gets_a_verdict() {
     fn block(_: &[&Clumsy]) -> bool {
         loop {
@@ -165,6 +166,7 @@ fn panic_in_describe_does_not_change_the_verdict() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn keep_going_lists_each_distinct_failure_once() {
     let directory = tempfile::tempdir().unwrap();
     let sim = Sim::<Clumsy>::new().flag("two bugs").seeds(30).shrink_for(Duration::ZERO);
@@ -273,6 +275,7 @@ fn gossip(sim: Sim<Gossip>) -> Sim<Gossip> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn long_outage_outlasts_the_longest_timer() {
     assert_fails(sim(gossip), "convergence", "all are members");
 
@@ -282,6 +285,7 @@ fn long_outage_outlasts_the_longest_timer() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn max_latency_holds_after_healing() {
     let measured = |sim| gossip(sim).flag("measures latency").without_fault("long outage");
     sim(|sim| measured(sim).max_latency(MAX_LATENCY)).unwrap();

@@ -60,6 +60,7 @@ fn fuzz(sim: &Sim<Fragile>) -> Result<(), Box<Failure>> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn fuzzer_injects_only_the_enabled_faults_and_its_failures_replay() {
     let dir = tempdir().unwrap();
     let sim =

@@ -110,6 +110,7 @@ impl Node for Stream {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn ordered_links_lose_messages_only_in_a_disconnect_that_both_ends_see() {
     let seeds = |sim: Sim<Stream>| sim.ordered_links(true).aimed_runs(1);
     let states =
@@ -152,6 +153,7 @@ impl Node for Timestamps {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn clock_drift_separates_clocks_and_timers_follow_them() {
     sim::<Timestamps>(|sim| sim).unwrap();
     sim::<Timestamps>(|sim| sim.clock_drift(10_000).flag("allows drift")).unwrap();
@@ -182,6 +184,7 @@ impl Node for Window {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn hint_attracts_faults_to_a_silent_step() {
     sim::<Window>(|sim| sim).unwrap();
     assert_fails(sim::<Window>(|sim| sim.flag("hints")), "invariant", "in the window");

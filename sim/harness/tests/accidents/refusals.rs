@@ -82,6 +82,7 @@ impl Node for Vault {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn refusals_that_the_specification_explains_pass() {
     sim::<Vault>(|sim| sim.nodes(1..=1)).unwrap();
 }

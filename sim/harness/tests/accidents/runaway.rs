@@ -46,6 +46,7 @@ impl Node for Echo {
 const LAST_INPUT: &str = "The last input of n";
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn endless_step_is_reported_by_both_engines() {
     let timeout = Duration::from_secs(2);
     let result = sim::<Echo>(|sim| sim.flag("endless step").step_timeout(timeout));
@@ -58,6 +59,7 @@ fn endless_step_is_reported_by_both_engines() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn endless_output_is_reported() {
     check_endless_output(|sim| sim.shrink_for(Duration::ZERO));
 }
@@ -87,6 +89,7 @@ fn check_endless_output(configure: fn(Sim<Echo>) -> Sim<Echo>) {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn endless_output_is_reported_by_the_model() {
     model::<Echo>(|model| model).unwrap();
     assert_fails(model::<Echo>(|model| model.flag("growing message")), "runaway", "message");

@@ -73,6 +73,7 @@ impl Node for Store {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn rejected_writes_fail_unless_the_test_names_them() {
     sim::<Store>(|sim| sim.flag("rejects a mismatch")).unwrap();
     let put = |sim: Sim<Store>| sim.flag("rejects Put");
@@ -90,6 +91,7 @@ fn rejected_writes_fail_unless_the_test_names_them() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn write_must_complete_without_the_help_of_later_ones() {
     assert_story(
         sim::<Store>(|sim| sim.flag("waits for a full batch")),
@@ -99,6 +101,7 @@ fn write_must_complete_without_the_help_of_later_ones() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn reads_must_observe_a_write() {
     let unchecked = |sim: Sim<Store>| sim.linearizability_budget(None).seeds(30);
     sim(unchecked).unwrap();
@@ -106,6 +109,7 @@ fn reads_must_observe_a_write() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn verdict_lists_what_is_not_checked() {
     let gaps =
         |configure: fn(Sim<Store>) -> Sim<Store>| sim(configure).unwrap().not_checked.join("\n");

@@ -53,24 +53,28 @@ fn set(states: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn truncation_is_kept_or_undone() {
     let truncate = || File::options().write(true).open("d/a").unwrap().set_len(1).unwrap();
     assert_eq!(states(truncate, content), set(&["o", "old"]));
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn extension_is_kept_or_undone_as_a_whole() {
     let extend = || File::options().write(true).open("d/a").unwrap().set_len(6).unwrap();
     assert_eq!(states(extend, content), set(&["old", "old000"]));
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn overwriting_a_file_may_leave_it_empty_short_or_zeroed() {
     let states = states(|| fs::write("d/a", "xy").unwrap(), content);
     assert_eq!(states, set(&["", "0", "00", "0y", "old", "x", "x0", "xy"]));
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn replacement_with_an_fsync_is_atomic() {
     let replace = || {
         write_durably("d/new", "new");
@@ -80,6 +84,7 @@ fn replacement_with_an_fsync_is_atomic() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn only_the_fsync_of_its_own_directory_makes_a_name_durable() {
     fn remove_and_sync(directory: &str) {
         let mut marker = File::options().append(true).open("begun").unwrap();
@@ -96,6 +101,7 @@ fn only_the_fsync_of_its_own_directory_makes_a_name_durable() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn crash_strikes_between_any_two_operations_of_a_step() {
     let append = || {
         let mut file = File::options().append(true).open("d/a").unwrap();

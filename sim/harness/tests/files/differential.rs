@@ -121,6 +121,7 @@ fn compare(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn files_give_the_results_of_a_real_directory() {
     compare(0..200);
 }

@@ -127,6 +127,7 @@ fn pass_says_that_a_node_wrote_a_real_file() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn node_that_exits_on_a_disk_fault_restarts() {
     struct Writer;
 

@@ -136,6 +136,7 @@ fn failure_of(sim: Sim<Server>) -> Box<Failure> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn defaults_find_and_shrink_each_mistake() {
     for (mistake, line) in [
         (NO_FSYNC, "power failure"),
@@ -153,6 +154,7 @@ fn defaults_find_and_shrink_each_mistake() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn correct_log_passes_and_lists_the_optional_faults() {
     let summary = Sim::<Server>::new().seeds(100).run().unwrap();
 
@@ -177,6 +179,7 @@ fn wal_campaign_passes() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn optional_faults_reach_the_files() {
     for (fault, line) in [
         ("full disk", "StorageFull"),

@@ -12,6 +12,7 @@ use textbook::{BUGS, Raft};
 
 /// `docs/verification/effectiveness.md` reports this result.
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn defaults_find_the_planted_bugs() {
     let is_missed = |bug: &&'static str| {
         let dir = tempdir().unwrap();
@@ -29,12 +30,14 @@ fn defaults_find_the_planted_bugs() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn correct_node_passes_with_a_node_down() {
     let dir = tempdir().unwrap();
     Sim::<Raft>::new().nodes(3..=5).tolerates(1).seeds(50).directory(dir.path()).check();
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn correct_node_passes_the_defaults() {
     Sim::<Raft>::new().seeds(20).directory(tempdir().unwrap().path()).check();
 }
@@ -46,6 +49,7 @@ fn correct_node_passes_the_default_campaign() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn unanimous_commit_does_not_tolerate_a_failure() {
     let dir = tempdir().unwrap();
     let sim = || Sim::<Raft>::new().flag("unanimous-commit").seeds(5).directory(dir.path());
@@ -69,6 +73,7 @@ fn unanimous_commit_does_not_tolerate_a_failure() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn aimed_faults_shrink_like_plain_ones() {
     let dir = tempdir().unwrap();
     let sim = Sim::<Raft>::new().flag("commit-old-term").directory(dir.path());

@@ -35,6 +35,7 @@ fn sweep_with_jobs(jobs: usize, from: u64, seeds: u64, stop_at_first: bool) -> S
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn sweep_hash_is_independent_of_job_count() {
     let hash = |jobs, from| sweep_with_jobs(jobs, from, 30, false).hash;
     assert_eq!(hash(1, 0), hash(4, 0));
@@ -64,6 +65,7 @@ fn register_bug_is_found_reported_and_replayed_exactly() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn fixed_register_passes_sweep_and_coverage_assertions() {
     let swept = swept(2_000, false);
     assert!(swept.failed.is_empty(), "{:?}", swept.failed);
@@ -127,6 +129,7 @@ fn script_controls_every_delivery() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn shrinking_is_minimal_and_independent_of_job_count() {
     let mut all = (0..1_000).map(|seed| {
         let mut scenario = register::scenario(seed, 5);
@@ -197,6 +200,7 @@ fn sweep_keeps_a_violation_that_a_rerun_lacks() {
 }
 
 #[test]
+#[ignore = "prints an expected failure; run by `cargo verify --all`"]
 fn search_reports_a_failing_seed() {
     // Validation would refuse this scenario, so its run fails.
     let without_nodes = |seed| {

@@ -9,6 +9,7 @@ use crate::raft_bugs::textbook::Raft;
 
 /// Commit c9aa626 shrank this failure of an aimed run, with `RAFT_BUG=commit-old-term` and the example `raft`.
 #[test]
+#[ignore = "prints an expected failure; run by `cargo verify --all`"]
 fn format_2_scenario_of_c9aa626_keeps_its_verdict_and_its_event_log() {
     let stored = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/released/c9aa626");
     let scenario = stored.join("commit-old-term.ron");

@@ -77,6 +77,7 @@ fn hostile_key_adds_no_markup_to_the_page() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn run_over_the_limit_keeps_operations_and_the_violation() {
     let run = embedded(&page(100, 220, "a"));
     assert_eq!(run["items"].as_array().unwrap().len(), MAX_ITEMS);
@@ -110,6 +111,7 @@ fn client_host_has_its_operations_on_its_own_lane() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn directives_survive_the_item_limit() {
     let mut events =
         vec![StoryEvent::Said("admin", "a".into()), StoryEvent::Said("script", "b".into())];

@@ -185,6 +185,7 @@ fn generate(random: &mut Random) -> Vec<Operation> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn log_verdicts_agree_with_brute_force() {
     for duplicates in [false, true] {
         let mut verdicts = Verdicts::default();

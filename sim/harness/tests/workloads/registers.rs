@@ -104,6 +104,7 @@ fn generate(random: &mut Random) -> Vec<Operation> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn register_verdicts_agree_with_brute_force_or_name_their_gap() {
     let mut verdicts = Verdicts::default();
     let mut missed = 0;

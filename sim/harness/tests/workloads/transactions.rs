@@ -180,6 +180,7 @@ fn malformed_transactions_are_rejected() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn long_cycle_does_not_overflow_the_stack() {
     let length = 30_000;
     let link = |key| commit(&[Read(key), Append((key + 1) % length, 1)], &[&[1]]);

@@ -187,6 +187,7 @@ fn generate(random: &mut Random) -> Vec<Operation> {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn transaction_verdicts_agree_with_brute_force() {
     let mut verdicts: [Verdicts; 4] = Default::default();
     for seed in 0..12_000 {

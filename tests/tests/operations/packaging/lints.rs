@@ -16,7 +16,11 @@ fn shell_scripts_pass_shellcheck() {
     let scripts: Vec<_> = files.filter(is_script).collect();
     assert!(scripts.len() >= 4, "{scripts:?}");
     let others = [
+        "../.ci/install",
+        "../.ci/run",
         "../fuzz/benchmark.sh",
+        "../sim/programs/examples/shell/audit.sh",
+        "../sim/programs/examples/shell/save.sh",
         "../tests/tests/servers/clusters/mini-redis.sh",
         "../tests/verify/only-package.sh",
     ]

@@ -1,15 +1,17 @@
 //! The steps, and the tier of each.
 //!
-//! Test steps without compiler flags name no package, so they all build the default members with the same features, and
-//! share one build.
+//! Test steps without compiler flags name no single package, so that they all enable the same features, and share their builds.
 
+mod workspace_tests;
+
+pub use self::workspace_tests::WORKSPACE;
+use self::workspace_tests::{MANUAL_TESTS, OPTIMIZED, filtered, test_program_names};
 use crate::{
     inputs::{Graph, Inputs, PAGES},
-    packages::{Kind, Package},
     step::{
         Evidence,
-        Lane::{self, Async, Last, Lints, Loom, Simulation, SimulationLints, Source, Tests, Tools},
-        Step, Tier,
+        Lane::{Async, Last, Lints, Loom, Simulation, SimulationLints, Source, Tests, Tools},
+        Step, Tier, clippy,
     },
     workspace::MADSIM,
 };
@@ -26,32 +28,6 @@ const ASYNC: &str = "--locked --manifest-path sim/async-example/Cargo.toml --tar
                      --config profile.dev.package.harness.opt-level=1 \
                      --config profile.dev.package.tokio.opt-level=1";
 
-/// The packages whose unit tests are in the default tier.
-const DEFAULT_UNIT_TESTS: [&str; 3] = ["kv", "harness", "programs"];
-/// The test programs in the default tier. `corpora` replays the inputs of the fuzzers.
-const DEFAULT_TEST_PROGRAMS: [&str; 2] = ["programs", "corpora"];
-/// The test programs that need no step of their own, because other steps select all their tests.
-const DIVIDED_TEST_PROGRAMS: [&str; 4] = ["source", "real_clients", "servers", "verification"];
-
-/// The tests of real nodes in the default tier, by the requirement that each shows.
-const REAL_NODE_TESTS: [&str; 8] = [
-    // Reads and writes through any node, and their limits.
-    "serve::write_through_one_node_is_readable_through_any",
-    "serve::bad_input_gets_an_error_that_names_the_limit_and_nothing_is_written",
-    // Members join and leave, with concurrent clients and the command line.
-    "membership::join_under_load_streams_all_keys_and_becomes_active",
-    "membership::leave_under_load_hands_over_all_keys_and_exits_0",
-    // Replication, availability and heartbeats.
-    "kill::quorum_survives_a_killed_node_without_losing_writes",
-    "membership::killed_node_is_evicted_automatically_without_data_loss",
-    // Consistency levels.
-    "kill::without_a_majority_quorum_times_out_and_one_succeeds",
-    // The Rust API.
-    "conditional::rust_client::increment_and_compare_and_set_report_results_and_bad_input",
-];
-
-/// The tests that read the manual. They have their own steps, so that an edit to a page reruns no others.
-const MANUAL_TESTS: &str = "manual_";
 /// The tests of third-party clients.
 const CLIENT_TESTS: &str = "--include-ignored --skip scripts_pass_ --skip manual_";
 /// The page whose tables the tests of third-party clients generate.
@@ -66,44 +42,28 @@ const SWEEP_TESTS: [&str; 3] = [
     "unusual_membership_changes_pass",
 ];
 
+/// The steps that are defined with those of `--all`, but do not fit in CI's 55 minutes. CI still lints their code.
+const DEFERRED_TO_LONG: [&str; 6] = ["api", "async", "clients", "doc", "engines", "patches"];
+
 /// Returns the steps of all tiers.
 pub fn all(graph: &Graph) -> Vec<Step> {
-    let mut steps = default_tier(graph);
-    steps.extend(default_members(graph).filter_map(|package| unit_tests(graph, package)));
-    steps.extend(test_programs(graph));
+    let mut steps = source_checks(graph);
+    steps.extend(workspace_tests::all(graph));
 
-    let ci_tier = [lints(graph), tools(graph), engines(graph)].into_iter().flatten();
-    steps.extend(ci_tier.map(|step| Step { tier: Tier::All, ..step }));
+    for step in [lints(graph), tools(graph), engines(graph)].into_iter().flatten() {
+        let is_deferred = DEFERRED_TO_LONG.contains(&step.name.as_str());
+        let tier = if is_deferred { Tier::Long } else { Tier::All };
+        steps.push(Step { tier, ..step });
+    }
     steps.extend(long_tier(graph).into_iter().map(|step| Step { tier: Tier::Long, ..step }));
 
     steps.sort_by_key(|step| step.tier);
     steps
 }
 
-fn default_members(graph: &Graph) -> impl Iterator<Item = &Package> {
-    graph.packages.iter().filter(|package| package.is_default_member)
-}
-
-/// Returns the names of the default members' test programs.
-fn test_program_names(graph: &Graph) -> Vec<&str> {
-    let targets = default_members(graph).flat_map(|package| &package.targets);
-    let programs = targets.filter(|target| target.kind == Kind::Test && target.is_tested);
-    programs.map(|target| target.name.as_str()).collect()
-}
-
 /// Returns the arguments that select the build of `cargo sim`.
 fn simulation_build() -> String {
     format!("--profile bench --config {MADSIM} --target-dir target/sim")
-}
-
-/// Returns a step that runs the tests that a filter selects from some test programs.
-fn filtered(graph: &Graph, name: &str, lane: Lane, programs: &[&str], filter: &str) -> Step {
-    let targets = Vec::from_iter(programs.iter().map(|program| format!("--test {program}")));
-    let inputs = programs.iter().map(|program| graph.test_program(program));
-    let inputs = inputs.fold(Inputs::default(), Inputs::union);
-
-    let step = Step::tests(name, lane, &format!("{} -- {filter}", targets.join(" ")), inputs);
-    Step { targets, ..step }
 }
 
 fn simulation_tests(graph: &Graph, name: &str, filter: &str) -> Step {
@@ -125,84 +85,17 @@ fn paths<const N: usize>(paths: [&str; N]) -> Inputs {
     Inputs::default().with(paths)
 }
 
-/// The checks of the source, and a sample of each engine.
-fn default_tier(graph: &Graph) -> Vec<Step> {
+/// The checks that compile neither the store nor the harness.
+fn source_checks(graph: &Graph) -> Vec<Step> {
     // With `--all`, cargo would format the main workspace again.
     let async_format = "fmt --check --manifest-path sim/async-example/Cargo.toml -p async-example -p async-benchmark";
-    let libraries = default_members(graph).map(|package| graph.unit_tests(&package.name));
-    let real_nodes = format!("--exact {}", REAL_NODE_TESTS.join(" "));
 
     vec![
         Step::new("format", Source, "fmt --all --check", graph.all_code()),
         Step::tests("source", Source, "-p source-checks", graph.known()).part_of(&["processes"]),
         Step::new("format-async", Source, async_format, graph.all_code())
             .then("fmt --check --manifest-path fuzz/Cargo.toml"),
-        filtered(graph, "real-nodes", Tests, &["cluster", "server"], &real_nodes)
-            .evidence(Evidence::PassedTests(REAL_NODE_TESTS.len()))
-            .sample_of(&["test-cluster", "test-server"]),
-        Step::tests("doctest", Tests, "--doc", libraries.fold(Inputs::default(), Inputs::union)),
-        Step::new("mix-sample", Simulation, "sim --sample", graph.library("sim"))
-            .sample_of(&["mix"]),
-        Step::new(
-            "model-sample",
-            Simulation,
-            "model put-get quorum session hints tombstones ring-both",
-            graph.library("model"),
-        )
-        .sample_of(&["model"]),
-        loom(graph, "loom-sample", "loom client_memory locks::").sample_of(&["loom"]),
-        filtered(graph, "regressions", Last, &["verification"], "regressions")
-            .reading(graph.library("sim"))
-            .sample_of(&["simulation"]),
     ]
-}
-
-/// Returns the step for the unit tests of a package, if it has any.
-fn unit_tests(graph: &Graph, package: &Package) -> Option<Step> {
-    let Package { name, targets, .. } = package;
-    let tested = targets.iter().filter(|target| target.is_tested);
-    let targets = Vec::from_iter(tested.filter_map(|target| match target.kind {
-        Kind::Library => Some("--lib".into()),
-        Kind::Binary => Some(format!("--bin {}", target.name)),
-        Kind::Test | Kind::Other => None,
-    }));
-    if targets.is_empty() {
-        return None;
-    }
-
-    let inputs = match name.as_str() {
-        "planted" => graph.unit_tests(name).with(["sim/bugs"]),
-        // Its tests compare the inputs of the steps with what the code reads.
-        "verify" => graph.all_code(),
-        _ => graph.unit_tests(name),
-    };
-    let runner = format!("target.'cfg(all())'.runner=['tests/verify/only-package.sh','{name}']");
-    let args = format!("{} --config {runner}", targets.join(" "));
-    let step = Step::tests(&format!("unit-{name}"), Tests, &args, inputs).part_of(&["unit"]);
-
-    let tier = if DEFAULT_UNIT_TESTS.contains(&name.as_str()) { Tier::Default } else { Tier::All };
-    Some(Step { tier, targets, ..step })
-}
-
-/// Returns a step for each test program.
-fn test_programs(graph: &Graph) -> Vec<Step> {
-    let mut steps = Vec::new();
-    for program in test_program_names(graph) {
-        if DIVIDED_TEST_PROGRAMS.contains(&program) {
-            continue;
-        }
-
-        let name = format!("test-{}", program.replace('_', "-"));
-        let mut step = filtered(graph, &name, Tests, &[program], &format!("--skip {MANUAL_TESTS}"));
-        if program == "project" {
-            step = step.reading(paths(PAGES));
-        }
-        if !DEFAULT_TEST_PROGRAMS.contains(&program) {
-            step.tier = Tier::All;
-        }
-        steps.push(step.part_of(&["processes"]));
-    }
-    steps
 }
 
 /// The checks of every build that generate no code.
@@ -227,7 +120,9 @@ fn lints(graph: &Graph) -> Vec<Step> {
     // Naming an example gives the dependencies their test features. The step `api` reuses this build.
     let doc = "doc --quiet --no-deps --workspace --all-features --lib --bins --example client";
     vec![
-        Step::clippy("clippy", Lints, "--workspace --all-targets", graph.all_code()),
+        // `--all-targets` omits the test programs that plain `cargo test` omits.
+        Step::clippy("clippy", Lints, &format!("{WORKSPACE} --all-targets"), graph.all_code())
+            .then(&clippy(&format!("{WORKSPACE} --test *"))),
         Step::new("doc", Lints, doc, graph.all_code()).env("RUSTDOCFLAGS", "-D warnings"),
         fuzz("fuzz", Lints, "--target-dir target --all-features"),
         Step::clippy(
@@ -268,16 +163,31 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .reading(paths([CLIENTS_PAGE]))
             .env("WITHOUT_RUST_CLIENTS", "1")
             .part_of(&["processes"]),
+        step("clients-sample", &["real_clients"], "--ignored benchmark:: secure::standalone_")
+            .env("WITHOUT_RUST_CLIENTS", "1")
+            .evidence(Evidence::PassedTests(2)),
         step("tools", &["operations"], "--ignored monitoring:: --skip scripts_pass_")
             .part_of(&["processes"]),
         step("reports", &["harness", "programs"], "--ignored chromium_")
             .part_of(&["processes", "tools"]),
         step("scripts", &programs, "--ignored scripts_pass_").part_of(&["processes", "tools"]),
-        step("unmodified", &["servers"], "--include-ignored --skip long_")
-            .reading(graph.all_targets("programs")),
+        step(
+            "unmodified",
+            &["servers"],
+            "--include-ignored --skip long_ --skip headline:: --skip manual_",
+        )
+        .reading(graph.all_targets("programs")),
+        step("headline", &["servers"], "--ignored headline::")
+            .reading(graph.all_targets("programs"))
+            .evidence(Evidence::PassedTests(4))
+            .part_of(&["unmodified"]),
         step("api", &["compatibility"], "--ignored --nocapture api::")
-            .reading(released.into_iter().fold(Inputs::default(), Inputs::union)),
-        // Last in its lane, because it runs what the other lanes build.
+            .reading(released.into_iter().fold(Inputs::default(), Inputs::union))
+            .part_of(&["semver"]),
+        // Last in their lane, because they run what the other lanes build.
+        step("engines", &["verification"], "--skip regressions")
+            .reading(graph.library("model").union(graph.test_program("interleavings")))
+            .part_of(&["processes", "commands"]),
         step("commands", &["walkthrough"], "--ignored engine_")
             .reading(graph.library("model").with(["sim/harness/examples"]))
             .part_of(&["processes"]),
@@ -309,10 +219,13 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
     let sweep = |name, command| Step::new(name, Simulation, command, graph.library("sim"));
     let tests = |name, args: &str| Step::tests(name, Last, args, graph.all_code());
     let ignored = |name, program: &str, filter: &str| {
-        tests(name, &format!("--test {program} -- --ignored --nocapture {filter}"))
+        tests(name, &format!("{OPTIMIZED} --test {program} -- --ignored --nocapture {filter}"))
     };
     let doc =
         format!("doc --quiet --no-deps --config {MADSIM} --target-dir target/sim {SIMULATED}");
+    let third_party = format!(
+        "{OPTIMIZED} --test servers --test programs -- --ignored long_ --skip found_bugs::"
+    );
     let package = "package --quiet --allow-dirty -p harness -p hooks -p programs";
 
     vec![
@@ -330,14 +243,19 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         filtered(graph, "clients-rust", Last, &["real_clients"], CLIENT_TESTS)
             .reading(paths([CLIENTS_PAGE]))
             .part_of(&["processes", "clients"]),
-        tests("campaigns", "--test * -- --ignored campaign").part_of(&["processes"]),
-        tests("campaigns-unit", "--lib -- --ignored campaign").part_of(&["unit", "campaigns"]),
-        // The short runs of the engines that serve plain `cargo test`.
-        tests("engines", "--test verification").part_of(&["processes", "commands"]),
+        tests("campaigns", &format!("{OPTIMIZED} --test * -- --ignored campaign"))
+            .part_of(&["processes"]),
+        tests("campaigns-unit", &format!("{OPTIMIZED} --lib -- --ignored campaign"))
+            .part_of(&["unit", "campaigns"]),
+        // `simulation` replays them too, but not through the command line.
+        tests("regressions", &format!("{OPTIMIZED} --test verification -- regressions"))
+            .part_of(&["processes", "commands", "engines"]),
         ignored("benchmarks", "walkthrough", "benchmark_").part_of(&["processes", "commands"]),
         ignored("bug-commands", "walkthrough", "planted_").part_of(&["processes", "commands"]),
         // `clippy-loom` has the same features, and `doc` the same crates, with other flags.
         Step::clippy("clippy-core", Lints, "-p kv --no-default-features", graph.library("kv")),
+        // Editors build the simulation without its flag.
+        Step::clippy("clippy-workspace", Lints, "--workspace --all-targets", graph.all_code()),
         Step::new("doc-sim", SimulationLints, &doc, graph.library("model"))
             .env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),
         // The other steps give each package the features that its neighbors enable.
@@ -348,7 +266,9 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("wheel", "operations", "packaged_"),
         ignored("manifests", "operations", "packaging::lints::manifests_"),
         ignored("upgrade", "compatibility", "upgrade::"),
-        tests("third-party", "--test servers --test programs -- --ignored long_")
+        tests("third-party", &third_party).part_of(&["unmodified"]),
+        ignored("found-bugs", "servers", "found_bugs::")
+            .reading(paths(PAGES))
             .part_of(&["unmodified"]),
         ignored("cpython", "programs", "cpython::"),
         ignored("semver", "compatibility", "semver::"),

@@ -1,6 +1,7 @@
 //! The inputs of the steps against what the code reads, and the steps against the tests that exist.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
@@ -8,7 +9,11 @@ use std::{
 use walkdir::WalkDir;
 
 use super::*;
-use crate::{packages, workspace::ROOT};
+use crate::{
+    cargo::cargo,
+    packages::{self, Kind, Membership, Package, Target},
+    workspace::ROOT,
+};
 
 /// Files that name paths on behalf of some of their tests or callers, each with the step that runs those.
 const READ_IN_STEP: &[(&str, &str)] = &[
@@ -100,34 +105,58 @@ fn every_path_that_the_code_names_is_an_input_of_its_step() {
 }
 
 #[test]
-fn steps_have_distinct_names_and_each_sample_is_replaced_in_ci() {
+fn steps_have_distinct_names() {
     let steps = all(&graph());
     for step in &steps {
         assert_eq!(steps.iter().filter(|it| it.name == step.name).count(), 1, "{}", step.name);
-        for name in step.sample_of {
-            let tier = steps.iter().find(|it| it.name == *name).map(|it| it.tier);
-            assert!(tier == Some(Tier::All), "{} is a sample of {name}", step.name);
-        }
     }
 }
 
 #[test]
 fn every_package_with_tests_has_a_step() {
-    // Their steps name them, because they need compiler flags.
-    let with_flags = ["sim", "pipes", "model", "async-example"];
     for package in graph().packages {
         let files = package.targets.iter().flat_map(|target| rust_files(&target.sources));
         let has_tests = files.into_iter().any(|(_, text)| text.contains("#[test]"));
-        let has_step = package.is_default_member || with_flags.contains(&package.name.as_str());
-        assert!(has_step || !has_tests, "add {} to the default members", package.name);
+        let has_step =
+            package.membership != Membership::OtherWorkspace || package.name == "async-example";
+        assert!(has_step || !has_tests, "add {} to the main workspace", package.name);
+    }
+}
+
+/// Returns each crate that these arguments of `cargo tree` select, with its features.
+fn crates_with_features(args: &str) -> BTreeSet<String> {
+    let mut tree = cargo();
+    tree.args(["tree", "--prefix=none", "--format={p} {f}"]).args(args.split_whitespace());
+    let output = tree.current_dir(&*ROOT).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let text = String::from_utf8(output.stdout).unwrap();
+    text.lines().map(|line| line.trim_end_matches(" (*)").into()).collect()
+}
+
+/// Otherwise `--all` would build the crate again, and all that depends on it.
+#[test]
+fn other_members_add_no_feature_to_a_crate_of_plain_cargo_test() {
+    // A macro's copy of a crate could hide a change in the target's copy, so the second pass leaves macros out.
+    for edges in ["--edges=normal,build,dev", "--edges=normal,dev,no-proc-macro"] {
+        let with_others = crates_with_features(&format!("{edges} {WORKSPACE}"));
+        let rebuilt = &crates_with_features(edges) - &with_others;
+        assert!(
+            rebuilt.is_empty(),
+            "enable the missing features in a dev-dependency: {rebuilt:#?}"
+        );
     }
 }
 
 /// Returns whether a command selects an ignored test of a program. It does not consider the command's package.
-fn selects_ignored(command: &str, program: &str, test: &str) -> bool {
+fn selects_ignored(command: &str, program: &Target, test: &str) -> bool {
     let Some((targets, options)) = command.split_once(" -- ") else { return false };
-    let has_program =
-        !targets.contains("--test ") || targets.split(' ').any(|it| it == program || it == "*");
+    let has_program = if targets.contains("--lib") {
+        program.kind == Kind::Library
+    } else {
+        let names = |name: &str| targets.contains(&format!("--test {name}"));
+        !targets.contains("--test ") || names(&program.name) || names("*")
+    };
 
     let mut parts = options.split(" --skip ");
     let filters =
@@ -151,7 +180,7 @@ fn every_ignored_test_has_a_step() {
                 let name =
                     lines.find_map(|line| line.strip_prefix("fn ")?.split('(').next()).unwrap();
                 let test = format!("{module}::{name}");
-                let has_step = commands.iter().any(|it| selects_ignored(it, &target.name, &test));
+                let has_step = commands.iter().any(|it| selects_ignored(it, target, &test));
                 assert!(has_step || tools.contains(&name), "no step runs {test}");
             }
         }

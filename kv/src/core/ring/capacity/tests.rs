@@ -272,6 +272,7 @@ proptest! {
 
     /// The first change is in progress in half of the cases.
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn admitted_changes_fit_by_a_direct_count_of_slots(
         placements in prop::collection::vec(any_placement(), 4..8),
         first in prop::option::of(any_change(100)),

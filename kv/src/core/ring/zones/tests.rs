@@ -111,6 +111,7 @@ proptest! {
     #![proptest_config(crate::core::tests::cases(1_000))]
 
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn rule_spreads_replicas_evenly_and_a_departure_changes_only_its_own_sets(
         zones in prop::collection::vec(0_usize..5, 2..=12),
         tokens in prop::collection::vec(0_usize..12, 0..20),
@@ -149,6 +150,7 @@ const PATTERNS: [Pattern; 6] = [
 ];
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn rebalance_brings_every_share_within_a_tenth_of_its_entitlement() {
     let sizes = (3..=16).chain([25, 40, 100]);
     for ((name, pattern), members) in
@@ -164,6 +166,7 @@ fn rebalance_brings_every_share_within_a_tenth_of_its_entitlement() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn join_moves_data_only_to_the_joiner_and_shares_stay_within_a_tenth_or_return_there() {
     check_joins_up_to(30);
 }
@@ -193,6 +196,7 @@ fn check_joins_up_to(max_members: usize) {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn joins_in_any_order_end_balanced_and_survive_the_loss_of_a_zone() {
     for order in
         ["001122", "012012", "011202", "000111222", "001211202", "012222001", "0000011111222"]

@@ -103,6 +103,7 @@ fn node_lag_combines_shard_lags() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn pass_converges_within_one_tick() {
     let mut world = diverged_pair(2_000);
     assert_ne!(world.digests(1), world.digests(2));
@@ -113,6 +114,7 @@ fn pass_converges_within_one_tick() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn equal_replicas_exchange_only_root_digest() {
     let mut world = diverged_pair(2_000);
     world.tick(2);
@@ -307,6 +309,7 @@ fn shard_ignores_records_of_other_shards() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn clean_replica_pushes_large_difference_in_one_tick() {
     let mut world = World::new(2, 2);
     world.wait(10_000_000);
@@ -388,6 +391,7 @@ fn truncated_response_resumes_in_next_exchange() {
 
 /// A slot under constant writes differs at every comparison.
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn recent_differences_are_throttled_per_tick() {
     let mut world = World::new(2, 2);
     world.tick(2);
@@ -460,6 +464,7 @@ fn pause_invalidates_passes() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn passes_converge_despite_loss_duplication_and_delay() {
     for nth in [4, 10, 40] {
         let mut world = diverged_pair(200);
@@ -492,6 +497,7 @@ fn passes_converge_despite_loss_duplication_and_delay() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn slot_under_constant_writes_is_throttled() {
     let mut world = World::new(2, 2);
     for n in 0..2_000 {
@@ -822,6 +828,7 @@ proptest! {
     #![proptest_config(crate::core::tests::default_cases())]
 
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn digest_requests_are_answered_unless_catching_up(
         (nodes, replication) in prop::sample::select(vec![(2, 2), (3, 3), (4, 3)]),
         held in prop::collection::vec((1u32..=2, 0u32..60, 1u64..4), 0..60),

@@ -106,6 +106,7 @@ fn scan_returns_key_exactly_at_horizon() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn scan_pages_return_each_key_once() {
     let mut world = World::new(3, 3);
     let keys: BTreeSet<String> = (0..700).map(|n| format!("{{k}}{n}")).collect();

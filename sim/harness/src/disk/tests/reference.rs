@@ -324,6 +324,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn durable_data_survives_and_no_unwritten_data_appears(
         operations in prop::collection::vec(operation(), 1..40)
     ) {
@@ -338,6 +339,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow without optimization; run by `cargo verify --all`"]
     fn bytes_not_reported_corrupt_match_a_fault_free_disk(
         operations in prop::collection::vec(operation_or_fault(), 1..40)
     ) {

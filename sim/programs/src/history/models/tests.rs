@@ -102,6 +102,7 @@ fn counter_verdicts_agree_with_brute_force() {
 }
 
 #[test]
+#[ignore = "slow without optimization; run by `cargo verify --all`"]
 fn search_that_forgets_can_pass_but_not_refute() {
     let verdict = |last: i128, bytes| {
         let results = Vec::from_iter((1..20_000).chain([last]).map(Some));
