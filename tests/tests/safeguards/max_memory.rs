@@ -100,9 +100,60 @@ fn unlinks_of_absent_keys_stop_an_eighth_above_the_limit() {
     let mut connection = cluster.connect(0);
     fill_with_tombstones(&mut connection);
     assert!((LIMIT + LIMIT / 8..LIMIT + LIMIT / 4).contains(&dataset(&mut connection)));
-    assert_eq!(reply(&mut connection, &["UNLINK", "{a}0", "absent"]), "1");
+    let partial = reply(&mut connection, &["UNLINK", "{a}0", "absent"]);
+    assert!(partial.starts_with("PARTIAL "), "{partial}");
+    assert!(partial.ends_with("(OOM)"), "{partial}");
+    assert_eq!(reply(&mut connection, &["GET", "{a}0"]), "nil");
+    assert_eq!(reply(&mut connection, &["UNLINK", "{a}2", "{a}3"]), "2");
     // DEL writes nothing for an absent key, so it needs no room.
     assert_eq!(reply(&mut connection, &["DEL", "{a}1", "missing"]), "1");
+}
+
+#[test]
+fn tombstone_cap_holds_for_unlinks_that_find_one_key() {
+    const BATCHES: usize = 100;
+    let cluster = Cluster::start(1, &[&LIMITED[..], &PATIENT].concat());
+    let mut connection = cluster.connect(0);
+    for batch in 0..BATCHES {
+        assert_eq!(reply(&mut connection, &["SET", &format!("page:{batch}:0"), "v"]), "OK");
+    }
+
+    // A batch has more keys than may be in flight, so it is read in waves.
+    let mut last_reply = String::new();
+    for batch in 0..BATCHES {
+        let keys: Vec<String> = (0..600).map(|key| format!("page:{batch}:{key}")).collect();
+        let words: Vec<&str> =
+            ["UNLINK"].into_iter().chain(keys.iter().map(String::as_str)).collect();
+        last_reply = reply(&mut connection, &words);
+    }
+
+    assert!(last_reply.starts_with("PARTIAL "), "{last_reply}");
+    assert_eq!(reply(&mut connection, &["DBSIZE"]), "0");
+    let used = dataset(&mut connection);
+    assert!(used < LIMIT + LIMIT / 4, "{used}");
+}
+
+#[test]
+fn full_node_stores_no_record_for_conditional_commands_on_absent_keys() {
+    let cluster = Cluster::start(1, &[&LIMITED[..], &PATIENT].concat());
+    let mut connection = cluster.connect(0);
+    fill_with_tombstones(&mut connection);
+    let records = field(&mut connection, &["INFO"], "records");
+
+    let mut session = cluster.session(0);
+    session.expect(&[
+        ("DEL a b", "0"),
+        ("GETDEL c", "nil"),
+        ("GETEX d PXAT 1", "nil"),
+        ("EXPIRE e 0", "0"),
+        ("PERSIST f", "0"),
+        (r#"EVAL "return redis.call('UNLINK', KEYS[1])" 1 g"#, "0"),
+        ("CONSISTENCY WRITE all", "OK"),
+        ("DEL h", "0"),
+    ]);
+    assert_eq!(session.pipeline("MULTI\nUNLINK i\nEXEC"), ["OK", "QUEUED", "[0]"]);
+
+    assert_eq!(field(&mut connection, &["INFO"], "records"), records);
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl Session {
         if let Some(handle) = &self.handle
             && let Err(full) = write_guard::check_tombstones(&handle.server, &keys)
         {
-            self.pipeline.reject_if_absent(full.to_string());
+            self.pipeline.skip_absent_keys(full);
         }
 
         self.send_requests(keys.len(), first, Requests::Reads(keys.into_iter()));

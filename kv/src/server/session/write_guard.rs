@@ -6,11 +6,14 @@
 //! The *write budget* limits the bytes of large writes that all connections together have in flight. A command's
 //! *share* is the part of it that the command holds until it is complete.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use super::{
     Session,
-    pipeline::throttle::{Permission, WriteSize, is_throttled, large_arguments},
+    pipeline::{
+        results::OutOfMemory,
+        throttle::{Permission, WriteSize, is_throttled, large_arguments},
+    },
 };
 use crate::{
     core::types::{Key, Limits, NodeId},
@@ -40,21 +43,6 @@ use crate::{
 const MIN_BULK_BYTES: usize = 256 * 1024;
 /// The approximate memory of a record, beyond its key and its value.
 const RECORD_BYTES: usize = 40;
-
-/// The error for a write that this member has no memory for. It starts with the text that Redis sends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OutOfMemory(pub NodeId);
-
-impl fmt::Display for OutOfMemory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "OOM command not allowed when used memory > 'maxmemory'. Member {} is full and nothing was written; delete \
-             keys, add nodes or raise --max-memory",
-            self.0
-        )
-    }
-}
 
 /// Checks that every replica has memory for the values that a command writes.
 #[inline]

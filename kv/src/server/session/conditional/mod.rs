@@ -16,7 +16,7 @@ use std::{fmt::Display, sync::Arc};
 use super::{
     Session,
     admission::Admission,
-    pipeline::{Access, ReplyKind, reply_kind::Update, unsent::Requests},
+    pipeline::{Access, ReplyKind, reply_kind::Update, results::OutOfMemory, unsent::Requests},
     write_guard,
 };
 use crate::{
@@ -144,7 +144,7 @@ impl Session {
     }
 
     /// Checks that every replica has memory for the values that a statement may write.
-    fn check_memory(&self, statement: &Statement) -> Result<(), write_guard::OutOfMemory> {
+    fn check_memory(&self, statement: &Statement) -> Result<(), OutOfMemory> {
         let Some(handle) = &self.handle else { return Ok(()) };
         write_guard::check_statement(&handle.server, statement, &handle.limits)
     }

@@ -37,7 +37,7 @@ use crate::{
     },
     server::session::{
         Session,
-        pipeline::{Access, ReplyKind, block::Block, unsent::Requests},
+        pipeline::{Access, ReplyKind, block::Block, results::OutOfMemory, unsent::Requests},
         write_guard,
     },
 };
@@ -197,7 +197,7 @@ impl Session {
         &self,
         statements: &[Statement],
         bytes: usize,
-    ) -> Result<(), write_guard::OutOfMemory> {
+    ) -> Result<(), OutOfMemory> {
         for statement in statements {
             self.check_memory(statement)?;
         }

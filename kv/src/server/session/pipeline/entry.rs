@@ -4,7 +4,8 @@
 //!
 //! A DEL has two phases, each with one request for each key. A plain DEL reads the keys, to count them, and then
 //! writes tombstones. A conditional DEL at ALL deletes them by consensus, and then reads each record to write it to
-//! every replica.
+//! every replica. While a replica has no memory for tombstones, a plain DEL skips the keys without a value, and leaves the
+//! last sequence numbers of its second phase unused.
 
 use super::{
     reply_kind::{FollowUp, ReplyKind, Update},
@@ -57,7 +58,7 @@ impl Entry {
     }
 
     /// Returns the number of keys of a DEL. It has two phases, each with one request for each key.
-    fn deleted_keys(&self) -> u32 {
+    pub(super) fn deleted_keys(&self) -> u32 {
         self.count / 2
     }
 
@@ -136,6 +137,9 @@ impl Entry {
         let length = value.as_ref().map_or(0, |value| value.as_bytes().len());
         if value.is_some() {
             self.results.found += 1;
+            if let Some(filter) = self.results.tombstone_filter() {
+                filter.has_value[part] = true;
+            }
         }
 
         match self.kind {
@@ -205,12 +209,18 @@ impl Entry {
             return None;
         }
 
-        Some(if self.results.is_conditional {
+        if self.results.is_conditional {
             // The entry keeps the keys for the writes that follow these reads.
-            FollowUp::Repairs { first, keys: keys.clone() }
-        } else {
-            FollowUp::Tombstones { first, keys: std::mem::take(keys) }
-        })
+            return Some(FollowUp::Repairs { first, keys: keys.clone() });
+        }
+
+        let mut keys = std::mem::take(keys);
+        if let Some(filter) = self.results.tombstone_filter() {
+            let mut has_value = filter.has_value.iter();
+            keys.retain(|_| has_value.next() == Some(&true));
+            self.pending = self.results.found;
+        }
+        Some(FollowUp::Tombstones { first, keys })
     }
 
     /// Encodes the reply. For MGET, encodes only the array header, and returns the values for the caller to encode.
@@ -234,7 +244,13 @@ impl Entry {
             ReplyKind::Literal(bytes) => out.extend_from_slice(&bytes),
             ReplyKind::Get => bulk_or_null(out, results.value.as_ref(), dialect),
             ReplyKind::Query(query) => query.encode(out, results.value.as_ref(), dialect),
-            ReplyKind::Exists | ReplyKind::Del(_) => reply::integer(out, results.found as usize),
+            ReplyKind::Exists => reply::integer(out, results.found as usize),
+            ReplyKind::Del(_) => match results.tombstone_filter() {
+                Some(filter) if filter.has_value.contains(&false) => {
+                    reply::error(out, &filter.full.partial_delete_error())
+                }
+                _ => reply::integer(out, results.found as usize),
+            },
             ReplyKind::Written => reply::simple(out, "OK"),
             ReplyKind::Mget | ReplyKind::Scan(_) if results.is_too_large => {
                 reply::error(out, REPLY_TOO_LARGE)

@@ -25,7 +25,10 @@ pub(crate) use self::reply_kind::{Access, FollowUp, ReplyKind};
 use self::{
     entry::Entry,
     parked::Parked,
-    results::{CommandResults, ReplyRemainder, SlotPage, bulk_or_null, size_of_keys},
+    results::{
+        CommandResults, OutOfMemory, ReplyRemainder, SlotPage, TombstoneFilter, bulk_or_null,
+        size_of_keys,
+    },
 };
 use crate::{
     core::{
@@ -272,10 +275,12 @@ impl Pipeline {
         first
     }
 
-    /// Makes the DEL that was just added fail with `error`, if none of its keys turns out to have a value.
-    pub(crate) fn reject_if_absent(&mut self, error: String) {
+    /// Makes the DEL that was just added write no tombstone for a key that turns out to have no value. It then replies
+    /// `OOM` if that leaves no key, and `PARTIAL` if it leaves only some.
+    pub(crate) fn skip_absent_keys(&mut self, full: OutOfMemory) {
         let entry = self.entries.back_mut().expect("the entry was just added");
-        entry.results.bulk().error_if_absent = Some(error);
+        let has_value = vec![false; entry.deleted_keys() as usize];
+        entry.results.bulk().tombstone_filter = Some(TombstoneFilter { full, has_value });
     }
 
     /// Returns whether a request in flight is a conditional command, or an exclusive one.
@@ -355,8 +360,9 @@ impl Pipeline {
         // A DEL has read all its keys. Its tombstones follow, unless they would only use up scarce memory.
         self.deletes.retain(|delete| delete.sequence != entry.first);
         if entry.results.found == 0
-            && let Some(error) = entry.results.take_error_if_absent()
+            && let Some(filter) = entry.results.tombstone_filter()
         {
+            let error = filter.full.to_string();
             self.held_bytes += entry.reject(&error);
         }
         entry.tombstones()
@@ -780,6 +786,73 @@ mod tests {
         assert!(!pipeline.must_wait(&keys[0], Access::Read, || false));
     }
 
+    /// Starts a DEL of `a`, `b` and `c` while n1 is full, and answers its reads in reverse order.
+    fn delete_while_full(has_value: [bool; 3]) -> (Pipeline, Option<FollowUp>) {
+        let mut pipeline = Pipeline::new(MAX_BYTES);
+        let keys = ["a", "b", "c"].map(Key::trusted);
+        let first = pipeline.begin(ReplyKind::Del(keys.to_vec()), 6);
+        pipeline.skip_absent_keys(OutOfMemory(NodeId(1)));
+        for (key, sequence) in keys.iter().zip(first..) {
+            pipeline.sent(sequence, key, Access::Read);
+        }
+
+        let mut follow_up = None;
+        for part in [2, 1, 0] {
+            let reply = if has_value[part as usize] { found("x") } else { Reply::Found(None) };
+            follow_up = pipeline.on_reply(first + part, reply);
+        }
+        (pipeline, follow_up)
+    }
+
+    #[test]
+    fn tombstone_filter_deletes_only_keys_with_a_value() {
+        for (has_value, deleted, reply) in [
+            ([true, true, true], &["a", "b", "c"][..], ":3\r\n"),
+            ([true, false, true], &["a", "c"], "-PARTIAL the keys with a value are deleted"),
+            ([false, false, true], &["c"], "-PARTIAL the keys with a value are deleted"),
+        ] {
+            let (mut pipeline, follow_up) = delete_while_full(has_value);
+            let Some(FollowUp::Tombstones { first, keys }) = follow_up else {
+                panic!("{has_value:?} is followed by {follow_up:?}")
+            };
+            assert_eq!(keys, deleted.iter().map(Key::trusted).collect::<Vec<_>>());
+
+            for (key, sequence) in keys.iter().zip(first..) {
+                assert_eq!(drained(&mut pipeline), "", "a tombstone is not written yet");
+                pipeline.sent(sequence, key, Access::Write);
+                assert_eq!(pipeline.on_reply(sequence, written()), None);
+            }
+
+            let output = drained(&mut pipeline);
+            assert!(output.starts_with(reply), "{has_value:?}: {output}");
+            assert_eq!((pipeline.expected(), pipeline.held_bytes()), (0, 0));
+        }
+    }
+
+    #[test]
+    fn tombstone_filter_rejects_delete_that_finds_no_value() {
+        let (mut pipeline, follow_up) = delete_while_full([false; 3]);
+
+        assert_eq!(follow_up, None);
+        assert!(drained(&mut pipeline).starts_with("-OOM "));
+        assert_eq!((pipeline.expected(), pipeline.held_bytes()), (0, 0));
+    }
+
+    /// The reply must not claim that the keys with a value are deleted.
+    #[test]
+    fn tombstone_filter_reports_failed_write() {
+        for failure in [Failure::Timeout, Failure::Busy] {
+            let (mut pipeline, follow_up) = delete_while_full([false, true, false]);
+            let Some(FollowUp::Tombstones { first, keys }) = follow_up else {
+                panic!("the reads are followed by {follow_up:?}")
+            };
+
+            pipeline.sent(first, &keys[0], Access::Write);
+            pipeline.on_reply(first, Reply::Failed(failure));
+            assert_eq!(drained(&mut pipeline), format!("-{failure}\r\n"));
+        }
+    }
+
     #[test]
     fn delete_writes_nothing_after_failed_read() {
         let mut pipeline = Pipeline::new(MAX_BYTES);
@@ -812,6 +885,19 @@ mod tests {
             drop(pipeline.on_reply(part, Reply::Failed(Failure::Busy)));
         }
         assert!(drained(&mut pipeline).starts_with("-BUSY "));
+    }
+
+    /// A conditional command does not settle a plain write: its result takes the version of the record that it read.
+    #[test]
+    fn timeout_names_the_commands_that_settle_it() {
+        let mut pipeline = Pipeline::new(MAX_BYTES);
+        let set = begin(&mut pipeline, ReplyKind::Written, &["a"], Access::Write);
+        pipeline.on_reply(set, Reply::Failed(Failure::Timeout));
+
+        let output = drained(&mut pipeline);
+        for advice in ["UNLINK or a plain SET", "outside MULTI", "twice --max-clock-drift"] {
+            assert!(output.contains(advice), "{output}");
+        }
     }
 
     #[test]

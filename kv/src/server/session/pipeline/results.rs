@@ -3,13 +3,13 @@
 //! A *definite* failure means that the request had no effect. After an *indeterminate* one, such as a timeout, it may
 //! have been applied.
 
-use std::vec;
+use std::{fmt, vec};
 
 use crate::{
     core::{
         env::Failure,
         ring::RING_SIZE,
-        types::{Key, Slot, Value},
+        types::{Key, NodeId, Slot, Value},
     },
     resp::{
         codec::reply::{self, Dialect},
@@ -54,10 +54,22 @@ pub struct BulkResults {
     pub slots: Vec<SlotPage>,
     /// For KEYS and FLUSHALL: the matching keys of all slots.
     pub keys: Vec<Key>,
-    /// For DEL, while a replica has no memory for tombstones that free nothing: the reply if no key has a value.
-    pub error_if_absent: Option<String>,
+    /// For a plain DEL, while a replica has no memory for tombstones that free nothing.
+    pub tombstone_filter: Option<TombstoneFilter>,
     /// The total size of these results, in bytes.
     pub bytes: usize,
+}
+
+/// Restricts the tombstones of a plain DEL to the keys that its reads found with a value.
+///
+/// A DEL that skips a key must not reply with a count. An acknowledged delete supersedes the writes that its read
+/// missed, and only a tombstone does that.
+#[derive(Debug)]
+pub struct TombstoneFilter {
+    /// The replica that has no memory for the other tombstones.
+    pub full: OutOfMemory,
+    /// Whether each key was found with a value, in request order.
+    pub has_value: Vec<bool>,
 }
 
 /// A page of a slot's keys.
@@ -74,9 +86,9 @@ impl CommandResults {
         self.bulk.get_or_insert_default()
     }
 
-    /// Takes [`BulkResults::error_if_absent`], without allocating the bulk results.
-    pub fn take_error_if_absent(&mut self) -> Option<String> {
-        self.bulk.as_mut()?.error_if_absent.take()
+    /// Returns [`BulkResults::tombstone_filter`], without allocating the bulk results.
+    pub fn tombstone_filter(&mut self) -> Option<&mut TombstoneFilter> {
+        self.bulk.as_mut()?.tombstone_filter.as_mut()
     }
 
     /// Returns the size of the bulk results, in bytes.
@@ -116,9 +128,9 @@ impl CommandResults {
     }
 }
 
-/// The error for a command that wrote some keys and failed on others. The code of the failure follows it.
-const PARTIAL: &str =
-    "PARTIAL only some keys were written; retry the command, or read the keys to find out which";
+/// The error for a command that wrote some keys and failed on others. The code of the failure follows it. A block is not
+/// safe to repeat, because it would run twice on the keys that were written.
+const PARTIAL: &str = "PARTIAL only some keys were written; read the keys to find out which, or retry the command unless it is EXEC";
 
 /// The error for a conditional command that timed out. Unlike a plain write, it is not safe to repeat.
 const CONDITIONAL_TIMEOUT: &str = "TIMEOUT too few replicas responded in time; the command may have been applied, once at most; settle the outcome with GETEX before you retry";
@@ -132,6 +144,32 @@ pub const REPLY_TOO_LARGE: &str = "ERR reply too large; request fewer keys";
 
 /// The error for a KEYS or FLUSHALL whose key list would exceed the size limit.
 pub const TOO_MANY_KEYS: &str = "ERR too many keys for one command; use SCAN to list them in pages";
+
+/// The error for a write that this member has no memory for. It starts with the text that Redis sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutOfMemory(pub NodeId);
+
+impl fmt::Display for OutOfMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "OOM command not allowed when used memory > 'maxmemory'. Member {} is full and nothing was written; delete \
+             keys, add nodes or raise --max-memory",
+            self.0
+        )
+    }
+}
+
+impl OutOfMemory {
+    /// Returns the error for a DEL that has deleted its keys with a value, and has written nothing for the others.
+    pub fn partial_delete_error(self) -> String {
+        format!(
+            "PARTIAL the keys with a value are deleted, and the others were left as they are, because member {} has no \
+             memory for their tombstones; delete keys, add nodes or raise --max-memory (OOM)",
+            self.0
+        )
+    }
+}
 
 /// Returns the bytes charged for holding `keys`.
 pub fn size_of_keys(keys: &[Key]) -> usize {
