@@ -11,7 +11,7 @@ pub enum ClientError {
     #[error("nothing was done: {0}")]
     NotDone(String),
     /// Indeterminate: the write may have taken effect, may do so later, or may never. The client does not resend it. A
-    /// read shows whether it has taken effect so far; writing the key again settles the outcome.
+    /// read shows whether it has taken effect so far. To settle the outcome, see [the module](super#unknown-outcomes).
     #[error("the write may or may not take effect: {0}")]
     Unknown(String),
     /// Rejected and not applied, for example because a key is too long or a replica is out of memory. Retrying fails in

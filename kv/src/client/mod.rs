@@ -7,10 +7,23 @@
 //! | Error | Applied? | What to do |
 //! | --- | --- | --- |
 //! | [`ClientError::NotDone`] | No | Retry later |
-//! | [`ClientError::Unknown`] | Possibly, now or later | Write the key again to settle the outcome |
+//! | [`ClientError::Unknown`] | Possibly, now or later | [Settle the outcome](#unknown-outcomes) |
 //! | [`ClientError::Refused`] | No | Fix the request, or the cause that the message names |
 //!
 //! The client needs a tokio runtime with I/O and timers enabled.
+//!
+//! # Unknown outcomes
+//!
+//! The client may send the next request to another node, so wait before you settle a write. The times are for the nodes'
+//! default settings, and `docs/reference/errors.md` derives them.
+//!
+//! | After | Wait for | Then repeat until it succeeds |
+//! | --- | --- | --- |
+//! | [`Client::put`], [`Client::put_with_ttl`] | 2 s after a `TIMEOUT` reply, 7 s without a reply | [`Client::put`] or [`Client::put_with_ttl`] |
+//! | A conditional command | 8 s after a `TIMEOUT` reply | A conditional command on the key |
+//!
+//! [`Client::compare_and_set`], [`Client::increment`] and, at the default level, [`Client::delete`] are conditional
+//! commands. They do not settle a put, which can still replace their result.
 //!
 //! # Example
 //!

@@ -26,8 +26,9 @@ pub enum Verdict {
 /// Codes of transient errors: nothing was applied, and a retry or another node may succeed.
 const TRANSIENT_CODES: [&str; 7] =
     ["BUSY", "CLOCK", "LOADING", "PAUSED", "STALE", "TRYAGAIN", "UNAVAILABLE"];
-/// Codes of errors after which a write may or may not take effect.
-const INDETERMINATE_CODES: [&str; 2] = ["TIMEOUT", "TOOLATE"];
+/// Codes of errors after which a write may or may not take effect. Even one key can get `PARTIAL`: a DEL at ALL has
+/// deleted it, and has then failed to reach every replica.
+const INDETERMINATE_CODES: [&str; 3] = ["PARTIAL", "TIMEOUT", "TOOLATE"];
 
 impl RequestKind {
     /// Classifies a reply, or the failure to get one.
@@ -63,6 +64,13 @@ impl RequestKind {
 mod tests {
     use super::*;
     use crate::core::{env::Failure, time::ClockError};
+
+    #[test]
+    fn partial_write_has_an_unknown_outcome() {
+        let error = "PARTIAL only some keys were written (BUSY)";
+        let verdict = RequestKind::Write.classify(Ok(RespValue::Error(error.into())));
+        assert_eq!(verdict, Verdict::Fail(ClientError::Unknown(error.into())));
+    }
 
     #[test]
     fn write_is_retried_only_after_definite_failure() {

@@ -210,8 +210,9 @@ pub enum Failure {
     Busy,
     /// Too few replicas responded in time. A write may still take effect.
     #[error(
-        "TIMEOUT too few replicas responded in time; a read is safe to retry; a write may or may not take effect, \
-         so write the key again to be certain"
+        "TIMEOUT too few replicas responded in time; a read is safe to retry; a write may or may not take effect; \
+         to settle it, send UNLINK or a plain SET (no NX, XX, GET, KEEPTTL or IFEQ) outside MULTI, to this node, or to \
+         another after twice --max-clock-drift (longer if clocks were set back)"
     )]
     Timeout,
     /// Too few replicas responded in the read phase of a linearizable write. Nothing was applied.
