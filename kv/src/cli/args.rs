@@ -1,10 +1,13 @@
 //! Arguments that several commands share.
 
-use std::{ffi::OsStr, os::unix::ffi::OsStringExt as _, path::PathBuf, sync::OnceLock};
+use std::{
+    ffi::OsStr, os::unix::ffi::OsStringExt as _, path::PathBuf, sync::OnceLock, time::Duration,
+};
 
 use anyhow::Result;
 use clap::{Args, builder::TypedValueParser, error::ErrorKind};
 
+use super::units::duration_in;
 use crate::{
     client::options::{ConnectOptions, Credentials, Endpoint},
     core::{quorum::Level, types::is_address},
@@ -41,6 +44,9 @@ pub struct ConnectArgs {
     /// Private key of the client certificate.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
+    /// Time to wait for a connection, and for each reply, from 1ms to 1d.
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration_in("1ms", "1d", None))]
+    pub reply_timeout: Duration,
     #[arg(skip)]
     credentials: OnceLock<Credentials>,
 }
@@ -100,6 +106,8 @@ impl TypedValueParser for EndpointParser {
 
 /// Connection options of the commands that read and write data.
 #[derive(Args)]
+// These commands wait for nothing but replies. Some of the others have a `--timeout` for their entire work.
+#[command(mut_arg("reply_timeout", |arg| arg.long("timeout").alias("reply-timeout")))]
 pub struct ClientArgs {
     /// Consistency level: one, session, quorum, all or linearizable. Each command opens a new connection, so session is
     /// equivalent to one [default: the node's default level]

@@ -317,6 +317,7 @@ fn negative_numbers_are_invalid_options_but_valid_keys() {
         (&["serve", "--shards", "-8"], "-8 is not in 1..=256"),
         (&["dev", "--nodes", "-3"], "-3 is not in 1..=100"),
         (&["ring", "--wait", "--timeout", "-5"], "from 1ms to 7d"),
+        (&["get", "k", "--timeout", "-5"], "from 1ms to 1d"),
         (&["leave", "-4"], "ids are written n4 or 4"),
     ] {
         let (code, _, message) = orrery(args);
@@ -408,6 +409,33 @@ fn invalid_arguments_are_rejected_with_the_expected_form() {
             message.contains("needs a node's client address, not its peer address"),
             "{message}"
         );
+    }
+}
+
+#[test]
+fn reply_timeout_has_an_option_that_its_error_names() {
+    // The kernel accepts the connections, and nothing replies.
+    let mock = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = mock.local_addr().unwrap().to_string();
+    let url = format!("redis://{address}");
+    let directory = tempfile::tempdir().unwrap();
+    let backup = directory.path().to_str().unwrap();
+
+    for (command, given, named) in [
+        (&["get", "k"][..], "--timeout", "--timeout"),
+        (&["put", "k", "v"], "--timeout", "--timeout"),
+        (&["del", "k"], "--timeout", "--timeout"),
+        (&["status"], "--timeout", "--timeout"),
+        (&["status"], "--reply-timeout", "--timeout"),
+        (&["ring"], "--reply-timeout", "--reply-timeout"),
+        (&["leave"], "--reply-timeout", "--reply-timeout"),
+        (&["backup", backup], "--reply-timeout", "--reply-timeout"),
+        (&["import", &url], "--reply-timeout", "--reply-timeout"),
+    ] {
+        let (code, _, message) =
+            orrery(&[command, &["--connect", &address, given, "50ms"]].concat());
+        assert_eq!(code, Some(1), "{command:?}: {message}");
+        assert!(message.contains(&format!(" 0.05 s ({named})")), "{command:?}: {message}");
     }
 }
 

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::{
     cli::{
         args::ConnectArgs,
-        client::{AccessDenied, Connection, error_message, print_diagnostic},
+        client::{AccessDenied, Connection, OptionNames, error_message, print_diagnostic},
     },
     core::{
         record::{Record, Version},
@@ -142,7 +142,7 @@ impl<'a> ClusterReader<'a> {
     fn request(&mut self, address: &str, command: &[Vec<u8>]) -> Result<RespValue> {
         let mut connection = match self.connections.remove(address) {
             Some(connection) => connection,
-            None => Connection::connect_to(self.connect, address)?,
+            None => Connection::connect_to(self.connect, address, OptionNames::NODE)?,
         };
         let reply = connection.request(command)?;
         self.connections.insert(address.to_string(), connection);

@@ -18,8 +18,6 @@ use crate::{
     tls::{Connector, server_name},
 };
 
-/// Timeout for connecting, sending and receiving. Longer than a request takes with the default request timeout.
-const IO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes per socket read.
 const READ_BYTES: usize = 64 * 1024;
 
@@ -35,6 +33,7 @@ pub struct OptionNames {
     pub address: &'static str,
     pub user: &'static str,
     pub password: &'static str,
+    pub timeout: &'static str,
     /// Advice for a server that has never replied, if there is a likelier cause than those of a node.
     pub no_reply: Option<&'static str>,
 }
@@ -45,12 +44,15 @@ impl OptionNames {
         address: "--connect",
         user: "--user",
         password: "--password-file or ORRERY_PASSWORD",
+        timeout: "--reply-timeout",
         no_reply: None,
     };
 }
 
 pub struct Connection {
     names: OptionNames,
+    /// The timeout of each read and write of the socket.
+    timeout: Duration,
     socket: TcpStream,
     tls: Option<(ClientConnection, Connector)>,
     /// Received bytes that are not parsed yet.
@@ -66,22 +68,23 @@ impl<T: Read + Write> Duplex for T {}
 impl Connection {
     /// Connects to the node that the arguments name.
     pub fn connect(args: &ConnectArgs) -> Result<Self> {
-        Self::connect_to(args, args.address())
+        Self::connect_to(args, args.address(), OptionNames::NODE)
     }
 
     /// Connects to a node's client address, with the credentials in the arguments.
-    pub fn connect_to(args: &ConnectArgs, address: &str) -> Result<Self> {
+    pub fn connect_to(args: &ConnectArgs, address: &str, names: OptionNames) -> Result<Self> {
         let credentials = args.credentials().map_err(|error| AccessDenied(format!("{error:#}")))?;
-        Self::open(credentials, address, OptionNames::NODE)
+        Self::open(credentials, address, names, args.reply_timeout)
     }
 
-    /// Connects to any server that speaks the Redis protocol.
+    /// Connects to any server that speaks the Redis protocol. `timeout` applies to connecting, and to each send and receive.
     pub(crate) fn open(
         credentials: &Credentials,
         address: &str,
         names: OptionNames,
+        timeout: Duration,
     ) -> Result<Self> {
-        let mut socket = dial(address, names)?;
+        let mut socket = dial(address, names, timeout)?;
         let tls = credentials.tls.clone().map(|connector| -> Result<_> {
             let mut session =
                 ClientConnection::new(connector.config.clone(), server_name(address)?)?;
@@ -91,6 +94,7 @@ impl Connection {
                     connector.files.explain_handshake(error).into(),
                     names.no_reply.is_none(),
                     names,
+                    timeout,
                 )
             })?;
             Ok((session, connector))
@@ -98,7 +102,7 @@ impl Connection {
         let tls =
             tls.transpose().with_context(|| format!("TLS handshake with {address} failed"))?;
         let mut connection =
-            Self { names, socket, tls, input: BytesMut::new(), has_replied: false };
+            Self { names, timeout, socket, tls, input: BytesMut::new(), has_replied: false };
         if let Some(auth) = &credentials.auth {
             connection.log_in(auth)?;
         }
@@ -158,7 +162,8 @@ impl Connection {
         if sent.is_err() && !self.has_replied {
             self.read_alert()?;
         }
-        sent.context("failed to send the command")
+        sent.map_err(|error| name_timeout(error, self.names, self.timeout))
+            .context("failed to send the command")
     }
 
     fn read_alert(&mut self) -> Result<()> {
@@ -176,7 +181,7 @@ impl Connection {
         let reply = self.read_reply().map_err(|error| {
             // Zero linger discards unsent data on close: a write must not reach the node after this process has exited.
             let _ = sockopt::set_socket_linger(&self.socket, Some(Duration::ZERO));
-            explain(error, has_replied, self.names)
+            explain(error, has_replied, self.names, self.timeout)
         })?;
         let OptionNames { user, password, .. } = self.names;
         let RespValue::Error(error) = &reply else { return Ok(reply) };
@@ -212,14 +217,14 @@ impl Connection {
     }
 }
 
-fn dial(address: &str, names: OptionNames) -> Result<TcpStream> {
+fn dial(address: &str, names: OptionNames, timeout: Duration) -> Result<TcpStream> {
     let addresses =
         address.to_socket_addrs().with_context(|| format!("cannot resolve {address}"))?;
     // A hostname such as localhost may resolve to several addresses.
     let mut result = Err(anyhow!("cannot resolve {address}"));
     for socket_address in addresses {
-        result =
-            TcpStream::connect_timeout(&socket_address, IO_TIMEOUT).map_err(anyhow::Error::from);
+        result = TcpStream::connect_timeout(&socket_address, timeout)
+            .map_err(|error| name_timeout(error, names, timeout));
         if result.is_ok() {
             break;
         }
@@ -227,16 +232,44 @@ fn dial(address: &str, names: OptionNames) -> Result<TcpStream> {
     let socket = result.with_context(|| {
         format!("cannot connect to {address}; is the node running? (see {})", names.address)
     })?;
-    socket.set_read_timeout(Some(IO_TIMEOUT))?;
-    socket.set_write_timeout(Some(IO_TIMEOUT))?;
+    socket.set_read_timeout(Some(timeout))?;
+    socket.set_write_timeout(Some(timeout))?;
     // A command follows the last message of a TLS handshake at once.
     socket.set_nodelay(true)?;
     Ok(socket)
 }
 
+fn is_timeout(kind: ErrorKind) -> bool {
+    matches!(kind, ErrorKind::WouldBlock | ErrorKind::TimedOut)
+}
+
+/// Describes a timeout with the option that lengthens it. Any other error stays as it is.
+fn name_timeout(error: io::Error, names: OptionNames, timeout: Duration) -> anyhow::Error {
+    if is_timeout(error.kind()) {
+        anyhow!("timed out after {} s ({})", timeout.as_secs_f64(), names.timeout)
+    } else {
+        error.into()
+    }
+}
+
 /// Explains why there is no reply.
-fn explain(error: anyhow::Error, has_replied: bool, names: OptionNames) -> anyhow::Error {
+fn explain(
+    error: anyhow::Error,
+    has_replied: bool,
+    names: OptionNames,
+    timeout: Duration,
+) -> anyhow::Error {
     let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
+    let error = if kind.is_some_and(is_timeout) {
+        anyhow!(
+            "the node did not reply within {} s ({}); it may be starting, paused or overloaded",
+            timeout.as_secs_f64(),
+            names.timeout
+        )
+    } else {
+        error
+    };
+
     if let Some(advice) = names.no_reply
         && !has_replied
         && !matches!(kind, Some(ErrorKind::PermissionDenied | ErrorKind::Unsupported))
@@ -244,10 +277,7 @@ fn explain(error: anyhow::Error, has_replied: bool, names: OptionNames) -> anyho
         return error.context(advice);
     }
     match kind {
-        Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => anyhow!(
-            "the node did not reply within {} s; it may be starting, paused or overloaded",
-            IO_TIMEOUT.as_secs()
-        ),
+        Some(kind) if is_timeout(kind) => error,
         Some(ErrorKind::PermissionDenied) => AccessDenied(error.to_string()).into(),
         Some(ErrorKind::Unsupported) => error,
         Some(ErrorKind::ConnectionReset) => {

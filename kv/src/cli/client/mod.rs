@@ -25,7 +25,8 @@ const STREAM_POLL: Duration = Duration::from_millis(5);
 
 /// Connects, and sets the consistency level if one was given.
 fn open(args: &ClientArgs) -> Result<Connection> {
-    let mut connection = Connection::connect(&args.connect)?;
+    let names = OptionNames { timeout: "--timeout", ..OptionNames::NODE };
+    let mut connection = Connection::connect_to(&args.connect, args.connect.address(), names)?;
     if let Some(level) = args.level {
         let level = level.to_string();
         let command = ["CONSISTENCY", "READ", &level, "WRITE", &level];

@@ -43,6 +43,7 @@ const REDIS_OPTIONS: OptionNames = OptionNames {
     address: "the URL",
     user: "the user in the URL",
     password: "--redis-password-file or REDISCLI_AUTH",
+    timeout: OptionNames::NODE.timeout,
     no_reply: Some(
         "no valid reply; check the port in the URL, and whether it has TLS (rediss://, --redis-tls-ca)",
     ),
@@ -113,6 +114,7 @@ pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
     let dialer = Dialer {
         credentials: connect.credentials()?.clone(),
         names: OptionNames::NODE,
+        reply_timeout: connect.reply_timeout,
         db: 0,
         side,
         skips_info: false,
@@ -170,7 +172,10 @@ fn check_clock(lead: i64, entries: &[Entry]) -> Result<()> {
     Ok(())
 }
 
-fn connect_to_redis(TransferArgs { url, redis, .. }: &TransferArgs, side: Side) -> Result<Store> {
+fn connect_to_redis(
+    TransferArgs { url, node, redis, .. }: &TransferArgs,
+    side: Side,
+) -> Result<Store> {
     if url.password.is_some() {
         print_diagnostic(
             &"warning: other users can see a password in the URL; use --redis-password-file",
@@ -197,6 +202,7 @@ fn connect_to_redis(TransferArgs { url, redis, .. }: &TransferArgs, side: Side) 
     let dialer = Dialer {
         credentials,
         names: REDIS_OPTIONS,
+        reply_timeout: node.connect.reply_timeout,
         db: redis.redis_db,
         side,
         skips_info: redis.redis_no_info,

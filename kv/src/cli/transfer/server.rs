@@ -22,6 +22,7 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 pub struct Dialer {
     pub credentials: Credentials,
     pub names: OptionNames,
+    pub reply_timeout: Duration,
     pub db: u32,
     pub side: Side,
     pub skips_info: bool,
@@ -29,7 +30,8 @@ pub struct Dialer {
 
 impl Dialer {
     fn open(&self, address: &str) -> Result<(Connection, Info)> {
-        let mut connection = Connection::open(&self.credentials, address, self.names)?;
+        let mut connection =
+            Connection::open(&self.credentials, address, self.names, self.reply_timeout)?;
         let info = if self.skips_info {
             Info::from_handshake(&mut connection)?
         } else {
