@@ -10,6 +10,7 @@ use crate::{
         ring::Ring,
         types::{NodeId, Slot},
     },
+    node::sync::atomic::Ordering,
     server::{shared::status::Condition, state::Server},
 };
 
@@ -109,10 +110,27 @@ pub(in crate::server) fn unreachable(server: &Server, ring: &Ring) -> BTreeSet<N
     ring.members().keys().copied().filter(|peer| *peer != me && !is_reachable(peer)).collect()
 }
 
+/// Records which peers are unresponsive, so that their links show for how long.
+///
+/// Without a majority, this node may be the one that is cut off. Its verdicts then say nothing about its peers.
+fn track_unresponsive(server: &Server) {
+    let ring = server.node.ring();
+    let mut down = unreachable(server, &ring);
+    let reachable = ring.members().keys().copied().filter(|id| !down.contains(id)).collect();
+    if !ring.is_majority(&reachable) {
+        down.clear();
+    }
+    server.links.set_unresponsive(&down);
+}
+
 /// Keeps the status that peers receive up to date.
 pub async fn monitor(server: Arc<Server>) {
     loop {
         server.serving.set_condition(condition(&server));
+        // Only readiness needs this, and only until the node has caught up.
+        if !server.has_caught_up.load(Ordering::Relaxed) {
+            track_unresponsive(&server);
+        }
         server.count_memory();
         server.measure_values();
         tokio::time::sleep(POLL_INTERVAL).await;

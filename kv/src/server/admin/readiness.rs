@@ -13,6 +13,10 @@ use crate::{
     },
 };
 
+/// The failure detector's periods for which a connected peer must stay down before the node stops waiting for it. A
+/// healthy peer refutes a verdict within about three.
+const CONFIRMATION_PERIODS: u32 = 10;
+
 /// The reason why a node is not ready.
 #[derive(Debug)]
 pub enum NotReady {
@@ -89,14 +93,23 @@ pub fn check(process: &ProcessState) -> Result<(), NotReady> {
 
 /// Returns the peers with which the node need not catch up, because they are down.
 fn ignored_peers(server: &Server) -> BTreeSet<NodeId> {
-    let ring = server.node.ring();
-    let mut down = health::unreachable(server, &ring);
-
-    // Without a majority, this node may be the one that is cut off. Its failure detector then has healthy peers as down,
-    // even for a moment after the partition heals.
-    let reachable = ring.members().keys().copied().filter(|id| !down.contains(id)).collect();
-    if !ring.is_majority(&reachable) {
-        down.retain(|peer| !server.links.is_up(*peer));
-    }
+    let mut down = health::unreachable(server, &server.node.ring());
+    down.retain(|peer| is_confirmed_down(server, *peer));
     down
+}
+
+/// Returns whether an unreachable peer is so by current evidence, and not by what is left of a partition that has healed.
+fn is_confirmed_down(server: &Server, peer: NodeId) -> bool {
+    let links = &server.links;
+    match links.status(peer) {
+        // A node that had no link at all may have been cut off. Its other links get the same time as after a start.
+        None => links.since_first_link().is_none_or(|time| time >= RECONNECT_WINDOW),
+        // The peer has reported that itself, on this link.
+        Some(status) if status.condition == Condition::DiskStalled => true,
+        // The failure detector's verdict may be older than the link, or than the end of a cut that the link has survived.
+        Some(_) => {
+            let period = server.settings.node.detect_every.duration();
+            links.unresponsive_for(peer).is_some_and(|time| time >= CONFIRMATION_PERIODS * period)
+        }
+    }
 }

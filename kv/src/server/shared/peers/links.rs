@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use super::{
@@ -57,6 +58,8 @@ pub(super) struct Inner {
     pub(super) unsaved: Vec<(NodeId, u64)>,
     /// The outgoing links that are up.
     connected: BTreeMap<NodeId, Connected>,
+    /// When a link last came up while no other was.
+    first_link_at: Option<Instant>,
     /// Peers whose machines refused the last dial: their processes are down, not merely cut off.
     stopped: BTreeSet<NodeId>,
     /// The processes that claim each peer's id.
@@ -81,6 +84,8 @@ struct Connected {
     has_other_gc_grace: bool,
     /// The peer's options, once it has reported them.
     profile: Option<Profile>,
+    /// Since when the peer has been unresponsive on this link without interruption.
+    unresponsive_since: Option<Instant>,
 }
 
 /// The processes that have run as one instance of a peer.
@@ -208,12 +213,17 @@ impl Links {
     pub fn connected(&self, peer: NodeId, version: u16, status: Status) {
         self.update(|inner| {
             inner.stopped.remove(&peer);
+            if inner.connected.is_empty() {
+                inner.first_link_at = Some(Instant::now());
+            }
+
             let link = Connected {
                 version,
                 status,
                 vitals: None,
                 has_other_gc_grace: false,
                 profile: None,
+                unresponsive_since: None,
             };
             inner.connected.insert(peer, link);
         });
@@ -224,6 +234,30 @@ impl Links {
         self.update(|inner| {
             inner.connected.remove(&peer);
         });
+    }
+
+    /// Returns the time since a link last came up while no other was, or `None` if none has come up.
+    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
+    pub fn since_first_link(&self) -> Option<Duration> {
+        self.inner.lock().first_link_at.map(|at| at.elapsed())
+    }
+
+    /// Records the complete set of peers that are unresponsive now. Those without a link are ignored.
+    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
+    pub fn set_unresponsive(&self, peers: &BTreeSet<NodeId>) {
+        for (peer, link) in &mut self.inner.lock().connected {
+            if peers.contains(peer) {
+                link.unresponsive_since.get_or_insert_with(Instant::now);
+            } else {
+                link.unresponsive_since = None;
+            }
+        }
+    }
+
+    /// Returns for how long a peer has been unresponsive on its current link, or `None` if it is not.
+    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
+    pub fn unresponsive_for(&self, peer: NodeId) -> Option<Duration> {
+        Some(self.inner.lock().connected.get(&peer)?.unresponsive_since?.elapsed())
     }
 
     /// Records a new status of a connected peer.
