@@ -3,13 +3,21 @@
 //! `before` and `next` are consecutive rings. A ring is joint during a change, and extended once it has had zones,
 //! weights, a rebalance or raised limits.
 
-use kv::core::{ring::MemberState, types::Slot};
+use std::collections::BTreeMap;
+
+use kv::core::{
+    ring::MemberState,
+    types::{NodeId, Slot},
+};
 
 use super::layout::Layout;
 
 /// A balanced share is within this fraction of its entitlement, plus a few slots.
 const SHARE_TOLERANCE: f64 = 0.1;
 const SLOT_TOLERANCE: f64 = 50.0;
+
+/// The slots by which members must end up above their entitlements or, if negative, below. Others need not differ.
+type Deviations = BTreeMap<NodeId, f64>;
 
 /// Describes a share that a change must not leave, if any. A rebalance evens out the shares, and a join among equal
 /// members keeps them as even as the existing tokens allow.
@@ -18,41 +26,58 @@ pub(super) fn imbalance(before: &Layout, next: &Layout) -> Option<String> {
         return None;
     }
     if next.is_rebalancing() {
-        return uneven_share(next, SLOT_TOLERANCE);
+        return uneven_share(next, &Deviations::new());
     }
 
     let is_plain_join = !next.ring.is_extended() && next.staying() == next.members();
-    let was_even = uneven_share(before, SLOT_TOLERANCE).is_none();
+    let was_even = uneven_share(before, &Deviations::new()).is_none();
     if is_plain_join && was_even {
-        return uneven_share(next, SLOT_TOLERANCE + unavoidable_excess(before, next));
+        return uneven_share(next, &unavoidable_deviations(before, next));
     }
     None
 }
 
-/// Returns the number of slots that members keep above their entitlements, whichever tokens the joiners get.
+/// Returns the deviations of the most even shares that a join allows, whichever tokens the joiners get.
 ///
-/// Each joiner displaces at most a slot's last replica. After departures, a member may be the last one of too few slots.
-fn unavoidable_excess(before: &Layout, next: &Layout) -> f64 {
+/// Each joiner displaces at most a slot's last replica. After departures, a member may be the last one of too few slots,
+/// and keeps an excess. The others lack that many slots, in equal parts as far as each can lose its part.
+fn unavoidable_deviations(before: &Layout, next: &Layout) -> Deviations {
     let joiners = next.members_in(MemberState::Joining).len();
     let kept_replicas = before.ring.replication().saturating_sub(joiners);
 
-    let mut excess = 0.0;
+    // Each member's deviation if it loses every slot that it can, with the greatest first.
+    let mut lowest = Vec::new();
     for (id, entitlement) in next.ring.entitlements() {
         let keeps = |slot: &u16| {
             let in_ring_order = before.ring.owners(Slot(*slot)).all();
             in_ring_order.iter().take(kept_replicas).any(|replica| *replica == id)
         };
         let kept_slots = (0..before.ring.size()).filter(keeps).count();
-        excess += (kept_slots as f64 - entitlement).max(0.0);
+        lowest.push((id, kept_slots as f64 - entitlement));
     }
-    excess
+    lowest.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+
+    let mut deviations = Deviations::new();
+    let mut excess = 0.0;
+    for (index, &(id, lowest_deviation)) in lowest.iter().enumerate() {
+        let equal_part = excess / (lowest.len() - index) as f64;
+        let deviation = lowest_deviation.max(-equal_part);
+        excess += deviation;
+        deviations.insert(id, deviation);
+    }
+    deviations
 }
 
-/// Describes a member whose share is too far from its entitlement, if any.
-fn uneven_share(layout: &Layout, slot_tolerance: f64) -> Option<String> {
+/// Describes a member whose share is too far from its entitlement, if any. An unavoidable deviation widens the tolerance
+/// of its own member, on its own side.
+fn uneven_share(layout: &Layout, unavoidable: &Deviations) -> Option<String> {
     for (id, due) in layout.ring.entitlements() {
+        let tolerance = SHARE_TOLERANCE * due + SLOT_TOLERANCE;
+        let deviation = unavoidable.get(&id).copied().unwrap_or(0.0);
+        let allowed = due + deviation.min(0.0) - tolerance..=due + deviation.max(0.0) + tolerance;
+
         let slots = layout.count_slots(|range| range.new.contains(&id));
-        if (slots as f64 - due).abs() > SHARE_TOLERANCE * due + slot_tolerance {
+        if !allowed.contains(&(slots as f64)) {
             return Some(format!("gives {id} {slots} slots, but it is entitled to {due:.0}"));
         }
     }
@@ -61,10 +86,7 @@ fn uneven_share(layout: &Layout, slot_tolerance: f64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use kv::core::{
-        ring::{Member, RING_SIZE, Ring, allocate},
-        types::NodeId,
-    };
+    use kv::core::ring::{Member, RING_SIZE, Ring, allocate};
 
     use super::*;
 
@@ -119,8 +141,12 @@ mod tests {
         for (staying, expected) in [(0b111111, 0.0), (0b010101, 0.0), (0b001110, 2_731.0)] {
             let before = after_departures(6, 3, staying);
             let next = with_joiner(&before, allocated_tokens(&before));
-            let excess = unavoidable_excess(&before, &next);
-            assert!((excess - expected).abs() <= expected / 100.0, "{staying:b}: {excess}");
+            let deviations = unavoidable_deviations(&before, &next);
+
+            let excess: f64 = deviations.values().map(|deviation| deviation.max(0.0)).sum();
+            assert!((excess - expected).abs() <= expected / 100.0, "{staying:b}: {deviations:?}");
+            let total: f64 = deviations.values().sum();
+            assert!(total.abs() < 1.0, "{staying:b}: {deviations:?}");
         }
     }
 
